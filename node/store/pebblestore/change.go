@@ -132,6 +132,12 @@ func (c *change) place(order job.Order) (next job.Order) {
 	return order + 1
 }
 
+// placed is an entry with the order that the change was given.
+func (c *change) placed(e job.Entry) job.Entry {
+	e.Order = c.order
+	return e
+}
+
 // commit hands the change over and waits for its answer. It owns c in every case.
 func (s *Store) commit(ctx context.Context, c *change) (job.Order, error) {
 	if err := s.committer.submit(ctx, c); err != nil {

@@ -40,7 +40,7 @@ func (s *Store) add(ctx context.Context, j *job.Job, begun *attempt, d store.Dur
 			if got == store.Sync && !s.logs.strict { // the holder may have asked for less
 				err = s.Sync(ctx)
 			}
-			return store.Inserted{Holder: &holder, Durability: got}, err
+			return store.Inserted{Holder: new(holder), Durability: got}, err
 		}
 	}
 	entry := job.Entry{Lane: j.Lane(), ID: j.ID}
@@ -96,18 +96,12 @@ func (s *Store) wait(c *change, j *job.Job, entry job.Entry) {
 	c.setPlace(job.Calls, entry.Lane, j.ID)
 	c.setDeadline(j.ID, j.Deadline)
 	// Whatever moves the job afterwards is a later change, so it forgets the place later than this.
-	c.visible = func() {
-		entry.Order = c.order
-		s.waiting.put(place{entry: entry})
-	}
+	c.visible = func() { s.waiting.put(place{entry: c.placed(entry)}) }
 }
 
 // begin has the first attempt of a new job begin.
 func (s *Store) begin(c *change, j *job.Job, entry job.Entry, a *attempt) error {
-	c.visible = func() {
-		entry.Order = c.order
-		s.attempts.set(a.open(entry, j.Deadline))
-	}
+	c.visible = func() { s.attempts.set(a.open(c.placed(entry), j.Deadline)) }
 	err := s.setRecord(c, appendID(nil, kindAttempt, j.ID), a, 0)
 	c.placeRecord()
 	return err

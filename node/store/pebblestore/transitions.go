@@ -138,15 +138,14 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		if entered {
 			err = errors.Join(err, s.enter(c, f))
 		}
+		expiresAt, payload := next.ExpiresAt, f.Payload != nil // so that f stays off the heap
 		return func(order job.Order) {
 			if entered {
 				s.ledger.made.Add(1)
 			}
 			s.attempts.remove(id)
 			s.waiting.remove(id)
-			s.owed.put(place{
-				entry: job.Entry{Lane: lane, Order: order, ID: id}, expiresAt: next.ExpiresAt, payload: f.Payload != nil,
-			})
+			s.owed.put(place{entry: job.Entry{Lane: lane, Order: order, ID: id}, expiresAt: expiresAt, payload: payload})
 		}, err
 	})
 	if err != nil {
