@@ -84,7 +84,7 @@ func TestAfter(t *testing.T) {
 func TestCompany(t *testing.T) {
 	const limit = 2 * time.Millisecond
 	for n, want := range map[int]time.Duration{
-		0: 0, 1: 0, 8: 0, 9: 144 * time.Microsecond, 50: 800 * time.Microsecond, 125: limit, 10_000: limit,
+		0: 0, 1: 0, 8: 0, 9: 360 * time.Microsecond, 20: 800 * time.Microsecond, 50: limit, 10_000: limit,
 	} {
 		if got := company(n, limit); got != want {
 			t.Errorf("%d wait: %v, want %v", n, got, want)

@@ -230,10 +230,10 @@ func (l *logs) gather(stop <-chan struct{}) {
 }
 
 // company is how long a sync should wait so that more callers share it: not at all when few wait, up to
-// limit when many do. Each of the n that wait, or did at the sync before, adds 16 µs, about a seventh of
+// limit when many do. Each of the n that wait, or did at the sync before, adds 40 µs, about a third of
 // what a sync costs in processor time.
 func company(n int, limit time.Duration) time.Duration {
-	const few, share = 8, 16 * time.Microsecond
+	const few, share = 8, 40 * time.Microsecond
 	if n <= few {
 		return 0
 	}
