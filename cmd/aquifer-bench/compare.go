@@ -57,7 +57,8 @@ func compete(ctx context.Context, root string, field []contender, w workload, ro
 			}
 			res.Round = round + 1
 			all = append(all, res)
-			fmt.Fprintf(progress, "round %d/%d  %-12s %8.0f jobs/s  %s\n", round+1, rounds, who.name, res.JobsPerSecond, res.Refusal)
+			fmt.Fprintf(progress, "round %d/%d  %-12s %8.0f jobs/s  %.3f CPU s/1000  core to core %v  %s\n",
+				round+1, rounds, who.name, res.JobsPerSecond, res.CPUSeconds, res.CoreToCore, res.Refusal)
 		}
 	}
 	return all, nil

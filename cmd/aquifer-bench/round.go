@@ -12,17 +12,18 @@ import (
 
 // result is one run against one contender.
 type result struct {
-	Contender     string    `json:"contender"`
-	Round         int       `json:"round"`
-	JobsPerSecond float64   `json:"jobs_per_second"`
-	CPUSeconds    float64   `json:"cpu_seconds_per_1000_jobs"` // of the dispatcher
-	HarnessMicros float64   `json:"harness_cpu_us_per_job"`    // of generator, target and receiver
-	PeakRSS       int64     `json:"peak_rss_bytes"`            // of the dispatcher
-	Goroutines    int       `json:"goroutines,omitempty"`      // of the dispatcher, when the work was done
-	Accept        quantiles `json:"accept"`
-	EndToEnd      quantiles `json:"end_to_end"`
-	Tally         tally     `json:"tally"`
-	Refusal       string    `json:"refusal,omitempty"` // why the first job was refused
+	Contender     string        `json:"contender"`
+	Round         int           `json:"round"`
+	JobsPerSecond float64       `json:"jobs_per_second"`
+	CPUSeconds    float64       `json:"cpu_seconds_per_1000_jobs"` // of the dispatcher
+	HarnessMicros float64       `json:"harness_cpu_us_per_job"`    // of generator, target and receiver
+	PeakRSS       int64         `json:"peak_rss_bytes"`            // of the dispatcher
+	Goroutines    int           `json:"goroutines,omitempty"`      // of the dispatcher, when the work was done
+	CoreToCore    time.Duration `json:"core_to_core_ns"`           // right after the run; 0 if unknown
+	Accept        quantiles     `json:"accept"`
+	EndToEnd      quantiles     `json:"end_to_end"`
+	Tally         tally         `json:"tally"`
+	Refusal       string        `json:"refusal,omitempty"` // why the first job was refused
 
 	stages stages
 }
@@ -43,6 +44,7 @@ func measure(ctx context.Context, root string, who contender, w workload) (_ res
 	if closed := r.sinks.close(); closed != nil || err != nil {
 		return result{}, errors.Join(err, closed)
 	}
+	res.CoreToCore = coreToCore()
 	// Only now has the last event been seen.
 	res.Tally = r.ledger.tally(nil)
 	res.stages = r.ledger.stages(w.Warmup, w.Warmup+w.Jobs)
