@@ -18,6 +18,8 @@ type Config struct {
 	NodeID     string `env:"AQUIFER_NODE_ID" default:"AQUIFER_CLUSTER_SELF_ID, else FLY_MACHINE_ID, else the host name" doc:"Name of this node. Targets see it as X-Aqueduct-Node-Id, and job ids carry a tag of it."`
 	ConfigPath string `env:"CONFIG_PATH" unit:"path" doc:"YAML file with the pace of each target, see Pace of the targets."`
 
+	BatchScheduling bool `env:"AQUIFER_BATCH_SCHEDULING" envDefault:"true" doc:"Has Linux schedule the process as SCHED_BATCH: less processor time for each job, but answers may wait some milliseconds longer where other programs fill all processors."`
+
 	DBPath string `section:"Storage" env:"DB_PATH" envDefault:"aquifer.db" unit:"path" doc:"Directory of the job store."`
 	Pebble PebbleConfig
 	// DBMaxBytes closes intake; see MemoryLimitMB for what Auto means.

@@ -71,7 +71,7 @@ func TestDefaults(t *testing.T) {
 	c := mustConfig(t)
 	pace := Target{RPS: 2, MaxConcurrent: 1, Timeout: 2 * time.Minute}
 	want := Config{
-		Listen: ":8080", Port: 8080, NodeID: "host-1", DBPath: "aquifer.db",
+		Listen: ":8080", Port: 8080, NodeID: "host-1", BatchScheduling: true, DBPath: "aquifer.db",
 		Pebble:     PebbleConfig{WALSyncIntervalMS: 5, FlushIntervalMS: 100, CacheMB: 64},
 		DBMaxBytes: Auto, MaxSyncLagMS: 1000, MaxBodyBytes: 1 << 20, MemoryLimitMB: Auto, RetryAfterSeconds: 5,
 		Pacing: PacingConfig{
@@ -140,6 +140,7 @@ func TestBooleans(t *testing.T) {
 func TestBadValues(t *testing.T) {
 	const number, hosts = "must be a whole number", "must be a list of host names without scheme, port or wildcard"
 	for _, tt := range []struct{ variable, says string }{
+		{"AQUIFER_BATCH_SCHEDULING=off", `must be 1, true, yes, 0, false or no, got "off"`},
 		{"AQUIFER_IDEMPOTENCY_STRICT=on", `must be 1, true, yes, 0, false or no, got "on"`},
 		{"AQUIFER_IDEMPOTENCY_STRICT= true", `must be 1, true, yes, 0, false or no, got " true"`},
 		{"AQUIFER_RETRY_AFTER_SECONDS=five", number + `, got "five"`},

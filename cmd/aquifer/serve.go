@@ -36,6 +36,11 @@ func (serveCommand) Run(p *process) error {
 	if p.env("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < fewestThreads {
 		runtime.GOMAXPROCS(fewestThreads)
 	}
+	if cfg.BatchScheduling {
+		if err := scheduleAsBatch(); err != nil {
+			logger.Info("batch scheduling is not available", "error", err)
+		}
+	}
 	n, err := node.New(cfg, node.Deps{Logger: logger, Registry: processMetrics(), Descriptors: descriptors()})
 	if err != nil {
 		return err
