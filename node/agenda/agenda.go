@@ -51,7 +51,9 @@ type Config struct {
 const (
 	// dueBatch is how many due things are read at once, expireBatch how many jobs are removed at once.
 	dueBatch    = 256
-	expireBatch = 1000
+	expireBatch = 128
+	// expireRest is how many times as long as a batch took to remove the agenda rests before the next one.
+	expireRest = 3
 	// parallel is how many due things are done at a time, so that their changes share the way to the
 	// disk.
 	parallel = 64
@@ -178,15 +180,23 @@ func (a *Agenda) sweep(ctx context.Context) {
 	}
 }
 
+// expire removes what has expired. Nobody waits for that, so it rests between batches and leaves the processors to those for whom
+// somebody does; but not once the next sweep is due, or a busy node would keep more and more.
 func (a *Agenda) expire(ctx context.Context) {
+	due := time.Now().Add(a.Sweep)
 	for ctx.Err() == nil {
-		n, err := a.Store.Expire(ctx, time.Now(), expireBatch)
+		began := time.Now()
+		n, err := a.Store.Expire(ctx, began, expireBatch)
 		if err != nil {
 			a.report("expire", 1, err)
 			return
 		}
 		if n < expireBatch {
 			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(min(expireRest*time.Since(began), time.Until(due))):
 		}
 	}
 }

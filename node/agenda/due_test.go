@@ -305,22 +305,39 @@ func TestSweep(t *testing.T) {
 	})
 }
 
-// What is more than one call removes is removed without a pause.
+// A sweep takes a quarter of the time, until the next one is due; then it takes all.
 func TestSweepOfMany(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t)
-		left := 2500
-		r.onExpire = func(limit int) int {
-			n := min(left, limit)
-			left -= n
-			return n
-		}
-		r.start()
-		asleep(10 * time.Second)
-		if left != 0 || r.expires != 3 {
-			t.Errorf("%d are left after %d calls", left, r.expires)
-		}
-	})
+	for name, test := range map[string]struct {
+		batches    int
+		each, want time.Duration
+	}{
+		"rests":               {3, time.Millisecond, 9 * time.Millisecond},
+		"catches up":          {125, 100 * time.Millisecond, 20 * time.Second},
+		"after a slow moment": {2, 8 * time.Second, 18 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newRig(t)
+				left, done := test.batches, make(chan struct{})
+				r.onExpire = func(limit int) int {
+					if left == 0 {
+						return 0
+					}
+					time.Sleep(test.each)
+					if left--; left == 0 {
+						close(done)
+					}
+					return limit
+				}
+				first := time.Now().Add(10 * time.Second)
+				r.start()
+				<-done
+				if got := time.Since(first); got != test.want {
+					t.Errorf("the sweep took %v, want %v", got, test.want)
+				}
+			})
+		})
+	}
 }
 
 // The disk is full, nothing can be ended: what has expired is removed all the same.

@@ -228,12 +228,12 @@ func (v *view) Due(ctx context.Context, now time.Time, limit int) ([]store.Due, 
 }
 
 func (v *view) Expire(ctx context.Context, now time.Time, limit int) (int, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.expires++
 	if v.onExpire != nil {
 		return v.onExpire(limit), nil
 	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.expires++
 	n, err := v.Store.Expire(ctx, now, limit)
 	v.gone += n
 	return n, err
