@@ -234,7 +234,7 @@ type Upkeep interface {
 	// open until Retry or Finish.
 	Interrupted(ctx context.Context) ([]Interrupted, error)
 	// Expire removes ended jobs whose State.ExpiresAt is over, up to limit, and returns how many there
-	// were; call it again at once when it returns limit. A job whose delivery is not settled is kept
+	// were; more may be left when it returns limit. A job whose delivery is not settled is kept
 	// until it is. Reads do not show an expired job, removed or not.
 	Expire(ctx context.Context, now time.Time, limit int) (int, error)
 	// Usage returns the store's readings. It is cheap.

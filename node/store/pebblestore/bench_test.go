@@ -3,6 +3,7 @@ package pebblestore_test
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
 	"runtime"
@@ -134,6 +135,29 @@ func end(ctx context.Context, s *pebblestore.Store, j *job.Job) error {
 		return err
 	}
 	return s.Settle(ctx, j.ID, job.Webhook{State: job.WebhookDelivered, Attempts: 1, LastStatus: 200})
+}
+
+// BenchmarkExpire removes jobs that stand in tables, in parts as small as a node asks for.
+func BenchmarkExpire(b *testing.B) {
+	o := modes["flush"]
+	o.Dir = b.TempDir()
+	s, err := pebblestore.Open(b.Context(), o)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = s.Close() })
+	parallel(b, func(ctx context.Context, n int64) error {
+		j := benchJob(n)
+		return errors.Join(atOnce(ctx, s, j), end(ctx, s, j))
+	})
+	b.ResetTimer()
+	for left := b.N; left > 0; {
+		n, err := s.Expire(b.Context(), time.Now().Add(time.Hour), 128)
+		if n == 0 || err != nil {
+			b.Fatalf("%d jobs are left: %v", left, err)
+		}
+		left -= n
+	}
 }
 
 func fill(b *testing.B, s *pebblestore.Store, jobs int) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -74,5 +75,49 @@ func (c *claims[K]) release(k K) {
 	c.mu.Unlock()
 	if ch != nil {
 		close(ch)
+	}
+}
+
+// holding is the claims of a step that changes many jobs. They are taken under Store.expiring.
+type holding struct {
+	jobs claimed[job.ID]
+	keys claimed[job.KeyHash]
+}
+
+func (s *Store) newHolding() holding {
+	return holding{
+		jobs: claimed[job.ID]{of: s.jobs, mine: map[job.ID]bool{}},
+		keys: claimed[job.KeyHash]{of: s.keys, mine: map[job.KeyHash]bool{}},
+	}
+}
+
+func (h holding) release() {
+	h.jobs.release()
+	h.keys.release()
+}
+
+// claimed is what one step has of some claims.
+type claimed[K comparable] struct {
+	of   *claims[K]
+	mine map[K]bool
+}
+
+// take claims those that the step has not yet: several of its jobs may have had the same key, one after the other.
+func (c claimed[K]) take(ctx context.Context, all ...K) error {
+	for _, k := range all {
+		if c.mine[k] {
+			continue
+		}
+		if err := c.of.take(ctx, k); err != nil {
+			return err
+		}
+		c.mine[k] = true
+	}
+	return nil
+}
+
+func (c claimed[K]) release() {
+	for k := range c.mine {
+		c.of.release(k)
 	}
 }

@@ -275,38 +275,22 @@ func (s *Store) transitMany(ctx context.Context, ids []job.ID, build func(*chang
 func (s *Store) claimMany(ctx context.Context, ids []job.ID, keys []job.KeyHash) (release func(), err error) {
 	s.expiring.Lock()
 	defer s.expiring.Unlock()
-	heldJobs, heldKeys := make(map[job.ID]bool, len(ids)), make(map[job.KeyHash]bool, len(keys))
-	release = func() {
-		for id := range heldJobs {
-			s.jobs.release(id)
-		}
-		for key := range heldKeys {
-			s.keys.release(key)
-		}
-	}
-	for _, id := range ids {
-		if err == nil && !heldJobs[id] {
-			if err = s.jobs.take(ctx, id); err == nil {
-				heldJobs[id] = true
-			}
-		}
-	}
-	for _, key := range keys {
-		if err == nil && !heldKeys[key] {
-			if err = s.keys.take(ctx, key); err == nil {
-				heldKeys[key] = true
-			}
-		}
+	held := s.newHolding()
+	if err = held.jobs.take(ctx, ids...); err == nil {
+		err = held.keys.take(ctx, keys...)
 	}
 	if err != nil {
-		release()
+		held.release()
 		return nil, err
 	}
-	return release, nil
+	return held.release, nil
 }
 
-// forgetLeft stops remembering jobs that left long ago, up to a limit.
-func (s *Store) forgetLeft(ctx context.Context, now time.Time, limit int) error {
+// forgetChunk is how many jobs that have left are forgotten at a time.
+const forgetChunk = 1000
+
+// forgetLeft stops remembering some of the jobs that left long ago.
+func (s *Store) forgetLeft(ctx context.Context, now time.Time) error {
 	leave, err := s.read(ctx)
 	if err != nil {
 		return err
@@ -319,7 +303,7 @@ func (s *Store) forgetLeft(ctx context.Context, now time.Time, limit int) error 
 	defer func() { _ = it.Close() }()
 	c := s.newChange()
 	end := appendDay(nil, now.UnixMilli()/dayMS-leftDays)
-	for ok := it.First(); ok && bytes.Compare(it.Key(), end) < 0 && len(c.ops) < limit; ok = it.Next() {
+	for ok := it.First(); ok && bytes.Compare(it.Key(), end) < 0 && len(c.ops) < forgetChunk; ok = it.Next() {
 		if s.readable(it.Key()) {
 			c.remove(it.Key())
 		}

@@ -246,12 +246,16 @@ func (s *Store) delivery(id job.ID, ended job.State, first job.Order) (w job.Web
 	return w, err
 }
 
-func (s *Store) getJob(id job.ID) (*job.Job, job.Order, error) {
+func (s *Store) getJob(id job.ID) (*job.Job, job.Order, error) { return s.readJob(s.get, id) }
+
+func (s *Store) readJob(get lookup, id job.ID) (_ *job.Job, order job.Order, err error) {
 	j := new(job.Job)
-	order, err := s.record(kindJob, id, j)
-	if err == nil && j.ID != id {
-		err = s.unreadable.note(appendID(nil, kindJob, id), fmt.Errorf("%w: it names job %s", errMalformed, j.ID))
-	}
+	err = get(appendID(nil, kindJob, id), func(value []byte) (err error) {
+		if order, err = s.codec.decode(value, j); err == nil && j.ID != id {
+			err = fmt.Errorf("%w: it names job %s", errMalformed, j.ID)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, 0, err
 	}

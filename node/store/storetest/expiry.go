@@ -11,6 +11,7 @@ func expiryTests() map[string]func(*harness) {
 	return map[string]func(*harness){
 		"Expire/hidden, then removed":       expireHidden,
 		"Expire/in parts":                   expireParts,
+		"Expire/settled between two parts":  expireLate,
 		"Expire/kept until settled":         expireUnsettled,
 		"Expire/key taken by another":       expireKeyTaken,
 		"Expire/two jobs of one key":        expireKeyTwice,
@@ -76,6 +77,20 @@ func expireParts(h *harness) {
 	time.Sleep(keep)
 	h.expire(550, 550)
 	h.expire(550, 50)
+}
+
+// expireLate: a job joins those that are over in front of what the last part has removed.
+func expireLate(h *harness) {
+	late, _ := h.done()
+	time.Sleep(time.Second)
+	for range 3 {
+		w, _ := h.done()
+		h.settle(w.ID)
+	}
+	time.Sleep(keep)
+	h.expire(2, 2)
+	h.settle(late.ID)
+	h.expire(10, 2)
 }
 
 func expireUnsettled(h *harness) {
