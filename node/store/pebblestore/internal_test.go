@@ -81,20 +81,6 @@ func TestAfter(t *testing.T) {
 	}
 }
 
-func TestCompany(t *testing.T) {
-	const limit = 2 * time.Millisecond
-	for n, want := range map[int]time.Duration{
-		0: 0, 1: 0, 8: 0, 9: 360 * time.Microsecond, 20: 800 * time.Microsecond, 50: limit, 10_000: limit,
-	} {
-		if got := company(n, limit); got != want {
-			t.Errorf("%d wait: %v, want %v", n, got, want)
-		}
-	}
-	if got := company(10_000, 0); got != 0 {
-		t.Errorf("without a limit: %v", got)
-	}
-}
-
 func TestMemtableFitsVolume(t *testing.T) {
 	for _, test := range []struct{ volume, want int64 }{
 		{32 << 20, 1 << 20}, {64 << 20, 1 << 20}, {256 << 20, 4 << 20}, {1 << 30, 8 << 20}, {1 << 40, 8 << 20},

@@ -24,7 +24,7 @@ type logs struct {
 	wake     chan struct{} // of one: there is something to sync
 	urgent   chan struct{} // of one: somebody waits
 
-	served int // waiters of the round before; owned by run
+	crowd crowd // owned by run
 
 	// mu guards all below. It is never held during a sync.
 	mu sync.Mutex
@@ -214,30 +214,27 @@ func (l *logs) run(stop <-chan struct{}) {
 	}
 }
 
-// gather lets more callers join the next sync.
+// gather lets more callers join the next sync, until a quorum is there or the rest are not worth waiting for.
 func (l *logs) gather(stop <-chan struct{}) {
-	l.mu.Lock()
-	n := len(l.waiters)
-	l.mu.Unlock()
-	d := company(max(n, l.served), l.group)
-	if d == 0 {
+	patience := l.crowd.patience(l.group)
+	if patience == 0 {
 		return
 	}
-	select {
-	case <-stop:
-	case <-time.After(d):
+	for over := time.After(patience); l.waiting() < l.crowd.quorum(); {
+		select {
+		case <-l.urgent:
+		case <-over:
+			return
+		case <-stop:
+			return
+		}
 	}
 }
 
-// company is how long a sync should wait so that more callers share it: not at all when few wait, up to
-// limit when many do. Each of the n that wait, or did at the sync before, adds 40 µs, about a third of
-// what a sync costs in processor time.
-func company(n int, limit time.Duration) time.Duration {
-	const few, share = 8, 40 * time.Microsecond
-	if n <= few {
-		return 0
-	}
-	return min(limit, time.Duration(n)*share)
+func (l *logs) waiting() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.waiters)
 }
 
 func (l *logs) end() {
@@ -251,7 +248,11 @@ func (l *logs) end() {
 func (l *logs) round() {
 	l.mu.Lock()
 	waiters := l.waiters
-	l.waiters, l.served = nil, len(waiters)
+	l.waiters, l.crowd = nil, l.crowd.after(len(waiters))
+	select {
+	case <-l.urgent: // it stands for these, and would have another round made for nobody
+	default:
+	}
 	files := make([]*logFile, 0, len(l.dirty))
 	for f := range l.dirty {
 		files = append(files, f)
@@ -278,10 +279,10 @@ func (l *logs) await(changes []*change) {
 	ended := l.ended
 	if !ended {
 		l.waiters = append(l.waiters, changes...)
+		signal(l.urgent)
 	}
 	l.mu.Unlock()
 	if !ended {
-		signal(l.urgent)
 		return
 	}
 	for _, c := range changes {
