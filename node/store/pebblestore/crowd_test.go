@@ -44,7 +44,7 @@ func TestSyncWaitsForCompany(t *testing.T) {
 		"while less than half came":   {limit, []int{64, 31}, limit},
 		"not when half are there":     {limit, []int{64, 32}, 0},
 		"also after one smaller wave": {limit, []int{64, 20, 20}, limit},
-		"only once behind a burst":    {limit, []int{1000, 1, 1}, 0},
+		"once if alone after a burst": {limit, []int{1000, 1, 1}, 0},
 		"not when fewer stay usual":   {limit, []int{64, 28, 28, 28}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

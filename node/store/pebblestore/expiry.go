@@ -1,25 +1,39 @@
 package pebblestore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// expireChunk is how many jobs one batch removes.
-const expireChunk = 256
+const (
+	// expireChunk is how many jobs one batch removes.
+	expireChunk = 256
+	// forgetChunk is how many jobs that have left are forgotten at a time.
+	forgetChunk = 1000
+)
 
-// Expire is store.Upkeep.Expire. It goes on where the last call has reached its limit, because what that has removed is in the
-// way until tables are merged. Only then it looks at the front, where a job stands whose delivery was settled late.
+// sweep is how far calls of Expire have got that have all reached their limit. The next goes on there, because what they have
+// removed is in the way until tables are merged. The zero sweep stands at the front.
+type sweep struct {
+	expired expiredKey // the last that is done
+	left    []byte     // the first key of kindLeft that is not
+}
+
+// Expire is store.Upkeep.Expire. A job whose delivery was settled late may stand in front of the sweep: it goes with the
+// first call that finds less than its limit behind it.
 func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, error) {
 	s.expiring.Lock()
 	defer s.expiring.Unlock()
 	if err := s.forgetLeft(ctx, now); err != nil {
 		return 0, err
 	}
-	resumed := s.swept != expiredKey{}
+	resumed := s.swept.expired != expiredKey{}
 	removed, err := s.expireOnward(ctx, now, limit)
 	if err != nil || !resumed {
 		return removed, err
@@ -31,16 +45,16 @@ func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, erro
 // expireOnward removes up to limit jobs behind s.swept, which it moves on, and back to the front when no more are over.
 func (s *Store) expireOnward(ctx context.Context, now time.Time, limit int) (removed int, err error) {
 	for removed < limit {
-		over, err := s.expiredBehind(ctx, s.swept, now, min(limit-removed, expireChunk))
+		over, err := s.expiredBehind(ctx, s.swept.expired, now, min(limit-removed, expireChunk))
 		if err != nil || len(over) == 0 {
-			s.swept = expiredKey{}
+			s.swept = sweep{}
 			return removed, err
 		}
 		n, err := s.expireSome(ctx, over)
 		if err != nil {
 			return removed, err
 		}
-		removed, s.swept = removed+n, over[len(over)-1]
+		removed, s.swept.expired = removed+n, over[len(over)-1]
 	}
 	return removed, nil
 }
@@ -76,4 +90,34 @@ func (s *Store) expiredBehind(ctx context.Context, last expiredKey, now time.Tim
 		list = append(list, x)
 	}
 	return list, it.Error()
+}
+
+// forgetLeft stops remembering some of the jobs that left long ago.
+func (s *Store) forgetLeft(ctx context.Context, now time.Time) error {
+	leave, err := s.read(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	end := appendDay(nil, max(0, now.UnixMilli()/dayMS-leftDays)) // a day before 1970 would sort behind all
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindLeft}, UpperBound: end})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = it.Close() }()
+	c := s.newChange()
+	for ok := it.SeekGE(s.swept.left); ok && len(c.ops) < forgetChunk; ok = it.Next() {
+		if s.readable(it.Key()) {
+			c.remove(it.Key())
+		}
+	}
+	s.swept.left = end
+	if it.Valid() {
+		s.swept.left = bytes.Clone(it.Key())
+	}
+	if err := it.Error(); err != nil || len(c.ops) == 0 {
+		return s.abandon(c, err)
+	}
+	_, err = s.commit(ctx, c)
+	return err
 }

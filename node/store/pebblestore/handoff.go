@@ -285,32 +285,3 @@ func (s *Store) claimMany(ctx context.Context, ids []job.ID, keys []job.KeyHash)
 	}
 	return held.release, nil
 }
-
-// forgetChunk is how many jobs that have left are forgotten at a time.
-const forgetChunk = 1000
-
-// forgetLeft stops remembering some of the jobs that left long ago.
-func (s *Store) forgetLeft(ctx context.Context, now time.Time) error {
-	leave, err := s.read(ctx)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	it, err := s.iterate([]byte{kindLeft})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = it.Close() }()
-	c := s.newChange()
-	end := appendDay(nil, now.UnixMilli()/dayMS-leftDays)
-	for ok := it.First(); ok && bytes.Compare(it.Key(), end) < 0 && len(c.ops) < forgetChunk; ok = it.Next() {
-		if s.readable(it.Key()) {
-			c.remove(it.Key())
-		}
-	}
-	if err := it.Error(); err != nil || len(c.ops) == 0 {
-		return s.abandon(c, err)
-	}
-	_, err = s.commit(ctx, c)
-	return err
-}

@@ -40,7 +40,7 @@ func (s *Store) add(ctx context.Context, j *job.Job, begun *attempt, d store.Dur
 			if got == store.Sync && !s.logs.strict { // the holder may have asked for less
 				err = s.Sync(ctx)
 			}
-			return store.Inserted{Holder: new(holder), Durability: got}, err
+			return store.Inserted{Holder: new(holder), Durability: got}, err // a copy: only a duplicate pays for the heap
 		}
 	}
 	entry := job.Entry{Lane: j.Lane(), ID: j.ID}
@@ -271,6 +271,9 @@ func (s *Store) record(kind byte, id job.ID, v any) (order job.Order, err error)
 	})
 	return order, err
 }
+
+// lookup is Store.get, or what stands in for it. It may call use a second time if the first has failed.
+type lookup func(key []byte, use func(value []byte) error) error
 
 // get calls use with the value of key, which is valid until use returns. It returns store.ErrCorrupt if the
 // value cannot be read, or use finds it malformed.

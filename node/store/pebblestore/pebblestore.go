@@ -79,7 +79,7 @@ type Store struct {
 	ledger    ledger
 	reclaimer *reclaimer
 	expiring  sync.Mutex // one step claims many jobs at a time, so that its claims cannot deadlock with another's
-	swept     expiredKey // where Expire goes on; guarded by expiring
+	swept     sweep      // guarded by expiring
 	closeOnce sync.Once
 	closeErr  error
 

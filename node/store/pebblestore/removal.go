@@ -20,7 +20,7 @@ type removal struct {
 	moves   int
 	bytes   int // of the request's body
 	hash    job.KeyHash
-	holds   bool // its idempotency key, which no other job has taken since
+	holds   bool // its idempotency key: another job may have taken it since, and a redrive never had it
 }
 
 // expireSome removes jobs in one step and returns how many. One that is owed again in the meantime stays, and so does one
@@ -67,9 +67,6 @@ func (s *Store) removals(ctx context.Context, held holding, over []expiredKey) (
 	return s.sift(ctx, list, readHolder)
 }
 
-// lookup is Store.get, or what stands in for it.
-type lookup func(key []byte, use func(value []byte) error) error
-
 // sift calls read for each removal and returns those whose record is there and can be read. All look-ups share one iterator, which
 // is cheapest if their keys ascend, and which shows the store as it is now: claims must be taken before.
 func (s *Store) sift(ctx context.Context, list []*removal, read func(lookup, *removal) error) ([]*removal, error) {
@@ -84,7 +81,7 @@ func (s *Store) sift(ctx context.Context, list []*removal, read func(lookup, *re
 	}
 	defer func() { _ = it.Close() }() // its errors were those of single keys
 	get := func(key []byte, use func(value []byte) error) error {
-		if it.SeekPrefixGE(key) {
+		if it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key) {
 			if value, err := it.ValueAndErr(); err == nil && use(value) == nil {
 				return nil
 			}
