@@ -180,8 +180,8 @@ func (a *Agenda) sweep(ctx context.Context) {
 	}
 }
 
-// expire removes what has expired. Nobody waits for that, so it rests between batches and leaves the processors to those for whom
-// somebody does; but not once the next sweep is due, or a busy node would keep more and more.
+// expire removes what has expired. It rests between batches to leave the processors to requests and
+// calls; but not once the next sweep is due, or a busy node would keep more and more.
 func (a *Agenda) expire(ctx context.Context) {
 	due := time.Now().Add(a.Sweep)
 	for ctx.Err() == nil {

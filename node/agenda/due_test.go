@@ -340,6 +340,34 @@ func TestSweepOfMany(t *testing.T) {
 	}
 }
 
+func TestSweepEndsEarly(t *testing.T) {
+	for name, test := range map[string]struct {
+		short int           // of a whole batch
+		stop  time.Duration // behind the first batch, which earns a rest of 3 s
+	}{
+		"with a batch that is not whole": {1, 5 * time.Second},
+		"with the agenda, in a rest":     {0, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r, batches := newRig(t), 0
+				r.onExpire = func(limit int) int {
+					batches++
+					time.Sleep(time.Second)
+					return limit - test.short
+				}
+				r.start()
+				asleep(11*time.Second + test.stop)
+				stopped := time.Now()
+				r.halt()
+				if took := time.Since(stopped); batches != 1 || took != 0 {
+					t.Errorf("%d batches, and %v to stop; want 1, and no time", batches, took)
+				}
+			})
+		})
+	}
+}
+
 // The disk is full, nothing can be ended: what has expired is removed all the same.
 func TestSweepGoesOnWhileNothingElseDoes(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -138,7 +138,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	settle = func() {} // the confirmation does
 	e.Holds.Hold(f.Job.ID)
 	e.waits.Go(func() {
-		defer e.Holds.Free(s.Job.ID)
+		defer e.Holds.Free(s.Job.ID) // not by f, which would go to the heap for every job
 		e.confirm(ctx, s, place, last)
 	})
 	return nil
