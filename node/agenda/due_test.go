@@ -331,7 +331,10 @@ func TestSweepOfMany(t *testing.T) {
 				}
 				first := time.Now().Add(10 * time.Second)
 				r.start()
-				<-done
+				select {
+				case <-done:
+				case <-time.After(time.Hour):
+				}
 				if got := time.Since(first); got != test.want {
 					t.Errorf("the sweep took %v, want %v", got, test.want)
 				}

@@ -14,7 +14,7 @@ const (
 )
 
 // after is the crowd once a sync has served so many. It fades by a sixteenth with each, and is at most four times those who
-// have come: behind a burst a lone caller waits once, and a few steady ones for about ten syncs.
+// have come: behind a burst a lone caller waits once, and after a sync that nobody has asked for not at all.
 func (c crowd) after(served int) crowd { return crowd(max(served, min(int(c)*15/16, 4*served))) }
 
 // quorum is how many are enough. It is less than all, so that a crowd does not last only because it is waited for.

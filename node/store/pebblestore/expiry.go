@@ -27,27 +27,32 @@ type sweep struct {
 
 // Expire is store.Upkeep.Expire. A job whose delivery was settled late may stand in front of the sweep: it goes with the
 // first call that finds less than its limit behind it.
-func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, error) {
+func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (removed int, err error) {
 	s.expiring.Lock()
 	defer s.expiring.Unlock()
+	defer func() {
+		if removed < limit {
+			s.swept = sweep{}
+		}
+	}()
 	if err := s.forgetLeft(ctx, now); err != nil {
 		return 0, err
 	}
 	resumed := s.swept.expired != expiredKey{}
-	removed, err := s.expireOnward(ctx, now, limit)
-	if err != nil || !resumed {
+	removed, err = s.expireOnward(ctx, now, limit)
+	if err != nil || removed == limit || !resumed {
 		return removed, err
 	}
+	s.swept.expired = expiredKey{}
 	late, err := s.expireOnward(ctx, now, limit-removed)
 	return removed + late, err
 }
 
-// expireOnward removes up to limit jobs behind s.swept, which it moves on, and back to the front when no more are over.
+// expireOnward removes up to limit jobs behind s.swept.expired, which it moves on.
 func (s *Store) expireOnward(ctx context.Context, now time.Time, limit int) (removed int, err error) {
 	for removed < limit {
 		over, err := s.expiredBehind(ctx, s.swept.expired, now, min(limit-removed, expireChunk))
 		if err != nil || len(over) == 0 {
-			s.swept = sweep{}
 			return removed, err
 		}
 		n, err := s.expireSome(ctx, over)

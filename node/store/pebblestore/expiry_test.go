@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -34,8 +35,8 @@ func (b *bookkeeper) expire(limit, want int) {
 	}
 }
 
-// expireBehind has a sweep begin when change has been handed to the committer, and before it can be read.
-func (b *bookkeeper) expireBehind(change func() error, want int) {
+// sweepDuring has a sweep begin when change has been handed to the committer, and before it can be read.
+func (b *bookkeeper) sweepDuring(change func() error, want int) {
 	var both sync.WaitGroup
 	defer both.Wait()
 	stopped := make(chan struct{})
@@ -55,7 +56,7 @@ func (b *bookkeeper) expireBehind(change func() error, want int) {
 
 func TestSweepSparesAJobThatIsBeingOwedAgain(t *testing.T) {
 	withEnded(t, 2, func(b *bookkeeper) {
-		b.expireBehind(func() error {
+		b.sweepDuring(func() error {
 			_, err := b.Owe(b.Context(), job.ID{1})
 			return err
 		}, 1)
@@ -70,7 +71,7 @@ func TestSweepSparesAKeyThatIsBeingTaken(t *testing.T) {
 		b.ok(err)
 		time.Sleep(time.Hour)
 		heir := &job.Job{ID: job.ID{2}, Request: old.Job.Request}
-		b.expireBehind(func() error {
+		b.sweepDuring(func() error {
 			_, err := b.Insert(b.Context(), heir, store.Default)
 			return err
 		}, 1)
@@ -91,6 +92,22 @@ func TestSweepGoesOnWhereItStopped(t *testing.T) {
 			b.Errorf("the sweep has begun at the front again: %v", err)
 		}
 		b.expire(1, 1)
+	})
+}
+
+func TestSweepBeginsAnewAfterAnError(t *testing.T) {
+	withEnded(t, 2, func(b *bookkeeper) {
+		b.expire(1, 1)
+		ctx, cancel := context.WithCancel(b.Context())
+		cancel()
+		if _, err := b.Expire(ctx, time.Now().Add(time.Hour), 1); err == nil {
+			b.Fatal("a call that was given up has succeeded")
+		}
+		b.end(1)
+		b.expire(1, 1)
+		if _, err := b.Get(b.Context(), job.ID{2}); err != nil {
+			b.Errorf("the sweep has gone on where it failed: %v", err)
+		}
 	})
 }
 
