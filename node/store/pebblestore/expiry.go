@@ -18,21 +18,21 @@ const (
 	forgetChunk = 1000
 )
 
-// sweep is how far calls of Expire have got that have all reached their limit. The next goes on there, because what they have
-// removed is in the way until tables are merged. The zero sweep stands at the front.
-type sweep struct {
+// sweepCursor is where Expire goes on after a call that has reached its limit, because what that has removed is in the way
+// until tables are merged. The zero cursor stands at the front.
+type sweepCursor struct {
 	expired expiredKey // the last that is done
 	left    []byte     // the first key of kindLeft that is not
 }
 
-// Expire is store.Upkeep.Expire. A job whose delivery was settled late may stand in front of the sweep: it goes with the
+// Expire is store.Upkeep.Expire. A job whose delivery was settled late may stand in front of the cursor: it goes with the
 // first call that finds less than its limit behind it.
 func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (removed int, err error) {
 	s.expiring.Lock()
 	defer s.expiring.Unlock()
 	defer func() {
 		if removed < limit {
-			s.swept = sweep{}
+			s.swept = sweepCursor{}
 		}
 	}()
 	if err := s.forgetLeft(ctx, now); err != nil {
@@ -104,7 +104,7 @@ func (s *Store) forgetLeft(ctx context.Context, now time.Time) error {
 		return err
 	}
 	defer leave()
-	end := appendDay(nil, max(0, now.UnixMilli()/dayMS-leftDays)) // a day before 1970 would sort behind all
+	end := appendDay(nil, now.UnixMilli()/dayMS-leftDays)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kindLeft}, UpperBound: end})
 	if err != nil {
 		return err

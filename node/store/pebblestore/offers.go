@@ -96,6 +96,7 @@ func appendLeft(b []byte, day int64, id job.ID) []byte {
 }
 
 func appendDay(b []byte, day int64) []byte {
+	day = max(0, day) // one before 1970 would sort behind all
 	return append(b, kindLeft, byte(day>>24), byte(day>>16), byte(day>>8), byte(day))
 }
 

@@ -78,8 +78,8 @@ type Store struct {
 	reads     *gate
 	ledger    ledger
 	reclaimer *reclaimer
-	expiring  sync.Mutex // one step claims many jobs at a time, so that its claims cannot deadlock with another's
-	swept     sweep      // guarded by expiring
+	expiring  sync.Mutex  // one step claims many jobs at a time, so that its claims cannot deadlock with another's
+	swept     sweepCursor // guarded by expiring
 	closeOnce sync.Once
 	closeErr  error
 
