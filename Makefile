@@ -108,7 +108,7 @@ e2e-chaos: build ## Inject faults into real clusters under load; no job may be l
 	.ci/valkey
 	bin/aquifer-scenario chaos $(if $(LONG),,--short)
 	$(if $(LONG),bin/aquifer-scenario chaos --durability sync)
-	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 45 --users 2)
+	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 36 --users 2)
 
 e2e-regions: build ## Fail over between three regions of real nodes; no request may be lost, and no POST executed twice.
 	.ci/valkey

@@ -18,6 +18,7 @@ import (
 type load struct {
 	rate     float64 // jobs/s
 	users    int
+	noBusy   bool   // the target rejects no job
 	target   string // base URLs
 	receiver string
 	balancer *balancer
@@ -50,7 +51,7 @@ func (l *load) run(ctx context.Context, enough <-chan struct{}) {
 		case <-time.After(time.Until(due)):
 		}
 		key := fmt.Sprintf("job-%06d", seq)
-		if seq%busyOneIn == 0 {
+		if !l.noBusy && seq%busyOneIn == 0 {
 			key += busySuffix
 		}
 		user := "user-" + strconv.Itoa(seq%l.users)

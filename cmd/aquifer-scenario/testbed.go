@@ -86,6 +86,8 @@ func newTestbed(s setup) (w *testbed, err error) {
 	w.load = load{
 		target: "http://" + at[target][0], receiver: "http://" + at[receiver][0],
 		balancer: w.balancer, http: w.http, ledger: w.ledger,
+		// Each rejection pauses its tenant, which would keep a few tenants far below the limit under test.
+		noBusy: w.sharedRPS > 0,
 	}
 	return w, nil
 }
