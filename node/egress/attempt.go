@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,12 +25,13 @@ type attempt struct {
 	transport     *http.Transport // nil when the request uses connPool
 	connRequested bool            // the request was valid, and the attempt has asked for a connection
 	conn          *conn           // nil until the request has a connection
-	tls           *tls.Conn       // wraps conn; nil for plain HTTP
+	tls           *tls.Conn       // wraps a transport's conn; nil for plain HTTP and for connPool
 	reused        bool
-	sentBase      int64 // conn.sent when the request got the connection
-	receivedBase  int64 // conn.received when the request got the connection
-	sentEarlier   bool  // this request, or one before a redirect, was already sent on another connection
-	resent        bool  // the current request has been sent a second time
+	sentBase      int64         // conn.sent when the request got the connection
+	received      *atomic.Int64 // counts the bytes that arrive on conn
+	receivedBase  int64         // received when the request got the connection
+	sentEarlier   bool          // this request, or one before a redirect, was already sent on another connection
+	resent        bool          // the current request has been sent a second time
 
 	h2               http2Stream // zero unless conn speaks HTTP/2
 	unprocessedCount int         // times that an HTTP/2 server did not process the request
@@ -43,14 +45,16 @@ func newAttempt(ctx context.Context, c *Client, r Request, u *url.URL) *attempt 
 	return a
 }
 
-// send sends the current request, through the connection pool for plain HTTP and through a transport otherwise.
+// send sends the current request, through the connection pool for HTTP/1.1 and through a transport otherwise.
 func (a *attempt) send() (*http.Response, error) {
 	a.sentEarlier = a.sentEarlier || a.conn != nil
 	a.connRequested, a.resent = false, false
 	a.clearConn()
-	if address := plainAddress(a.url); address != "" {
+	if to, ok := endpointOf(a.url); ok && !a.client.pool.usesHTTP2(to) {
 		a.transport = nil
-		return a.exchange(address)
+		if resp, err := a.exchange(to); !errors.Is(err, errUseHTTP2) {
+			return resp, err
+		}
 	}
 	a.transport = a.client.transports.forHost(a.url.Host)
 	return a.roundTrip()
@@ -67,9 +71,9 @@ func (a *attempt) allowResend() bool {
 }
 
 // setConn assigns c to the request and records its byte counters.
-func (a *attempt) setConn(c *conn, reused bool) {
-	a.conn, a.reused = c, reused
-	a.sentBase, a.receivedBase = c.sent.Load(), c.received.Load()
+func (a *attempt) setConn(c *conn, received *atomic.Int64, reused bool) {
+	a.conn, a.received, a.reused = c, received, reused
+	a.sentBase, a.receivedBase = c.sent.Load(), received.Load()
 }
 
 // clearConn detaches the attempt from its connection.
@@ -83,7 +87,7 @@ func (a *attempt) clearConn() {
 func (a *attempt) wrote() bool { return a.conn != nil && a.conn.sent.Load() > a.sentBase }
 
 // receivedAny reports whether any bytes arrived on the connection since the request got it.
-func (a *attempt) receivedAny() bool { return a.conn != nil && a.conn.received.Load() > a.receivedBase }
+func (a *attempt) receivedAny() bool { return a.conn != nil && a.received.Load() > a.receivedBase }
 
 func (a *attempt) isHTTP2() bool {
 	return a.tls != nil && a.tls.ConnectionState().NegotiatedProtocol == "h2"
@@ -154,7 +158,8 @@ func (a *attempt) evictIfDead(cause Cause) {
 		return
 	}
 	if a.transport == nil {
-		a.client.pool.evictHost(plainAddress(a.url))
+		to, _ := endpointOf(a.url)
+		a.client.pool.evictHost(to)
 	} else {
 		a.client.transports.evictHost(a.url.Host, a.transport)
 	}

@@ -5,11 +5,11 @@
 // Client resends it only if its method is safe (RFC 9110, 9.2.1). A request that the target certainly did not read is resent
 // with its whole body. Every failure is an *Error with a Cause.
 //
-// A request takes one of two paths. https URLs and unusual http URLs go through net/http's Transport, which provides TLS and
-// HTTP/2. All other plain HTTP/1.1 requests use this package's own connection pool, where the caller's goroutine writes the
-// request and reads the response. That costs about a third as much, because the Transport spends most of its time passing
-// requests and responses between goroutines. Both paths parse responses with http.ReadResponse, except that the pool has a
-// fast path for simple headers. The same tests cover both paths.
+// A request takes one of two paths. HTTP/1.1, with or without TLS, uses this package's own connection pool, where the caller's
+// goroutine writes the request and reads the response. That costs about a third as much as net/http's Transport, which spends
+// most of its time passing requests and responses between goroutines. The Transport serves hosts with unusual names, and hosts
+// that choose HTTP/2 in the pool's TLS handshake; it takes over that first connection. Both paths parse responses with
+// http.ReadResponse, except that the pool has a fast path for simple headers. The same tests cover both paths.
 //
 // The package does not retry failed attempts or limit rates, and has no notion of jobs. Only the request's deadline and its
 // context limit how long a response may take.
@@ -55,7 +55,7 @@ type Config struct {
 	// HopAllowed reports whether a redirect to host may be followed. If not, Do returns the redirect response. A nil
 	// HopAllowed allows every host that the guard allows.
 	HopAllowed func(host string) bool
-	// Context is an optional optimization: the context that most requests use. For plain HTTP the client watches it once
+	// Context is an optional optimization: the context that most requests use. For HTTP/1.1 the client watches it once
 	// instead of once per request. Canceling it does not affect requests that use another context.
 	Context context.Context
 	// MaxIdleConns limits the idle connections in each of the client's pools. The default and the maximum are 1024.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"sync/atomic"
 	"time"
 )
@@ -19,6 +20,7 @@ type conn struct {
 	received      atomic.Int64 // bytes read
 	lastRead      atomic.Int64 // time of the last read that returned data, in ns since created
 	readFailed    atomic.Bool  // a read failed with an error other than EOF
+	readsPaused   atomic.Bool  // Read reports a timeout without reading; see persistConn.drained
 	usesSharedCtx atomic.Bool  // close the connection when Config.Context ends
 	streams       atomic.Int64 // HTTP/2 streams started so far
 	openStreams   atomic.Int64 // HTTP/2 streams that are open
@@ -26,6 +28,9 @@ type conn struct {
 
 // Read counts the bytes received and records read errors.
 func (c *conn) Read(p []byte) (int, error) {
+	if c.readsPaused.Load() {
+		return 0, os.ErrDeadlineExceeded
+	}
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.received.Add(int64(n))

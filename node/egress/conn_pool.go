@@ -3,18 +3,22 @@ package egress
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/net/http2"
 )
 
-// connPool is the connection pool for plain HTTP/1.1. It reuses the most recently used connection first, so that surplus
+// connPool is the connection pool for HTTP/1.1. It reuses the most recently used connection first, so that surplus
 // connections reach the idle timeout and are closed.
 //
 // mu guards the fields below it. No blocking call is made while it is held.
 type connPool struct {
 	dialer         *dialer
+	tls            *tls.Config
 	maxHeaderBytes int64     // size limit of a response header
 	maxIdle        int       // limit on idle connections across all hosts
 	readers        sync.Pool // of *bufio.Reader, so that idle connections hold no buffer
@@ -22,16 +26,17 @@ type connPool struct {
 	encoders encoderPool
 
 	mu         sync.Mutex
-	hosts      map[string]*hostConns
+	hosts      map[endpoint]*hostConns
 	idleCount  int // idle connections across all hosts
 	sweepTimer *time.Timer
 	closed     bool
 }
 
-// hostConns holds the idle connections to one host:port.
+// hostConns holds the idle connections to one endpoint.
 type hostConns struct {
-	idle      []*persistConn // longest idle first
-	evictedAt time.Time      // when evictHost last closed them
+	idle        []*persistConn // longest idle first
+	evictedAt   time.Time      // when evictHost last closed them
+	http2UsedAt time.Time      // time of the last request, if the host chose HTTP/2; otherwise zero
 }
 
 // sweepInterval is how often the pool closes idle connections that have timed out or that the peer has closed.
@@ -39,43 +44,62 @@ const sweepInterval = 15 * time.Second
 
 func newConnPool(cfg Config, d *dialer) *connPool {
 	return &connPool{
-		dialer: d, maxHeaderBytes: cfg.ResponseHeaderBytes, maxIdle: cfg.MaxIdleConns, hosts: make(map[string]*hostConns),
+		dialer: d, tls: poolTLSConfig(cfg.TLS), maxHeaderBytes: cfg.ResponseHeaderBytes, maxIdle: cfg.MaxIdleConns,
+		hosts:   make(map[endpoint]*hostConns),
 		readers: sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBufferBytes) }},
 	}
 }
 
-// get returns a connection to address with the attempt's deadline set. It reuses an idle connection, which may still prove
+// get returns a connection to an endpoint with the attempt's deadline set. It reuses an idle connection, which may still prove
 // stale, or dials a new one.
-func (p *connPool) get(a *attempt, address string) (_ *persistConn, reused bool, err error) {
+func (p *connPool) get(a *attempt, to endpoint) (_ *persistConn, reused bool, err error) {
 	if err := a.abortErr(); err != nil {
 		return nil, false, err
 	}
-	for pc := p.take(address); pc != nil; pc = p.take(address) {
+	for pc := p.take(to); pc != nil; pc = p.take(to) {
 		if pc.activate(a.deadline) {
 			return pc, true, nil
 		}
 		_ = pc.Close()
 	}
+	pc, err := p.open(a, to)
+	return pc, false, err
+}
+
+// open dials an endpoint. If the host chooses HTTP/2, open passes the connection to the host's transport and returns
+// errUseHTTP2.
+func (p *connPool) open(a *attempt, to endpoint) (*persistConn, error) {
 	ctx := a.Context
 	if !a.deadline.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, a.deadline)
 		defer cancel()
 	}
-	c, err := p.dialer.dial(ctx, "tcp", address)
+	c, err := p.dialer.dial(ctx, "tcp", to.address)
 	if err != nil {
-		return nil, false, err
+		return nil, err
+	}
+	var secure *tls.Conn
+	if to.secure {
+		if secure, err = p.handshake(ctx, c, to.address); err != nil {
+			return nil, err
+		}
+		if secure.ConnectionState().NegotiatedProtocol == http2.NextProtoTLS {
+			adoptHTTP2(a.client.transports.forHost(a.url.Host), a.url.Host, secure)
+			p.markHTTP2(to)
+			return nil, errUseHTTP2
+		}
 	}
 	if err := c.SetDeadline(a.deadline); err != nil {
-		return nil, false, errors.Join(err, c.Close())
+		return nil, errors.Join(err, c.Close())
 	}
-	return newPersistConn(c, address), false, nil
+	return newPersistConn(c, secure, to), nil
 }
 
-func (p *connPool) take(address string) *persistConn {
+func (p *connPool) take(to endpoint) *persistConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h := p.hosts[address]
+	h := p.hosts[to]
 	if h == nil || len(h.idle) == 0 {
 		return nil
 	}
@@ -102,7 +126,7 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 	if p.closed {
 		return pc
 	}
-	h := p.hostEntry(pc.address)
+	h := p.hostEntry(pc.to)
 	if len(h.idle) == maxIdleConnsPerHost {
 		return pc
 	}
@@ -114,12 +138,12 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 	return surplus
 }
 
-// hostEntry returns the entry for address, creating it if needed, and schedules a sweep. The caller must hold p.mu.
-func (p *connPool) hostEntry(address string) *hostConns {
-	h := p.hosts[address]
+// hostEntry returns the entry for an endpoint, creating it if needed, and schedules a sweep. The caller must hold p.mu.
+func (p *connPool) hostEntry(to endpoint) *hostConns {
+	h := p.hosts[to]
 	if h == nil {
 		h = new(hostConns)
-		p.hosts[address] = h
+		p.hosts[to] = h
 	}
 	if p.sweepTimer == nil {
 		p.sweepTimer = time.AfterFunc(sweepInterval, p.sweep)
@@ -143,7 +167,7 @@ func (p *connPool) evictOne() *persistConn {
 // remove closes a connection and removes it from the pool if it is idle.
 func (p *connPool) remove(pc *persistConn) {
 	p.mu.Lock()
-	if h := p.hosts[pc.address]; h != nil {
+	if h := p.hosts[pc.to]; h != nil {
 		before := len(h.idle)
 		h.idle = slices.DeleteFunc(h.idle, func(other *persistConn) bool { return other == pc })
 		p.idleCount -= before - len(h.idle)
@@ -152,14 +176,14 @@ func (p *connPool) remove(pc *persistConn) {
 	_ = pc.Close()
 }
 
-// evictHost closes the idle connections to address after one connection to it went silent, because the others are probably
+// evictHost closes the idle connections to an endpoint after one connection to it went silent, because the others are probably
 // dead too. It acts at most once per evictionInterval, so that a merely slow target does not lose its connections
 // repeatedly.
-func (p *connPool) evictHost(address string) {
+func (p *connPool) evictHost(to endpoint) {
 	now := time.Now()
 	var toClose []*persistConn
 	p.mu.Lock()
-	if h := p.hosts[address]; h != nil && len(h.idle) > 0 && now.Sub(h.evictedAt) >= evictionInterval {
+	if h := p.hosts[to]; h != nil && len(h.idle) > 0 && now.Sub(h.evictedAt) >= evictionInterval {
 		toClose, h.idle, h.evictedAt = h.idle, nil, now
 		p.idleCount -= len(toClose)
 		p.dialer.metrics.evictions.Inc()
@@ -169,12 +193,12 @@ func (p *connPool) evictHost(address string) {
 }
 
 // sweep closes connections that have been idle too long or that the peer has closed. It deletes the entries of hosts that
-// have no connections left.
+// are no longer in use.
 func (p *connPool) sweep() {
 	now := time.Now()
 	var toClose []*persistConn
 	p.mu.Lock()
-	for address, h := range p.hosts {
+	for to, h := range p.hosts {
 		h.idle = slices.DeleteFunc(h.idle, func(pc *persistConn) bool {
 			old := pc.sinceLastRead() >= idleConnTimeout || pc.stale()
 			if old {
@@ -182,8 +206,8 @@ func (p *connPool) sweep() {
 			}
 			return old
 		})
-		if len(h.idle) == 0 && now.Sub(h.evictedAt) >= evictionInterval {
-			delete(p.hosts, address)
+		if len(h.idle) == 0 && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout {
+			delete(p.hosts, to)
 		}
 	}
 	p.idleCount -= len(toClose)

@@ -89,7 +89,9 @@ func TestTrailingDataPreventsReuse(t *testing.T) {
 		"head with a body":        {"HEAD", okResponse},
 		"chunks and bytes beyond": {"POST", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\nx"},
 	} {
-		t.Run(name, func(t *testing.T) { testReuse(t, path{}, tt.method, tt.response, false) })
+		t.Run(name, func(t *testing.T) {
+			eachPoolPath(t, func(t *testing.T, p path) { testReuse(t, p, tt.method, tt.response, false) })
+		})
 	}
 }
 
@@ -125,16 +127,18 @@ func TestStaleConnectionIsNotUsed(t *testing.T) {
 		"speaks":  func(c *connection) { c.say("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\npoison") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, size := range []int{7, largeBody} {
-				testStale(t, end, strings.Repeat("x", size))
-			}
+			eachPoolPath(t, func(t *testing.T, p path) {
+				for _, size := range []int{7, largeBody} {
+					testStale(t, p, end, strings.Repeat("x", size))
+				}
+			})
 		})
 	}
 }
 
-func testStale(t *testing.T, end func(c *connection), payload string) {
+func testStale(t *testing.T, p path, end func(c *connection), payload string) {
 	idle, done := make(chan struct{}), make(chan struct{})
-	url, conns := path{}.keepAliveServer(t, func(n int, c *connection) {
+	url, conns := p.keepAliveServer(t, func(n int, c *connection) {
 		c.say(okResponse)
 		if n == 1 {
 			<-idle
@@ -142,7 +146,7 @@ func testStale(t *testing.T, end func(c *connection), payload string) {
 			close(done)
 		}
 	})
-	c := client(t, Config{})
+	c := p.to(t, Config{})
 	for n := range 2 {
 		if status, body, err := fetch(t.Context(), c, request("POST", url, payload)); status != 200 || body != "ok" {
 			t.Fatalf("request %d of %d bytes: %d %q, %v", n, len(payload), status, body, err)
@@ -265,7 +269,7 @@ func TestPoolIsBounded(t *testing.T) {
 	}})
 	open := func(address string, n int) (list []*persistConn) {
 		for range n {
-			l, reused, err := c.pool.get(&attempt{Context: t.Context(), client: c}, address)
+			l, reused, err := c.pool.get(&attempt{Context: t.Context(), client: c}, endpoint{address: address})
 			if err != nil || reused {
 				t.Fatalf("reused %v, %v", reused, err)
 			}
@@ -276,7 +280,7 @@ func TestPoolIsBounded(t *testing.T) {
 	idle := func(address string) int {
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
-		if h := c.pool.hosts[address]; h != nil {
+		if h := c.pool.hosts[endpoint{address: address}]; h != nil {
 			return len(h.idle)
 		}
 		return 0
@@ -288,7 +292,7 @@ func TestPoolIsBounded(t *testing.T) {
 	if n := idle("a:80"); n != maxIdleConnsPerHost {
 		t.Errorf("%d connections to one host are kept", n)
 	}
-	if l, reused, err := c.pool.get(&attempt{Context: t.Context(), client: c}, "a:80"); l != first[maxIdleConnsPerHost-1] || !reused {
+	if l, reused, err := c.pool.get(&attempt{Context: t.Context(), client: c}, endpoint{address: "a:80"}); l != first[maxIdleConnsPerHost-1] || !reused {
 		t.Errorf("the pool did not reuse the most recent connection first: %v, %v", reused, err)
 	}
 	for _, address := range []string{"b:80", "c:80", "d:80", "e:80"} {
@@ -326,7 +330,7 @@ func TestMaxIdleConns(t *testing.T) {
 		}})
 		var list []*persistConn
 		for n := range maxIdleConns + 10 {
-			l, _, err := c.pool.get(&attempt{Context: t.Context(), client: c}, string(rune('a'+n%8))+":80")
+			l, _, err := c.pool.get(&attempt{Context: t.Context(), client: c}, endpoint{address: string(rune('a'+n%8)) + ":80"})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -32,9 +32,9 @@ type exchange struct {
 // exchange sends the request on a pooled connection. If a reused connection fails before any response byte arrives, the
 // target is assumed to have closed it while it was idle. The request is then resent on another connection: always if nothing
 // was written, otherwise once if its method is safe.
-func (a *attempt) exchange(address string) (*http.Response, error) {
+func (a *attempt) exchange(to endpoint) (*http.Response, error) {
 	for {
-		resp, err := a.exchangeOnce(address)
+		resp, err := a.exchangeOnce(to)
 		switch {
 		case err == nil:
 			return resp, nil
@@ -47,7 +47,7 @@ func (a *attempt) exchange(address string) (*http.Response, error) {
 	}
 }
 
-func (a *attempt) exchangeOnce(address string) (*http.Response, error) {
+func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 	pool := a.client.pool
 	enc := pool.encoders.get()
 	if err := enc.write(&a.request, a.url); err != nil {
@@ -55,12 +55,12 @@ func (a *attempt) exchangeOnce(address string) (*http.Response, error) {
 		return nil, err
 	}
 	a.connRequested = true
-	pc, reused, err := pool.get(a, address)
+	pc, reused, err := pool.get(a, to)
 	if err != nil {
 		enc.free()
 		return nil, err
 	}
-	a.setConn(pc.conn, reused)
+	a.setConn(pc.conn, &pc.responseBytes, reused)
 	e := &exchange{attempt: a, pool: pool, conn: pc, in: pool.readers.Get().(*bufio.Reader), trace: httptrace.ContextClientTrace(a.Context)}
 	if e.trace != nil && e.trace.GotConn != nil {
 		e.trace.GotConn(httptrace.GotConnInfo{Conn: pc.conn, Reused: reused})
@@ -173,7 +173,7 @@ func (e *exchange) Close() error {
 // closes the connection and waits for the upload goroutine, if there is one.
 func (e *exchange) finish(complete bool) {
 	notCanceled := e.unwatchCancel()
-	keep := complete && e.reusable && notCanceled && e.in.Buffered() == 0 && e.uploadSucceeded()
+	keep := complete && e.reusable && notCanceled && e.in.Buffered() == 0 && e.uploadSucceeded() && e.conn.drained()
 	e.pool.readers.Put(e.in)
 	if keep {
 		e.pool.put(e.conn)

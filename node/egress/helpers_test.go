@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"testing"
@@ -21,19 +22,53 @@ func client(t testing.TB, cfg Config) *Client { return path{}.to(t, cfg) }
 
 // path selects the connection pool or net/http's transport.
 type path struct {
-	server, client *tls.Config // nil for plain HTTP through the pool
+	server, client *tls.Config      // nil for plain HTTP
+	downgraded     *downgradedHosts // nil unless the requests go through the transport
 }
 
-// eachPath runs a test on both paths.
+// downgradedHosts makes its clients treat its hosts as hosts that chose HTTP/2 earlier. The transport then serves them, although
+// they speak HTTP/1.1.
+type downgradedHosts struct {
+	mu      sync.Mutex
+	clients []*Client
+	hosts   []string
+}
+
+func (d *downgradedHosts) add(clients []*Client, hosts []string) {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clients, d.hosts = append(d.clients, clients...), append(d.hosts, hosts...)
+	for _, c := range d.clients {
+		for _, host := range d.hosts {
+			to, _ := endpointOf(&url.URL{Scheme: "https", Host: host})
+			c.pool.markHTTP2(to)
+		}
+	}
+}
+
+// eachPath runs a test through the pool and through the transport.
 func eachPath(t *testing.T, test func(t *testing.T, p path)) {
+	eachPoolPath(t, test)
+	t.Run("transport", func(t *testing.T) {
+		p := securePath(t)
+		p.downgraded = new(downgradedHosts)
+		test(t, p)
+	})
+}
+
+// eachPoolPath runs a test through the pool, with and without TLS.
+func eachPoolPath(t *testing.T, test func(t *testing.T, p path)) {
 	t.Run("pool", func(t *testing.T) { test(t, path{}) })
-	t.Run("transport", func(t *testing.T) { test(t, securePath(t)) })
+	t.Run("pool with TLS", func(t *testing.T) { test(t, securePath(t)) })
 }
 
 func securePath(t testing.TB) path {
 	server, client := certificate(t, "target.test")
 	server.NextProtos = nil // HTTP/1.1
-	return path{server, client}
+	return path{server: server, client: client}
 }
 
 // to returns a client for the path, which is closed at the end of the test.
@@ -47,6 +82,7 @@ func (p path) to(t testing.TB, cfg Config) *Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
+	p.downgraded.add([]*Client{c}, nil)
 	return c
 }
 
@@ -55,6 +91,7 @@ func (p path) url(host string) string {
 	if p.server == nil {
 		return "http://" + host
 	}
+	p.downgraded.add(nil, []string{host})
 	return "https://" + host
 }
 

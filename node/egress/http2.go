@@ -1,6 +1,7 @@
 package egress
 
 import (
+	"crypto/tls"
 	"errors"
 	"net/http"
 	"sync/atomic"
@@ -31,6 +32,17 @@ func enableHTTP2(t *http.Transport, resets *atomic.Int64) {
 			resets.Add(1)
 		}
 	}
+}
+
+// adoptHTTP2 adds an established HTTP/2 connection to a transport, as the transport does with the connections that it dials.
+// The transport closes the connection if it already has one to the host.
+func adoptHTTP2(t *http.Transport, host string, c *tls.Conn) {
+	adopt, ok := t.TLSNextProto[http2.NextProtoTLS]
+	if !ok {
+		_ = c.Close() // the transport dials its own connection
+		return
+	}
+	adopt(host, c) // after a failure too, the transport dials its own connection
 }
 
 // http2Stream is an attempt's share of an HTTP/2 connection.

@@ -21,8 +21,9 @@ import (
 //
 // mu guards what dial and the test share.
 type memHost struct {
-	accepted chan net.Conn
-	done     chan struct{}
+	accepted  chan net.Conn
+	done      chan struct{}
+	onlyHTTP1 bool // do not offer HTTP/2 with TLS
 
 	mu    sync.Mutex
 	pipes []*memPipe
@@ -93,6 +94,10 @@ func (h *memHost) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 // serve serves HTTP on the host, over TLS and HTTP/2 if cfg is given; the returned function ends it.
 func (h *memHost) serve(handler http.HandlerFunc, cfg *tls.Config) (stop func()) {
 	srv := &http.Server{Handler: handler, TLSConfig: cfg.Clone(), ErrorLog: log.New(io.Discard, "", 0)}
+	if h.onlyHTTP1 {
+		srv.Protocols = new(http.Protocols)
+		srv.Protocols.SetHTTP1(true)
+	}
 	var running sync.WaitGroup
 	running.Go(func() {
 		if cfg != nil {

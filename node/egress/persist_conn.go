@@ -1,26 +1,36 @@
 package egress
 
 import (
+	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
-// persistConn is a reusable connection for plain HTTP/1.1. One exchange at a time owns it. While it is idle, connPool owns
-// it.
+// persistConn is a reusable connection for HTTP/1.1. One exchange at a time owns it. While it is idle, connPool owns it.
 type persistConn struct {
 	*conn
-	address      string
-	headerBudget int64 // bytes that may still be read for the response header
+	secure        *tls.Conn     // the TLS layer over conn; nil for plain HTTP
+	stream        io.ReadWriter // carries the HTTP messages: secure if there is one, otherwise conn
+	to            endpoint
+	responseBytes atomic.Int64 // bytes read from stream; unlike conn.received, this excludes TLS alerts and session tickets
+	headerBudget  int64        // bytes that may still be read for the response header
 
 	closeFunc func()       // closes the connection
 	socket    *socket      // nil if the connection has no file descriptor
 	watcher   *idleWatcher // watches the idle connection if socket is nil
+	probeBuf  [1]byte
 }
 
-func newPersistConn(c *conn, address string) *persistConn {
-	return &persistConn{conn: c, address: address, socket: newSocket(c.Conn), closeFunc: func() { _ = c.Close() }}
+func newPersistConn(c *conn, secure *tls.Conn, to endpoint) *persistConn {
+	pc := &persistConn{conn: c, secure: secure, stream: c, to: to, socket: newSocket(c.Conn), closeFunc: func() { _ = c.Close() }}
+	if secure != nil {
+		pc.stream = secure
+	}
+	return pc
 }
 
 // Read reads from the connection and fails once headerBudget is used up.
@@ -31,10 +41,14 @@ func (pc *persistConn) Read(p []byte) (int, error) {
 	if int64(len(p)) > pc.headerBudget {
 		p = p[:pc.headerBudget]
 	}
-	n, err := pc.conn.Read(p)
+	n, err := pc.stream.Read(p)
 	pc.headerBudget -= int64(n)
+	pc.responseBytes.Add(int64(n))
 	return n, err
 }
+
+// Write writes to the connection, through TLS if the connection has it.
+func (pc *persistConn) Write(p []byte) (int, error) { return pc.stream.Write(p) }
 
 // errStale means that the peer closed an idle connection or sent unsolicited data on it. The connection must not be used,
 // because that data could be mistaken for the next response.
@@ -43,7 +57,11 @@ var errStale = errors.New("the idle connection was closed or received unsolicite
 // writeReused writes a request on a connection that was idle. If the connection is stale, it writes nothing and returns
 // errStale. It calls written as soon as the request buffer can be reused, which may be long before the response arrives.
 func (pc *persistConn) writeReused(request []byte, written func()) error {
-	if pc.socket != nil {
+	switch {
+	case pc.secure != nil && !pc.healthy():
+		written()
+		return errStale
+	case pc.secure == nil && pc.socket != nil:
 		size := len(request)
 		pc.sent.Add(int64(size)) // count before writing, as conn.Write does
 		n, err := pc.socket.writeAndWait(request, written)

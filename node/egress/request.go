@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -130,24 +129,4 @@ func isSafeMethod(method string) bool {
 	default:
 		return false
 	}
-}
-
-// plainAddress returns the lower-case host:port of a plain HTTP URL. It returns "" if the request must go through the
-// transport instead: the URL is not plain HTTP, or its host has unusual characters.
-func plainAddress(u *url.URL) string {
-	if u.Scheme != "http" || u.Opaque != "" {
-		return ""
-	}
-	for i := range len(u.Host) {
-		switch c := u.Host[i]; {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
-		case c == '.', c == '-', c == '_', c == ':', c == '[', c == ']':
-		default:
-			return ""
-		}
-	}
-	if u.Port() == "" {
-		return net.JoinHostPort(strings.ToLower(u.Hostname()), "80")
-	}
-	return strings.ToLower(u.Host)
 }

@@ -183,7 +183,7 @@ func TestInterruptedUploadLeaksNothing(t *testing.T) {
 func TestConcurrentRequestsGetTheirOwnResponses(t *testing.T) {
 	eachPath(t, func(t *testing.T, p path) {
 		unasked := ""
-		if p.server == nil { // the transport may be too late to notice
+		if p.downgraded == nil { // the transport may be too late to notice
 			unasked = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\npoison"
 		}
 		url := p.serve(t, func(c *connection) {
