@@ -24,6 +24,7 @@ upstreams:
   api.example.com: {rps: 20, max_concurrent: 8}
   search.example.com: {rps: 20, max_concurrent: 4}
   billing.example.com: {rps: 5, max_concurrent: 2}
+  llm.example.com: {rps: 20, max_concurrent: 8, cost_per_minute: 2}
 webhooks: {rps: 100, max_concurrent: 8}
 `
 

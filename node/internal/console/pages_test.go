@@ -102,6 +102,13 @@ func TestAPoolWithoutMembersHasNoPace(t *testing.T) {
 	p.see("running", "0.01/s")
 }
 
+func TestACostBudgetMakesTheTimeToDrainALowerBound(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.submit(100, client.Submission{UserID: "ada", URL: "http://llm.example.com/"})
+	openConsole(n, "").inspect("cost-budget", "#/targets", "20/s", "cost 2/min", "or longer")
+}
+
 func TestPagesOfAFleet(t *testing.T) {
 	t.Parallel()
 	const secret = "AQUIFER_PEER_SECRET=a secret of the peers"

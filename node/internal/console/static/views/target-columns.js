@@ -2,7 +2,7 @@
 
 import { apiURL } from "../api.js";
 import { badge, empty, link, muted, note } from "../components.js";
-import { count, duration, plural, rate } from "../format.js";
+import { compact, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 
 export const targetKey = (target) => target.target ?? target.host;
@@ -10,7 +10,7 @@ export const targetKey = (target) => target.target ?? target.host;
 export const targetColumns = [
   { label: "Target", kind: "wide", cell: (t) => link(href("jobs", { target: t.host }), targetKey(t)) },
   { label: "State", kind: "short", cell: (t) => [badge(state(t)), note(t.breaker.reason?.replaceAll("_", " "))] },
-  { label: "Pace", kind: "number", cell: (t) => [rate(t.rps.effective), note(paceSource(t))] },
+  { label: "Pace", kind: "number", cell: (t) => [rate(t.rps.effective), note(paceSource(t)), ...otherLimits(t).map(note)] },
   { label: "In flight", kind: "number", cell: (t) => [count(t.in_flight), muted(` of ${count(t.max_concurrent.effective)}`)] },
   { label: "Backlog", kind: "number", cell: (t) => [count(t.backlog), t.backlog > 0 && note(plural(t.active_queues, "queue"))] },
   { label: "Time to drain", kind: "number", cell: timeToDrain },
@@ -32,11 +32,16 @@ function paceSource({ target, rps, ordered, shared }) {
   return shared?.nodes ? `shared by ${plural(shared.nodes, "node")}` : "configured";
 }
 
-/** The backlog divided by the pace. The result is only a lower bound while the concurrency limit holds jobs back. */
+/** Names the limits that can keep a target below its pace, apart from concurrency. */
+function otherLimits({ cost_budget: budget, delayed_keys: delayedKeys }) {
+  return [budget && `cost ${compact(budget.per_minute)}/min`, delayedKeys && `${plural(delayedKeys, "key")} at a learned limit`].filter(Boolean);
+}
+
+/** The backlog divided by the pace. The result is only a lower bound while another limit holds jobs back. */
 function timeToDrain(target) {
   if (target.backlog === 0 || target.state === "paused" || target.rps.effective === 0) return muted("–");
-  const saturated = target.in_flight >= target.max_concurrent.effective;
-  return [duration(Math.max(target.backlog / target.rps.effective, 1) * 1000), saturated && note("or longer")];
+  const heldBack = target.in_flight >= target.max_concurrent.effective || otherLimits(target).length > 0;
+  return [duration(Math.max(target.backlog / target.rps.effective, 1) * 1000), heldBack && note("or longer")];
 }
 
 export function noTargets() {
