@@ -18,6 +18,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/pilot"
 )
 
+const defaultPilotTenants = 4
+
 // pilotCommand compares a burst that is sent directly with the same burst through a temporary node.
 type pilotCommand struct {
 	URL      nonEmpty `name:"url" group:"The request:" help:"Backend to load (default: a simulated inference server)." placeholder:"URL"`
@@ -27,7 +29,7 @@ type pilotCommand struct {
 	BodyFile string   `group:"The request:" xor:"body" help:"File with the body of the request; - is standard input." placeholder:"PATH"`
 
 	Requests int           `group:"The bursts:" default:"200" help:"Requests in each of the two bursts, at most 2000."`
-	Tenants  int           `group:"The bursts:" default:"4" help:"Tenants, at most 10. The first sends about three quarters of the requests."`
+	Tenants  *int          `group:"The bursts:" placeholder:"4" help:"Tenants, at most 10; by default 4, or one per request if that is fewer. The first sends about three quarters of the requests."`
 	Retries  int           `group:"The bursts:" default:"2" help:"Retries of the client in both bursts, at most 20."`
 	Timeout  time.Duration `group:"The bursts:" default:"2m" help:"Time limit of a request with all its retries."`
 	Pause    time.Duration `group:"The bursts:" default:"10s" help:"Time for the backend to recover between the bursts."`
@@ -87,9 +89,13 @@ func (c *pilotCommand) plan(stdin io.Reader) (pilot.Plan, error) {
 	if c.Body != "" || c.BodyFile != "" || c.URL == "" {
 		method = http.MethodPost
 	}
+	tenants := max(1, min(defaultPilotTenants, c.Requests))
+	if c.Tenants != nil {
+		tenants = *c.Tenants
+	}
 	plan := pilot.Plan{
 		URL: string(c.URL), Method: strings.ToUpper(cmp.Or(string(c.Method), method)), Header: header, Body: body,
-		Requests: c.Requests, Tenants: c.Tenants, Retries: c.Retries, Timeout: c.Timeout, Pause: c.Pause,
+		Requests: c.Requests, Tenants: tenants, Retries: c.Retries, Timeout: c.Timeout, Pause: c.Pause,
 		Limits: pilot.Limits{RPS: c.RPS, MaxConcurrent: c.MaxConcurrent},
 	}
 	return plan, plan.Validate()
