@@ -15,12 +15,13 @@ type conn struct {
 	net.Conn
 	dialer  *dialer
 	created time.Time
+	// nonBlocking is set while the owner of a persistConn probes it. Read then reports a timeout instead of waiting.
+	nonBlocking *socket
 
 	sent          atomic.Int64 // bytes written, or being written
 	received      atomic.Int64 // bytes read
 	lastRead      atomic.Int64 // time of the last read that returned data, in ns since created
-	readFailed    atomic.Bool  // a read failed with an error other than EOF
-	readsPaused   atomic.Bool  // Read reports a timeout without reading; see persistConn.drained
+	readFailed    atomic.Bool  // a read failed with an error other than EOF or a timeout
 	usesSharedCtx atomic.Bool  // close the connection when Config.Context ends
 	streams       atomic.Int64 // HTTP/2 streams started so far
 	openStreams   atomic.Int64 // HTTP/2 streams that are open
@@ -28,15 +29,15 @@ type conn struct {
 
 // Read counts the bytes received and records read errors.
 func (c *conn) Read(p []byte) (int, error) {
-	if c.readsPaused.Load() {
-		return 0, os.ErrDeadlineExceeded
+	if c.nonBlocking != nil {
+		return c.nonBlocking.readNow(p)
 	}
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.received.Add(int64(n))
 		c.lastRead.Store(int64(time.Since(c.created)))
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.readFailed.Store(true)
 	}
 	return n, err

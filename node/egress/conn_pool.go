@@ -5,11 +5,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/net/http2"
 )
 
 // connPool is the connection pool for HTTP/1.1. It reuses the most recently used connection first, so that surplus
@@ -35,8 +34,14 @@ type connPool struct {
 // hostConns holds the idle connections to one endpoint.
 type hostConns struct {
 	idle        []*persistConn // longest idle first
+	waiters     []waiter       // oldest first
 	evictedAt   time.Time      // when evictHost last closed them
 	http2UsedAt time.Time      // time of the last request, if the host chose HTTP/2; otherwise zero
+}
+
+// unused reports whether the pool may forget the host.
+func (h *hostConns) unused(now time.Time) bool {
+	return len(h.idle) == 0 && len(h.waiters) == 0 && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout
 }
 
 // sweepInterval is how often the pool closes idle connections that have timed out or that the peer has closed.
@@ -51,49 +56,47 @@ func newConnPool(cfg Config, d *dialer) *connPool {
 }
 
 // get returns a connection to an endpoint with the attempt's deadline set. It reuses an idle connection, which may still prove
-// stale, or dials a new one.
+// stale, or dials a new one. The error is errUseHTTP2 if the host chooses HTTP/2.
 func (p *connPool) get(a *attempt, to endpoint) (_ *persistConn, reused bool, err error) {
-	if err := a.abortErr(); err != nil {
-		return nil, false, err
-	}
-	for pc := p.take(to); pc != nil; pc = p.take(to) {
-		if pc.activate(a.deadline) {
-			return pc, true, nil
+	for {
+		if err := a.abortErr(); err != nil {
+			return nil, false, err
 		}
-		_ = pc.Close()
+		g := grant{conn: p.take(to), idle: true}
+		if g.conn == nil {
+			g = p.open(a, to)
+		}
+		switch {
+		case g.err != nil:
+			return nil, false, g.err
+		case !g.idle:
+			if err := g.conn.SetDeadline(a.deadline); err != nil {
+				return nil, false, errors.Join(err, g.conn.Close())
+			}
+			return g.conn, false, nil
+		case g.conn.activate(a.deadline):
+			return g.conn, true, nil
+		}
+		_ = g.conn.Close()
 	}
-	pc, err := p.open(a, to)
-	return pc, false, err
 }
 
-// open dials an endpoint. If the host chooses HTTP/2, open passes the connection to the host's transport and returns
-// errUseHTTP2.
-func (p *connPool) open(a *attempt, to endpoint) (*persistConn, error) {
+// open gets a connection for a request that found none idle.
+func (p *connPool) open(a *attempt, to endpoint) grant {
 	ctx := a.Context
 	if !a.deadline.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, a.deadline)
 		defer cancel()
 	}
+	if to.secure {
+		return p.awaitTLS(ctx, a, to)
+	}
 	c, err := p.dialer.dial(ctx, "tcp", to.address)
 	if err != nil {
-		return nil, err
+		return grant{err: err}
 	}
-	var secure *tls.Conn
-	if to.secure {
-		if secure, err = p.handshake(ctx, c, to.address); err != nil {
-			return nil, err
-		}
-		if secure.ConnectionState().NegotiatedProtocol == http2.NextProtoTLS {
-			adoptHTTP2(a.client.transports.forHost(a.url.Host), a.url.Host, secure)
-			p.markHTTP2(to)
-			return nil, errUseHTTP2
-		}
-	}
-	if err := c.SetDeadline(a.deadline); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return newPersistConn(c, secure, to), nil
+	return grant{conn: newPersistConn(c, nil, to)}
 }
 
 func (p *connPool) take(to endpoint) *persistConn {
@@ -103,6 +106,11 @@ func (p *connPool) take(to endpoint) *persistConn {
 	if h == nil || len(h.idle) == 0 {
 		return nil
 	}
+	return p.popIdle(h)
+}
+
+// popIdle removes the most recently used of a host's idle connections. The caller must hold p.mu.
+func (p *connPool) popIdle(h *hostConns) *persistConn {
 	last := len(h.idle) - 1
 	pc := h.idle[last]
 	h.idle[last] = nil
@@ -114,12 +122,18 @@ func (p *connPool) take(to endpoint) *persistConn {
 // put returns a connection to the pool. If the pool is full, it closes this or another idle connection.
 func (p *connPool) put(pc *persistConn) {
 	pc.markIdle(p)
+	p.release(pc)
+}
+
+// release is put for a connection that is already marked as idle.
+func (p *connPool) release(pc *persistConn) {
 	if surplus := p.addIdle(pc); surplus != nil {
-		_ = surplus.Close()
+		surplus.shutdown()
 	}
 }
 
-// addIdle adds a connection to the pool. It returns a connection that the caller must close, or nil.
+// addIdle gives a connection to the oldest waiter, or adds it to the pool. It returns a connection that the caller must
+// close, or nil.
 func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,6 +141,11 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 		return pc
 	}
 	h := p.hostEntry(pc.to)
+	if len(h.waiters) > 0 {
+		h.waiters[0] <- grant{conn: pc, idle: true}
+		h.waiters = slices.Delete(h.waiters, 0, 1)
+		return nil
+	}
 	if len(h.idle) == maxIdleConnsPerHost {
 		return pc
 	}
@@ -206,7 +225,7 @@ func (p *connPool) sweep() {
 			}
 			return old
 		})
-		if len(h.idle) == 0 && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout {
+		if h.unused(now) {
 			delete(p.hosts, to)
 		}
 	}
@@ -215,7 +234,9 @@ func (p *connPool) sweep() {
 		p.sweepTimer = time.AfterFunc(sweepInterval, p.sweep)
 	}
 	p.mu.Unlock()
-	closeAll(toClose)
+	for _, pc := range toClose {
+		pc.shutdown()
+	}
 }
 
 // close closes all idle connections. Connections that are returned later are closed too.
@@ -225,6 +246,7 @@ func (p *connPool) close() {
 	p.closed = true
 	for _, h := range p.hosts {
 		toClose = append(toClose, h.idle...)
+		h.resolveAll(net.ErrClosed)
 	}
 	clear(p.hosts)
 	p.idleCount = 0

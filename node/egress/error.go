@@ -115,7 +115,7 @@ var (
 	textsCompression = []string{"connection error: COMPRESSION_ERROR"}
 	textsProtocol    = []string{"connection error: PROTOCOL_ERROR"}
 	textsRejected    = []string{"http2: Transport received GOAWAY from server"}
-	textsReset       = []string{"http2: client connection lost", "stream error: "}
+	textsReset       = []string{"http2: client connection lost", "http2: client connection force closed", "stream error: "}
 	textsClosed      = []string{"server closed idle connection", "http2: server sent GOAWAY and closed", "http2: client conn "}
 	textsTruncated   = []string{"unexpected EOF reading trailer"}
 )

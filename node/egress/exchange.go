@@ -173,10 +173,14 @@ func (e *exchange) Close() error {
 // closes the connection and waits for the upload goroutine, if there is one.
 func (e *exchange) finish(complete bool) {
 	notCanceled := e.unwatchCancel()
-	keep := complete && e.reusable && notCanceled && e.in.Buffered() == 0 && e.uploadSucceeded() && e.conn.drained()
+	keep := complete && e.reusable && notCanceled && e.in.Buffered() == 0 && e.uploadSucceeded()
 	e.pool.readers.Put(e.in)
 	if keep {
 		e.pool.put(e.conn)
+		return
+	}
+	if complete && e.upload == nil {
+		e.conn.shutdown()
 		return
 	}
 	_ = e.conn.Close()

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -106,6 +108,43 @@ func http2Server(t *testing.T, handle http.HandlerFunc) (*Client, string) {
 	srv.StartTLS()
 	t.Cleanup(srv.Close)
 	return client(t, Config{TLS: srv.Client().Transport.(*http.Transport).TLSClientConfig}), srv.URL
+}
+
+// halfBrokenConn fails every write once broken is set. Reads continue to block.
+type halfBrokenConn struct {
+	net.Conn
+	broken *atomic.Bool
+}
+
+func (c halfBrokenConn) Write(p []byte) (int, error) {
+	if c.broken.Load() {
+		return 0, io.ErrClosedPipe
+	}
+	return c.Conn.Write(p)
+}
+
+func TestFailedWriteResetsTheOtherStreamsOfAConnection(t *testing.T) {
+	serverTLS, clientTLS := certificate(t, "h2.test")
+	synctest.Test(t, func(t *testing.T) {
+		host := newMemHost()
+		defer host.serve(respondWith("ok"), serverTLS)()
+		var broken atomic.Bool
+		c := client(t, Config{TLS: clientTLS, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			conn, err := host.dial(ctx)
+			return halfBrokenConn{conn, &broken}, err
+		}})
+		bystander := make(chan error)
+		go func() {
+			_, err := attemptWithin(t, c, time.Second, "https://h2.test/slow")
+			bystander <- err
+		}()
+		synctest.Wait()
+		broken.Store(true)
+		_, _ = attemptWithin(t, c, time.Second, "https://h2.test/")
+		if e := failure(t, <-bystander); e.Cause != Reset || !e.Sent {
+			t.Errorf("cause %v, sent %v: %v", e.Cause, e.Sent, e)
+		}
+	})
 }
 
 func TestMegabytesOfHTTP2HeaderFieldsAreTooLarge(t *testing.T) {

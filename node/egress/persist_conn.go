@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"sync/atomic"
 	"time"
@@ -44,6 +43,9 @@ func (pc *persistConn) Read(p []byte) (int, error) {
 	n, err := pc.stream.Read(p)
 	pc.headerBudget -= int64(n)
 	pc.responseBytes.Add(int64(n))
+	if errors.Is(err, io.ErrUnexpectedEOF) { // part of a TLS record arrived, so a response had begun
+		pc.responseBytes.Add(1)
+	}
 	return n, err
 }
 
@@ -82,7 +84,7 @@ func (pc *persistConn) markIdle(pool *connPool) {
 	if pc.socket == nil {
 		_ = pc.SetReadDeadline(time.Time{})
 		pc.watcher = &idleWatcher{done: make(chan struct{})}
-		go pc.watcher.run(pc.Conn, func() { pool.remove(pc) })
+		go pc.watcher.run(pc.stream, func() { pool.remove(pc) })
 	}
 }
 
@@ -96,7 +98,16 @@ func (pc *persistConn) activate(deadline time.Time) bool {
 }
 
 // healthy reports whether the connection shows no sign of being stale.
-func (pc *persistConn) healthy() bool { return pc.socket == nil || pc.socket.healthy() }
+func (pc *persistConn) healthy() bool {
+	switch {
+	case pc.socket == nil:
+		return true
+	case pc.secure != nil:
+		return pc.healthyTLS()
+	default:
+		return pc.socket.healthy()
+	}
+}
 
 // stale reports whether an idle connection is unusable. It first clears the read deadline, which may have passed. It returns
 // false for a connection without a socket, which its watcher closes instead.
@@ -111,7 +122,7 @@ type idleWatcher struct {
 	healthy bool // nothing arrived before stop; valid once done is closed
 }
 
-func (w *idleWatcher) run(c net.Conn, onStale func()) {
+func (w *idleWatcher) run(c io.Reader, onStale func()) {
 	n, err := c.Read(make([]byte, 1))
 	w.healthy = n == 0 && errors.Is(err, os.ErrDeadlineExceeded)
 	close(w.done)

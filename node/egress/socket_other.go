@@ -11,4 +11,6 @@ func newSocket(net.Conn) *socket { return nil }
 
 func (*socket) healthy() bool { return false }
 
+func (*socket) readNow([]byte) (int, error) { return 0, errStale }
+
 func (*socket) writeAndWait([]byte, func()) (int, error) { return 0, errStale }

@@ -4,6 +4,7 @@ package egress
 
 import (
 	"errors"
+	"io"
 	"net"
 	"os"
 	"syscall"
@@ -73,6 +74,23 @@ func wouldBlock(err error) bool {
 func (s *socket) healthy() bool {
 	_, err := s.writeAndWait(nil, nil)
 	return err == nil
+}
+
+// readNow reads what has arrived. It returns os.ErrDeadlineExceeded if nothing has.
+func (s *socket) readNow(p []byte) (n int, err error) {
+	if rawErr := s.raw.Control(func(fd uintptr) { n, err = syscall.Read(int(fd), p) }); rawErr != nil {
+		return 0, rawErr
+	}
+	switch {
+	case wouldBlock(err):
+		return 0, os.ErrDeadlineExceeded
+	case err != nil:
+		return 0, os.NewSyscallError("read", err)
+	case n == 0:
+		return 0, io.EOF
+	default:
+		return n, nil
+	}
 }
 
 // writeAndWait writes a request and returns the number of bytes written. After a complete write it calls done and waits

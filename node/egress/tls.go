@@ -6,23 +6,30 @@ import (
 	"errors"
 	"net"
 	"os"
-	"time"
+	"slices"
 
 	"golang.org/x/net/http2"
 )
 
-// errUseHTTP2 means that the host chose HTTP/2, so the request must go through a transport. Nothing has been sent.
-var errUseHTTP2 = errors.New("the host uses HTTP/2")
-
 // poolTLSConfig returns the TLS configuration of the connection pool. It offers both protocols, so that the host chooses.
 func poolTLSConfig(base *tls.Config) *tls.Config {
+	const http1 = "http/1.1"
 	cfg := tlsConfig(base)
-	cfg.NextProtos = []string{http2.NextProtoTLS, "http/1.1"}
+	if !slices.Contains(cfg.NextProtos, http2.NextProtoTLS) {
+		cfg.NextProtos = slices.Concat([]string{http2.NextProtoTLS}, cfg.NextProtos)
+	}
+	if !slices.Contains(cfg.NextProtos, http1) {
+		cfg.NextProtos = slices.Concat(cfg.NextProtos, []string{http1})
+	}
 	return cfg
 }
 
-// handshake starts TLS on a new connection to address. It closes the connection if the handshake fails.
-func (p *connPool) handshake(ctx context.Context, c *conn, address string) (*tls.Conn, error) {
+// dialTLS connects to address and completes the TLS handshake.
+func (p *connPool) dialTLS(ctx context.Context, address string) (*conn, *tls.Conn, error) {
+	c, err := p.dialer.dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, nil, err
+	}
 	cfg := p.tls
 	if cfg.ServerName == "" {
 		cfg = cfg.Clone()
@@ -36,44 +43,26 @@ func (p *connPool) handshake(ctx context.Context, c *conn, address string) (*tls
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = &net.OpError{Op: "TLS handshake", Net: "tcp", Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
 		}
-		return nil, err
+		return nil, nil, err
 	}
-	return secure, nil
+	return c, secure, nil
 }
 
-// markHTTP2 records that a host chose HTTP/2.
-func (p *connPool) markHTTP2(to endpoint) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.closed {
-		p.hostEntry(to).http2UsedAt = time.Now()
-	}
-}
-
-// usesHTTP2 reports whether a host has chosen HTTP/2. The pool remembers the choice until the host has had no request for
-// idleConnTimeout, which is also when the transport closes the host's connections.
-func (p *connPool) usesHTTP2(to endpoint) bool {
-	if !to.secure {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	h := p.hosts[to]
-	if h == nil || h.http2UsedAt.IsZero() {
-		return false
-	}
-	h.http2UsedAt = time.Now()
-	return true
-}
-
-// drained reports whether the TLS layer holds neither data nor a close from the peer. The TLS layer reads ahead, so a check of
-// the socket cannot find either.
-func (pc *persistConn) drained() bool {
-	if pc.secure == nil {
-		return true
-	}
-	pc.readsPaused.Store(true)
-	defer pc.readsPaused.Store(false)
+// healthyTLS reports whether an idle TLS connection with a socket is open and has no complete record of data to read. It reads
+// through the TLS layer, because that layer may have read ahead, and because a session ticket on the socket is harmless.
+func (pc *persistConn) healthyTLS() bool {
+	pc.nonBlocking = pc.socket
 	n, err := pc.secure.Read(pc.probeBuf[:])
+	pc.nonBlocking = nil
 	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// shutdown closes a connection that has nothing left to write. With TLS, it first sends close_notify (RFC 8446, 6.1). A connection
+// without a socket has no buffer for that alert, so sending it could block.
+func (pc *persistConn) shutdown() {
+	if pc.secure != nil && pc.socket != nil {
+		_ = pc.secure.Close()
+		return
+	}
+	_ = pc.Close()
 }

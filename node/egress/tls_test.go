@@ -3,8 +3,10 @@ package egress
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -88,6 +90,46 @@ func TestOneHandshakeServesAllRequestsOfEitherProtocol(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestResponseCutInsideATLSRecordIsTruncated(t *testing.T) {
+	p := securePath(t)
+	url := rawServer(t, func(raw *connection) {
+		corked := &corkedConn{Conn: raw.Conn}
+		c := newConnection(tls.Server(corked, p.server), raw.n)
+		_, _ = c.next()
+		corked.cork = true
+		c.say(okResponse)
+		_, _ = raw.Write(corked.held[:len(corked.held)/2])
+	})
+	_, _, err := fetch(t.Context(), p.to(t, Config{}), request("POST", strings.Replace(url, "http:", "https:", 1), "x"))
+	if e := failure(t, err); e.Cause != Truncated || !e.Sent {
+		t.Errorf("cause %v, sent %v: %v", e.Cause, e.Sent, e)
+	}
+}
+
+func TestOrderlyCloseSendsCloseNotify(t *testing.T) {
+	p := securePath(t)
+	afterResponse := make(chan int64, 1)
+	url := p.serve(t, func(c *connection) {
+		_, _ = c.next()
+		c.say("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok")
+		n, _ := io.Copy(io.Discard, c.under())
+		afterResponse <- n
+	})
+	if _, _, err := fetch(t.Context(), p.to(t, Config{}), request("POST", url, "x")); err != nil {
+		t.Fatal(err)
+	}
+	if <-afterResponse == 0 {
+		t.Error("the client closed the connection without an alert")
+	}
+}
+
+func TestConfiguredProtocolsAreOffered(t *testing.T) {
+	got := poolTLSConfig(&tls.Config{NextProtos: []string{"custom"}}).NextProtos
+	if want := []string{"h2", "custom", "http/1.1"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
