@@ -141,7 +141,7 @@ func TestFailedWriteResetsTheOtherStreamsOfAConnection(t *testing.T) {
 		synctest.Wait()
 		broken.Store(true)
 		_, _ = attemptWithin(t, c, time.Second, "https://h2.test/")
-		if e := failure(t, <-bystander); e.Cause != Reset || !e.Sent {
+		if e := failure(t, <-bystander); e.Cause != Reset || !e.Sent || !errorContains(e, textsReset) {
 			t.Errorf("cause %v, sent %v: %v", e.Cause, e.Sent, e)
 		}
 	})
