@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"sync/atomic"
 	"time"
 )
 
@@ -26,12 +25,12 @@ type attempt struct {
 	connRequested bool            // the request was valid, and the attempt has asked for a connection
 	conn          *conn           // nil until the request has a connection
 	tls           *tls.Conn       // wraps a transport's conn; nil for plain HTTP and for connPool
+	pooled        *persistConn    // wraps conn if the request uses connPool
 	reused        bool
-	sentBase      int64         // conn.sent when the request got the connection
-	received      *atomic.Int64 // counts the bytes that arrive on conn
-	receivedBase  int64         // received when the request got the connection
-	sentEarlier   bool          // this request, or one before a redirect, was already sent on another connection
-	resent        bool          // the current request has been sent a second time
+	sentBase      int64 // conn.sent when the request got the connection
+	receivedBase  int64 // conn.received when the request got the connection
+	sentEarlier   bool  // this request, or one before a redirect, was already sent on another connection
+	resent        bool  // the current request has been sent a second time
 
 	h2               http2Stream // zero unless conn speaks HTTP/2
 	unprocessedCount int         // times that an HTTP/2 server did not process the request
@@ -71,23 +70,29 @@ func (a *attempt) allowResend() bool {
 }
 
 // setConn assigns c to the request and records its byte counters.
-func (a *attempt) setConn(c *conn, received *atomic.Int64, reused bool) {
-	a.conn, a.received, a.reused = c, received, reused
-	a.sentBase, a.receivedBase = c.sent.Load(), received.Load()
+func (a *attempt) setConn(c *conn, reused bool) {
+	a.conn, a.reused = c, reused
+	a.sentBase, a.receivedBase = c.sent.Load(), c.received.Load()
 }
 
 // clearConn detaches the attempt from its connection.
 func (a *attempt) clearConn() {
 	a.closeStream()
-	a.conn, a.tls, a.reused = nil, nil, false
+	a.conn, a.tls, a.pooled, a.reused = nil, nil, nil, false
 }
 
 // wrote reports whether any bytes were sent on the connection since the request got it. On a shared HTTP/2 connection the
 // bytes may belong to another request.
 func (a *attempt) wrote() bool { return a.conn != nil && a.conn.sent.Load() > a.sentBase }
 
-// receivedAny reports whether any bytes arrived on the connection since the request got it.
-func (a *attempt) receivedAny() bool { return a.conn != nil && a.received.Load() > a.receivedBase }
+// receivedAny reports whether a response may have begun since the request got its connection. A transport exposes only the
+// bytes on the wire, which include TLS alerts.
+func (a *attempt) receivedAny() bool {
+	if a.pooled != nil {
+		return a.pooled.responseBegun
+	}
+	return a.conn != nil && a.conn.received.Load() > a.receivedBase
+}
 
 func (a *attempt) isHTTP2() bool {
 	return a.tls != nil && a.tls.ConnectionState().NegotiatedProtocol == "h2"
@@ -157,9 +162,8 @@ func (a *attempt) evictIfDead(cause Cause) {
 	if cause != Timeout || !shared || a.conn.sinceLastRead() < min(deadConnSilence, time.Since(a.start)) {
 		return
 	}
-	if a.transport == nil {
-		to, _ := endpointOf(a.url)
-		a.client.pool.evictHost(to)
+	if a.pooled != nil {
+		a.client.pool.evictHost(a.pooled.to)
 	} else {
 		a.client.transports.evictHost(a.url.Host, a.transport)
 	}

@@ -31,7 +31,7 @@ type connPool struct {
 	closed     bool
 }
 
-// hostConns holds the idle connections to one endpoint.
+// hostConns holds the idle connections to one endpoint, and the requests that wait for a connection.
 type hostConns struct {
 	idle        []*persistConn // longest idle first
 	waiters     []waiter       // oldest first
@@ -81,7 +81,8 @@ func (p *connPool) get(a *attempt, to endpoint) (_ *persistConn, reused bool, er
 	}
 }
 
-// open gets a connection for a request that found none idle.
+// open gets a connection for a request that found none idle. A plain request does not wait for another request's connection,
+// because the host's kernel completes a TCP handshake even while the server accepts no more connections.
 func (p *connPool) open(a *attempt, to endpoint) grant {
 	ctx := a.Context
 	if !a.deadline.IsZero() {
@@ -122,11 +123,6 @@ func (p *connPool) popIdle(h *hostConns) *persistConn {
 // put returns a connection to the pool. If the pool is full, it closes this or another idle connection.
 func (p *connPool) put(pc *persistConn) {
 	pc.markIdle(p)
-	p.release(pc)
-}
-
-// release is put for a connection that is already marked as idle.
-func (p *connPool) release(pc *persistConn) {
 	if surplus := p.addIdle(pc); surplus != nil {
 		surplus.shutdown()
 	}

@@ -38,11 +38,12 @@ func (p *connPool) awaitTLS(ctx context.Context, a *attempt, to endpoint) grant 
 	case <-ctx.Done():
 	}
 	p.resolve(to, w, grant{})
-	if g := <-w; g.conn != nil {
-		if !g.idle {
-			g.conn.markIdle(p)
-		}
-		p.release(g.conn)
+	switch g := <-w; { // a connection may have been granted just as ctx ended
+	case g.conn == nil:
+	case !g.idle || g.conn.activate(time.Time{}):
+		p.put(g.conn)
+	default:
+		_ = g.conn.Close()
 	}
 	return grant{err: ctx.Err()}
 }

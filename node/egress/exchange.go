@@ -60,7 +60,8 @@ func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 		enc.free()
 		return nil, err
 	}
-	a.setConn(pc.conn, &pc.responseBytes, reused)
+	a.setConn(pc.conn, reused)
+	a.pooled, pc.responseBegun = pc, false
 	e := &exchange{attempt: a, pool: pool, conn: pc, in: pool.readers.Get().(*bufio.Reader), trace: httptrace.ContextClientTrace(a.Context)}
 	if e.trace != nil && e.trace.GotConn != nil {
 		e.trace.GotConn(httptrace.GotConnInfo{Conn: pc.conn, Reused: reused})

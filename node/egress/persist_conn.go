@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"sync/atomic"
 	"time"
 )
 
@@ -15,8 +14,8 @@ type persistConn struct {
 	secure        *tls.Conn     // the TLS layer over conn; nil for plain HTTP
 	stream        io.ReadWriter // carries the HTTP messages: secure if there is one, otherwise conn
 	to            endpoint
-	responseBytes atomic.Int64 // bytes read from stream; unlike conn.received, this excludes TLS alerts and session tickets
-	headerBudget  int64        // bytes that may still be read for the response header
+	responseBegun bool  // part of the current response has arrived; TLS alerts and session tickets do not count
+	headerBudget  int64 // bytes that may still be read for the response header
 
 	closeFunc func()       // closes the connection
 	socket    *socket      // nil if the connection has no file descriptor
@@ -42,9 +41,8 @@ func (pc *persistConn) Read(p []byte) (int, error) {
 	}
 	n, err := pc.stream.Read(p)
 	pc.headerBudget -= int64(n)
-	pc.responseBytes.Add(int64(n))
-	if errors.Is(err, io.ErrUnexpectedEOF) { // part of a TLS record arrived, so a response had begun
-		pc.responseBytes.Add(1)
+	if n > 0 || errors.Is(err, io.ErrUnexpectedEOF) { // TLS returns no data from a record that was cut
+		pc.responseBegun = true
 	}
 	return n, err
 }

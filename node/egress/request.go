@@ -6,7 +6,6 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -99,21 +98,14 @@ func checkField(name, value string) error {
 // header validates the fields and converts them to an http.Header.
 func (r *Request) header() (http.Header, error) {
 	const agent = "User-Agent"
-	if r.Header == nil {
-		return http.Header{agent: {""}}, nil
-	}
-	const usualFields = 24 // a job's request has about 20 fields of the node's own
-	h, values := make(http.Header, usualFields), make([]string, 0, usualFields)
-	for name, value := range r.Header {
-		if err := checkField(name, value); err != nil {
-			return nil, err
+	h := make(http.Header)
+	if r.Header != nil {
+		for name, value := range r.Header {
+			if err := checkField(name, value); err != nil {
+				return nil, err
+			}
+			h[name] = append(h[name], value)
 		}
-		if earlier, ok := h[name]; ok {
-			h[name] = append(earlier, value)
-			continue
-		}
-		values = append(values, value)
-		h[name] = slices.Clip(values[len(values)-1:])
 	}
 	if _, ok := h[agent]; !ok {
 		h[agent] = []string{""} // otherwise the transport adds its own User-Agent

@@ -81,7 +81,7 @@ func (t *tripContext) gotConn(info httptrace.GotConnInfo) {
 		a.tls, under = secure, secure.NetConn()
 	}
 	if c, ok := under.(*conn); ok {
-		a.setConn(c, &c.received, info.Reused)
+		a.setConn(c, info.Reused)
 		if a.isHTTP2() {
 			a.openStream(c)
 		}
