@@ -61,7 +61,7 @@ func TestPilotRejectsBeforeSending(t *testing.T) {
 }
 
 func TestPilotNeedsAnExplicitYes(t *testing.T) {
-	for reply, want := range map[string]bool{"y\n": true, "YES\n": true, "\n": false, "no\n": false, "": false} {
+	for reply, want := range map[string]bool{"y\n": true, "\tYES\n": true, "\n": false, "no\n": false, "": false} {
 		var prompt strings.Builder
 		err := confirmLoad(&process{stdin: strings.NewReader(reply), stderr: &prompt}, pilot.Plan{URL: "https://backend.invalid/x"}, true)
 		if (err == nil) != want || !strings.Contains(prompt.String(), "to https://backend.invalid.") {

@@ -34,7 +34,7 @@ function paceSource({ target, rps, ordered, shared }) {
 
 /** Names the limits that can keep a target below its pace, apart from concurrency. */
 function otherLimits({ cost_budget: budget, delayed_keys: delayedKeys }) {
-  return [budget && `cost ${compact(budget.per_minute)}/min`, delayedKeys && `${plural(delayedKeys, "key")} at a learned limit`].filter(Boolean);
+  return [budget && `cost ${compact(budget.per_minute)}/min`, delayedKeys && `${plural(delayedKeys, "API key")} delayed`].filter(Boolean);
 }
 
 /** The backlog divided by the pace. The result is only a lower bound while another limit holds jobs back. */
