@@ -117,6 +117,20 @@ func TestTokensAreChargedAsTheResponseReports(t *testing.T) {
 	}
 }
 
+func TestReadingAnObjectWithUsageIsFree(t *testing.T) {
+	t.Parallel()
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Reply(nodetest.Status(http.StatusOK).Body(`{"usage":{"input_tokens":5000000,"output_tokens":1000000}}`))
+		for _, call := range [][2]string{{"GET", "/v1/batches/b"}, {"POST", "/v1/batches/b/cancel"}, {"GET", "/v1/responses/r"}} {
+			s.ended(s.submit(func(sub *client.Submission) { sub.Method, sub.URL = call[0], s.target.URL(call[1]) }))
+		}
+		all := s.target.Requests()
+		if took := all[2].At.Sub(all[0].At); took > time.Second {
+			t.Errorf("three free calls took %v", took)
+		}
+	}, metered(pace.Metering{CostPerMinute: 6000, LLMTokens: true}))
+}
+
 func TestLearnedLimitDelaysOnlyItsAPIKey(t *testing.T) {
 	t.Parallel()
 	key := func(user, value string) func(*client.Submission) {

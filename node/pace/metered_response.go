@@ -20,7 +20,7 @@ func (t *Target[T]) Learn(s Slot[T], status int, h http.Header, now time.Time) (
 	}
 	c.key.speedUp(&c.ticket, m, t.budget.settings.RPS, now)
 	t.wakeKey(c.key)
-	return m.LLMTokens || c.price.InputTokens > 0 && c.key.countsTokens()
+	return c.price.InputTokens > 0 && (m.LLMTokens || c.key.countsTokens())
 }
 
 // Settle corrects the cost of a metered dispatch that has ended. Call it once, before Done or Budget.Done. It does nothing for a

@@ -10,7 +10,7 @@ import (
 type Price struct {
 	// Cost is the cost that the client stated, or 0.
 	Cost float64
-	// InputTokens is the estimated size of the prompt. It is 0 if the request is not one to a language model.
+	// InputTokens is the estimated size of the prompt. It is 0 if the request does not use the token limit.
 	InputTokens float64
 	// MaxOutputTokens is the most that the model may generate, or 0 if the request sets no limit.
 	MaxOutputTokens float64

@@ -16,7 +16,7 @@ import (
 
 // priceOf returns the price of a request.
 func priceOf(r *job.Request) *pace.Price {
-	e := llm.Estimate(r.Body)
+	e := llm.Estimate(r.Method, r.URL, r.Body)
 	return &pace.Price{
 		Cost: r.Cost, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput, User: r.UserID,
 		// Providers limit each model separately, so the key hashes the API key with the model in place of the user.

@@ -1,16 +1,17 @@
 // Package llm counts the tokens of requests to language models. Estimate predicts them from a request, and UsageReader finds
-// the real numbers in a response. Both understand the formats of OpenAI and Anthropic, and neither changes a byte.
+// the real numbers in a response. Both understand the formats of OpenAI, Anthropic and Gemini, and neither changes a byte.
 package llm
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"strconv"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// Request is what the body of a request says about its tokens.
+// Request is what a request says about its tokens.
 type Request struct {
 	Model string
 	// Input is the estimated size of the prompt.
@@ -27,20 +28,43 @@ const (
 	maxOutput = 200_000
 )
 
-// Estimate inspects the body of a request. It returns the zero Request if the body is not a JSON object.
-func Estimate(body []byte) Request {
+// Estimate inspects a request. It returns the zero Request if the request does not use the provider's token limit, whatever
+// usage its response reports. For every other request, Input is at least 1.
+func Estimate(method, url string, body []byte) Request {
+	model, usesTokens := endpoint(method, url)
+	if !usesTokens {
+		return Request{}
+	}
+	r, ok := estimateJSON(body)
+	if !ok { // such as audio in a form; only the response can tell its tokens
+		r = Request{Model: formModel(body), Input: 1, MaxOutput: 1}
+	}
+	r.Model = cmp.Or(model, r.Model)
+	return r
+}
+
+// formModel returns the field "model" of a multipart form, or "".
+func formModel(body []byte) string {
+	_, part, _ := bytes.Cut(body, []byte(`form-data; name="model"`))
+	_, value, _ := bytes.Cut(part[:min(len(part), 512)], []byte("\r\n\r\n"))
+	model, _, _ := bytes.Cut(value, []byte("\r\n"))
+	return string(model)
+}
+
+// estimateJSON returns false if the body is not a JSON object.
+func estimateJSON(body []byte) (Request, bool) {
 	dec := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	if dec.PeekKind() != '{' {
-		return Request{}
+		return Request{}, false
 	}
 	e := estimator{choices: 1}
 	for {
 		if err := e.step(dec); err != nil {
-			return Request{}
+			return Request{}, false
 		}
 		if dec.StackDepth() == 0 {
 			e.Input, e.MaxOutput = max(math.Ceil(e.Input), 1), min(e.MaxOutput*e.choices, maxOutput)
-			return e.Request
+			return e.Request, true
 		}
 	}
 }
@@ -50,6 +74,7 @@ type estimator struct {
 	Request
 	choices float64 // how many completions the request asks for
 	name    []byte  // the latest member name, with its quotes
+	config  bool    // inside Gemini's generationConfig
 }
 
 // step consumes one JSON token.
@@ -66,10 +91,12 @@ func (e *estimator) step(dec *jsontext.Decoder) error {
 	switch parent, read := dec.StackIndex(depth); {
 	case parent == '{' && read%2 == 1:
 		e.name = append(e.name[:0], v...)
-		if depth > 1 { // the names in tool definitions are part of the prompt
+		if depth == 1 {
+			e.config = string(v) == `"generationConfig"` || string(v) == `"generation_config"`
+		} else if depth > 2 || !e.config { // the names in tool definitions are part of the prompt
 			e.Input++
 		}
-	case depth == 1 && e.parameter(v):
+	case (depth == 1 || depth == 2 && e.config) && e.parameter(v):
 	case v.Kind() == '0': // a prompt may be a list of token numbers
 		e.Input++
 	case e.isAttachment(v):
@@ -80,7 +107,7 @@ func (e *estimator) step(dec *jsontext.Decoder) error {
 	return nil
 }
 
-// parameter stores a top-level value that is not part of the prompt, and reports whether v was such a value.
+// parameter stores a value that is not part of the prompt, and reports whether v was such a value.
 func (e *estimator) parameter(v jsontext.Value) bool {
 	if v.Kind() == '"' {
 		isModel := string(e.name) == `"model"`
@@ -91,15 +118,15 @@ func (e *estimator) parameter(v jsontext.Value) bool {
 	}
 	n, _ := strconv.ParseFloat(string(v), 64) // infinite if it is out of range
 	switch string(e.name) {
-	case `"max_tokens"`, `"max_completion_tokens"`, `"max_output_tokens"`:
+	case `"max_tokens"`, `"max_completion_tokens"`, `"max_output_tokens"`, `"maxOutputTokens"`:
 		e.MaxOutput = max(e.MaxOutput, n)
-	case `"n"`:
+	case `"n"`, `"candidateCount"`, `"candidate_count"`:
 		e.choices = min(max(n, 1), maxOutput)
 	}
 	return true
 }
 
-// isAttachment reports whether a string is a data URL (OpenAI) or the base64 of a content block (Anthropic).
+// isAttachment reports whether a string is a data URL (OpenAI) or the base64 of a content block (Anthropic, Gemini).
 func (e *estimator) isAttachment(v jsontext.Value) bool {
 	if len(v) <= attachmentTokens*bytesPerToken {
 		return false

@@ -11,6 +11,8 @@ import (
 	"testing/iotest"
 )
 
+const chatURL = "https://api.test/v1/chat/completions"
+
 func TestEstimate(t *testing.T) {
 	text, blob := strings.Repeat("word ", 80), strings.Repeat("QUJD", 50_000)
 	for _, c := range []struct {
@@ -27,13 +29,49 @@ func TestEstimate(t *testing.T) {
 		{"text document", `{"messages":[{"data":"` + strings.Repeat(text, 20) + `"}]}`, Request{"", 2001, 0}},
 		{"huge limit", `{"max_tokens":1e999}`, Request{"", 1, maxOutput}},
 		{"negative limit", `{"max_tokens":-1,"n":null}`, Request{"", 1, 0}},
-		{"empty", ``, Request{}},
-		{"form", `a=1&b=2`, Request{}},
-		{"array", `["a"]`, Request{}},
-		{"cut off", `{"model":"m","input":"a`, Request{}},
+		{"Gemini", `{"generationConfig":{"maxOutputTokens":40,"candidateCount":2},"contents":[{"text":"` + text + `"}]}`, Request{"", 101, 80}},
+		{"Gemini in snake case", `{"generation_config":{"max_output_tokens":40},"tools":{"maxOutputTokens":900}}`, Request{"", 2, 40}},
+		{"Gemini image", `{"contents":[{"inlineData":{"data":"` + blob + `"}}]}`, Request{"", 1002, 0}},
+		{"empty", ``, Request{"", 1, 1}},
+		{"form", "--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nm\r\n--b--", Request{"m", 1, 1}},
+		{"array", `["a"]`, Request{"", 1, 1}},
+		{"cut off", `{"model":"m","input":"a`, Request{"", 1, 1}},
 	} {
-		if got := Estimate([]byte(c.body)); got != c.want {
+		if got := Estimate("POST", chatURL, []byte(c.body)); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestCallsThatDoNotRunAModelUseNoTokens(t *testing.T) {
+	for call := range strings.SplitSeq(`GET /v1/batches/b, GET /v1/responses/r, GET /v1/chat/completions, GET /v1/models, DELETE /v1/responses/r,
+		PATCH /v1beta/cachedContents/c, POST /v1/batches, POST /v1/batches/b/cancel, POST /v1/responses/r/cancel, POST /v1/chat/completions/c,
+		POST /v1/responses/input_tokens, POST /v1/files, POST /v1/uploads/u/parts, POST /v1/fine_tuning/jobs, POST /v1/threads/t/messages,
+		POST /v1/threads/t/runs/r, POST /v1/vector_stores/v/search, POST /v1/conversations/c/items, POST /v1/messages/batches,
+		POST /v1/messages/count_tokens?beta=true, POST /v1/sessions/s, POST /v1beta/models/g:countTokens, POST /v1beta/cachedContents,
+		POST /v1beta/models/g:batchGenerateContent, POST /v1beta/batches/b:cancel, POST /upload/v1beta/files, POST /v1beta/files:register,
+		POST /v1/publishers/anthropic/models/count-tokens:rawPredict, POST /gateway/acme/openai/batches/, POST /tokenize`, ",") {
+		method, path, _ := strings.Cut(strings.TrimSpace(call), " ")
+		if got := Estimate(method, "https://api.test"+path, []byte(`{"model":"m","input":"text"}`)); got != (Request{}) {
+			t.Errorf("%s %s: got %+v", method, path, got)
+		}
+	}
+}
+
+func TestCallsThatRunAModelUseItsTokens(t *testing.T) {
+	for path, model := range map[string]string{
+		"/v1/responses": "m", "/v1/responses/compact": "m", "/v1/embeddings": "m", "/v1/messages?beta=true": "m", "/v1/threads/t/runs": "m",
+		"/v1/completions/": "m", "": "m", "/infer": "m", "/api/generate": "m", "/agents/files/v1/chat/completions": "m",
+		"/v1/chat/completions?next=/cancel": "m",
+
+		"/v1beta/models/flash:generateContent":                                     "flash",
+		"/v1beta/models/flash:streamGenerateContent?alt=sse":                       "flash",
+		"/v1/projects/p/locations/l/publishers/anthropic/models/opus@1:rawPredict": "opus@1",
+		"/openai/deployments/prod/chat/completions?api-version=1":                  "prod",
+		"/model/nova-v1:0/converse":                                                "nova-v1:0",
+	} {
+		if got := Estimate("POST", "https://api.test"+path, []byte(`{"model":"m","input":"text"}`)); got != (Request{model, 1, 0}) {
+			t.Errorf("%s: got %+v, want the model %s", path, got, model)
 		}
 	}
 }
@@ -53,6 +91,10 @@ var responses = []struct {
 	{"Anthropic stream", `data: {"type":"message_start","message":{"usage":{"input_tokens":25,"output_tokens":1}}}` + "\n\n" +
 		`data: {"type":"message_delta","usage":{"output_tokens":9}}` + "\n\n" +
 		`data: {"type":"message_delta","usage":{"input_tokens":null,"output_tokens":15}}`, Usage{25, 15}, true},
+	{"Gemini stream", `data: {"usageMetadata": {"promptTokenCount": 6,"totalTokenCount": 6}}` + "\r\n\r\n" +
+		`data: {"usageMetadata": {"promptTokenCount": 6,"candidatesTokenCount": 4,"thoughtsTokenCount": 30}}`, Usage{6, 34}, true},
+	{"Gemini interactions", `{"usage":{"total_input_tokens":6,"total_output_tokens":4,"total_thought_tokens":30}}`, Usage{6, 34}, true},
+	{"a similar name", `{"usageMeta":{"promptTokenCount":6},"usages":{"input_tokens":6}}`, Usage{}, false},
 	{"usage in generated text", `{"content":"\"usage\":{\"input_tokens\":999}"}`, Usage{}, false},
 	{"usage in a tool call", `{"content":[{"input":{"usage":{"input_tokens":999}}}],"usage":{"input_tokens":1,"output_tokens":2}}`, Usage{1, 2}, true},
 	{"after an endless object", `{"usage":{"a":"{` + strings.Repeat(" ", maxUsageBytes) + `"},"usage":{"input_tokens":1}}`, Usage{1, 0}, true},
@@ -102,8 +144,8 @@ func TestBodyThatCannotBeDecodedHasNoUsage(t *testing.T) {
 func FuzzEstimate(f *testing.F) {
 	f.Add([]byte(`{"model":"m","n":2,"max_tokens":5,"messages":[{"content":"hi","data":[1]}]}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		r := Estimate(body)
-		if !(r.Input >= 0 && r.Input <= float64(len(body)) && r.MaxOutput >= 0 && r.MaxOutput <= maxOutput) {
+		r := Estimate("POST", chatURL, body)
+		if !(r.Input >= 1 && r.Input <= float64(len(body)+1) && r.MaxOutput >= 0 && r.MaxOutput <= maxOutput) {
 			t.Errorf("got %+v for %d bytes", r, len(body))
 		}
 	})
@@ -118,7 +160,7 @@ func FuzzUsageReader(f *testing.F) {
 		if got, ok := read(t, iotest.OneByteReader(bytes.NewReader(body)), body, ""); got != whole || ok != found {
 			t.Errorf("got %+v byte by byte and %+v at once", got, whole)
 		}
-		if sum := whole.Input + whole.Output; math.IsNaN(sum) || sum < 0 || sum > 3*maxTokens {
+		if sum := whole.Input + whole.Output; math.IsNaN(sum) || sum < 0 || sum > 4*maxTokens {
 			t.Errorf("got %+v", whole)
 		}
 		read(t, bytes.NewReader(body), body, "gzip")

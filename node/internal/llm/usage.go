@@ -64,11 +64,12 @@ func (r *UsageReader) Usage() (Usage, bool) {
 		}
 	}
 	s := &r.scanner
-	return Usage{Input: s.input + s.cacheWrite, Output: s.output}, s.found
+	return Usage{Input: s.input + s.cacheWrite, Output: s.output + s.thoughts}, s.found
 }
 
-// scanner finds the objects that follow the name "usage" in text that arrives in pieces. The same search works for a JSON
-// document and for server-sent events, in constant memory. Generated text cannot match, because JSON escapes its quotes.
+// scanner finds the objects that follow the name "usage" or "usageMetadata" in text that arrives in pieces. The same
+// search works for a JSON document and for server-sent events, in constant memory. Generated text cannot match, because JSON
+// escapes its quotes.
 //
 // Each count keeps its latest value. That is right for Anthropic's streams, whose counts are cumulative, and for an argument
 // named usage in a tool call, which precedes the response's own usage.
@@ -77,11 +78,15 @@ type scanner struct {
 	object  []byte // the usage object so far
 	depth   int    // open braces in object
 
-	input, cacheWrite, output float64
-	found                     bool
+	input, cacheWrite, output, thoughts float64
+	found                               bool
 }
 
-const usageName = `"usage"`
+// usageName is Gemini's name. The other providers' name ends after shortName bytes.
+const (
+	usageName = `"usageMetadata"`
+	shortName = len(`"usage`)
+)
 
 // Write implements io.Writer.
 func (s *scanner) Write(p []byte) (int, error) {
@@ -111,6 +116,8 @@ func (s *scanner) next(c byte) {
 	case named && (c == ':' || c == ' ' || c == '\t' || c == '\r' || c == '\n'):
 	case !named && c == usageName[s.matched]:
 		s.matched++
+	case c == '"' && s.matched == shortName:
+		s.matched = len(usageName)
 	case c == '"':
 		s.matched = 1
 	default:
@@ -144,6 +151,14 @@ func (s *scanner) parse() {
 		Input      *float64 `json:"input_tokens"` // OpenAI's responses, and Anthropic
 		Output     *float64 `json:"output_tokens"`
 		CacheWrite *float64 `json:"cache_creation_input_tokens"` // Anthropic
+
+		// Gemini's generateContent, and then its interactions. Thoughts are output that the output count omits.
+		PromptCount   *float64 `json:"promptTokenCount"`
+		Candidates    *float64 `json:"candidatesTokenCount"`
+		Thoughts      *float64 `json:"thoughtsTokenCount"`
+		TotalInput    *float64 `json:"total_input_tokens"`
+		TotalOutput   *float64 `json:"total_output_tokens"`
+		TotalThoughts *float64 `json:"total_thought_tokens"`
 	}
 	if json.Unmarshal(s.object, &u) != nil {
 		return
@@ -153,8 +168,9 @@ func (s *scanner) parse() {
 			*count, s.found = *reported, true
 		}
 	}
-	keep(&s.input, cmp.Or(u.Prompt, u.Input))
-	keep(&s.output, cmp.Or(u.Completion, u.Output))
+	keep(&s.input, cmp.Or(u.Prompt, u.Input, u.PromptCount, u.TotalInput))
+	keep(&s.output, cmp.Or(u.Completion, u.Output, u.Candidates, u.TotalOutput))
+	keep(&s.thoughts, cmp.Or(u.Thoughts, u.TotalThoughts))
 	if u.Prompt == nil { // a gateway that sends both formats includes the cache in prompt_tokens
 		keep(&s.cacheWrite, u.CacheWrite)
 	}

@@ -1,0 +1,52 @@
+package llm
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+var (
+	// inference lists the last path segments of the endpoints that run a model. They are charged under any gateway's prefix.
+	inference = strings.Fields(`chat compact completions decisions embed embeddings generate generations interactions messages rerank
+		responses runs speech submit_tool_outputs transcriptions translations
+		batchEmbedContents embedContent generateContent streamGenerateContent`)
+	// freeActions lists the last path segments of the endpoints that count tokens, start a batch or change an object's state.
+	freeActions = strings.Fields(`archive cancel count-tokens count_tokens deployments detokenize input_tokens models pause resume tokenize
+		unpause asyncBatchEmbedContent batchGenerateContent computeTokens countTokens fetchPredictOperation predictLongRunning`)
+	// collections lists the path segments under which providers store objects. A stored completion, response or run keeps
+	// its usage, and a request that updates the object gets that usage again.
+	collections = strings.Fields(`agents assistants batches batchPredictionJobs cachedContents chatkit completions containers
+		conversations environments evals files fileSearchStores fine_tuning memory_stores organization organizations realtime responses
+		sessions skills threads tuningJobs uploads vaults vector_stores videos webhook_endpoints`)
+)
+
+// endpoint reports whether a request uses the provider's token limit, and returns the model if the path names one. A POST to an
+// unknown endpoint uses the limit, because servers that imitate a provider choose their own paths.
+func endpoint(method, rawURL string) (model string, usesTokens bool) {
+	u, err := url.Parse(rawURL)
+	if err != nil || method != http.MethodPost {
+		return "", false
+	}
+	path := strings.Split(strings.Trim(u.EscapedPath(), "/"), "/")
+	last := len(path) - 1
+	if colon := strings.LastIndexByte(path[last], ':'); colon >= 0 { // Google: models/NAME:generateContent
+		model = path[last][:colon]
+		path = append(path[:last], model, path[last][colon+1:])
+		last++
+	} else if i := slices.Index(path[:last], "deployments"); i >= 0 { // Azure: deployments/NAME/chat/completions
+		model = path[i+1]
+	} else if last >= 2 && path[last-2] == "model" { // Bedrock: model/NAME/converse
+		model = path[last-1]
+	}
+	switch action := path[last]; {
+	case slices.Contains(freeActions, action), model == "count-tokens": // the latter is Anthropic on Vertex AI
+		return "", false
+	case action == "messages" && last >= 2 && path[last-2] == "threads": // only stores the message
+		return "", false
+	case slices.Contains(inference, action):
+		return model, true
+	}
+	return model, !slices.ContainsFunc(path, func(segment string) bool { return slices.Contains(collections, segment) })
+}
