@@ -9,8 +9,10 @@ GOLANGCI_LINT := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 
-# RELEASED is the commit of the last release. make compat compares the exported Go API with it.
-RELEASED := 9262bc6
+# RELEASED is the commit of the last release, v0.2.0, and EARLIER lists those before it: v0.1.0.
+# make compat compares the exported Go API with each.
+RELEASED := 18ecc2a
+EARLIER  := 9262bc6
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
 FUZZ      := $(if $(LONG),60s,5000x)
@@ -73,8 +75,8 @@ $(GOLANGCI_LINT):
 	GOBIN=$(CURDIR)/.tools go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_LINT_VERSION)
 	mv .tools/golangci-lint $@
 
-compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with the last release.
-	.ci/compat $(APIDIFF) $(RELEASED)
+compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release.
+	for commit in $(EARLIER) $(RELEASED); do .ci/compat $(APIDIFF) $$commit; done
 
 $(APIDIFF):
 	GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)

@@ -57,7 +57,7 @@ func (c *Config) valkeyRequired() bool {
 	return c.shares() || c.Cluster.Enabled && c.Cluster.Provider == providerValkey && c.Cluster.ValkeyURL == c.Valkey.URL
 }
 
-// webSocketWarnings reports Valkey settings that the store "auto" cannot use. They are no error, because the first release
+// webSocketWarnings reports Valkey settings that the store "auto" cannot use. They are no error, because v0.1.0
 // started with them.
 func (c *Config) webSocketWarnings() []Warning {
 	if !c.WebSocket.Enabled || c.WebSocket.Store != "auto" || c.Valkey.URL == "" || c.valkeyRequired() {

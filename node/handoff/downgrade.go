@@ -10,7 +10,7 @@ import (
 // errUnknownField is a peer's 400 for a batch with a field that its build does not know.
 var errUnknownField = errors.New("the peer runs an older build")
 
-// downgrade returns the jobs without the fields that the first release rejects and that no client asked for. That peer
+// downgrade returns the jobs without the fields that v0.1.0 rejects and that no client asked for. That peer
 // then runs a job as one of its own: throttled attempts count against max_retries, and the result has no headers.
 //
 // A job without a webhook, or with webhook_max_retries, is left as it is. The peer rejects it and it stays on disk.
