@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -103,30 +102,4 @@ func meteringText(m pace.Metering) string {
 		b.WriteString(", learn_limits: true")
 	}
 	return b.String()
-}
-
-// The limits of a route's target if the file sets none. Each API key starts at routeStartRPS.
-const (
-	routeStartRPS      = 10
-	routeRPS           = 1000
-	routeMaxConcurrent = 512
-)
-
-// applyRouteDefaults gives the target of a route the defaults of routes, wherever the file sets nothing else. upstreams is the
-// result of f.resolve, and host has the form of job.HostOf.
-func (f targetsFile) applyRouteDefaults(upstreams Targets, host string) {
-	blocks := map[string]block{}
-	for _, e := range f.entries() {
-		pattern, _ := hostPattern(e.key)
-		blocks[pattern] = e.block
-	}
-	own, _ := targets.MatchHost(blocks, host)
-	t := upstreams.For(host)
-	if own.LearnLimits == nil && f.Defaults.LearnLimits == nil {
-		t.Metering.LearnLimits = true
-	}
-	if own.RPS == nil && own.MaxConcurrent == nil && f.Defaults.RPS == nil && f.Defaults.MaxConcurrent == nil {
-		t.RPS, t.MaxConcurrent, t.Metering.StartRPS = routeRPS, routeMaxConcurrent, routeStartRPS
-	}
-	upstreams.Hosts[host] = t
 }

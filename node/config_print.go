@@ -31,14 +31,7 @@ func (c *Config) Print(w io.Writer) error {
 
 func printTargets(b *strings.Builder, t Targets, heading string) {
 	fmt.Fprintf(b, "# %s\n", heading)
-	line := func(host string, t Target) {
-		by := shareByDispatch
-		if t.ShareByUse {
-			by = shareByUse
-		}
-		fmt.Fprintf(b, "#   %s: {rps: %s, max_concurrent: %d, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t%s}\n",
-			host, strconv.FormatFloat(t.RPS, 'f', -1, 64), t.MaxConcurrent, t.Timeout.Seconds(), t.SlowStart, by, t.Shared, meteringText(t.Metering))
-	}
+	line := func(host string, t Target) { fmt.Fprintf(b, "#   %s: %s\n", host, targetText(t)) }
 	line("defaults", t.Default)
 	for _, host := range slices.Sorted(maps.Keys(t.Hosts)) {
 		line(host, t.Hosts[host])
@@ -46,6 +39,16 @@ func printTargets(b *strings.Builder, t Targets, heading string) {
 	for _, id := range slices.Sorted(maps.Keys(t.Pools)) {
 		line("pool "+id, t.Pools[id])
 	}
+}
+
+// targetText returns the limits as a YAML flow mapping.
+func targetText(t Target) string {
+	by := shareByDispatch
+	if t.ShareByUse {
+		by = shareByUse
+	}
+	return fmt.Sprintf("{rps: %s, max_concurrent: %d, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t%s}",
+		strconv.FormatFloat(t.RPS, 'f', -1, 64), t.MaxConcurrent, t.Timeout.Seconds(), t.SlowStart, by, t.Shared, meteringText(t.Metering))
 }
 
 // Reference returns every variable as Markdown tables, one for each section.

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/url"
 	"regexp"
@@ -11,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/via"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -20,7 +20,7 @@ import (
 type Route struct {
 	URL          string        // absolute http or https URL, which may have a path
 	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes
-	MaxBodyBytes int64         // largest request body; 0 means Config.MaxBodyBytes
+	MaxBodyBytes int64         // largest request body; 0 means 32 MiB, or Config.MaxBodyBytes if that is larger or below 1 MiB
 }
 
 // routeBlock is one entry under routes in the YAML file.
@@ -28,14 +28,13 @@ type routeBlock struct {
 	URL     string `yaml:"url"`
 	MaxWait *int64 `yaml:"max_wait"`
 	MaxBody *int64 `yaml:"max_body"`
+	block   `yaml:",inline"`
 }
 
 // Bounds and defaults of a route.
 const (
-	defaultMaxWait, maxMaxWait = 5 * time.Minute, time.Hour
-	maxRouteBody               = 256 << 20
-	// routeTimeout is the least default timeout of a route's target. A model may take minutes to respond.
-	routeTimeout = 10 * time.Minute
+	defaultMaxWait, maxMaxWait     = 5 * time.Minute, time.Hour
+	defaultRouteBody, maxRouteBody = 32 << 20, 256 << 20
 )
 
 // Rules of a route, as error messages quote them.
@@ -48,7 +47,7 @@ const (
 
 var routeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// readRoutes sets Routes from the file, and gives the targets of the routes their defaults. Targets must already be set.
+// readRoutes sets Routes from the file, and the limits of their hosts. Targets must already be set.
 func (c *Config) readRoutes(f targetsFile) (problems []Problem, warnings []Warning) {
 	c.Routes = nil
 	if len(f.Routes) > 0 {
@@ -58,6 +57,7 @@ func (c *Config) readRoutes(f targetsFile) (problems []Problem, warnings []Warni
 		b, path := f.Routes[name], "routes."+shownURL(name)
 		route := Route{URL: strings.TrimSpace(b.URL)}
 		problems = append(problems, c.routeProblems(name, route, path)...)
+		problems = append(problems, b.problems(path)...)
 		read := func(value *int64, field, rule string, most int64) int64 {
 			if value == nil {
 				return 0
@@ -75,38 +75,7 @@ func (c *Config) readRoutes(f targetsFile) (problems []Problem, warnings []Warni
 	if len(problems) > 0 {
 		return problems, nil
 	}
-	return nil, c.setRouteDefaults(f)
-}
-
-// setRouteDefaults sets the limits that the file leaves open for the targets of the routes. It warns of each route that
-// would be slow only because the file sets one of rps and max_concurrent without the other.
-func (c *Config) setRouteDefaults(f targetsFile) (warnings []Warning) {
-	entries := make(map[string]block)
-	for _, e := range f.entries() {
-		pattern, _ := hostPattern(e.key)
-		entries[pattern] = e.block
-	}
-	for _, name := range slices.Sorted(maps.Keys(c.Routes)) {
-		host := job.Lane{Target: job.TargetOf(c.Routes[name].URL)}.Host()
-		f.applyRouteDefaults(c.Targets, host)
-		target := c.Targets.For(host)
-		entry, _ := targets.MatchHost(entries, host)
-		if entry.Timeout == nil && f.Defaults.Timeout == nil && target.Timeout != 0 {
-			target.Timeout = max(target.Timeout, routeTimeout)
-		}
-		c.Targets.Hosts[host] = target
-		if entry.MaxConcurrent == nil && f.Defaults.MaxConcurrent == nil && target.MaxConcurrent == defaultMaxConcurrent {
-			warnings = append(warnings, Warning{
-				Name: "routes." + name, Text: "the route sends one request at a time; set max_concurrent for " + host + " under upstreams",
-			})
-		}
-		if entry.RPS == nil && f.Defaults.RPS == nil && target.RPS == defaultRPS {
-			warnings = append(warnings, Warning{
-				Name: "routes." + name, Text: fmt.Sprintf("the route sends %d requests a second; set rps for %s under upstreams", defaultRPS, host),
-			})
-		}
-	}
-	return warnings
+	return c.setRouteLimits(f)
 }
 
 // routesProblems validates routes that may have been set in code and not read from a file.
@@ -139,10 +108,14 @@ func (c *Config) routeProblems(name string, r Route, path string) (list []Proble
 // viaRoutes returns the routes with their defaults applied.
 func (c *Config) viaRoutes() via.Routes {
 	routes := make(via.Routes, len(c.Routes))
+	maxBody := c.MaxBodyBytes
+	if maxBody >= 1<<20 { // a value below the setting's default is a deliberate limit, or 0 for none
+		maxBody = max(maxBody, defaultRouteBody)
+	}
 	for name, r := range c.Routes {
 		routes[name] = &via.Route{
 			Name: name, URL: strings.TrimRight(r.URL, "/"),
-			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, c.MaxBodyBytes),
+			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, maxBody),
 		}
 	}
 	return routes
@@ -155,16 +128,28 @@ func (s location) routeRule(depth int) string {
 		return routeNameRule
 	case depth == 1:
 		return "a block with an entry for each route"
-	case s.name:
-		return "one of url, max_wait, max_body (limits belong under upstreams)"
+	case depth == 2 && s.name:
+		return "one of url, max_wait, max_body, " + blockKeys
 	case depth == 2:
-		return `a block of url, max_wait and max_body, such as {url: "https://api.example.com"}`
+		return `a block of url and optional limits, such as {url: "https://api.example.com"}`
 	case s.path[2] == "max_wait":
 		return maxWaitRule
 	case s.path[2] == "max_body":
 		return maxBodyRule
-	default:
+	case s.path[2] == "url":
 		return routeURLRule
+	default:
+		return s.keyRule(depth)
+	}
+}
+
+// logRoutes logs the effective limits of each route.
+func (c *Config) logRoutes(log *slog.Logger) {
+	routes := c.viaRoutes()
+	for _, name := range slices.Sorted(maps.Keys(routes)) {
+		r := routes[name]
+		log.Info("route", "name", name, "url", r.URL, "max_wait", r.MaxWait.String(), "max_body", r.MaxBodyBytes,
+			"limits", targetText(c.Targets.For(c.Routes[name].host())))
 	}
 }
 

@@ -167,11 +167,18 @@ func (s location) rule() string {
 	case inHost && depth == 1:
 		return "a block with an entry for each host"
 	case s.name:
-		return "one of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits"
-	}
-	switch leaf := s.path[depth-1]; {
+		return "one of " + blockKeys
 	case depth == 1 || inHost && depth == 2:
 		return "a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights and learn_limits"
+	}
+	return s.keyRule(depth)
+}
+
+const blockKeys = "rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits"
+
+// keyRule is rule for the value of a key in a block.
+func (s location) keyRule(depth int) string {
+	switch leaf := s.path[depth-1]; {
 	case depth > 2 && s.path[depth-2] == "weights":
 		return weightRule()
 	case leaf == "weights":

@@ -156,5 +156,6 @@ func (n *Node) Reload() error {
 	}
 	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
 	routes.SetRoutes(fresh.viaRoutes())
+	fresh.logRoutes(n.deps.Logger)
 	return nil
 }

@@ -35,6 +35,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.addr = l.api.Addr()
 		address = n.addr.String()
 	}
+	n.cfg.logRoutes(n.deps.Logger)
 	n.deps.Logger.Info("serving", append([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs()...)...)
 
 	t := start(p, l)
