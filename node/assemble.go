@@ -155,6 +155,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		return nil, err
 	}
 	p.attempts, p.abortAttempts = context.WithCancel(context.Background())
+	p.gate = n.newGate(p)
 	// Each step may use the parts before it. Features also start in this order and stop in reverse, so drain mode stops before
 	// the shared idempotency store does.
 	for _, build := range []func(*parts) error{
@@ -225,7 +226,6 @@ const sweepInterval = 10 * time.Second
 // addPipeline builds the path of a job from its end to its start, so that each part gets the parts that it calls.
 func (n *Node) addPipeline(p *parts) error {
 	p.hub = events.New(events.Config{Wait: n.cfg.StreamDeliveryWait(), Registerer: n.deps.Registry})
-	p.gate = n.newGate(p)
 	p.metrics = jobmetrics.New(n.deps.Registry, n.cfg.Pacing.TenantLabels)
 	if n.cfg.handsOff() {
 		p.holds = handoff.NewHolds()

@@ -10,6 +10,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
+// schemaMemoryDivisor lets one validation take half of the budget for request bodies.
+const schemaMemoryDivisor = 16
+
 // addSigning loads the node's L8 identity, and builds the signer of deliveries and the checker of request schemas.
 func (n *Node) addSigning(p *parts) error {
 	c := n.cfg.Signing
@@ -33,7 +36,9 @@ func (n *Node) addSigning(p *parts) error {
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if c.SchemaValidation {
-		p.schemas = schema.New(schema.Config{Transport: transport, Changed: p.signer.Forget, Logger: n.deps.Logger})
+		p.schemas = schema.New(schema.Config{
+			Transport: transport, Changed: p.signer.Forget, Memory: p.gate, MaxBytes: n.MemoryLimit() / schemaMemoryDivisor, Logger: n.deps.Logger,
+		})
 	}
 	publicKey := receiver.Metadata().PublicKey
 	p.register(feature{

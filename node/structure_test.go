@@ -36,6 +36,7 @@ var mayImport = map[string]string{
 	"node/internal/classify":      "node/internal/contentcoding",
 	"node/internal/contentcoding": "",
 	"node/internal/llm":           "node/internal/contentcoding",
+	"node/internal/bodymem":       "",
 	"node/internal/sdktest":       "",
 	"node/internal/relay":         "node/egress",
 	"node/internal/auth":          "internal/sdkerror websocket/protocol",
@@ -101,15 +102,15 @@ var mayImport = map[string]string{
 	// L8 and Standard Webhooks.
 	"node/internal/discovery": "",
 	"node/internal/signing":   "node/internal/discovery node/internal/l8crypto node/internal/outbound node/job node/l8",
-	"node/internal/schema":    "node/dispatch node/fault node/internal/discovery node/job node/l8 node/pace node/worker",
+	"node/internal/schema":    "node/dispatch node/fault node/internal/bodymem node/internal/discovery node/job node/l8 node/pace node/worker",
 	"node/l8":                 "node/internal/l8crypto",
 	"node/internal/l8crypto":  "",
 	"node/nodetest":           "node node/adapter node/client node/job node/logbook cluster/gossip/gossiptest node/l8",
 	// Adapters. Package node must not import node/mcp or node/a2a, so that only their users link the SDKs.
 	"node/adapter":              "node/client",
 	"node/internal/adapterhost": "node/adapter node/egress node/fault node/job",
-	"node/internal/agentrpc":    "node/adapter node/client node/events node/fault node/job",
-	"node/mcp":                  "node/adapter node/client node/events node/fault node/job node/l8 node/internal/agentrpc",
+	"node/internal/agentrpc":    "node/adapter node/client node/events node/fault node/internal/bodymem node/job",
+	"node/mcp":                  "node/adapter node/client node/events node/fault node/job node/l8 node/internal/agentrpc node/internal/bodymem",
 	"node/a2a":                  "node/adapter node/client node/egress node/events node/fault node/job node/internal/agentrpc node/internal/outbound",
 	// The cluster packages do not depend on node.
 	"cluster":                             "internal/sdkerror",

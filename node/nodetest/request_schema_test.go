@@ -38,7 +38,7 @@ func TestBodyThatBreaksTheSchemaGets422(t *testing.T) {
 		for _, path := range []string{"/jobs", "/proxy"} {
 			status, _, body := s.send("POST", path, strings.NewReader(
 				`{"user_id":"user","idempotent_key":"k","method":"post","url":"http://target.test/work?q=1","body":"[]"}`), nil)
-			const want = `{"error":"body must match the target's schema for POST /work: at '': got array, want object",` +
+			const want = `{"error":"body does not match the schema of POST /work: at '': got array, want object",` +
 				`"schema_route":"POST /work","schema_hash":"object","schema_errors":["at '': got array, want object"]}`
 			if status != 422 || strings.TrimSpace(body) != want {
 				t.Errorf("%s: got %d %s", path, status, body)

@@ -2,20 +2,22 @@ package schema
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
 )
 
 // schemas are the compiled schemas of one target. They are immutable once they are cached.
 type schemas struct {
 	hash      string
-	routes    map[string]*jsonschema.Schema // by "METHOD /path"
+	routes    map[string]*validator // by "METHOD /path"
 	fetchedAt time.Time
 }
 
@@ -31,7 +33,7 @@ func (s *schemas) fresh() bool {
 }
 
 // compile returns the usable schemas of a metadata document. The error describes the first schema that is not usable.
-func compile(raw []byte) (s *schemas, err error) {
+func compile(ctx context.Context, raw []byte, maxBytes int64) (s *schemas, err error) {
 	var m struct {
 		Schemas map[string]json.RawMessage `json:"request_schemas"`
 		Hash    string                     `json:"schema_hash"`
@@ -42,9 +44,10 @@ func compile(raw []byte) (s *schemas, err error) {
 	if m.Hash == "" {
 		return new(schemas), errors.New("schema_hash is required with request_schemas")
 	}
-	s = &schemas{hash: m.Hash, routes: make(map[string]*jsonschema.Schema)}
+	s = &schemas{hash: m.Hash, routes: make(map[string]*validator)}
+	limits := meter{ctx, new(bodymem.Account), maxBytes}
 	for route, text := range m.Schemas {
-		compiled, cerr := compileOne(text)
+		compiled, cerr := newValidator(limits, text)
 		if cerr == nil {
 			method, path, _ := strings.Cut(route, " ")
 			s.routes[routeOf(method, path)] = compiled
@@ -53,28 +56,6 @@ func compile(raw []byte) (s *schemas, err error) {
 		}
 	}
 	return s, err
-}
-
-func compileOne(text []byte) (*jsonschema.Schema, error) {
-	const name = "urn:l8:request"
-	doc, err := decode(text)
-	if err != nil {
-		return nil, err
-	}
-	c := jsonschema.NewCompiler()
-	c.DefaultDraft(jsonschema.Draft2020)
-	c.UseLoader(noLoader{})
-	if err := c.AddResource(name, doc); err != nil {
-		return nil, err
-	}
-	return c.Compile(name)
-}
-
-// noLoader replaces the library's default loader, which reads local files.
-type noLoader struct{}
-
-func (noLoader) Load(string) (any, error) {
-	return nil, errors.New("external references are not loaded")
 }
 
 // decode parses exactly one JSON value.
@@ -110,33 +91,4 @@ func checkNumbers(v any) error {
 		}
 	}
 	return nil
-}
-
-// maxProblems bounds the size of a 422 response.
-const maxProblems = 20
-
-// validate returns the ways in which body violates s, sorted.
-func validate(s *jsonschema.Schema, body []byte) []string {
-	doc, err := decode(body)
-	if err != nil {
-		return []string{"the body must be one JSON value: " + err.Error()}
-	}
-	failure, ok := errors.AsType[*jsonschema.ValidationError](s.Validate(doc))
-	if !ok {
-		return nil
-	}
-	problems := appendLeaves(nil, failure)
-	slices.Sort(problems)
-	return problems
-}
-
-// appendLeaves appends the specific errors under e, such as "at '/amount': got string, want integer".
-func appendLeaves(list []string, e *jsonschema.ValidationError) []string {
-	if len(e.Causes) == 0 && len(list) < maxProblems {
-		return append(list, fmt.Sprintf("%.300s", e.Error()))
-	}
-	for _, cause := range e.Causes {
-		list = appendLeaves(list, cause)
-	}
-	return list
 }

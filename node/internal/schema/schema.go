@@ -1,9 +1,11 @@
 // Package schema checks the bodies of new jobs against the JSON Schemas that their targets publish in L8 metadata.
 //
-// The check fails open: a job is accepted unchecked if its target's schema cannot be fetched or compiled.
+// The check fails open: a job is accepted unchecked if its target's schema cannot be fetched or compiled, or if the check exceeds its
+// limits of time and memory.
 package schema
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -15,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/discovery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
@@ -38,7 +41,11 @@ type Config struct {
 	Transport http.RoundTripper
 	// Changed is called with the origin of a target that has announced new schemas.
 	Changed func(origin string)
-	Logger  *slog.Logger
+	// Memory must grant the memory of a validation. It may be nil.
+	Memory bodymem.Budget
+	// MaxBytes lowers the memory limit of one validation, unless it is 0. It must fit into Memory.
+	MaxBytes int64
+	Logger   *slog.Logger
 }
 
 // Checker checks requests. It is safe for concurrent use.
@@ -50,11 +57,12 @@ type Checker struct {
 
 // New returns a checker.
 func New(c Config) *Checker {
+	c.MaxBytes = min(cmp.Or(c.MaxBytes, maxMemory), maxMemory)
 	return &Checker{cfg: c, targets: discovery.Cache[schemas]{Capacity: maxTargets}}
 }
 
 // Check returns a fault of kind Mismatch if the body of r does not match the schema of its route. Check may wait for the target's
-// metadata for up to discovery.Timeout.
+// metadata for up to discovery.Timeout. It returns a fault of kind Overloaded while other requests hold the memory that it needs.
 func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 	if r.Route != "" { // the body may be compressed, and the client expects the target's own errors
 		return nil
@@ -77,12 +85,22 @@ func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 	if s == nil || s.routes[route] == nil {
 		return nil
 	}
-	problems := validate(s.routes[route], r.Body)
+	ctx, cancel := context.WithTimeout(ctx, timeLimit)
+	defer cancel()
+	memory := bodymem.Account{Budget: c.cfg.Memory}
+	defer memory.Close()
+	problems, err := s.routes[route].validate(meter{ctx, &memory, c.cfg.MaxBytes}, r.Body)
+	if fault.Is(err, fault.Overloaded) {
+		return err
+	}
+	if err != nil {
+		c.warn("accepting a job without checking its schema", origin, fmt.Errorf("%.100q: %w", route, err))
+	}
 	if len(problems) == 0 {
 		return nil
 	}
 	return &fault.Error{
-		Kind: fault.Mismatch, Detail: fmt.Sprintf("body must match the target's schema for %s: %s", route, problems[0]),
+		Kind: fault.Mismatch, Detail: fmt.Sprintf("body does not match the schema of %s: %s", route, problems[0]),
 		Schema: &fault.Schema{Route: route, Hash: s.hash, Errors: problems},
 	}
 }
@@ -97,14 +115,20 @@ func routeOf(method, path string) string {
 func (c *Checker) fetch(ctx context.Context, origin string) *schemas {
 	s := new(schemas)
 	if raw, err := discovery.Get(ctx, c.cfg.Transport, origin+l8.MetadataPath); err == nil {
-		if s, err = compile(raw); err != nil {
-			if suppressed, ok := c.warnings.Allow(time.Second); ok {
-				c.cfg.Logger.Warn("ignoring an invalid request schema", "target", origin, "error", err, "suppressed", suppressed)
-			}
+		ctx, cancel := context.WithTimeout(ctx, compileTimeLimit)
+		defer cancel()
+		if s, err = compile(ctx, raw, c.cfg.MaxBytes); err != nil {
+			c.warn("ignoring an invalid request schema", origin, err)
 		}
 	}
 	s.fetchedAt = time.Now()
 	return s
+}
+
+func (c *Checker) warn(message, origin string, err error) {
+	if suppressed, ok := c.warnings.Allow(time.Second); ok {
+		c.cfg.Logger.Warn(message, "target", origin, "error", err, "suppressed", suppressed)
+	}
 }
 
 // Watch returns a sender that drops a target's cached schemas when a response announces another hash.
