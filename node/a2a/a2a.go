@@ -5,11 +5,14 @@
 package a2a
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
@@ -61,6 +64,9 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 	transport := a2asrv.NewJSONRPCHandler(a, a2asrv.WithTransportKeepAlive(keepAliveInterval))
 	discard := slog.New(slog.DiscardHandler) // the SDK's transport logs an error for every client that disconnects
 	endpoint := agentrpc.Endpoint{Host: host, PublicHost: public.Hostname(), Serve: func(w http.ResponseWriter, r *http.Request, body []byte) {
+		if !checkVersion(w, r, body) {
+			return
+		}
 		ctx := context.WithValue(sdklog.AttachLogger(r.Context(), discard), bodyKey{}, body)
 		transport.ServeHTTP(w, r.WithContext(ctx))
 	}}
@@ -78,40 +84,20 @@ func (a *agent) Run(ctx context.Context) error {
 	return nil
 }
 
-func (a *agent) serveCard(w http.ResponseWriter, r *http.Request) {
-	endpoint := a.config.PublicURL
-	if endpoint == "" {
-		endpoint = "http://" + r.Host
+// checkVersion responds with an error to a request for another version of the protocol. A request without a version is served.
+func checkVersion(w http.ResponseWriter, r *http.Request, body []byte) bool {
+	const codeVersionNotSupported = -32009
+	version := cmp.Or(r.Header.Get(sdk.SvcParamVersion), r.URL.Query().Get(sdk.SvcParamVersion))
+	if version == "" || strings.HasPrefix(version+".", string(sdk.Version)+".") { // a patch number does not count
+		return true
 	}
-	a2asrv.NewStaticAgentCardHandler(a.card(endpoint)).ServeHTTP(w, r)
-}
-
-func (a *agent) card(endpoint string) *sdk.AgentCard {
-	modes := []string{"application/json"}
-	card := &sdk.AgentCard{
-		Name:                "Aquifer",
-		Description:         "Sends HTTP requests from a durable queue, no faster than each API allows, and retries them.",
-		Version:             agentrpc.Version(),
-		Provider:            &sdk.AgentProvider{Org: "Aquifer", URL: "https://github.com/aquifer-fleet/aquifer"},
-		SupportedInterfaces: []*sdk.AgentInterface{sdk.NewAgentInterface(endpoint, sdk.TransportProtocolJSONRPC)},
-		Capabilities:        sdk.AgentCapabilities{Streaming: true, PushNotifications: true},
-		DefaultInputModes:   modes,
-		DefaultOutputModes:  modes,
-		Skills: []sdk.AgentSkill{{
-			ID: "dispatch-http-request", Name: "Dispatch an HTTP request", Tags: []string{"http", "queue", "rate-limiting", "retries"},
-			Description: "Send a data part with method, url and optionally headers and body. Add user_id unless the request names a tenant. " +
-				"The task's artifact is a data part with response_status and body.",
-			Examples: []string{`{"user_id": "ada", "method": "GET", "url": "https://api.example.com/ping"}`},
-		}},
+	var request struct {
+		ID json.RawMessage `json:"id"`
 	}
-	if a.host.TokenRequired {
-		card.SecuritySchemes = sdk.NamedSecuritySchemes{"bearer": sdk.HTTPAuthSecurityScheme{Scheme: "Bearer", Description: "An API token of the node."}}
-		card.SecurityRequirements = sdk.SecurityRequirementsOptions{{"bearer": {}}}
-	}
-	return card
-}
-
-// GetExtendedAgentCard implements a2asrv.RequestHandler.
-func (*agent) GetExtendedAgentCard(context.Context, *sdk.GetExtendedAgentCardRequest) (*sdk.AgentCard, error) {
-	return nil, sdk.NewError(sdk.ErrUnsupportedOperation, "the agent has no extended card")
+	_ = json.Unmarshal(body, &request) // the ID of a malformed request is null
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(map[string]any{"jsonrpc": "2.0", "id": request.ID, "error": map[string]any{
+		"code": codeVersionNotSupported, "message": fmt.Sprintf("%s must be %s, got %.64q", sdk.SvcParamVersion, sdk.Version, version),
+	}}) // the client is gone if the write fails
+	return false
 }

@@ -96,6 +96,7 @@ func (n *notifier) post(c sdk.PushConfig, task *sdk.Task) (retry bool, err error
 	request.Header.Set("Content-Type", "application/json")
 	if c.Token != "" {
 		request.Header.Set("A2A-Notification-Token", c.Token)
+		request.Header.Set("X-A2A-Notification-Token", c.Token) // the name in the SDK for Python
 	}
 	if c.Auth != nil && c.Auth.Credentials != "" {
 		request.Header.Set("Authorization", c.Auth.Scheme+" "+c.Auth.Credentials)

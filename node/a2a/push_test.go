@@ -40,7 +40,8 @@ func TestPushIsRetriedAndDoesNotReplaceTheWebhook(t *testing.T) {
 		if len(got) != 3 || len(hooks.Deliveries()) != 1 {
 			t.Fatalf("got %d notifications and %d webhooks", len(got), len(hooks.Deliveries()))
 		}
-		if r := got[2]; pushed(t, r) != "task completed [200 pong]" || r.Header.Get("A2A-Notification-Token") != "t1" || r.Header.Get("Authorization") != "Bearer c1" {
+		if r := got[2]; pushed(t, r) != "task completed [200 pong]" || r.Header.Get("A2A-Notification-Token") != "t1" ||
+			r.Header.Get("X-A2A-Notification-Token") != "t1" || r.Header.Get("Authorization") != "Bearer c1" {
 			t.Errorf("the notification is %s with %v", r.Body, r.Header)
 		}
 	})

@@ -3,6 +3,8 @@ package a2a_test
 import (
 	"encoding/json"
 	"errors"
+	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -23,11 +25,37 @@ func TestCard(t *testing.T) {
 			t.Errorf("the card is %+v", card)
 		}
 		closed := startNode(f, "b", func(c *node.Config) { c.Auth.APITokens = []string{"an-api-token-of-the-test"} })
-		if card := cardOf(t, f, closed); len(card.SecuritySchemes) != 1 || len(card.SecurityRequirements) != 1 {
-			t.Errorf("the card of a node with tokens is %+v", card)
+		_, text := exchange(t, f, http.MethodGet, closed.URL()+"/.well-known/agent-card.json", "")
+		if !strings.Contains(text, `"securityRequirements":[{"schemes":{"bearer":{"list":[]}}}]`) || !strings.Contains(text, `"httpAuthSecurityScheme"`) {
+			t.Errorf("the card of a node with tokens is %s", text)
 		}
-		if _, err := connect(t, f, closed).SendMessage(t.Context(), get("http://api.test")); err == nil || !strings.Contains(err.Error(), "401") {
-			t.Errorf("a message without a token returned %v", err)
+		if status, text := exchange(t, f, http.MethodPost, closed.URL(), ""); status != http.StatusUnauthorized {
+			t.Errorf("a request without a token got %d %s", status, text)
+		}
+	})
+}
+
+// exchange sends a GetTask request for an unknown task, with a version of the protocol.
+func exchange(t *testing.T, f *nodetest.Fleet, method, url, version string) (status int, body string) {
+	t.Helper()
+	r, _ := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(`{"jsonrpc":"2.0","id":7,"method":"GetTask","params":{"id":"x"}}`))
+	r.Header = http.Header{"Content-Type": {"application/json"}, "A2a-Version": {version}}
+	resp, err := f.Transport("agent.test").RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	text, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(text)
+}
+
+func TestOtherProtocolVersionIsRejected(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		n := startNode(f, "a")
+		for version, code := range map[string]string{"": "-32001", "1.0": "-32001", "1.0.1": "-32001", "9.9": "-32009", "0.3": "-32009", "1.01": "-32009"} {
+			if _, text := exchange(t, f, http.MethodPost, n.URL(), version); !strings.Contains(text, `"code":`+code) || !strings.Contains(text, `"id":7`) {
+				t.Errorf("version %q got %s", version, text)
+			}
 		}
 	})
 }

@@ -1,0 +1,67 @@
+package a2a
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	sdk "github.com/a2aproject/a2a-go/v2/a2a"
+	"github.com/a2aproject/a2a-go/v2/a2asrv"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+)
+
+// agentCard is the SDK's card with the security requirements in the form of the specification. The SDK writes the scopes of a
+// scheme as an array, and the specification as an object with a list.
+type agentCard struct {
+	*sdk.AgentCard
+	SecurityRequirements json.RawMessage `json:"securityRequirements,omitempty"`
+}
+
+// Card implements a2asrv.AgentCardProducer.
+func (c agentCard) Card(context.Context) (*sdk.AgentCard, error) { return c.AgentCard, nil }
+
+// CardJSON implements a2asrv.AgentCardJSONProducer.
+func (c agentCard) CardJSON(context.Context) ([]byte, error) { return json.Marshal(c) }
+
+func (a *agent) serveCard(w http.ResponseWriter, r *http.Request) {
+	endpoint := a.config.PublicURL
+	switch {
+	case endpoint != "":
+	case r.TLS != nil:
+		endpoint = "https://" + r.Host
+	default:
+		endpoint = "http://" + r.Host
+	}
+	a2asrv.NewAgentCardHandler(a.card(endpoint)).ServeHTTP(w, r)
+}
+
+func (a *agent) card(endpoint string) agentCard {
+	modes := []string{"application/json"}
+	card := agentCard{AgentCard: &sdk.AgentCard{
+		Name:                "Aquifer",
+		Description:         "Sends HTTP requests from a durable queue, no faster than each API allows, and retries them.",
+		Version:             agentrpc.Version(),
+		Provider:            &sdk.AgentProvider{Org: "Aquifer", URL: "https://github.com/aquifer-fleet/aquifer"},
+		SupportedInterfaces: []*sdk.AgentInterface{sdk.NewAgentInterface(endpoint, sdk.TransportProtocolJSONRPC)},
+		Capabilities:        sdk.AgentCapabilities{Streaming: true, PushNotifications: true},
+		DefaultInputModes:   modes,
+		DefaultOutputModes:  modes,
+		Skills: []sdk.AgentSkill{{
+			ID: "dispatch-http-request", Name: "Dispatch an HTTP request", Tags: []string{"http", "queue", "rate-limiting", "retries"},
+			Description: "Send a data part with method, url and optionally headers and body. Add user_id unless the request names a tenant. " +
+				"The task's artifact is a data part with response_status and body.",
+			Examples: []string{`{"user_id": "ada", "method": "GET", "url": "https://api.example.com/ping"}`},
+		}},
+	}}
+	if a.host.TokenRequired {
+		card.SecuritySchemes = sdk.NamedSecuritySchemes{"bearer": sdk.HTTPAuthSecurityScheme{Scheme: "Bearer", Description: "An API token of the node."}}
+		card.SecurityRequirements = json.RawMessage(`[{"schemes":{"bearer":{"list":[]}}}]`)
+	}
+	return card
+}
+
+// GetExtendedAgentCard implements a2asrv.RequestHandler.
+func (*agent) GetExtendedAgentCard(context.Context, *sdk.GetExtendedAgentCardRequest) (*sdk.AgentCard, error) {
+	return nil, sdk.NewError(sdk.ErrUnsupportedOperation, "the agent has no extended card")
+}
