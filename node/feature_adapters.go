@@ -23,7 +23,7 @@ func (n *Node) addAdapters(p *parts) error {
 		inProcess, _ := client.New("http://localhost", client.InProcess(api)) // the URL is valid
 		routes, err := adapterhost.Attach(a, adapter.Host{
 			Client: inProcess, Outbound: outbound.Transport{Client: p.egress}, CheckCallback: adapterhost.CallbackCheck(n.cfg.jobRules(), p.egress),
-			Logger: n.deps.Logger, MaxBodyBytes: n.cfg.MaxBodyBytes, TokenRequired: n.cfg.Auth.enabled(),
+			Logger: n.deps.Logger, MaxBodyBytes: n.cfg.MaxBodyBytes, Memory: p.gate, TokenRequired: n.cfg.Auth.enabled(),
 		})
 		if err != nil {
 			return err

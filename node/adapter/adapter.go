@@ -39,8 +39,18 @@ type Host struct {
 	Logger *slog.Logger
 	// MaxBodyBytes is the size limit of a submission, or 0 if there is no limit.
 	MaxBodyBytes int64
+	// Memory is the node's budget for request bodies, which an adapter shares with the HTTP API. It may be nil.
+	Memory Memory
 	// TokenRequired reports whether the node requires an API token on routes that are not public.
 	TokenRequired bool
+}
+
+// Memory is a memory budget. It is safe for concurrent use.
+type Memory interface {
+	// Reserve takes bytes from the budget, or returns a fault of kind Overloaded.
+	Reserve(bytes int64) error
+	// Release returns bytes that Reserve has taken.
+	Release(bytes int64)
 }
 
 // Route is an HTTP route of an adapter.

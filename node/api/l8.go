@@ -4,6 +4,7 @@ import (
 	_ "embed" // for the protocol text
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/route"
@@ -30,6 +31,7 @@ func (h *handler) l8Metadata(w http.ResponseWriter, _ *http.Request) int {
 }
 
 func (h *handler) l8Challenge(w http.ResponseWriter, r *http.Request) int {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)) // an in-process request has no deadlines
 	challenge, err := l8.ReadChallenge(r.Body)
 	var response l8.ChallengeResponse
 	if err == nil {

@@ -14,10 +14,19 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
 )
 
-// maxLineBytes limits one message from the client.
-const maxLineBytes = 16 << 20
+const (
+	// maxLineBytes limits one message from the client.
+	maxLineBytes = 16 << 20
+	// freeCalls is how many small calls may be pending without a reservation.
+	freeCalls = 16
+	// codeRejected is the JSON-RPC error code for a message that the node has no memory for.
+	codeRejected = -32000
+)
 
 // lineConn is an MCP connection over newline-delimited JSON. The SDK's own stdio transport ends the session at the first
 // malformed line, and drops the responses that are pending when the input ends. lineConn does neither.
@@ -30,14 +39,15 @@ type lineConn struct {
 	writeMu sync.Mutex // serializes the lines of out
 	out     io.Writer
 
+	budget  bodymem.Budget
 	mu      sync.Mutex // guards pending
-	pending map[jsonrpc.ID]struct{}
+	pending map[jsonrpc.ID]*bodymem.Account
 }
 
-func newLineConn(out io.Writer) *lineConn {
+func newLineConn(out io.Writer, budget bodymem.Budget) *lineConn {
 	return &lineConn{
 		incoming: make(chan jsonrpc.Message), responded: make(chan struct{}, 1), closed: make(chan struct{}),
-		out: out, pending: make(map[jsonrpc.ID]struct{}),
+		out: out, budget: budget, pending: make(map[jsonrpc.ID]*bodymem.Account),
 	}
 }
 
@@ -86,19 +96,40 @@ func (c *lineConn) receive(line []byte) error {
 	case !jsontext.Value(line).IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)):
 		return c.reject(nil, jsonrpc.CodeParseError, "each line must be one JSON value")
 	}
+	memory := &bodymem.Account{Budget: c.budget}
+	defer memory.Close()
+	if err := agentrpc.Admit(memory, line); err != nil {
+		return c.reject(idOf(line), codeRejected, agentrpc.ProblemOf(err).Message)
+	}
 	message, err := jsonrpc.DecodeMessage(line)
 	if err != nil {
 		return c.reject(idOf(line), jsonrpc.CodeInvalidRequest, "each line must be one JSON-RPC 2.0 message")
 	}
 	if request, ok := message.(*jsonrpc.Request); ok && request.IsCall() {
-		c.mu.Lock()
-		c.pending[request.ID] = struct{}{}
-		c.mu.Unlock()
+		if err := c.addPending(request.ID, memory); err != nil {
+			return c.reject(idOf(line), codeRejected, agentrpc.ProblemOf(err).Message)
+		}
 	}
 	select {
 	case c.incoming <- message:
 	case <-c.closed:
 	}
+	return nil
+}
+
+// addPending records a call and takes over its memory until the response.
+func (c *lineConn) addPending(id jsonrpc.ID, memory *bodymem.Account) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.pending) >= freeCalls {
+		if err := memory.Add(agentrpc.CallBytes); err != nil {
+			return err
+		}
+	}
+	if earlier := c.pending[id]; earlier != nil { // the client has reused an ID
+		earlier.Close()
+	}
+	c.pending[id], *memory = new(*memory), bodymem.Account{}
 	return nil
 }
 
@@ -173,6 +204,9 @@ func (c *lineConn) Write(_ context.Context, message jsonrpc.Message) error {
 	}
 	if response, ok := message.(*jsonrpc.Response); ok {
 		c.mu.Lock()
+		if memory := c.pending[response.ID]; memory != nil {
+			memory.Close()
+		}
 		delete(c.pending, response.ID)
 		c.mu.Unlock()
 		select {

@@ -21,8 +21,10 @@ const instructions = "Aquifer sends HTTP requests for you from a durable queue, 
 
 const (
 	jobURIPrefix = "aquifer://jobs/"
-	// codeUnknownJob is the JSON-RPC error code for reading the resource of a job that does not exist.
-	codeUnknownJob = -32000
+	// codeUnknownResource is the JSON-RPC error code for a resource that does not exist. From protocol version invalidParamsSince on,
+	// the code is that of invalid parameters.
+	codeUnknownResource = -32002
+	invalidParamsSince  = "2026-07-28"
 )
 
 // server implements the tools and the resource on top of a node's API. Its fields are immutable.
@@ -97,11 +99,12 @@ func (s *server) readJob(ctx context.Context, request *sdk.ReadResourceRequest) 
 	if err != nil {
 		rpcErr := &jsonrpc.Error{Code: jsonrpc.CodeInternalError, Message: agentrpc.ProblemOf(err).Message}
 		switch {
-		case fault.Is(err, fault.NotFound):
-			rpcErr.Code = codeUnknownJob
-		case fault.Is(err, fault.Invalid):
+		case fault.Is(err, fault.NotFound) && request.ProtocolVersion() < invalidParamsSince:
+			rpcErr.Code = codeUnknownResource
+		case fault.Is(err, fault.NotFound), fault.Is(err, fault.Invalid):
 			rpcErr.Code = jsonrpc.CodeInvalidParams
 		}
+		rpcErr.Data, _ = json.Marshal(map[string]string{"uri": request.Params.URI}) // decoded JSON is valid UTF-8
 		return nil, rpcErr
 	}
 	text, err := json.Marshal(j, json.Deterministic(true))

@@ -16,13 +16,14 @@ const closeGrace = 2 * time.Second
 // may write to out. Run returns when in ends, which shuts the node down. If Run returns earlier, a read of in may still be
 // blocked; close in to release the read.
 //
-// The adapter uses only Host.Client, so a program can attach the adapter to the client of a remote node.
+// The adapter needs only Host.Client, so a program can attach the adapter to the client of a remote node.
 func Stdio(in io.Reader, out io.Writer) adapter.Adapter { return &stdioAdapter{in: in, out: out} }
 
 type stdioAdapter struct {
 	in     io.Reader
 	out    io.Writer
 	server *server
+	memory adapter.Memory
 }
 
 // Name implements adapter.Adapter.
@@ -30,13 +31,13 @@ func (*stdioAdapter) Name() string { return "mcp-stdio" }
 
 // Attach implements adapter.Adapter.
 func (a *stdioAdapter) Attach(host adapter.Host) ([]adapter.Route, error) {
-	a.server = newServer(host.Client)
+	a.server, a.memory = newServer(host.Client), host.Memory
 	return nil, nil
 }
 
 // Run implements adapter.Adapter.
 func (a *stdioAdapter) Run(ctx context.Context) error {
-	conn := newLineConn(a.out)
+	conn := newLineConn(a.out, a.memory)
 	session, err := a.server.sdk.Connect(context.WithoutCancel(ctx), conn, nil)
 	if err != nil {
 		return err

@@ -21,9 +21,14 @@ const initialize = `{"jsonrpc":"2.0","id":0,"method":"initialize","params":{"pro
 // pipe runs the stdio adapter on the given input lines and returns the output lines.
 func pipe(t *testing.T, c *client.Client, lines ...string) []string {
 	t.Helper()
+	return pipeTo(t, adapter.Host{Client: c}, lines...)
+}
+
+func pipeTo(t *testing.T, host adapter.Host, lines ...string) []string {
+	t.Helper()
 	var out bytes.Buffer
 	a := mcp.Stdio(strings.NewReader(strings.Join(lines, "\n")), &out)
-	if _, err := a.Attach(adapter.Host{Client: c}); err != nil {
+	if _, err := a.Attach(host); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Run(t.Context()); err != nil {

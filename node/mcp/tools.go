@@ -57,13 +57,14 @@ type enqueueResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// enqueue passes the arguments to the node unchanged, so that the tool accepts exactly what POST /jobs accepts.
+// enqueue passes the arguments to the node without decoding them, so that the tool accepts what POST /jobs accepts.
 func (s *server) enqueue(ctx context.Context, request *sdk.CallToolRequest) (enqueueResult, error) {
-	draft, err := agentrpc.ParseJob(request.Params.Arguments)
+	submission := withoutBlanks(request.Params.Arguments)
+	draft, err := agentrpc.ParseJob(submission)
 	if err != nil {
 		return enqueueResult{}, err
 	}
-	receipt, err := s.node.SubmitJSON(ctx, request.Params.Arguments)
+	receipt, err := s.node.SubmitJSON(ctx, submission)
 	return enqueueResult{Receipt: receipt, Warnings: draft.Warnings()}, err
 }
 

@@ -153,7 +153,7 @@ func TestBadCallsAreToolErrors(t *testing.T) {
 			{"aquifer_get_job", args{"job_id": unknownJob}, "not found"},
 			{"aquifer_wait_job", nil, "job_id is required"},
 			{"aquifer_wait_job", args{"job_id": unknownJob}, "not found"},
-			{"aquifer_wait_job", args{"job_id": finished, "timeout_seconds": 0}, "timeout_seconds must be between 1 and 3600, got 0"},
+			{"aquifer_wait_job", args{"job_id": finished, "timeout_seconds": -1}, "timeout_seconds must be between 1 and 3600, got -1"},
 			{"aquifer_cancel_job", nil, "job_id is required"},
 			{"aquifer_cancel_job", args{"job_id": finished}, "completed"},
 			{"aquifer_health", args{"verbose": true}, `no argument "verbose"`},
@@ -196,7 +196,7 @@ func TestJobIsShownWithoutSecrets(t *testing.T) {
 		if c := got.Contents[0]; c.MIMEType != "application/json" || !strings.Contains(c.Text, id) || strings.Contains(c.Text, "hush") {
 			t.Errorf("the resource is %+v", c)
 		}
-		for uri, code := range map[string]int64{"aquifer://jobs/" + unknownJob: -32000, "aquifer://targets/x": -32602, "aquifer://jobs/": -32602} {
+		for uri, code := range map[string]int64{"aquifer://jobs/" + unknownJob: -32602, "aquifer://targets/x": -32602, "aquifer://jobs/": -32602} {
 			_, err := a.ReadResource(t.Context(), &sdk.ReadResourceParams{URI: uri})
 			if e, ok := errors.AsType[*jsonrpc.Error](err); !ok || e.Code != code {
 				t.Errorf("%s: got %v, want the code %d", uri, err, code)

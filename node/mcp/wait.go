@@ -1,6 +1,7 @@
 package mcp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ const (
 type waitArguments struct {
 	JobID string `json:"job_id"`
 	// TimeoutSeconds is a float, because an integer of JSON Schema may be written as 5.0.
-	TimeoutSeconds *float64 `json:"timeout_seconds"`
+	TimeoutSeconds float64 `json:"timeout_seconds"`
 }
 
 type waitResult struct {
@@ -36,10 +37,7 @@ func (s *server) wait(ctx context.Context, request *sdk.CallToolRequest) (waitRe
 	if err != nil {
 		return waitResult{}, err
 	}
-	seconds := float64(defaultWaitSeconds)
-	if args.TimeoutSeconds != nil {
-		seconds = *args.TimeoutSeconds
-	}
+	seconds := cmp.Or(args.TimeoutSeconds, defaultWaitSeconds)
 	switch {
 	case args.JobID == "":
 		return waitResult{}, errNoJobID

@@ -10,12 +10,15 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
 )
 
 const (
@@ -42,19 +45,20 @@ func (e Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(ioTimeout)) // an in-process request has no deadlines and needs none
 	if status, message := e.check(r); status != 0 {
-		reject(w, status, message)
+		reject(w, status, Problem{Message: message})
 		return
 	}
 	if e.Host.MaxBodyBytes > 0 {
 		r.Body = http.MaxBytesReader(w, r.Body, e.Host.MaxBodyBytes+envelopeBytes)
 	}
-	body, err := io.ReadAll(r.Body)
-	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		reject(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body must not be larger than %d bytes", large.Limit))
-		return
+	memory := bodymem.Account{Budget: e.Host.Memory}
+	defer memory.Close()
+	body, err := memory.ReadAll(r.Body)
+	if err == nil {
+		err = Admit(&memory, body)
 	}
 	if err != nil {
-		reject(w, http.StatusBadRequest, "the body could not be read")
+		rejectBody(w, err)
 		return
 	}
 	_ = rc.SetReadDeadline(time.Time{})
@@ -95,10 +99,26 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || err == nil && addr.IsLoopback()
 }
 
-func reject(w http.ResponseWriter, status int, message string) {
+// rejectBody responds to a request whose body has not been read or not been admitted.
+func rejectBody(w http.ResponseWriter, err error) {
+	switch large, ok := errors.AsType[*http.MaxBytesError](err); {
+	case ok:
+		reject(w, http.StatusRequestEntityTooLarge, Problem{Message: fmt.Sprintf("the body must not be larger than %d bytes", large.Limit)})
+	case fault.Is(err, fault.TooLarge):
+		reject(w, http.StatusRequestEntityTooLarge, ProblemOf(err))
+	case fault.Is(err, fault.Overloaded):
+		problem := ProblemOf(err)
+		w.Header().Set("Retry-After", strconv.FormatInt(problem.RetryAfterSeconds, 10))
+		reject(w, http.StatusTooManyRequests, problem)
+	default:
+		reject(w, http.StatusBadRequest, Problem{Message: "the body could not be read"})
+	}
+}
+
+func reject(w http.ResponseWriter, status int, problem Problem) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.MarshalWrite(w, Problem{Message: message}) // the client is gone if the write fails
+	_ = json.MarshalWrite(w, problem) // the client is gone if the write fails
 }
 
 // streamWriter disconnects a client that stops reading. The SDKs set no deadlines themselves.
