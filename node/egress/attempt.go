@@ -49,14 +49,20 @@ func (a *attempt) send() (*http.Response, error) {
 	a.sentEarlier = a.sentEarlier || a.conn != nil
 	a.connRequested, a.resent = false, false
 	a.clearConn()
-	if to, ok := endpointOf(a.url); ok && !a.client.pool.usesHTTP2(to) {
+	via := a.client.dialer.proxyFor(a.url.Host, a.url.Scheme)
+	if via.forward = via.proxy != nil && a.url.Scheme == "http"; via.forward {
+		if err := a.client.CheckHost(a.url.Hostname()); err != nil { // the connection to the proxy is shared by all hosts
+			return nil, err
+		}
+	}
+	if to, ok := endpointOf(a.url); ok && !via.forward && !a.client.pool.usesHTTP2(to) {
 		a.transport = nil
 		if resp, err := a.exchange(to); !errors.Is(err, errUseHTTP2) {
 			return resp, err
 		}
 	}
 	a.transport = a.client.transports.forHost(a.url.Host)
-	return a.roundTrip()
+	return a.roundTrip(via)
 }
 
 // allowResend reports whether a request that was already written may be sent again, and records the resend. Only a safe

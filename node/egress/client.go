@@ -1,7 +1,7 @@
 // Package egress is the node's outbound HTTP client. Every outgoing request goes through a Client.
 //
 // A Client never connects to an address that its Guard blocks, however the address is spelled. It follows redirects only if
-// configured to, adds no headers of its own, decodes no bodies and uses no proxy. If the target may have read a request, the
+// configured to, adds no headers of its own, decodes no bodies and ignores proxy variables. If the target may have read a request, the
 // Client resends it only if its method is safe (RFC 9110, 9.2.1). A request that the target certainly did not read is resent
 // with its whole body. Every failure is an *Error with a Cause.
 //
@@ -21,6 +21,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,9 @@ type Config struct {
 	// connection's remote address after it. The connections must honor deadlines, and Close must interrupt their reads and
 	// writes.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Proxy returns the http:// URL of the proxy for a destination's scheme and host, or nil to connect directly. Proxy may be
+	// nil. The guard checks a proxied host as written, but the proxy resolves it.
+	Proxy func(destination *url.URL) *url.URL
 	// Resolver resolves names for the system dialer. If nil, the default resolver is used.
 	Resolver *net.Resolver
 	// TLS configures TLS connections. If nil, the system's root certificates are used.
@@ -129,7 +133,7 @@ func (c *Client) WithoutRedirects() *Client {
 
 // Dial opens a connection for a protocol other than HTTP, subject to the guard. Client.Close also closes that connection.
 func (c *Client) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := c.dialer.dial(ctx, network, address)
+	conn, err := c.dialer.dial(ctx, network, address, c.dialer.proxyFor(address, "https", "http"))
 	if err != nil {
 		return nil, err
 	}

@@ -93,7 +93,7 @@ func (p *connPool) open(a *attempt, to endpoint) grant {
 	if to.secure {
 		return p.awaitTLS(ctx, a, to)
 	}
-	c, err := p.dialer.dial(ctx, "tcp", to.address)
+	c, err := p.dialer.dial(ctx, "tcp", to.address, proxyHop{})
 	if err != nil {
 		return grant{err: err}
 	}

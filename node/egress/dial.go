@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http/httptrace"
 	"net/netip"
+	"net/url"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 type dialer struct {
 	guard      *Guard
 	customDial func(ctx context.Context, network, address string) (net.Conn, error) // nil: use system
+	proxy      func(*url.URL) *url.URL                                              // nil: no proxy
 	system     net.Dialer
 	timeout    time.Duration // for one dial, including the DNS lookup
 	metrics    *metrics
@@ -37,6 +39,7 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 	d := &dialer{
 		guard:      guard,
 		customDial: cfg.Dial,
+		proxy:      cfg.Proxy,
 		timeout:    cfg.DialTimeout,
 		metrics:    m,
 		conns:      make(map[*conn]struct{}),
@@ -57,8 +60,8 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 }
 
 // dial connects to address, which is host:port. A failed dial returns a *BlockedError or an error of package net.
-func (d *dialer) dial(ctx context.Context, network, address string) (*conn, error) {
-	c, err := d.connect(ctx, network, address)
+func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop) (*conn, error) {
+	c, err := d.connect(ctx, network, address, via)
 	if err != nil && d.ctx.Err() != nil {
 		err = net.ErrClosed // the dial failed because the client was closed
 	}
@@ -77,13 +80,13 @@ func (d *dialer) dial(ctx context.Context, network, address string) (*conn, erro
 	return d.track(c)
 }
 
-func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
+func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop) (c net.Conn, err error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
 	to, exempt, err := d.guard.resolve(host)
-	if err != nil {
+	if err != nil && !via.forward { // otherwise the address is the proxy's
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
@@ -93,7 +96,11 @@ func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn
 
 	address = net.JoinHostPort(to, port)
 	for {
-		c, err := d.open(ctx, network, address, exempt)
+		if via.proxy != nil {
+			c, err = d.connectProxy(ctx, via, address)
+		} else {
+			c, err = d.open(ctx, network, address, exempt)
+		}
 		if !exhausted(err) {
 			return c, err
 		}

@@ -127,7 +127,7 @@ func doThrough(ctx context.Context, c *Client, r Request) (*http.Response, error
 	}
 	a := newAttempt(ctx, c, r, u)
 	a.transport = c.transports.forHost(u.Host)
-	resp, err := a.roundTrip()
+	resp, err := a.roundTrip(proxyHop{})
 	if err != nil {
 		return nil, a.fail(err)
 	}

@@ -26,7 +26,7 @@ func poolTLSConfig(base *tls.Config) *tls.Config {
 
 // dialTLS connects to address and completes the TLS handshake.
 func (p *connPool) dialTLS(ctx context.Context, address string) (*conn, *tls.Conn, error) {
-	c, err := p.dialer.dial(ctx, "tcp", address)
+	c, err := p.dialer.dial(ctx, "tcp", address, p.dialer.proxyFor(address, "https"))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -30,7 +30,11 @@ func newTransport(cfg Config, d *dialer, resets *atomic.Int64) *http.Transport {
 	t := &http.Transport{
 		Proxy: checkResend,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := d.dial(ctx, network, address)
+			var via proxyHop
+			if t, ok := ctx.Value(tripKey{}).(*tripContext); ok {
+				via = t.via
+			}
+			c, err := d.dial(ctx, network, address, via)
 			if err != nil {
 				return nil, err
 			}
@@ -62,6 +66,7 @@ func tlsConfig(base *tls.Config) *tls.Config {
 type tripContext struct {
 	context.Context
 	attempt *attempt
+	via     proxyHop
 	trace   httptrace.ClientTrace
 }
 
@@ -91,7 +96,7 @@ func (t *tripContext) gotConn(info httptrace.GotConnInfo) {
 // roundTrip sends the request through the transport. If a reused connection proves closed before anything was written,
 // roundTrip tries the next connection, and finally a new one. The transport does that by itself only if the body fits in its
 // buffer.
-func (a *attempt) roundTrip() (*http.Response, error) {
+func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 	header, err := a.request.header()
 	if err != nil {
 		return nil, err
@@ -100,7 +105,7 @@ func (a *attempt) roundTrip() (*http.Response, error) {
 	if !a.deadline.IsZero() {
 		ctx, cancel = context.WithDeadline(ctx, a.deadline)
 	}
-	t := &tripContext{Context: ctx, attempt: a}
+	t := &tripContext{Context: ctx, attempt: a, via: via}
 	t.trace.GotConn = t.gotConn
 	traced := httptrace.WithClientTrace(t, &t.trace)
 	for {
@@ -156,6 +161,9 @@ func checkResend(req *http.Request) (*url.URL, error) {
 		return nil, errNoResponse
 	}
 	a.clearConn()
+	if t.via.forward {
+		return t.via.proxy, nil
+	}
 	return nil, nil
 }
 
