@@ -95,6 +95,7 @@ func without(configs []sdk.PushConfig, id string) []sdk.PushConfig {
 
 // redacted returns a configuration without its secrets.
 func redacted(c sdk.PushConfig) *sdk.PushConfig {
+	c.URL = job.RedactURL(c.URL)
 	if c.Token != "" {
 		c.Token = job.Redacted
 	}

@@ -85,8 +85,8 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 func summaryOf(s job.Snapshot) summary {
 	r := &s.Job.Request
 	v := summary{
-		JobID: s.Job.ID.String(), Status: s.State.Phase(), UserID: r.UserID, URL: r.URL, PoolID: r.PoolID,
-		Method: r.Method, WebhookURL: r.WebhookURL, CreatedAt: s.Job.CreatedAt, ExecuteBefore: r.ExecuteBefore,
+		JobID: s.Job.ID.String(), Status: s.State.Phase(), UserID: r.UserID, URL: job.RedactURL(r.URL), PoolID: r.PoolID,
+		Method: r.Method, WebhookURL: job.RedactURL(r.WebhookURL), CreatedAt: s.Job.CreatedAt, ExecuteBefore: r.ExecuteBefore,
 		MaxRetries: r.MaxRetries, WebhookMaxRetries: r.WebhookMaxRetries, Cost: r.Cost, Reason: s.State.Reason, ExecuteAfter: r.ExecuteAfter,
 		Webhook: webhookView{
 			State: s.Webhook.Phase(), Attempts: s.Webhook.Attempts, LastStatus: s.Webhook.LastStatus,

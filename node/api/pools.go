@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -65,9 +66,17 @@ type membershipChange struct {
 	Status string `json:"status"`
 }
 
-// pools serves GET /pools.
-func (h *handler) pools(w http.ResponseWriter, _ *http.Request) int {
-	return writeJSON(w, http.StatusOK, PoolList{h.Pools.List()})
+// pools serves GET /pools. Only another node gets the credentials in the members' addresses, because it copies the members.
+func (h *handler) pools(w http.ResponseWriter, r *http.Request) int {
+	list := h.Pools.List()
+	if _, fromPeer := cluster.HopOf(r); !fromPeer {
+		for _, pool := range list {
+			for i := range pool.Members {
+				pool.Members[i].Address = job.RedactURL(pool.Members[i].Address)
+			}
+		}
+	}
+	return writeJSON(w, http.StatusOK, PoolList{list})
 }
 
 // registerMember serves POST /pools/{pool}/members, which is also a member's heartbeat.

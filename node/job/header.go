@@ -11,20 +11,6 @@ type Header struct {
 	Value string `cbor:"2,keyasint"`
 }
 
-// Redacted is the placeholder that replaces a secret in output.
-const Redacted = "[redacted]"
-
-// Secret reports whether a header with this name usually holds a credential: Authorization, Proxy-Authorization, Cookie,
-// Set-Cookie, or any name that ends in key, token or secret.
-func Secret(name string) bool {
-	n := strings.ToLower(name)
-	switch n {
-	case "authorization", "proxy-authorization", "cookie", "set-cookie":
-		return true
-	}
-	return strings.HasSuffix(n, "key") || strings.HasSuffix(n, "token") || strings.HasSuffix(n, "secret")
-}
-
 // Header returns the value of the named header and whether it is present. The name is not case-sensitive.
 func (r *Request) Header(name string) (string, bool) {
 	for _, h := range r.Headers {
@@ -39,7 +25,7 @@ func (r *Request) Header(name string) (string, bool) {
 func (r *Request) Shown() map[string]string {
 	shown := make(map[string]string, len(r.Headers))
 	for _, h := range r.Headers {
-		shown[h.Name] = h.Value
+		shown[h.Name] = RedactURL(h.Value) // such as a Referer
 		if Secret(h.Name) {
 			shown[h.Name] = Redacted
 		}

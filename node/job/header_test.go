@@ -11,7 +11,8 @@ func TestSecretHeaders(t *testing.T) {
 	for name, want := range map[string]bool{
 		"Authorization": true, "authorization": true, "Proxy-Authorization": true, "Cookie": true, "Set-Cookie": true,
 		"X-Api-Key": true, "api-key": true, "X-Auth-Token": true, "Client-Secret": true, "ApiKey": true, "TOKEN": true,
-		"Content-Type": false, "X-Request-Id": false, "Key-Id": false, "Tokens-Used": false, "": false,
+		"X-Auth": true, "X-Auth-User": true, "X-Password": true, "X-Hub-Signature-256": true, "X-Session-Id": true, "X-Key-2": true,
+		"X-Author": false, "X-Design": false, "Content-Type": false, "X-Request-Id": false, "Key-Id": false, "Tokens-Used": false, "": false,
 	} {
 		if job.Secret(name) != want {
 			t.Errorf("%q: got %v", name, !want)

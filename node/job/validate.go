@@ -60,7 +60,7 @@ func checkURL(field, raw string, domains []string) error {
 	case u.User != nil:
 		return fault.New(fault.Invalid, "%s must not carry credentials, got %q", field, withoutCredentials(raw))
 	case strings.ContainsFunc(u.RawQuery, isSpaceOrControl):
-		return fault.New(fault.Invalid, "%s must not have blanks in its query, got %q", field, u.RawQuery)
+		return fault.New(fault.Invalid, "%s must not have blanks in its query, got %q", field, RedactURL("?" + u.RawQuery)[1:])
 	case len(u.Host) > maxHost:
 		return fault.New(fault.Invalid, "%s must have a host of at most %d characters, got %d", field, maxHost, len(u.Host))
 	case !validHost(u):
@@ -71,18 +71,21 @@ func checkURL(field, raw string, domains []string) error {
 	return nil
 }
 
-// withoutCredentials redacts the user information in raw, which may be a malformed URL. It redacts up to the last "@", because the
-// end of the credentials in a malformed URL is unknown.
+// withoutCredentials is RedactURL for an invalid URL. It also redacts up to the last "@", because the end of the user information
+// in a malformed URL is unknown.
 func withoutCredentials(raw string) string {
 	at := strings.LastIndexByte(raw, '@')
 	if at < 0 {
-		return raw
+		return RedactURL(raw)
 	}
 	start := 0
 	if scheme := strings.Index(raw[:at], "://"); scheme >= 0 {
 		start = scheme + len("://")
 	}
-	return raw[:start] + Redacted + raw[at:]
+	if strings.ContainsAny(raw[:at], "?#") { // the "@" may be inside a secret parameter
+		return raw[:start] + Redacted
+	}
+	return raw[:start] + Redacted + RedactURL(raw[at:])
 }
 
 // validPort reports whether port is a valid port number or empty, which means the scheme's default.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"unicode"
 )
 
 const (
@@ -40,10 +41,20 @@ func (c *labelCache[T]) get(name string) *T {
 		return series
 	}
 	name = strings.Clone(name) // a target is a substring of a job's URL, which must not stay in memory
-	series, next := c.create(strings.ToValidUTF8(name, "\uFFFD")), maps.Clone(*c.byName.Load())
+	series, next := c.create(labelValue(name)), maps.Clone(*c.byName.Load())
 	next[name] = series
 	c.byName.Store(&next)
 	return series
+}
+
+// labelValue replaces control characters and invalid UTF-8 with U+FFFD. The text format escapes only the line feed.
+func labelValue(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) || unicode.In(r, unicode.Zl, unicode.Zp, unicode.Bidi_Control) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, name)
 }
 
 // find returns nil if the name is new and the cache has room for it.

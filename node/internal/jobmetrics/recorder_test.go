@@ -57,10 +57,10 @@ func TestAHeldTargetHasNoFlowRate(t *testing.T) {
 	}
 }
 
-func TestInvalidUTF8IsReplacedInLabels(t *testing.T) {
+func TestInvalidUTF8AndControlCharactersAreReplacedInLabels(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	New(registry, true).Target("http://api").Finished(jobOf("a\xff"), &job.End{Status: job.Failed})
-	if got := metrictest.Value(t, registry, "aquifer_tenant_jobs_total", "a\uFFFD"); got != 1 {
+	New(registry, true).Target("http://api").Finished(jobOf("a\xff\r\x1b\u0085"), &job.End{Status: job.Failed})
+	if got := metrictest.Value(t, registry, "aquifer_tenant_jobs_total", "a\uFFFD\uFFFD\uFFFD\uFFFD"); got != 1 {
 		t.Errorf("counted %v jobs", got)
 	}
 }

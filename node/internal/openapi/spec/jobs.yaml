@@ -126,7 +126,7 @@ components:
         next_cursor: {type: string, description: Absent on the last page.}
     Job:
       type: object
-      description: A job. Lists omit `headers`, `waiting`, `attempts` and `result`. Secrets in `headers` are redacted.
+      description: A job. Lists omit `headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `webhook_url` and `headers` are redacted.
       required: [job_id, status, user_id, url, method, webhook_url, created_at, execute_before, max_retries, webhook]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}

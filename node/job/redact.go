@@ -1,0 +1,71 @@
+package job
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Redacted is the placeholder that replaces a secret in output.
+const Redacted = "[redacted]"
+
+// Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
+// X-Hub-Signature. docs/security.md has the rule.
+func Secret(name string) bool {
+	name = strings.ToLower(name)
+	words := strings.FieldsFunc(name, func(r rune) bool { return r < 'a' || r > 'z' })
+	letters := strings.Join(words, "")
+	endsIn := func(suffix string) bool { return strings.HasSuffix(letters, suffix) }
+	contains := func(part string) bool { return strings.Contains(letters, part) }
+	hasWord := func(word string) bool { return slices.Contains(words, word) }
+	return slices.ContainsFunc([]string{"key", "token", "auth"}, endsIn) ||
+		slices.ContainsFunc([]string{"auth", "sig", "pass", "pwd"}, hasWord) ||
+		slices.ContainsFunc([]string{
+			"apikey", "accesskey", "authentic", "authoriz", "cookie", "credential", "hmac", "jwt", "passphrase", "passw", "secret", "session", "signature",
+		}, contains)
+}
+
+// RedactURL returns a URL for display. It redacts the user information, and the values of the parameters that usually hold a
+// credential. raw may be malformed, or only a query.
+func RedactURL(raw string) string {
+	end := strings.IndexAny(raw, "?#")
+	if end < 0 {
+		return redactUserinfo(raw)
+	}
+	shown := []string{redactUserinfo(raw[:end])}
+	for rest := raw[end:]; rest != ""; {
+		parameter := rest // starts with its separator
+		if next := strings.IndexAny(rest[1:], "&#"); next >= 0 {
+			parameter = rest[:1+next]
+		}
+		rest = rest[len(parameter):]
+		if name, _, ok := strings.Cut(parameter, "="); ok && holdsSecret(parameter[1:]) {
+			parameter = name + "=" + Redacted
+		}
+		shown = append(shown, parameter)
+	}
+	return strings.Join(shown, "")
+}
+
+func redactUserinfo(raw string) string {
+	scheme, rest, _ := strings.Cut(raw, "://")
+	authority, _, _ := strings.Cut(rest, "/")
+	if at := strings.LastIndexByte(authority, '@'); at >= 0 {
+		return scheme + "://" + Redacted + rest[at:]
+	}
+	return raw
+}
+
+// holdsSecret reports whether name=value has a secret name, or a value that is itself a URL with a credential.
+func holdsSecret(parameter string) bool {
+	if decoded, err := url.QueryUnescape(parameter); err == nil {
+		parameter = decoded
+	}
+	for part := range strings.FieldsFuncSeq(parameter, func(r rune) bool { return strings.ContainsRune("?&;#", r) }) {
+		// Azure Functions and OAuth use code, and some APIs call their key appid.
+		if name, _, ok := strings.Cut(part, "="); ok && (Secret(name) || strings.EqualFold(name, "code") || strings.EqualFold(name, "appid")) {
+			return true
+		}
+	}
+	return redactUserinfo(parameter) != parameter
+}
