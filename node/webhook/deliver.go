@@ -52,6 +52,8 @@ type Config struct {
 	Tracer     Tracer // nil: no spans
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
+	// Settled is called once a delivery is recorded as delivered or failed. It may be nil and must not block.
+	Settled func(j *job.Job, last job.Webhook)
 }
 
 // Deliverer sends pending webhook deliveries. It is stateless and safe for concurrent use. The caller must not run two attempts of
@@ -125,7 +127,7 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	now := time.Now()
 	next, signal = d.Policy.next(s, reply, now, rand.Float64())
 	d.log(ctx, t.Entry, next, now.Sub(began))
-	return d.settle(ctx, t.Entry, next)
+	return d.settle(ctx, t.Entry, s.Job, next)
 }
 
 // Abandon marks a delivery as failed after its attempt panicked with the given cause.
@@ -141,7 +143,10 @@ func (d *Deliverer) Abandon(ctx context.Context, id job.ID, cause any) {
 		next := s.Webhook
 		next.State, next.Attempts, next.LastStatus, next.LastError = job.WebhookFailed, next.Attempts+1, 0, job.Internal
 		next.Order, next.DueAt = 0, 0
-		return d.Store.Settle(detached, id, next)
+		if err = d.Store.Settle(detached, id, next); err == nil && d.Settled != nil {
+			d.Settled(s.Job, next)
+		}
+		return err
 	})
 }
 
@@ -196,7 +201,7 @@ func (d *Deliverer) body(ctx context.Context, s job.Snapshot) ([]byte, error) {
 }
 
 // settle records the outcome of an attempt.
-func (d *Deliverer) settle(ctx context.Context, e job.Entry, next job.Webhook) (Outcome, time.Time) {
+func (d *Deliverer) settle(ctx context.Context, e job.Entry, j *job.Job, next job.Webhook) (Outcome, time.Time) {
 	d.metrics.attempt(next.State)
 	done, due := Settled, time.Time{}
 	record := func(ctx context.Context) error { return d.Store.Settle(ctx, e.ID, next) }
@@ -211,6 +216,9 @@ func (d *Deliverer) settle(ctx context.Context, e job.Entry, next job.Webhook) (
 	o := d.persist(ctx, e.ID, "record", func() error { return store.Certain(ctx, d.Store, e.ID, record, recorded) })
 	if o != 0 {
 		return o, time.Time{}
+	}
+	if done == Settled && d.Settled != nil {
+		d.Settled(j, next)
 	}
 	return done, due
 }

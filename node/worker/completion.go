@@ -55,6 +55,8 @@ type EndingConfig struct {
 	// Void is called instead of Ended for a job that is discarded, such as a failed direct-only job. It may be nil and must not
 	// block.
 	Void func(j *job.Job)
+	// Dispatched is called before each attempt, and Finished after any end is recorded. Both may be nil and must not block.
+	Dispatched, Finished func(s job.Snapshot)
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
 	Tracer Tracer
 	// Metrics counts attempts and finished jobs by target. It may be nil.
@@ -167,6 +169,9 @@ func (e *Ending) recorded(ctx context.Context, f Final, s job.Snapshot) {
 	e.logEnded(ctx, f, s.State)
 	if e.traces(f.Job) {
 		e.Tracer.JobEnded(s, f.End.Last != nil)
+	}
+	if e.Finished != nil {
+		e.Finished(s)
 	}
 	void := f.Job.Voided(s.State)
 	if !void {

@@ -198,6 +198,9 @@ func (w *Worker) discardTentative(ctx context.Context, t *queue.Turn, s job.Snap
 // attempt sends the request and records the outcome.
 func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, direct *Answer) queue.Verdict {
 	w.Ending.Listeners.Publish(s.Job.ID, events.Dispatching(s))
+	if w.Ending.Dispatched != nil {
+		w.Ending.Dispatched(s)
+	}
 	crashpoint.Reach(crashpoint.Begun)
 	w.logBegun(ctx, s)
 	var d decision

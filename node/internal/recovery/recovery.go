@@ -21,6 +21,8 @@ type Config struct {
 	FailedTTL time.Duration
 	// Tracer records the jobs that recovery fails. It is nil if tracing is off.
 	Tracer worker.Tracer
+	// Finished is called for each job that recovery fails. It may be nil.
+	Finished func(s job.Snapshot)
 }
 
 // Counts reports what Run found.
@@ -83,6 +85,9 @@ func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 		return nil
 	}
 	_, err = c.Store.Finish(ctx, store.Finish{Job: s.Job, Next: end})
+	if err == nil && c.Finished != nil {
+		c.Finished(job.Snapshot{Job: s.Job, State: end})
+	}
 	if err == nil && s.Job.Trace != nil && c.Tracer != nil {
 		c.Tracer.JobEnded(job.Snapshot{Job: s.Job, State: end}, true)
 	}
