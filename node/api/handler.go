@@ -37,13 +37,15 @@ func Routes(c Config) []route.Route {
 	redrive.AdminIf = listsAllUsers
 	list := h.declare("GET /jobs", route.API, h.list)
 	list.AdminIf = listsAllUsers
+	proxy := h.declare("POST /proxy", route.API, h.proxy)
+	proxy.Browser = route.Relay
 	routes := []route.Route{
 		h.declare("POST /jobs", route.API, h.submit),
 		h.declare("POST "+DelayedPath, route.Peer, h.submit),
 		h.declare("POST /jobs/batch", route.API, h.batch),
 		redrive,
 		h.declare("GET "+redrivenPath, route.Peer, h.redriven),
-		h.declare("POST /proxy", route.API, h.proxy),
+		proxy,
 		list,
 		h.declare("GET /jobs/{id}", route.API, h.withSecondLookup(lookup.getJob)),
 		h.declare("GET /jobs/{id}/stream", route.API, h.withSecondLookup(lookup.stream)),
@@ -60,11 +62,11 @@ func Routes(c Config) []route.Route {
 		h.declare("GET /regions", route.API, h.regions),
 		h.declare("GET /health", route.Open, h.health),
 		h.declare("GET /ready", route.Open, h.ready),
-		{Pattern: "GET /websocket", Access: route.API, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
+		{Pattern: "GET /websocket", Access: route.API, Browser: route.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
 	}
 	if c.Via != nil {
 		named := h.declare(via.Prefix, route.API, h.via)
-		named.BackendAuth, named.RawPath, named.SDKErrors = true, true, true
+		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, route.Relay
 		routes = append(routes, named)
 	}
 	if c.Pools != nil {

@@ -45,7 +45,9 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, id job.ID, a *pr
 // addTargetHeaders adds those of a target's response headers that the node has not set.
 func addTargetHeaders(header http.Header, target iter.Seq2[string, []string]) {
 	for name, values := range target {
-		if _, ours := header[name]; !ours && name != aqueductPrefix+"Node-State" && name != aquiferPrefix+"Node-State" {
+		if name == "Content-Security-Policy" { // a browser enforces both policies
+			header[name] = slices.Concat(header[name], values)
+		} else if _, ours := header[name]; !ours && name != aqueductPrefix+"Node-State" && name != aquiferPrefix+"Node-State" {
 			header[name] = values
 		}
 	}

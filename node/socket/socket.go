@@ -12,6 +12,7 @@ package socket
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -37,6 +38,9 @@ type contextKey struct{}
 
 // Attach is an http.Server.ConnContext hook. It stores the connection in the context for Of.
 func Attach(ctx context.Context, c net.Conn) context.Context {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return ctx

@@ -26,6 +26,7 @@ upstreams:
   billing.example.com: {rps: 5, max_concurrent: 2}
   llm.example.com: {rps: 20, max_concurrent: 8, cost_per_minute: 2}
 webhooks: {rps: 100, max_concurrent: 8}
+routes: {api: {url: "http://api.example.com"}}
 `
 
 // testNode is a real node on a loopback port. Its connections to all named hosts go to one test server.
@@ -89,6 +90,9 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case "/fail":
 		http.Error(w, markup, http.StatusInternalServerError)
+	case "/html":
+		w.Header().Set("Content-Security-Policy", "script-src 'unsafe-inline'")
+		fmt.Fprint(w, `<!doctype html><body>inert<script>document.body.innerText = "ran"</script>`)
 	case "/search":
 		w.Header().Set("X-Aqueduct-Rps", "4")
 		fallthrough

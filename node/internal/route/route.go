@@ -26,11 +26,26 @@ const (
 // String returns the name of the access level.
 func (a Access) String() string { return [...]string{"admin", "api", "peer", "open"}[a] }
 
+// Browser says how web browsers use a route. See package crosssite.
+type Browser uint8
+
+const (
+	// SameOrigin is for routes that only the node's own pages and allowed origins may call.
+	SameOrigin Browser = iota
+	// Page is for static pages to which other sites may link.
+	Page
+	// Relay is for routes that send a request to a target and respond with its content.
+	Relay
+	// WebSocket is for a handshake whose handler checks the Origin itself.
+	WebSocket
+)
+
 // Route is one HTTP route of a node.
 type Route struct {
 	// Pattern is an http.ServeMux pattern, such as "GET /jobs/{id}".
 	Pattern string
 	Access  Access
+	Browser Browser
 	// AdminIf reports whether a request to an API route requires an admin token. AdminIf may be nil.
 	AdminIf func(*http.Request) bool
 	// BackendAuth marks a route whose Authorization header belongs to the backend. The node neither reads nor removes that
