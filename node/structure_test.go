@@ -27,9 +27,10 @@ const (
 const module = "github.com/aquifer-fleet/aquifer/"
 
 // mayImport lists which of the module's packages each package may import. A new import needs a reason and an entry here.
-// Every package may import internal/ratelog and node/internal/route.
+// Every package may import internal/ratelog, internal/private and node/internal/route.
 var mayImport = map[string]string{
 	"internal/sdkerror":           "",
+	"internal/private":            "",
 	"internal/ratelog":            "",
 	"node/fault":                  "",
 	"node/pace":                   "node/internal/classify",
@@ -153,7 +154,7 @@ func TestImports(t *testing.T) {
 			t.Errorf("%s is not in the table of imports", p.name)
 		}
 		for _, imported := range p.imports {
-			if imported != "internal/ratelog" && imported != "node/internal/route" && !slices.Contains(strings.Fields(allowed), imported) {
+			if !slices.Contains(strings.Fields(allowed+" internal/ratelog internal/private node/internal/route"), imported) {
 				t.Errorf("%s must not import %s", p.name, imported)
 			}
 		}

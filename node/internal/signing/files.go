@@ -4,13 +4,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
-	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/aquifer-fleet/aquifer/internal/private"
 )
 
 // Only the node's user may read the key and the trust files.
-const fileMode, dirMode = 0o600, 0o700
+const dirMode = 0o700
 
 func readFile(fsys vfs.FS, path string) ([]byte, error) {
 	f, err := fsys.Open(path)
@@ -25,12 +26,9 @@ func readFile(fsys vfs.FS, path string) ([]byte, error) {
 // so dir must have dirMode to keep other users from opening the file before its mode is set.
 func writeTemporary(fsys vfs.FS, dir string, content []byte) (string, error) {
 	path := fsys.PathJoin(dir, rand.Text()+".tmp")
-	f, err := fsys.Create(path, vfs.WriteCategoryUnspecified)
+	f, err := private.FS(fsys).Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return "", err
-	}
-	if f, ok := f.(interface{ Chmod(fs.FileMode) error }); ok {
-		_ = f.Chmod(fileMode) // some network file systems have no modes
 	}
 	_, err = f.Write(append([]byte(nil), content...)) // vfs may modify the buffer
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {

@@ -11,6 +11,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/aquifer-fleet/aquifer/internal/private"
 )
 
 // The names of the node's stored L8 data.
@@ -50,7 +52,14 @@ func LoadIdentity(c IdentityConfig) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	return Identity{Key: key, trust: findTrustDir(c.FS, dirs)}, nil
+	trust := findTrustDir(c.FS, dirs)
+	paths := []string{trust.path}
+	names, _ := c.FS.List(trust.path) // the directory is missing if no place is writable
+	for _, name := range names {
+		paths = append(paths, filepath.Join(trust.path, name))
+	}
+	private.Restrict(c.FS, c.Logger, paths...)
+	return Identity{Key: key, trust: trust}, nil
 }
 
 func (c IdentityConfig) key(dirs []string) (ed25519.PrivateKey, error) {
@@ -67,6 +76,7 @@ func (c IdentityConfig) key(dirs []string) (ed25519.PrivateKey, error) {
 	}
 	for _, dir := range dirs {
 		if path := filepath.Join(dir, keyFileName); exists(c.FS, path) {
+			private.Restrict(c.FS, c.Logger, path)
 			return readKey(c.FS, path)
 		}
 	}
@@ -87,12 +97,12 @@ func newKey() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(randomBytes(ed2
 
 // createKey stores a new key at path, unless another process does so first. A crash leaves either no file or the whole key at path.
 func createKey(fsys vfs.FS, path string) error {
-	dir, private := filepath.Dir(path), path+"-"+rand.Text()
-	if err := fsys.MkdirAll(private, dirMode); err != nil {
+	dir, staging := filepath.Dir(path), path+"-"+rand.Text()
+	if err := fsys.MkdirAll(staging, dirMode); err != nil {
 		return err
 	}
-	defer func() { _ = fsys.Remove(private) }()
-	temporary, err := writeTemporary(fsys, private, newKey())
+	defer func() { _ = fsys.Remove(staging) }()
+	temporary, err := writeTemporary(fsys, staging, newKey())
 	if err != nil {
 		return err
 	}

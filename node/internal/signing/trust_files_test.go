@@ -23,7 +23,7 @@ func TestDomainOfAHandwrittenTrustFile(t *testing.T) {
 		"https://other.test":   `domain must be "https://app.test", got "https://other.test"`,
 		"":                     `domain must be "https://app.test", got ""`,
 	} {
-		if err := os.WriteFile(dir.file(origin), fmt.Appendf(nil, `{"domain":%q,"public_key":%q}`, domain, key), fileMode); err != nil {
+		if err := os.WriteFile(dir.file(origin), fmt.Appendf(nil, `{"domain":%q,"public_key":%q}`, domain, key), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		var got string

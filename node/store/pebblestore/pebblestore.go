@@ -23,6 +23,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/private"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -130,6 +131,7 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.FS = private.FS(o.FS)
 	o.SyncInterval = min(o.SyncInterval, 2*time.Millisecond)
 	return o
 }
@@ -144,6 +146,7 @@ func (s *Store) openVolume(ctx context.Context, o Options) error {
 	if err := s.lock(o); err != nil {
 		return err
 	}
+	private.RestrictDatabase(o.FS, o.Logger, o.Dir)
 	s.wal = newWALSyncer(o)
 	s.volume.wal = s.wal
 	s.volume.ballast = newBallast(o.FS, o.Dir, memtableBytes(o), o.Logger)

@@ -12,8 +12,11 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/aquifer-fleet/aquifer/internal/private"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -66,7 +69,7 @@ func createIfMissing(path string) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -86,7 +89,8 @@ func probe(ctx context.Context, o Options) error {
 	if _, err := os.Stat(wal); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for _, parameters := range []string{"immutable=1", "mode=ro"} {
+	// A checkpoint that fills the disk leaves a file that is shorter than its header says. Only writable_schema lets SQLite read it.
+	for _, parameters := range []string{"immutable=1&_pragma=writable_schema(ON)", "mode=ro"} {
 		var db *database
 		if db, err = connect(ctx, o, parameters); err != nil {
 			continue
@@ -154,11 +158,20 @@ func (db *database) initialize(ctx context.Context, o Options) error {
 		return err
 	}
 	found, err := db.inspect()
-	switch {
-	case err != nil:
-	case found == contentsEmpty:
+	if err != nil {
+		return err
+	}
+	wal, err := walPath(o.Path)
+	if err != nil {
+		return err
+	}
+	// SQLite gives the files that it creates later the mode of the database.
+	private.Restrict(vfs.Default, o.Logger, o.Path, wal, strings.TrimSuffix(wal, "-wal")+"-shm")
+	switch found {
+	case contentsCurrent:
+	case contentsEmpty:
 		_, err = db.transact(db.createSchema)
-	case found == contentsLegacy:
+	case contentsLegacy:
 		err = db.migrate(ctx, o.Path)
 	}
 	if err != nil {
@@ -176,13 +189,14 @@ func (db *database) createSchema() error {
 
 // explainOpenError adds the likely cause and a remedy to an error from opening the file.
 func explainOpenError(err error) error {
+	detailed, _ := errors.AsType[*sqlite.Error](err)
 	switch code := resultCode(err); {
 	case code == sqlite3.SQLITE_BUSY:
 		return fmt.Errorf("it is open elsewhere: stop the process that has it, or use another path: %w", err)
 	case code == sqlite3.SQLITE_NOTADB:
 		return fmt.Errorf("the file is not a SQLite database and was left unchanged: move it away, or use another path: %w", err)
-	case code == sqlite3.SQLITE_FULL, errors.Is(err, syscall.ENOSPC):
-		return fmt.Errorf("%w: %w", store.ErrFull, err)
+	case code == sqlite3.SQLITE_FULL, errors.Is(err, syscall.ENOSPC), detailed != nil && detailed.Code() == sqlite3.SQLITE_IOERR_SHMSIZE:
+		return fmt.Errorf("%w: free some space on the volume: %w", store.ErrFull, err)
 	case code == sqlite3.SQLITE_READONLY, code == sqlite3.SQLITE_CANTOPEN, errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("the user of this process must be able to write to the file and its directory: %w", err)
 	}

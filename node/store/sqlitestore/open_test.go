@@ -163,3 +163,29 @@ func createFixture(t *testing.T, name string) {
 	ok(t, errors.Join(err, w.Close(), os.MkdirAll(filepath.Dir(name), 0o755)))
 	ok(t, os.WriteFile(name, zipped.Bytes(), 0o644))
 }
+
+// A full disk can end a checkpoint after its first page, and has no room for the index that a read-only connection makes of the WAL.
+func TestOpenAfterAPartialCheckpointNeedsNoSpace(t *testing.T) {
+	original, large := newPath(t), newJob(1)
+	large.Request.Body = make([]byte, 100_000) // the database grows, so the WAL has its first page
+	insert(t, open(t, original), large)
+	path := copyFiles(t, original)
+	data := readFile(t, path)
+	data[30]++ // the header now counts 256 pages that the file lacks
+	ok(t, os.WriteFile(path, data, 0o600))
+	get(t, open(t, path), 1)
+	if _, err := os.Stat(path + "-shm"); err == nil {
+		t.Error("Open created the index")
+	}
+}
+
+func TestBallastExistsWhileTheStoreIsOpen(t *testing.T) {
+	path := newPath(t)
+	s := open(t, path)
+	_, err := os.Stat(path + "-ballast")
+	ok(t, err)
+	ok(t, s.Close())
+	if files, _ := filepath.Glob(path + "*"); len(files) != 1 {
+		t.Errorf("a closed store has the files %v", files)
+	}
+}

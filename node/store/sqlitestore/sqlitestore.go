@@ -51,6 +51,7 @@ type Store struct {
 	lock    chan struct{}
 	db      *database
 	wal     *walSyncer
+	ballast ballast
 	metrics *metrics
 
 	bytes     atomic.Int64  // size of the pages in use
@@ -79,6 +80,9 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if err := s.open(ctx); err != nil {
 		return nil, fmt.Errorf("open SQLite store %s: %w", o.Path, explainOpenError(err))
 	}
+	s.ballast.database = o.Path
+	s.ballast.release()
+	s.ballast.allocate()
 	s.background.Go(s.syncLoop)
 	return s, nil
 }
@@ -110,6 +114,7 @@ func (s *Store) shutdown() error {
 	s.lock <- struct{}{}
 	s.wal.lock <- struct{}{}
 	s.metrics.unregister()
+	s.ballast.release()
 	return errors.Join(s.syncLocked(), s.wal.file.Close(), s.db.close())
 }
 

@@ -154,5 +154,6 @@ func (s *Store) syncLoop() {
 		if s.Sync(context.Background()) != nil {
 			return
 		}
+		s.ballast.allocate()
 	}
 }

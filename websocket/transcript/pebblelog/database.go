@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+
+	"github.com/aquifer-fleet/aquifer/internal/private"
 )
 
 const (
@@ -26,7 +28,8 @@ func openDatabase(cfg Config) (*database, error) {
 	if err := cfg.FS.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	fs, log := &failStopFS{FS: cfg.FS}, pebbleLogger{cfg.Logger}
+	private.RestrictDatabase(cfg.FS, cfg.Logger, cfg.Dir)
+	fs, log := &failStopFS{FS: private.FS(cfg.FS)}, pebbleLogger{cfg.Logger}
 	report := func(err error) {
 		if fs.failure() == nil { // otherwise it is a consequence of a failure that is already logged
 			log.Errorf("%v", err)
