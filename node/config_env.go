@@ -83,6 +83,7 @@ func DefaultConfig() Config {
 func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	vars := env.ToMap(environ)
 	var c Config
+	ignored := dropInvalidTracing(vars)
 	problems := parseVariables(&c, vars)
 	c.complete(vars, hostname)
 	domainWarnings := c.reduceDomains()
@@ -102,7 +103,7 @@ func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	problems = append(problems, fileProblems...)
 	warnings := slices.Concat(
 		unknownVariables(slices.Sorted(maps.Keys(vars)), c.settings()), c.unusedSettings(vars, problems),
-		c.environmentWarnings(vars), c.Tracing.warnings(), domainWarnings, fileWarnings,
+		c.environmentWarnings(vars), ignored, c.Tracing.warnings(), domainWarnings, fileWarnings,
 	)
 	if len(problems) > 0 {
 		return Config{}, warnings, &ConfigError{Problems: problems}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -51,6 +53,25 @@ func (c TracingConfig) warnings() []Warning {
 		return off("OTEL_TRACES_EXPORTER", "otlp", c.Exporter)
 	case !strings.EqualFold(protocol, "http/protobuf"):
 		return off(name, "http/protobuf", protocol)
+	}
+	return nil
+}
+
+// dropInvalidTracing removes the OTEL_ variables with invalid values from vars, and returns a warning for each. The OpenTelemetry
+// specification treats such a variable as unset.
+func dropInvalidTracing(vars map[string]string) []Warning {
+	var c TracingConfig
+	problems := parseVariables(&c, maps.Clone(vars))
+	for _, s := range settingsOf(reflect.ValueOf(&c).Elem(), "") {
+		if rule := s.violatedRule(); rule != "" {
+			problems = append(problems, Problem{Name: s.name, Rule: rule, Value: s.text()})
+		}
+	}
+	for _, p := range append(problems, c.problems()...) {
+		if _, set := vars[p.Name]; set {
+			delete(vars, p.Name) // another variable may take its place, so the rest is checked again
+			return append([]Warning{{Name: p.Name, Text: "it is ignored: " + p.String()}}, dropInvalidTracing(vars)...)
+		}
 	}
 	return nil
 }
