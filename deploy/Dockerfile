@@ -1,4 +1,4 @@
-# The node's image. It contains only a static binary and the public CA certificates.
+# The node's image. It contains only a static binary, the public CA certificates and its user.
 #
 #   docker build -f deploy/Dockerfile -t aquifer .    compiles in the official Go image
 #   make image                                        compiles locally and needs no registry; see local.Dockerfile
@@ -11,6 +11,8 @@ LABEL org.opencontainers.image.title="Aquifer" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV DB_PATH=/data/aquifer.db
 EXPOSE 8080 7946 7946/udp
+# Fly.io's init looks the user and the group up, and may stop if these files are missing.
+COPY deploy/etc /etc
 USER 65532:65532
 ENTRYPOINT ["/usr/bin/aquifer"]
 HEALTHCHECK --interval=10s --timeout=6s --start-period=60s CMD ["/usr/bin/aquifer", "health"]

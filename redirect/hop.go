@@ -38,7 +38,7 @@ func (c *call) hop(hop tour.Hop) (resp *Response, outcome tour.Outcome) {
 			break
 		}
 	}
-	c.rt.metrics.hops.WithLabelValues(hop.Region, string(hop.Phase), string(outcome)).Inc()
+	c.rt.metrics.hops.WithLabelValues(hop.Region, hop.Region, string(hop.Phase), string(outcome)).Inc()
 	return resp, outcome
 }
 

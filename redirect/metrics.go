@@ -21,6 +21,7 @@ type metrics struct {
 	listed          map[string]bool // regions that have gauges; owned by Run
 }
 
+// newMetrics names the other region in two labels, because Fly.io's scraper overwrites "region" with the node's own.
 func newMetrics(r prometheus.Registerer) metrics {
 	auto := promauto.With(r)
 	m := metrics{
@@ -31,15 +32,15 @@ func newMetrics(r prometheus.Registerer) metrics {
 		hops: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_redirect_hops_total",
 			Help: "Jobs offered to other regions, by region, phase and outcome.",
-		}, []string{"region", "phase", "outcome"}),
+		}, []string{"region", "peer_region", "phase", "outcome"}),
 		up: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_up",
 			Help: "1 if another region is live, 0 if it is down or asleep.",
-		}, []string{"region"}),
+		}, []string{"region", "peer_region"}),
 		latency: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_latency_seconds",
 			Help: "Moving average of the round trip to another region.",
-		}, []string{"region"}),
+		}, []string{"region", "peer_region"}),
 		discoveryErrors: auto.NewCounter(prometheus.CounterOpts{
 			Name: "aquifer_region_discovery_errors_total",
 			Help: "Failed calls of the region provider.",
@@ -65,13 +66,13 @@ func (m metrics) setRegions(regions []RegionStatus) {
 		if r.State == Live {
 			up = 1
 		}
-		m.up.WithLabelValues(r.Name).Set(up)
-		m.latency.WithLabelValues(r.Name).Set(r.LatencyMS / 1000)
+		m.up.WithLabelValues(r.Name, r.Name).Set(up)
+		m.latency.WithLabelValues(r.Name, r.Name).Set(r.LatencyMS / 1000)
 	}
 	for name, listed := range m.listed {
 		if !listed {
-			m.up.DeleteLabelValues(name)
-			m.latency.DeleteLabelValues(name)
+			m.up.DeleteLabelValues(name, name)
+			m.latency.DeleteLabelValues(name, name)
 			delete(m.listed, name)
 		}
 	}

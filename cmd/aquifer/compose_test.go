@@ -153,6 +153,11 @@ func TestImage(t *testing.T) {
 		words = append(words, strings.Trim(strings.TrimSpace(word), `"`))
 	}
 	commandOf(t, "deploy/Dockerfile", words)
+	user := regexp.MustCompile(`(?m)^USER (\d+):(\d+)$`).FindStringSubmatch(file)
+	if user == nil || !strings.Contains(readFile(t, "../../deploy/etc/passwd"), ":x:"+user[1]+":"+user[2]+":") ||
+		!strings.Contains(readFile(t, "../../deploy/etc/group"), ":x:"+user[2]+":") {
+		t.Errorf("deploy/etc lacks the image's user or group: %q", user)
+	}
 	cfg, warnings, err := node.FromEnv(imageEnv(t), "host")
 	if err != nil || len(warnings) > 0 || cfg.Listen != ":8080" || !strings.HasPrefix(cfg.DBPath, "/data/") {
 		t.Errorf("listens at %s, stores in %s; %v, %v", cfg.Listen, cfg.DBPath, warnings, err)

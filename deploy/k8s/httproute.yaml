@@ -19,3 +19,15 @@ spec:
         - {name: aquifer, port: 8080}
       # Envoy's default of 15 s would cut event streams and requests that wait in the queue.
       timeouts: {request: 0s}
+---
+# Each waiting request, event stream and WebSocket holds a connection to a node. By default, Envoy allows 1,024 for a backend and
+# responds to the rest with 503, however much room the nodes have.
+apiVersion: gateway.envoyproxy.io/v1alpha1
+kind: BackendTrafficPolicy
+metadata:
+  name: aquifer
+  namespace: aquifer
+spec:
+  targetRefs:
+    - {group: gateway.networking.k8s.io, kind: HTTPRoute, name: aquifer}
+  circuitBreaker: {maxConnections: 100000, maxPendingRequests: 100000, maxParallelRequests: 100000}
