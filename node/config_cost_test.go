@@ -18,7 +18,7 @@ func configOfFile(t *testing.T, file string) Config {
 
 func TestMeteringIsInheritedAndPrinted(t *testing.T) {
 	c := configOfFile(t, `
-defaults: {cost: llm_tokens, costPerMinute: 90000, weights: {a: 2, 42: 0.5}}
+defaults: {cost: llm_tokens, costPerMinute: 90000, weights: {a: "2", 42: 0.5}}
 upstreams:
   inherits.example: {learn_limits: yes}
   plain.example: {cost: job, cost_per_minute: 0, weights: {}}

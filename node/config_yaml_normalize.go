@@ -36,6 +36,11 @@ func normalizeBlock(b *yaml.Node, path string) []Warning {
 	for name, value := range entriesOf(b) {
 		respellName(name, "url", "max_wait", "max_body")
 		respellName(name, "rps", "max_concurrent", "timeout", "slow_start", "share_by", "shared", "cost", "cost_per_minute", "weights", "learn_limits")
+		if name.Value == "weights" {
+			for _, weight := range entriesOf(value) {
+				normalizeValue("weight", weight)
+			}
+		}
 		if value.Kind != yaml.ScalarNode {
 			continue
 		}
@@ -53,7 +58,7 @@ func normalizeValue(name string, n *yaml.Node) {
 	text := strings.TrimSpace(n.Value)
 	isText := n.ShortTag() == "!!str"
 	switch name {
-	case "rps", "cost_per_minute":
+	case "rps", "cost_per_minute", "weight":
 		if f, ok := parseFloat(text, unitOf(name)); ok && isText {
 			set("!!float", strconv.FormatFloat(f, 'e', -1, 64))
 		}

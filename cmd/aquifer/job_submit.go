@@ -17,7 +17,7 @@ import (
 type submitCommand struct {
 	From string `arg:"" optional:"" name:"-" help:"Read the job as JSON, as POST /jobs takes it, from standard input."`
 
-	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line; - is standard input." placeholder:"PATH"`
+	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line, or is a JSON array; - is standard input." placeholder:"PATH"`
 	FromLine int      `help:"Skip the lines of --file before this one." placeholder:"N"`
 
 	Job    jobFlags  `embed:"" group:"The job:"`

@@ -19,7 +19,7 @@ import (
 // batchBytes is the size of the lines at which a batch is sent. It is half of a node's default body limit.
 const batchBytes = 512 << 10
 
-// fileJob is a job and its line in the file, from 1.
+// fileJob is a job and its number in the file, from 1. See jobFile.unit.
 type fileJob struct {
 	line int
 	client.Submission
@@ -30,13 +30,14 @@ type fileSubmitter struct {
 	*submitCommand
 	*process
 	node *client.Client
+	file jobFile
 
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
 	reported                       time.Time
 }
 
-// submitFile submits the jobs in --file, which has one JSON object on each line.
+// submitFile submits the jobs in --file.
 func (c *submitCommand) submitFile(p *process) error {
 	if c.From != "" || c.Wait || !reflect.ValueOf(c.Job).IsZero() {
 		return fail(exitUsage, "--file reads whole jobs and cannot be combined with -, --wait or job flags")
@@ -55,7 +56,10 @@ func (c *submitCommand) submitFile(p *process) error {
 		in = file
 	}
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
-	if err := f.submitLines(bufio.NewReader(in)); err != nil {
+	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
+		return fail(exitUsage, "--file: %w", err)
+	}
+	if err := f.submitLines(); err != nil {
 		f.progress(fmt.Sprintf("stopped; continue with --from-line %d", f.nextLine))
 		return err
 	}
@@ -66,13 +70,13 @@ func (c *submitCommand) submitFile(p *process) error {
 	return nil
 }
 
-func (f *fileSubmitter) submitLines(in *bufio.Reader) error {
+func (f *fileSubmitter) submitLines() error {
 	var batch []fileJob
 	size := 0
 	for line := 1; ; line++ {
-		text, err := in.ReadBytes('\n')
+		text, err := f.file.next()
 		if err != nil && !errors.Is(err, io.EOF) {
-			return fail(exitUsage, "--file: %w", err)
+			return fail(exitUsage, "--file: %s %d: %w", f.file.unit, line, err)
 		}
 		if line >= f.FromLine && len(bytes.TrimSpace(text)) > 0 {
 			batch, size = f.appendJob(batch, line, text), size+len(text)
@@ -86,7 +90,7 @@ func (f *fileSubmitter) submitLines(in *bufio.Reader) error {
 		}
 		batch, size, f.nextLine = nil, 0, line+1
 		if time.Since(f.reported) >= time.Second {
-			f.progress(fmt.Sprintf("next is line %d", f.nextLine))
+			f.progress(fmt.Sprintf("next is %s %d", f.file.unit, f.nextLine))
 		}
 	}
 }
@@ -126,7 +130,7 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 		}
 		if batch = again; soonest != nil {
 			f.nextLine = batch[0].line
-			f.progress(fmt.Sprintf("next is line %d; waiting %s: %s", f.nextLine, retryWait(soonest), printable(soonest.Detail)))
+			f.progress(fmt.Sprintf("next is %s %d; waiting %s: %s", f.file.unit, f.nextLine, retryWait(soonest), printable(soonest.Detail)))
 			<-time.After(retryWait(soonest))
 		}
 	}
@@ -190,7 +194,7 @@ func (f *fileSubmitter) reject(line int, err error) {
 	if rejection, ok := errors.AsType[*fault.Error](err); ok {
 		why = rejection.Detail
 	}
-	_, _ = fmt.Fprintf(f.stderr, "line %d: %s\n", line, printable(why))
+	_, _ = fmt.Fprintf(f.stderr, "%s %d: %s\n", f.file.unit, line, printable(why))
 }
 
 func (f *fileSubmitter) progress(state string) {

@@ -62,8 +62,8 @@ func TestFileSubmissionWaitsSplitsAndResumes(t *testing.T) {
 		var stdout, stderr strings.Builder
 		submit := func(from int) (*fileSubmitter, error) {
 			f := &fileSubmitter{submitCommand: &submitCommand{FromLine: from}, process: &process{stdout: &stdout, stderr: &stderr}, node: c}
-			err := f.submitLines(bufio.NewReader(strings.NewReader(file.String())))
-			return f, err
+			f.file, _ = openJobFile(bufio.NewReader(strings.NewReader(file.String())))
+			return f, f.submitLines()
 		}
 		first, err := submit(0)
 		if err == nil || first.nextLine != 1101 {
@@ -80,4 +80,33 @@ func TestFileSubmissionWaitsSplitsAndResumes(t *testing.T) {
 			t.Errorf("the jobs took %v, want 11 waits of 3 s", took)
 		}
 	})
+}
+
+func TestJobFileForms(t *testing.T) {
+	const a, b = `{"user_id":"u","idempotent_key":"a","method":"GET","url":"http://target.test/","max_retries":"2"}`,
+		`{"user_id":"u","idempotent_key":"b","method":"POST","url":"http://target.test/","body":[1],"cost":"1.5"}`
+	indented := strings.NewReplacer(`{`, "{\r\n  ", `,`, ",\r\n  ", `}`, "\r\n}\r\n")
+	for name, c := range map[string]struct{ file, want string }{
+		"lines":            {"\ufeff" + a + "\r\n\r\n" + b, "1\ta\n3\tb\n"},
+		"array":            {"[" + a + "," + b + "]", "1\ta\n2\tb\n"},
+		"indented array":   {"\ufeff\n" + indented.Replace("["+a+","+b+"]\n"), "1\ta\n2\tb\n"},
+		"indented objects": {indented.Replace(a + b), "1\ta\n2\tb\n"},
+		"invalid element":  {"[[]," + b + "]", "job 1: invalid json: the body must be an object, got [\n2\tb\n"},
+		"truncated array":  {"[" + a + ",", "--file: job 2: "},
+		"UTF-16":           {"\xff\xfe[\x00]\x00", "the file must be encoded as UTF-8, got UTF-16"},
+		"UTF-16, no mark":  {"\x00{\x00}", "the file must be encoded as UTF-8, got UTF-16"},
+	} {
+		node, err := client.New("http://node.test", client.InProcess(&busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		f := &fileSubmitter{submitCommand: &submitCommand{}, process: &process{stdout: &out, stderr: &out}, node: node}
+		if f.file, err = openJobFile(bufio.NewReader(strings.NewReader(c.file))); err == nil {
+			err = f.submitLines()
+		}
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
 }

@@ -15,7 +15,7 @@ const (
 
 // costValue accepts a number from MinCost to MaxCost.
 func costValue(v jsontext.Value) (float64, error) {
-	cost, err := strconv.ParseFloat(string(v), 64)
+	cost, err := strconv.ParseFloat(string(unquoted(v)), 64)
 	if err != nil || cost < MinCost || cost > MaxCost {
 		return 0, wrongType("cost", fmt.Sprintf("a number from %v to %d", MinCost, MaxCost), v)
 	}

@@ -113,7 +113,7 @@ func TestDecodeRejectsBadJSON(t *testing.T) {
 		"half a surrogate":       {`{"user_id":"\ud800"}`, "invalid json"},
 		"a raw control":          {"{\"user_id\":\"a\nb\"}", "invalid json"},
 		"a number for a text":    {`{"method":1}`, "method must be a string, got 1"},
-		"a text for a number":    {`{"max_retries":"4"}`, "max_retries must be an integer of 64 bits, got \"4\""},
+		"a text for a number":    {`{"max_retries":"four"}`, "max_retries must be an integer of 64 bits, got \"four\""},
 		"a fraction":             {`{"max_retries":1.5}`, "max_retries must be an integer of 64 bits, got 1.5"},
 		"over 64 bits":           {`{"execute_before":9223372036854775808}`, "execute_before must be an integer of 64 bits"},
 		"headers in a list":      {`{"headers":["a"]}`, "headers must be an object of strings, got an array"},

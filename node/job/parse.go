@@ -189,7 +189,7 @@ func eachMember(body []byte, visit func(name string, value jsontext.Value) error
 
 // isUTF16 recognizes what Windows PowerShell and Notepad write as "Unicode".
 func isUTF16(b []byte) bool {
-	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || string(b[:2]) == "{\x00")
+	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || string(b[:2]) == "{\x00" || string(b[:2]) == "\x00{")
 }
 
 // readObject visits the members of the object in data, whose JSON pointer is given for error messages. It rejects

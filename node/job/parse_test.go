@@ -25,6 +25,7 @@ func TestSpellingsOfOneJob(t *testing.T) {
 		"number as header value":  strings.Replace(sampleJob, `"3"`, `3`, 1),
 		"boolean as header value": strings.Replace(sampleJob, `"true"`, `true`, 1),
 		"float as integer":        strings.Replace(sampleJob, `:3,`, `:3.0,`, 1),
+		"integer in a string":     strings.Replace(sampleJob, `:3,`, `:"3",`, 1),
 		"exponent":                strings.Replace(sampleJob, `1800000000000`, `1.8e12`, 1),
 	} {
 		if got := decode(t, variant); !reflect.DeepEqual(got, want) {
@@ -36,6 +37,9 @@ func TestSpellingsOfOneJob(t *testing.T) {
 func TestRejectionsNameTheCause(t *testing.T) {
 	for body, want := range map[string]string{
 		"\xff\xfe{\x00}\x00":                           "must be encoded as UTF-8, got UTF-16",
+		"\x00{\x00}":                                   "got UTF-16",
+		`{"delay_ms":"1,000"}`:                         `delay_ms must be an integer of 64 bits, got "1,000"`,
+		`{"cost":"NaN"}`:                               `cost must be a number from 0.001 to 1000000000, got "NaN"`,
 		`{"user_id":1.5}`:                              "user_id must be a string or an integer, got 1.5",
 		`{"idempotent_key":1e300}`:                     "idempotent_key must be a string or an integer, got 1e300",
 		`{"body":7}`:                                   "body must be a string, an object or an array, got 7",
@@ -97,7 +101,7 @@ func TestWarningsNameTheIntendedField(t *testing.T) {
 
 func TestKnownFieldsGetNoWarning(t *testing.T) {
 	for _, name := range job.FieldNames() {
-		if d, err := job.Parse(fmt.Appendf(nil, `{%q:"1"}`, name), job.Hints{}); err == nil && len(d.Warnings()) > 0 {
+		if d, err := job.Parse(fmt.Appendf(nil, `{%q:"1800000000000"}`, name), job.Hints{}); err == nil && len(d.Warnings()) > 0 {
 			t.Errorf("%s: %q", name, d.Warnings())
 		}
 	}

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 	"slices"
@@ -41,15 +42,26 @@ func stringValue(field string, v jsontext.Value) (string, error) {
 	return string(text), err
 }
 
+// unquoted returns the JSON value that a string holds, or else v. Files converted from CSV have their numbers in strings.
+func unquoted(v jsontext.Value) jsontext.Value {
+	if v.Kind() == '"' {
+		if inner := jsontext.Value(bytes.TrimSpace(v[1 : len(v)-1])); inner.IsValid() {
+			return inner
+		}
+	}
+	return v
+}
+
 func boolValue(field string, v jsontext.Value) (bool, error) {
-	if v.Kind() != 't' && v.Kind() != 'f' {
+	kind := unquoted(v).Kind()
+	if kind != 't' && kind != 'f' {
 		return false, wrongType(field, "true or false", v)
 	}
-	return v.Kind() == 't', nil
+	return kind == 't', nil
 }
 
 func integerValue(field string, v jsontext.Value) (int64, error) {
-	n, err := strconv.ParseInt(integerDigits(v), 10, 64)
+	n, err := strconv.ParseInt(integerDigits(unquoted(v)), 10, 64)
 	if err != nil {
 		return 0, wrongType(field, "an integer of 64 bits", v)
 	}

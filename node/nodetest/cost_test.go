@@ -192,7 +192,7 @@ func TestRouteRejectsAtOnceWhatTheCostBudgetCannotServeInTime(t *testing.T) {
 func TestInvalidCostIsRejected(t *testing.T) {
 	t.Parallel()
 	play(t, func(t *testing.T, s *stage) {
-		for _, cost := range []string{"0", "-1", "1e10", "1e999", `"5"`, "true"} {
+		for _, cost := range []string{"0", "-1", "1e10", "1e999", `"five"`, "true"} {
 			body := `{"user_id":"u","idempotent_key":"k","method":"GET","url":"http://target.test","cost":` + cost + `}`
 			status, _, text := s.send("POST", "/jobs", strings.NewReader(body), nil)
 			if status != http.StatusBadRequest || !strings.Contains(text, "cost must be a number from 0.001 to 1000000000, got ") {
