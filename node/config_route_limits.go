@@ -12,11 +12,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// The limits of a route's target if the file sets none.
+// The limits of a route's target if the file sets none. They are above what one program's burst needs, so that only the target's
+// own limits delay a call.
 const (
 	routeStartRPS      = 10
-	routeRPS           = 1000
-	routeMaxConcurrent = 512
+	routeRPS           = 10_000
+	routeMaxConcurrent = 4096
 	// routeTimeout is the least default timeout. A model may take minutes to respond.
 	routeTimeout = 10 * time.Minute
 )

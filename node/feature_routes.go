@@ -18,7 +18,7 @@ import (
 func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 	service := via.New(via.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: in.Submit, Cancel: p.canceller.CancelWithReason,
-		ExpectedWait: p.jobs.ExpectedWait, ReadAheadBytes: n.cfg.MaxResponseBytes, Budget: direct.Budget(),
+		Queue: p.jobs, ReadAheadBytes: n.cfg.MaxResponseBytes, Budget: direct.Budget(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.jobRunner.Worker.Clients = service

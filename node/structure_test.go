@@ -86,7 +86,7 @@ var mayImport = map[string]string{
 	"node/internal/lending":    "node/queue",
 	"node/internal/targets":    "node/internal/lending node/api node/fault node/job node/pace node/queue node/store",
 	"node/internal/tracing":    "node/job",
-	"node/internal/via":        "node/events node/fault node/intake node/internal/relay node/job node/store node/worker",
+	"node/internal/via":        "node/events node/fault node/intake node/internal/classify node/internal/llm node/internal/relay node/job node/store node/worker",
 	"node": "node/internal/via node/fault node/pace node/job node/egress node/admit node/inbound node/store node/store/pebblestore node/store/sqlitestore node/dispatch node/queue " +
 		"node/events node/intake node/worker node/proxy node/agenda node/webhook node/api node/client node/drain node/handoff node/results " +
 		"node/internal/admission node/internal/cancellation node/internal/idempotency node/internal/jobmetrics node/internal/membership node/internal/pool node/internal/outbound node/internal/recovery " +

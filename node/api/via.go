@@ -31,7 +31,7 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 			return status
 		}
 	}
-	got, err := h.Via.Do(r.Context(), route, s)
+	got, err := h.Via.Do(r.Context(), route, via.ClientOf(w, r), s)
 	header := w.Header()
 	if !got.ID.IsZero() {
 		setProtocolHeader(header, aqueductPrefix+"Job-Id", aquiferPrefix+"Job-Id", got.ID.String())
@@ -125,8 +125,8 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 	if status == statusClientClosed {
 		return status
 	}
-	if status == http.StatusConflict {
-		w.Header().Set("X-Should-Retry", "false") // both SDKs would otherwise retry a 409
+	if status == http.StatusConflict || plain.LimitReason == via.ReasonMaxWait {
+		w.Header().Set("X-Should-Retry", "false") // an SDK would otherwise retry, and some sleep for any Retry-After
 	}
 	return writeJSON(w, status, sdkerror.New(sdkerror.Detail{Code: plain.LimitReason, Message: plain.Error}))
 }

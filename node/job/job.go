@@ -32,7 +32,7 @@ type Job struct {
 func (j *Job) Lane() Lane {
 	l := Lane{Target: j.Request.Target()}
 	if !j.Shared {
-		l.Tenant = TenantOf(&j.Request)
+		l.Tenant = j.Request.queue()
 	}
 	return l
 }

@@ -35,6 +35,17 @@ type Request struct {
 	Relayed bool `cbor:"20,keyasint,omitempty"`
 	// Attached is set for a relayed request without an idempotency key. The job is cancelled when the client's connection ends.
 	Attached bool `cbor:"21,keyasint,omitempty"`
+	// Resource is the model that a request to a route names, or else the kind of its path. A target may limit each
+	// resource separately, so each has its own queue. A job that is handed off loses the field and joins its tenant's main queue.
+	Resource string `cbor:"27,keyasint,omitempty"`
+	// Tokens is set if the body was inspected when the request arrived. It is not stored.
+	Tokens *Tokens `cbor:"-"`
+}
+
+// Tokens is what a request to a language model is expected to use.
+type Tokens struct {
+	Input     float64 // the estimated size of the prompt; 0 if the request does not use the token limit
+	MaxOutput float64 // 0 if the request sets no limit
 }
 
 // UnsetTimeout is the TimeoutMS of a request that leaves the limit to the target's configuration.

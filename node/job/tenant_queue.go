@@ -3,6 +3,7 @@ package job
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"strconv"
 )
 
 // Tenant identifies one of the clients that share a target. It is a hash of the user ID and the API key in the job's headers. The
@@ -11,7 +12,21 @@ type Tenant [16]byte
 
 // TenantOf returns the tenant of a request. The API key is the first non-empty value among the headers Authorization, X-Api-Key and
 // Api-Key, in that order, and then X-Goog-Api-Key for the request of a named route. Header names are not case-sensitive.
-func TenantOf(r *Request) Tenant {
+func TenantOf(r *Request) Tenant { return tenant(r.UserID, r.apiKey()) }
+
+// queue returns the tenant whose queue the request joins. A waiting client is not queued behind the calls for another resource,
+// nor behind jobs for which no client waits.
+func (r *Request) queue() Tenant {
+	if r.Resource == "" {
+		return TenantOf(r)
+	}
+	return tenant(r.UserID, r.apiKey(), r.Resource, strconv.FormatBool(r.Relayed))
+}
+
+// LimitKey identifies the requests that share a target's rate limits: those with the same API key and Resource.
+func (r *Request) LimitKey() Tenant { return tenant(r.Resource, r.apiKey()) }
+
+func (r *Request) apiKey() string {
 	var key string
 	for _, name := range [...]string{"Authorization", "X-Api-Key", "Api-Key"} {
 		if key == "" {
@@ -21,15 +36,15 @@ func TenantOf(r *Request) Tenant {
 	if key == "" && r.Route != "" { // other jobs keep the tenant under which a release has stored them
 		key, _ = r.Header("X-Goog-Api-Key")
 	}
-	return tenant(r.UserID, key)
+	return key
 }
 
 // TenantOfUser returns the tenant of a user's webhook deliveries, which have no API key.
 func TenantOfUser(userID string) Tenant { return tenant(userID, "") }
 
-func tenant(userID, key string) Tenant {
+func tenant(parts ...string) Tenant {
 	var buf [hashBufSize]byte
-	sum := sha256.Sum256(appendLengthPrefixed(buf[:0], userID, key))
+	sum := sha256.Sum256(appendLengthPrefixed(buf[:0], parts...))
 	return Tenant(sum[:16])
 }
 

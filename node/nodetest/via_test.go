@@ -98,7 +98,7 @@ func TestViaRetriesOnlyWhatWasNotExecuted(t *testing.T) {
 		text     string
 		requests int
 	}{
-		"throttled":        {[]nodetest.Reply{late, nodetest.Status(529), late, late, late, late, ok}, 200, "done", 7},
+		"throttled":        {[]nodetest.Reply{nodetest.Status(529), late, ok}, 200, "done", 3},
 		"throttled in 200": {[]nodetest.Reply{nodetest.Text(`{"ok":false,"error":"ratelimited"}`), ok}, 200, "done", 2},
 		"no credit":        {[]nodetest.Reply{nodetest.Status(429).Body(`{"error":{"code":"insufficient_quota"}}`), ok}, 429, "insufficient_quota", 1},
 		"server error":     {[]nodetest.Reply{nodetest.Status(500).Body("oops"), ok}, 500, "oops", 1},
@@ -142,7 +142,8 @@ func TestViaRejectsAtOnceWhenTheQueueIsTooLong(t *testing.T) {
 			c.want(t, 200, "")
 		}
 		for _, c := range calls[4:] {
-			if c.want(t, 429, `"code":"max_wait"`); c.took > 100*time.Millisecond || c.header.Get("Retry-After") != "40" || c.id() != "" {
+			if c.want(t, 429, `"code":"max_wait"`); c.took > 100*time.Millisecond || c.header.Get("Retry-After") != "40" || c.id() != "" ||
+				c.header.Get("X-Should-Retry") != "false" {
 				t.Errorf("rejected after %v with %v", c.took, c.header)
 			}
 		}
@@ -152,14 +153,14 @@ func TestViaRejectsAtOnceWhenTheQueueIsTooLong(t *testing.T) {
 
 func TestViaRejectsWaitingRequestsWhenTheTargetStatesALongWait(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		s.target.Reply(nodetest.Status(429).With("Retry-After", "600").Late(time.Second), nodetest.Text("done"))
+		s.target.Reply(nodetest.Status(429).With("Retry-After", "600").Body("slow down").Late(time.Second), nodetest.Text("done"))
 		for _, c := range []*viaCall{s.startVia(), s.startVia(), s.startVia("Idempotency-Key", "k")} {
-			if c.want(t, 429, "max_wait"); c.took > 1600*time.Millisecond || c.header.Get("Retry-After") != "600" {
+			if c.want(t, 429, "slow down"); c.took > 1600*time.Millisecond || c.header.Get("Retry-After") != "600" {
 				t.Errorf("rejected after %v with %v", c.took, c.header)
 			}
 		}
 		time.Sleep(100 * time.Second)
-		if c := s.startVia().want(t, 429, "max_wait"); c.header.Get("Retry-After") != "500" {
+		if c := s.startVia().want(t, 429, "slow down"); c.header.Get("Retry-After") != "500" {
 			t.Errorf("a later request got %v", c.header)
 		}
 		s.startVia("Authorization", "another key").want(t, 200, "done")

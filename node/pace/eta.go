@@ -39,6 +39,22 @@ func (t *Target[T]) PricedETA(f *Flow[T], p *Price, ahead, others int, now time.
 	return w
 }
 
+// minLatencySamples is the number of dispatches after which a cold start no longer dominates a target's average latency.
+const minLatencySamples = 16
+
+// LeastWait returns a lower bound of PricedETA. It ignores other flows, and the hints and failures that lower a rate for a while.
+func (t *Target[T]) LeastWait(f *Flow[T], p *Price, ahead int, now time.Time) time.Duration {
+	s, turns := &t.budget.settings, float64(max(ahead, 0))
+	wait := saturatingAdd(max(f.throttle.until.Sub(now), 0), seconds(turns/s.RPS))
+	if t.done >= minLatencySamples {
+		wait = max(wait, seconds(float64(ahead/s.MaxConcurrent)*time.Duration(t.latency).Seconds()/2))
+	}
+	if t.metering().Enabled() {
+		wait = max(wait, t.meteredETA(f, p, turns, 0, now).For)
+	}
+	return wait
+}
+
 // drainTime estimates the time until a dispatch starts that has the given number of dispatches ahead of it.
 func (t *Target[T]) drainTime(turns float64, now time.Time) Wait {
 	b := &t.budget

@@ -1,6 +1,7 @@
 package pace
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -12,10 +13,6 @@ import (
 type amounts [classify.Units]float64
 
 const (
-	// initialWindow is how many requests of a ramping key may be in flight before the first response. Further requests start
-	// at blindRPS, because the key's limits are still unknown.
-	initialWindow = 8
-	blindRPS      = 1
 	// Each success adds rampStep to a key's rate, or carefulStep once the target has throttled the key. A factor per success
 	// would outgrow the halving, which happens only once per round trip.
 	rampStep, carefulStep = 0.5, 0.05
@@ -23,29 +20,37 @@ const (
 	maxQuotasPerKey = 16
 )
 
-// keyLimiter paces the requests of one API key, by the quotas that the target reports and by a rate that ramps up from
-// Metering.StartRPS.
+// keyLimiter paces the requests of one API key by the quotas that the target reports.
+//
+// A waiting client's call is delayed only by what the target has said: a quota that is used up, or a rejection. Queued jobs are
+// also spread over their quotas, and ramp up from Metering.StartRPS.
 type keyLimiter struct {
 	quotas   []quota
-	spent    amounts // total of all dispatches
-	started  uint64  // number of dispatches
-	reported uint64  // the latest dispatch whose response was learned from
+	throttle keyThrottle
+	open     []*keyTicket // the dispatches that have no response yet, by number
+	started  uint64       // number of dispatches
+	reported uint64       // the latest dispatch whose response was learned from
 	inFlight int
 	last     time.Time // when the latest dispatch started
 
-	rate      float64 // the ramp's rate; 0 means Metering.StartRPS
-	starts    bucket
-	cutAt     time.Time // when rate was last halved
-	responded bool
+	rate   float64 // the ramp's rate; 0 means Metering.StartRPS
+	starts bucket
+	cutAt  time.Time // when rate was last halved
+}
+
+// demand is what the next job of a flow asks of its key.
+type demand struct {
+	amounts
+	client bool    // Price.ClientWaits
+	jobs   float64 // how many queued jobs wait, this one included; 0 if the job must be neither spread nor ramped
 }
 
 // keyTicket identifies a dispatch to its keyLimiter.
 type keyTicket struct {
-	number  uint64
-	at      time.Time
-	amounts amounts
-	spent   amounts // keyLimiter.spent, including this dispatch
-	waited  bool    // the key's limits delayed the dispatch
+	number uint64
+	at     time.Time
+	demand
+	waited bool // the key's limits delayed the dispatch
 }
 
 // rampRate returns the rate that the ramp allows, or 0 if there is no ramp.
@@ -56,35 +61,60 @@ func (k *keyLimiter) rampRate(m *Metering) float64 {
 	return k.rate
 }
 
+// enforces reports whether a quota may delay a job. A number of tokens is an estimate and targets count differently, so a quota
+// of tokens delays a waiting client only while the target confirms the limit.
+func (k *keyLimiter) enforces(q *quota, d *demand, now time.Time) bool {
+	return !d.client || q.unit == classify.Requests || k.throttle.limitedWithin(time.Minute, now)
+}
+
 // wait returns how long a request must wait before it is checked again; 0 means that it may start.
-func (k *keyLimiter) wait(need *amounts, m *Metering, now time.Time) (wait time.Duration) {
+func (k *keyLimiter) wait(d *demand, m *Metering, now time.Time) time.Duration {
+	wait := max(k.throttle.wait(now), k.quotaWait(d, now))
+	if d.jobs == 0 {
+		return wait
+	}
 	if rate := k.rampRate(m); rate > 0 {
-		if !k.responded && k.inFlight >= initialWindow {
-			rate = min(rate, blindRPS)
-		}
-		wait = k.starts.wait(rate, now)
+		wait = max(wait, k.starts.wait(rate, now))
 	}
 	for _, q := range k.quotas {
-		wait = max(wait, q.wait(need[q.unit], k.last, now))
+		wait = max(wait, q.spread(d.amounts[q.unit], d.jobs, k.last, now))
 	}
 	return wait
 }
 
-// take counts a dispatch.
-func (k *keyLimiter) take(need *amounts, m *Metering, now time.Time) keyTicket {
-	if rate := k.rampRate(m); rate > 0 {
+func (k *keyLimiter) quotaWait(d *demand, now time.Time) (wait time.Duration) {
+	for i := range k.quotas {
+		if q := &k.quotas[i]; k.enforces(q, d, now) {
+			wait = max(wait, q.wait(d.amounts[q.unit], now))
+		}
+	}
+	return wait
+}
+
+// take counts a dispatch, and completes its ticket.
+func (k *keyLimiter) take(t *keyTicket, m *Metering, now time.Time) {
+	if rate := k.rampRate(m); rate > 0 && !t.client {
 		k.starts.take(rate, now)
 	}
 	for i := range k.quotas {
-		k.quotas[i].take(need[k.quotas[i].unit], now)
+		k.quotas[i].take(t.amounts[k.quotas[i].unit], now)
 	}
-	for unit, amount := range need {
-		k.spent[unit] += amount
+	if k.throttle.take(now); t.client && t.waited {
+		k.throttle.limitedAt = now
 	}
 	k.started++
 	k.inFlight++
-	k.last = now
-	return keyTicket{number: k.started, at: now, amounts: *need, spent: k.spent}
+	k.last, t.number, t.at = now, k.started, now
+	k.open = append(k.open, t)
+}
+
+// close removes a dispatch from the open ones, and returns those that started after it.
+func (k *keyLimiter) close(t *keyTicket) []*keyTicket {
+	at, found := slices.BinarySearchFunc(k.open, t.number, func(t *keyTicket, number uint64) int { return cmp.Compare(t.number, number) })
+	if found {
+		k.open = slices.Delete(k.open, at, at+1)
+	}
+	return k.open[at:]
 }
 
 // giveBack returns the quota of a request that the target rejected or never got, unless a later report has replaced the count.
@@ -93,15 +123,14 @@ func (k *keyLimiter) giveBack(t *keyTicket) {
 		return
 	}
 	for i := range k.quotas {
-		if unit := k.quotas[i].unit; unit != classify.Requests { // a rejected request still counts as a request
-			k.quotas[i].giveBack(t.amounts[unit])
-		}
+		k.quotas[i].giveBack(t.amounts[k.quotas[i].unit])
 	}
 }
 
 // learn applies the quotas in the response to a dispatch. Responses arrive out of order, and a report is ignored if a later
 // request has already brought one. A quota that the target has stopped reporting is dropped after a window.
 func (k *keyLimiter) learn(t *keyTicket, reports []classify.Quota, now time.Time) {
+	later := k.close(t)
 	if t.number < k.reported {
 		return
 	}
@@ -110,12 +139,32 @@ func (k *keyLimiter) learn(t *keyTicket, reports []classify.Quota, now time.Time
 		if at < 0 && len(k.quotas) < maxQuotasPerKey {
 			at, k.quotas = len(k.quotas), append(k.quotas, quota{})
 		}
-		if at >= 0 {
-			k.quotas[at].report(r, k.spent[r.Unit]-t.spent[r.Unit], now)
-			k.reported = t.number
+		if at < 0 {
+			continue
 		}
+		var since float64
+		for _, other := range later {
+			since += other.amounts[r.Unit]
+		}
+		k.quotas[at].report(r, since, now.Sub(t.at), now)
+		k.reported = t.number
 	}
 	k.quotas = slices.DeleteFunc(k.quotas, func(q quota) bool { return now.Sub(q.reportedAt) > q.window })
+}
+
+// adapt adjusts the key's rates to the outcome of a dispatch.
+func (k *keyLimiter) adapt(t *keyTicket, s *Signal, m *Metering, now time.Time) {
+	switch rate := k.rampRate(m); {
+	case s.succeeded():
+		k.throttle.succeeded(s, t.at, now)
+	case !s.Throttled:
+	case t.client:
+		k.throttle.limitedAt = now
+		k.throttle.rejected(*s, k.quotaWait(&t.demand, now) > 0, t.at, now)
+	case rate > 0 && !t.at.Before(k.cutAt): // attempts that were in flight together halve the rate once
+		k.starts.advance(rate, now)
+		k.rate, k.cutAt = max(rate/2, MinRPS), now
+	}
 }
 
 // speedUp raises the ramp's rate after a success, up to ceiling. A key that did not use its rate keeps it.
@@ -135,29 +184,22 @@ func (k *keyLimiter) step() float64 {
 	return carefulStep
 }
 
-// slowDown halves the ramp's rate after a throttled attempt. Attempts that were in flight together halve it once.
-func (k *keyLimiter) slowDown(t *keyTicket, m *Metering, now time.Time) {
-	if rate := k.rampRate(m); rate > 0 && !t.at.Before(k.cutAt) {
-		k.starts.advance(rate, now)
-		k.rate, k.cutAt = max(rate/2, MinRPS), now
-	}
-}
-
 // countsTokens reports whether the target has reported a quota of tokens.
 func (k *keyLimiter) countsTokens() bool {
 	return slices.ContainsFunc(k.quotas, func(q quota) bool { return q.unit != classify.Requests })
 }
 
-// drainTime estimates the time until a request starts that has the given number of requests like it ahead of it.
-func (k *keyLimiter) drainTime(need *amounts, ahead float64, m *Metering, now time.Time) time.Duration {
-	var drain time.Duration
-	if rate := k.rampRate(m); rate > 0 {
-		drain = seconds(math.Log1p(ahead*k.step()/rate) / k.step()) // the sum of the shrinking intervals
+// drainTime estimates the time until a request starts that has the given number of requests like it ahead of it. For a waiting
+// client it is the least time, because the node rejects a call whose wait is too long.
+func (k *keyLimiter) drainTime(d *demand, ahead float64, m *Metering, now time.Time) time.Duration {
+	drain := k.throttle.drainTime(ahead, now)
+	if rate := k.rampRate(m); rate > 0 && !d.client {
+		ramp := seconds(math.Log1p(ahead*k.step()/rate) / k.step()) // the sum of the shrinking intervals
+		drain = max(drain, saturatingAdd(ramp, k.starts.wait(rate, now)))
 	}
-	drain = saturatingAdd(drain, k.wait(need, m, now))
-	for _, q := range k.quotas {
-		if ahead > 0 {
-			drain = max(drain, q.drainTime((ahead+1)*need[q.unit], now))
+	for i := range k.quotas {
+		if q := &k.quotas[i]; k.enforces(q, d, now) {
+			drain = max(drain, q.drainTime((ahead+1)*min(d.amounts[q.unit], q.limit), now))
 		}
 	}
 	return drain

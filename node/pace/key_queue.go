@@ -2,6 +2,7 @@ package pace
 
 import (
 	"container/heap"
+	"math"
 	"slices"
 	"time"
 )
@@ -18,8 +19,23 @@ type apiKey[T any] struct {
 
 	head    *Flow[T] // never nil while a flow is parked
 	parked  parkedFlows[T]
+	clients int     // parked flows whose client waits
 	virtual float64 // virtual time among the key's flows
 	parks   uint64  // sequence number that breaks ties
+}
+
+// demand returns what a job asks of the key. jobs is the number of jobs that wait in its flow. A queued job is not spread while a
+// client waits behind it.
+func (k *apiKey[T]) demand(p *Price, jobs float64) demand {
+	if p.ClientWaits || k.clients > 0 {
+		jobs = 0
+	}
+	return demand{amounts: k.history.amounts(p), client: p.ClientWaits, jobs: jobs}
+}
+
+// admits reports whether a job may start although its flow is not the key's head. A waiting client overtakes queued jobs.
+func (k *apiKey[T]) admits(p *Price) bool {
+	return k.head == nil || p.ClientWaits && !k.head.meter.client && k.clients == 0
 }
 
 // expired reports whether the key has been unused for so long that its state no longer says anything.
@@ -27,7 +43,7 @@ func (k *apiKey[T]) expired(idle time.Duration, now time.Time) bool {
 	for _, q := range k.quotas {
 		idle = max(idle, q.window)
 	}
-	return k.inFlight == 0 && k.head == nil && now.Sub(k.usedAt) > idle
+	return k.inFlight == 0 && k.head == nil && now.Sub(laterOf(k.usedAt, k.throttle.until)) > idle
 }
 
 // flowMeter is a flow's state at a metered target.
@@ -35,7 +51,20 @@ type flowMeter[T any] struct {
 	key     *apiKey[T] // the key of the job that was last considered for dispatch
 	finish  float64    // like Flow.finish, in the virtual time of key
 	parked  bool
+	client  bool // that job's Price.ClientWaits
+	backlog int32
 	typical typicalPrice
+}
+
+// SetBacklog states how many jobs wait in a flow of a metered target. If they all fit in a learned limit, they are not spread over
+// its window. Without SetBacklog, a flow with more work is taken to have too much.
+func (f *Flow[T]) SetBacklog(jobs int) { f.metered().backlog = int32(jobs) } //nolint:gosec // a backlog is counted in an int32
+
+func (m *flowMeter[T]) jobs(more bool) float64 {
+	if more && m.backlog == 0 {
+		return math.MaxInt32
+	}
+	return float64(max(m.backlog, 1))
 }
 
 func (f *Flow[T]) parked() bool { return f.meter != nil && f.meter.parked }
@@ -81,6 +110,21 @@ func (t *Target[T]) park(f *Flow[T]) {
 	k.parks++
 	heap.Push(&k.parked, shareEntry[T]{m.finish, k.parks, f})
 	t.meter.parked++
+	if m.client {
+		k.clients++
+		t.wakeKey(k)
+	}
+}
+
+// unpark returns the parked flow at an index to the Target's fair queue.
+func (t *Target[T]) unpark(k *apiKey[T], at int) *Flow[T] {
+	f := heap.Remove(&k.parked, at).(shareEntry[T]).flow
+	if f.meter.parked = false; f.meter.client {
+		k.clients--
+	}
+	t.meter.parked--
+	t.Add(f)
+	return f
 }
 
 // leaveKey makes the first parked flow the head of its key, if f is the head.
@@ -94,10 +138,7 @@ func (t *Target[T]) leaveKey(f *Flow[T]) {
 		t.meter.busyKeys--
 		return
 	}
-	k.head = heap.Pop(&k.parked).(shareEntry[T]).flow
-	k.head.meter.parked = false
-	t.meter.parked--
-	t.Add(k.head)
+	k.head = t.unpark(k, 0)
 }
 
 // wakeKey has the head of a key checked again, because the key's limits have changed.
@@ -118,10 +159,7 @@ func (t *Target[T]) FirstJobChanged(f *Flow[T], p *Price) {
 	case k.head == f:
 		t.wakeKey(k)
 	case f.parked() && (p == nil || t.meter.keys[p.Key] != k):
-		heap.Remove(&k.parked, slices.IndexFunc(k.parked, func(e shareEntry[T]) bool { return e.flow == f }))
-		f.meter.parked = false
-		t.meter.parked--
-		t.Add(f)
+		t.unpark(k, slices.IndexFunc(k.parked, func(e shareEntry[T]) bool { return e.flow == f }))
 	}
 }
 

@@ -16,6 +16,9 @@ type meter[T any] struct {
 	pruneAt  int // number of keys at which expired ones are next dropped
 	busyKeys int // keys that have a head
 	parked   int // flows parked at any key
+
+	served        map[[16]byte]*Flow[T] // by Price.Tenant: the flow of the tenant's latest dispatch
+	pruneServedAt int
 }
 
 // charge is what a dispatch at a metered target has been charged.
@@ -34,7 +37,7 @@ const minPruneKeys = 64
 func (t *Target[T]) configureMeter(before Metering) {
 	m := t.metering()
 	if t.meter == nil && m.Enabled() {
-		t.meter = &meter[T]{keys: map[[16]byte]*apiKey[T]{}, weights: m.Weights.Map()}
+		t.meter = &meter[T]{keys: map[[16]byte]*apiKey[T]{}, served: map[[16]byte]*Flow[T]{}, weights: m.Weights.Map()}
 	}
 	if before.CostPerMinute = m.CostPerMinute; before == *m && m.Enabled() || t.meter == nil {
 		return
@@ -86,30 +89,47 @@ func (t *Target[T]) meterIsBusy(now time.Time) bool {
 func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T], wait time.Duration, ok bool) {
 	f, k := t.share.Next(), t.keyOf(p, now)
 	t.useKey(f, k)
-	if t.share.Next() != f { // f was the head of another key, whose next flow now comes first
+	if sibling := t.meter.served[p.Tenant]; sibling != nil { // the flows of one tenant have one share
+		f.finish = max(f.finish, sibling.finish)
+	}
+	if t.share.Next() != f { // another flow now comes first, such as the next one of the key whose head f was
 		return s, 0, false
 	}
-	need := k.history.amounts(p)
-	if wait := k.wait(&need, t.metering(), now); wait > 0 || k.head != nil && k.head != f {
+	d := k.demand(p, f.meter.jobs(more))
+	f.meter.client = p.ClientWaits
+	if wait := k.wait(&d, t.metering(), now); wait > 0 || k.head != f && !k.admits(p) {
 		t.holdForKey(f, wait, now)
 		return s, 0, false
 	}
 	if wait := t.meter.starts.wait(t.costRate(), Slack, now); wait > 0 {
 		return s, wait, false
 	}
-	c := t.charge(p, k, maxCostDebt, now)
-	c.ticket.waited = k.head == f
+	c := t.charge(p, k, k.head == f, maxCostDebt, now)
 	f.Weight = t.meter.weights[p.User]
 	k.virtual = max(k.virtual, f.meter.finish)
 	f.meter.finish = k.virtual + c.cost/f.weight()
-	contended := more && len(k.parked) > 0
+	contended := more && len(k.parked) > 0 && k.head == f
 	s = t.Start(c.cost, more && !contended, now)
 	s.charge = c
+	t.recordServed(p, f)
 	if contended {
 		t.park(f)
 	}
 	t.leaveKey(f)
 	return s, 0, true
+}
+
+// recordServed notes the flow of a tenant's latest dispatch. A flow that the virtual time has passed delays no other.
+func (t *Target[T]) recordServed(p *Price, f *Flow[T]) {
+	m := t.meter
+	if p.Tenant == [16]byte{} {
+		return
+	}
+	if len(m.served) >= m.pruneServedAt {
+		maps.DeleteFunc(m.served, func(_ [16]byte, f *Flow[T]) bool { return f.finish <= t.share.Now() })
+		m.pruneServedAt = max(minPruneKeys, 2*len(m.served))
+	}
+	m.served[p.Tenant] = f
 }
 
 // StartMeteredAtOnce replaces StartAtOnce for a target with Settings.Metering.
@@ -126,23 +146,29 @@ func (t *Target[T]) StartMeteredAtOnce(f *Flow[T], p *Price, now time.Time) (Slo
 // must have Settings.Metering.
 func (t *Target[T]) KeyAllows(p *Price, now time.Time) bool {
 	k := t.keyOf(p, now)
-	need := k.history.amounts(p)
-	return k.head == nil && k.wait(&need, t.metering(), now) == 0
+	d := k.demand(p, 1)
+	return k.head == nil && k.wait(&d, t.metering(), now) == 0
 }
 
 // ChargeDirect counts a direct attempt against the cost budget and the limits of its API key. The Slot is only for Learn and
 // Settle. The target must have Settings.Metering.
 func (t *Target[T]) ChargeDirect(p *Price, now time.Time) Slot[T] {
-	return Slot[T]{charge: t.charge(p, t.keyOf(p, now), maxDirectDebt, now)}
+	return Slot[T]{charge: t.charge(p, t.keyOf(p, now), false, maxDirectDebt, now)}
 }
 
-func (t *Target[T]) charge(p *Price, k *apiKey[T], maxDebt time.Duration, now time.Time) *charge[T] {
-	need, cost := k.history.amounts(p), k.history.cost(p, t.metering())
-	return &charge[T]{
-		price: p, key: k, ticket: k.take(&need, t.metering(), now),
+// charge counts a dispatch against its key and the cost budget. waited says whether the key's limits delayed it.
+func (t *Target[T]) charge(p *Price, k *apiKey[T], waited bool, maxDebt time.Duration, now time.Time) *charge[T] {
+	cost := k.history.cost(p, t.metering())
+	c := &charge[T]{
+		price: p, key: k, ticket: keyTicket{demand: k.demand(p, 0), waited: waited},
 		cost: cost, start: t.meter.starts.book(cost, t.costRate(), t.debtLimit(maxDebt), now),
 	}
+	k.take(&c.ticket, t.metering(), now)
+	return c
 }
+
+// clientWaits reports whether the dispatch is the call of a waiting client, which its key throttles instead of its flow.
+func (s Slot[T]) clientWaits() bool { return s.charge != nil && s.charge.price.ClientWaits }
 
 // Metered reports whether the dispatch was started with a Price.
 func (s Slot[T]) Metered() bool { return s.charge != nil }
@@ -163,6 +189,7 @@ func (t *Target[T]) DepartCost(s Slot[T], now time.Time) bool {
 func (t *Target[T]) undoCharge(s Slot[T], now time.Time) {
 	m, c, rate := t.meter, s.charge, t.costRate()
 	c.key.giveBack(&c.ticket)
+	c.key.throttle.unsent(c.ticket.at)
 	t.endCharge(s, 0, now)
 	if m.sends.levelAt(rate, now) > m.starts.levelAt(rate, now) {
 		m.starts = m.sends
@@ -180,6 +207,7 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 		f.meter.finish += (cost - c.cost) / f.weight()
 	}
 	c.cost = cost
+	c.key.close(&c.ticket)
 	c.key.inFlight--
 	c.key.usedAt = now
 	t.wakeKey(c.key)
@@ -192,6 +220,6 @@ func (t *Target[T]) resetMeter() {
 	}
 	t.meter.starts, t.meter.sends = costBucket{}, costBucket{}
 	for _, k := range t.meter.keys {
-		k.rate, k.cutAt = 0, time.Time{}
+		k.rate, k.cutAt, k.throttle = 0, time.Time{}, keyThrottle{}
 	}
 }

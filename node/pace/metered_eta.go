@@ -6,6 +6,7 @@ import "time"
 type typicalPrice struct {
 	cost, input, maxOutput mean
 	key                    [16]byte // of the latest price
+	client                 bool     // likewise
 }
 
 func (a *typicalPrice) add(p *Price, m *Metering) {
@@ -19,11 +20,11 @@ func (a *typicalPrice) add(p *Price, m *Metering) {
 	}
 	a.input.add(p.InputTokens)
 	a.maxOutput.add(p.MaxOutputTokens)
-	a.key = p.Key
+	a.key, a.client = p.Key, p.ClientWaits
 }
 
 func (a *typicalPrice) price() *Price {
-	return &Price{Cost: a.cost.value, InputTokens: a.input.value, MaxOutputTokens: a.maxOutput.value}
+	return &Price{Cost: a.cost.value, InputTokens: a.input.value, MaxOutputTokens: a.maxOutput.value, ClientWaits: a.client}
 }
 
 // Quote announces the price of a job that is about to wait in f. It affects only ETA. The target must have Settings.Metering.
@@ -71,8 +72,11 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 		n := foreign(flows)
 		consider(saturatingAdd(m.starts.wait(rate, Slack, now), seconds((ahead*ownCost+n*otherCost)/rate)), n)
 	}
-	n, need := foreign(k.otherFlows(f)), k.history.amounts(own.price())
-	consider(k.drainTime(&need, ahead+n, settings, now), n)
+	n, d := foreign(k.otherFlows(f)), k.demand(own.price(), 0)
+	consider(k.drainTime(&d, ahead+n, settings, now), n)
+	if now.Before(k.throttle.until) {
+		w.Reason = WaitRetryAfter
+	}
 	return w
 }
 

@@ -11,12 +11,11 @@ import (
 // a streamed body can take minutes. Learn reports whether Settle needs the usage in the body. s must be metered.
 func (t *Target[T]) Learn(s Slot[T], status int, h http.Header, now time.Time) (needsUsage bool) {
 	c, m := s.charge, t.metering()
-	if status >= http.StatusBadRequest {
-		return false
-	}
-	c.key.responded = true
 	if m.LearnLimits {
 		c.key.learn(&c.ticket, classify.Quotas(h, now), now)
+	}
+	if status >= http.StatusBadRequest { // Settle wakes the key, once the rejection is known
+		return false
 	}
 	c.key.speedUp(&c.ticket, m, t.budget.settings.RPS, now)
 	t.wakeKey(c.key)
@@ -38,9 +37,7 @@ func (t *Target[T]) Settle(s Slot[T], sig Signal, now time.Time) {
 	if rejected {
 		c.key.giveBack(&c.ticket)
 	}
-	if sig.Throttled {
-		c.key.slowDown(&c.ticket, m, now)
-	}
+	c.key.adapt(&c.ticket, &sig, m, now)
 	if u.Reported && !u.Partial && c.price.InputTokens > 0 {
 		c.key.history.add(c.price, u)
 	}

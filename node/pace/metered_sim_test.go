@@ -2,6 +2,7 @@ package pace
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -35,7 +36,7 @@ type meteredCall struct {
 }
 
 func newMeteredSim(m Metering) *meteredSim {
-	return &meteredSim{target: NewTarget[*meteredTenant](Settings{RPS: 1000, MaxConcurrent: 512, Metering: m})}
+	return &meteredSim{target: NewTarget[*meteredTenant](Settings{RPS: 1000, MaxConcurrent: 4096, Metering: m})}
 }
 
 func (s *meteredSim) add(p meteredTenant) *meteredTenant {
@@ -75,6 +76,7 @@ func (s *meteredSim) pump() time.Duration {
 			s.target.Skip(now)
 			continue
 		}
+		f.SetBacklog(f.Lane.jobs)
 		slot, wait, ok := s.target.StartMetered(&f.Lane.price, f.Lane.jobs > 1, now)
 		if wait > 0 {
 			return s.now + wait
@@ -136,6 +138,10 @@ type provider struct {
 	amount func(*Price) float64
 	// names are the headers for the limit, what remains and the reset. Without names, the provider sends only Retry-After.
 	names []string
+	// candid makes a rejection carry the headers and the true wait, and silent makes it state no wait.
+	candid, silent bool
+	// rejectsEvery, if positive, gives every n-th request a 529.
+	rejectsEvery, requests int
 
 	used    float64
 	updated time.Duration
@@ -155,23 +161,37 @@ func each(amount float64) func(*Price) float64 { return func(*Price) float64 { r
 func reserved(p *Price) float64 { return p.InputTokens + p.MaxOutputTokens }
 
 func (p *provider) serve(price *Price, now time.Duration) (status int, h http.Header) {
+	if p.requests++; p.rejectsEvery > 0 && p.requests%p.rejectsEvery == 0 {
+		return 529, nil
+	}
 	if !p.fixed {
 		p.used = max(p.used-(now-p.updated).Minutes()*p.limit, 0)
 	} else if now/time.Minute != p.updated/time.Minute {
 		p.used = 0
 	}
 	p.updated = now
-	if p.used+p.amount(price) > p.limit {
-		return 429, http.Header{"Retry-After": {"1"}}
+	status, h = 200, http.Header{}
+	missing := p.used + p.amount(price) - p.limit
+	if missing <= epsilon {
+		p.used += p.amount(price)
 	}
-	p.used += p.amount(price)
-	reset := seconds(p.used / p.limit * 60)
+	wait, reset := seconds(max(missing, 0)/p.limit*60), seconds(p.used/p.limit*60)
 	if p.fixed {
 		reset = time.Minute - now%time.Minute
+		wait = reset
 	}
-	h = http.Header{}
+	switch {
+	case missing <= epsilon:
+	case p.silent:
+		return 429, h
+	case p.candid:
+		status = 429
+		h.Set("Retry-After", fmt.Sprint(math.Ceil(wait.Seconds())))
+	default:
+		return 429, http.Header{"Retry-After": {"1"}}
+	}
 	for i, name := range p.names {
 		h.Set(name, [...]string{fmt.Sprint(int(p.limit)), fmt.Sprint(int(p.limit - p.used)), fmt.Sprintf("%.3f", reset.Seconds()+0.001)}[i])
 	}
-	return 200, h
+	return status, h
 }

@@ -73,7 +73,7 @@ func TestUsageCorrectsTheEstimate(t *testing.T) {
 	}{
 		"far below max_tokens": {Price{InputTokens: 100, MaxOutputTokens: 32_000}, Usage{Input: 100, Output: 400, Reported: true}, 500},
 		"above the estimate":   {Price{InputTokens: 100}, Usage{Input: 300, Output: 1700, Reported: true}, 2000},
-		"stated cost":          {Price{Cost: 1000}, Usage{Input: 300, Output: 500, Reported: true}, 800},
+		"stated cost":          {Price{Cost: 1000, InputTokens: 1}, Usage{Input: 300, Output: 500, Reported: true}, 800},
 		"no usage":             {Price{InputTokens: 100, MaxOutputTokens: 900}, Usage{}, 1000},
 		"stream broke off":     {Price{InputTokens: 100, MaxOutputTokens: 900}, Usage{Input: 100, Output: 1, Reported: true, Partial: true}, 1000},
 	} {
@@ -175,9 +175,7 @@ func TestRampFindsALimitThatNoHeaderStates(t *testing.T) {
 	s := newMeteredSim(Metering{LearnLimits: true, StartRPS: 10})
 	p := s.add(meteredTenant{jobs: endless, took: 3 * time.Second, provider: &provider{limit: 3000, amount: each(1)}})
 	s.run(3 * time.Second)
-	if n := s.count(p, 0, s.now); n > initialWindow+3 {
-		t.Errorf("%v requests started before the first response", n)
-	}
+	wantAbout(t, "requests before the first response", s.count(p, 0, s.now), 30, 0.05)
 	s.run(10 * time.Minute)
 	if used := s.count(p, 2*time.Minute, 10*time.Minute) / 8 / 3000; used < 0.9 || s.throttled*100 > len(s.sent) {
 		t.Errorf("%.2f of the limit used, %d of %d requests throttled", used, s.throttled, len(s.sent))

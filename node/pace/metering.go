@@ -18,7 +18,7 @@ type Metering struct {
 	Weights Weights
 	// LearnLimits paces each API key by the rate-limit headers of its responses.
 	LearnLimits bool
-	// StartRPS, if positive, is the rate at which each API key starts. The rate rises while requests succeed.
+	// StartRPS, if positive, is the rate at which the queued jobs of each API key start. The rate rises while requests succeed.
 	StartRPS float64
 }
 

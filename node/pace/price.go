@@ -18,6 +18,11 @@ type Price struct {
 	User string
 	// Key identifies the jobs that share learned limits.
 	Key [16]byte
+	// Tenant, unless zero, identifies the flows that have one share of the target between them.
+	Tenant [16]byte
+	// ClientWaits marks a job whose client waits on an open connection. Such a job is neither spread nor ramped, and its rejection
+	// throttles its Key instead of its flow.
+	ClientWaits bool
 }
 
 // Usage is the number of tokens that a response reported.

@@ -1,46 +1,101 @@
 package pace
 
 import (
+	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/classify"
 )
 
-// maxReset caps the reset time of a quota, so that a wrong header cannot stop an API key for long.
-const maxReset = time.Hour
+const (
+	// maxReset caps the wait for a quota, so that a wrong header cannot stop an API key for long.
+	maxReset = time.Hour
+	// resetPrecision is how far a reported reset may be from the truth. Most targets round it to seconds.
+	resetPrecision = time.Second
+	// tokenMargin is how far the estimates of the requests in flight may be too low without overdrawing a bucket of tokens.
+	tokenMargin = 0.35
+)
 
-// quota tracks one rate limit that the target reports for an API key.
-//
-// While more than half of the limit remains, requests are not delayed. Below that, what remains is spread evenly over the time
-// until the reset. The rule needs no knowledge of the target's algorithm. A fixed window is used up exactly at its end. A token
-// bucket, whose reset is the time until it is full, settles at about half full, where the rule yields the bucket's refill rate.
+// quota tracks one rate limit that the target reports for an API key. The limit is either a fixed window, which is restored at
+// once at its reset, or a token bucket, which refills evenly and whose reset is the time until it is full.
 type quota struct {
 	name       string
 	unit       classify.Unit
 	limit      float64
-	left       float64 // what the target reported, less the dispatches since
+	left       float64 // at updatedAt: what the target reported, less the dispatches since
+	updatedAt  time.Time
 	unreported float64 // the dispatches since the report, which the reset may not give back
 	resetAt    time.Time
 	window     time.Duration // assumed time between resets while no response reports one
 	reportedAt time.Time
+
+	refill float64 // per second; 0 for a fixed window
+	sample quotaSample
 }
 
-// report replaces the state with a report from the target. since is the amount dispatched after the reporting request.
-func (q *quota) report(r classify.Quota, since float64, now time.Time) {
-	reset := min(r.Reset, maxReset)
+// quotaSample is an earlier report, with which a quota compares later ones to tell a bucket from a window.
+type quotaSample struct {
+	remaining float64
+	resetAt   time.Time
+	latency   time.Duration
+}
+
+// report replaces the state with a report from the target. The reporting request was sent latency ago, and since is the amount
+// dispatched after it.
+func (q *quota) report(r classify.Quota, since float64, latency time.Duration, now time.Time) {
 	if r.Limit > 0 {
 		q.limit = r.Limit
 	} else {
 		q.limit = max(q.limit, r.Remaining+1)
 	}
+	r.Limit, r.Remaining = q.limit, min(r.Remaining, q.limit)
+	if q.isBucket(r, latency, now) {
+		q.refill = refillRate(r, latency)
+	} else {
+		q.refill = 0
+	}
+	reset := min(r.Reset, maxReset)
 	q.name, q.unit, q.window = r.Name, r.Unit, max(q.window, r.Window, reset)
-	q.left, q.unreported = min(r.Remaining, q.limit)-since, since
-	q.resetAt, q.reportedAt = now.Add(reset), now
+	// A target counts a request when it arrives, so the report is as old as the time that the model took to respond.
+	q.left, q.unreported = min(r.Remaining-since+q.refill*latency.Seconds(), q.limit), since
+	q.resetAt, q.reportedAt, q.updatedAt = now.Add(reset-max(latency-resetPrecision, 0)), now, now
 }
 
-// at returns the quota after the resets up to now.
+// isBucket reports whether r describes a token bucket. As a bucket is used, its reset moves back by the time that it needs to
+// refill the amount, while the reset of a window stays. Until reports show the difference, the names of the headers decide.
+func (q *quota) isBucket(r classify.Quota, latency time.Duration, now time.Time) bool {
+	bucket, before := q.refill > 0, q.sample
+	if q.name == "" {
+		bucket = r.Window >= time.Minute // the headers of OpenAI and Anthropic
+	}
+	if now.Before(before.resetAt.Add(-resetPrecision-before.latency)) && r.Remaining <= before.remaining {
+		expected := seconds((before.remaining - r.Remaining) / refillRate(r, latency))
+		if expected < 2*(resetPrecision+latency+before.latency) {
+			return bucket
+		}
+		bucket = now.Add(r.Reset).Sub(before.resetAt) > expected/2
+	}
+	q.sample = quotaSample{r.Remaining, now.Add(r.Reset), latency}
+	return bucket
+}
+
+// refillRate returns the rate at which the reported limit refills if it is a token bucket. The rounded numbers of a nearly
+// full bucket say little, so it is one limit a minute unless the report rules that out.
+func refillRate(r classify.Quota, latency time.Duration) float64 {
+	used, usual := r.Limit-r.Remaining, r.Limit/60
+	shortest, longest := r.Reset-resetPrecision, r.Reset+resetPrecision+latency
+	if used == 0 || usual*shortest.Seconds() <= used && used-1 <= usual*longest.Seconds() {
+		return usual
+	}
+	return used / max(r.Reset, time.Millisecond).Seconds()
+}
+
+// at returns the quota after the refill or the resets up to now.
 func (q quota) at(now time.Time) quota {
 	switch next := q.resetAt.Add(q.window); {
+	case q.refill > 0:
+		q.left, q.updatedAt = min(q.left+q.refill*now.Sub(q.updatedAt).Seconds(), q.limit), now
+		q.resetAt = now.Add(q.timeToRefill(q.limit))
 	case now.Before(q.resetAt):
 	case now.Before(next):
 		q.left, q.unreported, q.resetAt = q.limit-q.unreported, 0, next
@@ -50,19 +105,39 @@ func (q quota) at(now time.Time) quota {
 	return q
 }
 
-// wait returns how long a request that needs the given amount must wait before it is checked again. last is when the key's
-// latest dispatch started. A request that needs more than the limit runs when the quota is full.
-func (q quota) wait(need float64, last, now time.Time) time.Duration {
+func (q quota) timeToRefill(amount float64) time.Duration {
+	return min(seconds((amount-q.left)/q.refill), maxReset)
+}
+
+// wait returns the time until the given amount remains. A request that needs more than the limit runs when the quota is full.
+func (q quota) wait(need float64, now time.Time) time.Duration {
 	q = q.at(now)
-	switch need = min(need, q.limit); {
-	case need == 0, q.left >= q.limit, q.left-need >= q.limit/2:
-		return 0
-	case q.left < need:
-		return q.resetAt.Sub(now)
-	default:
-		gap := seconds(q.resetAt.Sub(last).Seconds() * need / (q.left + need))
-		return max(last.Add(gap).Sub(now), 0)
+	if q.refill > 0 && q.unit != classify.Requests && need > 0 {
+		need += tokenMargin * (need + q.unreported)
 	}
+	switch need = min(need, q.limit); {
+	case need == 0, q.left+epsilon >= need:
+		return 0
+	case q.refill > 0:
+		return q.timeToRefill(need)
+	default:
+		return q.resetAt.Sub(now)
+	}
+}
+
+// spread returns how long to delay the first of the given number of queued jobs, which each need the given amount. last is when
+// the key's latest dispatch started.
+//
+// Jobs that all fit in what remains are not delayed. Otherwise they use half of the limit at once, and the rest evenly until the
+// reset, which leaves room for waiting clients and other programs. A window is then used up at its end, and a bucket settles at
+// about half full, where the rule yields its refill rate.
+func (q quota) spread(need, jobs float64, last, now time.Time) time.Duration {
+	q = q.at(now)
+	if need == 0 || q.left < need || q.left >= min(jobs*need, q.limit/2+need, q.limit) {
+		return 0
+	}
+	gap := seconds(q.resetAt.Sub(last).Seconds() * need / (q.left + need))
+	return max(last.Add(gap).Sub(now), 0)
 }
 
 // take counts a dispatch.
@@ -77,17 +152,16 @@ func (q *quota) giveBack(amount float64) {
 	q.left, q.unreported = min(q.left+amount, q.limit), max(q.unreported-amount, 0)
 }
 
-// drainTime estimates how long the quota takes to admit the given total amount.
+// drainTime returns the least time in which the quota admits the given total amount.
 func (q quota) drainTime(total float64, now time.Time) time.Duration {
 	q = q.at(now)
-	free := max(q.left-q.limit/2, 0)
-	untilReset := q.resetAt.Sub(now)
-	switch {
-	case total <= free:
-		return 0
-	case total <= q.left:
-		return seconds(untilReset.Seconds() * (total - free) / (q.left - free))
-	default:
-		return saturatingAdd(untilReset, seconds((total-max(q.left, 0))/q.limit*q.window.Seconds()))
+	if q.refill > 0 {
+		return seconds(max(total-max(q.left, 0), 0) / q.refill)
 	}
+	// Requests overtake each other, so the report may include some of the dispatches since.
+	missing := total - min(max(q.left+q.unreported, 0), q.limit)
+	if missing <= 0 {
+		return 0
+	}
+	return saturatingAdd(q.resetAt.Sub(now), seconds((math.Ceil(missing/q.limit)-1)*q.window.Seconds()))
 }

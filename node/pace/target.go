@@ -16,6 +16,7 @@ type Target[T any] struct {
 	share   Share[T]
 	timers  timerHeap[T]
 	latency movingAverage
+	done    int       // dispatches that have ended
 	meter   *meter[T] // nil if the target never had Settings.Metering
 }
 
@@ -163,19 +164,23 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 	f.inFlight--
 	f.latency.add(took)
 	t.latency.add(took)
+	t.done++
 	if s.charge != nil {
 		s.cost = s.charge.cost
 	}
 	t.share.Charge(f, s.cost*t.usage(took)-s.charged, f.weight())
-	f.throttle.learn(&sig, t.budget.Rate(), t.budget.settings.RPS, s.started, now)
+	if !s.clientWaits() {
+		f.throttle.learn(&sig, t.budget.Rate(), t.budget.settings.RPS, s.started, now)
+	}
 	t.reschedule(f, now)
 	return opened
 }
 
 // Barred reports whether a started dispatch must not send its request: the concurrency limit has dropped below the number in
-// flight, or a Retry-After has paused the flow.
+// flight, or a Retry-After has paused the flow or its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
-	return t.budget.inFlight > t.budget.usableSlots() || s.flow.throttle.until.After(now)
+	return t.budget.inFlight > t.budget.usableSlots() || s.flow.throttle.until.After(now) ||
+		s.charge != nil && s.charge.key.throttle.until.After(now)
 }
 
 // Undo is called instead of Done for a dispatch whose request was never sent. The flow's cost is refunded.

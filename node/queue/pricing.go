@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -14,14 +15,19 @@ import (
 // the target's lock. A job that arrives with its snapshot is priced by the goroutine that brings it. Any other job is read and
 // priced by the target's pricer goroutine.
 
-// priceOf returns the price of a request.
-func priceOf(r *job.Request) *pace.Price {
-	e := llm.Estimate(r.Method, r.URL, r.Body)
-	return &pace.Price{
-		Cost: r.Cost, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput, User: r.UserID,
-		// Providers limit each model separately, so the key hashes the API key with the model in place of the user.
-		Key: job.TenantOf(&job.Request{UserID: e.Model, Route: r.Route, Headers: r.Headers}),
+// priceOf returns the price of a job.
+func priceOf(j *job.Job) *pace.Price {
+	r := j.Request
+	p := &pace.Price{Cost: r.Cost, User: r.UserID, ClientWaits: j.Relayed()}
+	if r.Resource != "" {
+		p.Tenant = job.TenantOf(&r)
 	}
+	if r.Tokens == nil {
+		e := llm.Estimate(r.Method, r.URL, r.Body)
+		r.Resource, r.Tokens = cmp.Or(r.Resource, e.Model), &job.Tokens{Input: e.Input, MaxOutput: e.MaxOutput}
+	}
+	p.InputTokens, p.MaxOutputTokens, p.Key = r.Tokens.Input, r.Tokens.MaxOutput, r.LimitKey()
+	return p
 }
 
 // quote prices a reserved job if its target is metered. held may be nil. The caller must not hold the target's lock.
@@ -36,7 +42,7 @@ func (p *Place) quote(held *job.Snapshot) {
 	if !needed {
 		return
 	}
-	price := priceOf(&held.Job.Request)
+	price := priceOf(held.Job)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setPrice(p, price)
@@ -73,6 +79,7 @@ func (t *target) dispatchMetered(r *run, l *tenantQueue, now time.Time) bool {
 		t.pace.Skip(now)
 		return true
 	}
+	l.flow.SetBacklog(int(l.backlog) - l.flow.InFlight())
 	slot, wait, ok := t.pace.StartMetered(price, len(l.window) > 1, now)
 	if ok {
 		t.dispatch(r, l, slot, now)
@@ -138,7 +145,7 @@ func (t *target) readPrice(r *run, p *Place) {
 		}
 	}
 	if held != nil {
-		price = priceOf(&held.Job.Request)
+		price = priceOf(held.Job)
 	}
 	t.mu.Lock()
 	if held != nil || r.reads.Err() == nil {

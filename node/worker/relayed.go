@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
@@ -46,6 +47,9 @@ func (w *Worker) sendRelayed(ctx context.Context, t *queue.Turn, s job.Snapshot,
 	return w.Policy.decideRelayed(s, out, sig.RetryAfter, state), out
 }
 
+// relayedBackoffMax limits the back-off while a client waits. The SDKs of OpenAI and Anthropic have the same limit.
+const relayedBackoffMax = 8 * time.Second
+
 // decideRelayed decides what an attempt means for a relayed job. The node retries only a request that the target has not executed.
 // Every other outcome goes to the client, which has a retry policy of its own.
 func (p Policy) decideRelayed(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, state relay.State) decision {
@@ -57,6 +61,7 @@ func (p Policy) decideRelayed(s job.Snapshot, out dispatch.Outcome, hint pace.Re
 	case !responded && (out.MaybeExecuted || out.Status != 0):
 		return p.failed(d.withReason(out), out)
 	}
+	p.BackoffMax = min(p.BackoffMax, relayedBackoffMax)
 	d := p.decide(s, out, hint, rand.Float64())
 	if d.end != nil && !s.Job.Request.Attached {
 		d.end.Status, d.end.Reason = job.Failed, job.ReasonNotExecuted

@@ -93,5 +93,5 @@ func (f fields) has(path string) bool {
 
 // messages returns the texts that providers write for people.
 func (f fields) messages() []string {
-	return slices.Concat(f["error.message"], f["errors.message"], f["message"], f["error"])
+	return slices.Concat(f["error.message"], f["errors.message"], f["message"], f["error"], f["msg"], f["detail"])
 }

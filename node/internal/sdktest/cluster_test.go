@@ -125,13 +125,13 @@ func TestOpenAIClientWorksAtEveryNode(t *testing.T) {
 	}
 }
 
-func TestOpenAIClientUnderstandsTheNodesErrors(t *testing.T) {
+func TestOpenAIClientUnderstandsTheErrorsOfTheProviderAndTheNode(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		p := new(flakyProvider)
 		p.wait.Store("600")
 		for _, n := range startCluster(t, f, p) {
 			_, err := completions(f, n).New(t.Context(), question)
-			if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != 429 || e.Code != "max_wait" || e.Message == "" {
+			if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != 429 || e.Code != "rate_limit_exceeded" {
 				t.Errorf("node %s: got %v", n.Name, err)
 			}
 			_, err = completions(f, n).New(t.Context(), question, option.WithHeaderDel("X-Aqueduct-Token"))

@@ -1,6 +1,9 @@
 package via
 
 import (
+	"net/http"
+	"time"
+
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -13,6 +16,7 @@ type entry struct {
 	// served gets the response of the attempt in flight. It is nil if the job had no waiter when the attempt began.
 	served   *waiter
 	inFlight bool
+	began    time.Time // of the attempt that serves a waiter
 	// rejected is set while the job is being discarded. No attempt may begin.
 	rejected bool
 }
@@ -51,6 +55,8 @@ func (s *Service) Begin(j *job.Job) (_ *relay.Attempt, reason string) {
 	if w == nil {
 		return relay.New(nil, nil), ""
 	}
+	e.began = time.Now()
+	w.history.inFlight++
 	w.body = relay.NewBuffer(s.cfg.ReadAheadBytes, s.cfg.Budget)
 	return relay.New(w.body, w.streamStarted), ""
 }
@@ -62,6 +68,7 @@ func (w *waiter) streamStarted(state relay.State, head *relay.Head) {
 	}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
+	w.history.accepted(head.Status, w.service.jobs[w.id].began, time.Now())
 	w.progress.response = &Response{
 		Status: head.Status, Header: head.Header,
 		Stream: &Stream{Length: head.Length, TrailerNames: head.Trailers, waiter: w, body: w.body, ended: make(chan struct{})},
@@ -71,32 +78,60 @@ func (w *waiter) streamStarted(state relay.State, head *relay.Head) {
 
 // End implements worker.Clients.
 func (s *Service) End(id job.ID, a worker.Answer) {
+	now := time.Now()
+	r := rejectionOf(a, now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.jobs[id]
-	served := e.served
-	e.inFlight, e.served = false, nil
+	served, began := e.served, e.began
+	e.inFlight, e.served, e.began = false, nil, time.Time{}
 	s.prune(id, e)
+	if served != nil {
+		served.record(a, r, began, now)
+	}
 	if served != nil && served.progress.response != nil {
 		served.progress.response.Stream.end(a)
 	} else if served != nil {
-		served.attemptEnded(a)
+		served.attemptEnded(a, r)
 	}
 	if e.waiter != nil && e.waiter != served { // the waiter joined during the attempt
-		e.waiter.attemptEnded(a)
+		e.waiter.attemptEnded(a, r)
+	}
+}
+
+// record adds an attempt that served w to the history. r is the attempt's rejection, or nil. The caller holds Service.mu.
+func (w *waiter) record(a worker.Answer, r *rejection, began, now time.Time) {
+	h := w.history
+	h.inFlight--
+	switch {
+	case r != nil:
+		if before := w.progress.rejection; before != nil && h.acceptedAt.After(before.at) {
+			w.progress.overtaken++
+		}
+		h.rejected(r, began)
+	case !a.Tried || a.Class != "":
+	default:
+		if w.progress.response == nil { // a stream was recorded when it started
+			h.accepted(a.Status, began, now)
+		}
+		if a.Status < http.StatusBadRequest {
+			h.untilEnd.add(now.Sub(began))
+		}
 	}
 }
 
 // attemptEnded passes the outcome of an attempt to the client's goroutine. The caller holds Service.mu.
-func (w *waiter) attemptEnded(a worker.Answer) {
+func (w *waiter) attemptEnded(a worker.Answer, r *rejection) {
 	defer w.notify()
 	p := &w.progress
-	w.body, p.retryAt, p.failure = nil, a.RetryAt, nil
+	w.body, p.retryAt, p.failure, p.rejection = nil, a.RetryAt, nil, r
 	if !a.Tried || a.Class != "" {
 		p.failure = failureOf(a)
 	}
 	switch {
-	case !a.RetryAt.IsZero():
+	case !a.RetryAt.IsZero(): // a retry joins the end of its tenant queue
+		w.history.waiters.MoveToBack(w.position)
+		w.ahead = w.history.waiters.Len()
 	case p.failure != nil:
 		p.failed = true
 	case a.Truncated:

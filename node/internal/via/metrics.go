@@ -39,6 +39,8 @@ func (m metrics) declare(route string) {
 func (m metrics) count(route *Route, res Result, err error) {
 	outcome := "failed"
 	switch {
+	case res.Response != nil && res.Response.rejected:
+		outcome = "rejected"
 	case res.Response != nil:
 		outcome = "relayed"
 	case err == nil:

@@ -22,6 +22,8 @@ type Response struct {
 	Stream *Stream
 	// Replayed marks a response that was read from the store.
 	Replayed bool
+
+	rejected bool // the node has given up on a throttled call, and keeps no job
 }
 
 // Stream is the body of a response that is still arriving. One goroutine at a time may use it.

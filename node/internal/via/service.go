@@ -26,6 +26,12 @@ type Store interface {
 	Pending(ctx context.Context) iter.Seq2[store.Due, error]
 }
 
+// Queue estimates how long a job waits. *queue.Queue implements it.
+type Queue interface {
+	ExpectedWait(l job.Lane, id job.ID, ahead int) time.Duration
+	LeastWait(l job.Lane, id job.ID, ahead int) time.Duration
+}
+
 // Config holds the dependencies and settings of a Service.
 type Config struct {
 	Routes Routes
@@ -35,8 +41,7 @@ type Config struct {
 	Submit func(ctx context.Context, s intake.Submission) (intake.Receipt, error)
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
 	Cancel func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
-	// ExpectedWait is queue.Queue.ExpectedWait.
-	ExpectedWait func(l job.Lane, id job.ID, ahead int) time.Duration
+	Queue  Queue
 	// ReadAheadBytes is how far a streamed response is read ahead of a client that stalls, within Budget.
 	ReadAheadBytes int64
 	Budget         relay.Budget
@@ -53,14 +58,17 @@ type Service struct {
 	created  time.Time
 	draining chan struct{} // closed by Drain
 
-	mu   sync.Mutex // guards jobs, every entry, and the marked fields of every waiter
-	jobs map[job.ID]*entry
+	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
+	jobs      map[job.ID]*entry
+	histories map[job.Tenant]*history // by job.Request.LimitKey
+	pruneAt   int                     // number of histories at which expired ones are next dropped
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	s := &Service{
-		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}), jobs: make(map[job.ID]*entry),
+		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
+		jobs: make(map[job.ID]*entry), histories: make(map[job.Tenant]*history),
 	}
 	s.SetRoutes(c.Routes)
 	return s
@@ -90,8 +98,9 @@ type Result struct {
 // Do submits a job that NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
 //
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
-func (s *Service) Do(ctx context.Context, route *Route, sub intake.Submission) (Result, error) {
-	w := &waiter{service: s, route: route, attached: sub.Request.Attached, deadline: time.Now().Add(route.MaxWait)}
+func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intake.Submission) (Result, error) {
+	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
+	route.inspect(sub.Request)
 	relayed := sub.Request.Relayed
 	if sub.Isolate = true; relayed {
 		sub.Stored = w.register
@@ -106,7 +115,7 @@ func (s *Service) Do(ctx context.Context, route *Route, sub intake.Submission) (
 	case err == nil && relayed:
 		res.Response, err = w.wait(ctx, got)
 	}
-	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) {
+	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || res.Response != nil && res.Response.rejected {
 		res.ID = job.ID{}
 	}
 	s.metrics.count(route, res, err)

@@ -1,9 +1,8 @@
 package via
 
 import (
+	"container/list"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -11,7 +10,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // pollInterval is how often a waiter checks whether its wait has become too long, and whether its job has ended without an attempt.
@@ -21,8 +19,9 @@ const pollInterval = 500 * time.Millisecond
 type waiter struct {
 	service  *Service
 	route    *Route
-	attached bool      // job.Request.Attached
-	deadline time.Time // the end of the route's MaxWait
+	client   Client
+	attached bool // job.Request.Attached
+	arrived  time.Time
 	id       job.ID
 	lane     job.Lane
 	wake     chan struct{}        // has a token if progress has changed
@@ -31,22 +30,30 @@ type waiter struct {
 	// Service.mu guards the following fields.
 	body     *relay.Buffer // the response body of the attempt in flight
 	progress progress
+	history  *history
+	position *list.Element // in history.waiters
+	ahead    int           // at least the number of calls that wait before this one
 }
 
 // progress is what the attempts of a job have produced so far.
 type progress struct {
-	response *Response
-	failure  error     // why the latest attempt got no response
-	failed   bool      // the failure is final
-	retryAt  time.Time // when the next attempt is due
+	response  *Response
+	failure   error      // why the latest attempt got no response
+	failed    bool       // the failure is final
+	rejection *rejection // the response to the latest attempt, if the node will retry it
+	overtaken int        // rejections before which the target had accepted another call
+	retryAt   time.Time  // when the next attempt is due
 }
 
 // register makes w the receiver of the job's next attempt.
 func (w *waiter) register(j *job.Job) {
 	w.id, w.lane, w.wake = j.ID, j.Lane(), make(chan struct{}, 1)
+	key := j.Request.LimitKey()
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.service.entryOf(j.ID).waiter = w
+	w.history = w.service.historyOf(key, w.arrived)
+	w.ahead, w.position = w.history.waiters.Len(), w.history.waiters.PushBack(w)
 }
 
 // unregister undoes register. It returns the buffer of the attempt in flight, if that attempt serves w.
@@ -56,6 +63,7 @@ func (w *waiter) unregister() *relay.Buffer {
 	}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
+	w.history.waiters.Remove(w.position)
 	if e := w.service.jobs[w.id]; e != nil && e.waiter == w {
 		e.waiter = nil
 		w.service.prune(w.id, e)
@@ -100,71 +108,94 @@ func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*Response, error
 
 // poll is the loop of wait. ahead is the number of unfinished jobs that the job found in its tenant queue.
 //
-// Only the first estimate counts the jobs ahead. Later estimates are for the head of the tenant queue, because a brief drop of the
-// target's rate must not evict requests that would still be served in time.
+// The first estimate of the wait is the likely one. Later estimates are lower bounds, because a brief drop of the target's rate
+// must not evict requests that would still be served in time.
 func (w *waiter) poll(ctx context.Context, ahead int) (*Response, error) {
-	timer := time.NewTimer(min(pollInterval, time.Until(w.deadline)))
+	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
-	for draining := w.service.draining; ; ahead = 0 {
-		if resp, err := w.check(ctx, ahead, draining == nil); resp != nil || err != nil {
+	estimate := func(time.Duration) time.Duration { return w.service.cfg.Queue.ExpectedWait(w.lane, w.id, ahead) }
+	keptAlive := w.arrived
+	for draining := w.service.draining; ; estimate = w.leastWait {
+		resp, next, err := w.check(ctx, estimate, draining == nil)
+		if resp != nil || err != nil {
 			return resp, err
 		}
+		timer.Reset(next)
 		select {
 		case <-w.wake:
 		case <-draining:
 			draining = nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-timer.C:
+		case now := <-timer.C:
 			if resp, err := w.checkEnded(ctx); resp != nil || err != nil {
 				return resp, err
 			}
-			next := pollInterval
-			if left := time.Until(w.deadline); left > 0 {
-				next = min(next, left)
+			if w.client.KeepAlive != nil && now.Sub(keptAlive) >= keepAliveInterval {
+				w.client.KeepAlive()
+				keptAlive = now
 			}
-			timer.Reset(next)
 		}
 	}
 }
 
-// state returns the job's progress, and reports whether an attempt is in flight.
-func (w *waiter) state() (p progress, inFlight bool) {
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
-	e := w.service.jobs[w.id]
-	return w.progress, e != nil && e.inFlight
+// leastWait returns the least time until the job starts. It counts the calls ahead only if that time might exceed left.
+func (w *waiter) leastWait(left time.Duration) time.Duration {
+	s := w.service
+	s.mu.Lock()
+	ahead := w.ahead
+	s.mu.Unlock()
+	if wait := s.cfg.Queue.LeastWait(w.lane, w.id, ahead); wait < left {
+		return wait
+	}
+	s.mu.Lock()
+	ahead = w.history.ahead(w)
+	w.ahead = ahead
+	s.mu.Unlock()
+	return s.cfg.Queue.LeastWait(w.lane, w.id, ahead)
 }
 
-// check returns the client's response or error, or neither if the client must keep waiting.
-func (w *waiter) check(ctx context.Context, ahead int, draining bool) (*Response, error) {
-	p, inFlight := w.state()
+// state returns the job's outlook, and reports whether an attempt is in flight.
+func (w *waiter) state() (o outlook, inFlight bool) {
+	w.service.mu.Lock()
+	defer w.service.mu.Unlock()
+	e, h := w.service.jobs[w.id], w.history
+	o = outlook{progress: w.progress, latest: h.rejection, stalled: h.stalled}
 	switch {
-	case p.response != nil:
-		return p.response, nil
-	case p.failed:
-		return nil, p.failure
-	case inFlight:
-		return nil, nil
+	case w.client.Timeout == 0:
+	case w.client.TimeoutCoversBody:
+		o.reserve = h.untilEnd.reserve(w.client.Timeout)
+	default:
+		o.reserve = h.untilHead.reserve(w.client.Timeout)
 	}
-	var err error
-	switch wait := max(w.service.cfg.ExpectedWait(w.lane, w.id, ahead), time.Until(p.retryAt)); {
+	return o, e != nil && e.inFlight
+}
+
+// check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to
+// start, and returns its wait.
+func (w *waiter) check(
+	ctx context.Context, estimate func(left time.Duration) time.Duration, draining bool,
+) (resp *Response, next time.Duration, err error) {
+	o, inFlight := w.state()
+	switch now := time.Now(); {
+	case o.response != nil:
+		return o.response, 0, nil
+	case o.failed:
+		return nil, 0, o.failure
+	case inFlight:
+		return nil, pollInterval, nil
 	case draining:
 		err = fault.New(fault.Draining, "the node is draining")
-	case wait < time.Until(w.deadline):
-		return nil, nil
-	case p.failure != nil:
-		err = p.failure
 	default:
-		err = &fault.Error{
-			Kind: fault.Overloaded, RetryAfter: max(wait, time.Second), Limit: &fault.Limit{Reason: "max_wait"},
-			Detail: fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait),
+		left := w.startBy(o.reserve).Sub(now)
+		if resp, err = w.giveUp(&o, estimate(left), now); resp == nil && err == nil {
+			return nil, min(pollInterval, left), nil
 		}
 	}
 	if !w.reject(ctx) {
-		return nil, nil
+		return nil, pollInterval, nil
 	}
-	return nil, err
+	return resp, 0, err
 }
 
 // reject discards the job, unless a later request waits for the job. It returns false if an attempt has begun meanwhile.
@@ -185,53 +216,4 @@ func (w *waiter) reject(ctx context.Context) bool {
 		s.prune(w.id, e)
 	}
 	return !begun
-}
-
-// join makes a repeated request wait for the job that has its idempotency key. It returns the stored outcome of a finished job.
-func (w *waiter) join(ctx context.Context, id job.ID) (*Response, error) {
-	s, err := w.service.cfg.Store.Get(ctx, id)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
-	case err != nil:
-		return nil, err
-	case s.State.Phase().Ended():
-		return storedResponse(s)
-	}
-	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
-	w.register(s.Job)
-	return nil, nil
-}
-
-// checkEnded returns the outcome of a job that has ended without serving w: the job was cancelled, or served another request.
-func (w *waiter) checkEnded(ctx context.Context) (*Response, error) {
-	if w.live == nil {
-		w.live = w.service.cfg.Hub.Subscribe(w.id) // before the read, so that no end is missed
-	} else if !hasEnded(w.live) {
-		return nil, nil
-	}
-	s, err := w.service.cfg.Store.Get(ctx, w.id)
-	w.service.mu.Lock()
-	served := w.body != nil || w.progress.response != nil || w.progress.failed
-	w.service.mu.Unlock()
-	switch {
-	case served: // the attempt delivers the complete response
-		return nil, nil
-	case errors.Is(err, store.ErrNotFound):
-		return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the job has left this node; send the request again", RetryAfter: time.Second}
-	case err != nil, !s.State.Phase().Ended():
-		return nil, nil //nolint:nilerr // a read error is no reason to give up a job that can still run
-	}
-	return storedResponse(s)
-}
-
-// hasEnded reports, without blocking, whether a subscription has received the job's terminal event or will receive nothing more.
-func hasEnded(live *events.Subscription) bool {
-	done, cancel := context.WithCancel(context.Background())
-	cancel()
-	for {
-		if _, err := live.Next(done); err != nil {
-			return !errors.Is(err, context.Canceled)
-		}
-	}
 }

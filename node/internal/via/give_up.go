@@ -1,0 +1,68 @@
+package via
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+)
+
+// The values of fault.Limit.Reason for a call that the node has not sent.
+const (
+	// ReasonMaxWait means that the call cannot start within its route's max_wait. An SDK should not send it again.
+	ReasonMaxWait = "max_wait"
+	// reasonClientTimeout means that the call could not end within its client's timeout. An SDK's retry has a new timeout.
+	reasonClientTimeout = "client_timeout"
+)
+
+// A call that the target rejects this often, while it accepts others in between, is itself the cause. Under a rate limit that
+// also happens by chance, so the number is higher.
+const maxOvertaken, maxOvertakenAtRateLimit = 3, 12
+
+// outlook is what a waiter knows about a job that has no attempt in flight.
+type outlook struct {
+	progress
+	latest  *rejection    // of any call with the same key and model
+	stalled bool          // history.stalled
+	reserve time.Duration // the part of the client's timeout that the call needs
+}
+
+// giveUp returns what the client gets instead of waiting any longer, or neither value if it must keep waiting. wait is the time
+// until the job could start.
+func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*Response, error) {
+	left := w.startBy(o.reserve).Sub(now)
+	wait = max(wait, o.retryAt.Sub(now))
+	// A new call gets the time of one poll to try a stalled target itself.
+	stalled := o.stalled && o.latest.current(now) && (o.rejection != nil || now.Sub(w.arrived) >= pollInterval)
+	switch {
+	case wait < left && !stalled && !o.hopeless():
+		return nil, nil
+	case o.failure != nil:
+		return nil, o.failure
+	case o.rejection != nil:
+		return o.rejection.response(now), nil
+	case stalled, o.latest != nil && o.latest.until.Sub(now) > max(left, 0):
+		return o.latest.response(now), nil
+	case now.Add(wait).Before(w.arrived.Add(w.route.MaxWait)):
+		return nil, notSent(reasonClientTimeout, max(wait, o.reserve),
+			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
+	}
+	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
+}
+
+func notSent(reason string, wait time.Duration, detail string) error {
+	return &fault.Error{Kind: fault.Overloaded, RetryAfter: max(wait, time.Second), Limit: &fault.Limit{Reason: reason}, Detail: detail}
+}
+
+// hopeless reports whether the target rejects this call although it accepts others.
+func (p *progress) hopeless() bool {
+	return p.overtaken >= maxOvertakenAtRateLimit || p.overtaken >= maxOvertaken && p.rejection != nil && !p.rejection.aboutRate
+}
+
+// startBy returns the latest start of an attempt. A job with an idempotency key outlives its client, whose retry joins it.
+func (w *waiter) startBy(reserve time.Duration) time.Time {
+	if w.client.Timeout == 0 || !w.attached {
+		return w.arrived.Add(w.route.MaxWait)
+	}
+	return w.arrived.Add(min(w.route.MaxWait, w.client.Timeout-reserve))
+}
