@@ -41,8 +41,9 @@ upstreams:
 
 func TestRouteLearnsAndRampsUnlessTheFileSaysOtherwise(t *testing.T) {
 	for file, want := range map[string]Target{
-		``:                                   {RPS: 1000, MaxConcurrent: 512, Metering: pace.Metering{LearnLimits: true, StartRPS: 10}},
-		`defaults: {learn_limits: false}`:    {RPS: 1000, MaxConcurrent: 512, Metering: pace.Metering{StartRPS: 10}},
+		``:                                   {RPS: 10_000, MaxConcurrent: 4096, Metering: pace.Metering{LearnLimits: true, StartRPS: 10}},
+		`defaults: {learn_limits: false}`:    {RPS: 10_000, MaxConcurrent: 4096, Metering: pace.Metering{StartRPS: 10}},
+		`defaults: {hint_scope: Tenant}`:     {RPS: 10_000, MaxConcurrent: 4096, TenantHints: true, Metering: pace.Metering{LearnLimits: true, StartRPS: 10}},
 		`defaults: {max_concurrent: 7}`:      {RPS: 2, MaxConcurrent: 7, Metering: pace.Metering{LearnLimits: true}},
 		`upstreams: {"*.example": {rps: 5}}`: {RPS: 5, MaxConcurrent: 1, Metering: pace.Metering{LearnLimits: true}},
 	} {

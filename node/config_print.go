@@ -47,8 +47,12 @@ func targetText(t Target) string {
 	if t.ShareByUse {
 		by = shareByUse
 	}
+	optional := meteringText(t.Metering)
+	if t.TenantHints {
+		optional += ", hint_scope: " + hintScopeTenant
+	}
 	return fmt.Sprintf("{rps: %s, max_concurrent: %d, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t%s}",
-		strconv.FormatFloat(t.RPS, 'f', -1, 64), t.MaxConcurrent, t.Timeout.Seconds(), t.SlowStart, by, t.Shared, meteringText(t.Metering))
+		strconv.FormatFloat(t.RPS, 'f', -1, 64), t.MaxConcurrent, t.Timeout.Seconds(), t.SlowStart, by, t.Shared, optional)
 }
 
 // Reference returns every variable as Markdown tables, one for each section.

@@ -19,10 +19,11 @@ type Target struct {
 	RPS           float64       // requests per second
 	MaxConcurrent int           // requests in flight
 	Timeout       time.Duration // limit of one attempt; 0 means no limit
-	SlowStart     bool          // ramp the rate up at the start and after an idle period
+	SlowStart     bool          // ramp the rate up at the start, after an idle period and for each new tenant
 	ShareByUse    bool          // balance tenants by the capacity that their requests use, not by the number of requests
 	Shared        bool          // RPS, MaxConcurrent and the cost budget apply to all nodes of the cluster together
 	Metering      pace.Metering // cost budget, weights and learned limits; ignored for webhook receivers
+	TenantHints   bool          // a rate or concurrency hint limits only the tenant that received it
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers.
@@ -97,6 +98,7 @@ type block struct {
 	SlowStart     *bool    `yaml:"slow_start"`
 	ShareBy       *string  `yaml:"share_by"`
 	Shared        *bool    `yaml:"shared"`
+	HintScope     *string  `yaml:"hint_scope"`
 	costBlock     `yaml:",inline"`
 }
 
@@ -189,6 +191,9 @@ func (b block) applyTo(t Target) Target {
 	if b.Shared != nil {
 		t.Shared = *b.Shared
 	}
+	if b.HintScope != nil {
+		t.TenantHints = *b.HintScope == hintScopeTenant
+	}
 	t.Metering = b.costBlock.applyTo(t.Metering)
 	return t
 }
@@ -198,6 +203,9 @@ func (b block) problems(path string) []Problem {
 	list := targetProblems(b.applyTo(Target{RPS: defaultRPS, MaxConcurrent: defaultMaxConcurrent}), path)
 	if by := b.ShareBy; by != nil && *by != shareByUse && *by != shareByDispatch {
 		list = append(list, Problem{Name: path + ".share_by", Rule: shareByRule, Value: *by})
+	}
+	if scope := b.HintScope; scope != nil && *scope != hintScopeTarget && *scope != hintScopeTenant {
+		list = append(list, Problem{Name: path + ".hint_scope", Rule: hintScopeRule, Value: *scope})
 	}
 	for i := range list {
 		if list[i].Name == path+".timeout" {
@@ -263,6 +271,9 @@ const (
 
 	shareByDispatch = "dispatch" // each request counts the same
 	shareByUse      = "use"      // a request counts by its share of the target's rate or concurrency
+
+	hintScopeTarget, hintScopeTenant = "target", "tenant"
+	hintScopeRule                    = hintScopeTarget + " or " + hintScopeTenant
 )
 
 func rpsRule() string           { return fmt.Sprintf("a number from %v to %d", minRPS, maxRPS) }

@@ -169,12 +169,12 @@ func (s location) rule() string {
 	case s.name:
 		return "one of " + blockKeys
 	case depth == 1 || inHost && depth == 2:
-		return "a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights and learn_limits"
+		return "a block of " + blockKeys
 	}
 	return s.keyRule(depth)
 }
 
-const blockKeys = "rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits"
+const blockKeys = "rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope"
 
 // keyRule is rule for the value of a key in a block.
 func (s location) keyRule(depth int) string {
@@ -195,6 +195,8 @@ func (s location) keyRule(depth int) string {
 		return "true or false"
 	case leaf == "share_by":
 		return shareByRule
+	case leaf == "hint_scope":
+		return hintScopeRule
 	default:
 		return timeoutRule()
 	}

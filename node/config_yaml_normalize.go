@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -35,7 +36,7 @@ func normalizeBlock(b *yaml.Node, path string) []Warning {
 	var warnings []Warning
 	for name, value := range entriesOf(b) {
 		respellName(name, "url", "max_wait", "max_body")
-		respellName(name, "rps", "max_concurrent", "timeout", "slow_start", "share_by", "shared", "cost", "cost_per_minute", "weights", "learn_limits")
+		respellName(name, strings.Split(blockKeys, ", ")...)
 		if name.Value == "weights" {
 			for _, weight := range entriesOf(value) {
 				normalizeValue("weight", weight)
@@ -70,9 +71,9 @@ func normalizeValue(name string, n *yaml.Node) {
 		if b, ok := parseBool(text); ok {
 			set("!!bool", strconv.FormatBool(b))
 		}
-	case "share_by":
-		if by := strings.ToLower(text); by == shareByUse || by == shareByDispatch {
-			set("!!str", by)
+	case "share_by", "hint_scope":
+		if word := strings.ToLower(text); slices.Contains([]string{shareByUse, shareByDispatch, hintScopeTarget, hintScopeTenant}, word) {
+			set("!!str", word)
 		}
 	}
 }

@@ -38,8 +38,8 @@
 //	X-Aqueduct-Max-Concurrent  the target's concurrency limit; 0 is ignored
 //	Endpoint-Load-Metrics      a rate limit derived from cache utilization, unless the response has an Rps
 //	                           header: 2 from 70 %, 0.5 from 90 %, 0.25 from 97 %
-//	X-Aqueduct-Slow-Start      whether to start at SlowStartRPS after the next idle period
-//	X-Aqueduct-Account-Queue   whether each tenant gets its own queue; only stored for the caller
+//	X-Aqueduct-Slow-Start      whether new flows, and the target after an idle period, start at SlowStartRPS
+//	X-Aqueduct-Account-Queue   whether each tenant gets its own queue; if so, the first two headers limit only that tenant
 //	X-Aqueduct-Max-Backlog     the backlog limit; only stored for the caller
 //	X-Aqueduct-No-Retry        the job must not be retried
 //	Retry-After and similar    when the tenant may send again; read from failures only, see docs/providers.md

@@ -30,8 +30,8 @@ func (t *Target[T]) PricedETA(f *Flow[T], p *Price, ahead, others int, now time.
 	if own.Reason == WaitRetryAfter {
 		return Wait{saturatingAdd(own.For, w.For), WaitRetryAfter}
 	}
-	if f.throttle.rps > 0 {
-		own.For = saturatingAdd(own.For, seconds(mine/f.throttle.rps))
+	if rate := f.OwnRate(); rate > 0 {
+		own.For = saturatingAdd(own.For, seconds(mine/rate))
 	}
 	if own.For > w.For {
 		return Wait{own.For, WaitRate}

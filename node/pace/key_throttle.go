@@ -78,7 +78,7 @@ func (o *keyThrottle) unsent(started time.Time) {
 func (o *keyThrottle) succeeded(s *Signal, started, now time.Time) {
 	o.learn(s, math.Inf(1), math.Inf(1), started, now)
 	if o.period.accepted <= o.previous.accepted {
-		o.rps = min(o.rps, o.ceiling())
+		o.rps = min(o.rps, o.maxRate())
 	}
 }
 
@@ -99,7 +99,7 @@ func (o *keyThrottle) rejected(s Signal, explained bool, started, now time.Time)
 	}
 	p.to, p.window = laterOf(now, o.until), p.window || s.RetryAfter.Wait > maxBucketWait
 	if !explained {
-		o.learn(&s, o.ceiling(), math.Inf(1), started, now)
+		o.learn(&s, o.maxRate(), math.Inf(1), started, now)
 	}
 }
 
@@ -111,7 +111,7 @@ func (o *keyThrottle) measured() *throttlePeriod {
 	return &o.previous
 }
 
-func (o *keyThrottle) ceiling() float64 {
+func (o *keyThrottle) maxRate() float64 {
 	p, factor := o.measured(), bucketFactor
 	if p.window {
 		factor = windowFactor

@@ -142,13 +142,17 @@ func (k *learnedLimits) raiseAfterSuccess(s Settings, now time.Time) {
 	}
 }
 
-// beginSlowStart lowers the rate to SlowStartRPS if slow start is enabled. The target's header overrides the setting.
-func (k *learnedLimits) beginSlowStart(s Settings, now time.Time) {
-	slow := s.SlowStart
+// startsSlowly reports whether slow start is enabled. The target's header overrides the setting.
+func (k *learnedLimits) startsSlowly(s *Settings) bool {
 	if k.slowStart.Given() {
-		slow = k.slowStart.Value
+		return k.slowStart.Value
 	}
-	if slow && s.RPS > SlowStartRPS {
+	return s.SlowStart
+}
+
+// beginSlowStart lowers the rate to SlowStartRPS if slow start is enabled.
+func (k *learnedLimits) beginSlowStart(s Settings, now time.Time) {
+	if k.startsSlowly(&s) && s.RPS > SlowStartRPS {
 		k.slowStartRate = limit{value: SlowStartRPS, reported: SlowStartRPS, source: SourceSlowStart, reportedAt: now, until: now}
 	}
 }

@@ -40,13 +40,10 @@ func (b *Budget) Limits(now time.Time) Limits {
 	l := Limits{
 		RPS:           level(b.keptRPS(), now, &k.rate, &k.load, &k.slowStartRate),
 		MaxConcurrent: level(float64(b.keptSlots()), now, &k.concurrency),
-		SlowStart:     b.settings.SlowStart,
+		SlowStart:     k.startsSlowly(&b.settings),
 		AccountQueue:  k.accountQueue,
 	}
 	l.MaxBacklog, _ = k.backlog(now)
-	if k.slowStart.Given() {
-		l.SlowStart = k.slowStart.Value
-	}
 	return l
 }
 

@@ -9,7 +9,7 @@ type Settings struct {
 	MaxConcurrent int     // limit on dispatches in flight
 	Parts         Parts   // how many nodes share RPS, MaxConcurrent and the cost budget
 
-	// SlowStart makes a new or idle target begin at SlowStartRPS. The target's Slow-Start header overrides it.
+	// SlowStart makes a new or idle target, and each new flow, begin at SlowStartRPS. The target's Slow-Start header overrides it.
 	SlowStart bool
 	// Fairness selects the quantity that is divided equally among the target's flows.
 	Fairness Fairness
@@ -22,6 +22,9 @@ type Settings struct {
 	Breaker Cooldown
 	// Metering holds the limits that depend on the cost of a job and on its API key.
 	Metering Metering
+	// TenantHints applies a rate or concurrency hint to the flow that received it. A target that asks for tenant queues has
+	// the same effect.
+	TenantHints bool
 }
 
 const (

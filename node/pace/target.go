@@ -69,7 +69,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		if wait > 0 {
 			return nil, Wait{wait, WaitRate}
 		}
-		delay := f.throttle.wait(now)
+		delay := f.wait(now)
 		if delay.For == 0 {
 			return f, Wait{}
 		}
@@ -89,7 +89,7 @@ func (t *Target[T]) nextTimer(now time.Time) Wait {
 	f := t.timers[0]
 	w := Wait{For: f.wakeAt.Sub(now)}
 	if f.delayed {
-		w.Reason = f.throttle.wait(now).Reason
+		w.Reason = f.wait(now).Reason
 	}
 	return w
 }
@@ -105,7 +105,9 @@ func (t *Target[T]) fireTimers(now time.Time) {
 			t.share.Add(f)
 			continue
 		}
-		f.throttle = flowThrottle{}
+		if f.throttle, f.limits = (flowThrottle{}), nil; f.inFlight == 0 {
+			f.latency = 0 // the flow counts as new
+		}
 		t.share.pushIdle(f)
 	}
 }
@@ -122,6 +124,7 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	s.charged = cost * t.usage(time.Duration(took))
 	t.share.Serve(s.charged, f.weight(), more)
 	t.budget.Take(now)
+	t.beginFlow(f, now)
 	f.throttle.take(now)
 	f.inFlight++
 	t.reschedule(f, now)
@@ -132,7 +135,7 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 // throttled.
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	t.fireTimers(now)
-	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || t.meterIsBusy(now) {
+	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || f.full(f.inFlight) || t.meterIsBusy(now) {
 		return 0
 	}
 	return t.budget.Room(now)
@@ -156,10 +159,10 @@ func (t *Target[T]) Skip(now time.Time) {
 	t.leaveKey(f)
 }
 
-// Done ends a dispatch and updates the limits from its response. Call it once per dispatch. Rate and concurrency hints apply to
-// the whole target, while a failure and its Retry-After throttle only the dispatch's flow. The result is that of Budget.Done.
+// Done ends a dispatch and updates the limits from its response. Call it once per dispatch. A failure and its Retry-After
+// throttle only the dispatch's flow. The result is that of Budget.Done.
 func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKind) {
-	opened = t.budget.Done(sig, now)
+	opened = t.learnHints(s.flow, sig, now)
 	f, took := s.flow, max(now.Sub(s.started), 1)
 	f.inFlight--
 	f.latency.add(took)
@@ -209,10 +212,10 @@ func (t *Target[T]) reschedule(f *Flow[T], now time.Time) {
 	switch {
 	case f.waiting, f.parked():
 	case f.delayed:
-		t.timers.schedule(f, now.Add(f.throttle.wait(now).For))
-	case f.throttle.slowed(now):
+		t.timers.schedule(f, now.Add(f.wait(now).For))
+	case f.throttle.slowed(now), f.limits != nil:
 		t.share.removeIdle(f)
-		idle := t.budget.settings.idle(cmp.Or(f.throttle.rps, t.budget.Rate()))
+		idle := t.budget.settings.idle(cmp.Or(f.OwnRate(), t.budget.Rate()))
 		t.timers.schedule(f, laterOf(f.throttle.until, now.Add(idle)))
 	default:
 		t.timers.remove(f)
@@ -251,11 +254,11 @@ func (t *Target[T]) Len() int { return t.share.Len() }
 func (t *Target[T]) ClearSlowDowns() {
 	t.resetMeter()
 	for _, w := range t.share.waiting {
-		w.flow.throttle = flowThrottle{}
+		w.flow.throttle = flowThrottle{ceiling: w.flow.throttle.ceiling}
 	}
 	for len(t.timers) > 0 {
 		f := t.timers[0]
-		f.throttle, f.wakeAt = flowThrottle{}, time.Time{}
+		f.throttle, f.wakeAt = flowThrottle{ceiling: f.throttle.ceiling}, time.Time{}
 		t.fireTimers(f.wakeAt)
 	}
 }

@@ -19,6 +19,7 @@ type Flow[T any] struct {
 	prev, next *Flow[T]
 
 	throttle flowThrottle
+	limits   *learnedLimits // nil unless the target has slow start or has sent this tenant a hint
 	latency  movingAverage
 	meter    *flowMeter[T] // nil unless the target is metered
 }
@@ -33,9 +34,9 @@ func (f *Flow[T]) weight() float64 {
 // InFlight returns the number of the flow's dispatches that have started and are not done.
 func (f *Flow[T]) InFlight() int { return f.inFlight }
 
-// OwnRate returns the rate, in dispatches per second, to which the flow's own failures have throttled it. It returns 0 if only
-// the target's rate limit applies.
-func (f *Flow[T]) OwnRate() float64 { return f.throttle.rps }
+// OwnRate returns the rate, in dispatches per second, to which its own failures, hints or slow start limit the flow. It
+// returns 0 if only the target's rate limit applies.
+func (f *Flow[T]) OwnRate() float64 { return f.throttle.rate() }
 
 // CoolsUntil returns the end of the pause that the target requested for this flow with Retry-After. It is zero if there is
 // none.
@@ -43,9 +44,10 @@ func (f *Flow[T]) CoolsUntil() time.Time { return f.throttle.until }
 
 // flowThrottle slows down one flow after its own failures, without affecting other flows.
 type flowThrottle struct {
-	rps    float64   // 0 if the flow is not throttled
-	starts bucket    // records only the latest dispatch while rps is 0
-	until  time.Time // end of the Retry-After pause
+	rps     float64   // 0 if the flow is not throttled
+	ceiling float64   // the rate of Flow.limits, or 0
+	starts  bucket    // records only the latest dispatch while there is no rate
+	until   time.Time // end of the Retry-After pause
 
 	failing float64   // moving average of the fraction of attempts with an isolated failure
 	cutAt   time.Time // when rps was last halved
@@ -55,16 +57,31 @@ type flowThrottle struct {
 	inFailureRun bool // there was no success since the last cut
 }
 
+// rate returns the lower of rps and ceiling, or 0 if there is neither.
+func (o *flowThrottle) rate() float64 {
+	if o.rps == 0 || o.ceiling == 0 {
+		return max(o.rps, o.ceiling)
+	}
+	return min(o.rps, o.ceiling)
+}
+
+// advance must be called before the rate changes.
+func (o *flowThrottle) advance(now time.Time) {
+	if rate := o.rate(); rate > 0 {
+		o.starts.advance(rate, now)
+	}
+}
+
 // slowed reports whether the flow has a reduced rate or is paused by a Retry-After.
-func (o *flowThrottle) slowed(now time.Time) bool { return o.rps > 0 || o.until.After(now) }
+func (o *flowThrottle) slowed(now time.Time) bool { return o.rate() > 0 || o.until.After(now) }
 
 // wait returns how long the throttle delays the flow's next dispatch, and why.
 func (o *flowThrottle) wait(now time.Time) Wait {
 	if cools := o.until.Sub(now); cools > 0 {
 		return Wait{cools, WaitRetryAfter}
 	}
-	if o.rps > 0 {
-		if d := o.starts.wait(o.rps, now); d > 0 {
+	if rate := o.rate(); rate > 0 {
+		if d := o.starts.wait(rate, now); d > 0 {
 			return Wait{d, WaitRate}
 		}
 	}
@@ -74,11 +91,11 @@ func (o *flowThrottle) wait(now time.Time) Wait {
 // take counts a dispatch. An unthrottled flow records only its latest dispatch, from which the first throttled interval is
 // measured.
 func (o *flowThrottle) take(now time.Time) {
-	if o.rps == 0 {
+	if o.rate() == 0 {
 		o.starts = bucket{level: 1, updated: now}
 		return
 	}
-	o.starts.take(o.rps, now)
+	o.starts.take(o.rate(), now)
 }
 
 // undo reverts the latest take.
@@ -91,9 +108,8 @@ const failingWindow = 16
 // learn adjusts the flow's rate to the outcome of an attempt that began at started. rate is the target's present rate, and
 // configured its ceiling.
 func (o *flowThrottle) learn(s *Signal, rate, configured float64, started, now time.Time) {
-	if o.rps > 0 {
-		o.starts.advance(o.rps, now)
-		rate = min(rate, o.rps)
+	if o.advance(now); o.rate() > 0 {
+		rate = min(rate, o.rate())
 	}
 	_, hinted := s.rate()
 	switch {

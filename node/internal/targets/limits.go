@@ -19,10 +19,11 @@ type Target struct {
 	RPS           float64       // requests per second
 	MaxConcurrent int           // requests in flight
 	Timeout       time.Duration // limit of one attempt; 0 means no limit
-	SlowStart     bool          // ramp the rate up at the start and after an idle period
+	SlowStart     bool          // ramp the rate up at the start, after an idle period and for each new tenant
 	ShareByUse    bool          // balance tenants by the capacity that their requests use, not by the number of requests
 	Shared        bool          // RPS, MaxConcurrent and the cost budget apply to all nodes of the cluster together
 	Metering      pace.Metering // cost budget, weights and learned limits; ignored for webhook receivers
+	TenantHints   bool          // a rate or concurrency hint limits only the tenant that received it
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers. It mirrors node.Targets.

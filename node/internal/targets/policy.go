@@ -118,7 +118,8 @@ func (p *Policy) ReceiverSettings(host string) pace.Settings {
 // settings converts configured limits to pacing settings. The caller holds p.mu.
 func (p *Policy) settings(key lending.Key, t Target) pace.Settings {
 	s := pace.Settings{
-		RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, SlowStart: t.SlowStart, Parts: pace.Parts{RPS: 1, MaxConcurrent: 1},
+		RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, SlowStart: t.SlowStart, TenantHints: t.TenantHints,
+		Parts:   pace.Parts{RPS: 1, MaxConcurrent: 1},
 		HintTTL: p.hintTTL, Idle: p.idle, Breaker: p.cooldown,
 	}
 	if t.Shared {
