@@ -58,8 +58,9 @@ func (t *forwarding) toOwner(m Member) int {
 		resp.discard()
 		return t.writeOlderOwner(m)
 	}
-	// A relayed 404 has an OwnerHeader. A 404 without one comes from an older build or from a node with another configuration.
-	if t.call.Transparent && resp.StatusCode == http.StatusNotFound && resp.Header.Get(OwnerHeader) == "" {
+	// A relayed 404 or 413 has an OwnerHeader. One without it comes from an older build or from a node with another configuration.
+	unserved := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusRequestEntityTooLarge
+	if t.call.Transparent && unserved && resp.Header.Get(OwnerHeader) == "" {
 		resp.discard()
 		t.unserved = true
 		return 0

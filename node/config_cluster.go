@@ -34,7 +34,7 @@ func (c *Config) peerBodyBytes() int64 {
 	if c.MaxBodyBytes == 0 {
 		return 1 << 30
 	}
-	return c.MaxBodyBytes + c.MaxResponseBytes + rest
+	return c.routeBodyBytes() + c.MaxResponseBytes + rest
 }
 
 // self returns this node as a cluster member.

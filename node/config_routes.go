@@ -105,17 +105,21 @@ func (c *Config) routeProblems(name string, r Route, path string) (list []Proble
 	return list
 }
 
+// routeBodyBytes returns the default max_body of a route.
+func (c *Config) routeBodyBytes() int64 {
+	if c.MaxBodyBytes < 1<<20 { // a value below the setting's default is a deliberate limit, or 0 for none
+		return c.MaxBodyBytes
+	}
+	return max(c.MaxBodyBytes, defaultRouteBody)
+}
+
 // viaRoutes returns the routes with their defaults applied.
 func (c *Config) viaRoutes() via.Routes {
 	routes := make(via.Routes, len(c.Routes))
-	maxBody := c.MaxBodyBytes
-	if maxBody >= 1<<20 { // a value below the setting's default is a deliberate limit, or 0 for none
-		maxBody = max(maxBody, defaultRouteBody)
-	}
 	for name, r := range c.Routes {
 		routes[name] = &via.Route{
 			Name: name, URL: strings.TrimRight(r.URL, "/"),
-			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, maxBody),
+			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, c.routeBodyBytes()),
 		}
 	}
 	return routes

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/via"
@@ -16,8 +17,13 @@ import (
 // addRoutes registers the named routes. The feature exists even without routes, because a reload may add some and a peer may hand
 // off their jobs. Streamed responses share their memory budget with those of direct.
 func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
+	bodies := admit.NewBodyQueue(p.gate)
+	submit := func(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
+		defer bodies.Hold(int64(len(s.Request.Body)))()
+		return in.Submit(ctx, s)
+	}
 	service := via.New(via.Config{
-		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: in.Submit, Cancel: p.canceller.CancelWithReason,
+		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
 		Queue: p.jobs, ReadAheadBytes: n.cfg.MaxResponseBytes, Budget: direct.Budget(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
@@ -26,6 +32,7 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 	p.register(feature{
 		name: "routes",
 		configure: func(c *api.Config) {
+			c.ViaRequests, c.AwaitMemory = &n.viaRequests, bodies.Reserve
 			if c.Via = service; p.cluster != nil {
 				c.ViaOwner = p.viaOwner
 			}

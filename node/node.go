@@ -106,6 +106,8 @@ type Node struct {
 	ready    chan struct{} // closed when the node serves requests
 	addr     net.Addr      // set before ready is closed
 	routes   []route.Route // every route of the API port; set before ready is closed
+
+	viaRequests via.Requests
 }
 
 // New returns a node that is not running yet. If cfg is invalid, the error is a *ConfigError that lists every problem.

@@ -86,6 +86,8 @@ type Config struct {
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
 	Via      *via.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
+	// ViaRequests tracks the requests to named routes. It is required with Via.
+	ViaRequests *via.Requests
 	// Regions redirects /proxy requests to other regions; nil: there are none.
 	Regions *redirect.Router
 	// Internal reports whether a request may use the fields reserved for traffic between nodes. If nil, every request may.
@@ -121,6 +123,8 @@ type Config struct {
 	MaxBodyBytes int64
 	// Memory must grant a reservation before more than 64 KiB of a request body is buffered.
 	Memory Memory
+	// AwaitMemory is Memory.Reserve, but waits for the memory until ctx ends. Named routes use it. It may be nil.
+	AwaitMemory func(ctx context.Context, bytes int64) error
 	// StreamLife is how long a stream stays open before the client must reconnect; 0 means an hour. A shorter time
 	// rebalances clients over restarted nodes sooner, but causes more reconnects.
 	StreamLife time.Duration

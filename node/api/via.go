@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -9,10 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/route"
 	"github.com/aquifer-fleet/aquifer/node/internal/via"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/socket"
@@ -22,9 +23,16 @@ import (
 func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 	w, done := socket.ResetOnAbort(w, r)
 	defer done()
+	if !h.ViaRequests.Enter() {
+		return h.rejectVia(w, r, fault.New(fault.Draining, "the node is draining"))
+	}
+	defer h.ViaRequests.Leave()
 	route, s, err := h.viaSubmission(w, r)
 	if err != nil {
-		return h.viaError(w, r, err)
+		return h.rejectVia(w, r, err)
+	}
+	if hop, _ := cluster.HopOf(r); s.Request.Relayed && !hop.Forwarded { // only the first node has the client's address
+		w = via.RewriteLinks(w, r, route, s.Request.URL)
 	}
 	if h.ViaOwner != nil {
 		if status := h.ViaOwner(w, r, s.Request, route.MaxWait); status != 0 {
@@ -62,16 +70,8 @@ func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *
 	if s.Request, err = via.NewRequest(r, route, url); err != nil {
 		return nil, s, err
 	}
-	body := h.buffer()
-	defer h.release(body)
-	if err := h.readRawBody(w, r, body, route.MaxBodyBytes); err != nil {
-		if e := asFault(err); e.Kind == fault.TooLarge {
-			e.Detail += "; set max_body on the route to allow more"
-		}
-		return nil, s, err
-	}
-	s.Request.Body = bytes.Clone(*body)
-	return route, s, nil
+	s.Request.Body, err = h.readViaBody(w, r, route)
+	return route, s, err
 }
 
 // relayVia sends a target's response to the client. The node's own headers win over the target's.
@@ -109,6 +109,15 @@ func streamVia(ctx context.Context, out *writer, resp *via.Response) error {
 	return copyStream(ctx, out, resp.Stream)
 }
 
+// rejectVia is viaError for a request whose body may be unread.
+func (h *handler) rejectVia(w http.ResponseWriter, r *http.Request, err error) int {
+	if errors.Is(err, via.ErrWebSocket) {
+		return writeJSON(w, http.StatusUpgradeRequired, sdkerror.New(sdkerror.Detail{Message: err.Error()}))
+	}
+	route.DiscardBody(w, r)
+	return h.viaError(w, r, err)
+}
+
 // viaError writes the response for an error on a named route, and returns its status.
 func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) int {
 	if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
@@ -120,6 +129,9 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 			return writeJSON(w, http.StatusGatewayTimeout, body)
 		}
 		return writeJSON(w, http.StatusBadGateway, body)
+	}
+	if e := asFault(err); e.Kind == fault.Draining {
+		err = &fault.Error{Kind: e.Kind, Detail: e.Detail, RetryAfter: h.ViaRequests.RetryAfter()}
 	}
 	status, plain := h.errorResponse(w.Header(), r, err)
 	if status == statusClientClosed {

@@ -66,6 +66,9 @@ func (g *Guard) handler(rt route.Route, closed bool) http.Handler {
 		if closed {
 			if e := g.check(rt, r); e != nil {
 				g.rejected.WithLabelValues(rt.Pattern, e.reason).Inc()
+				if rt.SDKErrors {
+					route.DiscardBody(w, r)
+				}
 				e.write(w, rt)
 				return
 			}

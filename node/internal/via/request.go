@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,7 +19,11 @@ import (
 // anonymous is the user of a request that has neither a user ID nor an API key.
 const anonymous = "anonymous"
 
-// NewRequest returns the job for a client's request to a route. The caller sets the body. The error is a fault.
+// ErrWebSocket is the error for a WebSocket upgrade.
+var ErrWebSocket = errors.New("a route does not carry WebSockets; use plain HTTP, or GET /websocket")
+
+// NewRequest returns the job for a client's request to a route. The caller sets the body. The error is a fault or
+// ErrWebSocket.
 func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error) {
 	q := &job.Request{
 		Route: route.Name, Method: r.Method, URL: url, UserID: userOf(r.Header), KeyName: r.Header.Get("Idempotency-Key"),
@@ -28,8 +33,8 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	switch upgrade := r.Header.Get("Upgrade"); {
 	case r.Method == http.MethodConnect:
 		return nil, fault.New(fault.Invalid, "a route does not support the method CONNECT")
-	case strings.EqualFold(upgrade, "websocket"):
-		return nil, fault.New(fault.Invalid, "a route does not support WebSockets; use GET /websocket")
+	case strings.Contains(strings.ToLower(upgrade), "websocket"):
+		return nil, ErrWebSocket
 	case !utf8.ValidString(url) || !utf8.ValidString(q.UserID) || !utf8.ValidString(q.KeyName):
 		return nil, fault.New(fault.Invalid, "the query, X-Aqueduct-User-ID and Idempotency-Key must be UTF-8")
 	}

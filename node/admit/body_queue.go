@@ -1,0 +1,74 @@
+package admit
+
+import (
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+)
+
+const (
+	awaitInterval = 50 * time.Millisecond
+	// bodyCopies is how often a body is in memory while its job is stored.
+	bodyCopies = 4
+)
+
+// BodyQueue lets request bodies wait for memory instead of being rejected. It is safe for concurrent use.
+type BodyQueue struct {
+	gate *Gate
+	head chan struct{} // a one-slot semaphore, so that one body at a time polls and forces collections
+}
+
+// NewBodyQueue returns a BodyQueue that reserves from g.
+func NewBodyQueue(g *Gate) *BodyQueue { return &BodyQueue{gate: g, head: make(chan struct{}, 1)} }
+
+// Reserve is Gate.Reserve, but first waits until the body and its copies fit into the memory limit, or until ctx ends. It returns
+// a fault of kind TooLarge for a body that can never fit.
+func (q *BodyQueue) Reserve(ctx context.Context, bytes int64) error {
+	g := q.gate
+	if DecideBody(g.config.Limits, bytes) != nil {
+		share := g.config.Limits.Memory / bodyMemoryDivisor
+		e := fault.New(fault.TooLarge, "the body must be smaller than %d bytes, an eighth of AQUIFER_MEMORY_LIMIT_MB", share)
+		e.Limit = &fault.Limit{Reason: Memory, Limit: share, Current: bytes}
+		return e
+	}
+	if q.tryReserve(bytes) {
+		return nil
+	}
+	select {
+	case q.head <- struct{}{}:
+		defer func() { <-q.head }()
+	case <-ctx.Done():
+	}
+	for collected := time.Now(); !q.tryReserve(bytes); {
+		select {
+		case <-ctx.Done():
+			return g.Reserve(bytes)
+		case <-time.After(awaitInterval):
+		}
+		if time.Since(collected) >= minReclaimInterval { // a node whose clients all wait allocates too little to collect by itself
+			g.config.Collect()
+			collected = time.Now()
+		}
+	}
+	return nil
+}
+
+// Hold reserves memory for a body that is already read, so that other bodies wait while the store copies it.
+func (q *BodyQueue) Hold(bytes int64) (release func()) {
+	q.gate.reserved.Add(bytes)
+	return func() { q.gate.Release(bytes) }
+}
+
+func (q *BodyQueue) tryReserve(bytes int64) bool {
+	g := q.gate
+	limits, reserved := g.config.Limits, g.reserved.Add(bytes)
+	if bytes >= MB {
+		g.config.Sampler.Expire() // a few large bodies fill the memory within one sample's age
+	}
+	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+bodyCopies*reserved <= limits.Memory {
+		return true
+	}
+	g.Release(bytes)
+	return false
+}
