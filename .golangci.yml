@@ -124,13 +124,13 @@ linters:
       - linters: [revive]
         text: should be of the form
       # Package egress implements the guard, and clients and commands run outside a node.
-      - path: ^(node/egress|node/client|node/nodetest|cmd)/
+      - path: ^(node/egress|node/client|node/nodetest|cmd|e2e)/
         linters: [forbidigo]
         text: "egress"
-      - path: ^cmd/
+      - path: ^(cmd|e2e)/
         linters: [forbidigo]
         text: "only a command"
-      - path: ^cmd/
+      - path: ^(cmd|e2e)/
         linters: [noctx]
 
 formatters:
