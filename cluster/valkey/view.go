@@ -2,6 +2,7 @@ package valkey
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"sync"
@@ -222,6 +223,9 @@ func (v *View) lastError() error {
 func (v *View) outageError() error {
 	if why := v.lastError(); link.Refuses(why) || errors.Is(why, errNoHashTag) {
 		return fmt.Errorf("valkey returned an error: %w", why)
+	}
+	if why, ok := errors.AsType[*tls.CertificateVerificationError](v.lastError()); ok {
+		return fmt.Errorf("the certificate of valkey is not accepted: %w", why.Err)
 	}
 	if v.lease.lastRenewal().IsZero() {
 		return errors.New("valkey has not responded yet")

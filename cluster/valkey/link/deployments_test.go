@@ -1,12 +1,15 @@
 package link_test
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"math/big"
@@ -19,6 +22,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
@@ -49,7 +54,7 @@ func TestUserAndDatabase(t *testing.T) {
 }
 
 func TestTLS(t *testing.T) {
-	cert, key := certificate(t)
+	cert, key := certificate(t, "127.0.0.1")
 	port := strconv.Itoa(valkeytest.FreePort(t))
 	plain := valkeytest.Start(t, "--tls-port", port, "--tls-auth-clients", "no",
 		"--tls-cert-file", cert, "--tls-key-file", key)
@@ -115,6 +120,43 @@ func TestCluster(t *testing.T) {
 	if err := set(t.Context(), l, "k", "v"); err != nil {
 		t.Error(err)
 	}
+}
+
+// tlsCluster runs a Valkey Cluster with a certificate for localhost only. It announces its server by IP address.
+func tlsCluster(t *testing.T) (*valkeytest.Server, link.Target) {
+	t.Helper()
+	cert, key := certificate(t, "localhost")
+	port := strconv.Itoa(valkeytest.FreePort(t))
+	s := valkeytest.StartCluster(t)
+	s.Do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", key, "tls-ca-cert-file", cert, "tls-auth-clients", "no", "tls-port", port,
+		"cluster-announce-ip", "127.0.0.1", "cluster-announce-tls-port", port)
+	return s, link.Target{URL: "valkeys://localhost:" + port, CAFile: cert}
+}
+
+func TestClusterWithACertificateForItsHostName(t *testing.T) {
+	s, target := tlsCluster(t)
+	if err := set(t.Context(), open(t, long, target), "k", "v"); err != nil || s.Get("k") != "v" {
+		t.Errorf("got %q, %v", s.Get("k"), err)
+	}
+}
+
+// The URL leads to a good server, which announces one with a certificate for another name.
+func TestTimeoutNamesTheRejectedCertificate(t *testing.T) {
+	s, target := tlsCluster(t)
+	cert, key := certificate(t, "other.test")
+	port := strconv.Itoa(valkeytest.FreePort(t))
+	valkeytest.Start(t, "--tls-port", port, "--tls-auth-clients", "no", "--tls-cert-file", cert, "--tls-key-file", key)
+	s.Do("CONFIG", "SET", "cluster-announce-tls-port", port)
+	l := open(t, 100*time.Millisecond, target)
+	valkeytest.Until(t, func() error {
+		_, err := link.Do(t.Context(), l, func(ctx context.Context, c valkey.Client) (string, error) {
+			return c.Do(ctx, c.B().Get().Key("k").Build()).ToString() // the client retries a read until it times out
+		})
+		if _, named := errors.AsType[*tls.CertificateVerificationError](err); !named {
+			return fmt.Errorf("the error does not name the certificate: %w", err)
+		}
+		return nil
+	})
 }
 
 // The server behind an address becomes a replica, and the address then leads to the new primary. Connections to the old server
@@ -183,16 +225,19 @@ func (f *front) pass(c net.Conn) {
 	_, _ = io.Copy(c, back)
 }
 
-// certificate returns the files of a self-signed certificate for 127.0.0.1 and of its key.
-func certificate(t *testing.T) (cert, key string) {
+// certificate returns the files of a self-signed certificate for one host name or IP address, and of its key.
+func certificate(t *testing.T, host string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "valkey"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "valkey"}, DNSNames: []string{host},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
+	}
+	if ip := net.ParseIP(host); ip != nil {
+		template.DNSNames, template.IPAddresses = nil, []net.IP{ip}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &private.PublicKey, private)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,6 +33,7 @@ type Link struct {
 	timeout time.Duration
 	limit   time.Duration // hard limit for a call, which may outlive its caller
 	breaker breaker
+	dialer  tlsDialer
 
 	// connectMu guards client. One caller connects while the others wait.
 	connectMu sync.Mutex
@@ -51,6 +53,9 @@ func New(c Config) (*Link, error) {
 	}
 	l := &Link{options: o, timeout: c.Timeout, limit: max(ioTimeout, c.Timeout), breaker: breaker{log: c.Logger}}
 	l.options.ConnWriteTimeout = l.limit
+	if o.TLSConfig != nil {
+		l.dialer.addresses, l.options.DialCtxFn = slices.Clone(o.InitAddress), l.dialer.dial
+	}
 	return l, nil
 }
 
@@ -91,10 +96,11 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 	defer limit.Stop()
 	select {
 	case o := <-done:
+		o.err = l.dialer.explain(o.err)
 		l.breaker.record(began, time.Now(), o.err)
 		return o.value, o.err
 	case <-limit.C:
-		err := fmt.Errorf("valkey did not respond within %v: %w", l.timeout, context.DeadlineExceeded)
+		err := l.dialer.explain(fmt.Errorf("valkey did not respond within %v: %w", l.timeout, context.DeadlineExceeded))
 		l.breaker.record(began, time.Now(), err)
 		return none, err
 	case <-ctx.Done(): // not a failure of Valkey
