@@ -49,6 +49,9 @@ func NewGate(next http.Handler, c GateConfig) http.Handler {
 func (g *peerAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !hasPeerHeaders(r.Header):
+	case !g.Seal.Enforced() && g.Seal.misdirected(r):
+		g.reject(w, r, ErrSealNotForUs)
+		return
 	case !g.Seal.Enforced():
 		hop, ok := parseHop(r.Header)
 		r = stripPeerHeaders(r, hop, ok)
@@ -116,6 +119,7 @@ func (g *peerAuth) reject(w http.ResponseWriter, r *http.Request, err error) {
 		reason = "old"
 	case errors.Is(err, ErrSealNotForUs):
 		reason = notForUs
+		w.Header().Set("Connection", "close") // the sender must resolve the address again
 	case errors.Is(err, ErrSealBody):
 		reason = "body"
 	case !errors.Is(err, ErrSealBroken):

@@ -58,11 +58,11 @@ func (s Seal) Enforced() bool { return len(s.secrets) > 0 }
 func (s Seal) Sign(r *http.Request, to string, body []byte) {
 	h := r.Header
 	h[fromHeader] = []string{s.self}
+	h[toHeader] = []string{to}
 	if !s.Enforced() {
 		return
 	}
 	sum := sha256.Sum256(body)
-	h[toHeader] = []string{to}
 	h[timeHeader] = []string{strconv.FormatInt(time.Now().UnixMilli(), 10)}
 	h[bodyHeader] = []string{hex.EncodeToString(sum[:])}
 	h[signatureHeader] = []string{signatureVersion + hex.EncodeToString(mac(s.secrets[0], r))}
@@ -97,10 +97,16 @@ func (s Seal) verifyHeaders(r *http.Request) error {
 	if off := time.Since(time.UnixMilli(ms)); off > SealLife || off < -SealLife {
 		return ErrSealOld
 	}
-	if to := r.Header.Get(toHeader); to != "" && to != s.self {
+	if s.misdirected(r) {
 		return ErrSealNotForUs
 	}
 	return nil
+}
+
+// misdirected reports whether a request is addressed to another node.
+func (s Seal) misdirected(r *http.Request) bool {
+	to := r.Header.Get(toHeader)
+	return to != "" && s.self != "" && to != s.self
 }
 
 func (s Seal) matchesAnySecret(r *http.Request, signature []byte) bool {

@@ -83,7 +83,7 @@ func New(cfg Config) (*Cluster, error) {
 	})
 	c.sharers = cluster.NewSharers(cluster.SharersConfig{Owners: c.owners, Learning: c.source.propagation, Registerer: cfg.Registerer})
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{
-		Owners: c.owners, Transport: outbound.Transport{Client: c.peers}, Unsent: outbound.Unsent, Seal: c.signer,
+		Owners: c.owners, Transport: c.transport(), Unsent: outbound.Unsent, Seal: c.signer,
 		AnswerTimeout: responseTimeout(cfg.DirectTimeout), Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	return c, nil
