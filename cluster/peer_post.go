@@ -21,7 +21,7 @@ func (f *Forwarder) PeerIDs() []string {
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
-	m, ok := f.Owners.candidates.get().roster.Member(id)
+	m, ok := f.Owners.candidates.get().member(id)
 	if !ok {
 		return nil, fmt.Errorf("%s is not a member", id)
 	}

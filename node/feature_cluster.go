@@ -9,9 +9,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // addCluster registers the node's cluster membership, if it is enabled.
@@ -52,6 +55,24 @@ func (n *Node) addCluster(p *parts) error {
 		name: "leases", routes: []route.Route{{Pattern: "POST " + lending.Path, Access: route.Peer, Handler: leases}}, run: leases.Run,
 	})
 	return nil
+}
+
+// addKeyLookup registers the lookup of idempotency keys between cluster members, and returns the intake's hook. The hook is nil
+// without a cluster, and if the shared idempotency store already knows the keys of all nodes.
+func (n *Node) addKeyLookup(p *parts) func(context.Context, *job.Request) (*intake.Remote, func(), error) {
+	if p.cluster == nil {
+		return nil
+	}
+	keys := keylookup.New(keylookup.Config{
+		SelfID: n.cfg.Cluster.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger,
+	})
+	p.register(feature{
+		name: "key lookup", routes: []route.Route{{Pattern: "POST " + keylookup.Path, Access: route.Peer, Handler: keys}}, run: keys.Run,
+	})
+	if n.cfg.claimsKeys() {
+		return nil
+	}
+	return keys.Find
 }
 
 func (n *Node) newMemberProvider(tenants *membership.ActiveTenants) (membership.Provider, error) {

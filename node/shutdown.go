@@ -44,7 +44,7 @@ func newDeadlines(now time.Time, limit, grace time.Duration) deadlines {
 
 // shutdown stops the node in an order that loses no work: reject new jobs, let load balancers notice, close the port, finish
 // or hand off the work, abort what remains, and close the store. Each step has a deadline, and a failed step does not prevent
-// the next.
+// the next. A node that hands off its work closes the port afterwards, because its peers look up keys here until then.
 //
 // grace is the time allowed for the whole shutdown. It is zero after the store has failed, and the node then waits for no work.
 func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
@@ -59,17 +59,20 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	quiesce(workCtx, p.server, min(n.cfg.ShutdownQuiesce(), grace/2))
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
-	served := async(func() { _ = p.server.Shutdown(serveCtx) }) // connections that stay open are closed below
 	servedEmbedded := async(n.embedded.shutdown)
+	handsOff := p.hasSuccessors()
 	emptied := async(func() {
 		if grace > 0 {
 			n.emptyQueues(workCtx, p, t)
 		}
 	})
-	select {
-	case <-emptied:
-	case <-workCtx.Done(): // the handoff logs what it has left
-	}
+	served := async(func() {
+		if handsOff {
+			await(workCtx, emptied)
+		}
+		_ = p.server.Shutdown(serveCtx) // connections that stay open are closed below
+	})
+	await(workCtx, emptied) // the handoff logs what it has left
 	awaitFeatures()
 
 	t.stopQueues()
@@ -132,14 +135,16 @@ func quiesce(ctx context.Context, server *http.Server, d time.Duration) {
 // emptyQueues hands the work off to peers. Without peers it waits for the work to finish, and then checks for peers again.
 // It returns at the latest when ctx ends.
 func (n *Node) emptyQueues(ctx context.Context, p *parts, t *tasks) {
-	alone := func() bool { return p.handoff == nil || !p.handoff.HasPeers() }
-	if alone() {
+	if !p.hasSuccessors() {
 		p.awaitIdle(ctx)
 	}
-	if !alone() {
+	if p.hasSuccessors() {
 		n.handOff(ctx, p, t)
 	}
 }
+
+// hasSuccessors reports whether the node can hand its work off.
+func (p *parts) hasSuccessors() bool { return p.handoff != nil && p.handoff.HasPeers() }
 
 // awaitIdle waits until no job or webhook is queued or in flight, or ctx ends. Jobs come first, because a finished job may queue
 // a webhook. It does not wait for retries, or for work that cannot start before the deadline of ctx.
@@ -149,18 +154,28 @@ func (p *parts) awaitIdle(ctx context.Context) {
 	}
 }
 
-// handOff stops the queues and hands their work to peers while the attempts in flight finish.
+// handOff stops the queues and hands their work to peers while the attempts in flight finish. It aborts the attempts that
+// take too long, so that their jobs and keys are handed off too.
 func (n *Node) handOff(ctx context.Context, p *parts, t *tasks) {
 	t.stopQueues()
 	p.holds.Close()
-	settled := async(func() { n.awaitInFlight(ctx, p, t) })
+	var finished bool
+	settled := async(func() { finished = n.awaitInFlight(ctx, p, t) })
 	defer func() { <-settled }()
-	p.handoff.Drain(ctx, settled)
+	p.handoff.Drain(ctx, settled, func() bool {
+		if <-settled; finished {
+			return false
+		}
+		p.hub.CloseAll()
+		p.abortAttempts()
+		n.awaitInFlight(ctx, p, t)
+		return true
+	})
 }
 
 // awaitInFlight waits until no attempt is in flight and no stream can still confirm a result. It uses at most half of the time
-// left in ctx. The other half is for handing off the work that these attempts leave.
-func (n *Node) awaitInFlight(ctx context.Context, p *parts, t *tasks) {
+// left in ctx. The other half is for handing off the work that these attempts leave. It returns false after a timeout.
+func (n *Node) awaitInFlight(ctx context.Context, p *parts, t *tasks) bool {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 	defer cancel()
@@ -173,6 +188,7 @@ func (n *Node) awaitInFlight(ctx context.Context, p *parts, t *tasks) {
 			_ = s.run(ctx, n.deps.Logger)
 		}
 	}
+	return ctx.Err() == nil
 }
 
 // step is one named step of the shutdown.
@@ -216,6 +232,14 @@ func async(do func()) <-chan struct{} {
 		do()
 	}()
 	return done
+}
+
+// await waits until done is closed or ctx ends.
+func await(ctx context.Context, done <-chan struct{}) {
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
 }
 
 func sleep(ctx context.Context, d time.Duration) {

@@ -83,6 +83,7 @@ var mayImport = map[string]string{
 	"node/internal/pool":       "node/api node/dispatch node/fault node/job node/pace node/queue node/worker",
 	"node/internal/recovery":   "node/job node/queue node/store node/worker",
 	"node/internal/runner":     "node/crashpoint node/dispatch node/handoff node/job node/pace node/queue node/store node/webhook node/worker node/internal/signing",
+	"node/internal/keylookup":  "node/fault node/intake node/job node/store",
 	"node/internal/lending":    "node/queue",
 	"node/internal/targets":    "node/internal/lending node/api node/fault node/job node/pace node/queue node/store",
 	"node/internal/tracing":    "node/job",
@@ -90,7 +91,7 @@ var mayImport = map[string]string{
 	"node": "node/internal/via node/fault node/pace node/job node/egress node/admit node/inbound node/store node/store/pebblestore node/store/sqlitestore node/dispatch node/queue " +
 		"node/events node/intake node/worker node/proxy node/agenda node/webhook node/api node/client node/drain node/handoff node/results " +
 		"node/internal/admission node/internal/cancellation node/internal/idempotency node/internal/jobmetrics node/internal/membership node/internal/pool node/internal/outbound node/internal/recovery " +
-		"node/internal/auth node/internal/console node/internal/lending node/internal/load node/internal/runner node/internal/spelling node/internal/targets " +
+		"node/internal/auth node/internal/console node/internal/keylookup node/internal/lending node/internal/load node/internal/runner node/internal/spelling node/internal/targets " +
 		"node/adapter node/internal/adapterhost node/internal/openapi " +
 		"node/internal/schema node/internal/signing node/internal/tracing node/l8 " +
 		"registry cluster cluster/gossip cluster/valkey cluster/valkey/link redirect redirect/fly " +

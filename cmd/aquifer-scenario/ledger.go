@@ -31,6 +31,7 @@ type entry struct {
 	Acked time.Time // zero: never
 	Job   string    // the job ID in the acknowledgement
 	Owner endpoint  // the node that accepted the job
+	Again int       // the acknowledgements after the first
 	Calls []call
 	Hooks []hook
 }
@@ -64,6 +65,8 @@ func (l *ledger) ack(key, job string, owner endpoint, at time.Time) {
 	l.on(key, func(e *entry) {
 		if e.Acked.IsZero() {
 			e.Acked, e.Job, e.Owner = at, job, owner
+		} else {
+			e.Again++
 		}
 	})
 }

@@ -19,6 +19,7 @@ type load struct {
 	rate     float64 // jobs/s
 	users    int
 	noBusy   bool   // the target rejects no job
+	resubmit bool   // clients repeat each acknowledged key
 	target   string // base URLs
 	receiver string
 	balancer *balancer
@@ -56,7 +57,24 @@ func (l *load) run(ctx context.Context, enough <-chan struct{}) {
 		}
 		user := "user-" + strconv.Itoa(seq%l.users)
 		l.ledger.send(key, user, due, time.Now())
-		clients.Go(func() { l.submitUntilAcked(ctx, key, user) })
+		clients.Go(func() {
+			l.submitUntilAcked(ctx, key, user)
+			if l.resubmit {
+				l.repeat(ctx, enough, key, user)
+			}
+		})
+	}
+}
+
+// repeat submits an acknowledged job again, often enough to meet each phase of a node's restart.
+func (l *load) repeat(ctx context.Context, enough <-chan struct{}, key, user string) {
+	for _, wait := range []time.Duration{200 * time.Millisecond, time.Second, 2 * time.Second, 4 * time.Second} {
+		select {
+		case <-enough:
+			return
+		case <-time.After(wait):
+			l.submitUntilAcked(ctx, key, user)
+		}
 	}
 }
 

@@ -23,6 +23,7 @@ func defaultTimes() times {
 // play runs a scenario under load in a started testbed and returns the outcomes of all jobs.
 func (w *testbed) play(ctx context.Context, s scenario, atLeast time.Duration) (account, error) {
 	ctx, cancel := context.WithCancel(ctx)
+	w.load.resubmit = s.resubmit
 	enough := make(chan struct{})
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -17,6 +17,8 @@ type scenario struct {
 	run   func(ctx context.Context, w *testbed) error
 	// calm requires that every client request gets a 2xx response.
 	calm bool
+	// resubmit makes clients repeat each acknowledged key.
+	resubmit bool
 	// maxAckWait is the longest time that a client may need to get a job acknowledged, including retries.
 	maxAckWait time.Duration
 }
@@ -86,16 +88,16 @@ func stopScenarios() []scenario {
 			run: volumeLost, maxAckWait: 15 * time.Second,
 		},
 		{
-			name: "rolling", about: "each node in turn is stopped with SIGTERM and started again", short: true,
-			run: rolling, maxAckWait: 5 * time.Second, calm: true,
+			name: "rolling", about: "each node in turn is stopped with SIGTERM and started again, while clients repeat every key", short: true,
+			run: rolling, maxAckWait: 5 * time.Second, calm: true, resubmit: true,
 		},
 		{
 			name: "killed-leaving", about: "a node is stopped with SIGTERM and killed with -9 while it hands its work over, three times",
 			run: killedLeaving, maxAckWait: 15 * time.Second,
 		},
 		{
-			name: "scale", about: "two nodes join, then three leave for good", short: true, nodes: 5,
-			run: scale, maxAckWait: 5 * time.Second, calm: true,
+			name: "scale", about: "two nodes join, then three leave for good, while clients repeat every key", short: true, nodes: 5,
+			run: scale, maxAckWait: 5 * time.Second, calm: true, resubmit: true,
 		},
 	}
 }

@@ -46,6 +46,7 @@ func (d disturbance) interrupts(c call) bool {
 type account struct {
 	Sent           int            `json:"sent"`
 	Accepted       int            `json:"accepted"`
+	Resubmitted    int            `json:"resubmitted,omitempty"`
 	Completed      int            `json:"completed"`
 	Failed         int            `json:"failed"` // finished, but not as completed
 	Lost           int            `json:"lost"`
@@ -112,6 +113,7 @@ func (a *account) end(e *entry, disturbed []disturbance) {
 		return
 	}
 	a.Accepted++
+	a.Resubmitted += e.Again
 	switch {
 	case e.completed():
 		a.Completed++

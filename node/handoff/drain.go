@@ -9,9 +9,9 @@ import (
 )
 
 // Drain hands off the node's jobs until none are left or ctx ends. The caller must first stop the node's intake and queues and
-// close its Holds. A job with an attempt in flight, or with a hold, stays on this node. The caller closes settled when it no longer
-// waits for such jobs, and Drain then makes a final pass. Jobs that a peer rejects are offered again to their owner at that time.
-// Drain returns an error only if the store cannot be read.
+// close its Holds. A job with an attempt in flight, or with a hold, is skipped. The caller closes settled when it no longer
+// waits for such jobs, and Drain then makes another pass and calls Abort. Jobs that a peer rejects are offered again to their owner
+// at that time. Drain returns an error only if the store cannot be read.
 //
 // Finished jobs are copied after the unfinished ones. If the handoff of unfinished jobs stalls, the copying runs alongside its
 // retries.
@@ -20,6 +20,11 @@ func (g *Giver) Drain(ctx context.Context, settled <-chan struct{}) (Report, err
 	var copied int
 	startCopying := sync.OnceFunc(func() { copying.Go(func() { copied = g.copyFinished(ctx) }) })
 	r, err := g.drainUnfinished(ctx, settled, startCopying)
+	if err == nil && ctx.Err() == nil && g.Abort != nil && g.Abort() {
+		handed := r.Handed
+		r, err = g.drainUnfinished(ctx, settled, startCopying)
+		r.Handed += handed
+	}
 	startCopying()
 	copying.Wait()
 	r.Copied = copied

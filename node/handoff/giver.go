@@ -55,6 +55,9 @@ type GiverConfig struct {
 	Release func(store.Handed)
 	// Holds lists the jobs that must stay because the node is still working on them. It may be nil.
 	Holds *Holds
+	// Abort ends the attempts that are still in flight when Drain has handed off all other work. It reports whether there were
+	// any, and Drain then hands off their jobs too. With nil, those jobs stay.
+	Abort func() bool
 	// Transport sends the batches.
 	Transport http.RoundTripper
 	// Unsent reports whether an error from Transport proves that the peer received none of the request. After any other error the

@@ -93,6 +93,9 @@ type Config struct {
 	// Region is the shared idempotency store, which knows the keys of other nodes. If it is nil, only this node's keys are
 	// checked.
 	Region Region
+	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults. The Intake
+	// calls done once the job is stored or rejected. FindOnPeers may be nil.
+	FindOnPeers func(ctx context.Context, r *job.Request) (found *Remote, done func(), err error)
 	// Shared reports whether a job goes into the target's shared queue instead of a queue for its tenant. isolate is
 	// Submission.Isolate. If Shared is nil, every tenant has its own queue.
 	Shared func(target string, isolate bool) bool
@@ -179,6 +182,16 @@ func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 		return in.duplicate(ctx, s.Request, holder)
 	case !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
+	}
+	if in.FindOnPeers != nil && !s.Request.Attached { // an attached job has a random key
+		found, done, err := in.FindOnPeers(ctx, s.Request)
+		defer done()
+		if err != nil {
+			return Receipt{}, err
+		}
+		if found != nil {
+			return in.remoteDuplicate(s.Request, found)
+		}
 	}
 	if in.Check != nil {
 		if err := in.Check(ctx, s.Request); err != nil {

@@ -23,7 +23,7 @@ type Region interface {
 	Abandon(ctx context.Context, j *job.Job)
 }
 
-// Remote is a job as recorded in the shared idempotency store.
+// Remote is a job as recorded in the shared idempotency store or on another cluster member.
 type Remote struct {
 	ID     job.ID
 	Status job.Status
@@ -80,7 +80,7 @@ func (in *Intake) findAfterRejection(ctx context.Context, q *job.Request, reject
 	return rejected, why
 }
 
-// remoteDuplicate returns the receipt of a job found in the shared idempotency store.
+// remoteDuplicate returns the receipt of a job that is not in the local store.
 func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
 	if r.Mismatch && in.Strict {
 		return Receipt{}, mismatchFault(q, r.ID)

@@ -50,7 +50,7 @@ func TestHandoffKeepsAJobThatAStreamMayConfirm(t *testing.T) {
 // A webhook that is in flight during a handoff is not also sent by another node.
 func TestHandoffKeepsAWebhookInFlight(t *testing.T) {
 	pair(t, func(t *testing.T, r *testCluster, tenant string) {
-		r.receiver.Reply(nodetest.Status(200).Late(20 * time.Second))
+		r.receiver.Reply(nodetest.Status(200).Late(10 * time.Second))
 		leaving := r.nodes[0]
 		id := r.submitAt(leaving, r.submission(user(tenant)))
 		r.Until(time.Minute, "the delivery is on its way", func() bool { return len(r.receiver.Of(id)) == 1 })

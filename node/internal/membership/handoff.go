@@ -49,7 +49,7 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	metrics, peers := handoff.NewMetrics(c.cfg.Registerer), successors{c}
 	send := handoff.GiverConfig{
 		Store: cfg.Store, Unfinished: cfg.Store.Unfinished, Lines: cfg.Queues, Backlog: cfg.Backlog, Release: cfg.Queues.Release, Holds: cfg.Holds,
-		Peers: peers, Recipient: peers.copyRecipient, Transport: outbound.Transport{Client: c.peers}, Unsent: outbound.Unsent,
+		Peers: peers, Recipient: peers.copyRecipient, Transport: c.transport(), Unsent: outbound.Unsent,
 		Sign: c.signer.Sign, Metrics: metrics, Logger: c.cfg.Logger,
 	}
 	receive := handoff.TakerConfig{
@@ -110,11 +110,12 @@ func (h *Handoff) Resume(ctx context.Context) error {
 }
 
 // Drain hands the unfinished work to the next owners of its tenants, and then copies the finished jobs to them. Work that no
-// peer accepts stays on disk. The caller closes settled once it has stopped waiting for attempts in flight. Drain returns
-// at the latest when ctx ends. It may be called once.
-func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}) {
+// peer accepts stays on disk. The caller closes settled once it has stopped waiting for attempts in flight. abort is
+// handoff.GiverConfig.Abort. Drain returns at the latest when ctx ends. It may be called once.
+func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func() bool) {
 	close(h.stopResume)
 	<-h.resumed
+	h.sender.Abort = abort
 	began := time.Now()
 	report, err := h.sender.Drain(ctx, settled)
 	if err != nil {

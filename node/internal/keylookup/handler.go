@@ -1,0 +1,89 @@
+package keylookup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as silent.
+const Path = "/internal/cluster/keys"
+
+// maxRequestBytes is far more than the longest user ID and key need.
+const maxRequestBytes = 1 << 20
+
+// request is the JSON body of a lookup. The key's parts are bytes, because a header may supply invalid UTF-8.
+type request struct {
+	From   string    `json:"from"`
+	Scope  job.Scope `json:"scope"`
+	UserID []byte    `json:"user_id"`
+	Name   []byte    `json:"key"`
+}
+
+// response is the JSON body of the response to a lookup.
+type response struct {
+	// Job is the job that has the key, or nil.
+	Job *foundJob `json:"job,omitempty"`
+	// Busy means that the node is accepting the key, or that its job may still be discarded.
+	Busy bool `json:"busy,omitempty"`
+	// Holder is the start time of the node's process if the node has jobs of the user, and 0 otherwise.
+	Holder   int64 `json:"holder,omitempty"`
+	Draining bool  `json:"draining,omitempty"`
+}
+
+type foundJob struct {
+	ID      [16]byte        `json:"id"`
+	Status  job.Status      `json:"status"`
+	Payload job.PayloadHash `json:"payload"`
+}
+
+// ServeHTTP serves a peer's lookup.
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var q request
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&q); err != nil {
+		http.Error(w, "the lookup cannot be read: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	s.silent.Delete(q.From)
+	resp, err := s.lookUp(r.Context(), job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)})
+	if err != nil {
+		http.Error(w, "the store cannot be read: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(resp) // the peer retries if the write fails
+}
+
+// lookUp reads the submissions in progress before the store, so it cannot miss a job that is stored meanwhile.
+func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err error) {
+	hasUser, hasKey := s.users.peerAccepts(key)
+	resp.Busy = hasKey
+	holder, err := store.FindKey(ctx, s.Store, key)
+	var found job.Snapshot
+	if err == nil {
+		found, err = s.Store.Get(ctx, holder.ID)
+	}
+	switch {
+	case err == nil && (found.Job.Tentative(found.State) && !found.State.Phase().Ended() || found.Job.Voided(found.State)):
+		resp.Busy = true
+	case err == nil:
+		resp.Job = &foundJob{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload}
+	case !errors.Is(err, store.ErrNotFound):
+		return resp, err
+	case !hasUser && key.Scope == job.ScopeUser:
+		page, err := s.Store.List(ctx, store.Query{UserID: key.UserID, Limit: 1})
+		if err != nil {
+			return resp, err
+		}
+		hasUser = len(page.Jobs) > 0 || !page.Next.IsZero()
+	}
+	if hasUser {
+		resp.Holder = s.started
+	}
+	resp.Draining = s.Draining()
+	return resp, nil
+}
