@@ -5,17 +5,13 @@
 package a2a
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
-	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 	"github.com/a2aproject/a2a-go/v2/a2asrv"
 	sdklog "github.com/a2aproject/a2a-go/v2/log"
 
@@ -64,11 +60,8 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 	transport := a2asrv.NewJSONRPCHandler(a, a2asrv.WithTransportKeepAlive(keepAliveInterval))
 	discard := slog.New(slog.DiscardHandler) // the SDK's transport logs an error for every client that disconnects
 	endpoint := agentrpc.Endpoint{Host: host, PublicHost: public.Hostname(), Serve: func(w http.ResponseWriter, r *http.Request, body []byte) {
-		if !checkVersion(w, r, body) {
-			return
-		}
 		ctx := context.WithValue(sdklog.AttachLogger(r.Context(), discard), bodyKey{}, body)
-		transport.ServeHTTP(w, r.WithContext(ctx))
+		serveCall(transport, w, r.WithContext(ctx), body)
 	}}
 	return []adapter.Route{
 		{Pattern: "POST /{$}", Handler: endpoint},
@@ -82,22 +75,4 @@ func (a *agent) Run(ctx context.Context) error {
 	a.stop()
 	a.awaitWatchers()
 	return nil
-}
-
-// checkVersion responds with an error to a request for another version of the protocol. A request without a version is served.
-func checkVersion(w http.ResponseWriter, r *http.Request, body []byte) bool {
-	const codeVersionNotSupported = -32009
-	version := cmp.Or(r.Header.Get(sdk.SvcParamVersion), r.URL.Query().Get(sdk.SvcParamVersion))
-	if version == "" || strings.HasPrefix(version+".", string(sdk.Version)+".") { // a patch number does not count
-		return true
-	}
-	var request struct {
-		ID json.RawMessage `json:"id"`
-	}
-	_ = json.Unmarshal(body, &request) // the ID of a malformed request is null
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]any{"jsonrpc": "2.0", "id": request.ID, "error": map[string]any{
-		"code": codeVersionNotSupported, "message": fmt.Sprintf("%s must be %s, got %.64q", sdk.SvcParamVersion, sdk.Version, version),
-	}}) // the client is gone if the write fails
-	return false
 }

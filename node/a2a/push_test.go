@@ -24,6 +24,19 @@ func pushed(t *testing.T, r nodetest.Request) string {
 	return describe(response.Event)
 }
 
+func TestDeletingAPushConfigHasAResult(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		api, n := f.Target("api.test"), startNode(f, "a")
+		task := send(t, connect(t, f, n), get(api.URL("/")))
+		for id, want := range map[sdk.TaskID]string{task.ID: `{"result":{},"jsonrpc":"2.0","id":7}`, "unknown": `{"jsonrpc":"2.0","id":7,"error":`} {
+			call := `{"jsonrpc":"2.0","id":7,"method":"DeleteTaskPushNotificationConfig","params":{"tenant":"ada","taskId":"` + string(id) + `"}}`
+			if _, text := exchange(t, f, "POST", n.URL(), call); !strings.HasPrefix(text, want) {
+				t.Errorf("got %s, want %s", text, want)
+			}
+		}
+	})
+}
+
 func TestPushIsRetriedAndDoesNotReplaceTheWebhook(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		api, push, hooks := f.Target("api.test"), f.Target("push.test"), f.Receiver("hooks.test")

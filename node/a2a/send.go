@@ -191,7 +191,7 @@ func (a *agent) await(ctx context.Context, ref taskRef, progress func(data any))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.stopping, cancel)()
-	outcome, err := agentrpc.Wait(ctx, a.host.Client, ref.jobID, progress)
+	outcome, err := agentrpc.Wait(ctx, a.host.Client, ref.jobID, agentrpc.MaxEventBytes, progress)
 	switch {
 	case err == nil:
 		return outcome, nil

@@ -35,11 +35,11 @@ func TestCard(t *testing.T) {
 	})
 }
 
-// exchange sends a GetTask request for an unknown task, with a version of the protocol.
-func exchange(t *testing.T, f *nodetest.Fleet, method, url, version string) (status int, body string) {
+// exchange sends a request without the SDK's client.
+func exchange(t *testing.T, f *nodetest.Fleet, method, url, call string, version ...string) (status int, body string) {
 	t.Helper()
-	r, _ := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(`{"jsonrpc":"2.0","id":7,"method":"GetTask","params":{"id":"x"}}`))
-	r.Header = http.Header{"Content-Type": {"application/json"}, "A2a-Version": {version}}
+	r, _ := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(call))
+	r.Header = http.Header{"Content-Type": {"application/json"}, "A2a-Version": version}
 	resp, err := f.Transport("agent.test").RoundTrip(r)
 	if err != nil {
 		t.Fatal(err)
@@ -52,8 +52,9 @@ func exchange(t *testing.T, f *nodetest.Fleet, method, url, version string) (sta
 func TestOtherProtocolVersionIsRejected(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		n := startNode(f, "a")
+		const call = `{"jsonrpc":"2.0","id":7,"method":"GetTask","params":{"id":"x"}}`
 		for version, code := range map[string]string{"": "-32001", "1.0": "-32001", "1.0.1": "-32001", "9.9": "-32009", "0.3": "-32009", "1.01": "-32009"} {
-			if _, text := exchange(t, f, http.MethodPost, n.URL(), version); !strings.Contains(text, `"code":`+code) || !strings.Contains(text, `"id":7`) {
+			if _, text := exchange(t, f, http.MethodPost, n.URL(), call, version); !strings.Contains(text, `"code":`+code) || !strings.Contains(text, `"id":7`) {
 				t.Errorf("version %q got %s", version, text)
 			}
 		}

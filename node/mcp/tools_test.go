@@ -78,7 +78,7 @@ func TestWaitTimesOutAndCancelEndsTheJob(t *testing.T) {
 func TestLargeResultIsTruncatedAndLeftToTheWebhook(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		api, hooks, n := f.Target("api.test"), f.Receiver("hooks.test"), startNode(f, "a")
-		body := strings.Repeat("x", 2<<20)
+		body := strings.Repeat("x", 400<<10)
 		api.Reply(nodetest.Text(body).Late(time.Second))
 		a := connect(t, f, n)
 		id := a.enqueue("k", api.URL("/"), args{"webhook_url": hooks.URL("/")})

@@ -18,6 +18,9 @@ const (
 	// defaultWaitSeconds is below the 60 s after which many MCP clients abandon a call.
 	defaultWaitSeconds = 50
 	maxWaitSeconds     = 3600
+	// maxHTTPEventBytes keeps a result within the 1 MiB that the client for Python accepts in a server-sent event. The event has
+	// the result once as JSON and once as text, which escapes can double.
+	maxHTTPEventBytes = 330 << 10
 )
 
 type waitArguments struct {
@@ -47,11 +50,13 @@ func (s *server) wait(ctx context.Context, request *sdk.CallToolRequest) (waitRe
 	waitCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds*float64(time.Second)))
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
+	maxBytes := agentrpc.MaxEventBytes
 	if httpCtx, ok := ctx.Value(requestKey{}).(context.Context); ok {
+		maxBytes = maxHTTPEventBytes
 		// A wait that outlived its client would take the result from the job's webhook.
 		defer context.AfterFunc(httpCtx, cancel)()
 	}
-	outcome, err := agentrpc.Wait(waitCtx, s.node, args.JobID, progressReporter(waitCtx, request))
+	outcome, err := agentrpc.Wait(waitCtx, s.node, args.JobID, maxBytes, progressReporter(waitCtx, request))
 	switch {
 	case err == nil:
 		return waitResult{Outcome: outcome}, nil

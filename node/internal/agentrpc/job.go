@@ -13,9 +13,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// maxEventBytes limits the result that Wait takes from a stream. The SDKs' clients drop the connection at messages of 10 to
-// 16 MiB, and a message may hold the result twice, with escapes.
-const maxEventBytes = 1 << 20
+// MaxEventBytes is the usual limit of the result that Wait takes from a stream. The SDKs' clients drop the connection at messages
+// of 10 to 16 MiB, and a message may hold the result twice, with escapes.
+const MaxEventBytes = 1 << 20
 
 // ParseJob checks the syntax of a submission. Unlike POST /jobs, ParseJob rejects unknown fields: a model that has made up a
 // field corrects its call after an error, but not after a warning.
@@ -56,10 +56,10 @@ func OutcomeOf(j client.Job) Outcome {
 // a struct of package events.
 //
 // The node skips the webhook of a job whose result Wait has read from the stream. Wait stops reading a result that exceeds
-// maxEventBytes and returns the stored result instead, so the webhook still delivers the whole body.
-func Wait(ctx context.Context, c *client.Client, id string, progress func(data any)) (Outcome, error) {
+// maxBytes and returns the stored result instead, so the webhook still delivers the whole body.
+func Wait(ctx context.Context, c *client.Client, id string, maxBytes int, progress func(data any)) (Outcome, error) {
 	limited := *c
-	limited.MaxBytes = maxEventBytes
+	limited.MaxBytes = maxBytes
 	var outcome Outcome
 	for event, err := range limited.Watch(ctx, id, "") {
 		if err != nil {

@@ -6,7 +6,7 @@ paths:
       tags: [node]
       summary: Find the cluster node that owns a user
       parameters:
-        - {name: user_id, in: query, required: true, schema: {type: string}}
+        - {name: user_id, in: query, required: true, schema: {type: string, minLength: 1}}
       responses:
         "200":
           description: The node that stores the user's jobs.

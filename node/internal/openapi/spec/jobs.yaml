@@ -84,7 +84,7 @@ paths:
       tags: [jobs]
       summary: Get a result by its idempotency key
       parameters:
-        - {name: idempotent_key, in: query, required: true, schema: {type: string}}
+        - {name: idempotent_key, in: query, required: true, schema: {type: string, minLength: 1}}
         - {name: user_id, in: query, description: Required unless the scope is `shared`., schema: {type: string}}
         - {name: idempotency_scope, in: query, schema: {$ref: "#/components/schemas/IdempotencyScope"}}
       responses:
@@ -100,8 +100,8 @@ paths:
 components:
   parameters:
     JobID: {name: id, in: path, required: true, schema: {$ref: "#/components/schemas/JobID"}}
-    UserFilter: {name: user_id, in: query, description: Selects the jobs of one user., schema: {type: string}}
-    TargetFilter: {name: target, in: query, description: "Selects the jobs for one `host` or `host:port`.", schema: {type: string}}
+    UserFilter: {name: user_id, in: query, description: Selects the jobs of one user., schema: {type: string, minLength: 1}}
+    TargetFilter: {name: target, in: query, description: "Selects the jobs for one `host` or `host:port`.", schema: {type: string, minLength: 1}}
     Cursor: {name: cursor, in: query, description: The `next_cursor` of the previous page., schema: {type: string}}
   schemas:
     JobID:

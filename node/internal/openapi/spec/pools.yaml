@@ -64,7 +64,7 @@ components:
         address: {type: string, description: The full URL that receives the jobs.}
         capacity_rps: {type: number, format: double, minimum: 0.001, maximum: 1000000000, description: The rate from all nodes together.}
         heartbeat_interval_seconds:
-          type: number
+          type: [number, "null"]
           format: double
           maximum: 86400
           description: The default is 30. The member is evicted after three intervals without a heartbeat.

@@ -121,6 +121,7 @@ paths:
           content:
             application/json:
               schema: {type: object, additionalProperties: true}
+        "404": {description: The adapter is off.}
 components:
   schemas:
     ReplayGap:
@@ -174,7 +175,7 @@ components:
       required: [jsonrpc]
       properties:
         jsonrpc: {type: string, enum: ["2.0"]}
-        id: {type: [string, integer, "null"]}
+        id: {type: [string, number, "null"]}
         result: {description: The method's result.}
         error:
           type: object

@@ -37,7 +37,7 @@ paths:
         - name: reason
           in: query
           description: Selects the jobs whose reason starts with this text. Cancelled jobs match only if this text selects them.
-          schema: {type: string}
+          schema: {type: string, minLength: 1}
         - {name: since, in: query, description: Selects the jobs that failed at or after this time., schema: {type: integer, format: int64}}
         - {name: until, in: query, description: Selects the jobs that failed before this time., schema: {type: integer, format: int64}}
         - name: limit
@@ -194,7 +194,7 @@ components:
       type: object
       required: [jobs]
       properties:
-        jobs: {type: array, maxItems: 1000, items: {$ref: "#/components/schemas/Submission"}}
+        jobs: {type: array, minItems: 1, maxItems: 1000, items: {$ref: "#/components/schemas/Submission"}}
     BatchResults:
       type: object
       required: [results]

@@ -10,7 +10,7 @@ paths:
         - name: top
           in: query
           description: Returns at most this many targets, with the largest backlogs first, and adds `total`.
-          schema: {type: integer, minimum: 1}
+          schema: {type: integer, format: int64, minimum: 1}
       responses:
         "200": {$ref: "#/components/responses/Targets"}
         "400": {$ref: "#/components/responses/Invalid"}
