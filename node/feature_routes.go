@@ -47,3 +47,17 @@ func (p *parts) viaOwner(w http.ResponseWriter, r *http.Request, q *job.Request,
 	timeout := p.policy.TargetTimeout(job.Lane{Target: job.TargetOf(q.URL)}.Host())
 	return p.cluster.ViaOwner(w, r, q, maxWait+cmp.Or(timeout, maxTimeout))
 }
+
+// hasRoutes reports whether the node has named routes. Such a node keeps its port open while it finishes its work, because an SDK
+// gives up on a closed port within two seconds, but waits for the Retry-After of a 503.
+func (n *Node) hasRoutes() bool { return len(n.via.Load().Routes()) > 0 }
+
+// closeRoutes rejects new requests to routes, and waits for those in progress, whose responses no other node can continue. It
+// leaves a tenth of the time in ctx for handing off what remains.
+func (n *Node) closeRoutes(ctx context.Context) {
+	deadline, _ := ctx.Deadline()
+	n.viaRequests.SetRestart(deadline.Add(cleanupTime))
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
+	defer cancel()
+	await(ctx, async(n.viaRequests.Close))
+}

@@ -52,6 +52,9 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	plan := newDeadlines(time.Now(), limit, grace)
 	workCtx, cancel := context.WithDeadline(context.Background(), plan.work)
 	defer cancel()
+	if p.jobs.Stats().Backlog > 0 && !p.hasSuccessors() { // otherwise a rejected client is served again soon
+		n.viaRequests.SetRestart(plan.store)
+	}
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String())
@@ -60,14 +63,14 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
-	handsOff := p.hasSuccessors()
+	staysOpen := p.hasSuccessors() || n.hasRoutes()
 	emptied := async(func() {
 		if grace > 0 {
 			n.emptyQueues(workCtx, p, t)
 		}
 	})
 	served := async(func() {
-		if handsOff {
+		if staysOpen {
 			await(workCtx, emptied)
 		}
 		_ = p.server.Shutdown(serveCtx) // connections that stay open are closed below
@@ -136,6 +139,7 @@ func quiesce(ctx context.Context, server *http.Server, d time.Duration) {
 // It returns at the latest when ctx ends.
 func (n *Node) emptyQueues(ctx context.Context, p *parts, t *tasks) {
 	if !p.hasSuccessors() {
+		n.closeRoutes(ctx)
 		p.awaitIdle(ctx)
 	}
 	if p.hasSuccessors() {
@@ -160,7 +164,10 @@ func (n *Node) handOff(ctx context.Context, p *parts, t *tasks) {
 	t.stopQueues()
 	p.holds.Close()
 	var finished bool
-	settled := async(func() { finished = n.awaitInFlight(ctx, p, t) })
+	settled := async(func() {
+		n.closeRoutes(ctx)
+		finished = n.awaitInFlight(ctx, p, t)
+	})
 	defer func() { <-settled }()
 	p.handoff.Drain(ctx, settled, func() bool {
 		if <-settled; finished {
