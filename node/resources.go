@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -74,6 +75,14 @@ func (n *Node) dbLimit() int64 {
 func (n *Node) diskSpace() (free, total int64, err error) {
 	u, err := n.deps.FS.GetDiskUsage(n.cfg.DBPath)
 	return int64(u.AvailBytes), int64(u.TotalBytes), err
+}
+
+// checkFreeSpace makes the node unready while its volume is full, even if no write has failed yet.
+func (p *parts) checkFreeSpace() error {
+	if p.gate.DiskIsFull() {
+		return fault.New(fault.Unavailable, "the disk is full")
+	}
+	return nil
 }
 
 // idleConns returns how many idle connections a pool may keep. Zero selects the pool's default.

@@ -10,7 +10,7 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           description: The jobs on the node's disk wait until the node runs again.
       - alert: AquiferDiskFull
-        expr: aquifer_store_disk_full == 1
+        expr: aquifer_store_disk_full == 1 or aquifer_admission_disk_full == 1
         for: 1m
         labels: {severity: critical}
         annotations:

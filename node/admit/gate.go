@@ -54,10 +54,18 @@ func New(c Config) *Gate {
 		{Name: "aquifer_admission_rejected_total", Help: "The same count as aquifer_admission_refusals_total."},
 	} {
 		g.rejections[i] = promauto.With(c.Registerer).NewCounterVec(opts, []string{"reason"})
-		for _, reason := range []string{Memory, DBSize, SyncLag, QueueFairShare, UpstreamQueue, WebhookBacklog} {
+		for _, reason := range []string{Memory, DBSize, diskFull, SyncLag, QueueFairShare, UpstreamQueue, WebhookBacklog} {
 			g.rejections[i].WithLabelValues(reason)
 		}
 	}
+	promauto.With(c.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "aquifer_admission_disk_full", Help: "1 while the store's volume has too little free space for new jobs.",
+	}, func() float64 {
+		if g.DiskIsFull() {
+			return 1
+		}
+		return 0
+	})
 	return g
 }
 
@@ -67,8 +75,8 @@ func (g *Gate) count(rejected *fault.Error) {
 	}
 }
 
-// Admit returns nil if the node can accept a job whose record is about the given size. Otherwise it returns a fault of kind
-// Overloaded with the exceeded limit and a Retry-After.
+// Admit returns nil if the node can accept a job whose record is about the given size. Otherwise it returns the fault of
+// Decide with a Retry-After.
 func (g *Gate) Admit(bytes int64) error {
 	rejected := Decide(g.config.Limits, g.read())
 	if rejected == nil {
@@ -172,3 +180,6 @@ func (g *Gate) CheckMemory() *fault.Error {
 
 // CheckDisk is like CheckMemory, but checks the size of the stores.
 func (g *Gate) CheckDisk() *fault.Error { return Decide(Limits{DB: g.config.Limits.DB}, g.read()) }
+
+// DiskIsFull reports whether Admit rejects every job for lack of free space on the volume.
+func (g *Gate) DiskIsFull() bool { return g.config.Limits.diskIsFull(g.read()) }

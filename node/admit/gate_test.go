@@ -318,7 +318,7 @@ func TestView(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, series := range families[0].GetMetric() {
+	for _, series := range families[len(families)-1].GetMetric() { // aquifer_admission_rejected_total
 		reason := series.GetLabel()[0].GetValue()
 		if got, want := series.GetCounter().GetValue(), map[string]float64{admit.SyncLag: 3}[reason]; got != want {
 			t.Errorf("%v rejections for %s, want %v", got, reason, want)

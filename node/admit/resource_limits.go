@@ -20,6 +20,8 @@ const (
 	Memory  = "memory"   // in MB
 	DBSize  = "db_size"  // in bytes
 	SyncLag = "sync_lag" // in ms
+
+	diskFull = "disk_full" // has no limit or current value
 )
 
 // Auto selects a limit derived from the machine's resources.
@@ -47,8 +49,11 @@ type Readings struct {
 }
 
 // Decide returns nil if a new job may be accepted. Otherwise it returns a fault of kind Overloaded for the first exceeded
-// limit, in the order memory, disk, fsync lag.
+// limit, in the order memory, disk, fsync lag. A full disk comes first, and is a fault of kind Unavailable.
 func Decide(l Limits, r Readings) *fault.Error {
+	if l.diskIsFull(r) {
+		return &fault.Error{Kind: fault.Unavailable, Detail: "the disk is full", Limit: &fault.Limit{Reason: diskFull}}
+	}
 	if held := r.Memory + r.Reserved; l.Memory > 0 && held > l.Memory {
 		return rejection("memory is over its limit", Memory, l.Memory/MB, (held+MB-1)/MB)
 	}
@@ -103,6 +108,13 @@ func (l Limits) dbLimit(r Readings) int64 {
 		limit = room / 5 * 4
 	}
 	return max(min(limit, room-reserve(r.Volume)), 1)
+}
+
+// diskIsFull reports whether half of the volume's reserve is gone, or the reserve leaves no room even for an empty store. New jobs
+// stop at the size limit before that, so the cause is usually another program.
+func (l Limits) diskIsFull(r Readings) bool {
+	kept := reserve(r.Volume)
+	return l.DB != 0 && r.Volume > 0 && (r.Free < kept/2 || r.DB+r.Free <= kept)
 }
 
 // reserve returns how many bytes of a volume must stay free, so that accepted jobs can finish and the store can compact. The

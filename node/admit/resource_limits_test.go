@@ -17,7 +17,7 @@ const (
 
 func TestDecide(t *testing.T) {
 	all := admit.Limits{Memory: 700 * mb, DB: 100, SyncLag: time.Second}
-	auto := admit.Limits{DB: admit.Auto}
+	auto, full := admit.Limits{DB: admit.Auto}, &fault.Limit{Reason: "disk_full"}
 	for name, c := range map[string]struct {
 		limits   admit.Limits
 		readings admit.Readings
@@ -50,16 +50,18 @@ func TestDecide(t *testing.T) {
 			admit.Limits{DB: 500 * gb}, admit.Readings{DB: 90 * gb, Free: 200 * mb, Volume: 100 * gb},
 			&fault.Limit{Reason: "db_size", Limit: 90*gb - 56*mb, Current: 90 * gb},
 		},
-		"nothing free at all": {auto, admit.Readings{DB: 3, Volume: 100 * gb}, &fault.Limit{Reason: "db_size", Limit: 1, Current: 3}},
-		"a small volume":      {auto, admit.Readings{DB: 20 * mb, Free: 40 * mb, Volume: 64 * mb}, nil},
-		"off, on a full disk": {admit.Limits{}, admit.Readings{DB: 3, Volume: 100 * gb}, nil},
+		"nothing free at all":                            {auto, admit.Readings{DB: 3, Volume: 100 * gb}, full},
+		"a large store, and half of the reserve is gone": {auto, admit.Readings{DB: 90 * gb, Free: 127 * mb, Volume: 100 * gb}, full},
+		"no room even for an empty store":                {auto, admit.Readings{DB: 3, Free: 200 * mb, Volume: 100 * gb}, full},
+		"a small volume":                                 {auto, admit.Readings{DB: 20 * mb, Free: 40 * mb, Volume: 64 * mb}, nil},
+		"off, on a full disk":                            {admit.Limits{}, admit.Readings{DB: 3, Volume: 100 * gb}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := admit.Decide(c.limits, c.readings)
 			switch {
 			case (got == nil) != (c.want == nil):
 				t.Fatalf("got %v, want %v", got, c.want)
-			case got != nil && (got.Kind != fault.Overloaded || *got.Limit != *c.want || got.Detail == ""):
+			case got != nil && ((got.Kind == fault.Overloaded) == (c.want == full) || *got.Limit != *c.want || got.Detail == ""):
 				t.Errorf("got %v %+v, want %+v", got, *got.Limit, *c.want)
 			}
 		})
@@ -96,7 +98,7 @@ func TestDecideIsAccurateAndMonotone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l, r := limits().Draw(t, "limits"), readings().Draw(t, "readings")
 		first := admit.Decide(l, r)
-		if first != nil && first.Limit.Current <= first.Limit.Limit {
+		if first != nil && first.Kind == fault.Overloaded && first.Limit.Current <= first.Limit.Limit {
 			t.Fatalf("rejected by %+v, which is not exceeded", *first.Limit)
 		}
 		more := r

@@ -134,6 +134,26 @@ func TestNodeRecoversFromADiskFilledByOthers(t *testing.T) {
 	}, takes(2, 4), func(c *node.Config) { c.DBMaxBytes = 0 })
 }
 
+// No write has failed yet, so only the volume's free space shows that the disk is full.
+func TestIdleNodeReportsADiskFilledByOthers(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.node.Disk.Resize(s.node.Disk.Used())
+		time.Sleep(time.Second)
+		if ready, gauge := s.ready(), s.node.Gauge("aquifer_admission_disk_full"); ready != http.StatusServiceUnavailable || gauge != 1 {
+			t.Errorf("GET /ready returns %d, and the gauge is %v", ready, gauge)
+		}
+		ids, refusal := s.fill()
+		if len(ids) > 0 || refusal.Status != http.StatusServiceUnavailable || refusal.Fault.Limit.Reason != "disk_full" {
+			t.Errorf("rejected with %v after %d jobs", refusal, len(ids))
+		}
+		s.node.Disk.Resize(nodetest.DiskSize)
+		s.reopens(time.Second)
+		if ready := s.ready(); ready != http.StatusOK {
+			t.Errorf("GET /ready returns %d when there is room", ready)
+		}
+	})
+}
+
 // When syncs hang, the node stops accepting jobs before much data is at risk. Accepted jobs still run, reads work, and the node
 // accepts jobs again when the disk recovers.
 func TestStuckDiskClosesTheIntake(t *testing.T) {

@@ -226,7 +226,7 @@ func (n *Node) WaitIdle() {
 // persistentGauges returns the gauges that need not be zero after a shutdown.
 func persistentGauges() map[string]bool {
 	return map[string]bool{
-		"aquifer_store_bytes": true, "aquifer_wal_sync_lag_seconds": true, "aquifer_store_disk_full": true,
+		"aquifer_store_bytes": true, "aquifer_wal_sync_lag_seconds": true, "aquifer_store_disk_full": true, "aquifer_admission_disk_full": true,
 		"aquifer_target_rps": true, "aquifer_target_rps_configured": true,
 		"aquifer_target_max_concurrent": true, "aquifer_target_max_concurrent_configured": true,
 		"aquifer_inbound_rps": true, "aquifer_inbound_callers": true, "aquifer_cluster_pruned_members": true,
