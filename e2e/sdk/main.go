@@ -21,9 +21,6 @@ import (
 	"time"
 )
 
-// stagger separates the starts of runs. Runs overlap because they mostly wait, but each begins with a burst of CPU work.
-const stagger = 500 * time.Millisecond
-
 type harness struct {
 	binary, python, pattern string
 	short, long             bool
@@ -67,7 +64,7 @@ func (h *harness) run(ctx context.Context, out io.Writer) error {
 			rows[i] = h.compare(ctx, s)
 			fmt.Fprintln(os.Stderr, rows[i])
 		})
-		if !sleep(ctx, 2*stagger) {
+		if !sleep(ctx, 2*h.stagger()) {
 			break
 		}
 	}
@@ -77,6 +74,15 @@ func (h *harness) run(ctx context.Context, out io.Writer) error {
 		return errors.New("some scenarios failed")
 	}
 	return ctx.Err()
+}
+
+// stagger returns the time between the starts of runs. Runs overlap because they mostly wait, but each begins with a burst of
+// CPU work that would distort the times of another.
+func (h *harness) stagger() time.Duration {
+	if h.short {
+		return 400 * time.Millisecond
+	}
+	return 1500 * time.Millisecond
 }
 
 func (h *harness) scenarios() ([]scenario, error) {
@@ -141,7 +147,7 @@ func (h *harness) compare(ctx context.Context, s scenario) string {
 		wg        sync.WaitGroup
 	)
 	wg.Go(func() { direct, directErr = s.run(ctx, h.drivers[s.client.driver], "") })
-	sleep(ctx, stagger)
+	sleep(ctx, h.stagger())
 	routed, err := s.run(ctx, h.drivers[s.client.driver], h.binary)
 	wg.Wait()
 	if directErr != nil {
