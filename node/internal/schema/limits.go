@@ -41,6 +41,10 @@ type meter struct {
 // stop is the panic value of a meter.
 type stop struct{ error }
 
+func abort(err error) {
+	panic(stop{err}) //nolint:forbidigo // the library's callbacks cannot return an error
+}
+
 // recoverStop turns a panic into an error. That includes the library's own panics, which a target's schema must not be able to cause
 // in the node.
 func recoverStop(err *error) {
@@ -55,17 +59,17 @@ func recoverStop(err *error) {
 
 func (m *meter) checkTime() {
 	if m.ctx.Err() != nil {
-		panic(stop{errTimeLimit})
+		abort(errTimeLimit)
 	}
 }
 
 // charge records n more bytes of memory, or fewer if n is negative.
 func (m *meter) charge(n int) {
 	if m.memory.Used()+int64(n) > m.maxBytes {
-		panic(stop{fmt.Errorf("the work must take at most %d bytes of memory", m.maxBytes)})
+		abort(fmt.Errorf("the work must take at most %d bytes of memory", m.maxBytes))
 	}
 	if err := m.memory.Add(int64(n)); err != nil {
-		panic(stop{err})
+		abort(err)
 	}
 }
 
@@ -74,7 +78,7 @@ func (m *meter) chargeDecoding(text []byte) int {
 	m.charge(2 * len(text)) // the decoder's buffer
 	shape := bodymem.Measure(text)
 	if shape.Depth > maxDepth {
-		panic(stop{fmt.Errorf("JSON must be nested at most %d deep, got %d", maxDepth, shape.Depth)})
+		abort(fmt.Errorf("JSON must be nested at most %d deep, got %d", maxDepth, shape.Depth))
 	}
 	m.charge(int(shape.Bytes))
 	return shape.Values
@@ -85,7 +89,7 @@ func (m *meter) compilePattern(expr string) (jsonschema.Regexp, error) {
 	const instructionBytes = 200
 	m.checkTime()
 	if len(expr) > maxPatternBytes {
-		panic(stop{fmt.Errorf("a pattern must have at most %d bytes, got %d", maxPatternBytes, len(expr))})
+		abort(fmt.Errorf("a pattern must have at most %d bytes, got %d", maxPatternBytes, len(expr)))
 	}
 	tree, err := syntax.Parse(expr, syntax.Perl)
 	if err != nil {

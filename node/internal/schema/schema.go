@@ -70,7 +70,7 @@ func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 	u, err := url.Parse(r.URL)
 	origin := job.TargetOf(r.URL)
 	if err != nil || origin == "" {
-		return nil //nolint:nilerr // a pool job has no URL
+		return nil // a pool job has no URL
 	}
 	s := c.targets.Load(origin)
 	if !s.fresh() {
@@ -94,7 +94,9 @@ func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 		return err
 	}
 	if err != nil {
-		c.warn("accepting a job without checking its schema", origin, fmt.Errorf("%.100q: %w", route, err))
+		if suppressed, ok := c.warnings.Allow(time.Second); ok {
+			c.cfg.Logger.Warn("accepting a job without checking its schema", "target", origin, "route", route, "error", err, "suppressed", suppressed)
+		}
 	}
 	if len(problems) == 0 {
 		return nil
@@ -118,17 +120,13 @@ func (c *Checker) fetch(ctx context.Context, origin string) *schemas {
 		ctx, cancel := context.WithTimeout(ctx, compileTimeLimit)
 		defer cancel()
 		if s, err = compile(ctx, raw, c.cfg.MaxBytes); err != nil {
-			c.warn("ignoring an invalid request schema", origin, err)
+			if suppressed, ok := c.warnings.Allow(time.Second); ok {
+				c.cfg.Logger.Warn("ignoring an invalid request schema", "target", origin, "error", err, "suppressed", suppressed)
+			}
 		}
 	}
 	s.fetchedAt = time.Now()
 	return s
-}
-
-func (c *Checker) warn(message, origin string, err error) {
-	if suppressed, ok := c.warnings.Allow(time.Second); ok {
-		c.cfg.Logger.Warn(message, "target", origin, "error", err, "suppressed", suppressed)
-	}
 }
 
 // Watch returns a sender that drops a target's cached schemas when a response announces another hash.
