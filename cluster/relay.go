@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -96,7 +97,11 @@ func (t *forwarding) write(rc *http.ResponseController, part []byte, flush bool)
 // 7.6.1).
 func copyHeader(to, from http.Header) {
 	for name, values := range from {
-		if !isHopByHop(name) && !listedInConnection(from, name) {
+		switch {
+		case isHopByHop(name) || listedInConnection(from, name):
+		case name == "Content-Security-Policy": // an older node passes on a target's policy without the sandbox
+			to[name] = slices.Compact(slices.Concat(to[name], values))
+		default:
 			to[name] = values
 		}
 	}

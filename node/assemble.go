@@ -211,7 +211,7 @@ func (n *Node) addPolicy(ctx context.Context, p *parts) (err error) {
 // addEgress builds the guarded client for targets, webhook receivers and the control plane.
 func (n *Node) addEgress(p *parts) (err error) {
 	p.egress, err = egress.New(egress.Config{
-		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial,
+		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial, Proxy: n.cfg.OutboundProxy.selector(),
 		FollowRedirects: n.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: n.cfg.jobRules().AllowsHost,
 		Context: p.attempts, MaxIdleConns: n.idleConns(), Registerer: n.deps.Registry,
 	})
@@ -316,6 +316,9 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 	if p.tracer != nil {
 		deliverer.Tracer = p.tracer
 	}
+	if o := n.observer(); o != nil {
+		deliverer.Settled = o.settled
+	}
 	return &runner.Webhooks{
 		Attempts: p.attempts, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
 	}
@@ -328,6 +331,9 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 	}
 	if p.tracer != nil {
 		c.Tracer = p.tracer
+	}
+	if o := n.observer(); o != nil {
+		c.Dispatched, c.Finished = o.dispatched, o.ended
 	}
 	return worker.NewEnding(c)
 }

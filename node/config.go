@@ -41,7 +41,9 @@ type Config struct {
 	SharedIdempotencyEnabled bool     `env:"AQUIFER_SHARED_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Allows jobs with idempotency_scope shared, whose keys are common to all users."`
 	IdempotencyStrict        bool     `env:"AQUIFER_IDEMPOTENCY_STRICT" envDefault:"false" doc:"Responds with 422 when a known idempotency key arrives with a different payload, instead of 200 with payload_mismatch."`
 
-	Auth AuthConfig
+	Auth     AuthConfig
+	Browsers BrowserConfig
+	TLS      TLSConfig
 
 	Pacing PacingConfig
 	Proxy  ProxyConfig
@@ -64,6 +66,8 @@ type Config struct {
 
 	StreamDeliveryWaitMS int `env:"AQUIFER_STREAM_DELIVERY_WAIT_MS" envDefault:"2000" unit:"ms" min:"0" max:"60000" doc:"How long a finished job waits for an open event stream to receive its result before the webhook is queued."`
 	StreamMaxSeconds     int `env:"AQUIFER_STREAM_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"How long an event stream stays open at most. The client then resumes with Last-Event-ID."`
+
+	OutboundProxy OutboundProxyConfig
 
 	Signing SigningConfig
 

@@ -140,6 +140,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 		c.Cluster.SelfID = c.NodeID
 	}
 	c.completeRegions(vars)
+	c.OutboundProxy.complete(vars)
 	for _, hosts := range [...][]string{c.AllowedURLDomains, c.AllowedWebhookDomains, c.EgressAllow} {
 		for i := range hosts {
 			hosts[i] = strings.ToLower(hosts[i])

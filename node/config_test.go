@@ -149,6 +149,8 @@ func TestBadValues(t *testing.T) {
 	const number, hosts = "must be a whole number", "must be a list of host names without port or path"
 	for _, tt := range []struct{ variable, says string }{
 		{"AQUIFER_BATCH_SCHEDULING=maybe", `must be true or false (or on, off, yes, no, 1, 0), got "maybe"`},
+		{"AQUIFER_ALLOWED_ORIGINS=app.example", `must be * or a list of scheme://host[:port] without a path, got "app.example"`},
+		{"AQUIFER_ALLOWED_HOSTS=a.example:80", `must be * or a list of host names without port or path, got "a.example:80"`},
 		{"AQUIFER_RETRY_AFTER_SECONDS=five", number + ` (or a duration such as 30s or 5m), got "five"`},
 		{"AQUIFER_RETRY_AFTER_SECONDS=0", number + `, 1 to 60, got "0"`},
 		{"AQUIFER_RETRY_AFTER_SECONDS=1.5", number + ` (in s), got "1.5"`},

@@ -64,7 +64,7 @@ func (c *Config) problems() []Problem {
 	}
 	return slices.Concat(list, c.formatProblems(), c.conflicts(), c.authProblems(), c.clusterProblems(), c.regionProblems(),
 		c.Signing.problems(), c.Registry.problems(), c.Drain.problems(), c.Adapters.problems(), c.remoteProblems(), c.valkeyProblems(), c.webSocketProblems(),
-		c.Tracing.problems())
+		c.Tracing.problems(), c.Browsers.problems(), c.tlsProblems(), c.OutboundProxy.problems())
 }
 
 // violatedRule returns the rule from its tags that the setting violates, or "".

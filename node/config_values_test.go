@@ -101,7 +101,7 @@ func TestLiteralValuesKeepTheirMeaningAndWarn(t *testing.T) {
 }
 
 func TestIgnoredVariablesWarn(t *testing.T) {
-	const direct = "it is ignored: the node connects to targets and webhook receivers directly"
+	const direct = "it is ignored: the node uses only HTTPS_PROXY and HTTP_PROXY, and only with AQUIFER_EGRESS_PROXY=true"
 	_, got, err := FromEnv([]string{
 		"HTTP_PROXY=http://user:secret@proxy.test", "http_proxy=http://proxy.test", "https_proxy=http://proxy.test", "ALL_PROXY=", "NO_PROXY=a",
 		"aquifer_log=json", "\ufeffPORT=9000", "DB_PATH=a", "db_path=b",

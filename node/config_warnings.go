@@ -23,9 +23,10 @@ func (c *Config) environmentWarnings(vars map[string]string) []Warning {
 			continue
 		}
 		switch meant := meantName(name); {
+		case meant == "NO_PROXY", c.OutboundProxy.Enabled && (meant == "HTTP_PROXY" || meant == "HTTPS_PROXY"): // read in either case
 		case meant == "HTTP_PROXY" || meant == "HTTPS_PROXY" || meant == "ALL_PROXY":
 			if name == meant || vars[meant] == "" {
-				list = append(list, Warning{Name: name, Text: "it is ignored: the node connects to targets and webhook receivers directly"})
+				list = append(list, Warning{Name: name, Text: "it is ignored: the node uses only HTTPS_PROXY and HTTP_PROXY, and only with AQUIFER_EGRESS_PROXY=true"})
 			}
 		case meant != name && vars[meant] == "" && isKnown(meant, settings) && !strings.HasPrefix(name, "AQUIFER_"): // those are reported as unknown
 			list = append(list, Warning{Name: name, Text: fmt.Sprintf("%q is ignored; write the name exactly as %s", name, meant)})

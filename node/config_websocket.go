@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"net/url"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -80,11 +79,7 @@ func (c *Config) webSocketProblems() (list []Problem) {
 			list = append(list, Problem{Name: name, Rule: "on a host of AQUIFER_ALLOWED_URL_DOMAINS", Value: shownURL(ws.DefaultUpstream)})
 		}
 	}
-	for _, origin := range ws.AllowedOrigins {
-		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || origin != u.Scheme+"://"+u.Host) {
-			list = append(list, Problem{Name: "AQUIFER_WS_ALLOWED_ORIGINS", Rule: "* or a list of scheme://host[:port] without a path", Value: origin})
-		}
-	}
+	list = append(list, originProblems("AQUIFER_WS_ALLOWED_ORIGINS", ws.AllowedOrigins)...)
 	if !c.transcriptsInValkey() {
 		return list
 	}

@@ -10,6 +10,7 @@ package node
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -54,6 +55,9 @@ type Deps struct {
 	OpenStore func(ctx context.Context, options StoreOptions) (store.Store, error)
 	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/adapters.md.
 	Adapters []adapter.Adapter
+	// OnJobEvent is called for each step of a job on this node. The node calls it concurrently, on the goroutines that do the
+	// work, so it must not block. It may be nil.
+	OnJobEvent func(JobEvent)
 	// Registry receives the node's metrics, and GET /metrics serves its contents.
 	Registry *prometheus.Registry
 	// Logger receives the node's log.
@@ -108,6 +112,7 @@ type Node struct {
 	routes   []route.Route // every route of the API port; set before ready is closed
 
 	viaRequests via.Requests
+	certificate atomic.Pointer[tls.Certificate] // nil without TLS
 }
 
 // New returns a node that is not running yet. If cfg is invalid, the error is a *ConfigError that lists every problem.
@@ -138,9 +143,20 @@ func (n *Node) Addr() net.Addr {
 	}
 }
 
-// Reload reads the YAML file again and applies it to the running node. Overrides and the limits learned from targets are
-// kept. If the file is invalid, nothing changes and the error is a *ConfigError that lists every problem.
+// Reload reads the YAML file and the TLS certificate again and applies them to the running node. Overrides and the limits
+// learned from targets are kept. An invalid file changes nothing, and is reported as a *ConfigError that lists every problem.
 func (n *Node) Reload() error {
+	switch {
+	case !n.cfg.TLS.enabled():
+		return n.reloadTargets()
+	case n.cfg.ConfigPath == "":
+		return n.loadCertificate()
+	default:
+		return errors.Join(n.loadCertificate(), n.reloadTargets())
+	}
+}
+
+func (n *Node) reloadTargets() error {
 	if n.cfg.ConfigPath == "" {
 		return errNoFile
 	}

@@ -35,6 +35,9 @@ func (n *Node) Run(ctx context.Context) error {
 		n.addr = l.api.Addr()
 		address = n.addr.String()
 	}
+	n.warnIfExposed()
+	limits := p.gate.View()
+	n.deps.Logger.Info("resource limits", "memory_limit_mb", limits.MemoryLimitMB, "db_max_bytes", limits.DBMaxBytes, "max_body_bytes", limits.MaxBodyBytes)
 	n.cfg.logRoutes(n.deps.Logger)
 	n.deps.Logger.Info("serving", append([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs()...)...)
 
@@ -66,6 +69,7 @@ func (n *Node) prepare(ctx context.Context, port string) (*parts, error) {
 	}
 	found, err := recovery.Run(ctx, recovery.Config{
 		Store: p.store, Jobs: p.jobs, Webhooks: p.webhooks, FailedTTL: n.cfg.FailedTTL(), Tracer: p.completion.Tracer,
+		Finished: p.completion.Finished,
 	})
 	if err != nil {
 		return nil, errors.Join(err, n.close(p))
@@ -89,9 +93,13 @@ type listeners struct {
 // store untouched. A client that connects early waits until the node serves.
 func (n *Node) listen(ctx context.Context) (l listeners, err error) {
 	if !n.deps.NoListener {
+		if err := n.loadCertificate(); err != nil {
+			return l, err
+		}
 		if l.api, err = n.deps.Listen(ctx, "tcp", n.cfg.Listen); err != nil {
 			return l, fmt.Errorf("AQUIFER_LISTEN or PORT is %s: %w", n.cfg.Listen, err)
 		}
+		l.api = n.secure(l.api)
 	}
 	if err := n.checkGossipPort(); err != nil {
 		return l, errors.Join(err, l.close())

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/inbound"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/console"
 	"github.com/aquifer-fleet/aquifer/node/internal/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/openapi"
@@ -49,7 +50,7 @@ func (n *Node) addServer(p *parts) error {
 	guard := auth.New(auth.Config{
 		APITokens: n.cfg.Auth.APITokens, AdminTokens: n.cfg.Auth.AdminTokens, FromPeer: membership.FromPeer, Registerer: n.deps.Registry,
 	})
-	handler := route.NewMux(guard.Protect(n.routes))
+	handler := route.NewMux(n.cfg.crossSiteGuard().Protect(guard.Protect(n.routes)))
 	for _, f := range slices.Backward(p.features) {
 		if f.wrap != nil {
 			handler = f.wrap(handler)
@@ -103,6 +104,9 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	}
 	if meter != nil {
 		c.Inserted = meter.Inserted
+	}
+	if o := n.observer(); o != nil {
+		c.Queued = o.queued
 	}
 	return intake.New(c)
 }
@@ -168,4 +172,17 @@ func newDebugServer() *http.Server {
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	return &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+}
+
+// addConsole registers the web console, and GET /stats, which feeds the console's charts.
+func (p *parts) addConsole(in *intake.Intake) {
+	startedAt := time.Now().UnixMilli()
+	stats := func() api.Stats {
+		jobs := p.jobs.Stats()
+		return api.Stats{
+			StartedAt: startedAt, Accepted: in.Accepted(), Released: p.jobs.Released(),
+			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
+		}
+	}
+	p.register(feature{name: "console", routes: []route.Route{console.Route()}, configure: func(c *api.Config) { c.Stats = stats }})
 }

@@ -91,13 +91,15 @@ var mayImport = map[string]string{
 	"node": "node/internal/via node/fault node/pace node/job node/egress node/admit node/inbound node/store node/store/pebblestore node/store/sqlitestore node/dispatch node/queue " +
 		"node/events node/intake node/worker node/proxy node/agenda node/webhook node/api node/client node/drain node/handoff node/results " +
 		"node/internal/admission node/internal/cancellation node/internal/idempotency node/internal/jobmetrics node/internal/membership node/internal/pool node/internal/outbound node/internal/recovery " +
-		"node/internal/auth node/internal/console node/internal/keylookup node/internal/lending node/internal/load node/internal/runner node/internal/spelling node/internal/targets " +
+		"node/internal/auth node/internal/console node/internal/crosssite node/internal/keylookup node/internal/lending node/internal/load node/internal/runner node/internal/spelling node/internal/targets " +
 		"node/adapter node/internal/adapterhost node/internal/openapi " +
 		"node/internal/schema node/internal/signing node/internal/tracing node/l8 " +
 		"registry cluster cluster/gossip cluster/valkey cluster/valkey/link redirect redirect/fly " +
 		"websocket websocket/transcript websocket/transcript/pebblelog websocket/transcript/valkeylog",
 	// The web console.
 	"node/internal/console": "",
+	// The check of browser requests.
+	"node/internal/crosssite": "cluster internal/sdkerror websocket/protocol",
 	// The pilot.
 	"cmd/aquifer/internal/pilot":        "cmd/aquifer/internal/inferencesim node",
 	"cmd/aquifer/internal/inferencesim": "",

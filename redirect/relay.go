@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -88,6 +89,8 @@ func copyHeader(to, from http.Header) {
 		switch name {
 		case "Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 			cluster.OwnerHeader, "X-Aqueduct-Node-State", "X-Aquifer-Node-State":
+		case "Content-Security-Policy": // an older node passes on a target's policy without the sandbox
+			to[name] = slices.Compact(slices.Concat(to[name], values))
 		default:
 			to[name] = values
 		}

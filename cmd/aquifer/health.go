@@ -2,8 +2,15 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"net/http"
+	"net/url"
 	"time"
+
+	"github.com/caarlos0/env/v11"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // healthTimeout limits a health check. A slower node counts as unhealthy.
@@ -20,6 +27,9 @@ func (c *healthCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
+	if own := ownTLSClient(c.Target.Server, p.environ); own != nil {
+		node = own
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
 	status := "ready"
@@ -35,6 +45,22 @@ func (c *healthCommand) Run(p *process) error {
 	}
 	_, err = fmt.Fprintln(p.stdout, printable(status))
 	return err
+}
+
+// ownTLSClient returns a client for a check that runs beside a node with a certificate, as in its container. Otherwise it returns nil.
+// The certificate is rarely valid for localhost, so the client does not verify it, and sends no token.
+func ownTLSClient(server string, environ []string) *client.Client {
+	u, err := url.Parse(server)
+	if err != nil || u.Hostname() != "localhost" || env.ToMap(environ)["AQUIFER_TLS_CERT_FILE"] == "" {
+		return nil
+	}
+	unverified := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	c, err := client.New("https://"+u.Host, &http.Transport{TLSClientConfig: unverified})
+	if err != nil {
+		return nil
+	}
+	c.Token = ""
+	return c
 }
 
 func (*healthCommand) examples() string {

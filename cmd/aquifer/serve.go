@@ -62,10 +62,10 @@ func (c serveCommand) Run(p *process) error {
 	return n.Run(ctx)
 }
 
-// reload makes the node read its YAML file again.
+// reload makes the node read its YAML file and its certificate again.
 func reload(n *node.Node, logger *slog.Logger) {
 	if err := n.Reload(); err != nil {
-		logger.Error("reload failed; keeping the current target limits", "error", err)
+		logger.Error("reload failed; keeping the previous contents of each invalid file", "error", err)
 		return
 	}
 	logger.Info("reloaded target limits")

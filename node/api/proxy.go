@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -77,6 +78,7 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 	defer live.Close()
 	s, err := h.Jobs.Get(r.Context(), got.ID)
 	body := receiptOf(got)
+	setWarnings(w.Header(), slices.Concat(body.Warnings, warnings(w.Header())))
 	switch {
 	case err != nil && asFault(err).Kind == fault.NotFound: // the job is on another node
 		return writeJSON(w, http.StatusOK, body)

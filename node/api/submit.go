@@ -26,9 +26,16 @@ type receipt struct {
 	Warnings []string    `json:"warnings,omitempty"`
 }
 
+const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; redrive it or use a new key"
+
 func receiptOf(got intake.Receipt) receipt {
+	var warnings []string
+	if got.Cancelled {
+		warnings = []string{cancelledKeyWarning}
+	}
 	return receipt{
 		JobID: got.ID.String(), Status: got.Status, Duplicate: got.Duplicate, PayloadMismatch: got.PayloadMismatch, ResultKey: got.ResultKey,
+		Warnings: warnings,
 	}
 }
 
@@ -150,7 +157,8 @@ func isolate(header http.Header) bool {
 func (h *handler) accepted(w http.ResponseWriter, r *http.Request, got intake.Receipt) int {
 	body := receiptOf(got)
 	header := w.Header()
-	body.Warnings = warnings(header)
+	body.Warnings = append(body.Warnings, warnings(header)...)
+	setWarnings(header, body.Warnings)
 	setDurability(header, got.Durability)
 	if got.Duplicate {
 		h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "duplicate idempotency key", slog.String("job_id", body.JobID))

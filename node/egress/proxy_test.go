@@ -51,7 +51,9 @@ func TestRequestsGoThroughTheProxy(t *testing.T) {
 			through := func(password string) *Client {
 				return client(t, Config{
 					Public: true, TLS: &tls.Config{RootCAs: target.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs},
-					Proxy: func(*url.URL) *url.URL { return &url.URL{Scheme: "http", Host: proxy, User: url.UserPassword("ada", password)} },
+					Proxy: func(*url.URL) *url.URL {
+						return &url.URL{Scheme: "http", Host: proxy, User: url.UserPassword("ada", password)}
+					},
 					Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 						if address != proxy {
 							t.Errorf("connected directly to %s", address)

@@ -107,6 +107,8 @@ type Config struct {
 	Draining func() bool
 	// Inserted is called with the duration of each successful insert. It may be nil.
 	Inserted func(took time.Duration)
+	// Queued is called for each new job once it is stored, and before it can start. It may be nil and must not block.
+	Queued func(j *job.Job)
 	// Wake is called with each new job's deadline, so that the scheduler wakes in time.
 	Wake func(at time.Time)
 	IDs  job.IDs
@@ -157,6 +159,8 @@ type Receipt struct {
 	Duplicate bool
 	// PayloadMismatch reports that the existing job has a different payload.
 	PayloadMismatch bool
+	// Cancelled reports that the existing job was cancelled.
+	Cancelled bool
 	// ResultKey is the key of the existing job's result in the shared idempotency store, or empty if there is none.
 	ResultKey string
 	// Durability is the durability with which a new job was stored.
@@ -297,6 +301,9 @@ func (in *Intake) insert(ctx context.Context, held *job.Snapshot, d store.Durabi
 		})
 	if stored = unsure == nil && done.Holder == nil; stored {
 		in.accepted.Add(1)
+		if in.Queued != nil {
+			in.Queued(j)
+		}
 	}
 	return done, stored, err
 }
@@ -354,7 +361,7 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 			Kind: fault.Unavailable, Detail: "the job with this idempotent_key has a direct attempt in progress", RetryAfter: time.Second,
 		}
 	}
-	return Receipt{ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch}, nil
+	return Receipt{ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch, Cancelled: s.State.Cancelled()}, nil
 }
 
 // storeFault converts a store error to a fault for the client.
