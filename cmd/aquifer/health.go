@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/caarlos0/env/v11"
@@ -50,7 +51,7 @@ func (c *healthCommand) Run(p *process) error {
 // ownTLSClient returns a client for a check that runs beside a node with a certificate, as in its container. Otherwise it returns nil.
 // The certificate is rarely valid for localhost, so the client does not verify it, and sends no token.
 func ownTLSClient(server string, environ []string) *client.Client {
-	u, err := url.Parse(server)
+	u, err := url.Parse("//" + strings.TrimPrefix(strings.TrimPrefix(server, "http://"), "https://"))
 	if err != nil || u.Hostname() != "localhost" || env.ToMap(environ)["AQUIFER_TLS_CERT_FILE"] == "" {
 		return nil
 	}
