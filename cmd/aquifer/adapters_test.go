@@ -123,7 +123,7 @@ func TestMCPOverHTTP(t *testing.T) {
 		edit func(*http.Request)
 		want int
 	}{
-		"foreign host":   {func(r *http.Request) { r.Host = "evil.test" }, http.StatusForbidden},
+		"foreign host":   {func(r *http.Request) { r.Host, r.Header["Origin"] = "evil.test", []string{"http://evil.test"} }, http.StatusForbidden},
 		"foreign origin": {func(r *http.Request) { r.Header.Set("Origin", "http://evil.test") }, http.StatusForbidden},
 		"plain text":     {func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }, http.StatusUnsupportedMediaType},
 	} {

@@ -50,8 +50,7 @@ func (*agent) Name() string { return "a2a" }
 
 // Attach implements adapter.Adapter.
 func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
-	public, err := url.Parse(a.config.PublicURL)
-	if err != nil {
+	if _, err := url.Parse(a.config.PublicURL); err != nil {
 		return nil, fmt.Errorf("public URL: %w", err)
 	}
 	a.host = host
@@ -59,7 +58,7 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 	a.notifier = newNotifier(a.stopping, host)
 	transport := a2asrv.NewJSONRPCHandler(a, a2asrv.WithTransportKeepAlive(keepAliveInterval))
 	discard := slog.New(slog.DiscardHandler) // the SDK's transport logs an error for every client that disconnects
-	endpoint := agentrpc.Endpoint{Host: host, PublicHost: public.Hostname(), Serve: func(w http.ResponseWriter, r *http.Request, body []byte) {
+	endpoint := agentrpc.Endpoint{Host: host, Serve: func(w http.ResponseWriter, r *http.Request, body []byte) {
 		ctx := context.WithValue(sdklog.AttachLogger(r.Context(), discard), bodyKey{}, body)
 		serveCall(transport, w, r.WithContext(ctx), body)
 	}}

@@ -31,7 +31,7 @@ func (a *httpAdapter) Attach(host adapter.Host) ([]adapter.Route, error) {
 	a.server = newServer(host.Client)
 	transport := sdk.NewStreamableHTTPHandler(func(*http.Request) *sdk.Server { return a.server.sdk }, &sdk.StreamableHTTPOptions{
 		Stateless:                  true,
-		DisableLocalhostProtection: true, // agentrpc.Endpoint checks the Host
+		DisableLocalhostProtection: true, // the node checks the Host on every route
 		MaxRequestBodyBytes:        -1,   // and the size
 	})
 	endpoint := agentrpc.Endpoint{Host: host, Serve: func(w http.ResponseWriter, r *http.Request, _ []byte) {

@@ -6,12 +6,8 @@ import (
 	"fmt"
 	"io"
 	"mime"
-	"net"
 	"net/http"
-	"net/netip"
-	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -29,13 +25,8 @@ const (
 )
 
 // Endpoint is an http.Handler that checks a JSON-RPC request and reads its body before it calls Serve.
-//
-// Endpoint keeps web pages from calling a node on the user's machine. A page cannot hide its Origin, and a page that has
-// pointed its own DNS name at the loopback address (DNS rebinding) sends that name as the Host.
 type Endpoint struct {
 	Host adapter.Host
-	// PublicHost is a host name that is accepted on a loopback connection in addition to the loopback names.
-	PublicHost string
 	// Serve handles a request that has passed the checks. r.Body yields body, and w implements http.Flusher.
 	Serve func(w http.ResponseWriter, r *http.Request, body []byte)
 }
@@ -44,8 +35,8 @@ type Endpoint struct {
 func (e Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(ioTimeout)) // an in-process request has no deadlines and needs none
-	if status, message := e.check(r); status != 0 {
-		reject(w, status, Problem{Message: message})
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
+		reject(w, http.StatusUnsupportedMediaType, Problem{Message: fmt.Sprintf("Content-Type must be application/json, got %q", r.Header.Get("Content-Type"))})
 		return
 	}
 	if e.Host.MaxBodyBytes > 0 {
@@ -64,39 +55,6 @@ func (e Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = rc.SetReadDeadline(time.Time{})
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	e.Serve(streamWriter{w, rc}, r, body)
-}
-
-// check returns the status and the message with which to reject r, or status 0.
-func (e Endpoint) check(r *http.Request) (status int, message string) {
-	var origins http.CrossOriginProtection
-	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	switch {
-	case !e.allowsHost(r):
-		return http.StatusForbidden, fmt.Sprintf("Host must be localhost or a loopback address on a loopback connection, got %q", r.Host)
-	case origins.Check(r) != nil:
-		return http.StatusForbidden, fmt.Sprintf("Origin must be the node's own origin, got %q", r.Header.Get("Origin"))
-	case mediaType != "application/json":
-		return http.StatusUnsupportedMediaType, fmt.Sprintf("Content-Type must be application/json, got %q", r.Header.Get("Content-Type"))
-	}
-	return 0, ""
-}
-
-// allowsHost reports whether the Host of r is plausible. A token already defeats DNS rebinding, so a node with tokens accepts
-// every Host, as a reverse proxy on the same machine requires.
-func (e Endpoint) allowsHost(r *http.Request) bool {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if e.Host.TokenRequired || !ok || !isLoopback(hostname(local.String())) {
-		return true
-	}
-	name := hostname(r.Host)
-	return isLoopback(name) || name != "" && strings.EqualFold(name, e.PublicHost)
-}
-
-func hostname(hostport string) string { return (&url.URL{Host: hostport}).Hostname() }
-
-func isLoopback(host string) bool {
-	addr, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && addr.IsLoopback()
 }
 
 // rejectBody responds to a request whose body has not been read or not been admitted.
