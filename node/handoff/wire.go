@@ -70,9 +70,9 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	pooled := slices.ContainsFunc(work, func(h store.Handed) bool { return h.Job != nil && h.Job.Request.PoolID != "" })
 	work = slices.Clone(work)
 	for i, h := range work {
-		if h.Job != nil && h.Job.Request.Resource != "" { // v0.2.0 would reject the field
+		if h.Job != nil && h.Job.Request.Call != nil { // v0.2.0 would reject the field
 			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Resource = ""
+			work[i].Job.Request.Call = nil
 		}
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work, HasPoolJobs: pooled})

@@ -35,17 +35,23 @@ type Request struct {
 	Relayed bool `cbor:"20,keyasint,omitempty"`
 	// Attached is set for a relayed request without an idempotency key. The job is cancelled when the client's connection ends.
 	Attached bool `cbor:"21,keyasint,omitempty"`
-	// Resource is the model that a request to a route names, or else the kind of its path. A target may limit each
-	// resource separately, so each has its own queue. A job that is handed off loses the field and joins its tenant's main queue.
-	Resource string `cbor:"27,keyasint,omitempty"`
-	// Tokens is set if the body was inspected when the request arrived. It is not stored.
-	Tokens *Tokens `cbor:"-"`
+	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
+	// tenant's main queue.
+	Call *Call `cbor:"27,keyasint,omitempty"`
 }
 
-// Tokens is what a request to a language model is expected to use.
-type Tokens struct {
-	Input     float64 // the estimated size of the prompt; 0 if the request does not use the token limit
-	MaxOutput float64 // 0 if the request sets no limit
+// Call is what a node has found out about a request to a named route.
+type Call struct {
+	// Resource is the model that the request names, or else the kind of its path. A target may limit each resource separately.
+	Resource string `cbor:"1,keyasint"`
+	// Class selects one of the tenant's queues for the resource. 0 is the tenant's main queue.
+	Class uint8 `cbor:"2,keyasint,omitempty"`
+	// InputTokens is the estimated size of the prompt, or 0 if the request does not use the token limit. MaxOutputTokens is 0 if
+	// the request sets no limit.
+	InputTokens     float64 `cbor:"3,keyasint,omitzero"`
+	MaxOutputTokens float64 `cbor:"4,keyasint,omitzero"`
+	// StartBy is when the client stops waiting for an attempt to start, in Unix ms, or 0 if no client waits.
+	StartBy int64 `cbor:"5,keyasint,omitempty"`
 }
 
 // UnsetTimeout is the TimeoutMS of a request that leaves the limit to the target's configuration.

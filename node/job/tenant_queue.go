@@ -14,17 +14,16 @@ type Tenant [16]byte
 // Api-Key, in that order, and then X-Goog-Api-Key for the request of a named route. Header names are not case-sensitive.
 func TenantOf(r *Request) Tenant { return tenant(r.UserID, r.apiKey()) }
 
-// queue returns the tenant whose queue the request joins. A waiting client is not queued behind the calls for another resource,
-// nor behind jobs for which no client waits.
+// queue returns the tenant whose queue the request joins.
 func (r *Request) queue() Tenant {
-	if r.Resource == "" {
+	if r.Call == nil || r.Call.Class == 0 {
 		return TenantOf(r)
 	}
-	return tenant(r.UserID, r.apiKey(), r.Resource, strconv.FormatBool(r.Relayed))
+	return tenant(r.UserID, r.apiKey(), r.Call.Resource, strconv.Itoa(int(r.Call.Class)))
 }
 
-// LimitKey identifies the requests that share a target's rate limits: those with the same API key and Resource.
-func (r *Request) LimitKey() Tenant { return tenant(r.Resource, r.apiKey()) }
+// LimitKey identifies the requests that share a target's rate limits: those with the same API key for the same resource.
+func (r *Request) LimitKey(resource string) Tenant { return tenant(resource, r.apiKey()) }
 
 func (r *Request) apiKey() string {
 	var key string

@@ -1,8 +1,11 @@
 package nodetest_test
 
 import (
+	"bytes"
 	"net/http"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,9 +16,20 @@ import (
 
 var learnsLimits = metered(pace.Metering{LearnLimits: true})
 
-// exhaustFirst makes the first response report a limit that is used up for 100 s.
+// exhaustFirst makes the first request use up the limit of its body and Google API key for 100 s.
 func (s *stage) exhaustFirst() {
-	s.target.Reply(nodetest.Text("ok").With("RateLimit", "limit=100, remaining=0, reset=100"), nodetest.Text("ok"))
+	var first atomic.Pointer[nodetest.Request]
+	s.target.Answer(func(r nodetest.Request) nodetest.Reply {
+		if first.CompareAndSwap(nil, &r) {
+			return nodetest.Text("ok").With("RateLimit", "limit=100, remaining=0, reset=100")
+		}
+		f := first.Load()
+		left := 100 - int(r.At.Sub(f.At).Seconds())
+		if left > 0 && bytes.Equal(r.Body, f.Body) && r.Header.Get("X-Goog-Api-Key") == f.Header.Get("X-Goog-Api-Key") {
+			return nodetest.Status(429).With("Retry-After", strconv.Itoa(left)).Body("used up")
+		}
+		return nodetest.Text("ok")
+	})
 }
 
 func (s *stage) askModel(model string, headers ...string) *viaCall {
@@ -27,7 +41,7 @@ func TestRejectedModelDoesNotDelayTheFallbackModel(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.exhaustFirst()
 		s.askModel("large").want(t, 200, "")
-		s.askModel("large").want(t, 429, "max_wait")
+		s.askModel("large").want(t, 429, "used up")
 		if c := s.askModel("small").want(t, 200, ""); c.took > time.Second {
 			t.Errorf("the other model took %v", c.took)
 		}
@@ -60,7 +74,7 @@ func TestExhaustedModelDoesNotEvictRequestsForOtherModels(t *testing.T) {
 		s.exhaustFirst()
 		s.askModel("large").want(t, 200, "")
 		waiting := []*viaCall{s.askModel("small"), s.askModel("small"), s.askModel("small")}
-		s.askModel("large").want(t, 429, "max_wait")
+		s.askModel("large").want(t, 429, "used up")
 		for _, c := range waiting {
 			c.want(t, 200, "")
 		}
@@ -77,7 +91,7 @@ func TestViaTellsGoogleAPIKeysApart(t *testing.T) {
 		ask("spent", "1").want(t, 200, "")
 		ask("fresh", "1").want(t, 422, "")
 		ask("fresh", "2").want(t, 200, "")
-		ask("spent", "3").want(t, 429, "max_wait")
+		ask("spent", "3").want(t, 429, "used up")
 	}, route(time.Minute), learnsLimits)
 }
 

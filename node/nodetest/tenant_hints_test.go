@@ -3,6 +3,7 @@ package nodetest_test
 import (
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -88,6 +89,18 @@ func TestTenantsHintAppliesToItsDirectAttempts(t *testing.T) {
 			t.Errorf("the requests took %v, %v for another user, and %v", first, other, second)
 		}
 	}, takes(100, 10), tenantHints)
+}
+
+func TestTenantsHintCoversAllItsModelsOnARoute(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Reply(nodetest.Status(200).With("X-Aqueduct-Rps", "2").With("X-Aqueduct-Account-Queue", "enabled"))
+		s.askModel("a").want(t, 200, "")
+		calls := slices.Concat(s.burst(15, "a"), s.burst(15, "b"), s.burst(15, "c"))
+		if got := s.rateOf(10 * time.Second)["v1/chat"]; math.Round(got) != 2 {
+			t.Errorf("got %v requests a second, want 2", got)
+		}
+		wantAll(t, calls, 200, "", time.Minute)
+	}, defaultRoute)
 }
 
 func TestSlowStartAppliesToEachNewTenant(t *testing.T) {

@@ -36,7 +36,7 @@ func TestViaPassesOnALastingRejectionInAnUnknownDialect(t *testing.T) {
 		"plain text":               {nodetest.Status(429).Body("Your trial has ended"), true},
 		"monthly limit":            {nodetest.Status(429).Body(`{"message":"Monthly rate limit exceeded"}`), true},
 		"no body":                  {nodetest.Status(429), false},
-		"overloaded":               {nodetest.Status(529).Body(`{"error":{"message":"Overloaded"}}`), false},
+		"overloaded":               {nodetest.Status(529).Body(`{"error":{"message":"Overloaded"}}`), true},
 	} {
 		for _, calls := range []int{1, 40} {
 			t.Run(name, func(t *testing.T) {
@@ -58,12 +58,21 @@ func TestViaPassesOnALastingRejectionInAnUnknownDialect(t *testing.T) {
 						t.Errorf("%d calls: the last error came after %v", calls, took)
 					}
 					s.target.Reply(nodetest.Text("done"))
-					time.Sleep(5 * time.Second)
 					wantAll(t, s.burst(calls, "m"), 200, "done", 10*time.Millisecond)
 				}, defaultRoute)
 			})
 		}
 	}
+}
+
+func TestViaReportsATargetThatIsDownWithinSeconds(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Stop()
+		wantAll(t, s.burst(30, "m"), 502, "connect_refused", 9*time.Second)
+		wantAll(t, s.burst(30, "m"), 502, "connect_refused", 10*time.Millisecond) // an SDK's retries
+		s.target.Start()
+		wantAll(t, s.burst(30, "m"), 200, "", 10*time.Millisecond)
+	}, defaultRoute)
 }
 
 func TestViaOutlastsAWindowThatStatesNoWait(t *testing.T) {

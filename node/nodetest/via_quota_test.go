@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -88,7 +89,7 @@ func TestViaSpendsTheLastOfAQuotaAtOnce(t *testing.T) {
 		for _, n := range []int{40, 60} {
 			wantAll(t, s.getAll(n, "/repos/a/b"), 200, "done", 110*time.Millisecond)
 		}
-		wantAll(t, s.getAll(3, "/repos/a/b"), 429, "max_wait", 10*time.Millisecond)
+		wantAll(t, s.getAll(3, "/repos/a/b"), 403, "API rate limit exceeded", 10*time.Millisecond)
 	}, defaultRoute)
 }
 
@@ -127,34 +128,88 @@ func TestViaRejectsAtOnceWhatALearnedLimitCannotServeInTime(t *testing.T) {
 	}
 }
 
-func TestViaLongWaitAppliesOnlyToItsKeyAndModel(t *testing.T) {
-	for name, limits := range map[string]func(*node.Config){"learned limits": defaultRoute, "plain limits": takes(100, 10)} {
+// rejectWhile makes the target reject the requests that match, with the rest of a wait that starts now.
+func (s *stage) rejectWhile(wait time.Duration, matches func(nodetest.Request) bool) {
+	until := time.Now().Add(wait)
+	s.target.Answer(func(r nodetest.Request) nodetest.Reply {
+		if left := time.Until(until); left > 0 && matches(r) {
+			return nodetest.Status(429).With("Retry-After", fmt.Sprint(math.Ceil(left.Seconds()))).Body("used up")
+		}
+		return nodetest.Text("done")
+	})
+}
+
+func TestViaWaitAppliesOnlyToItsKeyAndModel(t *testing.T) {
+	for name, limits := range map[string]func(*node.Config){"learned limits": defaultRoute, "plain limits": takes(1000, 10)} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(t *testing.T, s *stage) {
-				s.target.Reply(nodetest.Status(429).With("Retry-After", "1800").Body("large is used up"), nodetest.Text("done"))
-				s.askModel("large").want(t, 429, "large is used up")
-				wantAll(t, s.burst(3, "large"), 429, "large is used up", 10*time.Millisecond)
+				s.rejectWhile(100*time.Second, func(r nodetest.Request) bool { return r.Header.Get("Blocked") != "" })
+				blocked := s.burst(100, "large", "Blocked", "1") // more than a tenant queue keeps in memory
 				wantAll(t, []*viaCall{
-					s.askModel("small"), s.askModel("large", "X-Api-Key", "other"), s.askModel("large", "Private-Token", "other"),
-					s.askModel("large", "OpenAI-Project", "other"),
-					s.startViaRequest(http.MethodPost, "/via/api/chat?key=other", `{"model":"large"}`),
+					s.askModel("small"), s.askModel("large", "X-Api-Key", "other"), s.askModel("large", "Xi-Api-Key", "other"),
+					s.askModel("large", "Cookie", "other"), s.askModel("large", "OpenAI-Project", "other"),
+					s.startViaRequest(http.MethodPost, "/via/api/chat?access_token=other", `{"model":"large"}`),
 					s.startViaRequest(http.MethodPost, "/via/api/models/flash:generateContent", `{}`),
-				}, 200, "done", 100*time.Millisecond)
+				}, 200, "done", 10*time.Millisecond)
+				time.Sleep(90 * time.Second)
+				if got := len(s.target.Requests()) - 7; got > 3 {
+					t.Errorf("the target rejected %d calls", got)
+				}
+				wantAll(t, blocked, 200, "done", 102*time.Second)
 			}, route(0), limits)
 		})
 	}
 }
 
-func TestViaCallsThatWaitForOneModelBlockNoOtherCall(t *testing.T) {
+func TestViaLetsTheTargetRejectWhatCannotWait(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		s.target.Reply(nodetest.Status(429).With("Retry-After", "100"), nodetest.Text("done"))
-		large := s.burst(100, "large") // more than a tenant queue keeps in memory
+		s.rejectWhile(30*time.Minute, func(r nodetest.Request) bool { return strings.Contains(string(r.Body), "large") })
+		wantAll(t, s.burst(10, "large"), 429, "used up", 10*time.Millisecond)
 		wantAll(t, s.burst(3, "small"), 200, "done", 10*time.Millisecond)
-		otherUser := s.askModel("large", "X-Aqueduct-User-ID", "other")
-		time.Sleep(90 * time.Second)
-		s.wantTargetRequests(4)
-		wantAll(t, append(large, otherUser), 200, "done", 130*time.Second)
+		s.target.Reply(nodetest.Text("done")) // the account was upgraded
+		wantAll(t, s.burst(10, "large"), 200, "done", 100*time.Millisecond)
 	}, defaultRoute)
+}
+
+func TestViaSmallCallsPassLargeOnesThatDoNotFit(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.rejectWhile(40*time.Second, func(r nodetest.Request) bool { return len(r.Body) > 1000 })
+		var large []*viaCall
+		for range 5 {
+			large = append(large, s.startViaRequest(http.MethodPost, "/via/api/chat", `{"model":"m","input":"`+strings.Repeat("word ", 20_000)+`"}`))
+		}
+		wantAll(t, s.burst(10, "m"), 200, "done", 10*time.Millisecond)
+		wantAll(t, large, 200, "done", 41*time.Second)
+	}, defaultRoute)
+}
+
+func TestViaSporadicRejectionsDelayOnlyTheirOwnCalls(t *testing.T) {
+	for name, tt := range map[string]struct {
+		reply nodetest.Reply
+		share int64 // of ten calls
+	}{
+		"529":             {nodetest.Status(529), 5},
+		"429 with a wait": {nodetest.Status(429).With("Retry-After", "5"), 2},
+	} {
+		play(t, func(t *testing.T, s *stage) {
+			var n atomic.Int64
+			s.target.Answer(func(nodetest.Request) nodetest.Reply {
+				if n := n.Add(1); n <= 100 && n%10 < tt.share {
+					return tt.reply
+				}
+				return nodetest.Text("done").Late(time.Second)
+			})
+			var undelayed int64
+			for _, c := range s.burst(100, "m") {
+				if c.want(t, 200, "done").took < 1010*time.Millisecond {
+					undelayed++
+				}
+			}
+			if undelayed != 100-10*tt.share {
+				t.Errorf("%s: %d calls were not delayed", name, undelayed)
+			}
+		}, defaultRoute)
+	}
 }
 
 func TestViaCallOvertakesItsTenantsQueuedJobs(t *testing.T) {

@@ -123,7 +123,6 @@ func TestViaRetriesOnlyWhatWasNotExecuted(t *testing.T) {
 func TestViaRetriesWhileTheTargetIsDown(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.target.Stop()
-		s.startVia().want(t, 502, `"code":"connect_refused"`)
 		c := s.startVia()
 		time.Sleep(time.Second)
 		s.target.Start()
@@ -154,13 +153,13 @@ func TestViaRejectsAtOnceWhenTheQueueIsTooLong(t *testing.T) {
 func TestViaRejectsWaitingRequestsWhenTheTargetStatesALongWait(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Status(429).With("Retry-After", "600").Body("slow down").Late(time.Second), nodetest.Text("done"))
-		for _, c := range []*viaCall{s.startVia(), s.startVia(), s.startVia("Idempotency-Key", "k")} {
-			if c.want(t, 429, "slow down"); c.took > 1600*time.Millisecond || c.header.Get("Retry-After") != "600" {
+		for i, c := range []*viaCall{s.startVia(), s.startVia(), s.startVia("Idempotency-Key", "k")} {
+			if c.want(t, 429, []string{"slow down", "max_wait", "max_wait"}[i]); c.took > 1600*time.Millisecond || c.header.Get("Retry-After") != "600" {
 				t.Errorf("rejected after %v with %v", c.took, c.header)
 			}
 		}
 		time.Sleep(100 * time.Second)
-		if c := s.startVia().want(t, 429, "slow down"); c.header.Get("Retry-After") != "500" {
+		if c := s.startVia().want(t, 429, "max_wait"); c.header.Get("Retry-After") != "500" {
 			t.Errorf("a later request got %v", c.header)
 		}
 		s.startVia("Authorization", "another key").want(t, 200, "done")

@@ -3,6 +3,7 @@ package pace
 import (
 	"cmp"
 	"math"
+	"net/http"
 	"slices"
 	"time"
 
@@ -41,9 +42,13 @@ type keyLimiter struct {
 // demand is what the next job of a flow asks of its key.
 type demand struct {
 	amounts
-	client bool    // Price.ClientWaits
-	jobs   float64 // how many queued jobs wait, this one included; 0 if the job must be neither spread nor ramped
+	client  bool      // Price.ClientWaits
+	startBy time.Time // Price.StartBy
+	jobs    float64   // how many queued jobs wait, this one included; 0 if the job must be neither spread nor ramped
 }
+
+// size returns the tokens that a request may use.
+func (a *amounts) size() float64 { return a[classify.ReservedTokens] }
 
 // keyTicket identifies a dispatch to its keyLimiter.
 type keyTicket struct {
@@ -69,7 +74,10 @@ func (k *keyLimiter) enforces(q *quota, d *demand, now time.Time) bool {
 
 // wait returns how long a request must wait before it is checked again; 0 means that it may start.
 func (k *keyLimiter) wait(d *demand, m *Metering, now time.Time) time.Duration {
-	wait := max(k.throttle.wait(now), k.quotaWait(d, now))
+	wait := k.statedWait(d, now)
+	if d.outwaited(wait, now) {
+		return 0
+	}
 	if d.jobs == 0 {
 		return wait
 	}
@@ -82,7 +90,21 @@ func (k *keyLimiter) wait(d *demand, m *Metering, now time.Time) time.Duration {
 	return wait
 }
 
-func (k *keyLimiter) quotaWait(d *demand, now time.Time) (wait time.Duration) {
+// outwaited reports whether a call's client would give up before the given wait is over. Such a call is sent at once. The
+// node's knowledge may be out of date, and otherwise the target's own rejection is more useful than the node's.
+func (d *demand) outwaited(wait time.Duration, now time.Time) bool {
+	return now.Before(d.startBy) && wait >= d.startBy.Sub(now)
+}
+
+// paused reports whether the throttle's pause applies to a call.
+func (k *keyLimiter) paused(d *demand, now time.Time) bool {
+	pause := k.throttle.drainTime(d.size(), 0, now)
+	return pause > 0 && !d.outwaited(k.statedWait(d, now), now)
+}
+
+// statedWait returns the wait that follows from the target's responses.
+func (k *keyLimiter) statedWait(d *demand, now time.Time) time.Duration {
+	wait := k.throttle.wait(d.size(), now)
 	for i := range k.quotas {
 		if q := &k.quotas[i]; k.enforces(q, d, now) {
 			wait = max(wait, q.wait(d.amounts[q.unit], now))
@@ -156,11 +178,12 @@ func (k *keyLimiter) learn(t *keyTicket, reports []classify.Quota, now time.Time
 func (k *keyLimiter) adapt(t *keyTicket, s *Signal, m *Metering, now time.Time) {
 	switch rate := k.rampRate(m); {
 	case s.succeeded():
-		k.throttle.succeeded(s, t.at, now)
+		k.throttle.succeeded(t, now)
 	case !s.Throttled:
 	case t.client:
-		k.throttle.limitedAt = now
-		k.throttle.rejected(*s, k.quotaWait(&t.demand, now) > 0, t.at, now)
+		if s.RetryAfter.OK || s.Status < http.StatusInternalServerError { // a bare 529 is the load of all the target's customers
+			k.throttle.rejected(t, s.RetryAfter, now)
+		}
 	case rate > 0 && !t.at.Before(k.cutAt): // attempts that were in flight together halve the rate once
 		k.starts.advance(rate, now)
 		k.rate, k.cutAt = max(rate/2, MinRPS), now
@@ -192,7 +215,10 @@ func (k *keyLimiter) countsTokens() bool {
 // drainTime estimates the time until a request starts that has the given number of requests like it ahead of it. For a waiting
 // client it is the least time, because the node rejects a call whose wait is too long.
 func (k *keyLimiter) drainTime(d *demand, ahead float64, m *Metering, now time.Time) time.Duration {
-	drain := k.throttle.drainTime(ahead, now)
+	if d.outwaited(k.statedWait(d, now), now) {
+		return 0
+	}
+	drain := k.throttle.drainTime(d.size(), ahead, now)
 	if rate := k.rampRate(m); rate > 0 && !d.client {
 		ramp := seconds(math.Log1p(ahead*k.step()/rate) / k.step()) // the sum of the shrinking intervals
 		drain = max(drain, saturatingAdd(ramp, k.starts.wait(rate, now)))

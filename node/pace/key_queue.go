@@ -30,12 +30,18 @@ func (k *apiKey[T]) demand(p *Price, jobs float64) demand {
 	if p.ClientWaits || k.clients > 0 {
 		jobs = 0
 	}
-	return demand{amounts: k.history.amounts(p), client: p.ClientWaits, jobs: jobs}
+	return demand{amounts: k.history.amounts(p), client: p.ClientWaits, startBy: p.StartBy, jobs: jobs}
 }
 
-// admits reports whether a job may start although its flow is not the key's head. A waiting client overtakes queued jobs.
-func (k *apiKey[T]) admits(p *Price) bool {
-	return k.head == nil || p.ClientWaits && !k.head.meter.client && k.clients == 0
+// admits reports whether a job that its key's limits allow may start although its flow is not the key's head. A waiting client
+// overtakes queued jobs and its own tenant's calls, and cannot wait for a head that is paused for longer.
+func (k *apiKey[T]) admits(p *Price, now time.Time) bool {
+	if k.head == nil || !p.ClientWaits {
+		return k.head == nil
+	}
+	head := k.head.meter
+	return !head.client && k.clients == 0 || p.Tenant != [16]byte{} && p.Tenant == head.tenant ||
+		now.Before(p.StartBy) && k.head.delayed && k.head.wakeAt.After(p.StartBy)
 }
 
 // expired reports whether the key has been unused for so long that its state no longer says anything.
@@ -51,7 +57,8 @@ type flowMeter[T any] struct {
 	key     *apiKey[T] // the key of the job that was last considered for dispatch
 	finish  float64    // like Flow.finish, in the virtual time of key
 	parked  bool
-	client  bool // that job's Price.ClientWaits
+	client  bool     // that job's Price.ClientWaits
+	tenant  [16]byte // that job's Price.Tenant
 	backlog int32
 	typical typicalPrice
 }

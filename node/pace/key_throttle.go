@@ -6,124 +6,130 @@ import (
 )
 
 const (
-	// throttleMemory is how long a keyThrottle outlasts the last call that was rejected or delayed. It exceeds 1/MinRPS.
+	// throttleMemory is how long a keyThrottle outlasts the last call that was rejected or delayed.
 	throttleMemory = 5 * time.Second
-	// A throttled key's rate is capped at a multiple of the average rate that the target has accepted. A wait above
-	// maxBucketWait indicates a fixed window, which the key uses in a twentieth of its length.
-	bucketFactor, windowFactor = 2, 20
-	maxBucketWait              = 2 * time.Second
-	// Rejections that state no wait are sporadic unless they are this share of the calls. The first slowdown also takes more
-	// of them than one bad call gets.
-	minRejections, minRejectedShare = 5, 0.25
-	// A period predicts the next ones only if it has this length and this many accepted calls.
+	// tripRun is the number of consecutive rejections that show that the target rejects a key and not just single calls. One
+	// rejection is enough among the first probationCalls after a pause.
+	tripRun, probationCalls = 3, 16
+	// The bounds of a pause after a rejection that states no wait. A stated wait above maxProbeGap indicates a fixed window.
+	minProbeGap, maxProbeGap = 100 * time.Millisecond, 2 * time.Second
+	// After a pause, a key sends one call per interval, and one more for each rampCalls that it has sent. The calls that are on
+	// their way when the next rejection arrives are then a fraction of the accepted ones.
+	rampCalls, minInterval = 4, 10 * time.Millisecond
+	// A window predicts the next ones only if it has this length and this many accepted calls.
 	minWindow, minWindowCalls = 10 * time.Second, 5
 )
 
-// keyThrottle slows an API key down after the target has rejected the call of a waiting client. It is a flowThrottle that
-// starts from the measured rate and ends with the backlog, so that it never delays a later burst that might fit.
-//
-// It measures in periods. A period ends with a rejection and the wait that the rejection states.
+// keyThrottle pauses an API key while the target rejects the calls of its waiting clients, and then speeds up within a few round
+// trips. A sporadic rejection delays only its own call, and the throttle ends with the backlog, so that it never delays a later
+// burst that might fit.
 type keyThrottle struct {
-	flowThrottle
 	limitedAt time.Time // when a call was last rejected or delayed
 
-	period, previous throttlePeriod
-}
+	run    uint64 // consecutive rejections
+	latest uint64 // the highest keyTicket.number among them
 
-type throttlePeriod struct {
-	from, to time.Time // to is zero until the period ends
-	accepted float64   // dispatches that were not rejected
-	rejected float64
-	window   bool // the period ended with a wait above maxBucketWait
-	whole    bool // the period began at the end of a stated wait
-}
+	trippedAt    time.Time // zero unless the key is paused or ramps up
+	until        time.Time // the end of the pause
+	stated       bool      // the target has stated the pause
+	gap          time.Duration
+	size         float64 // the tokens of the call that caused the pause
+	interval     time.Duration
+	measuredFrom time.Time // the end of the pause that followed the latest accepted calls
 
-func (p *throttlePeriod) length() time.Duration { return max(p.to.Sub(p.from), time.Second) }
+	resumedAt, sentAt time.Time // the first and the latest dispatch after the pause
+	accepted          float64   // dispatches after the pause, less the rejected ones
+	whole             bool      // resumedAt followed a stated pause, so accepted is what one window holds
+}
 
 // limitedWithin reports whether the target has limited the key in the time d before now.
 func (o *keyThrottle) limitedWithin(d time.Duration, now time.Time) bool {
 	return now.Before(laterOf(o.limitedAt, o.until).Add(d))
 }
 
-func (o *keyThrottle) wait(now time.Time) time.Duration {
-	if !o.limitedWithin(throttleMemory, now) {
+func (o *keyThrottle) active(now time.Time) bool {
+	return !o.trippedAt.IsZero() && o.limitedWithin(throttleMemory, now)
+}
+
+// wait returns how long a call of the given number of tokens must wait. A much smaller call than the rejected one may still fit.
+func (o *keyThrottle) wait(size float64, now time.Time) time.Duration {
+	if !o.active(now) || size < o.size/2 {
 		return 0
 	}
-	return o.flowThrottle.wait(now).For
+	next := o.sentAt.Add(seconds(o.interval.Seconds() / (1 + max(o.accepted, 0)/rampCalls)))
+	return max(laterOf(o.until, next).Sub(now), 0)
 }
 
 // take counts a dispatch.
 func (o *keyThrottle) take(now time.Time) {
-	switch p := &o.period; {
-	case !o.limitedWithin(throttleMemory, now) && (!p.to.IsZero() || o.rps > 0 || now.Sub(p.from) > time.Minute):
-		*o = keyThrottle{limitedAt: o.limitedAt, period: throttlePeriod{from: now}}
-	case !p.to.IsZero():
-		if p.accepted > 0 {
-			o.previous = *p
-		}
-		*p = throttlePeriod{from: now, whole: p.to.Equal(o.until)}
-	}
-	o.period.accepted++
-	o.flowThrottle.take(now)
-}
-
-// unsent reverts the count of a dispatch that the target has not accepted.
-func (o *keyThrottle) unsent(started time.Time) {
-	if !started.Before(o.period.from) {
-		o.period.accepted--
+	switch {
+	case !o.active(now):
+		*o = keyThrottle{limitedAt: o.limitedAt, run: o.run, latest: o.latest}
+	case now.Before(o.until): // a call that was exempt from the pause
+	case !o.resumedAt.After(o.trippedAt):
+		o.resumedAt, o.sentAt, o.accepted, o.whole = now, now, 1, o.stated
+	default:
+		o.sentAt = now
+		o.accepted++
 	}
 }
 
-// succeeded raises the rate after a success.
-func (o *keyThrottle) succeeded(s *Signal, started, now time.Time) {
-	o.learn(s, math.Inf(1), math.Inf(1), started, now)
-	if o.period.accepted <= o.previous.accepted {
-		o.rps = min(o.rps, o.maxRate())
+// succeeded ends a pause that the success disproves. The end of any call also ends a pause of the node's own choice, because the
+// target may limit concurrency.
+func (o *keyThrottle) succeeded(t *keyTicket, now time.Time) {
+	if now.Before(o.until) && (!o.stated || t.at.After(o.trippedAt) && t.size() >= o.size/2) {
+		o.until, o.stated = now, false
 	}
 }
 
-// rejected pauses the key for the stated wait. It also lowers the rate, unless a reported quota explains the rejection and
-// so sets the pace.
-func (o *keyThrottle) rejected(s Signal, explained bool, started, now time.Time) {
-	if s.RetryAfter.OK {
-		o.until = laterOf(o.until, now.Add(s.RetryAfter.Wait))
+// rejected counts a rejection, and pauses the key if it is not sporadic.
+func (o *keyThrottle) rejected(t *keyTicket, wait RetryAfter, now time.Time) {
+	if o.run++; t.number > o.latest+1 || t.number+o.run < o.latest {
+		o.run = 1
 	}
-	p := &o.period
-	if started.Before(p.from) {
+	if !o.active(now) {
+		*o = keyThrottle{run: o.run, latest: o.latest}
+	}
+	active := !o.trippedAt.IsZero()
+	o.limitedAt, o.latest = now, max(o.latest, t.number)
+	if active && !t.at.Before(o.resumedAt) && !t.at.After(o.sentAt) {
+		o.accepted--
+	}
+	if active && !t.at.After(o.trippedAt) { // the call was on its way when the key paused
 		return
 	}
-	p.accepted--
-	p.rejected++
-	if !s.RetryAfter.OK && (p.rejected < minRejectedShare*(p.accepted+p.rejected) || o.rps == 0 && p.rejected < minRejections) {
+	if o.run < tripRun && (!o.resumedAt.After(o.trippedAt) || o.accepted >= probationCalls) {
 		return
 	}
-	p.to, p.window = laterOf(now, o.until), p.window || s.RetryAfter.Wait > maxBucketWait
-	if !explained {
-		o.learn(&s, o.maxRate(), math.Inf(1), started, now)
-	}
+	o.trip(t, wait, now)
 }
 
-// measured returns the latest period that has ended and in which the target accepted calls.
-func (o *keyThrottle) measured() *throttlePeriod {
-	if !o.period.to.IsZero() && o.period.accepted > 0 {
-		return &o.period
+// trip pauses the key. A window is used again as fast as rejections can return. A bucket, whose waits are short, starts at twice
+// the rate that it has just accepted.
+func (o *keyThrottle) trip(t *keyTicket, wait RetryAfter, now time.Time) {
+	if o.trippedAt.IsZero() {
+		o.measuredFrom = now
 	}
-	return &o.previous
-}
-
-func (o *keyThrottle) maxRate() float64 {
-	p, factor := o.measured(), bucketFactor
-	if p.window {
-		factor = windowFactor
+	if o.gap *= 2; o.accepted > 0 {
+		o.interval = min(seconds(now.Add(wait.Wait).Sub(o.measuredFrom).Seconds()/o.accepted/2), maxProbeGap)
+		o.gap, o.measuredFrom = o.interval, now.Add(wait.Wait)
 	}
-	return max(float64(factor)*max(p.accepted, 1)/p.length().Seconds(), MinRPS)
+	if wait.Wait > maxProbeGap && o.accepted != 1 {
+		o.interval = 0
+	}
+	o.interval = max(o.interval, min(now.Sub(t.at)*3/2, maxProbeGap), minInterval)
+	o.gap = min(max(o.gap, minProbeGap), maxProbeGap)
+	o.trippedAt, o.until, o.stated, o.size = now, now.Add(wait.Or(o.gap, math.MaxInt64)), wait.OK, t.size()
 }
 
 // drainTime returns the least time until a call starts that has the given number of calls ahead of it.
-func (o *keyThrottle) drainTime(ahead float64, now time.Time) time.Duration {
-	pause, p := max(o.until.Sub(now), 0), o.measured()
-	if !o.limitedWithin(throttleMemory, now) || !p.whole || !p.window || p.length() < minWindow || p.accepted < minWindowCalls {
+func (o *keyThrottle) drainTime(size, ahead float64, now time.Time) time.Duration {
+	if !o.active(now) || size < o.size/2 || !now.Before(o.until) {
+		return 0
+	}
+	pause, window := o.until.Sub(now), o.until.Sub(o.resumedAt)
+	if !o.whole || !o.stated || pause < minWindow/2 || window < minWindow || o.accepted < minWindowCalls {
 		return pause
 	}
-	return saturatingAdd(pause, seconds(math.Floor(ahead/p.accepted)*p.length().Seconds()))
+	return saturatingAdd(pause, seconds(math.Floor(ahead/o.accepted)*window.Seconds()))
 }

@@ -96,8 +96,8 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		return s, 0, false
 	}
 	d := k.demand(p, f.meter.jobs(more))
-	f.meter.client = p.ClientWaits
-	if wait := k.wait(&d, t.metering(), now); wait > 0 || k.head != f && !k.admits(p) {
+	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
+	if wait := k.wait(&d, t.metering(), now); wait > 0 || k.head != f && !k.admits(p, now) {
 		t.holdForKey(f, wait, now)
 		return s, 0, false
 	}
@@ -189,7 +189,6 @@ func (t *Target[T]) DepartCost(s Slot[T], now time.Time) bool {
 func (t *Target[T]) undoCharge(s Slot[T], now time.Time) {
 	m, c, rate := t.meter, s.charge, t.costRate()
 	c.key.giveBack(&c.ticket)
-	c.key.throttle.unsent(c.ticket.at)
 	t.endCharge(s, 0, now)
 	if m.sends.levelAt(rate, now) > m.starts.levelAt(rate, now) {
 		m.starts = m.sends
@@ -211,6 +210,15 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 	c.key.inFlight--
 	c.key.usedAt = now
 	t.wakeKey(c.key)
+}
+
+// Unthrottle ends the pause and the ramp that rejections have caused for an API key.
+func (t *Target[T]) Unthrottle(key [16]byte) {
+	if t.meter != nil && t.meter.keys[key] != nil {
+		k := t.meter.keys[key]
+		k.throttle = keyThrottle{}
+		t.wakeKey(k)
+	}
 }
 
 // resetMeter forgets the cost budget's debt and the rates to which API keys were throttled.

@@ -73,8 +73,11 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 		consider(saturatingAdd(m.starts.wait(rate, Slack, now), seconds((ahead*ownCost+n*otherCost)/rate)), n)
 	}
 	n, d := foreign(k.otherFlows(f)), k.demand(own.price(), 0)
+	if p != nil {
+		d.startBy = p.StartBy
+	}
 	consider(k.drainTime(&d, ahead+n, settings, now), n)
-	if now.Before(k.throttle.until) {
+	if k.paused(&d, now) {
 		w.Reason = WaitRetryAfter
 	}
 	return w

@@ -140,7 +140,7 @@ type provider struct {
 	names []string
 	// candid makes a rejection carry the headers and the true wait, and silent makes it state no wait.
 	candid, silent bool
-	// rejectsEvery, if positive, gives every n-th request a 529.
+	// rejectsEvery, if positive, gives every n-th request a 429.
 	rejectsEvery, requests int
 
 	used    float64
@@ -162,7 +162,7 @@ func reserved(p *Price) float64 { return p.InputTokens + p.MaxOutputTokens }
 
 func (p *provider) serve(price *Price, now time.Duration) (status int, h http.Header) {
 	if p.requests++; p.rejectsEvery > 0 && p.requests%p.rejectsEvery == 0 {
-		return 529, nil
+		return 429, nil
 	}
 	if !p.fixed {
 		p.used = max(p.used-(now-p.updated).Minutes()*p.limit, 0)

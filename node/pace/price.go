@@ -2,6 +2,7 @@ package pace
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/classify"
 )
@@ -23,6 +24,8 @@ type Price struct {
 	// ClientWaits marks a job whose client waits on an open connection. Such a job is neither spread nor ramped, and its rejection
 	// throttles its Key instead of its flow.
 	ClientWaits bool
+	// StartBy, unless zero, is when the client gives up. If its Key would delay the job until then, the job starts at once.
+	StartBy time.Time
 }
 
 // Usage is the number of tokens that a response reported.

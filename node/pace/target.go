@@ -180,10 +180,10 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 }
 
 // Barred reports whether a started dispatch must not send its request: the concurrency limit has dropped below the number in
-// flight, or a Retry-After has paused the flow or its API key.
+// flight, or a Retry-After has paused the flow, or a rejection its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
 	return t.budget.inFlight > t.budget.usableSlots() || s.flow.throttle.until.After(now) ||
-		s.charge != nil && s.charge.key.throttle.until.After(now)
+		s.charge != nil && s.charge.key.paused(&s.charge.ticket.demand, now)
 }
 
 // Undo is called instead of Done for a dispatch whose request was never sent. The flow's cost is refunded.

@@ -18,12 +18,15 @@ func (t *Target[T]) beginFlow(f *Flow[T], now time.Time) {
 	f.applyLimits()
 }
 
+// HintsPerTenant reports whether a rate or concurrency hint applies only to the flow that received it.
+func (b *Budget) HintsPerTenant() bool { return b.settings.TenantHints || b.learned.accountQueue.Value }
+
 // learnHints ends a dispatch at the Budget, and applies the hints in its response to the target or to the flow. A load report
 // always describes the whole target.
 func (t *Target[T]) learnHints(f *Flow[T], sig Signal, now time.Time) (opened BreakerKind) {
 	b, own := &t.budget, Signal{}
 	keepLatest(&b.learned.accountQueue, sig.AccountQueue)
-	if b.settings.TenantHints || b.learned.accountQueue.Value {
+	if b.HintsPerTenant() {
 		own.RPS, own.MaxConcurrent, sig.RPS, sig.MaxConcurrent = sig.RPS, sig.MaxConcurrent, own.RPS, own.MaxConcurrent
 	}
 	opened = b.Done(sig, now)

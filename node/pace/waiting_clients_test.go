@@ -61,7 +61,7 @@ func TestCallsThatFitTheQuotaAreNotDelayed(t *testing.T) {
 }
 
 // Without a node, each call above the limit gets one rejection, or three with an SDK's retries. The node causes fewer than
-// that, and fewer than the first unless the provider states no wait.
+// that, and fewer than the first unless the limit is a bucket that no header describes.
 func TestCallsThatExceedTheQuotaTakeTheLeastTime(t *testing.T) {
 	for _, limit := range []float64{50, 400} {
 		eachKey(t, limit, func(t *testing.T, s *meteredSim, caller meteredTenant) {
@@ -74,7 +74,7 @@ func TestCallsThatExceedTheQuotaTakeTheLeastTime(t *testing.T) {
 			}
 			took := s.sent[len(s.sent)-1].ends - 2*time.Minute
 			direct := 2.5 * limit
-			if caller.provider.silent {
+			if caller.provider.names == nil && !caller.provider.fixed {
 				direct *= 3
 			}
 			if p.jobs > 0 || took > least*115/100 || float64(s.throttled) > direct {
@@ -132,7 +132,7 @@ func TestLeastWaitIsCloseBelowTheRealWait(t *testing.T) {
 		from := s.now
 		least := s.target.LeastWait(&p.flow, &p.price, p.jobs-1, at(from))
 		s.run(time.Hour)
-		if wait := s.sent[len(s.sent)-1].at - from; least > wait+time.Second || least < wait*9/10 {
+		if wait := s.sent[len(s.sent)-1].at - from; least > wait*51/50 || least < wait*9/10 {
 			t.Errorf("%s: the least wait is %v, and the real one %v", name, least, wait)
 		}
 	}

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -16,17 +15,19 @@ import (
 // priced by the target's pricer goroutine.
 
 // priceOf returns the price of a job.
-func priceOf(j *job.Job) *pace.Price {
-	r := j.Request
-	p := &pace.Price{Cost: r.Cost, User: r.UserID, ClientWaits: j.Relayed()}
-	if r.Resource != "" {
-		p.Tenant = job.TenantOf(&r)
-	}
-	if r.Tokens == nil {
+func priceOf(s *job.Snapshot) *pace.Price {
+	r := &s.Job.Request
+	p := &pace.Price{Cost: r.Cost, User: r.UserID, ClientWaits: s.Job.Relayed()}
+	c := r.Call
+	if c == nil {
 		e := llm.Estimate(r.Method, r.URL, r.Body)
-		r.Resource, r.Tokens = cmp.Or(r.Resource, e.Model), &job.Tokens{Input: e.Input, MaxOutput: e.MaxOutput}
+		p.InputTokens, p.MaxOutputTokens, p.Key = e.Input, e.MaxOutput, r.LimitKey(e.Model)
+		return p
 	}
-	p.InputTokens, p.MaxOutputTokens, p.Key = r.Tokens.Input, r.Tokens.MaxOutput, r.LimitKey()
+	p.InputTokens, p.MaxOutputTokens, p.Key, p.Tenant = c.InputTokens, c.MaxOutputTokens, r.LimitKey(c.Resource), job.TenantOf(r)
+	if c.StartBy != 0 && len(s.State.Attempts) == 0 { // after an attempt, the target's rejection is at hand
+		p.StartBy = time.UnixMilli(c.StartBy)
+	}
 	return p
 }
 
@@ -42,7 +43,7 @@ func (p *Place) quote(held *job.Snapshot) {
 	if !needed {
 		return
 	}
-	price := priceOf(held.Job)
+	price := priceOf(held)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setPrice(p, price)
@@ -145,7 +146,7 @@ func (t *target) readPrice(r *run, p *Place) {
 		}
 	}
 	if held != nil {
-		price = priceOf(held.Job)
+		price = priceOf(held)
 	}
 	t.mu.Lock()
 	if held != nil || r.reads.Err() == nil {
@@ -166,4 +167,14 @@ func (t *Turn) Learn(status int, h http.Header) (needsUsage bool) {
 	needsUsage = target.pace.Learn(t.slot, status, h, now)
 	target.schedule(now)
 	return needsUsage
+}
+
+// Unthrottle lets the calls of an API key start although the target keeps rejecting them.
+func (q *Queue) Unthrottle(target string, key job.Tenant) {
+	if t := q.find(target); t != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.pace.Unthrottle(key)
+		t.schedule(time.Now())
+	}
 }

@@ -85,3 +85,10 @@ func (q *Queue) AccountQueue(name string) (own, ok bool) {
 	h := t.pace.Budget().AccountQueue()
 	return h.Value, h.Given()
 }
+
+// HintsPerTenant reports whether a target's hints pace only the tenant queue that received them.
+func (q *Queue) HintsPerTenant(name string) bool {
+	t := q.lock(name)
+	defer t.mu.Unlock()
+	return t.pace.Budget().HintsPerTenant()
+}

@@ -47,7 +47,8 @@ func (w *Worker) sendRelayed(ctx context.Context, t *queue.Turn, s job.Snapshot,
 	return w.Policy.decideRelayed(s, out, sig.RetryAfter, state), out
 }
 
-// relayedBackoffMax limits the back-off while a client waits. The SDKs of OpenAI and Anthropic have the same limit.
+// relayedBackoffMax limits the back-off of a job whose client waits. It is then halved, so that it starts at half a second as
+// in the SDKs of OpenAI and Anthropic.
 const relayedBackoffMax = 8 * time.Second
 
 // decideRelayed decides what an attempt means for a relayed job. The node retries only a request that the target has not executed.
@@ -63,6 +64,9 @@ func (p Policy) decideRelayed(s job.Snapshot, out dispatch.Outcome, hint pace.Re
 	}
 	p.BackoffMax = min(p.BackoffMax, relayedBackoffMax)
 	d := p.decide(s, out, hint, rand.Float64())
+	if d.end == nil && !hint.OK {
+		d.retryAt, d.attempt.RetryWaitMS = d.now.Add(d.retryAt.Sub(d.now)/2), d.attempt.RetryWaitMS/2
+	}
 	if d.end != nil && !s.Job.Request.Attached {
 		d.end.Status, d.end.Reason = job.Failed, job.ReasonNotExecuted
 	}

@@ -76,7 +76,9 @@ func (r *response) appendQuota(list []Quota, q Quota, limit, remaining, reset st
 	q.Reset = max(q.Reset, 0)
 	limit, _, _ = strings.Cut(limit, ",") // early IETF drafts list the policies after the limit: 100, 100;w=60
 	limit, _, _ = strings.Cut(limit, ";")
-	if n, ok := number(limit); ok && n <= plausible {
+	if n, ok := number(limit); ok && n == 0 { // some targets report a limit of 0 for none
+		return list
+	} else if ok && n <= plausible {
 		q.Limit = n
 	}
 	return append(list, q)

@@ -129,9 +129,9 @@ func TestOpenAIClientUnderstandsTheErrorsOfTheProviderAndTheNode(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		p := new(flakyProvider)
 		p.wait.Store("600")
-		for _, n := range startCluster(t, f, p) {
+		for i, n := range startCluster(t, f, p) {
 			_, err := completions(f, n).New(t.Context(), question)
-			if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != 429 || e.Code != "rate_limit_exceeded" {
+			if e, ok := errors.AsType[*openai.Error](err); !ok || e.StatusCode != 429 || e.Code != []string{"rate_limit_exceeded", "max_wait"}[i] {
 				t.Errorf("node %s: got %v", n.Name, err)
 			}
 			_, err = completions(f, n).New(t.Context(), question, option.WithHeaderDel("X-Aqueduct-Token"))

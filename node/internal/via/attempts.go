@@ -79,7 +79,13 @@ func (w *waiter) streamStarted(state relay.State, head *relay.Head) {
 // End implements worker.Clients.
 func (s *Service) End(id job.ID, a worker.Answer) {
 	now := time.Now()
-	r := rejectionOf(a, now)
+	if w := s.end(id, a, rejectionOf(a, now), now); w != nil {
+		s.cfg.Queue.Unthrottle(w.lane.Target, w.key.limit)
+	}
+}
+
+// end passes an attempt's outcome to the job's waiters. It returns the waiter that the attempt served if its target is stalled.
+func (s *Service) end(id job.ID, a worker.Answer, r *rejection, now time.Time) (stalled *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.jobs[id]
@@ -87,7 +93,9 @@ func (s *Service) End(id job.ID, a worker.Answer) {
 	e.inFlight, e.served, e.began = false, nil, time.Time{}
 	s.prune(id, e)
 	if served != nil {
-		served.record(a, r, began, now)
+		if served.record(a, r, began, now); served.history.stalled {
+			stalled = served
+		}
 	}
 	if served != nil && served.progress.response != nil {
 		served.progress.response.Stream.end(a)
@@ -97,6 +105,7 @@ func (s *Service) End(id job.ID, a worker.Answer) {
 	if e.waiter != nil && e.waiter != served { // the waiter joined during the attempt
 		e.waiter.attemptEnded(a, r)
 	}
+	return stalled
 }
 
 // record adds an attempt that served w to the history. r is the attempt's rejection, or nil. The caller holds Service.mu.
@@ -104,11 +113,11 @@ func (w *waiter) record(a worker.Answer, r *rejection, began, now time.Time) {
 	h := w.history
 	h.inFlight--
 	switch {
-	case r != nil:
+	case !a.RetryAt.IsZero():
 		if before := w.progress.rejection; before != nil && h.acceptedAt.After(before.at) {
 			w.progress.overtaken++
 		}
-		h.rejected(r, began)
+		h.rejected(r, began, a.RetryAt, now)
 	case !a.Tried || a.Class != "":
 	default:
 		if w.progress.response == nil { // a stream was recorded when it started

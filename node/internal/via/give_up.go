@@ -22,29 +22,24 @@ const maxOvertaken, maxOvertakenAtRateLimit = 3, 12
 // outlook is what a waiter knows about a job that has no attempt in flight.
 type outlook struct {
 	progress
-	latest  *rejection    // of any call with the same key and model
-	stalled bool          // history.stalled
-	reserve time.Duration // the part of the client's timeout that the call needs
+	stalled bool // history.stalled
+	startBy time.Time
 }
 
 // giveUp returns what the client gets instead of waiting any longer, or neither value if it must keep waiting. wait is the time
 // until the job could start.
 func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*Response, error) {
-	left := w.startBy(o.reserve).Sub(now)
 	wait = max(wait, o.retryAt.Sub(now))
-	// A new call gets the time of one poll to try a stalled target itself.
-	stalled := o.stalled && o.latest.current(now) && (o.rejection != nil || now.Sub(w.arrived) >= pollInterval)
-	switch {
-	case wait < left && !stalled && !o.hopeless():
+	tried := o.rejection != nil || o.failure != nil
+	switch limit := w.arrived.Add(w.route.MaxWait); {
+	case wait < o.startBy.Sub(now) && !(tried && o.stalled) && !o.hopeless():
 		return nil, nil
 	case o.failure != nil:
 		return nil, o.failure
 	case o.rejection != nil:
 		return o.rejection.response(now), nil
-	case stalled, o.latest != nil && o.latest.until.Sub(now) > max(left, 0):
-		return o.latest.response(now), nil
-	case now.Add(wait).Before(w.arrived.Add(w.route.MaxWait)):
-		return nil, notSent(reasonClientTimeout, max(wait, o.reserve),
+	case now.Add(wait).Before(limit):
+		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(o.startBy)),
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
 	}
 	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
@@ -59,10 +54,15 @@ func (p *progress) hopeless() bool {
 	return p.overtaken >= maxOvertakenAtRateLimit || p.overtaken >= maxOvertaken && p.rejection != nil && !p.rejection.aboutRate
 }
 
-// startBy returns the latest start of an attempt. A job with an idempotency key outlives its client, whose retry joins it.
-func (w *waiter) startBy(reserve time.Duration) time.Time {
-	if w.client.Timeout == 0 || !w.attached {
-		return w.arrived.Add(w.route.MaxWait)
+// startBy returns the latest start of an attempt. A job with an idempotency key outlives its client, whose retry joins it. The
+// caller holds Service.mu.
+func (w *waiter) startBy() time.Time {
+	wait, took := w.route.MaxWait, &w.history.untilHead
+	if w.client.TimeoutCoversBody {
+		took = &w.history.untilEnd
 	}
-	return w.arrived.Add(min(w.route.MaxWait, w.client.Timeout-reserve))
+	if w.client.Timeout > 0 && w.attached {
+		wait = min(wait, w.client.Timeout-took.reserve(w.client.Timeout))
+	}
+	return w.arrived.Add(wait)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A target that has rejected every attempt for this long is stalled: the node stops retrying and passes the rejections on. The
-// longer time outlasts a window of one minute, and applies only with evidence of a rate limit.
+// A target that has rejected every attempt for this long is stalled: the node sends each call once and passes its rejection on.
+// The longer time outlasts a window of one minute, and applies only with evidence of a rate limit.
 const shortPatience, longPatience = 6 * time.Second, 70 * time.Second
 
 const (
@@ -18,6 +18,12 @@ const (
 	// minPruneHistories is the number of histories below which expired ones are kept.
 	minPruneHistories = 64
 )
+
+// historyKey is a route's URL and a job.Request.LimitKey.
+type historyKey struct {
+	url   string
+	limit job.Tenant
+}
 
 // history is what the recent calls with one API key and model have met. Service.mu guards it.
 type history struct {
@@ -28,17 +34,18 @@ type history struct {
 	untilHead, untilEnd durations
 	acceptedAt          time.Time // when the latest response arrived that was no rejection
 
-	rejection     *rejection // the latest one; nil once the target accepts a call that started after rejectedSince
+	// The attempts from rejectedSince on were all rejected or failed to connect. It is zero if the latest was accepted.
 	rejectedSince time.Time
+	retryAt       time.Time // the latest retry of those attempts
 	stalled       bool
 }
 
 // historyOf returns the history of a key, and adds one if there is none. The caller holds s.mu.
-func (s *Service) historyOf(key job.Tenant, now time.Time) *history {
+func (s *Service) historyOf(key historyKey, now time.Time) *history {
 	h := s.histories[key]
 	if h == nil {
 		if len(s.histories) >= s.pruneAt {
-			maps.DeleteFunc(s.histories, func(_ job.Tenant, h *history) bool { return h.expired(now) })
+			maps.DeleteFunc(s.histories, func(_ historyKey, h *history) bool { return h.expired(now) })
 			s.pruneAt = max(minPruneHistories, 2*len(s.histories))
 		}
 		h = new(history)
@@ -49,7 +56,7 @@ func (s *Service) historyOf(key job.Tenant, now time.Time) *history {
 }
 
 func (h *history) expired(now time.Time) bool {
-	return h.waiters.Len() == 0 && h.inFlight == 0 && now.Sub(h.usedAt) > historyTTL && !h.rejection.current(now)
+	return h.waiters.Len() == 0 && h.inFlight == 0 && now.Sub(h.usedAt) > historyTTL
 }
 
 // accepted records the start of a response that is no rejection.
@@ -58,23 +65,24 @@ func (h *history) accepted(status int, began, now time.Time) {
 		h.untilHead.add(now.Sub(began))
 	}
 	if !began.Before(h.rejectedSince) {
-		h.rejection, h.stalled = nil, false
+		h.rejectedSince, h.stalled = time.Time{}, false
 	}
 }
 
-// rejected records the rejection of an attempt, which no longer counts as in flight.
-func (h *history) rejected(r *rejection, began time.Time) {
-	if h.rejection == nil || r.at.Sub(h.rejection.until) > longPatience {
-		h.rejectedSince, h.stalled = r.at, false
+// rejected records an attempt that the node will retry at retryAt, and that no longer counts as in flight. r is nil if the attempt
+// failed to connect.
+func (h *history) rejected(r *rejection, began, retryAt, now time.Time) {
+	if h.rejectedSince.IsZero() || now.Sub(h.retryAt) > longPatience {
+		h.rejectedSince, h.stalled = now, false
 	}
 	patience, since := shortPatience, h.rejectedSince
-	if r.aboutRate && (r.hasQuotas || h.acceptedAt.After(since.Add(-longPatience)) || h.inFlight > 0) {
+	if r != nil && r.aboutRate && (r.hasQuotas || h.acceptedAt.After(since.Add(-longPatience)) || h.inFlight > 0) {
 		patience = longPatience
 		if h.acceptedAt.After(since) { // a long call has held a limit on concurrency until then
 			since = h.acceptedAt
 		}
 	}
-	h.rejection, h.stalled = r, h.stalled || began.Sub(since) >= patience
+	h.retryAt, h.stalled = retryAt, h.stalled || began.Sub(since) >= patience
 }
 
 // ahead returns the number of calls that wait before w in its tenant queue.

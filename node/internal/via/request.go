@@ -22,6 +22,9 @@ const anonymous = "anonymous"
 // ErrWebSocket is the error for a WebSocket upgrade.
 var ErrWebSocket = errors.New("a route does not carry WebSockets; use plain HTTP, or GET /websocket")
 
+// apiKeyHeaders are the headers that job.TenantOf takes for an API key, in its order.
+var apiKeyHeaders = [...]string{"Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key"}
+
 // NewRequest returns the job for a client's request to a route. The caller sets the body. The error is a fault or
 // ErrWebSocket.
 func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error) {
@@ -65,7 +68,10 @@ func userOf(h http.Header) string {
 	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {
 		return user
 	}
-	key := cmp.Or(h.Get("Authorization"), h.Get("X-Api-Key"), h.Get("Api-Key"), h.Get("X-Goog-Api-Key"))
+	var key string
+	for _, name := range apiKeyHeaders {
+		key = cmp.Or(key, h.Get(name))
+	}
 	if key == "" {
 		return anonymous
 	}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/llm"
@@ -14,25 +14,52 @@ import (
 // maxResource limits the name of a resource, in bytes.
 const maxResource = 256
 
-// inspect sets the fields of a request that depend on its body.
-func (r *Route) inspect(q *job.Request) {
+// The classes of calls. Each has its own queue, so that a call that fits its limits does not wait behind a larger one that does
+// not, nor behind jobs for which no client waits.
+const (
+	tenantClass = iota // for a target that addresses hints to tenants, because a hint paces one queue
+	asyncClass
+	smallClass
+	mediumClass
+	largeClass
+
+	mediumTokens, largeTokens = 2_000, 16_000
+)
+
+// inspect returns the job.Call of a request whose body is set.
+func (r *Route) inspect(q *job.Request) *job.Call {
 	e := llm.Estimate(q.Method, q.URL, q.Body)
 	resource := cmp.Or(e.Model, "/"+collection(strings.TrimPrefix(q.URL, r.URL)))
-	q.Resource = strings.ToValidUTF8(resource[:min(len(resource), maxResource)], "?") + account(q)
-	q.Tokens = &job.Tokens{Input: e.Input, MaxOutput: e.MaxOutput}
+	c := &job.Call{
+		Resource: strings.ToValidUTF8(resource[:min(len(resource), maxResource)], "?") + account(q),
+		Class:    smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput,
+	}
+	switch tokens := e.Input + e.MaxOutput; {
+	case !q.Relayed:
+		c.Class = asyncClass
+	case tokens >= largeTokens:
+		c.Class = largeClass
+	case tokens >= mediumTokens:
+		c.Class = mediumClass
+	}
+	return c
 }
 
-// account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: the query
-// parameter "key", and headers such as GitLab's Private-Token or OpenAI-Project.
+// account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: OpenAI's
+// project and organization, and any other credential in the headers or the query of a request without an API key.
 func account(q *job.Request) string {
 	var parts []string
-	if _, query, ok := strings.Cut(q.URL, "?"); ok {
-		values, _ := url.ParseQuery(query) // the parameters that can be parsed are enough
-		parts = values["key"]
-	}
+	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(apiKeyHeaders[:], h.Name) })
 	for _, h := range q.Headers {
-		if strings.HasSuffix(h.Name, "-Token") || h.Name == "Openai-Project" || h.Name == "Openai-Organization" {
+		if h.Name == "Openai-Project" || h.Name == "Openai-Organization" || keyless && h.Name != "Idempotency-Key" && job.Secret(h.Name) {
 			parts = append(parts, h.Value)
+		}
+	}
+	if _, query, ok := strings.Cut(q.URL, "?"); ok && keyless {
+		for parameter := range strings.SplitSeq(query, "&") {
+			if name, _, _ := strings.Cut(parameter, "="); job.Secret(name) {
+				parts = append(parts, parameter)
+			}
 		}
 	}
 	if parts == nil {

@@ -26,10 +26,12 @@ type Store interface {
 	Pending(ctx context.Context) iter.Seq2[store.Due, error]
 }
 
-// Queue estimates how long a job waits. *queue.Queue implements it.
+// Queue is the part of *queue.Queue that a Service uses.
 type Queue interface {
 	ExpectedWait(l job.Lane, id job.ID, ahead int) time.Duration
 	LeastWait(l job.Lane, id job.ID, ahead int) time.Duration
+	Unthrottle(target string, key job.Tenant)
+	HintsPerTenant(target string) bool
 }
 
 // Config holds the dependencies and settings of a Service.
@@ -60,15 +62,15 @@ type Service struct {
 
 	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
 	jobs      map[job.ID]*entry
-	histories map[job.Tenant]*history // by job.Request.LimitKey
-	pruneAt   int                     // number of histories at which expired ones are next dropped
+	histories map[historyKey]*history
+	pruneAt   int // number of histories at which expired ones are next dropped
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	s := &Service{
 		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
-		jobs: make(map[job.ID]*entry), histories: make(map[job.Tenant]*history),
+		jobs: make(map[job.ID]*entry), histories: make(map[historyKey]*history),
 	}
 	s.SetRoutes(c.Routes)
 	return s
@@ -100,9 +102,13 @@ type Result struct {
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
 func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intake.Submission) (Result, error) {
 	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
-	route.inspect(sub.Request)
+	sub.Request.Call = route.inspect(sub.Request)
+	if s.cfg.Queue.HintsPerTenant(sub.Request.Target()) {
+		sub.Request.Call.Class = tenantClass
+	}
 	relayed := sub.Request.Relayed
 	if sub.Isolate = true; relayed {
+		w.prepare(sub.Request)
 		sub.Stored = w.register
 	}
 	got, err := s.cfg.Submit(ctx, sub)

@@ -24,6 +24,7 @@ type waiter struct {
 	arrived  time.Time
 	id       job.ID
 	lane     job.Lane
+	key      historyKey
 	wake     chan struct{}        // has a token if progress has changed
 	live     *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
 
@@ -45,14 +46,21 @@ type progress struct {
 	retryAt   time.Time  // when the next attempt is due
 }
 
+// prepare finds the history of a request that is about to be submitted, and notes in the request how long its client waits.
+func (w *waiter) prepare(q *job.Request) {
+	w.key = historyKey{w.route.URL, q.LimitKey(q.Call.Resource)}
+	w.service.mu.Lock()
+	defer w.service.mu.Unlock()
+	w.history = w.service.historyOf(w.key, w.arrived)
+	q.Call.StartBy = w.startBy().UnixMilli()
+}
+
 // register makes w the receiver of the job's next attempt.
 func (w *waiter) register(j *job.Job) {
 	w.id, w.lane, w.wake = j.ID, j.Lane(), make(chan struct{}, 1)
-	key := j.Request.LimitKey()
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.service.entryOf(j.ID).waiter = w
-	w.history = w.service.historyOf(key, w.arrived)
 	w.ahead, w.position = w.history.waiters.Len(), w.history.waiters.PushBack(w)
 }
 
@@ -159,16 +167,8 @@ func (w *waiter) leastWait(left time.Duration) time.Duration {
 func (w *waiter) state() (o outlook, inFlight bool) {
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
-	e, h := w.service.jobs[w.id], w.history
-	o = outlook{progress: w.progress, latest: h.rejection, stalled: h.stalled}
-	switch {
-	case w.client.Timeout == 0:
-	case w.client.TimeoutCoversBody:
-		o.reserve = h.untilEnd.reserve(w.client.Timeout)
-	default:
-		o.reserve = h.untilHead.reserve(w.client.Timeout)
-	}
-	return o, e != nil && e.inFlight
+	e := w.service.jobs[w.id]
+	return outlook{w.progress, w.history.stalled, w.startBy()}, e != nil && e.inFlight
 }
 
 // check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to
@@ -187,7 +187,7 @@ func (w *waiter) check(
 	case draining:
 		err = fault.New(fault.Draining, "the node is draining")
 	default:
-		left := w.startBy(o.reserve).Sub(now)
+		left := o.startBy.Sub(now)
 		if resp, err = w.giveUp(&o, estimate(left), now); resp == nil && err == nil {
 			return nil, min(pollInterval, left), nil
 		}
