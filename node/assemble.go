@@ -317,7 +317,7 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 		deliverer.Tracer = p.tracer
 	}
 	if o := n.observer(); o != nil {
-		deliverer.Settled = o.settled
+		deliverer.Observer = o
 	}
 	return &runner.Webhooks{
 		Attempts: p.attempts, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,

@@ -83,7 +83,8 @@ func (o *jobObserver) ended(s job.Snapshot) {
 	o.emit(s.Job, JobEvent{Kind: kind, Attempt: s.State.Tried, Status: s.State.ResponseStatus(), Reason: s.State.Reason})
 }
 
-func (o *jobObserver) settled(j *job.Job, w job.Webhook) {
+// Settled implements webhook.Observer.
+func (o *jobObserver) Settled(j *job.Job, w job.Webhook) {
 	kind := WebhookFailed
 	if w.State == job.WebhookDelivered {
 		kind = WebhookDelivered

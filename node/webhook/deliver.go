@@ -44,6 +44,11 @@ type Call struct {
 	Body    []byte
 }
 
+// Observer is notified of a delivery that is recorded as delivered or failed. It must not block.
+type Observer interface {
+	Settled(j *job.Job, last job.Webhook)
+}
+
 // Config configures a Deliverer.
 type Config struct {
 	Store      Store
@@ -52,8 +57,7 @@ type Config struct {
 	Tracer     Tracer // nil: no spans
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
-	// Settled is called once a delivery is recorded as delivered or failed. It may be nil and must not block.
-	Settled func(j *job.Job, last job.Webhook)
+	Observer   Observer              // may be nil
 }
 
 // Deliverer sends pending webhook deliveries. It is stateless and safe for concurrent use. The caller must not run two attempts of
@@ -143,8 +147,8 @@ func (d *Deliverer) Abandon(ctx context.Context, id job.ID, cause any) {
 		next := s.Webhook
 		next.State, next.Attempts, next.LastStatus, next.LastError = job.WebhookFailed, next.Attempts+1, 0, job.Internal
 		next.Order, next.DueAt = 0, 0
-		if err = d.Store.Settle(detached, id, next); err == nil && d.Settled != nil {
-			d.Settled(s.Job, next)
+		if err = d.Store.Settle(detached, id, next); err == nil && d.Observer != nil {
+			d.Observer.Settled(s.Job, next)
 		}
 		return err
 	})
@@ -217,8 +221,8 @@ func (d *Deliverer) settle(ctx context.Context, e job.Entry, j *job.Job, next jo
 	if o != 0 {
 		return o, time.Time{}
 	}
-	if done == Settled && d.Settled != nil {
-		d.Settled(j, next)
+	if done == Settled && d.Observer != nil {
+		d.Observer.Settled(j, next)
 	}
 	return done, due
 }
