@@ -203,7 +203,7 @@ func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 		}
 	}
 	got, err := in.accept(ctx, s, job.ID{})
-	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Unavailable) || s.Reroutable && errors.Is(err, ErrNotDirect) {
+	if notAdmitted(err) || s.Reroutable && errors.Is(err, ErrNotDirect) {
 		return in.findAfterRejection(ctx, s.Request, got, err)
 	}
 	return got, err

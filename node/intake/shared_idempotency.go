@@ -80,6 +80,12 @@ func (in *Intake) findAfterRejection(ctx context.Context, q *job.Request, reject
 	return rejected, why
 }
 
+// notAdmitted reports whether admission control has rejected a job, which happens before the job's key is claimed.
+func notAdmitted(err error) bool {
+	e, ok := errors.AsType[*fault.Error](err)
+	return ok && (e.Kind == fault.Overloaded || e.Limit != nil && e.Err == nil)
+}
+
 // remoteDuplicate returns the receipt of a job that is not in the local store.
 func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
 	if r.Mismatch && in.Strict {

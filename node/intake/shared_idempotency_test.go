@@ -166,6 +166,15 @@ func TestRemoteDuplicateIsReturnedWhileOverloaded(t *testing.T) {
 	}
 }
 
+func TestRemoteDuplicateIsReturnedWhileTheDiskIsFull(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newFixture(t, (&fakeSharedStore{found: remoteJob(false)}).in)
+		r.rejection = &fault.Error{Kind: fault.Unavailable, Limit: &fault.Limit{Reason: "disk_full"}}
+		got, err := r.submit(request("u", "k"))
+		expectRemote(t, got, err)
+	})
+}
+
 // A claim is released only if its job is certainly not stored.
 func TestClaimIsReleasedIfJobIsNotStored(t *testing.T) {
 	for name, tt := range map[string]struct {
