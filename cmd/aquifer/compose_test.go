@@ -154,7 +154,7 @@ func TestImage(t *testing.T) {
 	}
 	commandOf(t, "deploy/Dockerfile", words)
 	user := regexp.MustCompile(`(?m)^USER (\d+):(\d+)$`).FindStringSubmatch(file)
-	if user == nil || !strings.Contains(readFile(t, "../../deploy/etc/passwd"), ":x:"+user[1]+":"+user[2]+":") ||
+	if len(user) != 3 || !strings.Contains(readFile(t, "../../deploy/etc/passwd"), ":x:"+user[1]+":"+user[2]+":") ||
 		!strings.Contains(readFile(t, "../../deploy/etc/group"), ":x:"+user[2]+":") {
 		t.Errorf("deploy/etc lacks the image's user or group: %q", user)
 	}

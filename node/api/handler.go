@@ -39,6 +39,8 @@ func Routes(c Config) []route.Route {
 	list.AdminIf = listsAllUsers
 	proxy := h.declare("POST /proxy", route.API, h.proxy)
 	proxy.Browser = route.Relay
+	ready := h.declare("GET /ready", route.Open, h.ready)
+	ready.Browser = route.Public
 	routes := []route.Route{
 		h.declare("POST /jobs", route.API, h.submit),
 		h.declare("POST "+DelayedPath, route.Peer, h.submit),
@@ -61,7 +63,7 @@ func Routes(c Config) []route.Route {
 		h.declare("GET /cluster/owner", route.API, h.owner),
 		h.declare("GET /regions", route.API, h.regions),
 		h.declare("GET /health", route.Open, h.health),
-		h.declare("GET /ready", route.Open, h.ready),
+		ready,
 		{Pattern: "GET /websocket", Access: route.API, Browser: route.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
 	}
 	if c.Via != nil {

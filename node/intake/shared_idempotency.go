@@ -31,6 +31,8 @@ type Remote struct {
 	ResultKey string
 	// Mismatch reports that the job is known to have a different payload than the request.
 	Mismatch bool
+	// Cancelled reports that the job is known to be cancelled.
+	Cancelled bool
 }
 
 // claim claims a new job's key in the shared idempotency store. A redriven job claims nothing.
@@ -91,7 +93,7 @@ func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
 	if r.Mismatch && in.Strict {
 		return Receipt{}, mismatchFault(q, r.ID)
 	}
-	return Receipt{ID: r.ID, Status: r.Status, Duplicate: true, PayloadMismatch: r.Mismatch, ResultKey: r.ResultKey}, nil
+	return Receipt{ID: r.ID, Status: r.Status, Duplicate: true, PayloadMismatch: r.Mismatch, ResultKey: r.ResultKey, Cancelled: r.Cancelled}, nil
 }
 
 // mismatchFault returns the fault for a request that reuses an idempotency key with a different payload.

@@ -37,7 +37,7 @@ var contentTypes = map[string]string{
 
 // Route returns the console's route. The route is open, because the files hold no data of the node.
 func Route() route.Route {
-	return route.Route{Pattern: "GET " + prefix, Access: route.Open, Browser: route.Page, Handler: http.HandlerFunc(serveFile)}
+	return route.Route{Pattern: "GET " + prefix, Access: route.Open, Handler: http.HandlerFunc(serveFile)}
 }
 
 func serveFile(w http.ResponseWriter, r *http.Request) {

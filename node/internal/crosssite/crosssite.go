@@ -54,13 +54,13 @@ func (g Guard) check(use route.Browser, r *http.Request) string {
 	origin := r.Header.Get("Origin")
 	hop, forwarded := cluster.HopOf(r)
 	switch {
-	case hop.Sealed, origin != "" && allows(g.Origins, origin):
+	case hop.Sealed, use == route.Public, origin != "" && allows(g.Origins, origin):
 		return ""
 	case !g.TokenRequired && mayBeRebound(use, r) && !g.ownsName(hostOf(r)):
 		return fmt.Sprintf("a browser's Host must be an address, a local name or in AQUIFER_ALLOWED_HOSTS, got %.128q", r.Host)
 	case forwarded: // the first node has checked the origin, and only a same-origin page can add a peer's headers
 		return ""
-	case use == route.WebSocket, use == route.Page && r.Header.Get("Sec-Fetch-Dest") == "document":
+	case use == route.WebSocket, use == route.SameOrigin && r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Dest") == "document":
 		return ""
 	case crossOrigin(r) && origin != "":
 		return fmt.Sprintf("Origin must be the node's own origin or in AQUIFER_ALLOWED_ORIGINS, got %.128q", origin)
@@ -82,7 +82,7 @@ func (g Guard) ownsName(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || !strings.Contains(host, ".") || allows(g.Hosts, host) {
 		return true
 	}
-	return slices.ContainsFunc([]string{".localhost", ".local", ".internal", ".home.arpa"}, func(suffix string) bool {
+	return slices.ContainsFunc([]string{".localhost", ".local", ".internal", ".home.arpa", ".svc"}, func(suffix string) bool {
 		return strings.HasSuffix(host, suffix)
 	})
 }

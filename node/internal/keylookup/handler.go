@@ -36,9 +36,10 @@ type response struct {
 }
 
 type foundJob struct {
-	ID      [16]byte        `json:"id"`
-	Status  job.Status      `json:"status"`
-	Payload job.PayloadHash `json:"payload"`
+	ID        [16]byte        `json:"id"`
+	Status    job.Status      `json:"status"`
+	Payload   job.PayloadHash `json:"payload"`
+	Cancelled bool            `json:"cancelled,omitempty"`
 }
 
 // ServeHTTP serves a peer's lookup.
@@ -48,7 +49,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the lookup cannot be read: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	s.silent.Delete(q.From)
+	s.silent.CompareAndDelete(q.From, false) // after a timeout, the link may work in one direction only
 	resp, err := s.lookUp(r.Context(), job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)})
 	if err != nil {
 		http.Error(w, "the store cannot be read: "+err.Error(), http.StatusServiceUnavailable)
@@ -71,7 +72,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 	case err == nil && (found.Job.Tentative(found.State) && !found.State.Phase().Ended() || found.Job.Voided(found.State)):
 		resp.Busy = true
 	case err == nil:
-		resp.Job = &foundJob{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload}
+		resp.Job = &foundJob{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
 	case !hasUser && key.Scope == job.ScopeUser:

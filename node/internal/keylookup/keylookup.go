@@ -49,7 +49,7 @@ type Service struct {
 	Config
 	started int64 // in Unix ms; identifies the process
 	users   *userTable
-	silent  sync.Map // IDs of the peers whose last lookup failed
+	silent  sync.Map // IDs of the peers whose last lookup failed, and whether it timed out
 }
 
 // New returns a Service.
@@ -70,7 +70,7 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	}
 	switch {
 	case got.job != nil:
-		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload()}, done, nil
+		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload(), Cancelled: got.job.Cancelled}, done, nil
 	case got.busy:
 		return nil, done, &fault.Error{
 			Kind: fault.Unavailable, Detail: "another node is accepting a job with this idempotent_key", RetryAfter: time.Second,

@@ -21,14 +21,15 @@ const (
 )
 
 // askPeer looks up a key at one peer. After a failure the peer is silent: no submission waits for it until it responds to a
-// probe or sends a lookup of its own.
+// probe or, unless it has timed out, sends a lookup of its own.
 func (s *Service) askPeer(ctx context.Context, id string, key job.Key) response {
 	if _, silent := s.silent.Load(id); !silent {
+		began := time.Now()
 		resp, err := s.post(context.Background(), id, key) //nolint:contextcheck // neither cancelled nor traced with the submission
 		if err == nil {
 			return resp
 		}
-		if _, again := s.silent.LoadOrStore(id, nil); !again {
+		if _, again := s.silent.LoadOrStore(id, time.Since(began) >= lookupTimeout); !again {
 			s.Logger.InfoContext(ctx, "accepting new keys without asking a member", "member", id, "error", err)
 		}
 	}

@@ -30,10 +30,10 @@ func (a Access) String() string { return [...]string{"admin", "api", "peer", "op
 type Browser uint8
 
 const (
-	// SameOrigin is for routes that only the node's own pages and allowed origins may call.
+	// SameOrigin is for routes that only the node's own pages and allowed origins may call. Any page may link to them.
 	SameOrigin Browser = iota
-	// Page is for static pages to which other sites may link.
-	Page
+	// Public is for a route that changes nothing and shows nothing about jobs.
+	Public
 	// Relay is for routes that send a request to a target and respond with its content.
 	Relay
 	// WebSocket is for a handshake whose handler checks the Origin itself.

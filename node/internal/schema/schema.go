@@ -62,7 +62,8 @@ func New(c Config) *Checker {
 }
 
 // Check returns a fault of kind Mismatch if the body of r does not match the schema of its route. Check may wait for the target's
-// metadata for up to discovery.Timeout. It returns a fault of kind Overloaded while other requests hold the memory that it needs.
+// metadata for up to discovery.Timeout. It returns a fault of kind Overloaded while other requests hold the memory or the
+// validator that it needs.
 func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 	if r.Route != "" { // the body may be compressed, and the client expects the target's own errors
 		return nil

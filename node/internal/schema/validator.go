@@ -4,8 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // maxProblems bounds the size of a 422 response.
@@ -70,14 +73,24 @@ func (noLoader) Load(string) (any, error) {
 	return nil, errors.New("external references are not loaded")
 }
 
+// errBusy rejects a job that has waited too long for its validator, so that a burst cannot get its jobs accepted unchecked.
+func errBusy() error {
+	return &fault.Error{Kind: fault.Overloaded, Detail: "too many bodies wait for this schema's validation", RetryAfter: time.Second}
+}
+
 // validate returns the ways in which body violates the schema, sorted. It returns an error if the limits of m stop the work.
 func (v *validator) validate(m meter, body []byte) (problems []string, err error) {
+	arrived := time.Now()
 	select {
 	case v.busy <- struct{}{}:
 	case <-m.ctx.Done():
-		return nil, errTimeLimit
+		return nil, errBusy()
 	}
+	waited := time.Since(arrived)
 	defer func() {
+		if errors.Is(err, errTimeLimit) && waited > timeLimit/3 { // the body is not what took too long
+			err = errBusy()
+		}
 		v.meter, v.memo = meter{}, nil
 		<-v.busy
 	}()

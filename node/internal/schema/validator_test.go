@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
@@ -154,4 +155,16 @@ func TestGuardsKeepTheMeaningOfKeywords(t *testing.T) {
 			t.Errorf("%s: got %q and %q", c.schema, valid, invalid)
 		}
 	}
+}
+
+func TestBodyThatWaitsTooLongIsRejectedAndNotAcceptedUnchecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := mustCompile(t, `{"type": "array"}`)
+		v.busy <- struct{}{}
+		ctx, cancel := context.WithTimeout(t.Context(), timeLimit)
+		defer cancel()
+		if _, err := v.validate(limits(ctx), []byte("{}")); !fault.Is(err, fault.Overloaded) {
+			t.Errorf("got %v", err)
+		}
+	})
 }

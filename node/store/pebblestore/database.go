@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -103,7 +104,9 @@ type pebbleLogger struct {
 func (l pebbleLogger) Infof(format string, args ...any) {}
 
 func (l pebbleLogger) Errorf(format string, args ...any) {
-	l.log.Error("pebble error", "detail", fmt.Sprintf(format, args...))
+	if suppressed, ok := l.volume.pebbleErrors.Allow(time.Second); ok { // Pebble retries a failed flush without a pause
+		l.log.Error("pebble error", "detail", fmt.Sprintf(format, args...), "suppressed", suppressed)
+	}
 }
 
 // Fatalf marks the store as failed and never returns, as Pebble requires. The volume hides disk errors from Pebble, so a call

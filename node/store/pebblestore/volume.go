@@ -48,12 +48,13 @@ type volume struct {
 	logger *slog.Logger
 	wal    *walSyncer // syncs the WAL files
 	// ballast is the reserved disk space. l0 detects tables that accumulate while compactions lack space.
-	ballast     *ballast
-	l0          *l0Monitor
-	compactions *compactionScheduler
-	slowOps     atomic.Int64    // writes and syncs that reached slowDiskThreshold
-	slowLog     ratelog.Limiter // limits the "disk is slow" line
-	stalls      *writeStalls
+	ballast      *ballast
+	l0           *l0Monitor
+	compactions  *compactionScheduler
+	slowOps      atomic.Int64    // writes and syncs that reached slowDiskThreshold
+	slowLog      ratelog.Limiter // limits the "disk is slow" line
+	pebbleErrors ratelog.Limiter // limits the "pebble error" line
+	stalls       *writeStalls
 	// opening is the context of Open. Until running is set, errors are passed to Pebble. A full disk is the exception: it is
 	// retried until opening ends.
 	opening       context.Context
