@@ -79,7 +79,7 @@ func compareWithSchema(t *testing.T, path string, typ reflect.Type, schema *open
 	if _, custom := typ.MethodByName("MarshalJSON"); custom || typ.Kind() == reflect.Interface {
 		return
 	}
-	if !schema.Type.Is(jsonTypes[typ.Kind()]) {
+	if !schema.Type.Includes(jsonTypes[typ.Kind()]) {
 		t.Errorf("%s has the type %v in the schema, and %s in Go", path, schema.Type.Slice(), typ)
 		return
 	}

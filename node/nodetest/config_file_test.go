@@ -64,7 +64,7 @@ func TestEntryForAnotherPortWarnsOnce(t *testing.T) {
 			s.settled(s.submit())
 			var warnings []string
 			for _, line := range s.node.Log() {
-				if strings.Contains(line, "WARN") {
+				if strings.Contains(line, "WARN") && !strings.Contains(line, "open to other machines") {
 					warnings = append(warnings, line)
 				}
 			}

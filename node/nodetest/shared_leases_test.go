@@ -108,10 +108,10 @@ func TestUnreachablePeersLeaveTheEqualShare(t *testing.T) {
 	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
 		a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
 		r.awaitShares()
-		r.load(a, 200)
+		r.load(a, 300) // enough to outlast the first key lookups of b and c, which wait for a
 		<-time.After(borrowing)
 		r.cut(a, true)
-		r.load(b, 100)
+		r.load(b, 200)
 		r.load(c, 100)
 		r.watch(3*time.Second).keeps("while the leases expire", 33)
 		w := r.watch(5 * time.Second)

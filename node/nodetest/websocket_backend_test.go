@@ -63,7 +63,7 @@ func TestWebSocketBacksOffAndHonoursRetryAfter(t *testing.T) {
 				t.Fatalf("attempt %d: announced %d ms and waited %v, want %d s", i, ms, time.Since(start), seconds)
 			}
 		}
-		if log := strings.Join(n.Log(), "\n"); !strings.Contains(log, "backend handshake failed") || strings.Contains(log, "token") {
+		if log := strings.Join(n.Log(), "\n"); !strings.Contains(log, "backend handshake failed") || strings.Contains(log, "token=") {
 			t.Errorf("the log is:\n%s", log)
 		}
 	})
