@@ -63,7 +63,8 @@ func TestFileSubmissionWaitsSplitsAndResumes(t *testing.T) {
 		submit := func(from int) (*fileSubmitter, error) {
 			f := &fileSubmitter{submitCommand: &submitCommand{FromLine: from}, process: &process{stdout: &stdout, stderr: &stderr}, node: c}
 			f.file, _ = openJobFile(bufio.NewReader(strings.NewReader(file.String())))
-			return f, f.submitLines()
+			err := f.submitLines()
+			return f, err
 		}
 		first, err := submit(0)
 		if err == nil || first.nextLine != 1101 {
