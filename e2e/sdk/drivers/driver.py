@@ -132,10 +132,14 @@ CLIENTS: dict[str, Callable[[Batch], Caller]] = {
 }
 LOOP = asyncio.new_event_loop()
 OUTPUT = threading.Lock()
+# Clients are never collected. A collected async client closes its sockets behind the event loop, which then stops
+# serving the next sockets that get the same descriptors.
+CALLERS: list[Caller] = []
 
 
 def run_batch(batch: Batch) -> None:
     caller = CLIENTS[batch["client"]](batch)
+    CALLERS.append(caller)
     start = time.monotonic()
 
     def measure(call: Call) -> Result:
