@@ -38,8 +38,8 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*Respons
 		return nil, o.failure
 	case o.rejection != nil:
 		return o.rejection.response(now), nil
-	case now.Add(wait).Before(limit):
-		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(o.startBy)),
+	case now.Add(wait).Before(limit): // the SDK retries when it would have after its timeout
+		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(now)),
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
 	}
 	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
