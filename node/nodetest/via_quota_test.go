@@ -120,8 +120,8 @@ func TestViaRejectsAtOnceWhatALearnedLimitCannotServeInTime(t *testing.T) {
 					late++
 				}
 			}
-			// The bucket holds 50 calls and gains 250 within max_wait. The last of those may miss it narrowly.
-			if rejections := len(s.target.Requests()) - succeeded; succeeded < 298 || late > 2 || rejections > 5 {
+			// The bucket holds 50 calls and gains 250 within max_wait. The node keeps a margin of 1 %.
+			if rejections := len(s.target.Requests()) - succeeded; succeeded < 296 || late > 0 || rejections > 5 {
 				t.Errorf("calls of %v: %d succeeded, %d were rejected late, and the target rejected %d", took, succeeded, late, rejections)
 			}
 		}, defaultRoute)

@@ -32,17 +32,28 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*Respons
 	wait = max(wait, o.retryAt.Sub(now))
 	tried := o.rejection != nil || o.failure != nil
 	switch limit := w.arrived.Add(w.route.MaxWait); {
-	case wait < o.startBy.Sub(now) && !(tried && o.stalled) && !o.hopeless():
+	case wait < w.allowedWait(o, now) && !(tried && o.stalled) && !o.hopeless():
 		return nil, nil
 	case o.failure != nil:
 		return nil, o.failure
 	case o.rejection != nil:
 		return o.rejection.response(now), nil
-	case now.Add(wait).Before(limit): // the SDK retries when it would have after its timeout
+	case o.startBy.Before(limit) && now.Add(wait).Before(limit): // the SDK retries when it would have after its timeout
 		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(now)),
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
 	}
 	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
+}
+
+// allowedWait returns the longest estimate with which the call keeps waiting. Rounded rate-limit headers move an estimate by a
+// call or two, so a new call needs a margin of 1 %. It would otherwise be rejected only minutes later.
+func (w *waiter) allowedWait(o *outlook, now time.Time) time.Duration {
+	const newFor = 5 * time.Second
+	left := o.startBy.Sub(now)
+	if now.Sub(w.arrived) < newFor {
+		left -= left / 100
+	}
+	return left
 }
 
 func notSent(reason string, wait time.Duration, detail string) error {

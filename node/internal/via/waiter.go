@@ -187,7 +187,7 @@ func (w *waiter) check(
 	case draining:
 		err = fault.New(fault.Draining, "the node is draining")
 	default:
-		left := o.startBy.Sub(now)
+		left := w.allowedWait(&o, now)
 		if resp, err = w.giveUp(&o, estimate(left), now); resp == nil && err == nil {
 			return nil, min(pollInterval, left), nil
 		}
