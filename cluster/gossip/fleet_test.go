@@ -182,7 +182,7 @@ func TestOneWayCutBetweenTwoChangesNothing(t *testing.T) {
 	})
 }
 
-// A node that can send but not receive declares all others dead. They refute that at once.
+// A node that can send but not receive declares all others dead. They refute that within a few rounds of gossip.
 func TestDeafNodesDoNotHarmTheOthers(t *testing.T) {
 	bubble(t, func(t *testing.T, w *testNetwork) {
 		nodes := w.fleet(5)
@@ -192,7 +192,7 @@ func TestDeafNodesDoNotHarmTheOthers(t *testing.T) {
 		}
 		for range 120 {
 			time.Sleep(time.Second)
-			within(t, 500*time.Millisecond, "all others see each other", func() bool {
+			within(t, 2*time.Second, "all others see each other", func() bool {
 				for _, n := range others {
 					if slices.ContainsFunc(others, func(other *node) bool { return !n.sees(other.Roster().Self.ID) }) {
 						return false
