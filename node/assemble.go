@@ -19,20 +19,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
-	"github.com/aquifer-fleet/aquifer/node/internal/admission"
-	"github.com/aquifer-fleet/aquifer/node/internal/cancellation"
-	"github.com/aquifer-fleet/aquifer/node/internal/idempotency"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobmetrics"
-	"github.com/aquifer-fleet/aquifer/node/internal/load"
-	"github.com/aquifer-fleet/aquifer/node/internal/membership"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/runner"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admission"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/runner"
-	"github.com/aquifer-fleet/aquifer/node/internal/schema"
-	"github.com/aquifer-fleet/aquifer/node/internal/signing"
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/tracing"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -115,7 +115,7 @@ type feature struct {
 	// configure adds the feature's handlers and callbacks to the API.
 	configure func(*api.Config)
 	// routes are the HTTP routes that the feature adds to the API.
-	routes []route.Route
+	routes []mux.Route
 	// wrap adds middleware around the API. It runs before the token check, so it must not serve routes of its own.
 	wrap func(http.Handler) http.Handler
 	// health adds the feature's entry to GET /health.

@@ -3,7 +3,7 @@ package node
 import (
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

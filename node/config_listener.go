@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/crosssite"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 )
 
 // TLSConfig holds the certificate of the API port. Without one, the port serves plain HTTP.

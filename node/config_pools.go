@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

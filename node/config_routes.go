@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -114,15 +114,15 @@ func (c *Config) routeBodyBytes() int64 {
 }
 
 // viaRoutes returns the routes with their defaults applied.
-func (c *Config) viaRoutes() via.Routes {
-	routes := make(via.Routes, len(c.Routes))
+func (c *Config) viaRoutes() routes.Table {
+	all := make(routes.Table, len(c.Routes))
 	for name, r := range c.Routes {
-		routes[name] = &via.Route{
+		all[name] = &routes.Route{
 			Name: name, URL: strings.TrimRight(r.URL, "/"),
 			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, c.routeBodyBytes()),
 		}
 	}
-	return routes
+	return all
 }
 
 // routeRule is location.rule for the routes section. depth counts the enclosing keys.
@@ -149,21 +149,21 @@ func (s location) routeRule(depth int) string {
 
 // logRoutes logs the effective limits of each route.
 func (c *Config) logRoutes(log *slog.Logger) {
-	routes := c.viaRoutes()
-	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		r := routes[name]
+	all := c.viaRoutes()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		r := all[name]
 		log.Info("route", "name", name, "url", r.URL, "max_wait", r.MaxWait.String(), "max_body", r.MaxBodyBytes,
 			"limits", targetText(c.Targets.For(c.Routes[name].host())))
 	}
 }
 
 func (c *Config) printRoutes(b *strings.Builder) {
-	routes := c.viaRoutes()
-	if len(routes) > 0 {
+	all := c.viaRoutes()
+	if len(all) > 0 {
 		b.WriteString("# Routes\n")
 	}
-	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		r := routes[name]
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		r := all[name]
 		fmt.Fprintf(b, "#   %s: {url: %q, max_wait: %.0f, max_body: %d}\n", name, r.URL, r.MaxWait.Seconds(), r.MaxBodyBytes)
 	}
 }

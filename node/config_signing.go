@@ -1,6 +1,6 @@
 package node
 
-import "github.com/aquifer-fleet/aquifer/node/internal/signing"
+import "github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
 
 // SigningConfig configures the signatures of webhooks, drain batches and registry pings, and the rest of the L8 protocol.
 type SigningConfig struct {

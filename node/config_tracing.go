@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/tracing"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 )
 
 // TracingConfig configures OpenTelemetry traces. Tracing is off unless Endpoint or TracesEndpoint is set.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/spelling"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/spelling"
 )
 
 // unknownVariables warns about variables that start with AQUIFER_ but are not settings.

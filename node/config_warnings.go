@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 )
 
 // environmentWarnings lists what the node reads differently than the operator probably expects. vars has been cleaned.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/adapterhost"
-	"github.com/aquifer-fleet/aquifer/node/internal/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/adapterhost"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 )
 
 // addAdapters registers each adapter of Deps.Adapters as a feature.
@@ -17,7 +17,7 @@ func (n *Node) addAdapters(p *parts) error {
 	if len(n.deps.Adapters) == 0 {
 		return nil
 	}
-	api := adapterhost.Isolate(auth.Grant(n.Handler(), route.API))
+	api := adapterhost.Isolate(auth.Grant(n.Handler(), mux.API))
 	p.adapterEnded = make(chan struct{}, len(n.deps.Adapters))
 	for _, a := range n.deps.Adapters {
 		inProcess, _ := client.New("http://localhost", client.InProcess(api)) // the URL is valid

@@ -10,10 +10,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/keylookup"
-	"github.com/aquifer-fleet/aquifer/node/internal/lending"
-	"github.com/aquifer-fleet/aquifer/node/internal/membership"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -52,7 +52,7 @@ func (n *Node) addCluster(p *parts) error {
 	})
 	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Logger: n.deps.Logger})
 	p.register(feature{
-		name: "leases", routes: []route.Route{{Pattern: "POST " + lending.Path, Access: route.Peer, Handler: leases}}, run: leases.Run,
+		name: "leases", routes: []mux.Route{{Pattern: "POST " + lending.Path, Access: mux.Peer, Handler: leases}}, run: leases.Run,
 	})
 	return nil
 }
@@ -67,7 +67,7 @@ func (n *Node) addKeyLookup(p *parts) func(context.Context, *job.Request) (*inta
 		SelfID: n.cfg.Cluster.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger,
 	})
 	p.register(feature{
-		name: "key lookup", routes: []route.Route{{Pattern: "POST " + keylookup.Path, Access: route.Peer, Handler: keys}}, run: keys.Run,
+		name: "key lookup", routes: []mux.Route{{Pattern: "POST " + keylookup.Path, Access: mux.Peer, Handler: keys}}, run: keys.Run,
 	})
 	if n.cfg.claimsKeys() {
 		return nil

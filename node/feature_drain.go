@@ -6,7 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/drain"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 

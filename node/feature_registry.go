@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
-	"github.com/aquifer-fleet/aquifer/node/internal/load"
-	"github.com/aquifer-fleet/aquifer/node/internal/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 )
@@ -22,7 +22,7 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 		defer bodies.Hold(int64(len(s.Request.Body)))()
 		return in.Submit(ctx, s)
 	}
-	service := via.New(via.Config{
+	service := routes.New(routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
 		Queue: p.jobs, ReadAheadBytes: n.cfg.MaxResponseBytes, Budget: direct.Budget(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,

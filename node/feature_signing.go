@@ -2,9 +2,9 @@ package node
 
 import (
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
-	"github.com/aquifer-fleet/aquifer/node/internal/schema"
-	"github.com/aquifer-fleet/aquifer/node/internal/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 	"github.com/aquifer-fleet/aquifer/node/worker"

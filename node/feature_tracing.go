@@ -6,10 +6,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/tracing"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 )
 
 // traceFlushTime is the longest that a shutdown waits for the collector.
@@ -37,13 +37,13 @@ func (n *Node) addTracing(p *parts) error {
 }
 
 // traceRoutes adds a server span to the routes that create or change jobs.
-func (p *parts) traceRoutes(routes []route.Route) {
+func (p *parts) traceRoutes(table []mux.Route) {
 	if p.tracer == nil {
 		return
 	}
-	for i, r := range routes {
-		if s := r.Pattern; strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == via.Prefix {
-			routes[i].Handler = p.tracer.Handler(s, r.Handler)
+	for i, r := range table {
+		if s := r.Pattern; strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routes.Prefix {
+			table[i].Handler = p.tracer.Handler(s, r.Handler)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
 
 // Handler returns the HTTP handler of the node's API, the same that the API port serves. It may be called before Run.
@@ -20,7 +20,7 @@ func (n *Node) Handler() http.Handler { return n.embedded }
 // Client returns a client that calls Handler in process, without a connection. The client needs no token, and may use the
 // operator's routes.
 func (n *Node) Client() *client.Client {
-	c, _ := client.New("http://localhost", client.InProcess(auth.Grant(n.Handler(), route.Admin))) // New fails only for an invalid URL
+	c, _ := client.New("http://localhost", client.InProcess(auth.Grant(n.Handler(), mux.Admin))) // New fails only for an invalid URL
 	return c
 }
 

@@ -22,9 +22,9 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -105,13 +105,13 @@ type Node struct {
 	started  atomic.Bool
 	draining atomic.Bool
 	targets  atomic.Pointer[targets.Service] // nil until the queues exist
-	via      atomic.Pointer[via.Service]     // nil until the API exists
+	via      atomic.Pointer[routes.Service]  // nil until the API exists
 	embedded *embeddedHandler
 	ready    chan struct{} // closed when the node serves requests
 	addr     net.Addr      // set before ready is closed
-	routes   []route.Route // every route of the API port; set before ready is closed
+	routes   []mux.Route   // every route of the API port; set before ready is closed
 
-	viaRequests via.Requests
+	viaRequests routes.Requests
 	certificate atomic.Pointer[tls.Certificate] // nil without TLS
 }
 

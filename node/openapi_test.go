@@ -10,7 +10,7 @@ import (
 
 	"github.com/getkin/kin-openapi/openapi3"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
 
 // The document that a node serves has exactly the node's client-facing routes, each with the security of its access.
@@ -32,12 +32,12 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 		}
 	}
 	for _, rt := range n.routes {
-		if rt.Access == route.Peer {
+		if rt.Access == mux.Peer {
 			continue
 		}
 		for _, operation := range operationsOf(rt) {
 			if got, ok := described[operation]; !ok {
-				t.Errorf("%s is missing from node/internal/openapi/spec", operation)
+				t.Errorf("%s is missing from node/internal/httpapi/openapi/spec", operation)
 			} else if want := securityOf(rt); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s has the security %v, want %v", operation, got, want)
 			}
@@ -50,7 +50,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 }
 
 // operationsOf returns the method and the OpenAPI path of each operation that describes a route.
-func operationsOf(rt route.Route) (operations []string) {
+func operationsOf(rt mux.Route) (operations []string) {
 	if rt.Pattern != "/via/" {
 		return []string{strings.TrimSuffix(rt.Pattern, "{$}")}
 	}
@@ -60,10 +60,10 @@ func operationsOf(rt route.Route) (operations []string) {
 	return operations
 }
 
-func securityOf(rt route.Route) openapi3.SecurityRequirements {
+func securityOf(rt mux.Route) openapi3.SecurityRequirements {
 	role := []string{rt.Access.String()}
 	switch {
-	case rt.Access == route.Open:
+	case rt.Access == mux.Open:
 		return openapi3.SecurityRequirements{}
 	case rt.BackendAuth:
 		return openapi3.SecurityRequirements{{"headerToken": role}}

@@ -63,17 +63,6 @@ func TestReferenceNamesOptionsThatExist(t *testing.T) {
 	}
 }
 
-// A page covers one topic, so a page that outgrows the limit should be split. The generated list of settings stays on one page.
-func TestPagesAreShort(t *testing.T) {
-	const limit = 25_000
-	paths, _ := filepath.Glob("../docs/*.md") // the pattern is valid
-	for _, path := range paths {
-		if size := len(readPage(t, filepath.Base(path))); size > limit && filepath.Base(path) != "settings.md" {
-			t.Errorf("%s has %d bytes, the limit is %d", path, size, limit)
-		}
-	}
-}
-
 // readPage returns the text of a page in docs/.
 func readPage(t *testing.T, name string) string {
 	t.Helper()

@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/a2a"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/mcp"
 )
 
@@ -55,7 +55,7 @@ func TestOnlyListedRoutesAreOpen(t *testing.T) {
 		"GET /.well-known/agent-card.json",
 	}
 	for _, rt := range nodeWithAllRoutes(t).routes {
-		if listed := slices.Contains(open, rt.Pattern); listed != (rt.Access == route.Open) {
+		if listed := slices.Contains(open, rt.Pattern); listed != (rt.Access == mux.Open) {
 			t.Errorf("%s has the access %s; listed as open: %v", rt.Pattern, rt.Access, listed)
 		}
 	}
@@ -83,13 +83,13 @@ func tokenVerdict(t *testing.T, n *Node, pattern, token string) int {
 func TestEveryRouteChecksTokens(t *testing.T) {
 	n := nodeWithAllRoutes(t)
 	tokens := [...]string{"", "wrong", apiToken, adminToken}
-	verdicts := map[route.Access][len(tokens)]int{
-		route.Open: {0, 0, 0, 0}, route.API: {401, 401, 0, 0}, route.Admin: {401, 401, 403, 0}, route.Peer: {401, 401, 403, 403},
+	verdicts := map[mux.Access][len(tokens)]int{
+		mux.Open: {0, 0, 0, 0}, mux.API: {401, 401, 0, 0}, mux.Admin: {401, 401, 403, 0}, mux.Peer: {401, 401, 403, 403},
 	}
-	access := make(map[string]route.Access)
+	access := make(map[string]mux.Access)
 	for _, rt := range n.routes {
 		if rt.AdminIf != nil { // the request has no query, so it covers all users
-			rt.Access = route.Admin
+			rt.Access = mux.Admin
 		}
 		access[rt.Pattern] = rt.Access
 		for i, token := range tokens {
@@ -102,7 +102,7 @@ func TestEveryRouteChecksTokens(t *testing.T) {
 		"GET /jobs", "POST /jobs/redrive", "POST /targets/{host}/pause", "POST /targets/{host}/resume", "PUT /targets/{host}/limits",
 		"POST /pools/{pool}/members", "DELETE /pools/{pool}/members/{member}",
 	} {
-		if got, ok := access[pattern]; !ok || got != route.Admin {
+		if got, ok := access[pattern]; !ok || got != mux.Admin {
 			t.Errorf("%s is not an operator's route", pattern)
 		}
 	}

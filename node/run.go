@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
-	"github.com/aquifer-fleet/aquifer/node/internal/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 

@@ -12,13 +12,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/inbound"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/console"
-	"github.com/aquifer-fleet/aquifer/node/internal/idempotency"
-	"github.com/aquifer-fleet/aquifer/node/internal/membership"
-	"github.com/aquifer-fleet/aquifer/node/internal/openapi"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/tracing"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/console"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 )
@@ -50,7 +50,7 @@ func (n *Node) addServer(p *parts) error {
 	guard := auth.New(auth.Config{
 		APITokens: n.cfg.Auth.APITokens, AdminTokens: n.cfg.Auth.AdminTokens, FromPeer: membership.FromPeer, Registerer: n.deps.Registry,
 	})
-	handler := route.NewMux(n.cfg.crossSiteGuard().Protect(guard.Protect(n.routes)))
+	handler := mux.New(n.cfg.crossSiteGuard().Protect(guard.Protect(n.routes)))
 	for _, f := range slices.Backward(p.features) {
 		if f.wrap != nil {
 			handler = f.wrap(handler)
@@ -184,5 +184,5 @@ func (p *parts) addConsole(in *intake.Intake) {
 			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
 		}
 	}
-	p.register(feature{name: "console", routes: []route.Route{console.Route()}, configure: func(c *api.Config) { c.Stats = stats }})
+	p.register(feature{name: "console", routes: []mux.Route{console.Route()}, configure: func(c *api.Config) { c.Stats = stats }})
 }

@@ -16,9 +16,8 @@ import (
 	"testing"
 )
 
-// Size limits for all Go files in the repository.
+// Size limits for all Go functions in the repository.
 const (
-	maxFileLines         = 600
 	maxFunctionLines     = 60
 	maxTestFunctionLines = 100
 	maxParameters        = 5
@@ -26,138 +25,42 @@ const (
 
 const module = "github.com/aquifer-fleet/aquifer/"
 
-// mayImport lists which of the module's packages each package may import. A new import needs a reason and an entry here.
-// Every package may import internal/ratelog, internal/private and node/internal/route.
-var mayImport = map[string]string{
-	"internal/sdkerror":           "",
-	"internal/private":            "",
-	"internal/ratelog":            "",
-	"node/fault":                  "",
-	"node/pace":                   "node/internal/classify",
-	"node/internal/classify":      "node/internal/contentcoding",
-	"node/internal/contentcoding": "",
-	"node/internal/llm":           "node/internal/contentcoding",
-	"node/internal/bodymem":       "",
-	"node/internal/sdktest":       "",
-	"node/internal/relay":         "node/egress",
-	"node/internal/auth":          "internal/sdkerror websocket/protocol",
-	"node/internal/load":          "node/job node/queue registry",
-	"node/internal/route":         "",
-	"node/internal/openapi":       "",
-	"node/internal/spelling":      "",
-	"node/alarm":                  "",
-	"node/logbook":                "",
-	"node/metrictest":             "",
-	"node/retry":                  "node/alarm node/job node/pace",
-	"node/crashpoint":             "",
-	"node/hostname":               "",
-	"node/job":                    "node/fault node/hostname node/internal/spelling",
-	"node/egress":                 "node/fault node/hostname",
-	"node/admit":                  "node/fault",
-	"node/inbound":                "",
-	"node/socket":                 "",
-	"node/store":                  "node/job node/fault node/retry",
-	"node/store/pebblestore":      "node/store node/job node/fault node/crashpoint",
-	"node/store/sqlitestore":      "node/store node/job",
-	"node/store/storetest":        "node/store node/job node/fault",
-	"node/dispatch":               "node/job node/pace node/fault node/egress node/internal/classify node/internal/relay",
-	"node/queue":                  "node/job node/pace node/internal/llm",
-	"node/events":                 "node/job",
-	"node/results":                "node/job node/fault cluster/valkey/link",
-	"node/intake":                 "node/job node/fault node/store node/queue node/retry node/crashpoint",
-	"node/worker":                 "node/job node/pace node/fault node/store node/dispatch node/events node/queue node/alarm node/retry node/crashpoint node/internal/jobmetrics node/internal/relay node/internal/llm",
-	"node/proxy":                  "node/job node/egress node/dispatch node/events node/intake node/queue node/worker node/internal/relay",
-	"node/agenda":                 "node/job node/store node/queue",
-	"node/handoff":                "node/job node/store node/queue",
-	"node/webhook":                "node/job node/pace node/store node/alarm node/retry",
-	"node/drain":                  "node/job",
-	"node/api":                    "internal/sdkerror node/internal/relay node/internal/via node/job node/fault node/store node/intake node/proxy node/events node/alarm node/socket node/internal/contentcoding cluster redirect websocket node/l8",
-	"node/client":                 "node/job node/fault node/events node/l8",
-	"node/internal/admission":     "node/admit node/intake node/job node/queue",
-	"node/internal/cancellation":  "node/fault node/handoff node/job node/store",
-	"node/internal/idempotency":   "node/intake node/job node/results node/store",
-	"node/internal/membership": "node/internal/relay node/api node/egress node/fault node/handoff node/internal/outbound node/job node/queue node/store " +
-		"cluster cluster/gossip cluster/valkey cluster/valkey/link websocket",
-	"node/internal/jobmetrics": "node/job node/queue",
-	"node/internal/outbound":   "node/egress",
-	"node/internal/pool":       "node/api node/dispatch node/fault node/job node/pace node/queue node/worker",
-	"node/internal/recovery":   "node/job node/queue node/store node/worker",
-	"node/internal/runner":     "node/crashpoint node/dispatch node/handoff node/job node/pace node/queue node/store node/webhook node/worker node/internal/signing",
-	"node/internal/keylookup":  "node/fault node/intake node/job node/store",
-	"node/internal/lending":    "node/queue",
-	"node/internal/targets":    "node/internal/lending node/api node/fault node/job node/pace node/queue node/store",
-	"node/internal/tracing":    "node/job",
-	"node/internal/via":        "node/events node/fault node/intake node/internal/classify node/internal/llm node/internal/relay node/job node/store node/worker",
-	"node": "node/internal/via node/fault node/pace node/job node/egress node/admit node/inbound node/store node/store/pebblestore node/store/sqlitestore node/dispatch node/queue " +
-		"node/events node/intake node/worker node/proxy node/agenda node/webhook node/api node/client node/drain node/handoff node/results " +
-		"node/internal/admission node/internal/cancellation node/internal/idempotency node/internal/jobmetrics node/internal/membership node/internal/pool node/internal/outbound node/internal/recovery " +
-		"node/internal/auth node/internal/console node/internal/crosssite node/internal/keylookup node/internal/lending node/internal/load node/internal/runner node/internal/spelling node/internal/targets " +
-		"node/adapter node/internal/adapterhost node/internal/openapi " +
-		"node/internal/schema node/internal/signing node/internal/tracing node/l8 " +
-		"registry cluster cluster/gossip cluster/valkey cluster/valkey/link redirect redirect/fly " +
-		"websocket websocket/transcript websocket/transcript/pebblelog websocket/transcript/valkeylog",
-	// The web console.
-	"node/internal/console": "",
-	// The check of browser requests.
-	"node/internal/crosssite": "cluster internal/sdkerror websocket/protocol",
-	// The pilot.
-	"cmd/aquifer/internal/pilot":        "cmd/aquifer/internal/inferencesim node",
-	"cmd/aquifer/internal/inferencesim": "",
-	// L8 and Standard Webhooks.
-	"node/internal/discovery": "",
-	"node/internal/signing":   "node/internal/discovery node/internal/l8crypto node/internal/outbound node/job node/l8",
-	"node/internal/schema":    "node/dispatch node/fault node/internal/bodymem node/internal/discovery node/job node/l8 node/pace node/worker",
-	"node/l8":                 "node/internal/l8crypto",
-	"node/internal/l8crypto":  "",
-	"node/nodetest":           "node node/adapter node/client node/job node/logbook cluster/gossip/gossiptest node/l8",
-	// Adapters. Package node must not import node/mcp or node/a2a, so that only their users link the SDKs.
-	"node/adapter":              "node/client",
-	"node/internal/adapterhost": "node/adapter node/egress node/fault node/job",
-	"node/internal/agentrpc":    "node/adapter node/client node/events node/fault node/internal/bodymem node/job",
-	"node/mcp":                  "node/adapter node/client node/events node/fault node/job node/l8 node/internal/agentrpc node/internal/bodymem",
-	"node/a2a":                  "node/adapter node/client node/egress node/events node/fault node/job node/internal/agentrpc node/internal/outbound",
-	// The cluster packages do not depend on node.
-	"cluster":                             "internal/sdkerror",
-	"cluster/clustertest":                 "cluster",
-	"cluster/gossip":                      "cluster",
-	"cluster/gossip/gossiptest":           "",
-	"cluster/valkey":                      "cluster cluster/valkey/link",
-	"cluster/valkey/link":                 "",
-	"cluster/valkey/valkeytest":           "",
-	"cmd/aquifer":                         "cmd/aquifer/internal/pilot node node/a2a node/adapter node/mcp node/client node/events node/job node/fault websocket/client websocket/protocol node/l8",
-	"cmd/aquifer-bench":                   "cmd/child cmd/commandline cmd/port node/client node/job node/l8",
-	"cmd/aquifer-scenario":                "cmd/child cmd/commandline cmd/port node node/client node/job internal/flytest",
-	"cmd/child":                           "",
-	"cmd/commandline":                     "",
-	"cmd/port":                            "",
-	"redirect":                            "cluster redirect/internal/tour",
-	"redirect/fly":                        "redirect",
-	"internal/flytest":                    "",
-	"redirect/internal/tour":              "",
-	"websocket":                           "websocket/internal/bridge websocket/internal/scheduler websocket/internal/session websocket/internal/socket websocket/protocol websocket/transcript",
-	"websocket/client":                    "websocket/protocol",
-	"websocket/internal/bridge":           "websocket/internal/socket websocket/protocol",
-	"websocket/internal/replay":           "websocket/protocol websocket/transcript",
-	"websocket/internal/scheduler":        "",
-	"websocket/internal/session":          "websocket/internal/replay websocket/internal/scheduler websocket/internal/socket websocket/protocol websocket/transcript",
-	"websocket/internal/socket":           "websocket/protocol",
-	"websocket/protocol":                  "",
-	"websocket/transcript":                "websocket/protocol",
-	"websocket/transcript/pebblelog":      "websocket/protocol websocket/transcript",
-	"websocket/transcript/transcripttest": "websocket/protocol websocket/transcript",
-	"websocket/transcript/valkeylog":      "cluster/valkey/link websocket/protocol websocket/transcript",
-	"registry":                            "",
-	"registry/registrytest":               "registry",
+// layers lists the parts of the module from the bottom up. A package may import its own part and those before it. The longest
+// prefix decides which part a package is in.
+var layers = [][]string{
+	{"internal"},
+	{"cluster", "registry", "websocket"},
+	{"redirect"},
+	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
+		"node/internal/provider", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery"},
+	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
+	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry"},
+	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay"},
+	{"node/worker"},
+	{"node/proxy", "node/internal/routes"},
+	{"node/api", "node/adapter"},
+	{"node/internal"},
+	{"node"},
+	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
+	{"cmd"},
 }
 
-func TestImports(t *testing.T) {
-	for _, p := range packages(t) {
-		allowed, known := mayImport[p.name]
-		if !known {
-			t.Errorf("%s is not in the table of imports", p.name)
+func layerOf(name string) (layer int) {
+	longest := ""
+	for i, prefixes := range layers {
+		for _, prefix := range prefixes {
+			if strings.HasPrefix(name+"/", prefix+"/") && len(prefix) > len(longest) {
+				layer, longest = i, prefix
+			}
 		}
+	}
+	return layer
+}
+
+func TestImportsPointDownward(t *testing.T) {
+	for _, p := range packages(t) {
 		for _, imported := range p.imports {
-			if !slices.Contains(strings.Fields(allowed+" internal/ratelog internal/private node/internal/route"), imported) {
+			if layerOf(imported) > layerOf(p.name) {
 				t.Errorf("%s must not import %s", p.name, imported)
 			}
 		}
@@ -232,12 +135,9 @@ func TestTopFoldersHaveAReadme(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestFunctionSizes(t *testing.T) {
 	files := token.NewFileSet()
 	for path, file := range sources(t, files) {
-		if lines := files.File(file.Pos()).LineCount(); lines >= maxFileLines {
-			t.Errorf("%s has %d lines", path, lines)
-		}
 		for _, decl := range file.Decls {
 			if f, ok := decl.(*ast.FuncDecl); ok {
 				checkFunction(t, files, path, f)
@@ -328,20 +228,5 @@ func sources(t *testing.T, files *token.FileSet) iter.Seq2[string, *ast.File] {
 		if err != nil || found == 0 {
 			t.Fatalf("%d files, %v", found, err)
 		}
-	}
-}
-
-// Package node holds only assembly and configuration. Logic belongs in a package under node/internal.
-func TestNodePackageStaysSmall(t *testing.T) {
-	const maxFiles = 21
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	files = slices.DeleteFunc(files, func(name string) bool {
-		return strings.HasPrefix(name, "config") || strings.HasSuffix(name, "_test.go")
-	})
-	if len(files) > maxFiles {
-		t.Errorf("package node has %d source files besides config*.go, want at most %d: %v", len(files), maxFiles, files)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 	"github.com/a2aproject/a2a-go/v2/a2asrv"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 )
 
 // agentCard is the SDK's card with the security requirements in the form of the specification. The SDK writes the scopes of a

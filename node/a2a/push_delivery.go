@@ -15,8 +15,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
-	"github.com/aquifer-fleet/aquifer/node/internal/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 )
 
 const (

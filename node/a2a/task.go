@@ -13,7 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -8,7 +8,7 @@ import (
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

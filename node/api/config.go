@@ -10,7 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
@@ -84,10 +84,10 @@ type Config struct {
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
-	Via      *via.Service
+	Via      *routes.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
 	// ViaRequests tracks the requests to named routes. It is required with Via.
-	ViaRequests *via.Requests
+	ViaRequests *routes.Requests
 	// Regions redirects /proxy requests to other regions; nil: there are none.
 	Regions *redirect.Router
 	// Internal reports whether a request may use the fields reserved for traffic between nodes. If nil, every request may.

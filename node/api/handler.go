@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/alarm"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 )
 
 // handler serves the node's HTTP API. Its fields are immutable or safe for concurrent use.
@@ -24,71 +24,71 @@ type handler struct {
 type endpoint func(w http.ResponseWriter, r *http.Request) int
 
 // New returns the handler of the node's HTTP API. The handler may serve requests before the node is ready.
-func New(c Config) http.Handler { return route.NewMux(Routes(c)) }
+func New(c Config) http.Handler { return mux.New(Routes(c)) }
 
 // Routes returns the routes that New serves. Package node combines them with the routes of its features.
-func Routes(c Config) []route.Route {
+func Routes(c Config) []mux.Route {
 	if c.StreamLife == 0 {
 		c.StreamLife = time.Hour
 	}
 	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: alarm.New(c.Logger, "request failed")}
 	h.redriving = make(chan struct{}, 1)
-	redrive := h.declare("POST /jobs/redrive", route.API, h.redriveFailed)
+	redrive := h.declare("POST /jobs/redrive", mux.API, h.redriveFailed)
 	redrive.AdminIf = listsAllUsers
-	list := h.declare("GET /jobs", route.API, h.list)
+	list := h.declare("GET /jobs", mux.API, h.list)
 	list.AdminIf = listsAllUsers
-	proxy := h.declare("POST /proxy", route.API, h.proxy)
-	proxy.Browser = route.Relay
-	ready := h.declare("GET /ready", route.Open, h.ready)
-	ready.Browser = route.Public
-	routes := []route.Route{
-		h.declare("POST /jobs", route.API, h.submit),
-		h.declare("POST "+DelayedPath, route.Peer, h.submit),
-		h.declare("POST /jobs/batch", route.API, h.batch),
+	proxy := h.declare("POST /proxy", mux.API, h.proxy)
+	proxy.Browser = mux.Relay
+	ready := h.declare("GET /ready", mux.Open, h.ready)
+	ready.Browser = mux.Public
+	all := []mux.Route{
+		h.declare("POST /jobs", mux.API, h.submit),
+		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
+		h.declare("POST /jobs/batch", mux.API, h.batch),
 		redrive,
-		h.declare("GET "+redrivenPath, route.Peer, h.redriven),
+		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
 		proxy,
 		list,
-		h.declare("GET /jobs/{id}", route.API, h.withSecondLookup(lookup.getJob)),
-		h.declare("GET /jobs/{id}/stream", route.API, h.withSecondLookup(lookup.stream)),
-		h.declare("POST /jobs/{id}/cancel", route.API, h.withSecondLookup(lookup.cancel)),
-		h.declare("POST /jobs/{id}/redrive", route.API, h.withSecondLookup(lookup.redrive)),
-		h.declare("POST /jobs/{id}/webhook/redrive", route.API, h.withSecondLookup(lookup.redeliver)),
-		h.declare("GET /results", route.API, h.withSecondLookup(lookup.result)),
-		h.declare("GET /targets", route.API, h.targets),
-		h.declare("GET /targets/{host}", route.API, h.target),
-		h.declare("POST /targets/{host}/pause", route.Admin, h.pause),
-		h.declare("POST /targets/{host}/resume", route.Admin, h.resume),
-		h.declare("PUT /targets/{host}/limits", route.Admin, h.setLimits),
-		h.declare("GET /cluster/owner", route.API, h.owner),
-		h.declare("GET /regions", route.API, h.regions),
-		h.declare("GET /health", route.Open, h.health),
+		h.declare("GET /jobs/{id}", mux.API, h.withSecondLookup(lookup.getJob)),
+		h.declare("GET /jobs/{id}/stream", mux.API, h.withSecondLookup(lookup.stream)),
+		h.declare("POST /jobs/{id}/cancel", mux.API, h.withSecondLookup(lookup.cancel)),
+		h.declare("POST /jobs/{id}/redrive", mux.API, h.withSecondLookup(lookup.redrive)),
+		h.declare("POST /jobs/{id}/webhook/redrive", mux.API, h.withSecondLookup(lookup.redeliver)),
+		h.declare("GET /results", mux.API, h.withSecondLookup(lookup.result)),
+		h.declare("GET /targets", mux.API, h.targets),
+		h.declare("GET /targets/{host}", mux.API, h.target),
+		h.declare("POST /targets/{host}/pause", mux.Admin, h.pause),
+		h.declare("POST /targets/{host}/resume", mux.Admin, h.resume),
+		h.declare("PUT /targets/{host}/limits", mux.Admin, h.setLimits),
+		h.declare("GET /cluster/owner", mux.API, h.owner),
+		h.declare("GET /regions", mux.API, h.regions),
+		h.declare("GET /health", mux.Open, h.health),
 		ready,
-		{Pattern: "GET /websocket", Access: route.API, Browser: route.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
+		{Pattern: "GET /websocket", Access: mux.API, Browser: mux.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
 	}
 	if c.Via != nil {
-		named := h.declare(via.Prefix, route.API, h.via)
-		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, route.Relay
-		routes = append(routes, named)
+		named := h.declare(routes.Prefix, mux.API, h.via)
+		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
+		all = append(all, named)
 	}
 	if c.Pools != nil {
-		routes = append(routes,
-			h.declare("GET /pools", route.API, h.pools),
-			h.declare("POST /pools/{pool}/members", route.Admin, h.registerMember),
-			h.declare("DELETE /pools/{pool}/members/{member}", route.Admin, h.removeMember))
+		all = append(all,
+			h.declare("GET /pools", mux.API, h.pools),
+			h.declare("POST /pools/{pool}/members", mux.Admin, h.registerMember),
+			h.declare("DELETE /pools/{pool}/members/{member}", mux.Admin, h.removeMember))
 	}
 	if c.Stats != nil {
-		routes = append(routes, h.declare("GET /stats", route.API, h.stats))
+		all = append(all, h.declare("GET /stats", mux.API, h.stats))
 	}
 	if c.Metrics != nil {
-		routes = append(routes, route.Route{Pattern: "GET /metrics", Access: route.Open, Handler: c.Metrics})
+		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Open, Handler: c.Metrics})
 	}
-	return append(routes, h.l8Routes()...)
+	return append(all, h.l8Routes()...)
 }
 
 // declare returns a route whose requests are counted in the HTTP metrics.
-func (h *handler) declare(pattern string, access route.Access, serve endpoint) route.Route {
-	return route.Route{Pattern: pattern, Access: access, Handler: h.metrics.count(pattern, serve)}
+func (h *handler) declare(pattern string, access mux.Access, serve endpoint) mux.Route {
+	return mux.Route{Pattern: pattern, Access: access, Handler: h.metrics.count(pattern, serve)}
 }
 
 // listsAllUsers reports whether a request that selects jobs by a filter is not restricted to one user.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
@@ -15,14 +15,14 @@ import (
 var l8Spec string
 
 // l8Routes returns the routes of L8 discovery. They are open, because a receiver needs them before it trusts the node.
-func (h *handler) l8Routes() []route.Route {
+func (h *handler) l8Routes() []mux.Route {
 	if h.L8 == nil {
 		return nil
 	}
-	return []route.Route{
-		h.declare("GET "+l8.MetadataPath, route.Open, h.l8Metadata),
-		h.declare("POST "+l8.ChallengePath, route.Open, h.l8Challenge),
-		h.declare("GET /l8-spec", route.Open, serveL8Spec),
+	return []mux.Route{
+		h.declare("GET "+l8.MetadataPath, mux.Open, h.l8Metadata),
+		h.declare("POST "+l8.ChallengePath, mux.Open, h.l8Challenge),
+		h.declare("GET /l8-spec", mux.Open, serveL8Spec),
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/drain"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
@@ -101,7 +101,7 @@ func compareWithSchema(t *testing.T, path string, typ reflect.Type, schema *open
 			if property := schema.Properties[name]; property != nil {
 				compareWithSchema(t, path+"."+name, field.Type, property.Value)
 			} else {
-				t.Errorf("%s.%s is missing from node/internal/openapi/spec", path, name)
+				t.Errorf("%s.%s is missing from node/internal/httpapi/openapi/spec", path, name)
 			}
 		}
 		if len(missing) > 0 {

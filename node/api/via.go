@@ -12,9 +12,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/route"
-	"github.com/aquifer-fleet/aquifer/node/internal/via"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
@@ -32,14 +32,14 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 		return h.rejectVia(w, r, err)
 	}
 	if hop, _ := cluster.HopOf(r); s.Request.Relayed && !hop.Forwarded { // only the first node has the client's address
-		w = via.RewriteLinks(w, r, route, s.Request.URL)
+		w = routes.RewriteLinks(w, r, route, s.Request.URL)
 	}
 	if h.ViaOwner != nil {
 		if status := h.ViaOwner(w, r, s.Request, route.MaxWait); status != 0 {
 			return status
 		}
 	}
-	got, err := h.Via.Do(r.Context(), route, via.ClientOf(w, r), s)
+	got, err := h.Via.Do(r.Context(), route, routes.ClientOf(w, r), s)
 	header := w.Header()
 	if !got.ID.IsZero() {
 		setProtocolHeader(header, aqueductPrefix+"Job-Id", aquiferPrefix+"Job-Id", got.ID.String())
@@ -58,8 +58,8 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 }
 
 // viaSubmission reads and validates a request to a named route. Errors are faults.
-func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *via.Route, s intake.Submission, err error) {
-	r.URL.RawPath = via.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
+func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *routes.Route, s intake.Submission, err error) {
+	r.URL.RawPath = routes.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
 	route, url, err := h.Via.Routes().Resolve(r.URL.EscapedPath(), r.URL.RawQuery)
 	if err != nil {
 		return nil, s, err
@@ -67,7 +67,7 @@ func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *
 	if s.Durability, err = durability(r.Header); err != nil {
 		return nil, s, err
 	}
-	if s.Request, err = via.NewRequest(r, route, url); err != nil {
+	if s.Request, err = routes.NewRequest(r, route, url); err != nil {
 		return nil, s, err
 	}
 	s.Request.Body, err = h.readViaBody(w, r, route)
@@ -75,7 +75,7 @@ func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *
 }
 
 // relayVia sends a target's response to the client. The node's own headers win over the target's.
-func relayVia(w http.ResponseWriter, r *http.Request, resp *via.Response) int {
+func relayVia(w http.ResponseWriter, r *http.Request, resp *routes.Response) int {
 	header := w.Header()
 	addTargetHeaders(header, relay.EndToEnd(resp.Header))
 	if resp.Replayed {
@@ -104,17 +104,17 @@ func relayVia(w http.ResponseWriter, r *http.Request, resp *via.Response) int {
 	return resp.Status
 }
 
-func streamVia(ctx context.Context, out *writer, resp *via.Response) error {
+func streamVia(ctx context.Context, out *writer, resp *routes.Response) error {
 	writeHead(out.w, resp.Status, resp.Stream.Length, resp.Stream.TrailerNames)
 	return copyStream(ctx, out, resp.Stream)
 }
 
 // rejectVia is viaError for a request whose body may be unread.
 func (h *handler) rejectVia(w http.ResponseWriter, r *http.Request, err error) int {
-	if errors.Is(err, via.ErrWebSocket) {
+	if errors.Is(err, routes.ErrWebSocket) {
 		return writeJSON(w, http.StatusUpgradeRequired, sdkerror.New(sdkerror.Detail{Message: err.Error()}))
 	}
-	route.DiscardBody(w, r)
+	mux.DiscardBody(w, r)
 	return h.viaError(w, r, err)
 }
 
@@ -123,7 +123,7 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 	if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
 		return statusClientClosed
 	}
-	if e, ok := errors.AsType[*via.TargetError](err); ok {
+	if e, ok := errors.AsType[*routes.TargetError](err); ok {
 		body := sdkerror.New(sdkerror.Detail{Code: string(e.Class), Message: e.Detail, MaybeExecuted: e.MaybeExecuted})
 		if e.Class == job.Timeout || e.Class == job.ConnectTimeout {
 			return writeJSON(w, http.StatusGatewayTimeout, body)
@@ -137,7 +137,7 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 	if status == statusClientClosed {
 		return status
 	}
-	if status == http.StatusConflict || plain.LimitReason == via.ReasonMaxWait {
+	if status == http.StatusConflict || plain.LimitReason == routes.ReasonMaxWait {
 		w.Header().Set("X-Should-Retry", "false") // an SDK would otherwise retry, and some sleep for any Retry-After
 	}
 	return writeJSON(w, status, sdkerror.New(sdkerror.Detail{Code: plain.LimitReason, Message: plain.Error}))

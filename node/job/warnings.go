@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/spelling"
+	"github.com/aquifer-fleet/aquifer/internal/spelling"
 )
 
 // maxFieldWarnings limits how many unknown fields Warnings names, because the warnings are also sent as response headers.

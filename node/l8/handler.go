@@ -8,7 +8,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
 )
 
 // maxChallengeBytes limits the body of a challenge, which normally has about 300 bytes.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
 )
 
 // Config configures a Receiver.

@@ -15,8 +15,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
-	"github.com/aquifer-fleet/aquifer/node/internal/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
 )
 
 const (

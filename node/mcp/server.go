@@ -12,7 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 )
 
 const instructions = "Aquifer sends HTTP requests for you from a durable queue, no faster than each API allows, and retries them. " +

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
 )
 
 // amounts is what a request uses of each kind of quota.

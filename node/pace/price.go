@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
 )
 
 // Price is what a metered target needs to know about a job. The zero Price is a job of cost 1 without an API key.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
 )
 
 const (

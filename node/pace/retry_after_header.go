@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
 )
 
 // RetryAfter is the retry delay that a target asked for.

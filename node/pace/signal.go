@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
 )
 
 // Signal is the rate-limiting information from one attempt at a target. The zero Signal carries none.

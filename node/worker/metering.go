@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )

@@ -1,0 +1,86 @@
+// Package mux declares the HTTP routes of a node and the access that each route requires.
+//
+// Every route of a node is a [Route] in one table. The node builds its mux from the table, so no route bypasses the token check.
+package mux
+
+import (
+	"net/http"
+	"strings"
+)
+
+// Access is the credential that a route requires when tokens are configured. Without tokens, every route is open.
+type Access uint8
+
+// A request that another node has signed with the peer secret satisfies every Access.
+const (
+	// Admin requires an admin token. Admin is the zero value, so a route is closed unless it is declared otherwise.
+	Admin Access = iota
+	// API requires an API token or an admin token.
+	API
+	// Peer requires a peer signature. No token is sufficient.
+	Peer
+	// Open requires nothing.
+	Open
+)
+
+// String returns the name of the access level.
+func (a Access) String() string { return [...]string{"admin", "api", "peer", "open"}[a] }
+
+// Browser says how web browsers use a route. See package crosssite.
+type Browser uint8
+
+const (
+	// SameOrigin is for routes that only the node's own pages and allowed origins may call. Any page may link to them.
+	SameOrigin Browser = iota
+	// Public is for a route that changes nothing and shows nothing about jobs.
+	Public
+	// Relay is for routes that send a request to a target and respond with its content.
+	Relay
+	// WebSocket is for a handshake whose handler checks the Origin itself.
+	WebSocket
+)
+
+// Route is one HTTP route of a node.
+type Route struct {
+	// Pattern is an http.ServeMux pattern, such as "GET /jobs/{id}".
+	Pattern string
+	Access  Access
+	Browser Browser
+	// AdminIf reports whether a request to an API route requires an admin token. AdminIf may be nil.
+	AdminIf func(*http.Request) bool
+	// BackendAuth marks a route whose Authorization header belongs to the backend. The node neither reads nor removes that
+	// header, and the client sends its token in X-Aqueduct-Token.
+	BackendAuth bool
+	// RawPath marks a route that receives paths as the client sent them, whereas http.ServeMux redirects a path with "//" or
+	// "..". Pattern must then be a path prefix without a method or a wildcard, such as "/via/".
+	RawPath bool
+	// SDKErrors marks a route whose errors have the form of package sdkerror.
+	SDKErrors bool
+	// Handler never sees the node's token.
+	Handler http.Handler
+}
+
+// New returns a handler that serves routes. Like http.ServeMux.Handle, New panics if two patterns conflict.
+func New(routes []Route) http.Handler {
+	m := http.NewServeMux()
+	var raw []Route
+	for _, rt := range routes {
+		m.Handle(rt.Pattern, rt.Handler)
+		if rt.RawPath {
+			raw = append(raw, rt)
+		}
+	}
+	if len(raw) == 0 {
+		return m
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for _, rt := range raw {
+			if strings.HasPrefix(r.URL.Path, rt.Pattern) {
+				r.Pattern = rt.Pattern
+				rt.Handler.ServeHTTP(w, r)
+				return
+			}
+		}
+		m.ServeHTTP(w, r)
+	})
+}

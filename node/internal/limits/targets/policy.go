@@ -1,0 +1,153 @@
+package targets
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Config configures a Policy.
+type Config struct {
+	// Targets and Webhooks are the limits from the YAML file.
+	Targets, Webhooks Targets
+	// HintTTL is how long a limit that a target has requested stays in effect.
+	HintTTL time.Duration
+	// Idle is how long a target must have had no work before slow start applies again.
+	Idle time.Duration
+	// Cooldown sets how long circuit breakers stay open.
+	Cooldown pace.Cooldown
+	// Store persists the overrides.
+	Store  store.Overrides
+	Logger *slog.Logger
+}
+
+// Policy holds the limits in effect for each target and each webhook receiver. Overrides apply to targets only.
+// A Policy is safe for concurrent use, and only a Service changes it.
+type Policy struct {
+	store         store.Overrides
+	logger        *slog.Logger
+	hintTTL, idle time.Duration
+	cooldown      pace.Cooldown
+	poolRate      PoolRate
+
+	mu        sync.RWMutex // guards the fields below
+	targets   Targets
+	webhooks  Targets
+	ports     portMismatches            // for targets only
+	overrides map[string]store.Override // by host
+	nodes     int                       // how many nodes divide the shared limits; 0 while the number is unknown
+
+	balances   map[lending.Key]lending.Balance // the shared limits with leases
+	holdShared bool                            // nothing is sent to hosts with shared limits
+}
+
+// LoadPolicy returns a Policy with the configured limits and the stored overrides.
+func LoadPolicy(ctx context.Context, c Config) (*Policy, error) {
+	overrides, err := c.Store.Overrides(ctx, time.Now())
+	if err != nil {
+		return nil, fmt.Errorf("load target overrides: %w", err)
+	}
+	p := &Policy{
+		store: c.Store, logger: c.Logger, hintTTL: c.HintTTL, idle: c.Idle, cooldown: c.Cooldown,
+		poolRate: func(string) (float64, bool) { return 0, false },
+		targets:  c.Targets, webhooks: c.Webhooks, ports: newPortMismatches(c.Targets), overrides: map[string]store.Override{}, nodes: 1,
+		balances: map[lending.Key]lending.Balance{},
+	}
+	maps.Copy(p.overrides, overrides)
+	return p, nil
+}
+
+// TargetTimeout returns the attempt timeout for a host that a job is about to be sent to. It logs one warning if the YAML
+// file lists the host only with another port.
+func (p *Policy) TargetTimeout(host string) time.Duration {
+	p.mu.RLock()
+	targets, ports := p.targets, p.ports
+	p.mu.RUnlock()
+	t, listed := targets.lookup(host)
+	if !listed {
+		ports.warn(p.logger, host)
+	}
+	return t.Timeout
+}
+
+// ReceiverTimeout returns the attempt timeout for a webhook receiver.
+func (p *Policy) ReceiverTimeout(host string) time.Duration {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.webhooks.For(host).Timeout
+}
+
+// Paused reports whether an operator has paused the host.
+func (p *Policy) Paused(host string) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.overrides[host].Paused
+}
+
+// TargetSettings returns the pacing settings of a target. An override applies to this node only, so an overridden limit is
+// not divided among the cluster.
+func (p *Policy) TargetSettings(host string) pace.Settings {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	t := p.targets.For(host)
+	s, o := p.settings(lending.Key{Host: host}, t), p.overrides[host].At(time.Now())
+	s.Metering = t.Metering
+	if o.RPS > 0 {
+		s.RPS, s.Parts.RPS = o.RPS, 1
+	}
+	if o.MaxConcurrent > 0 {
+		s.MaxConcurrent, s.Parts.MaxConcurrent = o.MaxConcurrent, 1
+	}
+	return p.capToPool(host, s)
+}
+
+// ReceiverSettings returns the pacing settings of a webhook receiver.
+func (p *Policy) ReceiverSettings(host string) pace.Settings {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.settings(lending.Key{Host: host, Receiver: true}, p.webhooks.For(host))
+}
+
+// settings converts configured limits to pacing settings. The caller holds p.mu.
+func (p *Policy) settings(key lending.Key, t Target) pace.Settings {
+	s := pace.Settings{
+		RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, SlowStart: t.SlowStart, TenantHints: t.TenantHints,
+		Parts:   pace.Parts{RPS: 1, MaxConcurrent: 1},
+		HintTTL: p.hintTTL, Idle: p.idle, Breaker: p.cooldown,
+	}
+	if t.Shared {
+		s.Parts = p.divisors()
+		s.Parts.Loan = p.loan(key)
+	}
+	if t.ShareByUse {
+		s.Fairness = pace.ByUse
+	}
+	return s
+}
+
+// override returns the override in effect for a host, or the zero Override.
+func (p *Policy) override(host string) store.Override {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.overrides[host].At(time.Now())
+}
+
+// overriddenHosts returns the hosts that have an override in effect.
+func (p *Policy) overriddenHosts() map[string]bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	hosts := map[string]bool{}
+	for host, o := range p.overrides {
+		if !o.At(time.Now()).Empty() {
+			hosts[host] = true
+		}
+	}
+	return hosts
+}

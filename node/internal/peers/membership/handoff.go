@@ -1,0 +1,156 @@
+package membership
+
+import (
+	"context"
+	"iter"
+	"log/slog"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// HandoffConfig configures a Handoff.
+type HandoffConfig struct {
+	Store  store.Store
+	Queues handoff.Lines
+	Holds  *handoff.Holds
+	// Backlog returns the number of unfinished jobs and pending webhooks.
+	Backlog func() int
+	// Draining reports whether the node is shutting down.
+	Draining func() bool
+	// Admit returns an error if the node lacks the memory or disk space for so many bytes of new work.
+	Admit func(bytes int64) error
+}
+
+// finishedJobStore is a store that can export and import finished jobs. With other stores, only unfinished work is handed off.
+type finishedJobStore interface {
+	Finished(ctx context.Context) iter.Seq2[store.Handed, error]
+	handoff.Importer
+}
+
+// Handoff sends this node's work to the next owners at shutdown, and receives the work of other nodes.
+type Handoff struct {
+	sender   *handoff.Giver
+	receiver *handoff.Taker
+	logger   *slog.Logger
+
+	stopResume chan struct{} // closed by Drain
+	resumed    chan struct{} // closed when Resume has returned
+}
+
+// NewHandoff returns the Handoff of a cluster member.
+func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
+	metrics, peers := handoff.NewMetrics(c.cfg.Registerer), successors{c}
+	send := handoff.GiverConfig{
+		Store: cfg.Store, Unfinished: cfg.Store.Unfinished, Lines: cfg.Queues, Backlog: cfg.Backlog, Release: cfg.Queues.Release, Holds: cfg.Holds,
+		Peers: peers, Recipient: peers.copyRecipient, Transport: c.transport(), Unsent: outbound.Unsent,
+		Sign: c.signer.Sign, Metrics: metrics, Logger: c.cfg.Logger,
+	}
+	receive := handoff.TakerConfig{
+		Store: cfg.Store, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes, Metrics: metrics, Logger: c.cfg.Logger,
+		Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) },
+	}
+	if s, ok := cfg.Store.(finishedJobStore); ok {
+		send.Finished, receive.Copies = s.Finished, s
+	}
+	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}), resumed: make(chan struct{})}
+	var err error
+	if h.sender, err = handoff.NewGiver(send); err != nil {
+		return nil, err
+	}
+	if h.receiver, err = handoff.NewTaker(receive); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// admitHandoff returns an error if the node cannot accept a peer's work now. A node that cannot own tenants accepts none,
+// because no requests for those keys would be routed to it. The peer then tries the next candidate.
+func (c *Cluster) admitHandoff(cfg HandoffConfig, bytes int64) error {
+	if cfg.Draining() {
+		return fault.New(fault.Draining, "the node is draining")
+	}
+	if err := c.Ready(); err != nil {
+		return err
+	}
+	return cfg.Admit(bytes)
+}
+
+// Routes returns the routes at which peers hand off their work.
+func (h *Handoff) Routes() []mux.Route {
+	return []mux.Route{
+		{Pattern: handoff.Path, Access: mux.Peer, Handler: h.receiver},
+		{Pattern: handoff.FinishedPath, Access: mux.Peer, Handler: h.receiver},
+	}
+}
+
+// HasPeers reports whether any other node could accept this node's work.
+func (h *Handoff) HasPeers() bool { return h.sender.Peers.Anybody() }
+
+// Resume completes a handoff that the previous process left unconfirmed. It returns early when ctx ends or Drain is called.
+// The node must call Resume exactly once, because Drain waits for it.
+func (h *Handoff) Resume(ctx context.Context) error {
+	defer close(h.resumed)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-h.stopResume:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return h.sender.Resume(ctx)
+}
+
+// Drain hands the unfinished work to the next owners of its tenants, and then copies the finished jobs to them. Work that no
+// peer accepts stays on disk. The caller closes settled once it has stopped waiting for attempts in flight. abort is
+// handoff.GiverConfig.Abort. Drain returns at the latest when ctx ends. It may be called once.
+func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func() bool) {
+	close(h.stopResume)
+	<-h.resumed
+	h.sender.Abort = abort
+	began := time.Now()
+	report, err := h.sender.Drain(ctx, settled)
+	if err != nil {
+		h.logger.Error("handoff failed", "error", err)
+	}
+	h.logger.Info("work handed over", "handed", report.Handed, "left", report.Left, "in_doubt", report.Doubt,
+		"finished_copied", report.Copied, "took", time.Since(began).String())
+}
+
+// successors finds the nodes that receive this node's jobs. It implements handoff.Peers.
+type successors struct{ cluster *Cluster }
+
+// Owner returns the next owner of a job's tenant, skipping the members in tried.
+func (s successors) Owner(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
+	return asPeer(s.cluster.owners.Successor(ctx, routingKey(j.Request.Key()), tried))
+}
+
+// copyRecipient returns the node that gets the copy of a finished job. Unlike Owner, it leaves the assignments in Valkey
+// unchanged: a peer that rejects copies may already have the tenant's unfinished work.
+func (s successors) copyRecipient(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
+	return asPeer(s.cluster.owners.Of(ctx, routingKey(j.Request.Key()), tried))
+}
+
+func asPeer(owner cluster.Owner, err error) (handoff.Peer, bool) {
+	if err != nil || owner.Local {
+		return handoff.Peer{}, false
+	}
+	return handoff.Peer{ID: owner.ID, Address: owner.Address}, true
+}
+
+// Anybody reports whether any other member can own tenants.
+func (s successors) Anybody() bool { return s.cluster.owners.Others() }
+
+// Member returns the member with the given ID.
+func (s successors) Member(id string) (handoff.Peer, bool) {
+	peer, ok := s.cluster.source.view.Roster().Member(id)
+	return handoff.Peer{ID: peer.ID, Address: peer.Address}, ok
+}

@@ -1,0 +1,164 @@
+// Package membership makes a node a member of a cluster. The cluster packages work with members and routing keys and have
+// no notion of jobs. This package connects the two sides: it runs the membership provider, routes API requests to the
+// nodes that own them, reports the node's active tenants, and hands off work at shutdown. See docs/cluster-internals.md.
+package membership
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+)
+
+const (
+	// dialTimeout is how long a forwarded request waits for a connection to the owner before it tries the next candidate.
+	dialTimeout = 5 * time.Second
+	// announceTimeout is how long a stopping node waits for its announcement to reach the other members.
+	announceTimeout = time.Second
+)
+
+// Config configures a Cluster.
+type Config struct {
+	// Provider supplies the member list: Static, Gossip or Valkey. ProviderName is its name in GET /health.
+	Provider     Provider
+	ProviderName string
+	SelfID       string
+	// PeerSecrets sign and verify requests between nodes. Without any, peers are not authenticated.
+	PeerSecrets []string
+	// PruneTTL is how long an unreachable member is skipped.
+	PruneTTL time.Duration
+	// DirectTimeout is how long a direct attempt may take.
+	DirectTimeout time.Duration
+	// RedirectWait is the extra time that the owner of a /proxy request may spend trying other regions.
+	RedirectWait time.Duration
+	// MaxBodyBytes is the largest request body that a peer may send.
+	MaxBodyBytes int64
+	// Dial and MaxIdleConns configure the connections to peers.
+	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
+	MaxIdleConns int
+	Logger       *slog.Logger
+	Registerer   prometheus.Registerer
+}
+
+// Cluster is a node's membership in its cluster. It implements api.Cluster.
+type Cluster struct {
+	cfg       Config
+	source    source
+	owners    *cluster.Owners
+	forwarder *cluster.Forwarder
+	sharers   *cluster.Sharers
+	signer    cluster.Seal
+	peers     *egress.Client
+}
+
+// New returns a Cluster that contacts no other member before Run.
+func New(cfg Config) (*Cluster, error) {
+	c := &Cluster{cfg: cfg}
+	var err error
+	if c.signer, err = cluster.NewSeal(cfg.SelfID, cfg.PeerSecrets...); err != nil {
+		return nil, err
+	}
+	if !c.signer.Enforced() {
+		cfg.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client that reaches this node can pose as another node")
+	}
+	if c.source, err = cfg.Provider(c.askAssent); err != nil {
+		return nil, err
+	}
+	// Peers get their own client, because they are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
+	if c.peers, err = egress.New(egress.Config{Dial: cfg.Dial, DialTimeout: dialTimeout, MaxIdleConns: cfg.MaxIdleConns}); err != nil {
+		return nil, err
+	}
+	c.owners = cluster.NewOwners(cluster.OwnersConfig{
+		View: c.source.view, Placement: c.source.placement, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
+	})
+	c.sharers = cluster.NewSharers(cluster.SharersConfig{Owners: c.owners, Learning: c.source.propagation, Registerer: cfg.Registerer})
+	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{
+		Owners: c.owners, Transport: c.transport(), Unsent: outbound.Unsent, Seal: c.signer,
+		AnswerTimeout: responseTimeout(cfg.DirectTimeout), Logger: cfg.Logger, Registerer: cfg.Registerer,
+	})
+	return c, nil
+}
+
+// responseTimeout is how long a forwarded request waits for the owner's response headers. It is 10 s, plus the time by which
+// the owner's direct attempt may exceed 3 s.
+func responseTimeout(directTimeout time.Duration) time.Duration {
+	return max(10*time.Second, directTimeout+7*time.Second)
+}
+
+// askAssent asks a peer whether this node may keep using its last member list while Valkey is unreachable.
+func (c *Cluster) askAssent(ctx context.Context, peer cluster.Member) (cluster.Assent, error) {
+	return c.forwarder.AskAssent(ctx, peer)
+}
+
+// Nodes returns how many nodes divide the shared limits, or 0 while the number is unknown.
+func (c *Cluster) Nodes() int { return c.sharers.Known() }
+
+// Run keeps the member list current and probes unreachable members. It calls setNodes when the result of Nodes changes.
+// Run returns when ctx ends or the provider fails.
+func (c *Cluster) Run(ctx context.Context, setNodes func(nodes int)) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return c.source.run(ctx) })
+	group.Go(func() error { return c.forwarder.Run(ctx) })
+	group.Go(func() error { return c.sharers.Run(ctx, setNodes) })
+	return group.Wait()
+}
+
+// AnnounceDraining announces to the other members that this node accepts no new work.
+func (c *Cluster) AnnounceDraining(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	_ = c.source.view.Announce(ctx, cluster.Draining) // a member that misses this gets a rejection and tries the next owner
+}
+
+// Ready returns an error until the node has a usable member list and its peers accept its signature.
+func (c *Cluster) Ready() error {
+	if err := c.owners.Unsettled(); err != nil {
+		return fault.New(fault.Unavailable, "the node does not know its cluster yet: %v", err)
+	}
+	return nil
+}
+
+// Status returns the cluster entry of GET /health.
+func (c *Cluster) Status() cluster.Status {
+	s := c.owners.Status()
+	s.Provider = c.cfg.ProviderName
+	if c.source.failures != nil {
+		s.CoordinationFailures = c.source.failures()
+	}
+	return s
+}
+
+// Authenticate wraps next with the verification of peer signatures. The wrapper removes the peer-only headers from all other
+// requests.
+func (c *Cluster) Authenticate(next http.Handler) http.Handler {
+	return cluster.NewGate(next, cluster.GateConfig{
+		Seal: c.signer, MaxBodyBytes: c.cfg.MaxBodyBytes, Logger: c.cfg.Logger, Registerer: c.cfg.Registerer,
+	})
+}
+
+// Routes returns the route that members call when they cannot reach Valkey. Other providers have no routes.
+func (c *Cluster) Routes() []mux.Route {
+	if c.source.assent == nil {
+		return nil
+	}
+	return []mux.Route{{Pattern: cluster.AssentPath, Access: mux.Peer, Handler: cluster.NewAssents(c.source.assent)}}
+}
+
+// FromPeer reports whether a request carries a verified peer signature.
+func FromPeer(r *http.Request) bool {
+	hop, ok := cluster.HopOf(r)
+	return ok && hop.Sealed
+}
+
+// Close closes the connections to peers.
+func (c *Cluster) Close() { c.peers.Close() }

@@ -1,0 +1,88 @@
+package routes
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Client is what a request says about how long its sender waits.
+type Client struct {
+	// Timeout is how long the client waits for the response to start, or 0 if that is unknown.
+	Timeout time.Duration
+	// TimeoutCoversBody is set if the whole response must arrive within Timeout.
+	TimeoutCoversBody bool
+	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.
+	KeepAlive func()
+}
+
+const (
+	// Node's fetch gives up on a response's headers after 300 s, whatever the SDK's timeout. fetchTimeout leaves a minute of
+	// that for a call that is slower than the recent ones.
+	fetchTimeout      = 4 * time.Minute
+	keepAliveInterval = time.Minute
+	// pyGithubTimeout is the default of a client that does not state its timeout.
+	pyGithubTimeout = 15 * time.Second
+)
+
+// timeoutHeaders state an SDK's timeout in seconds: those of OpenAI and Anthropic for Python, their other SDKs, and Google's.
+var timeoutHeaders = [...]string{"X-Stainless-Read-Timeout", "X-Stainless-Timeout", "X-Server-Timeout"}
+
+// ClientOf inspects the request that w responds to.
+func ClientOf(w http.ResponseWriter, r *http.Request) Client {
+	c := Client{Timeout: statedTimeout(r.Header), TimeoutCoversBody: r.Header.Get("X-Stainless-Lang") == "go"}
+	switch {
+	case c.Timeout == 0 && strings.HasPrefix(r.UserAgent(), "PyGithub/"):
+		c.Timeout = pyGithubTimeout
+	case r.Header.Get("Sec-Fetch-Mode") != "cors" || r.Header.Get("Accept-Language") != "*": // not Node's fetch
+	case isDirect(r):
+		// No other client gets a 102. Python's http.client and some proxies take it for the final response, and in httpx it
+		// would restart the timeout that the user has set.
+		c.KeepAlive = func() { w.WriteHeader(http.StatusProcessing) }
+	case c.Timeout == 0 || c.Timeout > fetchTimeout:
+		c.Timeout = fetchTimeout
+	}
+	return c
+}
+
+func statedTimeout(h http.Header) time.Duration {
+	for _, name := range timeoutHeaders {
+		if value := h.Get(name); value != "" {
+			if s, err := strconv.ParseFloat(value, 64); err == nil && s > 0 {
+				return time.Duration(min(s, (24*time.Hour).Seconds()) * float64(time.Second))
+			}
+		}
+	}
+	return 0
+}
+
+// isDirect reports whether a request from Node's fetch has passed no proxy and no other node. Both drop its Connection header.
+func isDirect(r *http.Request) bool {
+	return r.Proto == "HTTP/1.1" && r.Header.Get("Connection") == "keep-alive" &&
+		!slices.ContainsFunc([]string{"Via", "Forwarded", "X-Forwarded-For", "X-Real-Ip"}, func(name string) bool { return r.Header[name] != nil })
+}
+
+// durations holds how long the latest calls took.
+type durations struct {
+	latest [8]time.Duration
+	count  int
+}
+
+func (d *durations) add(took time.Duration) {
+	d.latest[d.count%len(d.latest)] = took
+	d.count++
+}
+
+// reserve returns the part of a client's timeout that its call is likely to need: the upper quartile of the recent durations,
+// with a margin. Calls that took longer than the timeout are of another kind than this client's, and do not count.
+func (d durations) reserve(timeout time.Duration) time.Duration {
+	sorted := d.latest[:min(d.count, len(d.latest))]
+	slices.Sort(sorted)
+	shorter, _ := slices.BinarySearch(sorted, timeout)
+	if shorter == 0 {
+		return timeout / 5
+	}
+	return min(sorted[(shorter-1)-(shorter-1)/4]*11/10+50*time.Millisecond, timeout*9/10)
+}

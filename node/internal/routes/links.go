@@ -1,0 +1,144 @@
+package routes
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// RewriteLinks returns a writer that keeps the client on the route: URLs in the response's headers that lead to the route's URL
+// lead to the route instead. r is the client's own request, and target is the URL to which Resolve has mapped it.
+func RewriteLinks(w http.ResponseWriter, r *http.Request, route *Route, target string) http.ResponseWriter {
+	return &linkWriter{ResponseWriter: w, r: r, route: route, target: target}
+}
+
+type linkWriter struct {
+	http.ResponseWriter
+	r      *http.Request
+	route  *Route
+	target string
+}
+
+// Unwrap is for http.ResponseController.
+func (w *linkWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter.
+func (w *linkWriter) WriteHeader(status int) {
+	if status >= http.StatusOK { // the headers of an interim response stay in the map, and must not be rewritten twice
+		header := w.Header()
+		for name, values := range header {
+			for i, value := range values {
+				if rewritten := w.rewrite(name, value); rewritten != value {
+					header[name] = slices.Clone(header[name]) // the job's result shares the slice
+					header[name][i] = rewritten
+				}
+			}
+		}
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+var (
+	absoluteURL = regexp.MustCompile(`(?i)\bhttps?://[^\s<>"',;]+`)
+	// linkPart matches a reference in a Link header (RFC 8288), or a quoted parameter, which may look like one.
+	linkPart = regexp.MustCompile(`<[^>]*>|"(?:[^"\\]|\\.)*"`)
+	// urlHeader matches the names of headers such as Operation-Location and X-Goog-Upload-Url.
+	urlHeader = regexp.MustCompile(`-(Location|Url|Uri)$`)
+)
+
+// rewrite returns the value of a header for the client.
+func (w *linkWriter) rewrite(name, value string) string {
+	switch name {
+	case "Access-Control-Allow-Origin", "Timing-Allow-Origin", "Content-Security-Policy", "Set-Cookie", "Www-Authenticate":
+		return value // a URL here identifies the target, and the client does not follow it
+	case "Location", "Content-Location":
+		return w.reference(value)
+	case "Link":
+		return linkPart.ReplaceAllStringFunc(value, func(part string) string {
+			if part[0] == '"' {
+				return part
+			}
+			return "<" + w.reference(part[1:len(part)-1]) + ">"
+		})
+	}
+	switch {
+	case strings.HasPrefix(value, "/") && urlHeader.MatchString(name):
+		return w.reference(value)
+	case strings.Contains(value, "://"):
+		return absoluteURL.ReplaceAllStringFunc(value, w.reference)
+	}
+	return value
+}
+
+// reference rewrites one URL, which may be relative to the request. A relative URL that leaves the route becomes absolute,
+// because the client would otherwise resolve it to a path of the node.
+func (w *linkWriter) reference(text string) string {
+	// The query and the fragment stay as they are, and so does the rest of a URI template.
+	head, tail := text, ""
+	if end := strings.IndexAny(text, "?#{"); end >= 0 {
+		head, tail = text[:end], text[end:]
+	}
+	ref, err := url.Parse(head)
+	request, requestErr := url.Parse(w.target)
+	base, baseErr := url.Parse(w.route.URL)
+	if head == "" || cmp.Or(err, requestErr, baseErr) != nil {
+		return text
+	}
+	ref.RawPath = EscapeRawPath(ref.RawPath)
+	u := request.ResolveReference(ref)
+	rest, under := strings.CutPrefix(u.EscapedPath(), base.EscapedPath())
+	under = under && (rest == "" || rest[0] == '/') && checkPath(rest) == nil && u.User == nil && sameOrigin(u, base)
+	switch {
+	case !under && ref.IsAbs():
+		return text
+	case !under:
+		return u.String() + tail
+	case ref.Host == "":
+		return w.routePath() + rest + tail
+	}
+	return clientOrigin(w.r) + w.routePath() + rest + tail
+}
+
+func sameOrigin(a, b *url.URL) bool {
+	port := func(u *url.URL) string {
+		if u.Scheme == "https" {
+			return cmp.Or(u.Port(), "443")
+		}
+		return cmp.Or(u.Port(), "80")
+	}
+	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && port(a) == port(b)
+}
+
+// routePath returns the route's path as the client wrote it. A program that embeds the node may have stripped a prefix.
+func (w *linkWriter) routePath() string {
+	path := Prefix + w.route.Name
+	if mount, _, found := strings.Cut(w.r.RequestURI, path); found && strings.HasPrefix(mount, "/") {
+		return mount + path
+	}
+	return path
+}
+
+// clientOrigin returns the scheme and the host at which the client reaches the node, also through a reverse proxy. It returns ""
+// if the request names no host. A client that forges the headers misleads only itself.
+func clientOrigin(r *http.Request) string {
+	first := func(name string) string {
+		value, _, _ := strings.Cut(r.Header.Get(name), ",")
+		return strings.TrimSpace(value)
+	}
+	host := r.Host
+	if forwarded := first("X-Forwarded-Host"); forwarded != "" && job.ValidHost(forwarded) {
+		host = forwarded
+	}
+	switch {
+	case host == "":
+		return ""
+	case r.TLS != nil || strings.EqualFold(first("X-Forwarded-Proto"), "https"):
+		return "https://" + host
+	}
+	return "http://" + host
+}

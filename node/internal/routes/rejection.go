@@ -1,0 +1,48 @@
+package routes
+
+import (
+	"bytes"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// rejection is a throttled response, which a client gets if the node gives up. It is immutable.
+type rejection struct {
+	status int
+	header http.Header
+	body   []byte
+	at     time.Time
+	// aboutRate and hasQuotas report whether the message and the headers are those of a rate limit.
+	aboutRate, hasQuotas bool
+}
+
+// rejectionOf returns the rejection that an attempt got, or nil if it got none that the node will retry.
+func rejectionOf(a worker.Answer, now time.Time) *rejection {
+	if a.RetryAt.IsZero() || a.Class != "" || a.Truncated {
+		return nil
+	}
+	// A 529 that states no wait is an outage, from which a program may want to fall back to another model.
+	outage := a.Status >= http.StatusInternalServerError && !classify.RetryAfter(a.Header, now).OK
+	return &rejection{
+		status: a.Status, header: a.Header, body: bytes.Clone(a.Body), at: now,
+		aboutRate: !outage && classify.AboutRate(a.Header, a.Body), hasQuotas: len(classify.Quotas(a.Header, now)) > 0,
+	}
+}
+
+// response returns the rejection for a client. Its Retry-After counts from now.
+func (r *rejection) response(now time.Time) *Response {
+	header := r.header
+	if age := int(now.Sub(r.at).Seconds()); age > 0 {
+		header = header.Clone()
+		for name, perSecond := range map[string]int{"Retry-After": 1, "Retry-After-Ms": 1000} {
+			if n, err := strconv.Atoi(header.Get(name)); err == nil {
+				header.Set(name, strconv.Itoa(max(n-age*perSecond, perSecond)))
+			}
+		}
+	}
+	return &Response{Status: r.status, Header: header, Body: r.body, rejected: true}
+}

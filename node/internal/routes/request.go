@@ -1,0 +1,96 @@
+package routes
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// anonymous is the user of a request that has neither a user ID nor an API key.
+const anonymous = "anonymous"
+
+// ErrWebSocket is the error for a WebSocket upgrade.
+var ErrWebSocket = errors.New("a route does not carry WebSockets; use plain HTTP, or GET /websocket")
+
+// apiKeyHeaders are the headers that job.TenantOf takes for an API key, in its order.
+var apiKeyHeaders = [...]string{"Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key"}
+
+// NewRequest returns the job for a client's request to a route. The caller sets the body. The error is a fault or
+// ErrWebSocket.
+func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error) {
+	q := &job.Request{
+		Route: route.Name, Method: r.Method, URL: url, UserID: userOf(r.Header), KeyName: r.Header.Get("Idempotency-Key"),
+		MaxRetries: job.DefaultMaxRetries, DefaultRetries: true, TimeoutMS: job.UnsetTimeout,
+		Headers: make([]job.Header, 0, len(r.Header)),
+	}
+	switch upgrade := r.Header.Get("Upgrade"); {
+	case r.Method == http.MethodConnect:
+		return nil, fault.New(fault.Invalid, "a route does not support the method CONNECT")
+	case strings.Contains(strings.ToLower(upgrade), "websocket"):
+		return nil, ErrWebSocket
+	case !utf8.ValidString(url) || !utf8.ValidString(q.UserID) || !utf8.ValidString(q.KeyName):
+		return nil, fault.New(fault.Invalid, "the query, X-Aqueduct-User-ID and Idempotency-Key must be UTF-8")
+	}
+	otherPreferences, async := cutRespondAsync(r.Header["Prefer"])
+	for name, values := range relay.EndToEnd(r.Header) {
+		switch {
+		case strings.HasPrefix(name, "X-Aqueduct-"), strings.HasPrefix(name, "X-Aquifer-"):
+			continue
+		case async && name == "Accept-Encoding": // the result is read as JSON text from GET /jobs/{id}
+			continue
+		case async && name == "Prefer":
+			values = otherPreferences
+		}
+		for _, value := range values {
+			q.Headers = append(q.Headers, job.Header{Name: name, Value: value})
+		}
+	}
+	slices.SortStableFunc(q.Headers, func(a, b job.Header) int { return strings.Compare(a.Name, b.Name) })
+	q.Relayed, q.Attached = !async, !async && q.KeyName == ""
+	if q.KeyName == "" {
+		q.KeyName = rand.Text()
+	}
+	return q, nil
+}
+
+// userOf returns the user that a request names. Without one, the user is a hash of the API key, so that the key is never shown.
+func userOf(h http.Header) string {
+	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {
+		return user
+	}
+	var key string
+	for _, name := range apiKeyHeaders {
+		key = cmp.Or(key, h.Get(name))
+	}
+	if key == "" {
+		return anonymous
+	}
+	sum := sha256.Sum256([]byte(key))
+	return "key-" + hex.EncodeToString(sum[:16])
+}
+
+// cutRespondAsync returns the preferences (RFC 7240) other than respond-async, and reports whether respond-async was present.
+func cutRespondAsync(lines []string) (others []string, found bool) {
+	for _, line := range lines {
+		list := slices.DeleteFunc(strings.Split(line, ","), func(preference string) bool {
+			name, _, _ := strings.Cut(preference, ";")
+			async := strings.EqualFold(strings.TrimSpace(name), "respond-async")
+			found = found || async
+			return async
+		})
+		if len(list) > 0 {
+			others = append(others, strings.TrimSpace(strings.Join(list, ",")))
+		}
+	}
+	return others, found
+}

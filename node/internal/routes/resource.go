@@ -1,0 +1,82 @@
+package routes
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// maxResource limits the name of a resource, in bytes.
+const maxResource = 256
+
+// The classes of calls. Each has its own queue, so that a call that fits its limits does not wait behind a larger one that does
+// not, nor behind jobs for which no client waits.
+const (
+	tenantClass = iota // for a target that addresses hints to tenants, because a hint paces one queue
+	asyncClass
+	smallClass
+	mediumClass
+	largeClass
+
+	mediumTokens, largeTokens = 2_000, 16_000
+)
+
+// inspect returns the job.Call of a request whose body is set.
+func (r *Route) inspect(q *job.Request) *job.Call {
+	e := llm.Estimate(q.Method, q.URL, q.Body)
+	resource := cmp.Or(e.Model, "/"+collection(strings.TrimPrefix(q.URL, r.URL)))
+	c := &job.Call{
+		Resource: strings.ToValidUTF8(resource[:min(len(resource), maxResource)], "?") + account(q),
+		Class:    smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput,
+	}
+	switch tokens := e.Input + e.MaxOutput; {
+	case !q.Relayed:
+		c.Class = asyncClass
+	case tokens >= largeTokens:
+		c.Class = largeClass
+	case tokens >= mediumTokens:
+		c.Class = mediumClass
+	}
+	return c
+}
+
+// account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: OpenAI's
+// project and organization, and any other credential in the headers or the query of a request without an API key.
+func account(q *job.Request) string {
+	var parts []string
+	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(apiKeyHeaders[:], h.Name) })
+	for _, h := range q.Headers {
+		if h.Name == "Openai-Project" || h.Name == "Openai-Organization" || keyless && h.Name != "Idempotency-Key" && job.Secret(h.Name) {
+			parts = append(parts, h.Value)
+		}
+	}
+	if _, query, ok := strings.Cut(q.URL, "?"); ok && keyless {
+		for parameter := range strings.SplitSeq(query, "&") {
+			if name, _, _ := strings.Cut(parameter, "="); job.Secret(name) {
+				parts = append(parts, parameter)
+			}
+		}
+	}
+	if parts == nil {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(strings.Join(parts, "\n")))
+	return " " + hex.EncodeToString(sum[:8])
+}
+
+// collection returns the first segment of a path that is no version, ID or "api". GitHub, for example, has separate limits for
+// search and graphql under the same header names. A limit that spans several collections is learned by each of them.
+func collection(path string) string {
+	path, _, _ = strings.Cut(path, "?")
+	for segment := range strings.SplitSeq(path, "/") {
+		if segment != "" && segment != "api" && !strings.ContainsAny(segment, "0123456789") {
+			return segment
+		}
+	}
+	return ""
+}

@@ -1,0 +1,52 @@
+// Package routes serves named routes. A request to /via/NAME/PATH becomes an ordinary job for the route's URL, and its client waits
+// on the open connection for the target's response.
+//
+// The job goes through the same intake, queue and worker as any other. The Service connects two goroutines: the one that serves
+// the client (waiter.go) and the one that makes an attempt (attempts.go). Package api reads the request and writes the response.
+package routes
+
+import (
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+)
+
+// Prefix is the start of the path of every request to a named route.
+const Prefix = "/via/"
+
+// Route is one named route.
+type Route struct {
+	Name string
+	// URL is the base URL. It is absolute, and has no query and no trailing slash.
+	URL string
+	// MaxWait limits the time from a request's arrival to the start of its last attempt.
+	MaxWait time.Duration
+	// MaxBodyBytes limits a request's body. 0 means no limit.
+	MaxBodyBytes int64
+}
+
+// Table holds routes by name. A Table must not change once it is in use.
+type Table map[string]*Route
+
+// Resolve returns the route that an escaped request path names, and the URL of the request to the target. The error is a fault.
+func (routes Table) Resolve(path, query string) (_ *Route, url string, err error) {
+	name, rest := strings.TrimPrefix(path, Prefix), ""
+	if at := strings.IndexByte(name, '/'); at >= 0 {
+		name, rest = name[:at], name[at:]
+	}
+	route := routes[name]
+	if route == nil {
+		return nil, "", fault.New(fault.NotFound, "no route is named %.64q; routes are listed under routes in the YAML file", name)
+	}
+	if err := checkPath(rest); err != nil {
+		return nil, "", err
+	}
+	if query == "" {
+		return route, route.URL + rest, nil
+	}
+	if strings.ContainsFunc(query, endsQuery) {
+		return nil, "", fault.New(fault.Invalid, "the query must not contain a space, a control character or #")
+	}
+	return route, route.URL + rest + "?" + query, nil
+}

@@ -1,0 +1,137 @@
+package routes
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Store is the part of the job store that a Service reads.
+type Store interface {
+	Get(ctx context.Context, id job.ID) (job.Snapshot, error)
+	Waiting(ctx context.Context, line job.Line) iter.Seq2[job.Entry, error]
+	Pending(ctx context.Context) iter.Seq2[store.Due, error]
+}
+
+// Queue is the part of *queue.Queue that a Service uses.
+type Queue interface {
+	ExpectedWait(l job.Lane, id job.ID, ahead int) time.Duration
+	LeastWait(l job.Lane, id job.ID, ahead int) time.Duration
+	Unthrottle(target string, key job.Tenant)
+	HintsPerTenant(target string) bool
+}
+
+// Config holds the dependencies and settings of a Service.
+type Config struct {
+	Routes Table
+	Store  Store
+	Hub    *events.Hub
+	// Submit is intake.Intake.Submit.
+	Submit func(ctx context.Context, s intake.Submission) (intake.Receipt, error)
+	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
+	Cancel func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
+	Queue  Queue
+	// ReadAheadBytes is how far a streamed response is read ahead of a client that stalls, within Budget.
+	ReadAheadBytes int64
+	Budget         relay.Budget
+	Logger         *slog.Logger
+	// Registerer registers the metrics. It may be nil.
+	Registerer prometheus.Registerer
+}
+
+// Service submits the jobs of named routes and waits for their responses. It is safe for concurrent use.
+type Service struct {
+	cfg      Config
+	metrics  metrics
+	routes   atomic.Pointer[Table]
+	created  time.Time
+	draining chan struct{} // closed by Drain
+
+	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
+	jobs      map[job.ID]*entry
+	histories map[historyKey]*history
+	pruneAt   int // number of histories at which expired ones are next dropped
+}
+
+// New returns a Service.
+func New(c Config) *Service {
+	s := &Service{
+		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
+		jobs: make(map[job.ID]*entry), histories: make(map[historyKey]*history),
+	}
+	s.SetRoutes(c.Routes)
+	return s
+}
+
+// Routes returns the current routes.
+func (s *Service) Routes() Table { return *s.routes.Load() }
+
+// SetRoutes replaces the routes. Requests in progress keep the route with which they arrived.
+func (s *Service) SetRoutes(routes Table) {
+	for name := range routes {
+		s.metrics.declare(name)
+	}
+	s.routes.Store(&routes)
+}
+
+// Drain rejects the requests that wait for an attempt, now and from now on. Attempts in flight continue. Call Drain at most once.
+func (s *Service) Drain() { close(s.draining) }
+
+// Result is the outcome of Do. Its ID is zero if the node has kept no job.
+type Result struct {
+	intake.Receipt
+	// Response is nil after an error and for an asynchronous request. The caller must close it.
+	Response *Response
+}
+
+// Do submits a job that NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
+//
+// The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
+func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intake.Submission) (Result, error) {
+	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
+	sub.Request.Call = route.inspect(sub.Request)
+	if s.cfg.Queue.HintsPerTenant(sub.Request.Target()) {
+		sub.Request.Call.Class = tenantClass
+	}
+	relayed := sub.Request.Relayed
+	if sub.Isolate = true; relayed {
+		w.prepare(sub.Request)
+		sub.Stored = w.register
+	}
+	got, err := s.cfg.Submit(ctx, sub)
+	res := Result{Receipt: got}
+	switch {
+	case err != nil && !w.id.IsZero(): // the job is stored, but less durably than requested
+		w.hangUp(ctx)
+	case got.PayloadMismatch:
+		err = fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", got.ID)
+	case err == nil && relayed:
+		res.Response, err = w.wait(ctx, got)
+	}
+	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || res.Response != nil && res.Response.rejected {
+		res.ID = job.ID{}
+	}
+	s.metrics.count(route, res, err)
+	return res, err
+}
+
+// cancel ends a job whose client no longer waits. If the store fails, the worker cancels an attached job when the job gets a permit.
+func (s *Service) cancel(ctx context.Context, id job.ID, reason string) {
+	_, err := s.cfg.Cancel(ctx, id, reason)
+	if err != nil && !fault.Is(err, fault.Conflict) && !errors.Is(err, store.ErrNotFound) {
+		s.cfg.Logger.DebugContext(ctx, "route job not cancelled", "job_id", id.String(), "error", err)
+	}
+}

@@ -1,0 +1,61 @@
+package routes
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// join makes a repeated request wait for the job that has its idempotency key. It returns the stored outcome of a finished job.
+func (w *waiter) join(ctx context.Context, id job.ID) (*Response, error) {
+	s, err := w.service.cfg.Store.Get(ctx, id)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
+	case err != nil:
+		return nil, err
+	case s.State.Phase().Ended():
+		return storedResponse(s)
+	}
+	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
+	w.register(s.Job)
+	return nil, nil
+}
+
+// checkEnded returns the outcome of a job that has ended without serving w: the job was cancelled, or served another request.
+func (w *waiter) checkEnded(ctx context.Context) (*Response, error) {
+	if w.live == nil {
+		w.live = w.service.cfg.Hub.Subscribe(w.id) // before the read, so that no end is missed
+	} else if !hasEnded(w.live) {
+		return nil, nil
+	}
+	s, err := w.service.cfg.Store.Get(ctx, w.id)
+	w.service.mu.Lock()
+	served := w.body != nil || w.progress.response != nil || w.progress.failed
+	w.service.mu.Unlock()
+	switch {
+	case served: // the attempt delivers the complete response
+		return nil, nil
+	case errors.Is(err, store.ErrNotFound):
+		return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the job has left this node; send the request again", RetryAfter: time.Second}
+	case err != nil, !s.State.Phase().Ended():
+		return nil, nil //nolint:nilerr // a read error is no reason to give up a job that can still run
+	}
+	return storedResponse(s)
+}
+
+// hasEnded reports, without blocking, whether a subscription has received the job's terminal event or will receive nothing more.
+func hasEnded(live *events.Subscription) bool {
+	done, cancel := context.WithCancel(context.Background())
+	cancel()
+	for {
+		if _, err := live.Next(done); err != nil {
+			return !errors.Is(err, context.Canceled)
+		}
+	}
+}
