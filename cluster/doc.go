@@ -14,5 +14,5 @@
 //
 // A change of owner does not move jobs. A job stays on the node that accepted it until it finishes or is handed off.
 //
-// See docs/cluster-internals.md for the design.
+// See docs/internals/cluster.md for the design.
 package cluster

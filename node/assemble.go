@@ -42,7 +42,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 
-// How the parts call each other. See also docs/architecture.md.
+// How the parts call each other. See also docs/internals/architecture.md.
 //
 //	client -> api -> proxy -> intake                    the client waits for the target's response
 //	           |       '----> worker                    a direct attempt, with a permit from the job queue

@@ -10,7 +10,7 @@ import (
 
 // Config holds all settings of a node. Get one from DefaultConfig or FromEnv; the zero Config is not valid.
 //
-// The struct tags define the settings and generate their reference, docs/settings.md:
+// The struct tags define the settings and generate their reference, docs/reference/settings.md:
 //   - env is the environment variable, and doc describes it.
 //   - envDefault is its default. default describes a default that is derived from other values at the start.
 //   - unit, min, max and oneof restrict the value. A field of type AutoInt also accepts "auto".
@@ -20,13 +20,13 @@ type Config struct {
 	Listen     string `section:"Node" env:"AQUIFER_LISTEN" default:":$PORT" unit:"host:port" doc:"Address on which the API listens."`
 	Port       int    `env:"PORT" envDefault:"8080" min:"1" max:"65535" doc:"Port of the API when AQUIFER_LISTEN is not set."`
 	NodeID     string `env:"AQUIFER_NODE_ID" default:"AQUIFER_CLUSTER_SELF_ID, else FLY_MACHINE_ID, else the host name" doc:"Name of this node. Targets receive it as X-Aqueduct-Node-Id, and job IDs contain a tag derived from it."`
-	ConfigPath string `env:"CONFIG_PATH" unit:"path" doc:"YAML file with the limits of each target. See docs/configuration.md."`
+	ConfigPath string `env:"CONFIG_PATH" unit:"path" doc:"YAML file with the limits of each target. See docs/operate/configuration.md."`
 
 	BatchScheduling bool `env:"AQUIFER_BATCH_SCHEDULING" envDefault:"true" doc:"Runs the process under Linux's SCHED_BATCH policy. Jobs use less CPU time, but responses may take a few milliseconds longer when other programs keep all CPUs busy."`
 
 	DBPath string `section:"Storage" env:"DB_PATH" envDefault:"aquifer.db" unit:"path" doc:"Directory of the Pebble store, or file of the SQLite store."`
 	// StoreBackend is "pebble" or "sqlite".
-	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. See docs/sqlite.md."`
+	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. See docs/internals/sqlite.md."`
 	Pebble       PebbleConfig
 	// DBMaxBytes is the store size above which new jobs are rejected. Auto derives it from the size of the volume.
 	DBMaxBytes   AutoInt `env:"AQUIFER_DB_MAX_BYTES" envDefault:"auto" unit:"bytes" doc:"Store size above which new jobs are rejected. auto is 80% of the space available to the store; 0 turns the check off."`
@@ -144,7 +144,7 @@ type InboundConfig struct {
 
 // RegistryConfig configures the heartbeats that the node sends to a control plane.
 type RegistryConfig struct {
-	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. See docs/registry.md."`
+	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. See docs/operate/control-plane.md."`
 	IntervalSeconds int    `env:"AQUIFER_REGISTRY_INTERVAL_SECONDS" envDefault:"15" unit:"s" min:"1" max:"3600" doc:"Longest time between two heartbeats. With a higher value, a dead node appears alive longer. Canalis drops a node after 45 s without a heartbeat."`
 	ReservedFor     string `env:"AQUIFER_REGISTRY_RESERVED_FOR" doc:"User ID for which the control plane should reserve this node. The node itself accepts jobs of any user."`
 	Role            string `env:"AQUIFER_REGISTRY_ROLE" unit:"http or ws" doc:"The only kind of traffic that the control plane should send to this node. Empty means both kinds."`
@@ -179,7 +179,7 @@ type ClusterConfig struct {
 
 // DrainConfig configures drain mode, which reports finished jobs to a sink and clears an idle node for its next tenant.
 type DrainConfig struct {
-	Enabled        bool   `section:"Drain mode" env:"AQUIFER_DRAIN_ENABLED" envDefault:"false" doc:"Reports every finished job to a sink, and deletes the reported jobs once the node is idle. See docs/drain-mode.md."`
+	Enabled        bool   `section:"Drain mode" env:"AQUIFER_DRAIN_ENABLED" envDefault:"false" doc:"Reports every finished job to a sink, and deletes the reported jobs once the node is idle. See docs/operate/control-plane.md."`
 	Sink           string `env:"AQUIFER_DRAIN_SINK" envDefault:"webhook" oneof:"webhook,valkey" doc:"Where finished jobs are reported. valkey writes each idempotency key and its job to the shared idempotency store, as AQUIFER_REMOTE_IDEMPOTENCY_ENABLED does."`
 	WebhookURL     string `env:"AQUIFER_DRAIN_WEBHOOK_URL" unit:"URL" secret:"url" doc:"URL of the webhook sink. Required in drain mode with that sink."`
 	TimerSeconds   int    `env:"AQUIFER_DRAIN_TIMER_SECONDS" envDefault:"45" unit:"s" min:"1" max:"86400" doc:"How long the node must be idle before it reports its remaining jobs and is released for the next tenant."`

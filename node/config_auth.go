@@ -11,7 +11,7 @@ import (
 
 // AuthConfig holds the tokens that clients must send. Without any token, the node authenticates nobody.
 type AuthConfig struct {
-	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read jobs. If this list or AQUIFER_ADMIN_TOKENS is set, every route that is not open requires a token. See docs/authentication.md."`
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read jobs. If this list or AQUIFER_ADMIN_TOKENS is set, every route that is not open requires a token. See docs/operate/security.md."`
 	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's routes, such as pausing a target and listing the jobs of all users."`
 }
 

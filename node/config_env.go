@@ -78,7 +78,7 @@ func DefaultConfig() Config {
 }
 
 // FromEnv reads the configuration from environment variables in the form NAME=value, and from the YAML file that CONFIG_PATH
-// names. An empty variable counts as unset. docs/configuration.md describes the accepted formats. hostname is the node ID if no
+// names. An empty variable counts as unset. docs/operate/configuration.md describes the accepted formats. hostname is the node ID if no
 // variable provides one. The error is a *ConfigError that lists every problem. Warnings are returned even with an error.
 func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	vars := env.ToMap(environ)

@@ -13,7 +13,7 @@ import (
 
 // TLSConfig holds the certificate of the API port. Without one, the port serves plain HTTP.
 type TLSConfig struct {
-	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. SIGHUP reloads it. See docs/tls.md."`
+	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. SIGHUP reloads it. See docs/operate/security.md."`
 	KeyFile  string `env:"AQUIFER_TLS_KEY_FILE" unit:"path" doc:"PEM file with the certificate's private key."`
 }
 
@@ -52,7 +52,7 @@ func (c *Config) tlsProblems() (list []Problem) {
 
 // BrowserConfig lists the web pages that may use the node besides its own.
 type BrowserConfig struct {
-	AllowedOrigins []string `section:"Browsers" env:"AQUIFER_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, whose pages may send requests to the node; * allows all. See docs/security.md."`
+	AllowedOrigins []string `section:"Browsers" env:"AQUIFER_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, whose pages may send requests to the node; * allows all. See docs/operate/security.md."`
 	AllowedHosts   []string `env:"AQUIFER_ALLOWED_HOSTS" unit:"hosts" doc:"Comma-separated public DNS names under which browsers reach a node without tokens over plain HTTP; * allows all."`
 }
 

@@ -11,7 +11,7 @@ import (
 
 // OutboundProxyConfig configures the HTTP proxy for requests to targets and webhook receivers.
 type OutboundProxyConfig struct {
-	Enabled bool   `section:"Outbound proxy" env:"AQUIFER_EGRESS_PROXY" envDefault:"false" doc:"Sends requests to targets and webhook receivers through HTTPS_PROXY and HTTP_PROXY. The egress guard then cannot check what a name resolves to. See docs/security.md."`
+	Enabled bool   `section:"Outbound proxy" env:"AQUIFER_EGRESS_PROXY" envDefault:"false" doc:"Sends requests to targets and webhook receivers through HTTPS_PROXY and HTTP_PROXY. The egress guard then cannot check what a name resolves to. See docs/operate/security.md."`
 	HTTPS   string `env:"HTTPS_PROXY" default:"https_proxy" unit:"URL" secret:"url" doc:"Proxy for https URLs and WebSocket backends, as http://[user:password@]host[:port]."`
 	HTTP    string `env:"HTTP_PROXY" default:"http_proxy" unit:"URL" secret:"url" doc:"Proxy for http URLs."`
 	Exclude string `env:"NO_PROXY" default:"no_proxy" doc:"Comma-separated domains, addresses and CIDRs that the node reaches directly. Loopback addresses never use a proxy."`

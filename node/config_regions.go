@@ -21,7 +21,7 @@ const (
 // FlyRegions is set.
 type RegionsConfig struct {
 	Self                string   `section:"Regions" env:"AQUIFER_REGION" default:"FLY_REGION" doc:"Name of this node's region."`
-	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/regions.md."`
+	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/operate/regions.md."`
 	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated list of the regions. Repeat a name to list several of its nodes."`
 	FlyRegions          []string `env:"AQUIFER_FLY_REGIONS" unit:"regions" doc:"fly-dns and fly-machines: comma-separated regions to use. Empty means all regions of the app."`
 	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency probes, with any provider."`

@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Route is a named route. The node sends each request to /via/NAME/PATH on to URL/PATH. See docs/routes.md.
+// Route is a named route. The node sends each request to /via/NAME/PATH on to URL/PATH. See docs/guides/routes.md.
 type Route struct {
 	URL          string        // absolute http or https URL, which may have a path
 	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes

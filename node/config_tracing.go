@@ -15,7 +15,7 @@ import (
 
 // TracingConfig configures OpenTelemetry traces. Tracing is off unless Endpoint or TracesEndpoint is set.
 type TracingConfig struct {
-	Endpoint           string `section:"Tracing" env:"OTEL_EXPORTER_OTLP_ENDPOINT" unit:"URL" secret:"url" doc:"Base URL of an OTLP/HTTP collector, to which the node appends /v1/traces. Tracing is off unless an endpoint is set. See docs/tracing.md."`
+	Endpoint           string `section:"Tracing" env:"OTEL_EXPORTER_OTLP_ENDPOINT" unit:"URL" secret:"url" doc:"Base URL of an OTLP/HTTP collector, to which the node appends /v1/traces. Tracing is off unless an endpoint is set. See docs/operate/monitoring.md."`
 	TracesEndpoint     string `env:"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" unit:"URL" secret:"url" doc:"Complete URL for traces. It replaces OTEL_EXPORTER_OTLP_ENDPOINT."`
 	Headers            string `env:"OTEL_EXPORTER_OTLP_HEADERS" unit:"key=value pairs" secret:"true" doc:"Comma-separated headers for the collector, with percent-encoded values."`
 	TracesHeaders      string `env:"OTEL_EXPORTER_OTLP_TRACES_HEADERS" unit:"key=value pairs" secret:"true" doc:"Replaces OTEL_EXPORTER_OTLP_HEADERS."`

@@ -93,7 +93,7 @@ targets:
 }
 
 func TestDocumentedFileLoadsWithoutWarnings(t *testing.T) {
-	page, err := os.ReadFile("../docs/configuration.md")
+	page, err := os.ReadFile("../docs/operate/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// addDelays enables delayed jobs if the store supports them. See docs/delayed-jobs.md.
+// addDelays enables delayed jobs if the store supports them. See docs/guides/jobs.md.
 func (n *Node) addDelays(p *parts) error {
 	if delayer, ok := p.store.(store.Delayer); ok {
 		p.delayer, p.delayed = delayer, new(atomic.Int64)

@@ -11,7 +11,7 @@ import (
 )
 
 // addDrainMode registers drain mode, if it is enabled. Drain mode reports finished jobs to a sink and clears an idle node
-// for its next tenant. See docs/drain-mode.md.
+// for its next tenant. See docs/operate/control-plane.md.
 func (n *Node) addDrainMode(p *parts) error {
 	c := n.cfg.Drain
 	if !c.Enabled {

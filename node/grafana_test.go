@@ -103,11 +103,11 @@ func TestGrafanaQueriesUseMetricsAndLabelsThatExist(t *testing.T) {
 }
 
 func TestGrafanaAlertsAreDocumented(t *testing.T) {
-	page := readPage(t, "monitoring.md")
+	page := readPage(t, "operate/monitoring.md")
 	for _, group := range readGrafanaFile(t, "alerts.yaml").Groups {
 		for _, rule := range group.Rules {
 			if !strings.Contains(page, "`"+rule.Alert+"`") {
-				t.Errorf("docs/monitoring.md does not describe %s", rule.Alert)
+				t.Errorf("docs/operate/monitoring.md does not describe %s", rule.Alert)
 			}
 		}
 	}

@@ -4,7 +4,7 @@
 // ports and the store, recovers the work that the previous process left, serves requests, and returns after the shutdown.
 //
 // A program that embeds a node can call it in process with [Node.Client], serve it with [Node.Handler], and supply its own
-// store with Deps.OpenStore. See docs/embedding.md.
+// store with Deps.OpenStore. See docs/guides/embedding.md.
 package node
 
 import (
@@ -53,7 +53,7 @@ type Deps struct {
 	//   - Finished and Import: without them, a handoff moves unfinished work but does not copy finished jobs.
 	//   - The methods of redirect.Pins: without them, Run fails if regions are configured.
 	OpenStore func(ctx context.Context, options StoreOptions) (store.Store, error)
-	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/adapters.md.
+	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/guides/embedding.md.
 	Adapters []adapter.Adapter
 	// OnJobEvent is called for each step of a job on this node. The node calls it concurrently, on the goroutines that do the
 	// work, so it must not block. It may be nil.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"flag"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -17,23 +18,22 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the generated tables in docs/")
 
-// referencePages are the pages in docs/ that describe a single node.
-var referencePages = []string{
-	"admission.md", "api.md", "configuration.md", "embedding.md", "errors.md", "job-status.md", "jobs.md", "metrics.md", "operations.md",
-	"providers.md", "proxy.md", "rate-limits.md", "retries.md", "routes.md", "security.md", "settings.md", "streaming.md", "target-headers.md",
-	"l8.md", "request-schemas.md", "webhooks.md", "pools.md", "batches.md", "cancel.md", "delayed-jobs.md", "console.md",
+// manual returns the paths of the pages for users, relative to docs/.
+func manual() []string {
+	pages, _ := fs.Glob(os.DirFS("../docs"), "*/*.md") // the pattern is valid
+	return slices.DeleteFunc(pages, func(page string) bool { return strings.HasPrefix(page, "internals/") })
 }
 
 // The tables of settings, constants and metrics match the code that they are generated from.
 func TestReferenceIsGenerated(t *testing.T) {
 	for _, part := range []struct{ page, name, want string }{
-		{"settings.md", "configuration", strings.ReplaceAll(Reference(), "### ", "## ")},
-		{"retries.md", "error classes", errorClasses(t)},
-		{"webhooks.md", "webhook states", constants(t, fileDeclaring(t, "job", "WebhookState"), "WebhookState", "State")},
-		{"streaming.md", "gap reasons", constants(t, fileDeclaring(t, "events", "GapReason"), "GapReason", "Reason")},
-		{"streaming.md", "closing reasons", constants(t, fileDeclaring(t, "events", "ClosingReason"), "ClosingReason", "Reason")},
-		{"proxy.md", "fallback reasons", constants(t, fileDeclaring(t, "proxy", "Reason"), "Reason", "Reason")},
-		{"metrics.md", "metrics", metricsTable(t)},
+		{"reference/settings.md", "configuration", strings.ReplaceAll(Reference(), "### ", "## ")},
+		{"guides/retries.md", "error classes", errorClasses(t)},
+		{"guides/webhooks.md", "webhook states", constants(t, fileDeclaring(t, "job", "WebhookState"), "WebhookState", "State")},
+		{"guides/results.md", "gap reasons", constants(t, fileDeclaring(t, "events", "GapReason"), "GapReason", "Reason")},
+		{"guides/results.md", "closing reasons", constants(t, fileDeclaring(t, "events", "ClosingReason"), "ClosingReason", "Reason")},
+		{"guides/proxy.md", "fallback reasons", constants(t, fileDeclaring(t, "proxy", "Reason"), "Reason", "Reason")},
+		{"reference/metrics.md", "metrics", metricsTable(t)},
 	} {
 		page := readPage(t, part.page)
 		text := replacePart(t, page, part.name, part.want)
@@ -54,7 +54,7 @@ func TestReferenceIsGenerated(t *testing.T) {
 func TestReferenceNamesOptionsThatExist(t *testing.T) {
 	option := regexp.MustCompile(`AQUIFER_[A-Z_]*[A-Z]`)
 	known := option.FindAllString(Reference(), -1)
-	for _, page := range referencePages {
+	for _, page := range manual() {
 		for _, name := range option.FindAllString(readPage(t, page), -1) {
 			if !slices.Contains(known, name) {
 				t.Errorf("docs/%s: there is no setting %s", page, name)
@@ -132,7 +132,7 @@ func TestReferenceOfErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := map[string][]string{}
-	for _, cells := range rowsOf(t, "errors.md", "| Status | Kind | Cause | Other fields and headers |") {
+	for _, cells := range rowsOf(t, "reference/errors.md", "| Status | Kind | Cause | Other fields and headers |") {
 		rows[strings.Trim(cells[1], "`")] = cells
 	}
 	if len(rows) != len(fault.Kinds()) {
@@ -166,7 +166,7 @@ func TestReferenceOfEvents(t *testing.T) {
 		events.NameGap: events.GapData{}, events.NameClosing: events.ClosingData{},
 	}
 	rows := map[string]string{}
-	for _, cells := range rowsOf(t, "streaming.md", "| Event | `id` | Data keys | Sent when |") {
+	for _, cells := range rowsOf(t, "guides/results.md", "| Event | `id` | Data keys | Sent when |") {
 		rows[strings.Trim(cells[0], "`")] = cells[2]
 	}
 	if len(rows) != len(data) {
@@ -183,7 +183,7 @@ func TestReferenceOfEvents(t *testing.T) {
 // The description of the breaker field lists every kind and every reason.
 func TestReferenceOfBreakers(t *testing.T) {
 	var row string
-	for _, cells := range rowsOf(t, "rate-limits.md", "| Target field | Meaning |") {
+	for _, cells := range rowsOf(t, "guides/pace.md", "| Target field | Meaning |") {
 		if cells[0] == "`breaker`" {
 			row = cells[1]
 		}
@@ -219,7 +219,7 @@ func keysOf(s reflect.Type) (keys []string) {
 // The reference mentions every JSON key and every header of the API.
 func TestReferenceIsComplete(t *testing.T) {
 	var reference string
-	for _, page := range referencePages {
+	for _, page := range manual() {
 		reference += readPage(t, page)
 	}
 	names := map[string]string{} // maps each name to the source file that uses it

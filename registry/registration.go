@@ -6,7 +6,7 @@
 // node a few requests a minute and a bounded delay at shutdown.
 //
 // The package does not discover the node's address, because the control plane uses the ping's source address. It accepts no
-// commands, and ignores everything in a response except the status. See docs/registry.md.
+// commands, and ignores everything in a response except the status. See docs/operate/control-plane.md.
 package registry
 
 import (

@@ -12,5 +12,5 @@
 // expires, because the others consider it dead. The lease type documents the rules. If Valkey loses its data, the nodes write it
 // again and keep their membership in the meantime.
 //
-// All keys start with one prefix, which must not be shared between regions. See docs/cluster-valkey.md.
+// All keys start with one prefix, which must not be shared between regions. See docs/operate/cluster.md.
 package valkey

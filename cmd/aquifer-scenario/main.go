@@ -1,10 +1,10 @@
-// Command aquifer-scenario injects faults into clusters of real nodes and checks the outcome of every job. See docs/scenarios.md.
+// Command aquifer-scenario injects faults into clusters of real nodes and checks the outcome of every job. See docs/internals/scenarios.md.
 //
 // It starts the nodes, Valkey, a target and a webhook receiver, with a fault-injecting proxy in every connection between them. It
 // submits jobs at a steady rate and retries each until it is acknowledged. It listens only on loopback, stops every process that it
 // starts, and removes its files.
 //
-// The pools command instead compares a pool of backends with round robin. See docs/pools.md.
+// The pools command instead compares a pool of backends with round robin. See docs/guides/pools.md.
 package main
 
 import (

@@ -51,6 +51,6 @@ func (*mcpCommand) examples() string {
 
 An MCP client starts this command and talks to it on standard input and output. All clients that use
 the same node share that node's queue and rate limits. The command sends AQUIFER_TOKEN, if set, to the
-node, and exits when its input ends. See docs/mcp.md for a client's configuration.
+node, and exits when its input ends. See docs/guides/agents.md for a client's configuration.
 `
 }

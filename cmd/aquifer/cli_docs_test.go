@@ -8,9 +8,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// docs/cli.md documents every command, flag and exit code.
+// docs/reference/cli.md documents every command, flag and exit code.
 func TestCLIPageIsComplete(t *testing.T) {
-	raw, err := os.ReadFile("../../docs/cli.md")
+	raw, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -164,9 +164,9 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// docs/deploy-docker.md describes every service of compose.yaml, and its commands use only existing services.
+// docs/operate/deploy.md describes every service of compose.yaml, and its commands use only existing services.
 func TestDockerPageMatchesComposeFile(t *testing.T) {
-	text, file := readFile(t, "../../docs/deploy-docker.md"), readCompose(t)
+	text, file := readFile(t, "../../docs/operate/deploy.md"), readCompose(t)
 	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
 		if !strings.Contains(text, "`"+name+"`") {
 			t.Errorf("the service %s is not described", name)

@@ -14,20 +14,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
-// TestClusterExamples runs the examples of the cluster pages against the three nodes that docs/cluster.md starts.
+// TestClusterExamples runs the examples of the cluster pages against the three nodes that docs/operate/cluster.md starts.
 // The same nodes stand in for the cluster of compose.yaml; the only docker compose command supported is restart.
 func TestClusterExamples(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("the examples are curl commands, and curl is not installed")
 	}
-	text := readFile(t, "../../docs/cluster.md")
+	text := readFile(t, "../../docs/operate/cluster.md")
 	f := newExampleFleet(t, text)
 	r := &reader{
 		t: t, world: newExampleWorld(t), names: f.names, orders: f.orders, env: []string{"FLEET=" + f.control.URL},
 		url: f.nodes[0].url, ids: map[string]string{},
 	}
 	r.readAll(text)
-	r.readAll(readFile(t, "../../docs/cluster-operations.md"))
+	r.readAll(readFile(t, "../../docs/operate/cluster.md"))
 }
 
 // exampleFleet is three nodes with their target and webhook receiver.

@@ -20,10 +20,19 @@ import (
 
 // examplePages are the documents whose examples need only one node.
 var examplePages = []string{
-	"docs/batches.md", "docs/cancel.md", "docs/delayed-jobs.md",
-	"README.md", "docs/admission.md", "docs/errors.md", "docs/job-status.md", "docs/jobs.md", "docs/metrics.md", "docs/operations.md",
-	"docs/proxy.md", "docs/rate-limits.md", "docs/retries.md", "docs/security.md", "docs/streaming.md", "docs/target-headers.md",
-	"docs/webhooks.md", "docs/authentication.md", "docs/pools.md",
+	"README.md",
+	"docs/guides/jobs.md",
+	"docs/guides/pace.md",
+	"docs/guides/pools.md",
+	"docs/guides/proxy.md",
+	"docs/guides/results.md",
+	"docs/guides/retries.md",
+	"docs/guides/webhooks.md",
+	"docs/operate/node.md",
+	"docs/operate/security.md",
+	"docs/reference/errors.md",
+	"docs/reference/metrics.md",
+	"docs/reference/target-headers.md",
 }
 
 // TestExamples runs the fenced blocks of each page, in order, against a new node:

@@ -1,7 +1,7 @@
 // Command aquifer runs an Aquifer node and is the command-line client for one.
 //
 // It is a thin wrapper around package node. It reads arguments, environment variables and signals, and maps errors to exit codes. It
-// contains no job logic. See docs/cli.md for the commands.
+// contains no job logic. See docs/reference/cli.md for the commands.
 package main
 
 import (

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates or updates one node on AWS. See docs/deploy-aws.md.
+# Creates or updates one node on AWS. See docs/operate/deploy.md.
 set -euo pipefail
 
 usage() {

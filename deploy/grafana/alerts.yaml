@@ -1,4 +1,4 @@
-# Prometheus alert rules for Aquifer. docs/monitoring.md explains each alert. The thresholds are starting points.
+# Prometheus alert rules for Aquifer. docs/operate/monitoring.md explains each alert. The thresholds are starting points.
 groups:
   - name: aquifer-nodes
     rules:

@@ -1,4 +1,4 @@
-# A three-node cluster. See docs/deploy-kubernetes.md.
+# A three-node cluster. See docs/operate/deploy.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: aquifer

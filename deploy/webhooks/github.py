@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A minimal front door: verifies GitHub's webhooks and queues each one as a job. See docs/provider-webhooks.md."""
+"""A minimal front door: verifies GitHub's webhooks and queues each one as a job. See docs/guides/webhooks.md."""
 
 import base64
 import hashlib

@@ -1,7 +1,7 @@
 // Package a2a offers a node to other agents over the Agent2Agent (A2A) protocol, version 1.0.
 //
 // A task is a view of a job, and the adapter stores no tasks of its own. A task therefore survives a restart, and every node
-// of a cluster can read, follow and cancel the task. See docs/a2a.md.
+// of a cluster can read, follow and cancel the task. See docs/guides/agents.md.
 package a2a
 
 import (

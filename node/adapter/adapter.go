@@ -2,7 +2,7 @@
 //
 // An adapter translates its protocol into calls of the node's API. The adapter's jobs are therefore validated, admitted,
 // paced and routed within a cluster like all others. Pass adapters to a node in node.Deps.Adapters. Packages node/mcp and
-// node/a2a implement the interface. See docs/adapters.md.
+// node/a2a implement the interface. See docs/guides/embedding.md.
 package adapter
 
 import (

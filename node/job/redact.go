@@ -10,7 +10,7 @@ import (
 const Redacted = "[redacted]"
 
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
-// X-Hub-Signature. docs/security.md has the rule.
+// X-Hub-Signature. docs/operate/security.md has the rule.
 func Secret(name string) bool {
 	name = strings.ToLower(name)
 	words := strings.FieldsFunc(name, func(r rune) bool { return r < 'a' || r > 'z' })

@@ -1,7 +1,7 @@
 // Package l8 lets a Go webhook receiver verify and decrypt the deliveries of Aquifer nodes, using version 0.2 of the L8 protocol.
 //
 // A node signs its deliveries only to a receiver that has completed the L8 handshake. [Receiver.Handler] serves the handshake and
-// passes only authentic deliveries on to the application. The package uses only the standard library. See docs/l8.md.
+// passes only authentic deliveries on to the application. The package uses only the standard library. See docs/guides/webhooks.md.
 package l8
 
 import "time"

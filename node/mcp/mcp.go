@@ -1,7 +1,7 @@
 // Package mcp offers a node to agents over the Model Context Protocol (MCP).
 //
 // [Stdio] serves one client on a pair of streams, and [HTTP] serves any number of clients on the node's API port. Both have
-// the same tools: to enqueue a job, to read it, to wait for its result and to cancel it. See docs/mcp.md.
+// the same tools: to enqueue a job, to read it, to wait for its result and to cancel it. See docs/guides/agents.md.
 package mcp
 
 import (

@@ -12,7 +12,7 @@
 //
 // The API calls a tenant queue a lane, a queue kind (jobs or webhook deliveries) a line, and a sequence number an order. An
 // attempt is open from its recorded start until its outcome is recorded. A delivery is settled once it has a final state. See
-// docs/storage.md for the design.
+// docs/internals/storage.md for the design.
 package store
 
 import (

@@ -1,4 +1,4 @@
-// Package pool distributes jobs over backends that register themselves. See docs/pools.md.
+// Package pool distributes jobs over backends that register themselves. See docs/guides/pools.md.
 //
 // A pool is one target of the job queue. The queue issues permits at the sum of the members' weights, and the worker then asks
 // the Registry for a member. Members are picked in proportion to their weights, so each member gets requests at the rate of its

@@ -8,7 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// All data shares one keyspace. The first byte of a key gives its kind, and docs/storage.md lists the kinds. Numbers in keys are
+// All data shares one keyspace. The first byte of a key gives its kind, and docs/internals/storage.md lists the kinds. Numbers in keys are
 // big-endian, so that keys sort numerically.
 const (
 	kindAttempt  byte = 'a' // id -> open attempt

@@ -7,7 +7,7 @@
 // that accepted jobs can continue. Any other failed write to the write-ahead log stops all writes until the store is reopened.
 // Reopening recovers every acknowledged write.
 //
-// The package does not migrate data. It rejects data from a newer version with store.ErrVersion. See docs/storage.md for the key
+// The package does not migrate data. It rejects data from a newer version with store.ErrVersion. See docs/internals/storage.md for the key
 // layout and the design.
 package pebblestore
 

@@ -1,4 +1,4 @@
-// Package auth checks the optional API and admin tokens of a node. See docs/authentication.md.
+// Package auth checks the optional API and admin tokens of a node. See docs/operate/security.md.
 //
 // A request is authenticated once, by the node that the client calls. That node removes the token, and signs the requests that
 // it sends to other nodes with the peer secret.

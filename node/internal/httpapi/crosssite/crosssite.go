@@ -1,4 +1,4 @@
-// Package crosssite keeps web pages of other sites from using a node through their visitor's browser. See docs/security.md.
+// Package crosssite keeps web pages of other sites from using a node through their visitor's browser. See docs/operate/security.md.
 //
 // A page has three ways to try: a cross-origin request, a DNS name of its own that it points at the node (DNS rebinding), and
 // HTML that the node relays from a target. Requests of other programs are not checked.

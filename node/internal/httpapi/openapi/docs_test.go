@@ -20,27 +20,26 @@ const notAPI = ""
 
 // blockSchemas names the schema of each json or http block of a page, in order. Such a block has no command that names its route.
 var blockSchemas = map[string][]string{
-	"a2a.md":                {"JSONRPCResponse"},
-	"admission.md":          {"Error"},
-	"cancel.md":             {"WebhookPayload"},
-	"cluster.md":            {"Owner"},
-	"cost.md":               {"Submission"},
-	"drain-mode.md":         {notAPI},
-	"l8.md":                 {notAPI},
-	"mcp.md":                {notAPI, notAPI, notAPI, notAPI},
-	"regions.md":            {"Regions"},
-	"request-schemas.md":    {notAPI, "Error"},
-	"routes.md":             {"SDKError"},
-	"target-headers.md":     {notAPI},
-	"webhooks.md":           {"WebhookPayload"},
+	"agents.md":             {notAPI, notAPI, notAPI, notAPI, "JSONRPCResponse"},
+	"jobs.md":               {"WebhookPayload"},
+	"webhooks.md":           {"WebhookPayload", notAPI},
 	"websocket-protocol.md": {"ReplayGap"},
-	"websocket.md":          {"WebSocketHealth"},
+	"websockets.md":         {"WebSocketHealth"},
+
+	"cluster.md":       {"Owner"},
+	"control-plane.md": {notAPI},
+	"node.md":          {"Error"},
+	"regions.md":       {"Regions"},
+
+	"pace.md":           {"Submission"},
+	"routes.md":         {"SDKError"},
+	"target-headers.md": {notAPI, notAPI, "Error"},
 }
 
 func TestDocumentedExamplesFit(t *testing.T) {
 	c := &checker{doc: loadStrict(t)}
-	paths, _ := filepath.Glob("../../../../docs/*.md") // the pattern is valid
-	for _, path := range append(paths, "../../../../README.md") {
+	paths, _ := filepath.Glob("../../../../docs/*/*.md") // the pattern is valid
+	for _, path := range append(paths, "../../../../README.md", "../../../../docs/tutorial.md") {
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -83,7 +82,7 @@ func TestWrongExamplesAreReported(t *testing.T) {
 }
 
 func TestRouteTableListsEveryOperation(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/api.md")
+	page, err := os.ReadFile("../../../../docs/reference/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +90,7 @@ func TestRouteTableListsEveryOperation(t *testing.T) {
 		for method := range item.Operations() {
 			row := regexp.MustCompile("(?m)^\\|[^|]*(`" + method + " |Any method at `)" + regexp.QuoteMeta(path) + "[`?]")
 			if !row.Match(page) {
-				t.Errorf("the table in docs/api.md lacks %s %s", method, path)
+				t.Errorf("the table in docs/reference/api.md lacks %s %s", method, path)
 			}
 		}
 	}

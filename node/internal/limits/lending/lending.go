@@ -8,7 +8,7 @@
 //     counts a shorter lease from before it sent the request, so the nodes need no common clock.
 //   - A starting node sends nothing to shared targets for one lease term, because its previous process may have granted leases.
 //
-// See docs/shared-limits.md.
+// See docs/operate/shared-limits.md.
 package lending
 
 import (

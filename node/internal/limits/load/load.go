@@ -1,5 +1,5 @@
 // Package load measures how full a node is and how many users it can carry, for a gateway such as Canalis that assigns users to
-// nodes. See docs/canalis.md.
+// nodes. See docs/operate/control-plane.md.
 package load
 
 import (

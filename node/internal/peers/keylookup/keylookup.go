@@ -5,7 +5,7 @@
 // therefore asks the peers that have jobs of the same user. The key stays with its job and expires with it, so nothing is stored.
 //
 // A peer that does not respond is skipped, because a cluster prefers a duplicate job to a rejected client. See
-// docs/cluster-internals.md.
+// docs/internals/cluster.md.
 package keylookup
 
 import (

@@ -1,6 +1,6 @@
 // Package membership makes a node a member of a cluster. The cluster packages work with members and routing keys and have
 // no notion of jobs. This package connects the two sides: it runs the membership provider, routes API requests to the
-// nodes that own them, reports the node's active tenants, and hands off work at shutdown. See docs/cluster-internals.md.
+// nodes that own them, reports the node's active tenants, and hands off work at shutdown. See docs/internals/cluster.md.
 package membership
 
 import (

@@ -1,4 +1,4 @@
-// Package tracing records OpenTelemetry spans for jobs and exports them over OTLP/HTTP. See docs/tracing.md.
+// Package tracing records OpenTelemetry spans for jobs and exports them over OTLP/HTTP. See docs/operate/monitoring.md.
 //
 // A job may outlive its process and move to another node, so no span of a job stays open in memory. The job stores the context of
 // the request that submitted it. The IDs of the job's span and of its attempts' spans are derived from the job ID, and each span is

@@ -14,7 +14,7 @@ export const load = () => get("health");
 export function view({ cluster }) {
   const top = heading(title, "The nodes of this region. Each node owns the jobs of some users.");
   if (!cluster) {
-    return [top, empty("This node runs alone", "A cluster spreads users over several nodes. See docs/cluster.md for the settings, which begin with:",
+    return [top, empty("This node runs alone", "A cluster spreads users over several nodes. See docs/operate/cluster.md for the settings, which begin with:",
       "AQUIFER_CLUSTER_ENABLED=true")];
   }
   return [

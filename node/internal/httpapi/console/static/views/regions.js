@@ -13,7 +13,7 @@ export function view({ regions: status }) {
   if (!status) {
     return [
       heading(title, "Where proxied requests go when a target is unavailable from this node."),
-      empty("No regions are configured", "Name this node's region and the others. See docs/regions.md.",
+      empty("No regions are configured", "Name this node's region and the others. See docs/operate/regions.md.",
         "AQUIFER_REGION=ord\nAQUIFER_REGIONS=iad=http://10.1.0.5:8080"),
     ];
   }
