@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
@@ -84,6 +85,14 @@ func (n *Node) dataPath(name string) string {
 		return n.cfg.DBPath + "-" + name
 	}
 	return n.deps.FS.PathJoin(n.cfg.DBPath, name)
+}
+
+// tempDir returns the directory for tempfile.Create. It is on the store's volume, unless the store does not use real files.
+func (n *Node) tempDir() string {
+	if n.deps.OpenStore != nil || n.deps.FS != vfs.Default {
+		return ""
+	}
+	return filepath.Dir(n.dataPath("temp"))
 }
 
 func (n *Node) closeStore(s store.Store) error {
