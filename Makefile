@@ -54,6 +54,7 @@ deps:
 
 test: deps ## Install what the tests need and run them all.
 	go test -p $(PACKAGES) -timeout $(PATIENCE) ./...
+	go -C e2e test -p $(PACKAGES) -timeout $(PATIENCE) ./...
 
 # The timers of one synctest bubble share one race detector context. The detector crashes when two CPUs fire such timers at once,
 # which happens with zero-duration timers and late receivers. So the tests run with -cpu 1.

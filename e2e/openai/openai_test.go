@@ -1,6 +1,5 @@
-//go:build !race
-
-package sdktest
+// Package openai_test tests a route with the official OpenAI client for Go, against a simulated provider and in virtual time.
+package openai_test
 
 import (
 	"context"

@@ -1,19 +1,30 @@
+// Package openapi validates the OpenAPI document that a node serves, and checks the examples in the manual against it.
 package openapi
 
 import (
-	"strings"
+	"io"
+	"net/http"
 	"testing"
-	"testing/fstest"
 
 	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
+// load returns the document that a node serves.
 func load(t *testing.T) *openapi3.T {
 	t.Helper()
-	data, err := Document()
-	if err != nil {
-		t.Fatal(err)
-	}
+	var data []byte
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		resp, err := (&http.Client{Transport: f.Transport("caller.test")}).Get(f.Node("one").URL() + "/openapi.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if data, err = io.ReadAll(resp.Body); err != nil {
+			t.Fatal(err)
+		}
+	})
 	doc, err := openapi3.NewLoader().LoadFromData(data)
 	if err != nil {
 		t.Fatal(err)
@@ -73,28 +84,5 @@ func TestOwnExamplesFit(t *testing.T) {
 	delete(doc.Components.Schemas["Receipt"].Value.Properties, "duplicate")
 	if err := doc.Validate(t.Context()); err == nil {
 		t.Error("an example with a field that the schema lacks is accepted")
-	}
-}
-
-func TestAssemble(t *testing.T) {
-	const first = "paths: {/b: {x: &one 1, z: *one}}\ncomponents: {schemas: {B: [true]}}"
-	for _, tt := range []struct{ name, second, want string }{
-		{
-			"shared mappings", "paths: {/a: '2'}\ncomponents: {schemas: {A: 0.5}}",
-			`{"paths":{"/b":{"x":1,"z":1},"/a":"2"},"components":{"schemas":{"B":[true],"A":0.5}}}`,
-		},
-		{"repeated path", "paths: {/b: {w: 1}}", `duplicate object member name "/b"`},
-		{"repeated schema", "components: {schemas: {B: {}}}", `duplicate object member name "B"`},
-		{"unquoted comma", "info: {title: one, two}", "/info/two has no value"},
-		{"syntax error", "info: {", "spec/2.yaml"},
-	} {
-		out, err := assemble(fstest.MapFS{"spec/1.yaml": {Data: []byte(first)}, "spec/2.yaml": {Data: []byte(tt.second)}})
-		got := string(out)
-		if err != nil {
-			got = err.Error()
-		}
-		if !strings.Contains(got, tt.want) {
-			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
-		}
 	}
 }

@@ -1,3 +1,4 @@
+// Package console_test tests the web console in Chromium, against real nodes.
 package console_test
 
 import (

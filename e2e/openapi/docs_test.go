@@ -38,8 +38,8 @@ var blockSchemas = map[string][]string{
 
 func TestDocumentedExamplesFit(t *testing.T) {
 	c := &checker{doc: loadStrict(t)}
-	paths, _ := filepath.Glob("../../../../docs/*/*.md") // the pattern is valid
-	for _, path := range append(paths, "../../../../README.md", "../../../../docs/tutorial.md") {
+	paths, _ := filepath.Glob("../../docs/*/*.md") // the pattern is valid
+	for _, path := range append(paths, "../../README.md", "../../docs/tutorial.md") {
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestWrongExamplesAreReported(t *testing.T) {
 }
 
 func TestRouteTableListsEveryOperation(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/reference/api.md")
+	page, err := os.ReadFile("../../docs/reference/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,4 @@
-//go:build !race
-
-package sdktest
+package openai_test
 
 import (
 	"compress/gzip"
