@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"go/format"
 	"net/http"
 	"net/http/httptest"
 	"net/textproto"
@@ -40,7 +41,7 @@ var examplePages = []string{
 //   - Each command in a console block must print the output shown below it.
 //   - An sh block must succeed.
 //   - An http block must match a request that the node has sent.
-//   - A yaml block must be a valid configuration, and a json block must be valid JSON.
+//   - A yaml block must be a valid configuration, and a json or go block must parse.
 //
 // The pages call the node localhost:8080, the target api.example.com and the webhook receiver app.example.com. The receiver
 // down.example.com always fails. A comment <!-- node NAME=value --> before a block starts a separate node with those settings.
@@ -147,6 +148,10 @@ func (r *reader) read(b block) {
 	case "json":
 		if !json.Valid([]byte(b.text)) {
 			r.t.Errorf("line %d: invalid JSON", b.line)
+		}
+	case "go":
+		if _, err := format.Source([]byte(b.text)); err != nil {
+			r.t.Errorf("line %d: %v", b.line, err)
 		}
 	default:
 		r.t.Errorf("line %d: no check for blocks of language %q", b.line, b.language)
