@@ -8,27 +8,38 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/getkin/kin-openapi/openapi3"
-
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
+
+// security is an OpenAPI list of alternatives. Each maps a scheme to its roles.
+type security []map[string][]string
 
 // The document that a node serves has exactly the node's client-facing routes, each with the security of its access.
 func TestOpenAPIMatchesRoutes(t *testing.T) {
 	n := nodeWithAllRoutes(t)
 	w := httptest.NewRecorder()
 	n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/openapi.json", http.NoBody))
-	var doc openapi3.T
+	var doc struct {
+		Security security
+		Paths    map[string]map[string]json.RawMessage
+	}
 	if err := json.Unmarshal(w.Body.Bytes(), &doc); err != nil || w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/json" {
 		t.Fatalf("status %d, headers %v, error %v", w.Code, w.Header(), err)
 	}
-	described := make(map[string]openapi3.SecurityRequirements)
-	for path, item := range doc.Paths.Map() {
-		for method, op := range item.Operations() {
-			described[method+" "+path] = doc.Security
-			if op.Security != nil {
-				described[method+" "+path] = *op.Security
+	described := make(map[string]security)
+	for path, item := range doc.Paths {
+		for key, value := range item {
+			if key == "parameters" || key == "summary" || key == "description" {
+				continue
 			}
+			var op struct{ Security security }
+			if err := json.Unmarshal(value, &op); err != nil {
+				t.Fatal(err)
+			}
+			if op.Security == nil {
+				op.Security = doc.Security
+			}
+			described[strings.ToUpper(key)+" "+path] = op.Security
 		}
 	}
 	for _, rt := range n.routes {
@@ -60,14 +71,14 @@ func operationsOf(rt mux.Route) (operations []string) {
 	return operations
 }
 
-func securityOf(rt mux.Route) openapi3.SecurityRequirements {
+func securityOf(rt mux.Route) security {
 	role := []string{rt.Access.String()}
 	switch {
 	case rt.Access == mux.Open:
-		return openapi3.SecurityRequirements{}
+		return security{}
 	case rt.BackendAuth:
-		return openapi3.SecurityRequirements{{"headerToken": role}}
+		return security{{"headerToken": role}}
 	default:
-		return openapi3.SecurityRequirements{{"bearerToken": role}, {"headerToken": role}}
+		return security{{"bearerToken": role}, {"headerToken": role}}
 	}
 }

@@ -3,11 +3,12 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -15,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
+	"github.com/coder/websocket"
 
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -34,84 +35,117 @@ const jsSession = `
 	session.run(emit).then(() => "ended", String).then((error) => emit({ type: "error", error }));
 `
 
+// jsPage connects to the test, which sends JavaScript to evaluate and receives what the page emits.
+const jsPage = `<!doctype html><title>test</title><script>
+	const test = new WebSocket("ws://" + location.host + "/test");
+	const emit = (m) => test.send(JSON.stringify(m));
+	test.onmessage = ({ data }) => eval("(async () => {" + data + "})()").catch((e) => emit({ type: "error", error: String(e) }));
+</script>`
+
 func TestJavaScriptClientSurvivesRestartsInChromium(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts Chromium and restarts a real node")
 	}
-	module := readFile(t, jsModule)
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/aquifer.mjs" {
-			fmt.Fprint(w, "<!doctype html><title>test</title>")
-			return
-		}
-		w.Header().Set("Content-Type", "text/javascript")
-		fmt.Fprint(w, module)
-	}))
-	t.Cleanup(site.Close)
-	w := newWSWorld(t, "AQUIFER_WS_ALLOWED_ORIGINS="+site.URL)
-	u, page := w.newUser(), openPage(t, site.URL)
-	u.send = func(id string) error {
-		_, err := evaluate[string](page, fmt.Sprintf("return session.send(%q, %[1]q)", id))
-		return err
+	site, pages := serveJSPage(t)
+	w := newWSWorld(t, "AQUIFER_WS_ALLOWED_ORIGINS="+site)
+	u := w.newUser()
+	startChromium(t, site)
+	var page *websocket.Conn
+	select {
+	case page = <-pages:
+	case <-time.After(wsPatience):
+		t.Fatal("Chromium did not load the page")
 	}
-	setup := fmt.Sprintf("globalThis.inbox = []; const emit = (m) => inbox.push(m);"+jsSession+"return true", "/aquifer.mjs", "ws://"+w.clientLink.addr, u.session)
-	if _, err := evaluate[bool](page, setup); err != nil {
+	evaluate := func(format string, args ...any) error {
+		return page.Write(t.Context(), websocket.MessageText, fmt.Appendf(nil, format, args...))
+	}
+	u.send = func(id string) error { return evaluate("await started; session.send(%q, %[1]q)", id) }
+	if err := evaluate("globalThis.started = (async () => {"+jsSession+"})(); await started", "/aquifer.mjs", "ws://"+w.clientLink.addr, u.session); err != nil {
 		t.Fatal(err)
 	}
-	var polling sync.WaitGroup
-	t.Cleanup(polling.Wait)
-	polling.Go(func() { pollInbox(t.Context(), page, u) })
+	var reading sync.WaitGroup
+	t.Cleanup(reading.Wait)
+	reading.Go(func() { readPage(t.Context(), page, u) })
 
 	w.survive(jsInterval, w.restartNode, w.crashNode)
 	w.verify()
 
-	got, err := evaluate[string](page, fmt.Sprintf(
-		`return new Session({ url: %q, sessionId: %q, after: "1-1" }).run(() => {}).catch((e) => e.name)`, "ws://"+w.nodeAddr, u.session))
-	if got != "GapError" {
-		t.Errorf("a cursor of another epoch gave %q, %v", got, err)
-	}
-}
-
-// openPage opens url in a headless Chromium that can reach only the loopback interface.
-func openPage(t *testing.T, url string) context.Context {
-	t.Helper()
-	path, err := exec.LookPath("chromium")
+	// The page emits the name of the error as a JSON string, which readPage records as a fault.
+	err := evaluate(`emit(await new Session({ url: %q, sessionId: %q, after: "1-1" }).run(() => {}).catch((e) => e.name))`, "ws://"+w.nodeAddr, u.session)
 	if err != nil {
-		t.Fatal("no chromium: make deps installs it")
-	}
-	browser, stopBrowser := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath(path), chromedp.WSURLReadTimeout(wsPatience),
-		chromedp.Flag("disable-background-networking", true), chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
-	)...)
-	t.Cleanup(stopBrowser)
-	page, closePage := chromedp.NewContext(browser)
-	t.Cleanup(closePage)
-	if err := chromedp.Do(page, chromedp.Navigate(url)); err != nil {
 		t.Fatal(err)
 	}
-	return page
+	var faults []string
+	eventually(t, patience, func() string { return "a cursor of another epoch gave no error" }, func() bool {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		faults = u.faults
+		return len(faults) > 0
+	})
+	if faults[0] != `"GapError"` {
+		t.Errorf("a cursor of another epoch gave %s", faults[0])
+	}
 }
 
-// evaluate runs the body of an async function in the page.
-func evaluate[T any](page context.Context, body string) (T, error) {
-	ctx, cancel := context.WithTimeout(page, patience)
-	defer cancel()
-	return chromedp.Run(ctx, chromedp.Evaluate[T]("(async () => {"+body+"})()", chromedp.EvalAwaitPromise))
+// serveJSPage serves jsPage and the module. The channel receives the page's connection.
+func serveJSPage(t *testing.T) (url string, pages <-chan *websocket.Conn) {
+	t.Helper()
+	module, conns := readFile(t, jsModule), make(chan *websocket.Conn, 1)
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/aquifer.mjs":
+			w.Header().Set("Content-Type", "text/javascript")
+			fmt.Fprint(w, module)
+		case "/test":
+			if conn, err := websocket.Accept(w, r, nil); err == nil {
+				conns <- conn
+			}
+		default:
+			fmt.Fprint(w, jsPage)
+		}
+	}))
+	t.Cleanup(site.Close)
+	return site.URL, conns
 }
 
-// pollInbox passes the page's messages to u until ctx ends.
-func pollInbox(ctx, page context.Context, u *wsUser) {
-	for pause(ctx, jsInterval) == nil {
-		var messages []protocol.Envelope
-		text, err := evaluate[string](page, "return JSON.stringify(inbox.splice(0))")
-		if err := errors.Join(err, json.Unmarshal([]byte(text), &messages)); err != nil {
+// startChromium opens url in a headless Chromium that can reach only the loopback interface.
+func startChromium(t *testing.T, url string) {
+	t.Helper()
+	args := []string{
+		"--headless", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--disable-background-networking", "--disable-component-update",
+		"--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir=" + t.TempDir(),
+	}
+	if os.Geteuid() == 0 {
+		args = append(args, "--no-sandbox")
+	}
+	cmd := exec.CommandContext(t.Context(), "chromium", append(args, url)...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	// With a pipe as the output, Wait also waits for the helper processes, which write to the data directory.
+	cmd.Stderr, cmd.WaitDelay = io.Discard, patience
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("chromium (make deps installs it): %v", err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+}
+
+// readPage passes the page's messages to u until ctx ends.
+func readPage(ctx context.Context, page *websocket.Conn, u *wsUser) {
+	for {
+		_, data, err := page.Read(ctx)
+		if err != nil {
 			u.fail(err)
 			return
 		}
-		for _, e := range messages {
-			u.handle(e)
-		}
+		u.handleJSON(data)
+	}
+}
+
+// handleJSON handles a message that a script has emitted. Any other text is a fault.
+func (u *wsUser) handleJSON(text []byte) {
+	if e, err := protocol.Parse(text); err != nil {
+		u.fail(errors.New(string(text)))
+	} else {
+		u.handle(e)
 	}
 }
 
@@ -152,11 +186,7 @@ func TestJavaScriptClientSurvivesRestartsInNode(t *testing.T) {
 	reading.Go(func() {
 		defer cmd.Wait()
 		for lines := bufio.NewScanner(out); lines.Scan(); {
-			if e, err := protocol.Parse(lines.Bytes()); err != nil {
-				u.fail(errors.New(lines.Text()))
-			} else {
-				u.handle(e)
-			}
+			u.handleJSON(lines.Bytes())
 		}
 	})
 	w.survive(jsInterval, w.restartNode, w.crashNode)

@@ -1,14 +1,13 @@
 package api
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
@@ -19,14 +18,35 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
-func openAPISchemas(t *testing.T) openapi3.Schemas {
+// jsonSchema is the part of a JSON Schema that describes a Go type.
+type jsonSchema struct {
+	Ref                         string `json:"$ref"`
+	Type                        any    // a name or a list of names
+	Enum                        []any
+	Required                    []string
+	Properties                  schemaSet
+	Items, AdditionalProperties *jsonSchema
+}
+
+// UnmarshalJSON also accepts the schemas true and false, which describe no fields.
+func (s *jsonSchema) UnmarshalJSON(data []byte) error {
+	if data[0] != '{' {
+		return nil
+	}
+	type plain jsonSchema
+	return json.Unmarshal(data, (*plain)(s))
+}
+
+type schemaSet map[string]*jsonSchema
+
+func openAPISchemas(t *testing.T) schemaSet {
 	t.Helper()
 	data, err := openapi.Document()
 	if err != nil {
 		t.Fatal(err)
 	}
-	doc, err := openapi3.NewLoader().LoadFromData(data)
-	if err != nil {
+	var doc struct{ Components struct{ Schemas schemaSet } }
+	if err := json.Unmarshal(data, &doc); err != nil {
 		t.Fatal(err)
 	}
 	return doc.Components.Schemas
@@ -50,18 +70,18 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"GapEvent": {events.GapData{}}, "ClosingEvent": {events.ClosingData{}},
 	} {
 		for _, body := range bodies {
-			compareWithSchema(t, name, reflect.TypeOf(body), schemas[name].Value)
+			schemas.compare(t, name, reflect.TypeOf(body), schemas[name])
 		}
 	}
 }
 
 func TestOpenAPIListsSubmissionFieldsAndWebhookStates(t *testing.T) {
 	schemas := openAPISchemas(t)
-	got, want := slices.Sorted(maps.Keys(schemas["Submission"].Value.Properties)), slices.Sorted(slices.Values(job.FieldNames()))
+	got, want := slices.Sorted(maps.Keys(schemas["Submission"].Properties)), slices.Sorted(slices.Values(job.FieldNames()))
 	if !slices.Equal(got, want) {
 		t.Errorf("Submission has the fields %v, want %v", got, want)
 	}
-	if got, want := fmt.Sprint(schemas["WebhookState"].Value.Enum), fmt.Sprint(job.WebhookStates()); got != want {
+	if got, want := fmt.Sprint(schemas["WebhookState"].Enum), fmt.Sprint(job.WebhookStates()); got != want {
 		t.Errorf("WebhookState has the values %s, want %s", got, want)
 	}
 }
@@ -71,23 +91,27 @@ var jsonTypes = map[reflect.Kind]string{
 	reflect.Slice: "array", reflect.Map: "object", reflect.Struct: "object",
 }
 
-func compareWithSchema(t *testing.T, path string, typ reflect.Type, schema *openapi3.Schema) {
+func (all schemaSet) compare(t *testing.T, path string, typ reflect.Type, schema *jsonSchema) {
 	t.Helper()
+	for schema.Ref != "" {
+		schema = all[strings.TrimPrefix(schema.Ref, "#/components/schemas/")]
+	}
 	if typ.Kind() == reflect.Pointer {
 		typ = typ.Elem()
 	}
 	if _, custom := typ.MethodByName("MarshalJSON"); custom || typ.Kind() == reflect.Interface {
 		return
 	}
-	if !schema.Type.Includes(jsonTypes[typ.Kind()]) {
-		t.Errorf("%s has the type %v in the schema, and %s in Go", path, schema.Type.Slice(), typ)
+	types, _ := schema.Type.([]any)
+	if !slices.Contains(append(types, schema.Type), any(jsonTypes[typ.Kind()])) {
+		t.Errorf("%s has the type %v in the schema, and %s in Go", path, schema.Type, typ)
 		return
 	}
 	switch typ.Kind() {
 	case reflect.Slice:
-		compareWithSchema(t, path, typ.Elem(), schema.Items.Value)
+		all.compare(t, path, typ.Elem(), schema.Items)
 	case reflect.Map:
-		compareWithSchema(t, path, typ.Elem(), schema.AdditionalProperties.Schema.Value)
+		all.compare(t, path, typ.Elem(), schema.AdditionalProperties)
 	case reflect.Struct:
 		missing := slices.Clone(schema.Required)
 		for _, field := range reflect.VisibleFields(typ) {
@@ -99,7 +123,7 @@ func compareWithSchema(t *testing.T, path string, typ reflect.Type, schema *open
 				missing = slices.DeleteFunc(missing, func(required string) bool { return required == name })
 			}
 			if property := schema.Properties[name]; property != nil {
-				compareWithSchema(t, path+"."+name, field.Type, property.Value)
+				all.compare(t, path+"."+name, field.Type, property)
 			} else {
 				t.Errorf("%s.%s is missing from node/internal/httpapi/openapi/spec", path, name)
 			}
