@@ -28,6 +28,7 @@ var examplePages = []string{
 	"docs/guides/proxy.md",
 	"docs/guides/results.md",
 	"docs/guides/retries.md",
+	"docs/guides/troubleshooting.md",
 	"docs/guides/webhooks.md",
 	"docs/operate/node.md",
 	"docs/operate/security.md",
