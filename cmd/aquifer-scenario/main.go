@@ -4,7 +4,7 @@
 // submits jobs at a steady rate and retries each until it is acknowledged. It listens only on loopback, stops every process that it
 // starts, and removes its files.
 //
-// The pools command instead compares a pool of backends with round robin. See docs/guides/pools.md.
+// The pools command instead compares a pool of backends with round robin.
 package main
 
 import (

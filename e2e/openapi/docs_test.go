@@ -31,7 +31,6 @@ var blockSchemas = map[string][]string{
 	"node.md":          {"Error"},
 	"regions.md":       {"Regions"},
 
-	"pace.md":           {"Submission"},
 	"routes.md":         {"SDKError"},
 	"target-headers.md": {notAPI, notAPI, "Error"},
 }
