@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
-// TestClusterExamples runs the examples of the cluster pages against the three nodes that docs/operate/cluster.md starts.
+// TestClusterExamples runs the examples of docs/operate/cluster.md against the three nodes that it starts.
 // The same nodes stand in for the cluster of compose.yaml; the only docker compose command supported is restart.
 func TestClusterExamples(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
@@ -27,7 +27,6 @@ func TestClusterExamples(t *testing.T) {
 		url: f.nodes[0].url, ids: map[string]string{},
 	}
 	r.readAll(text)
-	r.readAll(readFile(t, "../../docs/operate/cluster.md"))
 }
 
 // exampleFleet is three nodes with their target and webhook receiver.

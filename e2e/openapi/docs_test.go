@@ -26,10 +26,7 @@ var blockSchemas = map[string][]string{
 	"websocket-protocol.md": {"ReplayGap"},
 	"websockets.md":         {"WebSocketHealth"},
 
-	"cluster.md":       {"Owner"},
 	"control-plane.md": {notAPI},
-	"node.md":          {"Error"},
-	"regions.md":       {"Regions"},
 
 	"routes.md":         {"SDKError"},
 	"target-headers.md": {notAPI, notAPI, "Error"},

@@ -4,7 +4,7 @@
 // log (WAL), so an acknowledged write survives a process crash. Power loss can lose only the writes within the SyncLag that Usage
 // reports. If FlushInterval is 0, a new job is synced to disk before it is acknowledged.
 //
-// Open migrates a file with the legacy jobs table, and rejects any other database. See docs/internals/sqlite.md.
+// Open migrates a file with the legacy jobs table, and rejects any other database. See docs/internals/storage.md.
 package sqlitestore
 
 import (
