@@ -53,7 +53,7 @@ func TestReferenceIsGenerated(t *testing.T) {
 // Every AQUIFER_ variable that the reference mentions exists.
 func TestReferenceNamesOptionsThatExist(t *testing.T) {
 	option := regexp.MustCompile(`AQUIFER_[A-Z_]*[A-Z]`)
-	known := append(option.FindAllString(Reference(), -1), "AQUIFER_SERVER", "AQUIFER_TOKEN") // these two are read by clients
+	known := append(option.FindAllString(Reference(), -1), "AQUIFER_SERVER", "AQUIFER_TOKEN", "AQUIFER_IMAGE") // read by clients and Compose
 	for _, page := range manual() {
 		for _, name := range option.FindAllString(readPage(t, page), -1) {
 			if !slices.Contains(known, name) {
