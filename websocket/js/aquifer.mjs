@@ -26,24 +26,36 @@ const DEFAULTS = {
 /** The transcript no longer holds everything after the cursor. */
 export class GapError extends Error {
   name = "GapError";
+  /**
+   * @param {string} after
+   * @param {{ oldest?: string, newest?: string }} retained
+   */
   constructor(after, { oldest = START, newest = START }) {
     super(`replay gap: cannot resume after ${after}, the transcript ${newest === START ? "is empty" : `holds ${oldest} to ${newest}`}`);
-    Object.assign(this, { after, oldest, newest });
+    this.after = after;
+    this.oldest = oldest;
+    this.newest = newest;
   }
 }
 
 /** A connection ended with a close code. 1006 means that it was lost or could not be opened. */
 export class CloseError extends Error {
   name = "CloseError";
+  /**
+   * @param {number} code
+   * @param {string} reason
+   */
   constructor(code, reason) {
     super(`closed with code ${code}${reason ? `: ${reason}` : ""}`);
-    Object.assign(this, { code, reason });
+    this.code = code;
+    this.reason = reason;
   }
 }
 
 /** A handshake got an HTTP response other than 101. Only the `ws` package reveals this. */
 export class HandshakeError extends Error {
   name = "HandshakeError";
+  /** @param {number} status */
   constructor(status) {
     super(`handshake rejected with status ${status}`);
     this.status = status;
@@ -56,8 +68,8 @@ export class HandshakeError extends Error {
  * @property {string} sessionId Names the transcript. Anyone who knows it can replay the session.
  * @property {string} [after] The cursor to resume from. By default everything that the transcript holds is replayed.
  * @property {string} [token] Authenticates the client to the node. In Node.js, the default is the variable AQUIFER_TOKEN.
- * @property {Function} [WebSocket] The constructor to use instead of the global one.
- * @property {(url: string, protocol: string | string[]) => WebSocket} [createSocket] Opens each socket, for example to add headers.
+ * @property {new (url: string, protocol: string | string[]) => Socket} [WebSocket] The constructor to use instead of the global one.
+ * @property {(url: string, protocol: string | string[]) => Socket} [createSocket] Opens each socket, for example to add headers.
  * @property {(cause: Error, delayMs: number) => void} [onRetry] Called after a lost connection or a failed handshake.
  * @property {number} [minBackoffMs] Doubles with each failure in a row, up to maxBackoffMs.
  * @property {number} [maxBackoffMs]
@@ -67,23 +79,65 @@ export class HandshakeError extends Error {
  * @property {number} [maxMessageBytes] The largest command. Match the node's AQUIFER_WS_MAX_MESSAGE_BYTES.
  */
 
+/**
+ * A message from the node. Its type determines which fields it has.
+ *
+ * @typedef {object} Message
+ * @property {"ack" | "event" | "command_recorded" | "status" | "error"} type
+ * @property {string} [message_id]
+ * @property {string} [stream_id] The position in the transcript.
+ * @property {unknown} [payload]
+ * @property {string} [caused_by] The ID of the command that an event responds to.
+ * @property {number} [generation] The number of the backend connection.
+ * @property {string} [state]
+ * @property {string} [reason]
+ * @property {string} [error]
+ * @property {string} [epoch]
+ * @property {number} [position]
+ * @property {number} [retry_after_ms]
+ * @property {string} [oldest]
+ * @property {string} [newest]
+ */
+
+/**
+ * The part of a WebSocket that a session uses. The standard class and that of the `ws` package both fit.
+ *
+ * @typedef {{
+ *   send(data: string): void,
+ *   close(code?: number): void,
+ *   on?(name: "unexpected-response", listener: (request: unknown, response: Rejection) => void): unknown,
+ * } & Record<"onopen" | "onmessage" | "onclose" | "onerror", ((event: never) => void) | null>} Socket
+ */
+
+/** @typedef {{ statusCode: number, headers: { "retry-after"?: string } }} Rejection */
+/** @typedef {{ handler: (message: Message) => void, resolve: () => void, reject: (error: unknown) => void, failures: number }} Run */
+/** @typedef {{ run: Run, socket?: Socket, openedAt: number, healthy: boolean, notBefore: number, failure: string }} Connection */
+
 export class Session {
+  /** @type {Options & typeof DEFAULTS} */
   #options;
   #url;
   #protocol; // the subprotocol, or a list with the token, because a browser cannot set headers
+  /** @type {NonNullable<Options["createSocket"]>} */
   #createSocket;
   #cursor;
+  /** @type {Map<string, string>} */
   #pending = new Map(); // unrecorded commands by ID, oldest first
+  /** @type {Set<string | undefined>} */
   #reported = new Set(); // stream IDs already reported as maybe_executed, oldest first
-  #run = null; // the current call of run: { handler, resolve, reject, failures }
-  #connection = null; // the current attempt: { socket, openedAt, healthy, notBefore, failure }
+  /** @type {Run | null} */
+  #run = null; // the current call of run
+  /** @type {Connection | null} */
+  #connection = null; // the current attempt
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer; // the one timer: backoff, handshake timeout or confirmation timeout
 
   /** @param {Options} options */
   constructor(options) {
-    this.#options = { ...options };
-    for (const [name, fallback] of Object.entries(DEFAULTS)) {
-      const value = (this.#options[name] ??= fallback);
+    this.#options = { ...DEFAULTS, ...options };
+    for (const name of /** @type {(keyof typeof DEFAULTS)[]} */ (Object.keys(DEFAULTS))) {
+      const value = options[name] ?? DEFAULTS[name];
+      this.#options[name] = value;
       if (!Number.isFinite(value) || value <= 0) throw new RangeError(`${name} must be a positive number, got ${value}`);
     }
     checkId("sessionId", options.sessionId);
@@ -92,7 +146,8 @@ export class Session {
     this.#url = endpoint(options.url);
     this.#url.searchParams.set("session_id", options.sessionId);
     this.#url.searchParams.set("on_gap", "message"); // a browser cannot read status 409
-    const token = options.token ?? globalThis.process?.env?.AQUIFER_TOKEN?.trim();
+    const { process } = /** @type {{ process?: { env?: Record<string, string | undefined> } }} */ (globalThis);
+    const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
     this.#protocol = token ? [SUBPROTOCOL, TOKEN_PREFIX + base64url(token)] : SUBPROTOCOL;
     const Socket = options.WebSocket ?? globalThis.WebSocket;
     if (!Socket && !options.createSocket) throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");
@@ -116,21 +171,21 @@ export class Session {
    * The result resolves after close, or when the backend ends the session with code 1000. It rejects with a GapError,
    * a CloseError, a HandshakeError or what the handler throws. After that, run may be called again.
    *
-   * @param {(message: object) => void} handler
+   * @param {(message: Message) => void} handler
    * @returns {Promise<void>}
    */
   run(handler) {
     return new Promise((resolve, reject) => {
       if (this.#run) throw new Error("the session is already running");
       this.#run = { handler, resolve, reject, failures: 0 };
-      this.#connect();
+      this.#connect(this.#run);
     });
   }
 
   /**
    * Queues a command, with or without a connection. It is sent again on each new connection until it is recorded.
    *
-   * @param {*} payload Any value that JSON can represent.
+   * @param {unknown} payload Any value that JSON can represent.
    * @param {string} [id] Must be unique in the session: the node records and forwards each ID once.
    * @returns {string} The ID.
    */
@@ -146,8 +201,8 @@ export class Session {
     if (this.#pending.size >= maxPending) throw new RangeError(`${maxPending} commands are still unrecorded (maxPending)`);
     this.#pending.set(id, message);
     if (this.#connection?.openedAt) {
-      this.#connection.socket.send(message);
-      if (this.#pending.size === 1) this.#awaitConfirmation();
+      this.#connection.socket?.send(message);
+      if (this.#pending.size === 1) this.#awaitConfirmation(this.#connection);
     }
     return id;
   }
@@ -167,10 +222,16 @@ export class Session {
     this.#finish(code)?.resolve();
   }
 
-  #connect() {
+  /** @param {Run} run */
+  #connect(run) {
     this.#url.searchParams.set("after", this.#cursor);
-    const connection = { openedAt: 0, healthy: false, notBefore: 0, failure: "" };
-    // Events of an abandoned socket are ignored, and an exception ends the run.
+    /** @type {Connection} */
+    const connection = { run, openedAt: 0, healthy: false, notBefore: 0, failure: "" };
+    /**
+     * Events of an abandoned socket are ignored, and an exception ends the run.
+     *
+     * @type {<Args extends unknown[]>(listener: (...args: Args) => void) => (...args: Args) => void}
+     */
     const guard = (listener) => (...args) => {
       if (this.#connection !== connection) return;
       try {
@@ -181,28 +242,34 @@ export class Session {
     };
     this.#connection = connection;
     guard(() => {
-      const socket = (connection.socket = this.#createSocket(this.#url.href, this.#protocol));
+      const socket = this.#createSocket(this.#url.href, this.#protocol);
+      connection.socket = socket;
       socket.onopen = guard(() => this.#opened(connection));
-      socket.onmessage = guard((event) => this.#receive(connection, JSON.parse(event.data)));
-      socket.onclose = guard((event) => this.#closed(connection, event.code, event.reason));
+      socket.onmessage = guard((/** @type {MessageEvent<string>} */ event) => this.#receive(connection, JSON.parse(event.data)));
+      socket.onclose = guard((/** @type {CloseEvent} */ event) => this.#closed(connection, event.code, event.reason));
       // Node.js does not always follow a failed handshake with a close event.
       socket.onerror = guard(() => connection.openedAt || this.#closed(connection, 1006, ""));
       socket.on?.("unexpected-response", guard((_, response) => this.#rejected(connection, response)));
-      this.#expireIn(this.#options.handshakeTimeoutMs, "no handshake");
+      this.#expireIn(connection, this.#options.handshakeTimeoutMs, "no handshake");
     })();
   }
 
+  /** @param {Connection} connection */
   #opened(connection) {
     connection.openedAt = Date.now();
-    for (const message of this.#pending.values()) connection.socket.send(message);
-    this.#awaitConfirmation();
+    for (const message of this.#pending.values()) connection.socket?.send(message);
+    this.#awaitConfirmation(connection);
   }
 
+  /**
+   * @param {Connection} connection
+   * @param {Message} message
+   */
   #receive(connection, message) {
-    const { handler } = this.#run;
+    const { handler } = connection.run;
     if (message.type === "ack" || message.type === "event") {
-      if (isAfter(message.stream_id, this.#cursor)) {
-        const cursor = message.stream_id; // the handler may change the message
+      const cursor = /** @type {string} */ (message.stream_id); // the handler may change the message
+      if (isAfter(cursor, this.#cursor)) {
         handler(message);
         this.#cursor = cursor;
         connection.healthy = true;
@@ -216,15 +283,20 @@ export class Session {
     } else if (this.#apply(connection, message)) {
       handler(message);
     }
-    if (this.#connection === connection) this.#awaitConfirmation();
+    if (this.#connection === connection) this.#awaitConfirmation(connection);
   }
 
-  // Updates the state for a message of the node itself, and reports whether the handler should get it.
+  /**
+   * Updates the state for a message of the node itself, and reports whether the handler should get it.
+   *
+   * @param {Connection} connection
+   * @param {Message} message
+   */
   #apply(connection, message) {
     switch (`${message.type} ${(message.type === "status" ? message.state : message.reason) ?? ""}`.trim()) {
       case "command_recorded":
         connection.healthy = true;
-        return this.#pending.delete(message.message_id);
+        return this.#pending.delete(message.message_id ?? "");
       case "status replay_complete":
         // With the epoch in the cursor, a later loss shows as a gap even if no event has arrived yet.
         if (message.epoch && !this.#cursor.startsWith(`${message.epoch}-`)) this.#cursor = `${message.epoch}-0`;
@@ -237,7 +309,7 @@ export class Session {
       case "error server_draining":
         return false; // the command stays queued for the next connection
       case "error invalid_message":
-        this.#pending.delete(message.message_id);
+        this.#pending.delete(message.message_id ?? "");
         break;
       case "error backend_protocol":
       case "error backend_blocked":
@@ -247,54 +319,83 @@ export class Session {
     return true;
   }
 
+  /**
+   * @param {Connection} connection
+   * @param {number} code
+   * @param {string} reason
+   */
   #closed(connection, code, reason) {
     if (code === 1000 && !connection.failure) return this.close();
     const error = new CloseError(code, connection.failure || reason);
     if (endsSession(code) || code === 1009) throw error;
     if (!connection.openedAt) connection.notBefore = Date.now() + HIDDEN_RETRY_AFTER_MS;
-    this.#retry(error);
+    this.#retry(connection, error);
   }
 
+  /**
+   * @param {Connection} connection
+   * @param {Rejection} response
+   */
   #rejected(connection, { statusCode, headers }) {
     const error = new HandshakeError(statusCode);
     if (statusCode !== 408 && statusCode !== 429 && statusCode < 500) throw error;
-    const retryAfter = headers["retry-after"];
-    connection.notBefore = /^\d+$/.test(retryAfter) ? Date.now() + 1000 * retryAfter : Date.parse(retryAfter) || 0;
-    this.#retry(error);
+    const retryAfter = headers["retry-after"] ?? "";
+    connection.notBefore = /^\d+$/.test(retryAfter) ? Date.now() + 1000 * Number(retryAfter) : Date.parse(retryAfter) || 0;
+    this.#retry(connection, error);
   }
 
-  #retry(cause) {
-    const run = this.#run;
-    const { openedAt, healthy, notBefore } = this.#connection;
+  /**
+   * @param {Connection} connection
+   * @param {Error} cause
+   */
+  #retry({ run, openedAt, healthy, notBefore }, cause) {
     this.#disconnect();
     if (healthy || (openedAt && Date.now() - openedAt >= HEALTHY_AFTER_MS)) run.failures = 0;
     const { minBackoffMs, maxBackoffMs, onRetry } = this.#options;
     const limit = Math.min(minBackoffMs * 2 ** run.failures++, maxBackoffMs);
     const delay = Math.max(notBefore - Date.now(), 0) + limit * (1 - Math.random() / 2);
-    this.#setTimer(delay, () => this.#connect());
+    this.#setTimer(delay, () => this.#connect(run));
     onRetry?.(cause, delay);
   }
 
-  // Scripts cannot see pings, so an unconfirmed command is the only sign of a dead connection.
-  #awaitConfirmation() {
-    if (this.#pending.size > 0) this.#expireIn(this.#options.confirmTimeoutMs, "no response to a command");
+  /**
+   * Scripts cannot see pings, so an unconfirmed command is the only sign of a dead connection.
+   *
+   * @param {Connection} connection
+   */
+  #awaitConfirmation(connection) {
+    if (this.#pending.size > 0) this.#expireIn(connection, this.#options.confirmTimeoutMs, "no response to a command");
     else clearTimeout(this.#timer);
   }
 
-  #expireIn(ms, what) {
-    this.#setTimer(ms, () => this.#retry(new Error(`${what} within ${ms} ms`)));
+  /**
+   * @param {Connection} connection
+   * @param {number} ms
+   * @param {string} what
+   */
+  #expireIn(connection, ms, what) {
+    this.#setTimer(ms, () => this.#retry(connection, new Error(`${what} within ${ms} ms`)));
   }
 
+  /**
+   * @param {number} ms
+   * @param {() => void} callback
+   */
   #setTimer(ms, callback) {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(callback, Math.min(ms, 2 ** 31 - 1)); // a longer timeout would fire at once
   }
 
+  /** @param {unknown} error */
   #fail(error) {
     this.#finish()?.reject(error);
   }
 
-  // Ends the current run, if any, and returns it for the caller to settle.
+  /**
+   * Ends the current run, if any, and returns it for the caller to settle.
+   *
+   * @param {number} [code]
+   */
   #finish(code) {
     const run = this.#run;
     this.#run = null;
@@ -302,6 +403,7 @@ export class Session {
     return run;
   }
 
+  /** @param {number} [code] */
   #disconnect(code) {
     clearTimeout(this.#timer);
     const socket = this.#connection?.socket;
@@ -311,6 +413,7 @@ export class Session {
   }
 }
 
+/** @param {string | URL} address */
 function endpoint(address) {
   const url = new URL(address, globalThis.location?.href);
   if (!/^(ws|http)s?:$/.test(url.protocol)) throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);
@@ -320,16 +423,25 @@ function endpoint(address) {
   return url;
 }
 
+/**
+ * @param {string} a
+ * @param {string} b
+ */
 function isAfter(a, b) {
-  const [epochA, seqA] = a.split("-").map(BigInt);
-  const [epochB, seqB] = b.split("-").map(BigInt);
+  const [epochA = 0n, seqA = 0n] = a.split("-").map(BigInt);
+  const [epochB = 0n, seqB = 0n] = b.split("-").map(BigInt);
   return epochA > epochB || (epochA === epochB && seqA > seqB);
 }
 
+/** @param {number} code */
 function endsSession(code) {
   return code === 1000 || (code >= 4000 && code <= 4999);
 }
 
+/**
+ * @param {string} name
+ * @param {unknown} id
+ */
 function checkId(name, id) {
   // The node replaces a lone surrogate, so its confirmation would name another ID.
   if (typeof id !== "string" || id === "" || byteLength(id) > MAX_ID_BYTES || /\p{Surrogate}/u.test(id)) {
@@ -337,10 +449,12 @@ function checkId(name, id) {
   }
 }
 
+/** @param {string} ascii */
 function base64url(ascii) {
   return btoa(ascii).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
+/** @param {string} text */
 function byteLength(text) {
   return new TextEncoder().encode(text).length;
 }

@@ -14,7 +14,9 @@ function start(t, options = {}, handler = () => {}) {
   let timer = null;
   t.mock.method(Date, "now", () => now);
   t.mock.method(globalThis, "setTimeout", (callback, ms) => (timer = { callback, at: now + ms }));
-  t.mock.method(globalThis, "clearTimeout", (which) => which === timer && (timer = null));
+  t.mock.method(globalThis, "clearTimeout", (which) => {
+    if (which === timer) timer = null;
+  });
 
   const f = { handled: [] };
   class FakeSocket {
@@ -36,7 +38,9 @@ function start(t, options = {}, handler = () => {}) {
     });
   };
   f.open = () => f.socket.onopen();
-  f.receive = (...messages) => messages.forEach((m) => f.socket.onmessage({ data: JSON.stringify(m) }));
+  f.receive = (...messages) => {
+    for (const m of messages) f.socket.onmessage({ data: JSON.stringify(m) });
+  };
   f.drop = (code = 1006, reason = "") => f.socket.onclose({ code, reason });
   f.reject = (statusCode, headers = {}) => f.socket.listeners["unexpected-response"](null, { statusCode, headers });
   f.after = () => f.socket.url.searchParams.get("after");
@@ -49,7 +53,11 @@ function start(t, options = {}, handler = () => {}) {
     callback();
     return delay;
   };
-  f.reconnect = () => (f.drop(), f.fire(), f.open());
+  f.reconnect = () => {
+    f.drop();
+    f.fire();
+    f.open();
+  };
   f.run(handler);
   return f;
 }

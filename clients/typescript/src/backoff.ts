@@ -1,0 +1,53 @@
+import { AquiferError } from "./error.js";
+import { onAbort } from "./stream.js";
+
+const MIN_DELAY_MS = 50;
+const MAX_DELAY_MS = 2000;
+// A request that lasted this long was waiting for the target, because Node.js stops connecting after 10 s.
+const HEALTHY_AFTER_MS = 15_000;
+
+/** Paces the reconnects of one operation, and ends them after a time without progress. */
+export class Backoff {
+  readonly #timeoutMs: number;
+  readonly #signal: AbortSignal | undefined;
+  #failures = 0;
+  #deadline = 0;
+  #lastStart = 0;
+
+  constructor(timeoutMs: number | undefined, signal: AbortSignal | undefined) {
+    this.#timeoutMs = timeoutMs ?? 30_000;
+    this.#signal = signal;
+    if (!(this.#timeoutMs >= 0)) throw new RangeError(`reconnectTimeoutMs must be 0 or more, got ${timeoutMs}`);
+  }
+
+  /** Records progress. */
+  reset(): void {
+    this.#failures = 0;
+  }
+
+  /** Waits before the next request, or throws `error` if the time is up. */
+  async wait(error: unknown): Promise<void> {
+    this.#signal?.throwIfAborted();
+    const now = performance.now();
+    if (now - this.#lastStart >= HEALTHY_AFTER_MS) this.reset();
+    if (this.#failures === 0) this.#deadline = now + this.#timeoutMs;
+    if (now >= this.#deadline) throw error;
+    const limit = Math.min(MIN_DELAY_MS * 2 ** this.#failures++, MAX_DELAY_MS);
+    const retryAfter = error instanceof AquiferError ? (error.retryAfterSeconds ?? 0) * 1000 : 0;
+    await sleep(Math.min(retryAfter + limit * (1 - Math.random() / 2), this.#deadline - now), this.#signal);
+    this.#lastStart = performance.now();
+  }
+}
+
+function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => {
+      unlisten();
+      resolve();
+    }, ms);
+    const unlisten = onAbort(signal, () => {
+      clearTimeout(timer);
+      reject(signal?.reason);
+    });
+  });
+}

@@ -1,0 +1,137 @@
+import { Backoff } from "./backoff.js";
+import { AquiferError, checkStatus } from "./error.js";
+import type { Job, JobEvent, Outcome, Receipt, Submission } from "./job.js";
+import { parseEvents } from "./sse.js";
+import { chunks, endsWithin, onAbort } from "./stream.js";
+
+// How long to wait for the node to end a stream after its final event.
+const LINGER_MS = 1000;
+
+export interface ClientOptions {
+  /** The node's token. In Node.js, the default is the variable AQUIFER_TOKEN. */
+  token?: string | undefined;
+  /** Sends the requests. The default is the global `fetch`. */
+  fetch?: typeof fetch | undefined;
+  /** How long to reconnect without progress before giving up. The default is 30,000. */
+  reconnectTimeoutMs?: number | undefined;
+}
+
+export interface CallOptions {
+  /** Aborts the request. It does not cancel the job. */
+  signal?: AbortSignal | undefined;
+  /** More request headers, such as X-Aqueduct-Durability. */
+  headers?: Record<string, string> | undefined;
+}
+
+interface BatchResult {
+  http_status: number;
+  response: unknown;
+  retry_after_seconds?: number;
+}
+
+/**
+ * A client of a node's job API. An error response is thrown as an AquiferError.
+ *
+ * Only the methods that follow a job reconnect. The others send one request, and are safe to call again.
+ */
+export class Client {
+  readonly #base: string;
+  readonly #options: ClientOptions;
+
+  /** @param url The node, such as http://localhost:8080. */
+  constructor(url: string | URL, options: ClientOptions = {}) {
+    if (!/^https?:\/\/[^/?#][^?#]*$/i.test(String(url))) {
+      throw new TypeError(`url must be http:// or https:// with a host and without a query, got "${url}"`);
+    }
+    this.#base = new URL(url).href.replace(/\/$/, "");
+    const { process } = globalThis as { process?: { env?: Record<string, string | undefined> } };
+    this.#options = { ...options, token: options.token ?? process?.env?.AQUIFER_TOKEN?.trim() };
+  }
+
+  /** Submits a job. The node has stored it when the result resolves. */
+  async submit(job: Submission, options: CallOptions = {}): Promise<Receipt> {
+    return (await this.#send("POST", "/jobs", options, job)).json();
+  }
+
+  /** Submits up to 1,000 jobs, and returns a receipt or an error for each, in order. */
+  async batch(jobs: readonly Submission[], options: CallOptions = {}): Promise<(Receipt | AquiferError)[]> {
+    const response = await this.#send("POST", "/jobs/batch", options, { jobs });
+    const { results }: { results: BatchResult[] } = await response.json();
+    return results.map((r) =>
+      r.http_status < 300
+        ? (r.response as Receipt)
+        : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
+    );
+  }
+
+  /** Returns a job with its attempts and, once it has finished, its stored result. */
+  async get(id: string, options: CallOptions = {}): Promise<Job> {
+    return (await this.#send("GET", jobPath(id), options)).json();
+  }
+
+  /** Cancels a job and returns it. A job that has finished in another way gives status 409. */
+  async cancel(id: string, options: CallOptions = {}): Promise<Job> {
+    return (await this.#send("POST", `${jobPath(id)}/cancel`, options)).json();
+  }
+
+  /** Waits until a job has finished. A failed job is an outcome, not an exception. Like `events`, it can replace the webhook. */
+  async wait(id: string, options: CallOptions = {}): Promise<Outcome> {
+    for await (const { event, data } of this.events(id, options)) {
+      if (event === "completed") return { ...data, status: event };
+      if (event === "failed") return { ...data, status: event };
+    }
+    throw new Error(`the stream of job ${id} ended without a final event`);
+  }
+
+  /**
+   * Yields a job's events after `lastEventId`, up to `completed` or `failed`. A broken stream is resumed.
+   *
+   * The node skips the job's webhook if an open stream receives the final event.
+   */
+  async *events(id: string, options: CallOptions & { lastEventId?: string } = {}): AsyncGenerator<JobEvent, void> {
+    const path = `${jobPath(id)}/stream`;
+    const backoff = new Backoff(this.#options.reconnectTimeoutMs, options.signal);
+    let last = options.lastEventId ?? "";
+    for (;;) {
+      const connection = new AbortController();
+      const unlisten = onAbort(options.signal, () => connection.abort(options.signal?.reason));
+      try {
+        const headers = { ...options.headers, ...(last && { "Last-Event-ID": last }) };
+        const response = await this.#send("GET", path, { headers, signal: connection.signal });
+        if (response.status === 204) return; // the caller already has the final event
+        const events = parseEvents(chunks(response), last);
+        for await (const { id, event, data } of events) {
+          if (event === "closing") continue;
+          backoff.reset();
+          last = id;
+          const final = event === "completed" || event === "failed";
+          // If the client closed first, the node might count the result as undelivered.
+          if (final) await endsWithin(events, LINGER_MS).then(() => connection.abort());
+          yield { id, event, data: JSON.parse(data) } as JobEvent;
+          if (final) return;
+        }
+        throw new TypeError(`the stream of job ${id} ended without a final event`);
+      } catch (error) {
+        if (error instanceof AquiferError && error.status !== 429 && error.status < 500) throw error;
+        await backoff.wait(error);
+      } finally {
+        unlisten();
+      }
+    }
+  }
+
+  async #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {
+    const { token, fetch: send = fetch } = this.#options;
+    const headers = new Headers(options.headers);
+    if (token) headers.set("X-Aqueduct-Token", token);
+    if (json) headers.set("Content-Type", "application/json");
+    const body = json ? JSON.stringify(json) : null;
+    return checkStatus(await send(this.#base + path, { method, headers, body, signal: options.signal ?? null }));
+  }
+}
+
+function jobPath(id: string): string {
+  // A URL parser resolves dot segments, and the path would then name another route.
+  if (!id || id === "." || id === "..") throw new TypeError(`id must be a job ID, got ${JSON.stringify(id)}`);
+  return `/jobs/${encodeURIComponent(id)}`;
+}

@@ -1,0 +1,30 @@
+/** An error response of the node, or of a gateway in front of it. */
+export class AquiferError extends Error {
+  override name = "AquiferError";
+  /** The HTTP status. */
+  readonly status: number;
+  /** The node's JSON body, with fields such as `limit_reason`. It is undefined if the response is not a node's. */
+  readonly body: { error: string; [field: string]: unknown } | undefined;
+  /** How long the node asks the client to wait before it sends the request again. */
+  readonly retryAfterSeconds: number | undefined;
+
+  constructor(status: number, body: unknown, retryAfterSeconds?: number) {
+    const known = isErrorBody(body) ? body : undefined;
+    super(known?.error ?? `unexpected status ${status}`);
+    this.status = status;
+    this.body = known;
+    this.retryAfterSeconds = retryAfterSeconds;
+  }
+}
+
+function isErrorBody(body: unknown): body is { error: string } {
+  return typeof body === "object" && body !== null && "error" in body && typeof body.error === "string";
+}
+
+/** Returns a 2xx response, and throws an AquiferError for any other. */
+export async function checkStatus(response: Response): Promise<Response> {
+  if (response.ok) return response;
+  const body: unknown = await response.json().catch(() => undefined);
+  const retryAfter = response.headers.get("Retry-After") ?? "";
+  throw new AquiferError(response.status, body, /^\d+$/.test(retryAfter) ? Number(retryAfter) : undefined);
+}

@@ -1,0 +1,156 @@
+// The JSON of the job API, under the node's field names. Times are Unix milliseconds.
+
+export type JobStatus = "queued" | "completed" | "failed";
+
+/** A job to submit. It needs exactly one of `url` and `pool_id`. */
+export interface Submission {
+  user_id: string | number;
+  /** The node keeps one job for each user and key, so a submission is safe to repeat. */
+  idempotent_key: string | number;
+  idempotency_scope?: "user" | "shared";
+  method: string;
+  url?: string;
+  pool_id?: string;
+  headers?: Record<string, string | number | boolean>;
+  /** A string is sent byte for byte, and an object or array as JSON. */
+  body?: string | object;
+  /** A binary body, instead of `body`. */
+  body_base64?: string;
+  webhook_url?: string;
+  /** 0 to 100, or -1 to retry until success. */
+  max_retries?: number;
+  /** 0 to 100, or -1 to retry for 24 hours. */
+  webhook_max_retries?: number;
+  /** The timeout of one attempt, or 0 for none. */
+  timeout_ms?: number;
+  /** What an attempt uses of the target's cost budget. */
+  cost?: number;
+  execute_before?: number;
+  execute_after?: number;
+  delay_ms?: number;
+}
+
+/** The node's response to a submission. */
+export interface Receipt {
+  job_id: string;
+  status: JobStatus;
+  /** The key belongs to an earlier job, which `job_id` identifies. */
+  duplicate?: boolean;
+  /** The earlier job has a different request. */
+  payload_mismatch?: boolean;
+  result_key?: string;
+  result?: Result;
+  /** Likely mistakes in the submission. */
+  warnings?: string[];
+}
+
+/** A stored job. Secrets in its URLs and headers are redacted. */
+export interface Job {
+  job_id: string;
+  status: JobStatus;
+  user_id: string;
+  url: string;
+  pool_id?: string;
+  method: string;
+  headers?: Record<string, string>;
+  webhook_url: string;
+  created_at: number;
+  /** The deadline that the client set, or 0. */
+  execute_before: number;
+  execute_after?: number;
+  max_retries: number;
+  webhook_max_retries?: number;
+  timeout_ms?: number;
+  cost?: number;
+  /** Why the job failed. */
+  reason?: string;
+  redrive_of?: string;
+  redriven_as?: string;
+  webhook: WebhookStatus;
+  /** Why the job is not running. */
+  waiting?: { for: string; since: number; position?: number; eta_ms?: number };
+  attempts?: Attempt[];
+  /** Present once the job has finished. */
+  result?: Result;
+}
+
+export interface WebhookStatus {
+  state: "none" | "pending" | "delivered" | "rejected" | "failed" | "skipped";
+  attempts: number;
+  last_status: number;
+  last_error?: string;
+  delivered_at?: number;
+}
+
+/** One request to the target. */
+export interface Attempt {
+  number: number;
+  started_at: number;
+  duration_ms: number;
+  /** 0 if there was no response. */
+  response_status: number;
+  error?: string;
+  late?: boolean;
+  /** The attempt failed and the target may have read the request. */
+  maybe_executed?: boolean;
+  retry_after?: string;
+  retry_wait_ms?: number;
+  member_id?: string;
+}
+
+/** The stored part of the target's final response. */
+export interface Result {
+  /** 0 if there was no response. */
+  response_status: number;
+  content_type: string;
+  headers?: Record<string, string>;
+  body: string;
+  /** Present if the body is not UTF-8. */
+  body_encoding?: "base64";
+  body_truncated: boolean;
+}
+
+/** A job that got a response that is not retried, such as 200 or 404. */
+export interface Completed {
+  job_id: string;
+  response_status: number;
+  response_headers?: Record<string, string>;
+  body: string;
+  /** Present if the body is not UTF-8. */
+  body_encoding?: "base64";
+  body_truncated?: boolean;
+}
+
+/** A failed job. The response's fields are absent if the node ended the job, for example at its deadline. */
+export interface Failed extends Partial<Completed> {
+  job_id: string;
+  reason: string;
+  attempts?: number;
+}
+
+/** How a job ended. This is also the body of a webhook. */
+export type Outcome = ({ status: "completed" } & Completed) | ({ status: "failed" } & Failed);
+
+interface EventData {
+  proxy_fallback: { job_id: string; reason: string; upstream_status?: number };
+  queued: { job_id: string; status: JobStatus };
+  position: { job_id: string; position: number; eta_ms?: number };
+  dispatching: { job_id: string; attempt: number };
+  retrying: {
+    job_id: string;
+    attempt: number;
+    max_retries: number;
+    reason: string;
+    response_status: number;
+    retry_at: number;
+  };
+  completed: Completed;
+  failed: Failed;
+  /** Events are missing. The stream continues with the event whose ID is `oldest`. */
+  gap: { oldest: number; reason: string };
+}
+
+/** One event of a job's stream. A later release of the node may add events. */
+export type JobEvent = {
+  [Name in keyof EventData]: { id: string; event: Name; data: EventData[Name] };
+}[keyof EventData];
