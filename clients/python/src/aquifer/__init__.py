@@ -1,0 +1,26 @@
+"""Client for Aquifer, a durable, paced HTTP dispatcher."""
+
+from ._client import AsyncClient, Client
+from ._errors import APIError, InvalidSignatureError
+from ._events import Event
+from ._response import AsyncJobResponse, JobResponse
+from ._schema import Attempt, Job, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._webhook import verify_webhook
+
+__all__ = [
+    "APIError",
+    "AsyncClient",
+    "AsyncJobResponse",
+    "Attempt",
+    "Client",
+    "Event",
+    "InvalidSignatureError",
+    "Job",
+    "JobResponse",
+    "Receipt",
+    "Result",
+    "Submission",
+    "Waiting",
+    "WebhookStatus",
+    "verify_webhook",
+]

@@ -1,0 +1,117 @@
+"""The requests and responses of the job API, without I/O. Client and AsyncClient send them."""
+
+import base64
+import math
+import os
+import time
+from collections.abc import Iterable
+from typing import Any, cast
+from urllib.parse import quote
+
+import httpx2
+
+from ._errors import APIError, json_object, response_error
+from ._events import EventSource
+from ._response import BodySource
+from ._retry import Backoff, is_transient
+from ._schema import Durability, Job, Receipt, Submission
+
+# The node writes to an event stream every 15 s.
+_MAX_SILENCE = 45.0
+
+
+class API:
+    """Builds the requests to one node."""
+
+    def __init__(
+        self, http: httpx2.Client | httpx2.AsyncClient, base_url: str | None, token: str | None, patience: float
+    ) -> None:
+        base_url = base_url or os.environ.get("AQUIFER_SERVER") or "http://localhost:8080"
+        url = httpx2.URL(base_url if "://" in base_url else "http://" + base_url)
+        if url.scheme not in ("http", "https") or not url.host or url.query or url.fragment:
+            raise ValueError(f"base_url must be http:// or https:// with a host and without a query, got {base_url!r}")
+        token = os.environ.get("AQUIFER_TOKEN", "").strip() if token is None else token
+        self._http = http
+        self._base = str(url).rstrip("/")
+        self._headers = {"X-Aqueduct-Token": token} if token else {}
+        self.patience = patience
+
+    def submit(self, job: Submission, durability: Durability | None) -> httpx2.Request:
+        return self._post("/jobs", _encode(job), durability)
+
+    def batch(self, jobs: Iterable[Submission], durability: Durability | None) -> httpx2.Request:
+        return self._post("/jobs/batch", {"jobs": [_encode(job) for job in jobs]}, durability)
+
+    def _post(self, path: str, body: object, durability: Durability | None) -> httpx2.Request:
+        headers = self._headers | ({"X-Aqueduct-Durability": durability} if durability else {})
+        return self._http.build_request("POST", self._base + path, json=body, headers=headers)
+
+    def job(self, method: str, job_id: str, suffix: str = "") -> httpx2.Request:
+        if not job_id.strip("."):
+            raise ValueError(f"job_id must be the ID of a job, got {job_id!r}")
+        url = f"{self._base}/jobs/{quote(job_id, safe='')}{suffix}"
+        return self._http.build_request(method, url, headers=self._headers)
+
+    def events(self, job_id: str, last_id: str | None) -> EventSource:
+        request = self.job("GET", job_id, "/stream")
+        request.extensions["timeout"]["read"] = _MAX_SILENCE
+        return EventSource(request, last_id, self.patience)
+
+    def response(self, job_id: str, offset: int, attempt: int | None) -> BodySource:
+        request = self.job("GET", job_id, "/response")
+        request.extensions["timeout"]["read"] = None  # the job may wait for days
+        return BodySource(request, self.patience, offset, attempt)
+
+
+def _encode(job: Submission) -> dict[str, object]:
+    fields = dict(job)
+    if isinstance(body := job.get("body"), bytes):
+        del fields["body"]
+        fields["body_base64"] = base64.b64encode(body).decode()
+    return fields
+
+
+def _decode(response: httpx2.Response, required: str) -> dict[str, Any]:
+    if response.is_success and required in (body := json_object(response)):
+        return body
+    raise response_error(response)
+
+
+def decode_receipt(response: httpx2.Response) -> Receipt:
+    return cast(Receipt, _decode(response, "job_id"))
+
+
+def decode_job(response: httpx2.Response) -> Job:
+    return cast(Job, _decode(response, "job_id"))
+
+
+def decode_batch(response: httpx2.Response) -> list[Receipt | APIError]:
+    return [
+        r["response"]
+        if r["http_status"] in (200, 201)
+        else APIError(r["http_status"], r["response"].get("error", ""), r["response"], r.get("retry_after_seconds"))
+        for r in _decode(response, "results")["results"]
+    ]
+
+
+class Poll:
+    """The schedule of wait. It polls, because an event stream would make the node skip the job's webhook."""
+
+    def __init__(self, job_id: str, timeout: float | None, patience: float) -> None:
+        self._timeout_message = f"job {job_id} has not finished within {timeout} s"
+        self._deadline = math.inf if timeout is None else time.monotonic() + timeout
+        self._backoff = Backoff(patience)
+        self._interval = 0.0
+
+    def delay(self, error: Exception | None) -> float:
+        """Return the seconds until the next request, after an unfinished job or an error. Raise to give up."""
+        if error is None:
+            self._backoff.reset()
+            delay = self._interval = min(1.5 * self._interval + 0.01, 1.0)
+        elif is_transient(error):
+            delay = self._backoff.delay(error)
+        else:
+            raise error
+        if (left := self._deadline - time.monotonic()) <= 0:
+            raise TimeoutError(self._timeout_message) from error
+        return min(delay, left)

@@ -1,0 +1,167 @@
+"""The synchronous and the asynchronous client of the job API."""
+
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator
+from contextlib import aclosing, asynccontextmanager, closing, contextmanager
+from typing import Self, Unpack
+
+import anyio
+import httpx2
+
+from ._api import API, Poll, decode_batch, decode_job, decode_receipt
+from ._errors import APIError
+from ._events import Event
+from ._follow import afollow, follow
+from ._response import AsyncJobResponse, JobResponse
+from ._retry import DEFAULT_PATIENCE
+from ._schema import Durability, Job, Receipt, Submission
+
+_TIMEOUT = httpx2.Timeout(60.0, connect=5.0)
+# Each open stream holds a connection, so a limit would block other calls.
+_LIMITS = httpx2.Limits(max_connections=None, max_keepalive_connections=100)
+
+
+class Client:
+    """A client of one node, or of a gateway in front of several. Threads may share it.
+
+    base_url defaults to AQUIFER_SERVER or http://localhost:8080, and token to AQUIFER_TOKEN. Pass http_client for other
+    timeouts, TLS or proxy settings; close closes it too.
+
+    Methods raise APIError for an error response, and httpx2.TransportError if the connection fails. wait, events and
+    response first reconnect for patience seconds without progress. The other methods do not retry.
+    """
+
+    def __init__(
+        self,
+        base_url: str | None = None,
+        *,
+        token: str | None = None,
+        http_client: httpx2.Client | None = None,
+        patience: float = DEFAULT_PATIENCE,
+    ) -> None:
+        self._http = http_client or httpx2.Client(timeout=_TIMEOUT, limits=_LIMITS)
+        self._api = API(self._http, base_url, token, patience)
+
+    def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
+        """Submit a job. It is safe to repeat after any error, because the key prevents a second job."""
+        return decode_receipt(self._http.send(self._api.submit(job, durability)))
+
+    def submit_batch(
+        self, jobs: Iterable[Submission], *, durability: Durability | None = None
+    ) -> list[Receipt | APIError]:
+        """Submit up to 1,000 jobs, and return a receipt or an error for each, in the same order."""
+        return decode_batch(self._http.send(self._api.batch(jobs, durability)))
+
+    def get(self, job_id: str) -> Job:
+        """Return a job with its attempts and, once it has finished, its stored result."""
+        return decode_job(self._http.send(self._api.job("GET", job_id)))
+
+    def cancel(self, job_id: str) -> Job:
+        """End an unfinished job and return it. A job that has finished in another way gives status 409."""
+        return decode_job(self._http.send(self._api.job("POST", job_id, "/cancel")))
+
+    def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
+        """Return a job once it has completed or failed. After timeout seconds, raise TimeoutError; the job goes on."""
+        poll = Poll(job_id, timeout, self._api.patience)
+        while True:
+            error = None
+            try:
+                if (job := self.get(job_id))["status"] != "queued":
+                    return job
+            except (httpx2.TransportError, APIError) as caught:
+                error = caught
+            time.sleep(poll.delay(error))
+
+    def events(self, job_id: str, *, last_event_id: str | None = None) -> Generator[Event, None, None]:
+        """Yield a job's events up to the final one. The node skips the webhook of a job whose result it streams."""
+        return follow(self._http, self._api.events(job_id, last_event_id))
+
+    @contextmanager
+    def response(self, job_id: str, *, offset: int = 0, attempt: int | None = None) -> Iterator[JobResponse]:
+        """Wait for the target's response to a job with stream_response, and read its body as it arrives.
+
+        To continue an earlier read, pass the number of bytes read as offset, and that response's attempt.
+        """
+        source = self._api.response(job_id, offset, attempt)
+        with closing(follow(self._http, source)) as chunks:
+            next(chunks)
+            yield JobResponse(source.status, source.content_type, source.attempt or 0, chunks)
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._http.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient:
+    """The asynchronous form of Client."""
+
+    def __init__(
+        self,
+        base_url: str | None = None,
+        *,
+        token: str | None = None,
+        http_client: httpx2.AsyncClient | None = None,
+        patience: float = DEFAULT_PATIENCE,
+    ) -> None:
+        self._http = http_client or httpx2.AsyncClient(timeout=_TIMEOUT, limits=_LIMITS)
+        self._api = API(self._http, base_url, token, patience)
+
+    async def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
+        """See Client.submit."""
+        return decode_receipt(await self._http.send(self._api.submit(job, durability)))
+
+    async def submit_batch(
+        self, jobs: Iterable[Submission], *, durability: Durability | None = None
+    ) -> list[Receipt | APIError]:
+        """See Client.submit_batch."""
+        return decode_batch(await self._http.send(self._api.batch(jobs, durability)))
+
+    async def get(self, job_id: str) -> Job:
+        """See Client.get."""
+        return decode_job(await self._http.send(self._api.job("GET", job_id)))
+
+    async def cancel(self, job_id: str) -> Job:
+        """See Client.cancel."""
+        return decode_job(await self._http.send(self._api.job("POST", job_id, "/cancel")))
+
+    async def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
+        """See Client.wait."""
+        poll = Poll(job_id, timeout, self._api.patience)
+        while True:
+            error = None
+            try:
+                if (job := await self.get(job_id))["status"] != "queued":
+                    return job
+            except (httpx2.TransportError, APIError) as caught:
+                error = caught
+            await anyio.sleep(poll.delay(error))
+
+    def events(self, job_id: str, *, last_event_id: str | None = None) -> AsyncGenerator[Event, None]:
+        """See Client.events."""
+        return afollow(self._http, self._api.events(job_id, last_event_id))
+
+    @asynccontextmanager
+    async def response(
+        self, job_id: str, *, offset: int = 0, attempt: int | None = None
+    ) -> AsyncIterator[AsyncJobResponse]:
+        """See Client.response."""
+        source = self._api.response(job_id, offset, attempt)
+        async with aclosing(afollow(self._http, source)) as chunks:
+            await anext(chunks)
+            yield AsyncJobResponse(source.status, source.content_type, source.attempt or 0, chunks)
+
+    async def aclose(self) -> None:
+        """Close the connections."""
+        await self._http.aclose()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()

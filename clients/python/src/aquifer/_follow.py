@@ -1,0 +1,82 @@
+"""The reconnect loop of event streams and response bodies. A Source holds the protocol, and does no I/O."""
+
+import time
+from collections.abc import AsyncGenerator, Generator
+from contextlib import aclosing
+from typing import Protocol, TypeVar
+
+import anyio
+import httpx2
+
+from ._errors import APIError, response_error
+
+T = TypeVar("T")
+
+
+class Source(Protocol[T]):
+    """A position in a stream that the node can continue."""
+
+    def request(self) -> httpx2.Request:
+        """Return the request that continues the stream."""
+
+    def opened(self, response: httpx2.Response) -> list[T]:
+        """Check the headers of a 2xx response to that request."""
+
+    def feed(self, chunk: bytes) -> list[T]:
+        """Return the items that a chunk of the body completes."""
+
+    def ended(self, error: Exception | None) -> float | None:
+        """Return the seconds until the next request, or None if the stream is complete. Raise to give up."""
+
+
+def follow(http: httpx2.Client, source: Source[T], response: httpx2.Response | None = None) -> Generator[T, None, None]:
+    """Yield the items of a stream across connections. If response is given, the stream starts with its body."""
+    while True:
+        error = None
+        try:
+            if response is None:
+                response = http.send(source.request(), stream=True, follow_redirects=False)
+                if not response.is_success:
+                    response.read()
+                    raise response_error(response)
+                yield from source.opened(response)
+            for chunk in response.iter_bytes():
+                yield from source.feed(chunk)
+        except (httpx2.TransportError, APIError) as caught:
+            error = caught
+        finally:
+            if response is not None:
+                response.close()
+        if (delay := source.ended(error)) is None:
+            return
+        response = None
+        time.sleep(delay)
+
+
+async def afollow(
+    http: httpx2.AsyncClient, source: Source[T], response: httpx2.Response | None = None
+) -> AsyncGenerator[T, None]:
+    """The asynchronous form of follow."""
+    while True:
+        error = None
+        try:
+            if response is None:
+                response = await http.send(source.request(), stream=True, follow_redirects=False)
+                if not response.is_success:
+                    await response.aread()
+                    raise response_error(response)
+                for item in source.opened(response):
+                    yield item
+            async with aclosing(response.aiter_bytes()) as chunks:
+                async for chunk in chunks:
+                    for item in source.feed(chunk):
+                        yield item
+        except (httpx2.TransportError, APIError) as caught:
+            error = caught
+        finally:
+            if response is not None:
+                await response.aclose()
+        if (delay := source.ended(error)) is None:
+            return
+        response = None
+        await anyio.sleep(delay)

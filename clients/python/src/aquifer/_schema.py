@@ -1,0 +1,107 @@
+"""The JSON objects of the job API, as in the node's /openapi.json. Times are in Unix milliseconds."""
+
+from collections.abc import Mapping, Sequence
+from typing import Literal, NotRequired, Required, TypedDict
+
+Status = Literal["queued", "completed", "failed"]
+Durability = Literal["flush", "sync"]
+
+
+class Submission(TypedDict, total=False):
+    """A job to submit. It needs either url or pool_id."""
+
+    user_id: Required[str | int]
+    idempotent_key: Required[str | int]
+    method: Required[str]
+    url: str
+    pool_id: str
+    headers: Mapping[str, str]
+    body: str | bytes | Mapping[str, object] | Sequence[object]
+    webhook_url: str
+    webhook_max_retries: int
+    max_retries: int
+    timeout_ms: int
+    cost: float
+    execute_before: int
+    execute_after: int
+    delay_ms: int
+    idempotency_scope: Literal["user", "shared"]
+    stream_response: bool
+
+
+class Result(TypedDict):
+    """The target's response, as the node stored it."""
+
+    response_status: int
+    content_type: str
+    body: str
+    body_encoding: NotRequired[Literal["base64"]]
+    body_truncated: bool
+    headers: NotRequired[dict[str, str]]
+
+
+class Receipt(TypedDict):
+    """The node's response to a submission."""
+
+    job_id: str
+    status: Status
+    duplicate: NotRequired[bool]
+    payload_mismatch: NotRequired[bool]
+    result_key: NotRequired[str]
+    result: NotRequired[Result]
+    warnings: NotRequired[list[str]]
+
+
+class Attempt(TypedDict):
+    """One request to the target that has ended."""
+
+    number: int
+    started_at: int
+    duration_ms: int
+    response_status: int
+    error: NotRequired[str]
+    late: NotRequired[bool]
+    maybe_executed: NotRequired[bool]
+    retry_after: NotRequired[str]
+    retry_wait_ms: NotRequired[int]
+    member_id: NotRequired[str]
+
+
+class WebhookStatus(TypedDict):
+    """The delivery of a job's webhook."""
+
+    state: str
+    attempts: int
+    last_status: int
+    last_error: NotRequired[str]
+    delivered_at: NotRequired[int]
+
+
+Waiting = TypedDict("Waiting", {"for": str, "since": int, "position": NotRequired[int], "eta_ms": NotRequired[int]})
+
+
+class Job(TypedDict):
+    """A job. It has a result once it has finished."""
+
+    job_id: str
+    status: Status
+    user_id: str
+    method: str
+    url: str
+    pool_id: NotRequired[str]
+    headers: dict[str, str]
+    created_at: int
+    execute_before: int
+    execute_after: NotRequired[int]
+    max_retries: int
+    timeout_ms: NotRequired[int]
+    cost: NotRequired[float]
+    webhook_url: str
+    webhook_max_retries: NotRequired[int]
+    webhook: WebhookStatus
+    reason: NotRequired[str]
+    redrive_of: NotRequired[str]
+    redriven_as: NotRequired[str]
+    waiting: NotRequired[Waiting]
+    attempts: list[Attempt]
+    result: NotRequired[Result]
