@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -15,6 +16,7 @@ import (
 //   - envDefault is its default. default describes a default that is derived from other values at the start.
 //   - unit, min, max and oneof restrict the value. A field of type AutoInt also accepts "auto".
 //   - section starts a new section of the reference.
+//   - provider names the membership providers that use a cluster setting, unless all do.
 //   - secret:"true" hides the value in all output. secret:"url" hides only the credentials, parameter values and fragment of a URL.
 type Config struct {
 	Listen     string `section:"Node" env:"AQUIFER_LISTEN" default:":$PORT" unit:"host:port" doc:"Address on which the API listens."`
@@ -98,130 +100,19 @@ type Config struct {
 	Routes map[string]Route `env:"-"`
 }
 
-// PebbleConfig configures the built-in Pebble store.
-type PebbleConfig struct {
-	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. The delay never exceeds 2 ms, whatever the setting. A higher value means fewer syncs and slower responses."`
-	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"100" unit:"ms" min:"0" max:"60000" doc:"Time between background syncs, with either backend. A power cut can lose the writes of this interval; a process crash loses none. With 0, each new job is synced before it is acknowledged."`
-	CacheMB           int `env:"AQUIFER_PEBBLE_CACHE_MB" envDefault:"64" unit:"MB" min:"1" max:"65536" doc:"Size of the store's cache, with either backend. It is capped at a quarter of AQUIFER_MEMORY_LIMIT_MB."`
-}
+// AutoInt is a setting that is either a non-negative integer or Auto.
+type AutoInt int64
 
-// PacingConfig holds the rate-limit and fairness settings that apply to all targets.
-type PacingConfig struct {
-	AccountQueue          string `section:"Pacing and fairness" env:"AQUIFER_ACCOUNT_QUEUE" envDefault:"on" oneof:"on,off" doc:"on gives each tenant (user and API key) its own queue at each target. With off, tenants share one queue unless the target or the client requests isolation."`
-	HintTTLSeconds        int    `env:"AQUIFER_HINT_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"How long a limit from a target's response headers stays in effect after the target last sent it. A higher value protects the target longer, but also keeps an outdated limit longer."`
-	IdleTimeoutSeconds    int    `env:"AQUIFER_IDLE_TIMEOUT_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"How long a target must have had no work to count as idle. Slow start, if enabled, applies again to an idle target."`
-	MaxPendingPerUpstream int    `env:"AQUIFER_MAX_PENDING_PER_UPSTREAM" envDefault:"10000" unit:"jobs" min:"0" doc:"Unfinished jobs per target above which new jobs are rejected. Tenants share the limit fairly, and tenants with short queues are admitted up to 125% of it. A target can set its own limit with X-Aqueduct-Max-Backlog. 0 turns the check off."`
-	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs is rejected. It applies only while other tenants have work on the node. 0 turns the check off."`
-	TenantLabels          bool   `env:"AQUIFER_METRICS_TENANT_LABELS" envDefault:"false" doc:"Adds per-tenant metrics, for at most 1,000 tenants."`
-}
+// Auto makes the node derive the value of an AutoInt setting from its machine.
+const Auto AutoInt = -1
 
-// HintTTL returns how long a limit from a target's response headers stays in effect.
-func (p PacingConfig) HintTTL() time.Duration { return seconds(p.HintTTLSeconds) }
-
-// Idle returns how long a target must have had no work to count as idle.
-func (p PacingConfig) Idle() time.Duration { return seconds(p.IdleTimeoutSeconds) }
-
-// ProxyConfig configures the direct attempts of POST /proxy.
-type ProxyConfig struct {
-	DirectSeconds int `section:"Proxy" env:"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS" envDefault:"3" unit:"s" min:"1" max:"600" doc:"How long POST /proxy waits for a connection and response headers before it streams the job's events instead. A higher value relays slower responses directly, but clients wait longer on a target that hangs."`
-}
-
-// DirectTimeout returns how long a direct attempt waits for response headers.
-func (p ProxyConfig) DirectTimeout() time.Duration { return seconds(p.DirectSeconds) }
-
-// BreakerConfig sets how long a target's circuit breaker stays open.
-type BreakerConfig struct {
-	RetryMultiplier int `section:"Breaker" env:"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER" envDefault:"3" min:"1" max:"100" doc:"When the response to a direct attempt opens the circuit breaker, the breaker stays open for the response's Retry-After multiplied by this number."`
-	CooldownSeconds int `env:"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long the circuit breaker stays open when the target has sent no Retry-After, for example because it is unreachable."`
-}
-
-// InboundConfig configures the submission rate that the node advertises to clients.
-type InboundConfig struct {
-	Enabled      bool `section:"Inbound pacing" env:"AQUIFER_INBOUND_RPS_ENABLED" envDefault:"false" doc:"Advertises in X-Aqueduct-Rps how many jobs per second each client may submit. The rate is not enforced."`
-	BenchmarkRPS int  `env:"AQUIFER_INBOUND_BENCHMARK_RPS" envDefault:"400" unit:"jobs/s" min:"1" max:"1000000000" doc:"Submission rate that this machine is known to sustain. The advertised rate never exceeds ten times this value."`
-	StartPercent int  `env:"AQUIFER_INBOUND_START_PERCENT" envDefault:"40" unit:"%" min:"1" max:"1000" doc:"Percentage of AQUIFER_INBOUND_BENCHMARK_RPS that is advertised at the start."`
-}
-
-// RegistryConfig configures the heartbeats that the node sends to a control plane.
-type RegistryConfig struct {
-	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. See docs/operate/control-plane.md."`
-	IntervalSeconds int    `env:"AQUIFER_REGISTRY_INTERVAL_SECONDS" envDefault:"15" unit:"s" min:"1" max:"3600" doc:"Longest time between two heartbeats. With a higher value, a dead node appears alive longer. Canalis drops a node after 45 s without a heartbeat."`
-	ReservedFor     string `env:"AQUIFER_REGISTRY_RESERVED_FOR" doc:"User ID for which the control plane should reserve this node. The node itself accepts jobs of any user."`
-	Role            string `env:"AQUIFER_REGISTRY_ROLE" unit:"http or ws" doc:"The only kind of traffic that the control plane should send to this node. Empty means both kinds."`
-	Pools           string `env:"AQUIFER_REGISTRY_POOLS" unit:"names" doc:"Comma-separated pools of the control plane to which this node belongs."`
-}
-
-// Interval returns the longest time between two heartbeats.
-func (r RegistryConfig) Interval() time.Duration { return seconds(r.IntervalSeconds) }
-
-// ClusterConfig configures the node's membership in a cluster.
-type ClusterConfig struct {
-	Enabled         bool     `section:"Cluster" env:"AQUIFER_CLUSTER_ENABLED" envDefault:"false" doc:"Makes the node a member of a cluster. One member owns each tenant's jobs, and the other members forward that tenant's requests to it."`
-	Provider        string   `env:"AQUIFER_CLUSTER_PROVIDER" envDefault:"static" oneof:"static,gossip,valkey" doc:"How members discover each other."`
-	SelfID          string   `env:"AQUIFER_CLUSTER_SELF_ID" default:"AQUIFER_NODE_ID" doc:"This node's ID in the cluster: visible ASCII without commas or equals signs. The ID must stay with the node's disk, and two running nodes must never share one."`
-	SelfAddr        string   `env:"AQUIFER_CLUSTER_SELF_ADDR" unit:"URL" doc:"Base URL at which the other nodes reach this one, such as http://10.0.0.1:8080 but never http://0.0.0.0:8080. Required in a cluster."`
-	Members         []string `env:"AQUIFER_CLUSTER_MEMBERS" unit:"id=URL" doc:"static: comma-separated list of all nodes. It may include this node."`
-	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit."`
-	PruneTTLSeconds int      `env:"AQUIFER_CLUSTER_PRUNE_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"How long an unreachable node is skipped, unless it responds again earlier. A lower value finds a recovered node sooner; with a higher value, fewer requests wait for a node that is still down."`
-	GossipBind      string   `env:"AQUIFER_CLUSTER_GOSSIP_BIND" envDefault:":7946" unit:"ip:port or :port" doc:"gossip: address on which this node listens for gossip, over UDP and TCP."`
-	GossipAdvertise string   `env:"AQUIFER_CLUSTER_GOSSIP_ADVERTISE" default:"host of AQUIFER_CLUSTER_SELF_ADDR" unit:"host:port" doc:"gossip: address at which the other nodes reach this node's gossip port."`
-	Join            []string `env:"AQUIFER_CLUSTER_JOIN" unit:"host:port" doc:"gossip: comma-separated seed nodes. A DNS name stands for all its addresses and is resolved again periodically."`
-	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted."`
-	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
-	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys."`
-	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" envDefault:"50" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
-	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
-	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
-	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
-	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client that reaches a node can pose as another node."`
-	Region          string   `env:"FLY_REGION" doc:"Region of this node."`
-}
-
-// DrainConfig configures drain mode, which reports finished jobs to a sink and clears an idle node for its next tenant.
-type DrainConfig struct {
-	Enabled        bool   `section:"Drain mode" env:"AQUIFER_DRAIN_ENABLED" envDefault:"false" doc:"Reports every finished job to a sink, and deletes the reported jobs once the node is idle. See docs/operate/control-plane.md."`
-	Sink           string `env:"AQUIFER_DRAIN_SINK" envDefault:"webhook" oneof:"webhook,valkey" doc:"Where finished jobs are reported. valkey writes each idempotency key and its job to the shared idempotency store, as AQUIFER_REMOTE_IDEMPOTENCY_ENABLED does."`
-	WebhookURL     string `env:"AQUIFER_DRAIN_WEBHOOK_URL" unit:"URL" secret:"url" doc:"URL of the webhook sink. Required in drain mode with that sink."`
-	TimerSeconds   int    `env:"AQUIFER_DRAIN_TIMER_SECONDS" envDefault:"45" unit:"s" min:"1" max:"86400" doc:"How long the node must be idle before it reports its remaining jobs and is released for the next tenant."`
-	BatchEnabled   bool   `env:"AQUIFER_DRAIN_BATCH_ENABLED" envDefault:"false" doc:"Also reports finished jobs periodically while the node is busy."`
-	BatchSeconds   int    `env:"AQUIFER_DRAIN_BATCH_INTERVAL_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"Time between two periodic reports."`
-	BatchMaxEvents int    `env:"AQUIFER_DRAIN_BATCH_MAX_EVENTS" envDefault:"1000" min:"1" max:"10000" doc:"Largest number of jobs in one report."`
-}
-
-// interval returns the time between periodic reports, or 0 if they are off.
-func (d DrainConfig) interval() time.Duration {
-	if !d.BatchEnabled {
-		return 0
+// String returns the number, or "auto".
+func (n AutoInt) String() string {
+	if n == Auto {
+		return "auto"
 	}
-	return seconds(d.BatchSeconds)
+	return strconv.FormatInt(int64(n), 10)
 }
-
-// ValkeyConfig configures the connection to Valkey.
-type ValkeyConfig struct {
-	URL     string `section:"Valkey" env:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"URL of Valkey: redis://, rediss://, valkey:// or valkeys://, with user, password, host, port and database. The parameter addr= adds further addresses, and master_set= selects Sentinel."`
-	CAFile  string `env:"AQUIFER_VALKEY_CA_FILE" unit:"path" doc:"PEM file with the CA certificates to trust instead of the system's."`
-	HashTag string `env:"AQUIFER_VALKEY_HASHTAG" doc:"Hash tag that keeps the cluster's keys in one slot of a Valkey Cluster. Leave it empty for any other Valkey."`
-}
-
-// RemoteConfig configures the shared idempotency store, which keeps the keys and results of several nodes in Valkey.
-type RemoteConfig struct {
-	IdempotencyEnabled bool   `section:"Shared idempotency store" env:"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Deduplicates jobs across all nodes that share a Valkey. The node claims each idempotency key there before it stores the job."`
-	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node checks only its own store. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
-	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey."`
-	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
-	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`
-	ResultPrefix       string `env:"AQUIFER_REMOTE_RESULT_PREFIX" envDefault:"aqueduct:result:" doc:"Prefix of the result keys in Valkey."`
-	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body GET /results returns and Valkey stores; 0 keeps none."`
-}
-
-// PruneTTL returns how long an unreachable node is skipped.
-func (c ClusterConfig) PruneTTL() time.Duration { return seconds(c.PruneTTLSeconds) }
-
-// WALSyncInterval returns the longest time that group commit may delay an fsync.
-func (p PebbleConfig) WALSyncInterval() time.Duration { return milliseconds(p.WALSyncIntervalMS) }
-
-// FlushInterval returns the time between background syncs. With 0, each new job is synced before it is acknowledged.
-func (p PebbleConfig) FlushInterval() time.Duration { return milliseconds(p.FlushIntervalMS) }
 
 // MaxSyncLag returns the sync lag above which new jobs are rejected. Zero turns the check off.
 func (c *Config) MaxSyncLag() time.Duration { return milliseconds(c.MaxSyncLagMS) }
@@ -283,6 +174,56 @@ func (c *Config) cooldown() pace.Cooldown {
 // jobRules returns the rules against which new jobs are validated.
 func (c *Config) jobRules() job.Rules {
 	return job.Rules{URLDomains: c.AllowedURLDomains, WebhookDomains: c.AllowedWebhookDomains, SharedScope: c.SharedIdempotencyEnabled}
+}
+
+// PebbleConfig configures the built-in Pebble store.
+type PebbleConfig struct {
+	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. The delay never exceeds 2 ms, whatever the setting. A higher value means fewer syncs and slower responses."`
+	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"100" unit:"ms" min:"0" max:"60000" doc:"Time between background syncs, with either backend. A power cut can lose the writes of this interval; a process crash loses none. With 0, each new job is synced before it is acknowledged."`
+	CacheMB           int `env:"AQUIFER_PEBBLE_CACHE_MB" envDefault:"64" unit:"MB" min:"1" max:"65536" doc:"Size of the store's cache, with either backend. It is capped at a quarter of AQUIFER_MEMORY_LIMIT_MB."`
+}
+
+// WALSyncInterval returns the longest time that group commit may delay an fsync.
+func (p PebbleConfig) WALSyncInterval() time.Duration { return milliseconds(p.WALSyncIntervalMS) }
+
+// FlushInterval returns the time between background syncs. With 0, each new job is synced before it is acknowledged.
+func (p PebbleConfig) FlushInterval() time.Duration { return milliseconds(p.FlushIntervalMS) }
+
+// PacingConfig holds the rate-limit and fairness settings that apply to all targets.
+type PacingConfig struct {
+	AccountQueue          string `section:"Pacing and fairness" env:"AQUIFER_ACCOUNT_QUEUE" envDefault:"on" oneof:"on,off" doc:"on gives each tenant (user and API key) its own queue at each target. With off, tenants share one queue unless the target or the client requests isolation."`
+	HintTTLSeconds        int    `env:"AQUIFER_HINT_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"How long a limit from a target's response headers stays in effect after the target last sent it. A higher value protects the target longer, but also keeps an outdated limit longer."`
+	IdleTimeoutSeconds    int    `env:"AQUIFER_IDLE_TIMEOUT_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"How long a target must have had no work to count as idle. Slow start, if enabled, applies again to an idle target."`
+	MaxPendingPerUpstream int    `env:"AQUIFER_MAX_PENDING_PER_UPSTREAM" envDefault:"10000" unit:"jobs" min:"0" doc:"Unfinished jobs per target above which new jobs are rejected. Tenants share the limit fairly, and tenants with short queues are admitted up to 125% of it. A target can set its own limit with X-Aqueduct-Max-Backlog. 0 turns the check off."`
+	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs is rejected. It applies only while other tenants have work on the node. 0 turns the check off."`
+	TenantLabels          bool   `env:"AQUIFER_METRICS_TENANT_LABELS" envDefault:"false" doc:"Adds per-tenant metrics, for at most 1,000 tenants."`
+}
+
+// HintTTL returns how long a limit from a target's response headers stays in effect.
+func (p PacingConfig) HintTTL() time.Duration { return seconds(p.HintTTLSeconds) }
+
+// Idle returns how long a target must have had no work to count as idle.
+func (p PacingConfig) Idle() time.Duration { return seconds(p.IdleTimeoutSeconds) }
+
+// ProxyConfig configures the direct attempts of POST /proxy.
+type ProxyConfig struct {
+	DirectSeconds int `section:"Proxy" env:"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS" envDefault:"3" unit:"s" min:"1" max:"600" doc:"How long POST /proxy waits for a connection and response headers before it streams the job's events instead. A higher value relays slower responses directly, but clients wait longer on a target that hangs."`
+}
+
+// DirectTimeout returns how long a direct attempt waits for response headers.
+func (p ProxyConfig) DirectTimeout() time.Duration { return seconds(p.DirectSeconds) }
+
+// BreakerConfig sets how long a target's circuit breaker stays open.
+type BreakerConfig struct {
+	RetryMultiplier int `section:"Breaker" env:"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER" envDefault:"3" min:"1" max:"100" doc:"When the response to a direct attempt opens the circuit breaker, the breaker stays open for the response's Retry-After multiplied by this number."`
+	CooldownSeconds int `env:"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long the circuit breaker stays open when the target has sent no Retry-After, for example because it is unreachable."`
+}
+
+// InboundConfig configures the submission rate that the node advertises to clients.
+type InboundConfig struct {
+	Enabled      bool `section:"Inbound pacing" env:"AQUIFER_INBOUND_RPS_ENABLED" envDefault:"false" doc:"Advertises in X-Aqueduct-Rps how many jobs per second each client may submit. The rate is not enforced."`
+	BenchmarkRPS int  `env:"AQUIFER_INBOUND_BENCHMARK_RPS" envDefault:"400" unit:"jobs/s" min:"1" max:"1000000000" doc:"Submission rate that this machine is known to sustain. The advertised rate never exceeds ten times this value."`
+	StartPercent int  `env:"AQUIFER_INBOUND_START_PERCENT" envDefault:"40" unit:"%" min:"1" max:"1000" doc:"Percentage of AQUIFER_INBOUND_BENCHMARK_RPS that is advertised at the start."`
 }
 
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }

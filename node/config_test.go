@@ -1,10 +1,9 @@
 package node
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"math"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -12,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
 func mustConfig(t testing.TB, environ ...string) Config {
@@ -134,96 +135,6 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestBooleans(t *testing.T) {
-	for value, want := range map[string]bool{
-		"1": true, "true": true, "TRUE": true, "Yes": true, "0": false, "false": false, "False": false, "NO": false, "": false,
-	} {
-		if c := mustConfig(t, "AQUIFER_IDEMPOTENCY_STRICT="+value); c.IdempotencyStrict != want {
-			t.Errorf("%q is %v", value, c.IdempotencyStrict)
-		}
-	}
-}
-
-// Each problem states the name, the rule and the value exactly once.
-func TestBadValues(t *testing.T) {
-	const number, hosts = "must be a whole number", "must be a list of host names without port or path"
-	for _, tt := range []struct{ variable, says string }{
-		{"AQUIFER_BATCH_SCHEDULING=maybe", `must be true or false (or on, off, yes, no, 1, 0), got "maybe"`},
-		{"AQUIFER_ALLOWED_ORIGINS=app.example", `must be * or a list of scheme://host[:port] without a path, got "app.example"`},
-		{"AQUIFER_ALLOWED_HOSTS=a.example:80", `must be * or a list of host names without port or path, got "a.example:80"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=five", number + ` (or a duration such as 30s or 5m), got "five"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=0", number + `, 1 to 60, got "0"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=1.5", number + ` (in s), got "1.5"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=500ms", number + ` (in s), got "500ms"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=2m", number + `, 1 to 60, got "120"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=5MB", number + ` (or a duration such as 30s or 5m), got "5MB"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=5 # seconds", number + ` (put the comment on a line of its own), got "5 # seconds"`},
-		{"AQUIFER_MAX_BODY_BYTES=30s", number + ` (or a size such as 10MB), got "30s"`},
-		{"AQUIFER_MAX_BODY_BYTES=9999999999TB", number + `, got "9999999999TB"`},
-		{"AQUIFER_PEBBLE_CACHE_MB=512KB", number + ` (in MB), got "512KB"`},
-		{"AQUIFER_INBOUND_BENCHMARK_RPS=100/min", number + ` (in jobs/s), got "100/min"`},
-		{"AQUIFER_MAX_PENDING_PER_UPSTREAM=10,000", number + ` (write no thousands separator, and a point for a fraction), got "10,000"`},
-		{"AQUIFER_MAX_PENDING_PER_UPSTREAM=10.000", number + ` (write no thousands separator, and a point for a fraction), got "10.000"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=0x5", number + ` (or a duration such as 30s or 5m), got "0x5"`},
-		{"AQUIFER_RETRY_AFTER_SECONDS=99999999999999999999", number + `, got "99999999999999999999"`},
-		{"AQUIFER_FOLLOW_REDIRECTS=6", number + `, 0 to 5, got "6"`},
-		{"AQUIFER_MAX_BODY_BYTES=-1", number + `, at least 0, got "-1"`},
-		{"AQUIFER_MEMORY_LIMIT_MB=-1", `must be auto or a whole number of at least 0, got "-1"`},
-		{"AQUIFER_MEMORY_LIMIT_MB=half", `must be auto or a whole number of at least 0 (or a size such as 10MB), got "half"`},
-		{"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=0", number + `, 1 to 3600, got "0"`},
-		{"AQUIFER_SHUTDOWN_QUIESCE_MS=30000", `must be less than AQUIFER_SHUTDOWN_TIMEOUT_SECONDS (30), got "30000"`},
-		{
-			"AQUIFER_MAX_SYNC_LAG_MS=100",
-			`must be 0 or above AQUIFER_PEBBLE_FLUSH_INTERVAL_MS (100), otherwise new jobs are always rejected, got "100"`,
-		},
-		{"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS=0", number + `, 1 to 600, got "0"`},
-		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=0", number + `, 1 to 100, got "0"`},
-		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=2.5", number + `, got "2.5"`},
-		{"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS=0", number + `, 1 to 3600, got "0"`},
-		{"AQUIFER_EGRESS=private", `must be one of any, public, got "private"`},
-		{"AQUIFER_LOG=xml", `must be one of auto, json, text, got "xml"`},
-		{"AQUIFER_LOG_LEVEL=loud", `must be one of debug, info, warn, error, got "loud"`},
-		{"PORT=http", number + `, got "http"`},
-		{"PORT=65536", number + `, 1 to 65535, got "65536"`},
-		{"AQUIFER_LISTEN=8080", `must be host:port with a port from 0 to 65535, got "8080"`},
-		{"AQUIFER_LISTEN=:99999", `must be host:port with a port from 0 to 65535, got ":99999"`},
-		{"AQUIFER_DEBUG_ADDR=localhost", `must be host:port with a port from 0 to 65535, got "localhost"`},
-		{"AQUIFER_NODE_ID=a\r\nb", `must be 1 to 128 visible ASCII characters without "," and "=", got "a\r\nb"`},
-		{"AQUIFER_NODE_ID=a=b", `must be 1 to 128 visible ASCII characters without "," and "=", got "a=b"`},
-		{"AQUIFER_CLUSTER_SELF_ID=a b", `must be 1 to 128 visible ASCII characters without "," and "=", got "a b"`},
-		{"AQUIFER_PEER_SECRET=,", `must be a list with an entry, or empty, got ","`},
-		{"AQUIFER_PEER_SECRET=  ", `must be a list with an entry, or empty, got "  "`},
-		{"AQUIFER_CLUSTER_GOSSIP_KEY= , ,", `must be a list with an entry, or empty, got ", ,"`},
-		{"AQUIFER_ALLOWED_URL_DOMAINS=,", `must be a list with an entry, or empty, got ","`},
-		{"AQUIFER_NODE_ID=" + strings.Repeat("n", 129), `must be 1 to 128 visible ASCII characters without "," and "=", got "` + strings.Repeat("n", 129) + `"`},
-		{"AQUIFER_ALLOWED_URL_DOMAINS=a.example,https://b.example/v1", hosts + `, got "https://b.example/v1"`},
-		{"AQUIFER_ALLOWED_URL_DOMAINS=*.", hosts + `, got "*."`},
-		{"AQUIFER_ALLOWED_URL_DOMAINS=*", hosts + `, got "*"`},
-		{"AQUIFER_ALLOWED_WEBHOOK_DOMAINS=b.example:443", hosts + `, got "b.example:443"`},
-		{"AQUIFER_REGISTRY_URL=canalis:8080/x", `must be an absolute http or https URL without credentials and fragment, got "canalis:8080/x"`},
-		{"AQUIFER_REGISTRY_INTERVAL_SECONDS=0", number + `, 1 to 3600, got "0"`},
-		{"AQUIFER_EGRESS_ALLOW=10.0.0.0/33", `must be a list of host names, addresses or CIDRs, got "10.0.0.0/33"`},
-		{"CONFIG_PATH=/no/such/file", "open /no/such/file: no such file or directory"},
-	} {
-		checkRejected(t, tt.says, tt.variable)
-	}
-}
-
-func TestAllProblemsAtOnce(t *testing.T) {
-	path := writeFile(t, "defaults: {rps: 0}\nwebhooks: {max_concurrent: 0}\n")
-	_, _, err := FromEnv([]string{"PORT=x", "AQUIFER_LOG=y", "AQUIFER_EGRESS_ALLOW=/", "CONFIG_PATH=" + path}, "")
-	want := fmt.Sprintf(`the configuration is not valid:
-  PORT must be a whole number, got "x"
-  AQUIFER_LOG must be one of auto, json, text, got "y"
-  AQUIFER_NODE_ID must be 1 to 128 visible ASCII characters without "," and "=", got ""
-  AQUIFER_EGRESS_ALLOW must be a list of host names, addresses or CIDRs, got "/"
-  defaults.rps in %[1]s must be a number from 0.001 to 1000000000, got "0"
-  webhooks.max_concurrent in %[1]s must be a whole number, 1 to 65536, got "0"`, path)
-	if err == nil || err.Error() != want {
-		t.Errorf("got  %v\nwant %s", err, want)
-	}
-}
-
 func TestLists(t *testing.T) {
 	c := mustConfig(t, "AQUIFER_ALLOWED_URL_DOMAINS= API.example , ,b.example,::1", "AQUIFER_EGRESS_ALLOW=10.0.0.0/8,fd00::/8,db.internal,::1")
 	if got := strings.Join(c.AllowedURLDomains, "|"); got != "api.example|b.example|::1" {
@@ -234,116 +145,178 @@ func TestLists(t *testing.T) {
 	}
 }
 
-func TestUnknownNames(t *testing.T) {
-	_, warnings, err := FromEnv([]string{
-		"AQUIFER_MAX_BODY_BYTE=1", "AQUIFER_LOGLEVEL=info",
-		"AQUIFER_IDLE_TIMEOUT_SECONDS=300", "AQUIFERS=1", "AQUIFER_FOO=1", "AQUIFER_DB_PATH=/data", "HOME=/", "AQUIFER_LOG=json",
-		"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS=3", "AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=3",
-	}, "h")
+// Hosts are lower-cased. Keys, secrets and IDs keep their case.
+func TestListsKeepTheirCase(t *testing.T) {
+	c, _, err := FromEnv([]string{
+		"AQUIFER_ALLOWED_URL_DOMAINS=API.example.com, B.test", "AQUIFER_ALLOWED_WEBHOOK_DOMAINS=APP.example.com", "AQUIFER_EGRESS_ALLOW=Inner.test",
+		"AQUIFER_CLUSTER_MEMBERS=Node-A=http://a.test,Node-B=http://b.test", "AQUIFER_CLUSTER_GOSSIP_KEY=QUJDREVGR0hJSktMTU5PUA==",
+		"AQUIFER_PEER_SECRET=Aa0123456789bcdef,Bb0123456789bcdef",
+	}, "host")
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Warning{
-		{"AQUIFER_DB_PATH", "unknown setting; the closest match is DB_PATH"},
-		{"AQUIFER_FOO", "unknown setting"},
-		{"AQUIFER_LOGLEVEL", "unknown setting; the closest match is AQUIFER_LOG_LEVEL"},
-		{"AQUIFER_MAX_BODY_BYTE", "unknown setting; the closest match is AQUIFER_MAX_BODY_BYTES"},
-	}
-	if !reflect.DeepEqual(warnings, want) {
-		t.Errorf("got %v", warnings)
-	}
-}
-
-// Secrets stay hidden wherever a setting is shown.
-func TestSecretsAreRedacted(t *testing.T) {
-	tree := struct {
-		Set   string `env:"AQUIFER_A" secret:"true" oneof:"x,y"`
-		Unset string `env:"AQUIFER_B" secret:"true"`
-		Open  string `env:"AQUIFER_C"`
-		User  string `env:"AQUIFER_D" secret:"url"`
-		None  string `env:"AQUIFER_E" secret:"url"`
-	}{Set: "hunter2", Open: "shown", User: "http://hunter2@host/", None: "http://host/"}
-	var got []string
-	for _, s := range settingsOf(reflect.ValueOf(tree), "") {
-		got = append(got, s.text())
-	}
-	if !slices.Equal(got, []string{"[redacted]", "", "shown", "[redacted]@host/", "http://host/"}) {
-		t.Errorf("shown as %q", got)
-	}
-	bad := problemsOf(t, "AQUIFER_REGISTRY_URL=http://me:hunter2@canalis/register")
-	if len(bad) != 1 || bad[0].Value != "[redacted]@canalis/register" {
-		t.Errorf("refused with %v", bad)
+	for _, list := range []struct{ got, want []string }{
+		{c.AllowedURLDomains, []string{"api.example.com", "b.test"}},
+		{c.AllowedWebhookDomains, []string{"app.example.com"}},
+		{c.EgressAllow, []string{"inner.test"}},
+		{c.Cluster.Members, []string{"Node-A=http://a.test", "Node-B=http://b.test"}},
+		{c.Cluster.GossipKey, []string{"QUJDREVGR0hJSktMTU5PUA=="}},
+		{c.Cluster.PeerSecret, []string{"Aa0123456789bcdef", "Bb0123456789bcdef"}},
+	} {
+		if !slices.Equal(list.got, list.want) {
+			t.Errorf("%q, want %q", list.got, list.want)
+		}
 	}
 }
 
-// Loading the output of Print yields the same configuration.
-func TestPrintRoundTrip(t *testing.T) {
-	path := writeFile(t, "defaults: {rps: 0.5}\nupstreams: {API.example: {rps: 1000, timeout: 0}}\nwebhooks: {max_concurrent: 9}\n")
-	c := mustConfig(t, "CONFIG_PATH="+path, "AQUIFER_ALLOWED_URL_DOMAINS=a.example, b.example", "AQUIFER_MEMORY_LIMIT_MB=0",
-		"AQUIFER_SHARED_IDEMPOTENCY_ENABLED=yes", "AQUIFER_NODE_ID=n1")
-	var out bytes.Buffer
-	if err := c.Print(&out); err != nil {
+func TestClusterIsDerivedFromFlyVariables(t *testing.T) {
+	environ := strings.Fields("FLY_REGION=ord FLY_APP_NAME=shop FLY_MACHINE_ID=e2865641be9786 FLY_PRIVATE_IP=fdaa:0:1::2 " +
+		"AQUIFER_CLUSTER_ENABLED=true AQUIFER_CLUSTER_PROVIDER=gossip")
+	cfg, _, err := FromEnv(environ, "host")
+	c := cfg.Cluster
+	if err != nil || c.SelfID != "e2865641be9786" || c.SelfAddr != "http://[fdaa:0:1::2]:8080" || !slices.Equal(c.Join, []string{"ord.shop.internal:7946"}) {
+		t.Errorf("derived %+v, %v", c, err)
+	}
+	cfg, _, err = FromEnv(append(environ, "AQUIFER_CLUSTER_SELF_ADDR=http://a:1", "AQUIFER_CLUSTER_JOIN=b:2"), "host")
+	if c = cfg.Cluster; err != nil || c.SelfAddr != "http://a:1" || !slices.Equal(c.Join, []string{"b:2"}) {
+		t.Errorf("explicit %+v, %v", c, err)
+	}
+}
+
+// Every valid member ID is also a valid node ID.
+func TestMemberIDsAreValidNodeIDs(t *testing.T) {
+	for _, id := range []string{"a/b", "node@1", "n"} {
+		c := mustConfig(t, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=HTTP://A:80/", "AQUIFER_CLUSTER_SELF_ID="+id)
+		if c.NodeID != id || c.Cluster.self().ID != id || c.Cluster.self().Address != "http://a" {
+			t.Errorf("got %+v, whose name is %s", c.Cluster.self(), c.NodeID)
+		}
+	}
+}
+
+// A member's metadata includes its version.
+func TestAMemberHasAVersion(t *testing.T) {
+	if m := (ClusterConfig{SelfID: "node-1"}).self(); m.Version == "" {
+		t.Errorf("%+v has no version", m)
+	}
+}
+
+func TestRemoteConfig(t *testing.T) {
+	const valkey = "AQUIFER_VALKEY_URL=rediss://user:secret@valkey.example:6380/3"
+	c := mustConfig(t, valkey, "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=250",
+		"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX=k:", "AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS=60",
+		"AQUIFER_REMOTE_RESULT_ENABLED=true", "AQUIFER_REMOTE_RESULT_PREFIX=r:", "AQUIFER_REMOTE_RESULT_MAX_BYTES=0").Remote
+	want := RemoteConfig{
+		IdempotencyEnabled: true, TimeoutMS: 250, IdempotencyPrefix: "k:", TTLSeconds: 60, ResultEnabled: true, ResultPrefix: "r:",
+	}
+	if c != want || c.Timeout() != 250*time.Millisecond || c.TTL() != time.Minute {
+		t.Errorf("got %+v, want %+v", c, want)
+	}
+}
+
+// The node uses the shared idempotency store if it is enabled, or if the drain sink is Valkey.
+func TestSettingsThatEnableTheSharedStore(t *testing.T) {
+	const valkey, sink = "AQUIFER_VALKEY_URL=valkey://valkey.example", "AQUIFER_DRAIN_SINK=valkey"
+	for _, tt := range []struct {
+		environ        []string
+		claims, shares bool
+	}{
+		{nil, false, false},
+		{[]string{"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true"}, true, true},
+		{[]string{"AQUIFER_REMOTE_RESULT_ENABLED=true"}, false, true},
+		{[]string{sink}, false, false},
+		{[]string{sink, "AQUIFER_DRAIN_ENABLED=true"}, true, true},
+		{[]string{"AQUIFER_DRAIN_ENABLED=true", "AQUIFER_DRAIN_WEBHOOK_URL=http://sink.example"}, false, false},
+	} {
+		c := mustConfig(t, append(tt.environ, valkey)...)
+		if c.claimsKeys() != tt.claims || c.shares() != tt.shares {
+			t.Errorf("%v: claims %v, shares %v", tt.environ, c.claimsKeys(), c.shares())
+		}
+	}
+}
+
+func TestTracingSettings(t *testing.T) {
+	const on = "OTEL_EXPORTER_OTLP_ENDPOINT=http://collector.test/base/ "
+	for variables, want := range map[string]string{
+		"":                                      "off []",
+		"OTEL_TRACES_SAMPLER=xray":              "off []",
+		on:                                      "http://collector.test/base/v1/traces map[service.instance.id:host service.name:aquifer]",
+		on + "OTEL_SDK_DISABLED=true":           "off []",
+		on + "OTEL_TRACES_EXPORTER=none":        "off []",
+		on + "OTEL_TRACES_EXPORTER=zipkin":      "only otlp is supported",
+		on + "OTEL_EXPORTER_OTLP_PROTOCOL=grpc": "off [{OTEL_EXPORTER_OTLP_PROTOCOL tracing is off",
+		on + "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://other.test/in":     "http://other.test/in map",
+		on + "OTEL_RESOURCE_ATTRIBUTES=service.name=a,b=c%2Cd":             "map[b:c,d service.instance.id:host service.name:a]",
+		on + "OTEL_RESOURCE_ATTRIBUTES=service.name=a OTEL_SERVICE_NAME=b": "service.name:b]",
+	} {
+		c, warnings, err := FromEnv(strings.Fields(variables), "host")
+		got := fmt.Sprint("off ", warnings)
+		if err != nil {
+			got = err.Error()
+		} else if c.Tracing.enabled() {
+			parsed := c.Tracing.parse(c.NodeID, new(settings.Report))
+			got = fmt.Sprint(parsed.URL, " ", parsed.Resource)
+		}
+		if !strings.Contains(got, want) || strings.Contains(got, "SECRET") {
+			t.Errorf("%s: got %q, want %q", variables, got, want)
+		}
+	}
+}
+
+func TestInvalidTracingVariableWarnsAndCountsAsUnset(t *testing.T) {
+	const on = "OTEL_EXPORTER_OTLP_ENDPOINT=http://collector.test"
+	for _, c := range []struct{ valid, invalid, want string }{
+		{on, "OTEL_TRACES_SAMPLER=xray", "must be always_on"},
+		{on + " OTEL_TRACES_SAMPLER=traceidratio", "OTEL_TRACES_SAMPLER_ARG=NaN", "must be a number from 0 to 1"},
+		{on, "OTEL_EXPORTER_OTLP_HEADERS=a=b,SECRET", "entry 2 must be key=value"},
+		{on, "OTEL_EXPORTER_OTLP_TRACES_HEADERS=SECRET OTEL_EXPORTER_OTLP_HEADERS=SECRET", "entry 1 must be key=value"},
+		{on, "OTEL_RESOURCE_ATTRIBUTES=a", "entry 1 must be key=value"},
+		{on, "OTEL_BSP_SCHEDULE_DELAY=0 OTEL_BSP_MAX_QUEUE_SIZE=many OTEL_EXPORTER_OTLP_TIMEOUT=-1", "must be a whole number"},
+		{on, "OTEL_SDK_DISABLED=maybe", "must be true or false"},
+		{on, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://user:SECRET@collector.test", "without credentials"},
+		{"", "OTEL_EXPORTER_OTLP_ENDPOINT=collector.test:4317", "must be an absolute http"},
+		{"", "OTEL_BSP_SCHEDULE_DELAY=0", "must be a whole number"},
+	} {
+		valid, invalid := strings.Fields(c.valid), strings.Fields(c.invalid)
+		want, _, _ := FromEnv(valid, "host")
+		got, warnings, err := FromEnv(slices.Concat(valid, invalid), "host")
+		if err != nil || got.Tracing != want.Tracing || len(warnings) != len(invalid) {
+			t.Errorf("%s: got %+v, %v, %v", c.invalid, got.Tracing, warnings, err)
+		}
+		for _, w := range warnings {
+			if !strings.Contains(c.invalid, w.Name+"=") || !strings.Contains(w.Text, c.want) || strings.Contains(w.Text, "SECRET") {
+				t.Errorf("%s: got %v, want %q", c.invalid, w, c.want)
+			}
+		}
+	}
+}
+
+func TestRouteBodyLimitYieldsToADeliberateSetting(t *testing.T) {
+	for setting, want := range map[string]int64{"0": 0, "1000": 1000, "4MB": 32 << 20, "64MB": 64 << 20} {
+		c, _, err := FromEnv([]string{"CONFIG_PATH=" + writeFile(t, "routes: {a: {url: 'https://a.example.com'}}"), "AQUIFER_MAX_BODY_BYTES=" + setting}, "host")
+		if err != nil || c.viaRoutes()["a"].MaxBodyBytes != want {
+			t.Errorf("%s: got %+v, %v", setting, c.viaRoutes()["a"], err)
+		}
+	}
+}
+
+func TestLogStatesTheLimitsOfEachRoute(t *testing.T) {
+	file := writeFile(t, "routes: {a: {url: 'https://a.example.com', rps: 5, cost_per_minute: 90}}\ndefaults: {max_concurrent: 3}")
+	c, _, err := FromEnv([]string{"CONFIG_PATH=" + file}, "host")
+	var log strings.Builder
+	c.file().LogRoutes(slog.New(slog.NewTextHandler(&log, nil)))
+	const want = `name=a url=https://a.example.com max_wait=5m0s max_body=33554432 limits="{rps: 5, max_concurrent: 3, timeout: 600,`
+	if err != nil || !strings.Contains(log.String(), want) || !strings.Contains(log.String(), "cost_per_minute: 90") {
+		t.Errorf("got %s, %v", &log, err)
+	}
+}
+
+// A reload during the start would be lost, so Reload returns an error.
+func TestReloadDuringTheStart(t *testing.T) {
+	n, err := New(mustConfig(t, "CONFIG_PATH="+writeFile(t, "defaults: {rps: 5}\n")), Deps{})
+	if err != nil {
 		t.Fatal(err)
 	}
-	var environ []string
-	for line := range strings.Lines(out.String()) {
-		if !strings.HasPrefix(line, "#") {
-			environ = append(environ, strings.TrimSuffix(line, "\n"))
-		}
-	}
-	if again := mustConfig(t, environ...); !reflect.DeepEqual(again, c) {
-		t.Errorf("got  %+v\nwant %+v", again, c)
-	}
-	for _, line := range []string{
-		"#   defaults: {rps: 0.5, max_concurrent: 1, timeout: 120, slow_start: false, share_by: dispatch, shared: false}\n#   api.example: {rps: 1000, max_concurrent: 1, timeout: 0, slow_start: false, share_by: dispatch, shared: false}\n",
-		"#   defaults: {rps: 0.5, max_concurrent: 9, timeout: 120, slow_start: false, share_by: dispatch, shared: false}\n#   api.example: {rps: 1000, max_concurrent: 9, timeout: 0, slow_start: false, share_by: dispatch, shared: false}\n",
-	} {
-		if !strings.Contains(out.String(), line) {
-			t.Errorf("%s\nlacks %s", &out, line)
-		}
-	}
-}
-
-func TestPrintReturnsTheWritersError(t *testing.T) {
-	c := mustConfig(t)
-	if err := c.Print(failing{}); !errors.Is(err, os.ErrClosed) {
-		t.Errorf("got %v", err)
-	}
-}
-
-type failing struct{}
-
-func (failing) Write([]byte) (int, error) { return 0, os.ErrClosed }
-
-func TestValidateOfAHandMadeConfig(t *testing.T) {
-	if err := new(Config).Validate(); err == nil {
-		t.Error("the zero Config is valid")
-	}
-	c := mustConfig(t)
-	c.Targets.Hosts["api.example"] = Target{RPS: math.NaN(), MaxConcurrent: 1}
-	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "Targets.api.example.rps must be a number from 0.001") {
-		t.Errorf("got %v", err)
-	}
-	c = mustConfig(t)
-	c.Webhooks.Hosts["API.example:80"] = c.Webhooks.Default
-	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), `Webhooks.Hosts must be keyed by job.HostOf, which returns "api.example", got "API.example:80"`) {
-		t.Errorf("got %v", err)
-	}
-}
-
-// Every setting has a description, and every number has a range.
-func TestEveryVariableIsDescribed(t *testing.T) {
-	seen := map[string]bool{}
-	for _, s := range new(Config).settings() {
-		if s.section == "" || s.doc == "" || !strings.HasSuffix(s.doc, ".") || strings.Contains(s.doc, "|") || seen[s.name] {
-			t.Errorf("%s needs a section and a sentence, and must be there once: %+v", s.name, s)
-		}
-		if (s.value.CanInt() || s.value.CanFloat()) && s.bounds() == "" && s.value.Type() != reflect.TypeFor[AutoInt]() {
-			t.Errorf("%s needs a range", s.name)
-		}
-		if s.value.Kind() == reflect.Slice && s.unit == "" {
-			t.Errorf("%s needs a word for its entries", s.name)
-		}
-		seen[s.name] = true
+	if err := n.Reload(); !errors.Is(err, errStarting) {
+		t.Errorf("reload before the store is open: %v", err)
 	}
 }

@@ -1,196 +1,191 @@
 package node
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
-	"math"
-	"net"
 	"net/netip"
-	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/websocket"
 )
 
-// setting is one field of Config, with the contents of its struct tags.
-type setting struct {
-	section, name, fallback, unit, doc string
-	min, max                           string // empty: no bound
-	oneof                              []string
-	secret                             string // "true" hides the whole value; "url" hides the parts of a URL that may be secret
-	value                              reflect.Value
+// Validate returns a *ConfigError with every rule that c breaks, or nil.
+func (c *Config) Validate() error {
+	var r settings.Report
+	c.check(&r)
+	c.file().Check(&r)
+	return errorOf(r)
 }
 
-// settings lists all settings in declaration order.
-func (c *Config) settings() []setting { return settingsOf(reflect.ValueOf(c).Elem(), "") }
-
-// settingsOf lists the settings of a struct and of the structs nested in it.
-func settingsOf(tree reflect.Value, section string) []setting {
-	var list []setting
-	for f, v := range tree.Fields() {
-		tag := f.Tag
-		section = cmp.Or(tag.Get("section"), section)
-		switch name := tag.Get("env"); name {
-		case "-":
-		case "":
-			list = append(list, settingsOf(v, section)...)
-		default:
-			s := setting{
-				section: section, name: name, value: v,
-				fallback: cmp.Or(tag.Get("envDefault"), tag.Get("default")),
-				unit:     tag.Get("unit"), doc: tag.Get("doc"),
-				min: tag.Get("min"), max: tag.Get("max"),
-				secret: tag.Get("secret"),
-			}
-			if names := tag.Get("oneof"); names != "" {
-				s.oneof = strings.Split(names, ",")
-			}
-			list = append(list, s)
-		}
-	}
-	return list
-}
-
-// problems lists the settings that violate their tags or conflict with other settings.
-func (c *Config) problems() []Problem {
-	var list []Problem
-	for _, s := range c.settings() {
-		if rule := s.violatedRule(); rule != "" {
-			list = append(list, Problem{Name: s.name, Rule: rule, Value: s.text()})
-		}
-	}
-	return slices.Concat(list, c.formatProblems(), c.conflicts(), c.authProblems(), c.clusterProblems(), c.regionProblems(),
-		c.Signing.problems(), c.Registry.problems(), c.Drain.problems(), c.Adapters.problems(), c.remoteProblems(), c.valkeyProblems(), c.webSocketProblems(),
-		c.Tracing.problems(), c.Browsers.problems(), c.tlsProblems(), c.OutboundProxy.problems())
-}
-
-// violatedRule returns the rule from its tags that the setting violates, or "".
-func (s setting) violatedRule() string {
-	switch {
-	case s.value.CanInt():
-		n := s.value.Int()
-		if low, err := strconv.ParseInt(s.min, 10, 64); err == nil && n < low {
-			return "a whole number, " + s.bounds()
-		}
-		if high, err := strconv.ParseInt(s.max, 10, 64); err == nil && n > high {
-			return "a whole number, " + s.bounds()
-		}
-	case s.value.CanFloat():
-		f := s.value.Float()
-		low, errLow := strconv.ParseFloat(s.min, 64)
-		high, errHigh := strconv.ParseFloat(s.max, 64)
-		if math.IsNaN(f) || errLow == nil && f < low || errHigh == nil && f > high {
-			return strings.TrimSuffix("a number, "+s.bounds(), ", ")
-		}
-	case len(s.oneof) > 0 && !slices.Contains(s.oneof, s.value.String()):
-		return "one of " + strings.Join(s.oneof, ", ")
-	}
-	return ""
-}
-
-// bounds describes the range that the tags allow for a number. It returns "" if there is no minimum.
-func (s setting) bounds() string {
-	switch {
-	case s.min != "" && s.max != "":
-		return s.min + " to " + s.max
-	case s.min != "":
-		return "at least " + s.min
-	default:
-		return ""
+// check reports the variables that violate their tags, have the wrong format or conflict with other variables.
+func (c *Config) check(r *settings.Report) {
+	for _, check := range []func(*settings.Report){
+		settings.Of(c).Check, c.checkAddresses, c.checkTimings, c.checkTokens, c.checkCluster, c.checkRegions, c.Signing.check, c.checkServices,
+		c.checkSharedStore, c.checkValkey, c.checkWebSocket, c.Tracing.check, c.Browsers.check, c.checkTLS, c.OutboundProxy.check,
+	} {
+		check(r)
 	}
 }
 
-// text formats the setting's value as for an environment variable, with secrets redacted.
-func (s setting) text() string {
-	switch v := s.value.Interface().(type) {
-	case []string:
-		return s.redact(strings.Join(v, ","))
-	case float64:
-		return strconv.FormatFloat(v, 'f', -1, 64)
-	default:
-		return s.redact(fmt.Sprint(v))
-	}
-}
-
-func (s setting) redact(text string) string {
-	switch {
-	case s.secret == "true" && text != "":
-		return job.Redacted
-	case s.secret == "url":
-		return shownURL(text)
-	default:
-		return text
-	}
-}
-
-// formatProblems checks the settings that must be addresses, IDs, URLs or host names.
-func (c *Config) formatProblems() []Problem {
-	var list []Problem
-	check := func(ok bool, name, rule, value string) {
-		if !ok {
-			list = append(list, Problem{Name: name, Rule: rule, Value: value})
-		}
-	}
+// checkAddresses checks the settings that must be addresses, IDs or host names.
+func (c *Config) checkAddresses(r *settings.Report) {
 	const address = "host:port with a port from 0 to 65535"
 	// An address made of a bad PORT has been reported already.
-	check(hostPort(c.Listen) || c.Listen == portOnly(c.Port), "AQUIFER_LISTEN", address, c.Listen)
-	check(c.DebugAddr == "" || hostPort(c.DebugAddr), "AQUIFER_DEBUG_ADDR", address, c.DebugAddr)
-	check(cluster.CheckID(c.NodeID) == nil, "AQUIFER_NODE_ID", cluster.IDRule, c.NodeID)
-	check(c.Registry.URL == "" || validURL(c.Registry.URL), "AQUIFER_REGISTRY_URL", urlRule, shownURL(c.Registry.URL))
+	r.Check(settings.IsHostPort(c.Listen) || c.Listen == portOnly(c.Port), "AQUIFER_LISTEN", address, c.Listen)
+	r.Check(c.DebugAddr == "" || settings.IsHostPort(c.DebugAddr), "AQUIFER_DEBUG_ADDR", address, c.DebugAddr)
+	r.Check(cluster.CheckID(c.NodeID) == nil, "AQUIFER_NODE_ID", cluster.IDRule, c.NodeID)
+	if c.Registry.URL != "" {
+		r.CheckURL("AQUIFER_REGISTRY_URL", c.Registry.URL)
+	}
 	const domain = "a list of host names without port or path"
 	for _, d := range c.AllowedURLDomains {
-		check(hostName(d), "AQUIFER_ALLOWED_URL_DOMAINS", domain, d)
+		r.Check(settings.IsHostName(d), "AQUIFER_ALLOWED_URL_DOMAINS", domain, d)
 	}
 	for _, d := range c.AllowedWebhookDomains {
-		check(hostName(d), "AQUIFER_ALLOWED_WEBHOOK_DOMAINS", domain, d)
+		r.Check(settings.IsHostName(d), "AQUIFER_ALLOWED_WEBHOOK_DOMAINS", domain, d)
 	}
 	for _, a := range c.EgressAllow {
 		_, err := netip.ParsePrefix(a)
-		check(err == nil || hostName(a), "AQUIFER_EGRESS_ALLOW", "a list of host names, addresses or CIDRs", a)
+		r.Check(err == nil || settings.IsHostName(a), "AQUIFER_EGRESS_ALLOW", "a list of host names, addresses or CIDRs", a)
 	}
-	return list
 }
 
-// conflicts checks the settings that limit each other.
-func (c *Config) conflicts() []Problem {
-	var list []Problem
-	if c.MaxSyncLagMS > 0 && c.MaxSyncLagMS <= c.Pebble.FlushIntervalMS {
-		list = append(list, Problem{
-			Name:  "AQUIFER_MAX_SYNC_LAG_MS",
-			Rule:  fmt.Sprintf("0 or above AQUIFER_PEBBLE_FLUSH_INTERVAL_MS (%d), otherwise new jobs are always rejected", c.Pebble.FlushIntervalMS),
-			Value: strconv.Itoa(c.MaxSyncLagMS),
-		})
+// checkTimings checks the durations that limit each other.
+func (c *Config) checkTimings(r *settings.Report) {
+	if flush := c.Pebble.FlushIntervalMS; c.MaxSyncLagMS > 0 && c.MaxSyncLagMS <= flush {
+		rule := fmt.Sprintf("0 or above AQUIFER_PEBBLE_FLUSH_INTERVAL_MS (%d), otherwise new jobs are always rejected", flush)
+		r.Reject("AQUIFER_MAX_SYNC_LAG_MS", rule, c.MaxSyncLagMS)
 	}
-	if c.ShutdownTimeoutSeconds > 0 && c.ShutdownQuiesce() >= c.ShutdownTimeout() {
-		list = append(list, Problem{
-			Name:  "AQUIFER_SHUTDOWN_QUIESCE_MS",
-			Rule:  fmt.Sprintf("less than AQUIFER_SHUTDOWN_TIMEOUT_SECONDS (%d)", c.ShutdownTimeoutSeconds),
-			Value: strconv.Itoa(c.ShutdownQuiesceMS),
-		})
+	if timeout := c.ShutdownTimeoutSeconds; timeout > 0 && c.ShutdownQuiesce() >= c.ShutdownTimeout() {
+		r.Reject("AQUIFER_SHUTDOWN_QUIESCE_MS", fmt.Sprintf("less than AQUIFER_SHUTDOWN_TIMEOUT_SECONDS (%d)", timeout), c.ShutdownQuiesceMS)
 	}
-	return list
 }
 
-func portOnly(port int) string { return ":" + strconv.Itoa(port) }
-
-func hostPort(s string) bool {
-	_, port, err := net.SplitHostPort(s)
-	if err != nil {
-		return false
+// checkTokens names an invalid token by its position, never by its value.
+func (c *Config) checkTokens(r *settings.Report) {
+	check := func(name string, tokens []string) {
+		for i, token := range tokens {
+			if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+				r.AddError(name, fmt.Errorf("token %d must consist of visible ASCII characters, without spaces", i+1))
+			}
+		}
 	}
-	_, err = strconv.ParseUint(port, 10, 16)
-	return err == nil
+	check("AQUIFER_API_TOKENS", c.Auth.APITokens)
+	check("AQUIFER_ADMIN_TOKENS", c.Auth.AdminTokens)
+	for i, token := range c.Auth.APITokens {
+		if slices.Contains(c.Auth.AdminTokens, token) {
+			r.AddError("AQUIFER_API_TOKENS", fmt.Errorf("token %d must not also be in AQUIFER_ADMIN_TOKENS", i+1))
+		}
+	}
+	if c.Auth.enabled() && (c.Cluster.Enabled || c.Regions.enabled()) && len(c.Cluster.PeerSecret) == 0 {
+		r.AddError("AQUIFER_PEER_SECRET", errors.New(
+			"required when a node with tokens has a cluster or regions, because nodes authenticate each other with this secret"))
+	}
 }
 
-const hostChars = "abcdefghijklmnopqrstuvwxyz0123456789.-"
-
-// hostName reports whether s is an IP address or a lower-case DNS name.
-func hostName(s string) bool {
-	if _, err := netip.ParseAddr(s); err == nil {
-		return true
+// warn reports short tokens, and a client's variable that the operator may have mistaken for a setting of the node.
+func (a AuthConfig) warn(vars map[string]string, r *settings.Report) {
+	const minTokenBytes = 16
+	warnIfShort := func(name string, tokens []string) {
+		if i := slices.IndexFunc(tokens, func(token string) bool { return len(token) < minTokenBytes }); i >= 0 {
+			r.Warnf(name, "token %d has fewer than %d characters and may be guessed", i+1, minTokenBytes)
+		}
 	}
-	return strings.Trim(s, hostChars) == "" && s == strings.Trim(s, ".-") && !strings.Contains(s, "..")
+	warnIfShort("AQUIFER_API_TOKENS", a.APITokens)
+	warnIfShort("AQUIFER_ADMIN_TOKENS", a.AdminTokens)
+	if vars[client.TokenVariable] != "" && !a.enabled() {
+		r.Warnf(client.TokenVariable, "only clients read it; the node requires no token until AQUIFER_API_TOKENS is set")
+	}
+}
+
+// check reports the invalid keys and secrets, without their values.
+func (c SigningConfig) check(r *settings.Report) {
+	_, err := signing.ParseSecrets(c.WebhookSecrets)
+	r.AddError("AQUIFER_WEBHOOK_SECRET", err)
+	if c.L8PrivateKey != "" {
+		_, err = signing.ParsePrivateKey(c.L8PrivateKey)
+		r.AddError("L8_PRIVATE_KEY", err)
+	}
+}
+
+// checkServices checks what the node sends to a control plane, a drain sink and A2A clients.
+func (c *Config) checkServices(r *settings.Report) {
+	role := strings.ToLower(c.Registry.Role)
+	r.Check(role == "" || role == "http" || role == "ws", "AQUIFER_REGISTRY_ROLE", "http, ws or empty", c.Registry.Role)
+	if c.Drain.Enabled && c.Drain.Sink == drain.SinkWebhook {
+		r.CheckURL("AQUIFER_DRAIN_WEBHOOK_URL", c.Drain.WebhookURL)
+	}
+	if c.Adapters.A2APublicURL != "" {
+		r.CheckURL("AQUIFER_A2A_PUBLIC_URL", c.Adapters.A2APublicURL)
+	}
+}
+
+func (c *Config) checkWebSocket(r *settings.Report) {
+	ws := c.WebSocket
+	if ws.DefaultUpstream != "" {
+		const name = "AQUIFER_WS_DEFAULT_UPSTREAM"
+		if u, err := websocket.ParseUpstream(ws.DefaultUpstream); err != nil {
+			r.AddError(name, fmt.Errorf("the backend %w", err))
+		} else if !c.jobRules().AllowsHost(u.Hostname()) {
+			r.Reject(name, "on a host of AQUIFER_ALLOWED_URL_DOMAINS", settings.RedactURL(ws.DefaultUpstream))
+		}
+	}
+	r.CheckOrigins("AQUIFER_WS_ALLOWED_ORIGINS", ws.AllowedOrigins)
+	switch {
+	case !c.transcriptsInValkey():
+	case c.Valkey.URL == "":
+		r.Reject("AQUIFER_WS_STORE", "auto or pebble"+withoutValkey, ws.Store)
+	case !c.valkeyRequired():
+		r.AddError(c.Valkey.problem())
+	}
+}
+
+func (c BrowserConfig) check(r *settings.Report) {
+	r.CheckOrigins("AQUIFER_ALLOWED_ORIGINS", c.AllowedOrigins)
+	for _, host := range c.AllowedHosts {
+		r.Check(host == "*" || settings.IsHostName(strings.ToLower(host)), "AQUIFER_ALLOWED_HOSTS", "* or a list of host names without port or path", host)
+	}
+}
+
+// checkTLS checks the certificate, and that nothing is set up to reach the port with plain HTTP.
+func (c *Config) checkTLS(r *settings.Report) {
+	switch {
+	case c.TLS == TLSConfig{}:
+	case c.TLS.CertFile == "":
+		r.AddError("AQUIFER_TLS_CERT_FILE", errors.New("required with AQUIFER_TLS_KEY_FILE"))
+	case c.TLS.KeyFile == "":
+		r.AddError("AQUIFER_TLS_KEY_FILE", errors.New("required with AQUIFER_TLS_CERT_FILE"))
+	default:
+		c.TLS.load(r)
+		if c.Cluster.Enabled && strings.HasPrefix(strings.ToLower(c.Cluster.SelfAddr), "http://") {
+			r.Reject("AQUIFER_CLUSTER_SELF_ADDR", "an https URL when AQUIFER_TLS_CERT_FILE is set", settings.RedactURL(c.Cluster.SelfAddr))
+		}
+		if provider := c.Regions.provider(); provider == regionsFlyDNS || provider == regionsFlyMachines {
+			r.AddError("AQUIFER_TLS_CERT_FILE", fmt.Errorf(
+				"cannot be used with the region provider %s, which reaches nodes with plain HTTP; list https URLs in AQUIFER_REGIONS", provider))
+		}
+	}
+}
+
+func (c OutboundProxyConfig) check(r *settings.Report) {
+	if !c.Enabled {
+		return
+	}
+	if c.HTTPS == "" && c.HTTP == "" {
+		r.AddError("AQUIFER_EGRESS_PROXY", errors.New("requires HTTPS_PROXY or HTTP_PROXY"))
+	}
+	r.CheckProxyURL("HTTPS_PROXY", c.HTTPS)
+	r.CheckProxyURL("HTTP_PROXY", c.HTTP)
+}
+
+func (c TracingConfig) check(r *settings.Report) {
+	if c.enabled() {
+		c.parse("", r)
+	}
 }

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -37,4 +39,24 @@ func (n *Node) addAdapters(p *parts) error {
 		}})
 	}
 	return nil
+}
+
+// checkProvided returns an error if the settings select an adapter that is not among those provided.
+func (c AdaptersConfig) checkProvided(provided []adapter.Adapter) error {
+	missing := func(name string) bool {
+		return !slices.ContainsFunc(provided, func(a adapter.Adapter) bool { return a.Name() == name })
+	}
+	switch {
+	case c.Name != "http" && missing(c.Name):
+		return fmt.Errorf("node: AQUIFER_ADAPTER is %s, but Deps.Adapters has no adapter of that name", c.Name)
+	case c.MCPHTTP && missing("mcp-http"):
+		return errors.New("node: AQUIFER_MCP_HTTP is true, but Deps.Adapters has no adapter named mcp-http")
+	}
+	return nil
+}
+
+// stdioOnly reports whether the node's only client is on standard input. Such a node opens no API port, because a user may run
+// one node for each MCP client.
+func (c *Config) stdioOnly() bool {
+	return c.Adapters.Name == "mcp-stdio" && !c.Adapters.MCPHTTP && !c.Cluster.Enabled && !c.Regions.enabled() && c.Registry.URL == ""
 }

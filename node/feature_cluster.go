@@ -1,9 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
+	"strings"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
@@ -88,7 +92,7 @@ func (n *Node) newMemberProvider(tenants *membership.ActiveTenants) (membership.
 			Heartbeat: seconds(c.HeartbeatSecs), TTL: seconds(c.InstanceTTLSecs), Idle: seconds(c.IdleSecs),
 			Busy: tenants.Busy, Work: tenants.All, Load: tenants.Count, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		}, link.Config{
-			Target: link.Target{URL: c.ValkeyURL, CAFile: n.cfg.Valkey.CAFile}, Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: n.deps.Logger,
+			Target: n.cfg.Valkey.target(c.ValkeyURL), Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: n.deps.Logger,
 		}), nil
 	default:
 		members, err := c.members()
@@ -110,4 +114,59 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	}
 	p.register(feature{name: "handoff", routes: p.handoff.Routes(), run: p.handoff.Resume})
 	return nil
+}
+
+// memberID returns the ID by which other nodes identify this one.
+func (c *Config) memberID() string { return cmp.Or(c.Cluster.SelfID, c.NodeID) }
+
+// nodeTag returns the tag that all job IDs of this node contain.
+func (c *Config) nodeTag() job.NodeTag { return job.TagOf(c.memberID()) }
+
+// handsOff reports whether the node hands off work and accepts handoffs. That needs a cluster with a peer secret, because
+// otherwise any client could inject jobs as a peer.
+func (c *Config) handsOff() bool { return c.Cluster.Enabled && len(c.Cluster.PeerSecret) > 0 }
+
+// peerBodyBytes returns the largest body that a peer may send. It fits a job with the largest request and the largest response.
+func (c *Config) peerBodyBytes() int64 {
+	const rest = 1 << 20 // a batch of small jobs
+	if c.MaxBodyBytes == 0 {
+		return 1 << 30
+	}
+	return c.routeBodyBytes() + c.MaxResponseBytes + rest
+}
+
+// self returns this node as a cluster member.
+func (c ClusterConfig) self() cluster.Member {
+	address, _ := cluster.ParseAddress(c.SelfAddr) // Validate rejects an invalid address
+	return cluster.Member{
+		ID: c.SelfID, Address: address, Region: c.Region, State: cluster.Active, Capacity: c.MaxActiveUsers, Version: version(),
+	}
+}
+
+// version returns the main module's version from the build information.
+func version() string {
+	const unknown = "(devel)"
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return unknown
+	}
+	return cmp.Or(info.Main.Version, unknown)
+}
+
+// logAttrs returns the log attributes that describe the node's membership, or nil without a cluster.
+func (c ClusterConfig) logAttrs() []any {
+	if !c.Enabled {
+		return nil
+	}
+	return []any{"cluster", c.Provider, "member", c.SelfID, "member_address", c.SelfAddr}
+}
+
+// members parses the static member list.
+func (c ClusterConfig) members() ([]cluster.Member, error) {
+	return cluster.ParseMembers(strings.Join(c.Members, ","))
+}
+
+// gossipKeys parses the keys that encrypt gossip.
+func (c ClusterConfig) gossipKeys() ([][]byte, error) {
+	return gossip.ParseKeys(strings.Join(c.GossipKey, ","))
 }

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/results"
 )
@@ -22,7 +21,7 @@ func (n *Node) addSharedIdempotency(ctx context.Context, p *parts) error {
 	}
 	c := n.cfg.Remote
 	p.shared, err = idempotency.New(results.Config{
-		Target: link.Target{URL: n.cfg.Valkey.URL, CAFile: n.cfg.Valkey.CAFile}, Node: n.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
+		Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Node: n.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
 		Timeout: c.Timeout(), TTL: c.TTL(), Claims: n.cfg.claimsKeys(), Prefix: c.IdempotencyPrefix,
 		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
@@ -38,3 +37,9 @@ func (n *Node) addSharedIdempotency(ctx context.Context, p *parts) error {
 	})
 	return nil
 }
+
+// claimsKeys reports whether the node claims idempotency keys in Valkey. Drain mode with the Valkey sink implies that it does.
+func (c *Config) claimsKeys() bool { return c.Remote.IdempotencyEnabled || c.Drain.toValkey() }
+
+// shares reports whether the node uses the shared idempotency store, for keys or for results.
+func (c *Config) shares() bool { return c.claimsKeys() || c.Remote.ResultEnabled }

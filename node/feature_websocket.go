@@ -13,7 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
@@ -41,7 +40,7 @@ func (n *Node) addWebSockets(p *parts) error {
 	}
 	cfg := websocket.Config{
 		Store: transcripts.store, Dial: guardedDial(p.egress), Admit: func() *websocket.Overload { return admitSocket(p.gate, transcripts.disk) },
-		AllowHost:       func(host string) bool { return allowsBackend(n.cfg.AllowedURLDomains, host) },
+		AllowHost:       n.cfg.jobRules().AllowsHost,
 		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins,
 		MaxClients: c.MaxClientConnections, MaxUpstreams: c.MaxUpstreamConnections, MaxWaiting: c.MaxWaitingConnections,
 		ConnectRPS: c.ConnectRPS, SlowStartRPS: c.SlowStartRPS, MaxMessageBytes: c.MaxMessageBytes, ReadBatch: c.ReadBatch,
@@ -93,7 +92,7 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 		return transcriptStore{store: s, run: s.Run, usage: s.Usage, disk: s}, nil
 	}
 	conn, err := link.New(link.Config{
-		Target: link.Target{URL: n.cfg.Valkey.URL, CAFile: n.cfg.Valkey.CAFile}, Timeout: transcriptTimeout, Logger: n.deps.Logger,
+		Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Timeout: transcriptTimeout, Logger: n.deps.Logger,
 	})
 	if err != nil {
 		return transcriptStore{}, fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
@@ -105,9 +104,10 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 	}}, nil
 }
 
-// allowsBackend applies the allowlist of job URLs to a backend's host.
-func allowsBackend(domains []string, host string) bool {
-	return job.Rules{URLDomains: domains}.AllowsHost(host)
+// transcriptsInValkey reports whether the node keeps transcripts in Valkey rather than on its disk.
+func (c *Config) transcriptsInValkey() bool {
+	_, err := c.Valkey.problem()
+	return c.WebSocket.Enabled && (c.WebSocket.Store == "valkey" || c.WebSocket.Store == "auto" && c.Valkey.URL != "" && err == nil)
 }
 
 // guardedDial dials through the egress guard. A session does not retry an address that the guard blocks.

@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -161,19 +162,20 @@ func (n *Node) reloadTargets() error {
 		return errNoFile
 	}
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
-	problems, warnings := fresh.readTargets()
-	if len(problems) > 0 {
-		return &ConfigError{Problems: problems}
+	var r settings.Report
+	fresh.readFile(&r)
+	if err := errorOf(r); err != nil {
+		return err
 	}
 	service, routes := n.targets.Load(), n.via.Load()
 	if service == nil || routes == nil {
 		return errStarting
 	}
-	for _, w := range warnings {
+	for _, w := range r.Warnings {
 		n.deps.Logger.Warn("configuration warning", "name", w.Name, "why", w.Text)
 	}
 	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
 	routes.SetRoutes(fresh.viaRoutes())
-	fresh.logRoutes(n.deps.Logger)
+	fresh.file().LogRoutes(n.deps.Logger)
 	return nil
 }

@@ -38,7 +38,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.warnIfExposed()
 	limits := p.gate.View()
 	n.deps.Logger.Info("resource limits", "memory_limit_mb", limits.MemoryLimitMB, "db_max_bytes", limits.DBMaxBytes, "max_body_bytes", limits.MaxBodyBytes)
-	n.cfg.logRoutes(n.deps.Logger)
+	n.cfg.file().LogRoutes(n.deps.Logger)
 	n.deps.Logger.Info("serving", append([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs()...)...)
 
 	t := start(p, l)

@@ -40,6 +40,7 @@ var layers = [][]string{
 	{"node/proxy", "node/internal/routes"},
 	{"node/api", "node/adapter"},
 	{"node/internal"},
+	{"node/internal/settings"},
 	{"node"},
 	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
 	{"cmd"},

@@ -1,0 +1,262 @@
+package node
+
+import (
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpproxy"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+// AuthConfig holds the tokens that clients must send. Without any token, the node authenticates nobody.
+type AuthConfig struct {
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read jobs. If this list or AQUIFER_ADMIN_TOKENS is set, every route that is not open requires a token. See docs/operate/security.md."`
+	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's routes, such as pausing a target and listing the jobs of all users."`
+}
+
+func (a AuthConfig) enabled() bool { return len(a.APITokens)+len(a.AdminTokens) > 0 }
+
+// BrowserConfig lists the web pages that may use the node besides its own.
+type BrowserConfig struct {
+	AllowedOrigins []string `section:"Browsers" env:"AQUIFER_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, whose pages may send requests to the node; * allows all. See docs/operate/security.md."`
+	AllowedHosts   []string `env:"AQUIFER_ALLOWED_HOSTS" unit:"hosts" doc:"Comma-separated public DNS names under which browsers reach a node without tokens over plain HTTP; * allows all."`
+}
+
+// TLSConfig holds the certificate of the API port. Without one, the port serves plain HTTP.
+type TLSConfig struct {
+	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. SIGHUP reloads it. See docs/operate/security.md."`
+	KeyFile  string `env:"AQUIFER_TLS_KEY_FILE" unit:"path" doc:"PEM file with the certificate's private key."`
+}
+
+func (c TLSConfig) enabled() bool { return c.CertFile != "" }
+
+// OutboundProxyConfig configures the HTTP proxy for requests to targets and webhook receivers.
+type OutboundProxyConfig struct {
+	Enabled bool   `section:"Outbound proxy" env:"AQUIFER_EGRESS_PROXY" envDefault:"false" doc:"Sends requests to targets and webhook receivers through HTTPS_PROXY and HTTP_PROXY. The egress guard then cannot check what a name resolves to. See docs/operate/security.md."`
+	HTTPS   string `env:"HTTPS_PROXY" default:"https_proxy" unit:"URL" secret:"url" doc:"Proxy for https URLs and WebSocket backends, as http://[user:password@]host[:port]."`
+	HTTP    string `env:"HTTP_PROXY" default:"http_proxy" unit:"URL" secret:"url" doc:"Proxy for http URLs."`
+	Exclude string `env:"NO_PROXY" default:"no_proxy" doc:"Comma-separated domains, addresses and CIDRs that the node reaches directly. Loopback addresses never use a proxy."`
+}
+
+// selector returns the function for egress.Config.Proxy, or nil if the proxy is off.
+func (c OutboundProxyConfig) selector() func(*url.URL) *url.URL {
+	if !c.Enabled {
+		return nil
+	}
+	proxyFor := (&httpproxy.Config{HTTPSProxy: c.HTTPS, HTTPProxy: c.HTTP, NoProxy: c.Exclude}).ProxyFunc()
+	return func(destination *url.URL) *url.URL {
+		proxy, _ := proxyFor(destination) // fails only under CGI
+		return proxy
+	}
+}
+
+// SigningConfig configures the signatures of webhooks, drain batches and registry pings, and the rest of the L8 protocol.
+type SigningConfig struct {
+	WebhookSecrets   []string `section:"Webhook signatures and L8" env:"AQUIFER_WEBHOOK_SECRET" unit:"secrets" secret:"true" doc:"Standard Webhooks secret: whsec_ followed by 24 to 64 bytes in base64. During a rotation, a comma-separated list of secrets that all sign. See docs/guides/webhooks.md."`
+	L8PrivateKey     string   `env:"L8_PRIVATE_KEY" secret:"true" doc:"The node's Ed25519 private key of 64 bytes, in base64. It replaces the key file. See docs/guides/webhooks.md."`
+	L8KeyPath        string   `env:"L8_KEY_PATH" unit:"path" default:".l8-key in the working directory if it exists, else beside DB_PATH" doc:"File of the node's L8 key, which is created if it is missing. The trust files are in the directory l8-trust beside it."`
+	SchemaValidation bool     `env:"AQUIFER_L8_SCHEMA_VALIDATION" envDefault:"false" doc:"Responds with 422 to a job whose body does not match the JSON Schema that its target publishes. See docs/reference/target-headers.md."`
+}
+
+// The values of AQUIFER_CLUSTER_PROVIDER.
+const (
+	providerStatic = "static"
+	providerGossip = "gossip"
+	providerValkey = "valkey"
+)
+
+// ClusterConfig configures the node's membership in a cluster.
+type ClusterConfig struct {
+	Enabled         bool     `section:"Cluster" env:"AQUIFER_CLUSTER_ENABLED" envDefault:"false" doc:"Makes the node a member of a cluster. One member owns each tenant's jobs, and the other members forward that tenant's requests to it."`
+	Provider        string   `env:"AQUIFER_CLUSTER_PROVIDER" envDefault:"static" oneof:"static,gossip,valkey" doc:"How members discover each other."`
+	SelfID          string   `env:"AQUIFER_CLUSTER_SELF_ID" default:"AQUIFER_NODE_ID" doc:"This node's ID in the cluster: visible ASCII without commas or equals signs. The ID must stay with the node's disk, and two running nodes must never share one."`
+	SelfAddr        string   `env:"AQUIFER_CLUSTER_SELF_ADDR" unit:"URL" doc:"Base URL at which the other nodes reach this one, such as http://10.0.0.1:8080 but never http://0.0.0.0:8080. Required in a cluster."`
+	Members         []string `env:"AQUIFER_CLUSTER_MEMBERS" provider:"static" unit:"id=URL" doc:"static: comma-separated list of all nodes. It may include this node."`
+	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" provider:"gossip or valkey" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit."`
+	PruneTTLSeconds int      `env:"AQUIFER_CLUSTER_PRUNE_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"How long an unreachable node is skipped, unless it responds again earlier. A lower value finds a recovered node sooner; with a higher value, fewer requests wait for a node that is still down."`
+	GossipBind      string   `env:"AQUIFER_CLUSTER_GOSSIP_BIND" provider:"gossip" envDefault:":7946" unit:"ip:port or :port" doc:"gossip: address on which this node listens for gossip, over UDP and TCP."`
+	GossipAdvertise string   `env:"AQUIFER_CLUSTER_GOSSIP_ADVERTISE" provider:"gossip" default:"host of AQUIFER_CLUSTER_SELF_ADDR" unit:"host:port" doc:"gossip: address at which the other nodes reach this node's gossip port."`
+	Join            []string `env:"AQUIFER_CLUSTER_JOIN" provider:"gossip" unit:"host:port" doc:"gossip: comma-separated seed nodes. A DNS name stands for all its addresses and is resolved again periodically."`
+	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted."`
+	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" provider:"valkey" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
+	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys."`
+	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" provider:"valkey" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
+	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" provider:"valkey" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
+	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
+	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client that reaches a node can pose as another node."`
+	Region          string   `env:"FLY_REGION" doc:"Region of this node."`
+}
+
+// PruneTTL returns how long an unreachable node is skipped.
+func (c ClusterConfig) PruneTTL() time.Duration { return seconds(c.PruneTTLSeconds) }
+
+// The values of AQUIFER_REGION_PROVIDER.
+const (
+	regionsStatic      = "static"
+	regionsFlyDNS      = "fly-dns"
+	regionsFlyMachines = "fly-machines"
+)
+
+// RegionsConfig configures the redirect of /proxy requests to other regions. It is off unless Provider, Static or
+// FlyRegions is set.
+type RegionsConfig struct {
+	Self                string   `section:"Regions" env:"AQUIFER_REGION" default:"FLY_REGION" doc:"Name of this node's region."`
+	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/operate/regions.md."`
+	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated list of the regions. Repeat a name to list several of its nodes."`
+	FlyRegions          []string `env:"AQUIFER_FLY_REGIONS" unit:"regions" doc:"fly-dns and fly-machines: comma-separated regions to use. Empty means all regions of the app."`
+	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency probes, with any provider."`
+	MaxHops             int      `env:"AQUIFER_REDIRECT_MAX_HOPS" envDefault:"3" unit:"regions" min:"1" max:"16" doc:"How many other regions one request may try."`
+	GateCooldownSeconds int      `env:"AQUIFER_REDIRECT_GATE_COOLDOWN_SECONDS" envDefault:"500" unit:"s" min:"0" max:"86400" doc:"How long a target's requests are not redirected after no region could serve one; 0 turns this cooldown off."`
+	RetryAfterSeconds   int      `env:"AQUIFER_REDIRECT_EXHAUSTED_RETRY_AFTER_SECONDS" envDefault:"900" unit:"s" min:"1" max:"86400" doc:"Retry-After of the 429 response that is sent when no region can serve a request."`
+	DNSServer           string   `env:"AQUIFER_DNS_SERVER" default:"[fdaa::3]:53" unit:"host:port" doc:"fly-dns: the DNS server for the names of the regions. The port may be left out."`
+	FlyAPIURL           string   `env:"AQUIFER_FLY_API_URL" default:"http://_api.internal:4280" unit:"URL" doc:"fly-machines: base URL of the Machines API."`
+	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines."`
+	FlyApp              string   `env:"FLY_APP_NAME" doc:"Name of the Fly.io app. Fly.io sets it."`
+	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
+}
+
+// provider returns the provider in effect, or "" if redirects are off.
+func (c RegionsConfig) provider() string {
+	switch {
+	case c.Provider != "":
+		return c.Provider
+	case len(c.Static) > 0:
+		return regionsStatic
+	case len(c.FlyRegions) > 0:
+		return regionsFlyDNS
+	default:
+		return ""
+	}
+}
+
+func (c RegionsConfig) enabled() bool { return c.provider() != "" }
+
+// dnsServer returns AQUIFER_DNS_SERVER with a port, or "" if it is not set.
+func (c RegionsConfig) dnsServer() string {
+	if host := strings.Trim(c.DNSServer, "[]"); settings.IsHostName(host) && host != "" {
+		return net.JoinHostPort(host, "53")
+	}
+	return c.DNSServer
+}
+
+// ValkeyConfig configures the connection to Valkey.
+type ValkeyConfig struct {
+	URL     string `section:"Valkey" env:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"URL of Valkey: redis://, rediss://, valkey:// or valkeys://, with user, password, host, port and database. The parameter addr= adds further addresses, and master_set= selects Sentinel."`
+	CAFile  string `env:"AQUIFER_VALKEY_CA_FILE" unit:"path" doc:"PEM file with the CA certificates to trust instead of the system's."`
+	HashTag string `env:"AQUIFER_VALKEY_HASHTAG" doc:"Hash tag that keeps the cluster's keys in one slot of a Valkey Cluster. Leave it empty for any other Valkey."`
+}
+
+// target returns the Valkey at url, which need not be c.URL.
+func (c ValkeyConfig) target(url string) link.Target { return link.Target{URL: url, CAFile: c.CAFile} }
+
+// DrainConfig configures drain mode, which reports finished jobs to a sink and clears an idle node for its next tenant.
+type DrainConfig struct {
+	Enabled        bool   `section:"Drain mode" env:"AQUIFER_DRAIN_ENABLED" envDefault:"false" doc:"Reports every finished job to a sink, and deletes the reported jobs once the node is idle. See docs/operate/control-plane.md."`
+	Sink           string `env:"AQUIFER_DRAIN_SINK" envDefault:"webhook" oneof:"webhook,valkey" doc:"Where finished jobs are reported. valkey writes each idempotency key and its job to the shared idempotency store, as AQUIFER_REMOTE_IDEMPOTENCY_ENABLED does."`
+	WebhookURL     string `env:"AQUIFER_DRAIN_WEBHOOK_URL" unit:"URL" secret:"url" doc:"URL of the webhook sink. Required in drain mode with that sink."`
+	TimerSeconds   int    `env:"AQUIFER_DRAIN_TIMER_SECONDS" envDefault:"45" unit:"s" min:"1" max:"86400" doc:"How long the node must be idle before it reports its remaining jobs and is released for the next tenant."`
+	BatchEnabled   bool   `env:"AQUIFER_DRAIN_BATCH_ENABLED" envDefault:"false" doc:"Also reports finished jobs periodically while the node is busy."`
+	BatchSeconds   int    `env:"AQUIFER_DRAIN_BATCH_INTERVAL_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"Time between two periodic reports."`
+	BatchMaxEvents int    `env:"AQUIFER_DRAIN_BATCH_MAX_EVENTS" envDefault:"1000" min:"1" max:"10000" doc:"Largest number of jobs in one report."`
+}
+
+// interval returns the time between periodic reports, or 0 if they are off.
+func (d DrainConfig) interval() time.Duration {
+	if !d.BatchEnabled {
+		return 0
+	}
+	return seconds(d.BatchSeconds)
+}
+
+// toValkey reports whether drain mode is on and its sink is Valkey.
+func (d DrainConfig) toValkey() bool { return d.Enabled && d.Sink == drain.SinkValkey }
+
+// RemoteConfig configures the shared idempotency store, which keeps the keys and results of several nodes in Valkey.
+type RemoteConfig struct {
+	IdempotencyEnabled bool   `section:"Shared idempotency store" env:"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Deduplicates jobs across all nodes that share a Valkey. The node claims each idempotency key there before it stores the job."`
+	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node checks only its own store. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey."`
+	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
+	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`
+	ResultPrefix       string `env:"AQUIFER_REMOTE_RESULT_PREFIX" envDefault:"aqueduct:result:" doc:"Prefix of the result keys in Valkey."`
+	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body GET /results returns and Valkey stores; 0 keeps none."`
+}
+
+// Timeout returns how long a request waits for Valkey at most.
+func (r RemoteConfig) Timeout() time.Duration { return milliseconds(r.TimeoutMS) }
+
+// TTL returns how long Valkey keeps the key and the result of a finished job.
+func (r RemoteConfig) TTL() time.Duration { return seconds(r.TTLSeconds) }
+
+// RegistryConfig configures the heartbeats that the node sends to a control plane.
+type RegistryConfig struct {
+	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. See docs/operate/control-plane.md."`
+	IntervalSeconds int    `env:"AQUIFER_REGISTRY_INTERVAL_SECONDS" envDefault:"15" unit:"s" min:"1" max:"3600" doc:"Longest time between two heartbeats. With a higher value, a dead node appears alive longer. Canalis drops a node after 45 s without a heartbeat."`
+	ReservedFor     string `env:"AQUIFER_REGISTRY_RESERVED_FOR" doc:"User ID for which the control plane should reserve this node. The node itself accepts jobs of any user."`
+	Role            string `env:"AQUIFER_REGISTRY_ROLE" unit:"http or ws" doc:"The only kind of traffic that the control plane should send to this node. Empty means both kinds."`
+	Pools           string `env:"AQUIFER_REGISTRY_POOLS" unit:"names" doc:"Comma-separated pools of the control plane to which this node belongs."`
+}
+
+// Interval returns the longest time between two heartbeats.
+func (r RegistryConfig) Interval() time.Duration { return seconds(r.IntervalSeconds) }
+
+// WebSocketConfig configures GET /websocket.
+type WebSocketConfig struct {
+	Enabled         bool     `section:"WebSocket" env:"AQUIFER_WS_ENABLED" envDefault:"true" doc:"Serves GET /websocket, see docs/guides/websockets.md; false makes it respond with 404."`
+	DefaultUpstream string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM" unit:"URL" secret:"url" doc:"ws:// or wss:// backend for handshakes without X-Aqueduct-Upstream-URL, which browsers cannot set."`
+	AllowedOrigins  []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma list of origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`
+
+	Store             string `env:"AQUIFER_WS_STORE" envDefault:"auto" oneof:"auto,valkey,pebble" doc:"Where transcripts are kept; auto is valkey if AQUIFER_VALKEY_URL is set, else pebble, in DB_PATH/websocket."`
+	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013."`
+	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
+	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"Entries that a transcript keeps at least; older ones are trimmed."`
+	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry."`
+	ReadBatch         int    `env:"AQUIFER_WS_READ_BATCH" envDefault:"100" unit:"entries" min:"1" max:"10000" doc:"Entries in one read of a replay."`
+	ReadBlockMS       int    `env:"AQUIFER_WS_READ_BLOCK_MS" envDefault:"1000" unit:"ms" min:"0" max:"3600000" doc:"Accepted for compatibility and without effect: no read blocks or polls."`
+	ReaderShards      int    `env:"AQUIFER_WS_READER_SHARDS" envDefault:"8" min:"1" max:"256" doc:"valkey: pub/sub connections that all sessions share."`
+
+	MaxMessageBytes         int64 `env:"AQUIFER_WS_MAX_MESSAGE_BYTES" envDefault:"1048576" unit:"bytes" min:"1" max:"268435456" doc:"Largest message from a client or a backend, after decompression."`
+	HandshakeTimeoutSeconds int   `env:"AQUIFER_WS_HANDSHAKE_TIMEOUT_SECONDS" envDefault:"10" unit:"s" min:"1" max:"3600" doc:"Timeout of a handshake with a backend, and of the store's part in a client's handshake."`
+	PingIntervalSeconds     int   `env:"AQUIFER_WS_PING_INTERVAL_SECONDS" envDefault:"20" unit:"s" min:"1" max:"3600" doc:"Time between pings to clients and backends; two missed pongs end a connection."`
+	ReconnectMaxSeconds     int   `env:"AQUIFER_WS_RECONNECT_MAX_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts to reach a backend, unless its Retry-After is longer."`
+	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"Time between server_draining and close code 1012; shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
+
+	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets above which handshakes get 429."`
+	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Backend connections above which sockets wait; a backend can lower it."`
+	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Waiting sockets above which handshakes get 429."`
+	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it."`
+	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"That rate at the start and after a failed handshake; each successful one doubles it."`
+}
+
+// AdaptersConfig selects the built-in adapters. Package node does not link the adapters, so the program that creates the node
+// must pass each selected adapter in Deps.Adapters.
+type AdaptersConfig struct {
+	Name         string `section:"MCP and A2A" env:"AQUIFER_ADAPTER" envDefault:"http" oneof:"http,mcp-stdio,a2a" doc:"mcp-stdio serves one MCP client on standard input and output, and opens the API port only for AQUIFER_MCP_HTTP, a cluster, regions or a registry. a2a adds the A2A endpoint to the API port. See docs/guides/agents.md and docs/guides/agents.md."`
+	MCPHTTP      bool   `env:"AQUIFER_MCP_HTTP" envDefault:"false" doc:"Serves MCP over streamable HTTP at /mcp on the API port."`
+	A2APublicURL string `env:"AQUIFER_A2A_PUBLIC_URL" unit:"URL" secret:"url" doc:"URL of the A2A endpoint in the agent card. When empty, the card names the host from which the client has fetched the card."`
+}
+
+// TracingConfig configures OpenTelemetry traces. Tracing is off unless Endpoint or TracesEndpoint is set.
+type TracingConfig struct {
+	Endpoint           string `section:"Tracing" env:"OTEL_EXPORTER_OTLP_ENDPOINT" unit:"URL" secret:"url" doc:"Base URL of an OTLP/HTTP collector, to which the node appends /v1/traces. Tracing is off unless an endpoint is set. See docs/operate/monitoring.md."`
+	TracesEndpoint     string `env:"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" unit:"URL" secret:"url" doc:"Complete URL for traces. It replaces OTEL_EXPORTER_OTLP_ENDPOINT."`
+	Headers            string `env:"OTEL_EXPORTER_OTLP_HEADERS" unit:"key=value pairs" secret:"true" doc:"Comma-separated headers for the collector, with percent-encoded values."`
+	TracesHeaders      string `env:"OTEL_EXPORTER_OTLP_TRACES_HEADERS" unit:"key=value pairs" secret:"true" doc:"Replaces OTEL_EXPORTER_OTLP_HEADERS."`
+	Protocol           string `env:"OTEL_EXPORTER_OTLP_PROTOCOL" envDefault:"http/protobuf" unit:"protocol" doc:"Only http/protobuf is supported. With another protocol, the node logs a warning and tracing is off."`
+	TracesProtocol     string `env:"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL" unit:"protocol" doc:"Replaces OTEL_EXPORTER_OTLP_PROTOCOL."`
+	TimeoutMS          int    `env:"OTEL_EXPORTER_OTLP_TIMEOUT" envDefault:"10000" unit:"ms" min:"0" max:"3600000" doc:"Time limit for the export of one batch of spans, including retries; 0 means no limit."`
+	ServiceName        string `env:"OTEL_SERVICE_NAME" default:"aquifer" unit:"name" doc:"The service.name of the node's spans."`
+	ResourceAttributes string `env:"OTEL_RESOURCE_ATTRIBUTES" unit:"key=value pairs" doc:"Comma-separated attributes that describe the node, with percent-encoded values."`
+	Sampler            string `env:"OTEL_TRACES_SAMPLER" envDefault:"parentbased_always_on" unit:"name" doc:"always_on, always_off or traceidratio. With the prefix parentbased_, the sampler applies only to requests without a traceparent."`
+	SamplerArg         string `env:"OTEL_TRACES_SAMPLER_ARG" envDefault:"1" unit:"0 to 1" doc:"Fraction of traces that traceidratio records."`
+	DelayMS            int    `env:"OTEL_BSP_SCHEDULE_DELAY" envDefault:"1000" unit:"ms" min:"1" max:"3600000" doc:"Longest time between two exports. A crash loses the spans of this interval."`
+	QueueSize          int    `env:"OTEL_BSP_MAX_QUEUE_SIZE" envDefault:"8192" unit:"spans" min:"1" max:"10000000" doc:"Number of spans that may wait for export. Further spans are dropped."`
+	Exporter           string `env:"OTEL_TRACES_EXPORTER" envDefault:"otlp" unit:"otlp or none" doc:"none turns tracing off."`
+	Disabled           bool   `env:"OTEL_SDK_DISABLED" envDefault:"false" doc:"Turns tracing off."`
+}

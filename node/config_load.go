@@ -1,0 +1,190 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+// Warning describes a questionable setting that does not prevent the start.
+type Warning struct {
+	Name string // variable, or path in the YAML file
+	Text string
+}
+
+// Problem describes an invalid setting, which prevents the start.
+type Problem struct {
+	Name  string // variable, or path in the YAML file
+	Rule  string // what the value must be
+	Value string // the rejected value
+	Err   error  // replaces Rule and Value if it is set, as for an error from another package
+}
+
+// String returns the name of the setting, the rule that it breaks, and its value.
+func (p Problem) String() string {
+	if p.Err != nil {
+		return p.Name + ": " + strings.ReplaceAll(p.Err.Error(), "\n", "; ") // errors.Join separates errors by newlines
+	}
+	return fmt.Sprintf("%s must be %s, got %q", p.Name, p.Rule, p.Value)
+}
+
+// ConfigError lists all problems of a configuration.
+type ConfigError struct{ Problems []Problem }
+
+// Error lists every problem on a line of its own.
+func (e *ConfigError) Error() string {
+	var b strings.Builder
+	b.WriteString("the configuration is not valid:")
+	for _, p := range e.Problems {
+		b.WriteString("\n  " + p.String())
+	}
+	return b.String()
+}
+
+// errorOf returns the problems in r as a *ConfigError, or nil if there are none.
+func errorOf(r settings.Report) error {
+	if len(r.Problems) == 0 {
+		return nil
+	}
+	e := new(ConfigError)
+	for _, p := range r.Problems {
+		e.Problems = append(e.Problems, Problem(p))
+	}
+	return e
+}
+
+// DefaultConfig returns a valid Config with every setting at its default. It reads neither the environment nor a file.
+// NodeID is the host name, or "aquifer" if the host name is not a valid ID.
+//
+// Derived defaults are already filled in. Therefore set Listen and not Port, Cluster.SelfID along with NodeID,
+// Cluster.ValkeyURL along with Valkey.URL, and the Timeout in Targets and Webhooks and not AttemptTimeoutSeconds.
+func DefaultConfig() Config {
+	hostname, err := os.Hostname()
+	if err != nil || cluster.CheckID(hostname) != nil {
+		hostname = "aquifer"
+	}
+	c, _, _ := FromEnv(nil, hostname) // the defaults are valid
+	return c
+}
+
+// FromEnv reads the configuration from environment variables in the form NAME=value, and from the YAML file that CONFIG_PATH
+// names. An empty variable counts as unset. docs/operate/configuration.md describes the accepted formats. hostname is the node ID if no
+// variable provides one. The error is a *ConfigError that lists every problem. Warnings are returned even with an error.
+func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
+	var c Config
+	var r, dropped, reduced, checked settings.Report // separate, because the findings are listed in another order than they arise
+	vars, all := settings.Variables(environ), settings.Of(&c)
+	dropInvalidTracing(vars, &dropped)
+	all.Read(vars, &r)
+	c.complete(vars, hostname)
+	settings.ReduceDomains("AQUIFER_ALLOWED_URL_DOMAINS", c.AllowedURLDomains, &reduced)
+	settings.ReduceDomains("AQUIFER_ALLOWED_WEBHOOK_DOMAINS", c.AllowedWebhookDomains, &reduced)
+	c.check(&checked)
+	for i, p := range checked.Problems {
+		if p.Name == "AQUIFER_NODE_ID" && vars[p.Name] == "" && vars["AQUIFER_CLUSTER_SELF_ID"] != "" {
+			checked.Problems[i].Name = "AQUIFER_CLUSTER_SELF_ID" // the node ID was derived from this variable
+		}
+	}
+	r.Merge(checked)
+
+	all.WarnUnknown(vars, &r)
+	if !r.Has("AQUIFER_CLUSTER_ENABLED") && !r.Has("AQUIFER_CLUSTER_PROVIDER") {
+		all.WarnUnused(vars, c.unmetCondition, &r)
+	}
+	c.warnOfTranscriptStore(&r)
+	c.Auth.warn(vars, &r)
+	all.WarnLiteral(vars, &r)
+	all.WarnIgnored(vars, c.OutboundProxy.Enabled, &r)
+	r.Merge(dropped)
+	if name, why := c.Tracing.unsupported(); name != "" && c.Tracing.requested() {
+		r.Warnf(name, "tracing is off, because %s", why)
+	}
+	r.Merge(reduced)
+	c.readFile(&r)
+
+	var warnings []Warning
+	for _, w := range r.Warnings {
+		warnings = append(warnings, Warning(w))
+	}
+	if err := errorOf(r); err != nil {
+		return Config{}, warnings, err
+	}
+	c.Cluster.InstanceTTLSecs = max(c.Cluster.InstanceTTLSecs, valkey.MinBeats*c.Cluster.HeartbeatSecs)
+	return c, warnings, nil
+}
+
+// dropInvalidTracing removes the OTEL_ variables with invalid values from vars, and warns of each. The OpenTelemetry
+// specification treats such a variable as unset.
+func dropInvalidTracing(vars map[string]string, r *settings.Report) {
+	var c TracingConfig
+	var found settings.Report
+	all := settings.Of(&c)
+	all.Read(maps.Clone(vars), &found)
+	all.Check(&found)
+	c.check(&found)
+	for _, p := range found.Problems {
+		if _, set := vars[p.Name]; set {
+			r.Warnf(p.Name, "it is ignored: %s", Problem(p))
+			delete(vars, p.Name)
+			dropInvalidTracing(vars, r) // another variable may take its place
+			return
+		}
+	}
+}
+
+// complete fills in the defaults that depend on other variables or on the machine.
+func (c *Config) complete(vars map[string]string, hostname string) {
+	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
+	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
+	c.Cluster.SelfID = cmp.Or(c.Cluster.SelfID, c.NodeID)
+	c.Cluster.ValkeyURL = cmp.Or(c.Cluster.ValkeyURL, c.Valkey.URL)
+	c.Regions.Provider = strings.ToLower(c.Regions.Provider)
+	c.Regions.Self = cmp.Or(c.Regions.Self, c.Cluster.Region)
+	c.completeFly(vars["FLY_PRIVATE_IP"])
+	p := &c.OutboundProxy // many systems set the lower-case variables instead
+	p.HTTPS, p.HTTP, p.Exclude = cmp.Or(p.HTTPS, vars["https_proxy"]), cmp.Or(p.HTTP, vars["http_proxy"]), cmp.Or(p.Exclude, vars["no_proxy"])
+	for _, hosts := range [...][]string{c.AllowedURLDomains, c.AllowedWebhookDomains, c.EgressAllow} {
+		for i := range hosts {
+			hosts[i] = strings.ToLower(hosts[i])
+		}
+	}
+}
+
+func portOnly(port int) string { return ":" + strconv.Itoa(port) }
+
+// completeFly derives a cluster node's address and gossip seeds from Fly.io's variables, so that all Machines can share
+// one configuration. Each region forms a cluster of its own. Explicit settings are kept.
+func (c *Config) completeFly(privateIP string) {
+	ip, err := netip.ParseAddr(privateIP)
+	if err != nil || !c.Cluster.Enabled || c.Regions.FlyApp == "" || c.Cluster.Region == "" {
+		return
+	}
+	if c.Cluster.SelfAddr == "" {
+		_, port, _ := net.SplitHostPort(c.Listen) // A bad address is reported under its own name.
+		c.Cluster.SelfAddr = "http://" + net.JoinHostPort(ip.String(), cmp.Or(port, strconv.Itoa(c.Port)))
+	}
+	_, port, err := net.SplitHostPort(c.Cluster.GossipBind)
+	if err == nil && c.Cluster.Provider == providerGossip && len(c.Cluster.Join) == 0 {
+		c.Cluster.Join = []string{net.JoinHostPort(c.Cluster.Region+"."+c.Regions.FlyApp+".internal", port)}
+	}
+}
+
+// Print writes the effective configuration as an environment file, with secrets redacted. The limits of each target follow
+// as comments.
+func (c *Config) Print(w io.Writer) error {
+	_, err := io.WriteString(w, settings.Of(c).String()+c.file().String())
+	return err
+}
+
+// Reference returns every variable as Markdown tables, one for each section.
+func Reference() string { return settings.Of(new(Config)).Reference() }

@@ -1,0 +1,169 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/cluster/gossip"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+// checkCluster checks nothing if the cluster is disabled. A SelfID that equals NodeID is not reported here, because NodeID is
+// always validated.
+func (c *Config) checkCluster(r *settings.Report) {
+	m := c.Cluster
+	if !m.Enabled {
+		return
+	}
+	validID := cluster.CheckID(m.SelfID) == nil
+	r.Check(validID || m.SelfID == c.NodeID, "AQUIFER_CLUSTER_SELF_ID", cluster.IDRule, m.SelfID)
+	before := len(r.Problems)
+	validSoFar := func() bool { return validID && len(r.Problems) == before }
+	_, err := cluster.ParseAddress(m.SelfAddr)
+	r.AddError("AQUIFER_CLUSTER_SELF_ADDR", err)
+	members, err := m.members()
+	if err == nil && m.Provider == providerStatic && validSoFar() {
+		_, err = cluster.NewStatic(m.self(), members)
+	}
+	r.AddError("AQUIFER_CLUSTER_MEMBERS", err)
+	_, err = m.gossipKeys()
+	r.AddError("AQUIFER_CLUSTER_GOSSIP_KEY", err)
+	switch m.Provider {
+	case providerGossip:
+		_, err = gossip.ParseJoin(strings.Join(m.Join, ","))
+		r.AddError("AQUIFER_CLUSTER_JOIN", err)
+		r.AddError("AQUIFER_CLUSTER_GOSSIP_BIND", gossip.CheckBind(m.GossipBind))
+		r.AddError("AQUIFER_CLUSTER_GOSSIP_ADVERTISE", gossip.CheckAdvertise(m.GossipAdvertise))
+		if validSoFar() {
+			_, err = gossip.New(gossip.Config{Self: m.self()}, gossip.Deps{}) // fails if the node metadata is too large to gossip
+			r.AddError("AQUIFER_CLUSTER_SELF_ADDR", err)
+		}
+	case providerValkey:
+		r.AddError("AQUIFER_CLUSTER_VALKEY_URL", link.Check(m.ValkeyURL))
+	}
+	_, err = cluster.NewSeal(m.SelfID, m.PeerSecret...)
+	r.AddError("AQUIFER_PEER_SECRET", err)
+}
+
+// unmetCondition returns the condition under which a cluster setting would take effect. It returns "" if the setting already
+// does, and for all other settings.
+func (c *Config) unmetCondition(s settings.Setting) string {
+	switch needed := s.Tag.Get("provider"); {
+	case s.Section != "Cluster", s.Name == "AQUIFER_CLUSTER_ENABLED", s.Name == "FLY_REGION":
+	case s.Name == "AQUIFER_PEER_SECRET" && c.Regions.enabled():
+	case !c.Cluster.Enabled:
+		return "AQUIFER_CLUSTER_ENABLED is true"
+	case needed != "" && !strings.Contains(needed, c.Cluster.Provider):
+		return "AQUIFER_CLUSTER_PROVIDER is " + needed
+	}
+	return ""
+}
+
+func (c *Config) checkRegions(r *settings.Report) {
+	regions := c.Regions
+	if !regions.enabled() {
+		return
+	}
+	if regions.Self == "" {
+		r.Reject("AQUIFER_REGION", "set when regions are configured, unless FLY_REGION is", "")
+	} else {
+		r.AddError("AQUIFER_REGION", redirect.CheckName(regions.Self))
+	}
+	if !c.Cluster.Enabled { // checkCluster checks it otherwise
+		_, err := cluster.NewSeal(c.NodeID, c.Cluster.PeerSecret...)
+		r.AddError("AQUIFER_PEER_SECRET", err)
+	}
+	switch regions.provider() {
+	case regionsStatic:
+		static, err := redirect.ParseStatic(regions.Static)
+		if err == nil && !slices.ContainsFunc(static, func(region redirect.Region) bool { return region.Name != regions.Self }) {
+			err = fmt.Errorf("it must name a region other than this node's own, got %q", strings.Join(regions.Static, ","))
+		}
+		r.AddError("AQUIFER_REGIONS", err)
+		if regions.Provider == "" && len(regions.FlyRegions) > 0 {
+			r.Reject("AQUIFER_REGION_PROVIDER", "set when both AQUIFER_REGIONS and AQUIFER_FLY_REGIONS are", "")
+		}
+	case regionsFlyDNS, regionsFlyMachines:
+		regions.checkFly(r)
+	default:
+		r.Reject("AQUIFER_REGION_PROVIDER", "one of static, fly-dns, fly-machines", regions.Provider)
+	}
+}
+
+func (c RegionsConfig) checkFly(r *settings.Report) {
+	required := "set for the region provider " + c.provider()
+	r.Check(c.FlyApp != "", "FLY_APP_NAME", required, "")
+	for _, name := range c.FlyRegions {
+		r.AddError("AQUIFER_FLY_REGIONS", redirect.CheckName(name))
+	}
+	r.Check(c.DNSServer == "" || settings.IsHostPort(c.dnsServer()), "AQUIFER_DNS_SERVER", "a host or host:port", c.DNSServer)
+	r.Check(c.provider() != regionsFlyMachines || c.FlyAPIToken != "", "FLY_API_TOKEN", required, "")
+	_, err := cluster.ParseAddress(c.FlyAPIURL)
+	r.Check(c.FlyAPIURL == "" || err == nil, "AQUIFER_FLY_API_URL", "an http or https URL without a path", settings.RedactURL(c.FlyAPIURL))
+}
+
+const withoutValkey = " as long as AQUIFER_VALKEY_URL is not set"
+
+// checkSharedStore checks that the shared idempotency store has a Valkey URL.
+func (c *Config) checkSharedStore(r *settings.Report) {
+	switch {
+	case !c.shares():
+	case c.Valkey.URL != "":
+		r.AddError("AQUIFER_VALKEY_URL", link.Check(c.Valkey.URL))
+	case c.Remote.IdempotencyEnabled:
+		r.Reject("AQUIFER_REMOTE_IDEMPOTENCY_ENABLED", "false"+withoutValkey, true)
+	case c.Remote.ResultEnabled:
+		r.Reject("AQUIFER_REMOTE_RESULT_ENABLED", "false"+withoutValkey, true)
+	default:
+		r.Reject("AQUIFER_DRAIN_SINK", drain.SinkWebhook+withoutValkey, c.Drain.Sink)
+	}
+}
+
+// checkValkey checks the hash tag and the CA file, if the cluster or the shared idempotency store uses Valkey. Invalid URLs have
+// been reported already.
+func (c *Config) checkValkey(r *settings.Report) {
+	var used []string
+	if c.Cluster.Enabled && c.Cluster.Provider == providerValkey {
+		used = append(used, c.Cluster.ValkeyURL)
+		r.AddError("AQUIFER_VALKEY_HASHTAG", valkey.CheckHashTag(c.Valkey.HashTag))
+	}
+	if c.shares() {
+		used = append(used, c.Valkey.URL)
+	}
+	for _, url := range used {
+		if err := c.Valkey.target(url).Check(); err != nil && link.Check(url) == nil {
+			r.AddError("AQUIFER_VALKEY_CA_FILE", err)
+			return
+		}
+	}
+}
+
+// problem returns what is wrong with the URL or else with the CA file, and the name of that setting. The error may be nil.
+func (c ValkeyConfig) problem() (name string, err error) {
+	if err := link.Check(c.URL); err != nil {
+		return "AQUIFER_VALKEY_URL", err
+	}
+	return "AQUIFER_VALKEY_CA_FILE", c.target(c.URL).Check()
+}
+
+// valkeyRequired reports whether a feature other than WebSocket uses the Valkey settings, and reports their problems.
+func (c *Config) valkeyRequired() bool {
+	return c.shares() || c.Cluster.Enabled && c.Cluster.Provider == providerValkey && c.Cluster.ValkeyURL == c.Valkey.URL
+}
+
+// warnOfTranscriptStore reports Valkey settings that the store "auto" cannot use. They are no error, because v0.1.0
+// started with them.
+func (c *Config) warnOfTranscriptStore(r *settings.Report) {
+	if !c.WebSocket.Enabled || c.WebSocket.Store != "auto" || c.Valkey.URL == "" || c.valkeyRequired() {
+		return
+	}
+	if name, err := c.Valkey.problem(); err != nil {
+		r.Warnf(name, "%v; WebSocket transcripts are kept on disk instead", err)
+	}
+}

@@ -1,0 +1,169 @@
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// The limits of a target if the file sets none.
+const defaultRPS, defaultMaxConcurrent = 2, 1
+
+// hostEntry is one entry under upstreams or targets.
+type hostEntry struct {
+	section, key string
+	block        block
+}
+
+func (e hostEntry) path() string { return e.section + "." + RedactURL(e.key) }
+
+// entries lists the entries of both sections in a fixed order.
+func (d document) entries() (list []hostEntry) {
+	for key, b := range sorted(d.Upstreams) {
+		list = append(list, hostEntry{"upstreams", key, b})
+	}
+	for key, b := range sorted(d.Targets) {
+		list = append(list, hostEntry{"targets", key, b})
+	}
+	return list
+}
+
+// setLimits computes the effective limits from the document. For a webhook receiver, the webhooks block takes precedence over the
+// host's entry under upstreams, which takes precedence over the defaults.
+func (f *File) setLimits(d document) {
+	base := d.Defaults.applyTo(targets.Target{RPS: defaultRPS, MaxConcurrent: defaultMaxConcurrent, Timeout: f.AttemptTimeout})
+	receiver := func(t targets.Target) targets.Target {
+		t.Metering = pace.Metering{}
+		return d.Webhooks.applyTo(t)
+	}
+	f.Targets = targets.Targets{Default: base, Hosts: map[string]targets.Target{}}
+	f.Webhooks = targets.Targets{Default: receiver(base), Hosts: map[string]targets.Target{}}
+	for _, e := range d.entries() {
+		host, _ := hostPattern(e.key)
+		f.Targets.Hosts[host] = e.block.applyTo(base)
+		f.Webhooks.Hosts[host] = receiver(f.Targets.Hosts[host])
+	}
+	if len(d.Pools) > 0 {
+		f.Targets.Pools = make(map[string]targets.Target, len(d.Pools))
+	}
+	for id, b := range d.Pools {
+		f.Targets.Pools[id] = b.applyTo(targets.PoolDefaults(base))
+	}
+}
+
+// applyTo returns t with the values that b sets.
+func (b block) applyTo(t targets.Target) targets.Target {
+	assign(&t.RPS, b.RPS)
+	assign(&t.MaxConcurrent, b.MaxConcurrent)
+	assign(&t.SlowStart, b.SlowStart)
+	assign(&t.Shared, b.Shared)
+	assign(&t.Metering.CostPerMinute, b.CostPerMinute)
+	assign(&t.Metering.LearnLimits, b.LearnLimits)
+	if b.Timeout != nil {
+		// Clamping prevents an overflow from turning an invalid number into a valid duration.
+		t.Timeout = time.Duration(min(max(*b.Timeout, -1), math.MaxInt32)) * time.Second
+	}
+	if b.ShareBy != nil {
+		t.ShareByUse = *b.ShareBy == shareByUse
+	}
+	if b.HintScope != nil {
+		t.TenantHints = *b.HintScope == hintScopeTenant
+	}
+	if b.Cost != nil {
+		t.Metering.LLMTokens = *b.Cost == costLLMTokens
+	}
+	if b.Weights != nil {
+		t.Metering.Weights = pace.NewWeights(b.Weights)
+	}
+	return t
+}
+
+// assign copies value to field unless value is nil.
+func assign[T any](field, value *T) {
+	if value != nil {
+		*field = *value
+	}
+}
+
+// check reports the invalid hosts and values outside the routes, each under its own path.
+func (d document) check(r *Report) {
+	d.Defaults.check("defaults", r)
+	d.Webhooks.check("webhooks", r)
+	if b := d.Webhooks; b.Cost != nil || b.CostPerMinute != nil || b.Weights != nil || b.LearnLimits != nil {
+		r.AddError("webhooks", errors.New("cost, cost_per_minute, weights and learn_limits apply to targets only"))
+	}
+	first := map[string]string{} // the first key of each host
+	for _, e := range d.entries() {
+		host, valid := hostPattern(e.key)
+		switch other, twice := first[host]; {
+		case host == "*":
+			r.AddError(e.path(), badName("a host; put the limits for all other hosts under defaults"))
+		case !valid:
+			r.AddError(e.path(), badName(hostRule))
+		case twice:
+			r.AddError(e.path(), badName(fmt.Sprintf("a different host from %q", RedactURL(other))))
+		default:
+			first[host] = e.key
+		}
+		if _, path := splitHostKey(e.key); valid && path != "" {
+			r.Warnf(e.path(), "the path is ignored and the limits apply to all of %s; write the host alone", host)
+		}
+		e.block.check(e.path(), r)
+	}
+	for id, b := range sorted(d.Pools) {
+		if !job.ValidPoolID(id) {
+			r.AddError("pools."+id, badName(job.PoolIDRule))
+		}
+		b.check("pools."+id, r)
+	}
+}
+
+// check reports the invalid values of the block, as the file spells them.
+func (b block) check(path string, r *Report) {
+	start := len(r.Problems)
+	checkTarget(b.applyTo(targets.Target{RPS: defaultRPS, MaxConcurrent: defaultMaxConcurrent}), path, r)
+	for i := start; i < len(r.Problems); i++ {
+		if r.Problems[i].Name == path+".timeout" {
+			r.Problems[i].Value = strconv.Itoa(*b.Timeout) // applyTo has clamped the value
+		}
+	}
+	checkWord := func(key, rule string, value *string, words ...string) {
+		if value != nil && !slices.Contains(words, *value) {
+			r.Reject(path+"."+key, rule, *value)
+		}
+	}
+	checkWord("share_by", shareByRule, b.ShareBy, shareByDispatch, shareByUse)
+	checkWord("hint_scope", hintScopeRule, b.HintScope, hintScopeTarget, hintScopeTenant)
+	checkWord("cost", costRule, b.Cost, costOfJob, costLLMTokens)
+}
+
+func checkTargets(t targets.Targets, path string, r *Report) {
+	checkTarget(t.Default, path+".Default", r)
+	for host, target := range sorted(t.Hosts) {
+		name := job.HostOf(host)
+		r.Check(name == host, path+".Hosts", "keyed by job.HostOf, which returns "+strconv.Quote(name), host)
+		checkTarget(target, path+"."+host, r)
+	}
+	for id, target := range sorted(t.Pools) {
+		checkTarget(target, path+".Pools."+id, r)
+	}
+}
+
+func checkTarget(t targets.Target, path string, r *Report) {
+	r.Check(t.RPS >= minRPS && t.RPS <= maxRPS, path+".rps", rpsRule, t.RPS)
+	r.Check(t.MaxConcurrent >= 1 && t.MaxConcurrent <= maxMaxConcurrent, path+".max_concurrent", maxConcurrentRule, t.MaxConcurrent)
+	r.Check(t.Timeout >= 0 && t.Timeout <= MaxTimeout, path+".timeout", timeoutRule, t.Timeout.Seconds())
+	budget, start := t.Metering.CostPerMinute, t.Metering.StartRPS
+	r.Check(budget == 0 || budget >= minCostPerMinute && budget <= maxCostPerMinute, path+".cost_per_minute", costPerMinuteRule, budget)
+	r.Check(start == 0 || start >= minRPS && start <= maxRPS, path+".StartRPS", "0 or "+rpsRule, start)
+	for user, weight := range sorted(t.Metering.Weights.Map()) {
+		r.Check(weight >= minWeight && weight <= maxWeight, path+".weights."+user, weightRule, weight)
+	}
+}

@@ -1,0 +1,105 @@
+package settings
+
+import (
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// String returns the settings as an environment file, with secrets redacted.
+func (l List) String() string {
+	var b strings.Builder
+	for i, s := range l {
+		if i == 0 || s.Section != l[i-1].Section {
+			fmt.Fprintf(&b, "# %s\n", s.Section)
+		}
+		fmt.Fprintf(&b, "%s=%s\n", s.Name, s.Text())
+	}
+	return b.String()
+}
+
+// Text formats the setting's value as for an environment variable, with secrets redacted.
+func (s Setting) Text() string {
+	switch v := s.value.Interface().(type) {
+	case []string:
+		return s.redact(strings.Join(v, ","))
+	case float64:
+		return formatFloat(v)
+	default:
+		return s.redact(fmt.Sprint(v))
+	}
+}
+
+func (s Setting) redact(text string) string {
+	switch {
+	case s.secret == "true" && text != "":
+		return job.Redacted
+	case s.secret == "url":
+		return RedactURL(text)
+	default:
+		return text
+	}
+}
+
+// String returns the limits and the routes as comments of an environment file.
+func (f File) String() string {
+	var b strings.Builder
+	printTargets(&b, f.Targets, "Targets")
+	printTargets(&b, f.Webhooks, "Webhook receivers")
+	if len(f.Routes) > 0 {
+		b.WriteString("# Routes\n")
+	}
+	for name, r := range sorted(f.RouteTable()) {
+		fmt.Fprintf(&b, "#   %s: {url: %q, max_wait: %.0f, max_body: %d}\n", name, r.URL, r.MaxWait.Seconds(), r.MaxBodyBytes)
+	}
+	return b.String()
+}
+
+// LogRoutes logs the effective limits of each route.
+func (f File) LogRoutes(log *slog.Logger) {
+	for name, r := range sorted(f.RouteTable()) {
+		log.Info("route", "name", name, "url", r.URL, "max_wait", r.MaxWait.String(), "max_body", r.MaxBodyBytes,
+			"limits", formatTarget(f.Targets.For(f.Routes[name].host())))
+	}
+}
+
+func printTargets(b *strings.Builder, t targets.Targets, heading string) {
+	fmt.Fprintf(b, "# %s\n#   defaults: %s\n", heading, formatTarget(t.Default))
+	for host, target := range sorted(t.Hosts) {
+		fmt.Fprintf(b, "#   %s: %s\n", host, formatTarget(target))
+	}
+	for id, target := range sorted(t.Pools) {
+		fmt.Fprintf(b, "#   pool %s: %s\n", id, formatTarget(target))
+	}
+}
+
+// formatTarget returns the limits as a YAML flow mapping.
+func formatTarget(t targets.Target) string {
+	by := shareByDispatch
+	if t.ShareByUse {
+		by = shareByUse
+	}
+	text := fmt.Sprintf("{rps: %s, max_concurrent: %d, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t",
+		formatFloat(t.RPS), t.MaxConcurrent, t.Timeout.Seconds(), t.SlowStart, by, t.Shared)
+	optional := func(set bool, key, value string) {
+		if set {
+			text += ", " + key + ": " + value
+		}
+	}
+	var weights []string
+	for user, weight := range sorted(t.Metering.Weights.Map()) {
+		weights = append(weights, strconv.Quote(user)+": "+formatFloat(weight))
+	}
+	optional(t.Metering.LLMTokens, "cost", costLLMTokens)
+	optional(t.Metering.CostPerMinute > 0, "cost_per_minute", formatFloat(t.Metering.CostPerMinute))
+	optional(len(weights) > 0, "weights", "{"+strings.Join(weights, ", ")+"}")
+	optional(t.Metering.LearnLimits, "learn_limits", "true")
+	optional(t.TenantHints, "hint_scope", hintScopeTenant)
+	return text + "}"
+}
+
+func formatFloat(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }

@@ -1,0 +1,124 @@
+package settings
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+)
+
+// The limits of a route's target if the file sets none. They are above what one program's burst needs, so that only the target's
+// own limits delay a call.
+const (
+	routeStartRPS      = 10
+	routeRPS           = 10_000
+	routeMaxConcurrent = 4096
+	// routeTimeout is the least default timeout. A model may take minutes to respond.
+	routeTimeout = 10 * time.Minute
+)
+
+// setRouteLimits sets the limits of the routes' hosts. Each key comes from the first of these that sets it: a route to the
+// host, the host's entry under upstreams, the file's defaults, and the defaults of routes. Targets and Routes must already be set.
+func (f *File) setRouteLimits(d document, r *Report) {
+	upstreams := make(map[string]hostEntry)
+	for _, e := range d.entries() {
+		pattern, _ := hostPattern(e.key)
+		upstreams[pattern] = e
+	}
+	byHost := make(map[string][]hostEntry)
+	for name, route := range sorted(f.Routes) {
+		host, e := route.host(), hostEntry{"routes", name, d.Routes[name].block}
+		for _, other := range append(slices.Clone(byHost[host]), upstreams[host]) { // a route may differ from a wildcard
+			e.checkConflicts(other, host, r)
+		}
+		byHost[host] = append(byHost[host], e)
+	}
+	for host, entries := range sorted(byHost) {
+		upstream, _ := targets.MatchHost(upstreams, host)
+		l := routeLimits{defaults: d.Defaults, upstream: upstream.block}
+		for _, e := range entries {
+			l.route = l.route.or(e.block)
+		}
+		t := l.applyTo(f.Targets.For(host))
+		f.Targets.Hosts[host] = t
+		for _, e := range entries {
+			l.warnInherited(t, e.path(), r)
+			if named, ok := upstreams[strings.ToLower(e.key)]; ok && byHost[strings.ToLower(e.key)] == nil {
+				r.Warnf(named.path(), "the name is read as a host, so these limits do not apply to the route to %s; move them to %s", host, e.path())
+			}
+		}
+	}
+}
+
+// routeLimits holds the blocks that apply to the host of a route.
+type routeLimits struct{ route, upstream, defaults block }
+
+// applyTo returns t, which has the limits of upstream and defaults, with the route's limits and the defaults of routes.
+func (l routeLimits) applyTo(t targets.Target) targets.Target {
+	t = l.route.applyTo(t)
+	set := l.route.or(l.upstream).or(l.defaults)
+	if set.LearnLimits == nil {
+		t.Metering.LearnLimits = true
+	}
+	if set.Timeout == nil && t.Timeout != 0 {
+		t.Timeout = max(t.Timeout, routeTimeout)
+	}
+	// Under upstreams and defaults, one of the two keys leaves the other at the ordinary default.
+	if l.route.RPS == nil && l.route.MaxConcurrent == nil && (set.RPS != nil || set.MaxConcurrent != nil) {
+		return t
+	}
+	if set.RPS == nil {
+		t.RPS, t.Metering.StartRPS = routeRPS, routeStartRPS
+	}
+	if set.MaxConcurrent == nil {
+		t.MaxConcurrent = routeMaxConcurrent
+	}
+	return t
+}
+
+// warnInherited warns of the limits of t that are stricter than a route's defaults although nobody wrote them for this host.
+func (l routeLimits) warnInherited(t targets.Target, path string, r *Report) {
+	warn := func(inherited, fromDefaults bool, key string, value any) {
+		source := "the default of hosts without a route, because the file sets only one of rps and max_concurrent"
+		if fromDefaults {
+			source = "the value under defaults"
+		}
+		if inherited {
+			r.Warnf(path, "the route is limited to %s: %v, %s; set %[1]s in the route's entry", key, value, source)
+		}
+	}
+	own := l.route.or(l.upstream)
+	warn(own.RPS == nil && t.RPS < routeRPS, l.defaults.RPS != nil, "rps", t.RPS)
+	warn(own.MaxConcurrent == nil && t.MaxConcurrent < routeMaxConcurrent, l.defaults.MaxConcurrent != nil, "max_concurrent", t.MaxConcurrent)
+	warn(own.Timeout == nil && t.Timeout > 0 && t.Timeout < routeTimeout, true, "timeout", t.Timeout.Seconds())
+}
+
+// eachKey calls visit with the name of each key of a block, and with the key's fields in a and b. An unset field is nil.
+func eachKey(a, b *block, visit func(key string, a, b reflect.Value)) {
+	for f, v := range reflect.ValueOf(a).Elem().Fields() {
+		visit(f.Tag.Get("yaml"), v, reflect.ValueOf(b).Elem().FieldByIndex(f.Index))
+	}
+}
+
+// or returns b with the values of fallback for the keys that b does not set.
+func (b block) or(fallback block) block {
+	eachKey(&b, &fallback, func(_ string, own, other reflect.Value) {
+		if own.IsNil() {
+			own.Set(other)
+		}
+	})
+	return b
+}
+
+// checkConflicts reports the keys to which two entries for one host give different values.
+func (e hostEntry) checkConflicts(other hostEntry, host string, r *Report) {
+	eachKey(&e.block, &other.block, func(key string, a, b reflect.Value) {
+		if !a.IsNil() && !b.IsNil() && !reflect.DeepEqual(a.Interface(), b.Interface()) {
+			rule := fmt.Sprintf("unset or %v as in %s, because both limit the host %s", reflect.Indirect(b), other.path(), host)
+			r.Reject(e.path()+"."+key, rule, reflect.Indirect(a))
+		}
+	})
+}

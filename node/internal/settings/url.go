@@ -1,0 +1,74 @@
+package settings
+
+import (
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// urlRule is the rule for the URL of a service that the node calls on its own behalf, such as the registry.
+const urlRule = "an absolute http or https URL without credentials and fragment"
+
+// validURL reports whether a text follows urlRule.
+func validURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != "" && validPort(u) &&
+		u.User == nil && !strings.Contains(text, "#")
+}
+
+// CheckURL reports a URL that is not an absolute http or https URL, or has credentials or a fragment.
+func (r *Report) CheckURL(name, text string) { r.Check(validURL(text), name, urlRule, RedactURL(text)) }
+
+// CheckProxyURL reports a URL that is neither empty nor that of an HTTP proxy. The scheme may be left out.
+func (r *Report) CheckProxyURL(name, text string) {
+	u, err := url.Parse("http://" + strings.TrimPrefix(text, "http://"))
+	ok := text == "" || err == nil && u.Hostname() != "" && validPort(u) && len(u.Path) <= 1
+	r.Check(ok, name, "http://[user:password@]host[:port]", RedactURL(text))
+}
+
+// CheckOrigins reports the entries that are neither * nor the origin of a web page.
+func (r *Report) CheckOrigins(name string, origins []string) {
+	for _, origin := range origins {
+		u, err := url.Parse(origin)
+		ok := origin == "*" || err == nil && u.Host != "" && origin == u.Scheme+"://"+u.Host
+		r.Check(ok, name, "* or a list of scheme://host[:port] without a path", origin)
+	}
+}
+
+func validPort(u *url.URL) bool {
+	if u.Port() == "" {
+		return !strings.HasSuffix(u.Host, ":")
+	}
+	n, err := strconv.ParseUint(u.Port(), 10, 16)
+	return err == nil && n > 0
+}
+
+// RedactURL redacts the parts of a URL that may be secret: everything before an @, the parameter values, and the fragment.
+// The text need not be a valid URL. If its parts are ambiguous, all of it is redacted.
+func RedactURL(text string) string {
+	before, shown := "", text
+	if at := strings.LastIndexByte(text, '@'); at >= 0 {
+		if strings.ContainsAny(text[:at], "?#") {
+			return job.Redacted // the @ may be part of a password or of a parameter
+		}
+		before, shown = job.Redacted, text[at:]
+	}
+	at := strings.IndexAny(shown, "?#")
+	if at < 0 {
+		return before + shown
+	}
+	shown, rest := shown[:at+1], shown[at+1:]
+	if strings.HasSuffix(shown, "#") {
+		return before + shown + job.Redacted
+	}
+	parameters := strings.Split(rest, "&")
+	for i, p := range parameters {
+		name, _, named := strings.Cut(p, "=")
+		if parameters[i] = job.Redacted; named {
+			parameters[i] = name + "=" + job.Redacted
+		}
+	}
+	return before + shown + strings.Join(parameters, "&")
+}

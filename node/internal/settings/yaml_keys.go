@@ -1,0 +1,110 @@
+package settings
+
+import (
+	"slices"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// block is one set of limits in the YAML file. A nil field inherits its value from the defaults.
+type block struct {
+	RPS           *float64           `yaml:"rps"`
+	MaxConcurrent *int               `yaml:"max_concurrent"`
+	Timeout       *int               `yaml:"timeout"`
+	SlowStart     *bool              `yaml:"slow_start"`
+	ShareBy       *string            `yaml:"share_by"`
+	Shared        *bool              `yaml:"shared"`
+	HintScope     *string            `yaml:"hint_scope"`
+	Cost          *string            `yaml:"cost"`
+	CostPerMinute *float64           `yaml:"cost_per_minute"`
+	Weights       map[string]float64 `yaml:"weights"`
+	LearnLimits   *bool              `yaml:"learn_limits"`
+}
+
+// routeBlock is one entry under routes in the YAML file.
+type routeBlock struct {
+	URL     string `yaml:"url"`
+	MaxWait *int64 `yaml:"max_wait"`
+	MaxBody *int64 `yaml:"max_body"`
+	block   `yaml:",inline"`
+}
+
+// key describes a field of block or routeBlock.
+type key struct {
+	name      string
+	rule      string                          // what the value must be, as error messages quote it
+	unit      string                          // in the form of a unit tag
+	normalize func(n *yaml.Node, unit string) // nil if the value has only one spelling
+}
+
+// The keys of block and the further keys of routeBlock, in the order in which error messages list them.
+var (
+	blockKeys = []key{
+		{"rps", rpsRule, "requests/s", normalizeFloat},
+		{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
+		{"timeout", timeoutRule, "s", normalizeWhole},
+		{"slow_start", boolRule, "", normalizeBool},
+		{"share_by", shareByRule, "", normalizeWord},
+		{"shared", boolRule, "", normalizeBool},
+		{"cost", costRule, "", nil},
+		{"cost_per_minute", costPerMinuteRule, "", normalizeFloat},
+		{"weights", "a block with a number for each user", "", nil},
+		{"learn_limits", boolRule, "", normalizeBool},
+		{"hint_scope", hintScopeRule, "", normalizeWord},
+	}
+	routeKeys = []key{
+		{"url", routeURLRule, "", nil},
+		{"max_wait", maxWaitRule, "s", normalizeWhole},
+		{"max_body", maxBodyRule, "bytes", normalizeWhole},
+	}
+	allKeys = slices.Concat(routeKeys, blockKeys)
+)
+
+// findKey returns the key with that name, or the zero key.
+func findKey(keys []key, name string) key {
+	if i := slices.IndexFunc(keys, func(k key) bool { return k.name == name }); i >= 0 {
+		return keys[i]
+	}
+	return key{}
+}
+
+func keyNames(keys []key) (names []string) {
+	for _, k := range keys {
+		names = append(names, k.name)
+	}
+	return names
+}
+
+// The words that keys accept.
+const (
+	shareByDispatch = "dispatch"   // each request counts the same
+	shareByUse      = "use"        // a request counts by its share of the target's rate or concurrency
+	costOfJob       = "job"        // a job costs what its cost field says
+	costLLMTokens   = "llm_tokens" // a job costs the tokens of its request and its response
+
+	hintScopeTarget, hintScopeTenant = "target", "tenant"
+)
+
+// MaxTimeout is the longest timeout of an attempt.
+const MaxTimeout = 24 * time.Hour
+
+// The bounds of the values, each with its rule.
+const (
+	minRPS, maxRPS, rpsRule                               = 0.001, 1e9, "a number from 0.001 to 1000000000"
+	minWeight, maxWeight, weightRule                      = 0.001, 1e6, "a number from 0.001 to 1000000"
+	minCostPerMinute, maxCostPerMinute, costPerMinuteRule = 0.001, 1e12, "0 for no limit, or a number from 0.001 to 1000000000000"
+
+	maxMaxConcurrent, maxConcurrentRule = 65_536, "a whole number, 1 to 65536"
+	maxMaxWait, maxWaitRule             = time.Hour, "whole seconds from 1 to 3600"
+	maxRouteBody, maxBodyRule           = 256 << 20, "a size from 1 byte to 256MB"
+
+	timeoutRule   = "whole seconds from 0 to 86400"
+	boolRule      = "true or false"
+	shareByRule   = shareByDispatch + " or " + shareByUse
+	hintScopeRule = hintScopeTarget + " or " + hintScopeTenant
+	costRule      = costOfJob + " or " + costLLMTokens
+	hostRule      = `a host, host:port, URL or wildcard such as "*.example.com", in ASCII and without credentials`
+	routeNameRule = "1 to 64 letters, digits, hyphens or underscores"
+	routeURLRule  = "an absolute http or https URL in ASCII, without credentials, query and fragment"
+)

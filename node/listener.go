@@ -1,0 +1,65 @@
+package node
+
+import (
+	"crypto/tls"
+	"net"
+	"net/url"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+// crossSiteGuard returns the check of browser requests. It also allows the names that other settings give to the node.
+func (c *Config) crossSiteGuard() crosssite.Guard {
+	hosts := slices.Clone(c.Browsers.AllowedHosts)
+	for _, own := range []string{c.Cluster.SelfAddr, c.Adapters.A2APublicURL} {
+		if u, err := url.Parse(own); err == nil {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return crosssite.Guard{Origins: c.Browsers.AllowedOrigins, Hosts: hosts, TokenRequired: c.Auth.enabled()}
+}
+
+// secure returns l with TLS if the node has a certificate.
+func (n *Node) secure(l net.Listener) net.Listener {
+	if !n.cfg.TLS.enabled() {
+		return l
+	}
+	return tls.NewListener(l, &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return n.certificate.Load(), nil },
+	})
+}
+
+// load reads the certificate, or reports why it cannot.
+func (c TLSConfig) load(r *settings.Report) *tls.Certificate {
+	certificate, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	r.AddError("AQUIFER_TLS_CERT_FILE and AQUIFER_TLS_KEY_FILE", err)
+	return &certificate
+}
+
+// loadCertificate reads the certificate for new connections. After an error the previous certificate stays in use.
+func (n *Node) loadCertificate() error {
+	if !n.cfg.TLS.enabled() {
+		return nil
+	}
+	var r settings.Report
+	certificate := n.cfg.TLS.load(&r)
+	if err := errorOf(r); err != nil {
+		return err
+	}
+	n.certificate.Store(certificate)
+	if leaf := certificate.Leaf; leaf != nil {
+		n.deps.Logger.Info("loaded the TLS certificate", "expires", leaf.NotAfter)
+	}
+	return nil
+}
+
+// warnIfExposed logs that other machines can use the node without a token.
+func (n *Node) warnIfExposed() {
+	if addr, ok := n.addr.(*net.TCPAddr); ok && !addr.IP.IsLoopback() && !n.cfg.Auth.enabled() {
+		n.deps.Logger.Warn("the API is open to other machines without a token; set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, "+
+			"or set AQUIFER_LISTEN to a loopback address", "listen", n.cfg.Listen)
+	}
+}
