@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -24,6 +26,7 @@ type proxyCmd struct {
 	Rounds   int           `help:"Rounds; in each one both proxies are loaded once." default:"5"`
 	Sizes    []int         `help:"Response sizes in MB at which the node's peak memory is measured." default:"1,100"`
 	Via      bool          `help:"Measure a named route (/via/) instead of POST /proxy."`
+	Body     int           `help:"Bytes of text in the body of each request."`
 	JSON     bool          `name:"json" help:"Print JSON instead of text."`
 }
 
@@ -38,6 +41,9 @@ The exit code is 1 only if the measurement failed or a response was wrong.`
 func (c *proxyCmd) Validate() error {
 	if c.C < 1 || c.Rounds < 1 || c.Duration <= 0 {
 		return errors.New("--c, --rounds and --duration must be positive")
+	}
+	if c.Body < 0 {
+		return fmt.Errorf("--body must not be negative, got %d", c.Body)
 	}
 	return nil
 }
@@ -141,9 +147,21 @@ func (c *proxyCmd) withRig(ctx context.Context, isNode bool, measure func(*proxy
 }
 
 // job returns a job with a new key for a path of the target.
-func (st *proxyRig) job(path, webhookURL string) string {
-	return fmt.Sprintf(`{"user_id":"bench","idempotent_key":"%d","method":"POST","url":"http://%s%s","body":{"n":1},"webhook_url":%q}`,
-		st.keys.Add(1), st.target, path, webhookURL)
+func (st *proxyRig) job(path, webhookURL, body string) string {
+	return fmt.Sprintf(`{"user_id":"bench","idempotent_key":"%d","method":"POST","url":"http://%s%s","body":%s,"webhook_url":%q}`,
+		st.keys.Add(1), st.target, path, body, webhookURL)
+}
+
+// prompt returns a JSON object with size bytes of text. Its words are random, so that it compresses about as well as prose.
+func prompt(size int) string {
+	if size == 0 {
+		return `{"n":1}`
+	}
+	var text strings.Builder
+	for random := rand.New(rand.NewPCG(1, 1)); text.Len() < size; {
+		text.WriteString(strconv.FormatUint(random.Uint64N(4000)*7919, 36) + " ")
+	}
+	return `{"prompt":"` + text.String()[:size] + `"}`
 }
 
 // path returns the path at which the proxy accepts a request for a path of the target.
@@ -159,7 +177,7 @@ func (st *proxyRig) path(targetPath string) string {
 
 // rate returns the requests a second of a closed loop. Both proxies get the same bytes.
 func (c *proxyCmd) rate(ctx context.Context, st *proxyRig) (float64, error) {
-	path := st.path("/small")
+	path, body := st.path("/small"), prompt(c.Body)
 	var done atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	start := time.Now()
@@ -169,8 +187,10 @@ func (c *proxyCmd) rate(ctx context.Context, st *proxyRig) (float64, error) {
 			defer client.close()
 			var request []byte
 			for time.Since(start) < c.Duration {
-				job := st.job("/small", "")
-				request = fmt.Appendf(request[:0], "POST %s HTTP/1.1\r\nHost: bench\r\nContent-Length: %d\r\n\r\n%s", path, len(job), job)
+				if request == nil || path == "/proxy" { // only POST /proxy reads the key
+					job := st.job("/small", "", body)
+					request = fmt.Appendf(request[:0], "POST %s HTTP/1.1\r\nHost: bench\r\nContent-Length: %d\r\n\r\n%s", path, len(job), job)
+				}
 				got, err := client.exchange(ctx, request)
 				if err != nil {
 					return err
@@ -195,7 +215,7 @@ func (st *proxyRig) peakMemory(ctx context.Context, m *proxyMemory) error {
 	}
 	for range 10 {
 		path := fmt.Sprint("/bytes/", size)
-		job := st.job(path, webhookURL)
+		job := st.job(path, webhookURL, prompt(0))
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+st.proxy.addr+st.path(path), strings.NewReader(job))
 		if err != nil {
 			return err

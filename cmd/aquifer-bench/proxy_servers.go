@@ -17,7 +17,8 @@ type proxyTargetCmd struct {
 // Run serves until ctx ends. POST /small returns a short JSON object, and POST /bytes/N returns N bytes in chunks.
 func (c *proxyTargetCmd) Run(ctx context.Context) error {
 	mux, block := http.NewServeMux(), make([]byte, 32<<10)
-	mux.HandleFunc("POST /small", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("POST /small", func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // a real target reads the request before it responds
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, smallResponse) // the client checks what arrives
 	})
