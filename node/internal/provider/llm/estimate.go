@@ -7,8 +7,6 @@ import (
 	"cmp"
 	"math"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Request is what a request says about its tokens.
@@ -26,6 +24,7 @@ const (
 	attachmentTokens = 1000
 	// maxOutput caps MaxOutput, because clients write huge numbers to mean "no limit".
 	maxOutput = 200_000
+	space     = " \t\r\n" // between JSON tokens
 )
 
 // Estimate inspects a request. It returns the zero Request if the request does not use the provider's token limit, whatever
@@ -51,20 +50,44 @@ func formModel(body []byte) string {
 	return string(model)
 }
 
-// estimateJSON returns false if the body is not a JSON object.
+// estimateJSON returns false if the body is not a complete JSON object. It leaves the validation to the target, because that
+// would be the largest cost of relaying a long prompt.
 func estimateJSON(body []byte) (Request, bool) {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	if dec.PeekKind() != '{' {
-		return Request{}, false
-	}
 	e := estimator{choices: 1}
-	for {
-		if err := e.step(dec); err != nil {
-			return Request{}, false
+	for rest := bytes.TrimLeft(body, space); len(rest) > 0 && (e.depth > 0 || rest[0] == '{'); {
+		n := 1
+		switch c := rest[0]; {
+		case c == '{' || c == '[':
+			e.depth++
+		case c == '}' || c == ']':
+			e.depth--
+		case c == '"':
+			if n = stringLength(rest); n == 0 {
+				return Request{}, false
+			}
+			e.add(rest[:n], bytes.HasPrefix(bytes.TrimLeft(rest[n:], space), []byte(":")))
+		case c == '-' || '0' <= c && c <= '9':
+			n = len(rest) - len(bytes.TrimLeft(rest, "+-.0123456789Ee"))
+			e.add(rest[:n], false)
 		}
-		if dec.StackDepth() == 0 {
+		if rest = rest[n:]; e.depth == 0 {
 			e.Input, e.MaxOutput = max(math.Ceil(e.Input), 1), min(e.MaxOutput*e.choices, maxOutput)
 			return e.Request, true
+		}
+	}
+	return Request{}, false
+}
+
+// stringLength returns the length of the JSON string that starts b, with its quotes, or 0 if the string does not end.
+func stringLength(b []byte) int {
+	for end := 1; ; end++ {
+		i := bytes.IndexByte(b[end:], '"')
+		if i < 0 {
+			return 0
+		}
+		end += i
+		if backslashes := end - len(bytes.TrimRight(b[:end], `\`)); backslashes%2 == 0 {
+			return end + 1
 		}
 	}
 }
@@ -73,43 +96,34 @@ func estimateJSON(body []byte) (Request, bool) {
 type estimator struct {
 	Request
 	choices float64 // how many completions the request asks for
+	depth   int     // open objects and arrays
 	name    []byte  // the latest member name, with its quotes
 	config  bool    // inside Gemini's generationConfig
 }
 
-// step consumes one JSON token.
-func (e *estimator) step(dec *jsontext.Decoder) error {
-	if kind := dec.PeekKind(); kind != '"' && kind != '0' {
-		_, err := dec.ReadToken()
-		return err
-	}
-	v, err := dec.ReadValue()
-	if err != nil {
-		return err
-	}
-	depth := dec.StackDepth()
-	switch parent, read := dec.StackIndex(depth); {
-	case parent == '{' && read%2 == 1:
-		e.name = append(e.name[:0], v...)
-		if depth == 1 {
+// add counts a string or a number.
+func (e *estimator) add(v []byte, isName bool) {
+	switch {
+	case isName:
+		e.name = v
+		if e.depth == 1 {
 			e.config = string(v) == `"generationConfig"` || string(v) == `"generation_config"`
-		} else if depth > 2 || !e.config { // the names in tool definitions are part of the prompt
+		} else if e.depth > 2 || !e.config { // the names in tool definitions are part of the prompt
 			e.Input++
 		}
-	case (depth == 1 || depth == 2 && e.config) && e.parameter(v):
-	case v.Kind() == '0': // a prompt may be a list of token numbers
+	case (e.depth == 1 || e.depth == 2 && e.config) && e.parameter(v):
+	case v[0] != '"': // a prompt may be a list of token numbers
 		e.Input++
 	case e.isAttachment(v):
 		e.Input += attachmentTokens
 	default:
 		e.Input += float64(len(v)-len(`""`)) / bytesPerToken
 	}
-	return nil
 }
 
 // parameter stores a value that is not part of the prompt, and reports whether v was such a value.
-func (e *estimator) parameter(v jsontext.Value) bool {
-	if v.Kind() == '"' {
+func (e *estimator) parameter(v []byte) bool {
+	if v[0] == '"' {
 		isModel := string(e.name) == `"model"`
 		if isModel {
 			e.Model = string(v[1 : len(v)-1])
@@ -127,7 +141,7 @@ func (e *estimator) parameter(v jsontext.Value) bool {
 }
 
 // isAttachment reports whether a string is a data URL (OpenAI) or the base64 of a content block (Anthropic, Gemini).
-func (e *estimator) isAttachment(v jsontext.Value) bool {
+func (e *estimator) isAttachment(v []byte) bool {
 	if len(v) <= attachmentTokens*bytesPerToken {
 		return false
 	}

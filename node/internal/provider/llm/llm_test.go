@@ -35,6 +35,8 @@ func TestEstimate(t *testing.T) {
 		{"empty", ``, Request{"", 1, 1}},
 		{"form", "--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nm\r\n--b--", Request{"m", 1, 1}},
 		{"array", `["a"]`, Request{"", 1, 1}},
+		{"escapes and spaces", ` { "input" : "\"}\\\"\\" , "max_tokens" : 5e1 , "model":"m" } `, Request{"m", 3, 50}},
+		{"unclosed", `{"model":"m"`, Request{"", 1, 1}},
 		{"cut off", `{"model":"m","input":"a`, Request{"", 1, 1}},
 	} {
 		if got := Estimate("POST", chatURL, []byte(c.body)); got != c.want {
