@@ -27,6 +27,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
@@ -86,6 +87,7 @@ type parts struct {
 	gate         *admit.Gate
 	metrics      *jobmetrics.Recorder
 	holds        *handoff.Holds // nil without handoff
+	payloads     *payload.Holder
 	webhooks     *queue.Queue
 	completion   *worker.Ending
 	jobRunner    *runner.Jobs
@@ -232,6 +234,7 @@ func (n *Node) addPipeline(p *parts) error {
 		p.holds = handoff.NewHolds()
 	}
 	p.webhooks = n.newQueue(p, queue.Config{Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings})
+	p.payloads = payload.New(p.store, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
 	p.jobRunner = n.newJobRunner(p)
 	p.jobs = n.newQueue(p, queue.Config{Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.policy.Held})
@@ -325,7 +328,7 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 }
 
 func (n *Node) newCompletion(p *parts) *worker.Ending {
-	c := worker.EndingConfig{Ledger: p.store, Listeners: p.hub, Deliveries: p.webhooks, Holds: p.holds, Metrics: p.metrics, Logger: n.deps.Logger}
+	c := worker.EndingConfig{Ledger: p.payloads, Listeners: p.hub, Deliveries: p.webhooks, Holds: p.holds, Metrics: p.metrics, Logger: n.deps.Logger}
 	if p.shared != nil {
 		c.Ended, c.Void = p.shared.Ended, p.shared.Void
 	}
@@ -340,7 +343,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 
 func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 	w := worker.New(worker.Config{
-		Store: p.store, Record: p.store.Record, Pools: p.pools, Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,
+		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		Policy: worker.Policy{

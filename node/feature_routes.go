@@ -20,7 +20,10 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 	bodies := admit.NewBodyQueue(p.gate)
 	submit := func(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
 		defer bodies.Hold(int64(len(s.Request.Body)))()
-		return in.Submit(ctx, s)
+		if !s.Request.Attached {
+			return in.Submit(ctx, s)
+		}
+		return p.submitAttached(ctx, in, s)
 	}
 	service := routes.New(routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
@@ -37,9 +40,24 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 				c.ViaOwner = p.viaOwner
 			}
 		},
+		usage: func() (disk, memory int64) { return p.payloads.DiskBytes(), 0 },
 		run:   func(ctx context.Context) error { service.CancelOrphans(ctx); return nil },
 		drain: func(context.Context) func() { service.Drain(); return nil },
 	})
+}
+
+// submitAttached submits a job without its payload, which the node holds until the job finishes.
+func (p *parts) submitAttached(ctx context.Context, in *intake.Intake, s intake.Submission) (intake.Receipt, error) {
+	if err := p.payloads.Hold(s.Request); err != nil {
+		return intake.Receipt{}, err
+	}
+	stored, next := false, s.Stored
+	s.Stored = func(j *job.Job) { stored = true; next(j) }
+	got, err := in.Submit(ctx, s)
+	if !stored {
+		p.payloads.Release(s.Request)
+	}
+	return got, err
 }
 
 // viaOwner forwards a request to its owner, which may keep the request waiting for maxWait and then for one attempt.

@@ -14,9 +14,10 @@ import (
 
 // Each memory budget for large bodies is the memory limit divided by one of these numbers. They allow for copies. A response
 // is in memory once while it is read and again in the batch that stores it. A webhook payload is also copied as text and
-// into the JSON that is sent. A relayed response is in memory once.
+// into the JSON that is sent. A relayed response and the request of an attached job are in memory once.
 const (
 	responseMemoryDivisor = 8
+	requestMemoryDivisor  = 8
 	relayMemoryDivisor    = 16
 	payloadMemoryDivisor  = 16
 )

@@ -36,7 +36,7 @@ var layers = [][]string{
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay"},
-	{"node/worker"},
+	{"node/worker", "node/internal/payload"},
 	{"node/proxy", "node/internal/routes"},
 	{"node/api", "node/adapter"},
 	{"node/internal"},

@@ -81,7 +81,7 @@ func (h *handler) redrivePage(ctx context.Context, filter redriveFilter) (redriv
 // matches applies the part of the filter that the store does not. A cancelled job matches only if the filter names its reason.
 func (f redriveFilter) matches(s job.Snapshot) bool {
 	st := s.State
-	return st.RedrivenAs.IsZero() && !s.Job.Voided(st) &&
+	return st.RedrivenAs.IsZero() && !s.Job.Voided(st) && s.Job.Request.Withheld == nil &&
 		strings.HasPrefix(st.Reason, f.reason) && (f.reason != "" || !st.Cancelled()) &&
 		st.EndedAt >= f.since && (f.until == 0 || st.EndedAt < f.until)
 }

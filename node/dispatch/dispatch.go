@@ -9,6 +9,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"time"
 
@@ -51,6 +52,8 @@ type Call struct {
 	Extra []job.Header
 	// Body is sent unchanged and may be empty.
 	Body []byte
+	// BodyReader, if not nil, is sent in place of Body.
+	BodyReader *io.SectionReader
 	// Timeout limits the whole attempt, from the DNS lookup to the last byte. 0 means no limit.
 	Timeout time.Duration
 	// KeepBytes is how much of a body that is streamed to a client must also be kept in the Outcome. With KeepWhole, the
@@ -87,7 +90,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
 func (d *Dispatcher) exchange(ctx context.Context, c Call, o *Outcome) error {
-	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body}
+	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
 	if c.Timeout > 0 {
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}

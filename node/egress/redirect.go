@@ -29,7 +29,7 @@ func (r redirectPolicy) next(req Request, from *url.URL, resp *http.Response) (R
 		req.Header = omitHeaders(req.Header, r.secret)
 	}
 	if method := methodAfter(req.Method, resp.StatusCode); method != req.Method {
-		req.Method, req.Body = method, nil
+		req.Method, req.Body, req.BodyReader = method, nil, nil
 		req.Header = omitHeaders(req.Header, describesBody)
 	}
 	return req, to

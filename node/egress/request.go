@@ -1,8 +1,10 @@
 package egress
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -24,8 +26,24 @@ type Request struct {
 	Header iter.Seq2[string, string]
 	// Body is sent unchanged and may be empty. It must not be modified until the response body is closed.
 	Body []byte
+	// BodyReader, if not nil, is sent in place of Body. It is read from its start each time the request is sent.
+	BodyReader *io.SectionReader
 	// Deadline limits the whole exchange, including reading the response body. The zero value means no deadline.
 	Deadline time.Time
+}
+
+func (r *Request) bodySize() int64 {
+	if r.BodyReader != nil {
+		return r.BodyReader.Size()
+	}
+	return int64(len(r.Body))
+}
+
+func (r *Request) openBody() io.Reader {
+	if r.BodyReader != nil {
+		return io.NewSectionReader(r.BodyReader, 0, r.BodyReader.Size())
+	}
+	return bytes.NewReader(r.Body)
 }
 
 // OfConnection reports whether name is a hop-by-hop or framing header, which only the code that writes to the connection may

@@ -59,9 +59,9 @@ func (enc *requestEncoder) write(r *Request, u *url.URL) error {
 		return enc.err
 	}
 	b = enc.bytes
-	if len(r.Body) > 0 || announcesBody(r.Method) {
+	if r.bodySize() > 0 || announcesBody(r.Method) {
 		b = append(b, "Content-Length: "...)
-		b = strconv.AppendInt(b, int64(len(r.Body)), 10)
+		b = strconv.AppendInt(b, r.bodySize(), 10)
 		b = append(b, "\r\n"...)
 	}
 	enc.bytes = append(b, "\r\n"...)

@@ -1,7 +1,6 @@
 package egress
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -132,10 +131,10 @@ func (a *attempt) httpRequest(header http.Header) *http.Request {
 		Method: a.request.Method, URL: a.url, Host: a.url.Host, Header: header,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody,
 	}
-	if len(a.request.Body) > 0 {
-		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(a.request.Body)), nil }
+	if a.request.bodySize() > 0 {
+		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(a.request.openBody()), nil }
 		r.Body, _ = r.GetBody()
-		r.ContentLength = int64(len(a.request.Body))
+		r.ContentLength = a.request.bodySize()
 	}
 	return r
 }

@@ -1,6 +1,9 @@
 package egress
 
-import "time"
+import (
+	"io"
+	"time"
+)
 
 // smallRequestBytes is the largest request that fits in the socket buffers without the target reading. With a larger
 // request, the target may respond and stop reading while most of the request is still unwritten.
@@ -8,22 +11,22 @@ const smallRequestBytes = 32 << 10
 
 // send writes the request. A large request is written by a goroutine, so that an early response can be read meanwhile.
 func (e *exchange) send(enc *requestEncoder) error {
-	body := e.attempt.request.Body
-	if len(enc.bytes)+len(body) <= smallRequestBytes {
-		enc.bytes = append(enc.bytes, body...)
+	r := &e.attempt.request
+	if r.BodyReader == nil && len(enc.bytes)+len(r.Body) <= smallRequestBytes {
+		enc.bytes = append(enc.bytes, r.Body...)
 		return e.writeSmall(enc)
 	}
 	if e.attempt.reused && !e.conn.healthy() {
 		enc.free()
 		return errStale
 	}
-	done := make(chan error, 1)
+	body, done := r.openBody(), make(chan error, 1)
 	e.upload = done
 	go func() {
 		_, err := e.conn.Write(enc.bytes)
 		enc.free()
 		if err == nil {
-			_, err = e.conn.Write(body)
+			_, err = io.Copy(e.conn, body)
 		}
 		done <- err
 		close(done)

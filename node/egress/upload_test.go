@@ -224,3 +224,20 @@ func TestConcurrentRequestsGetTheirOwnResponses(t *testing.T) {
 		running.Wait()
 	})
 }
+
+func TestBodyReaderIsSentFromItsStartEachTime(t *testing.T) {
+	eachPath(t, func(t *testing.T, p path) {
+		url := p.serve(t, func(c *connection) {
+			for req, body := c.next(); req != nil; req, body = c.next() {
+				c.say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n" + body)
+			}
+		})
+		c, r := p.to(t, Config{}), request("POST", url, "")
+		r.BodyReader = io.NewSectionReader(strings.NewReader("hello"), 0, 5)
+		for range 2 {
+			if _, body, err := fetch(t.Context(), c, r); body != "hello" {
+				t.Errorf("the target got %q, error %v", body, err)
+			}
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -106,6 +107,11 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	switch {
 	case out == responded:
 		c.copied.Add(int64(len(jobs)))
+	case errors.Is(err, errUnknownField) && slices.ContainsFunc(jobs, withheld): // the peer would redrive them without their payloads
+		whole := slices.DeleteFunc(slices.Clone(jobs), withheld)
+		if c.skipped.Add(int64(len(jobs) - len(whole))); len(whole) > 0 {
+			return c.send(ctx, peer, whole)
+		}
 	case out == invalidBatch && len(jobs) > 1:
 		half := len(jobs) / 2
 		return append(c.send(ctx, peer, jobs[:half:half]), c.send(ctx, peer, jobs[half:])...)

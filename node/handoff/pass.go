@@ -77,7 +77,8 @@ func (p *pass) distribute(ctx context.Context) error {
 			return err
 		}
 		// The hold is checked after the store read. A job that the store shows as waiting is by then either held or idle.
-		if p.giver.Holds.has(h.Job.ID) {
+		// No peer could run a job whose payload is withheld.
+		if p.giver.Holds.has(h.Job.ID) || withheld(h) {
 			p.add(0, 1, 0, 0)
 			continue
 		}
@@ -96,6 +97,8 @@ func (p *pass) distribute(ctx context.Context) error {
 	}
 	return nil
 }
+
+func withheld(h store.Handed) bool { return h.Job.Request.Withheld != nil }
 
 // owner returns the peer that should receive a job. Once all candidates have been skipped, it tries them all again, because one may
 // have recovered.

@@ -10,7 +10,7 @@ import (
 )
 
 // Redrive reruns a finished job as a new job with the same request. It returns the same faults as Submit, and also NotFound if
-// the job does not exist and Conflict if it is unfinished.
+// the job does not exist and Conflict if it is unfinished or its payload was withheld.
 func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
 	if err := in.checkDraining(); err != nil {
 		return Receipt{}, err
@@ -21,6 +21,10 @@ func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
 	}
 	if status := old.State.Phase(); !status.Ended() {
 		return Receipt{}, fault.New(fault.Conflict, "only a finished job can be redriven; job %s is %s", id, status)
+	}
+	if old.Job.Request.Withheld != nil {
+		return Receipt{}, fault.New(fault.Conflict,
+			"job %s cannot be redriven, because its request was not stored; a route stores every request that has an Idempotency-Key", id)
 	}
 	request := old.Job.Request
 	request.ExecuteBefore, request.ExecuteAfter = 0, 0 // the times applied only to the original job

@@ -25,12 +25,16 @@ func (r *Request) Header(name string) (string, bool) {
 func (r *Request) Shown() map[string]string {
 	shown := make(map[string]string, len(r.Headers))
 	for _, h := range r.Headers {
-		shown[h.Name] = RedactURL(h.Value) // such as a Referer
-		if Secret(h.Name) {
-			shown[h.Name] = Redacted
-		}
+		shown[h.Name] = h.shown()
 	}
 	return shown
+}
+
+func (h Header) shown() string {
+	if Secret(h.Name) {
+		return Redacted
+	}
+	return RedactURL(h.Value) // such as a Referer
 }
 
 func canonical(name string) string { return textproto.CanonicalMIMEHeaderKey(name) }

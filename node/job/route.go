@@ -12,6 +12,23 @@ const ReasonNotExecuted = "not_executed"
 // Relayed reports whether the job's response goes to a client of a named route. A redriven job has no such client.
 func (j *Job) Relayed() bool { return j.Request.Relayed && j.RedriveOf.IsZero() }
 
+// Withheld holds the hashes that a request has derived from its API key before Withhold redacted the key.
+type Withheld struct {
+	Tenant Tenant `cbor:"1,keyasint"`
+	Queue  Tenant `cbor:"2,keyasint"`
+	Limit  Tenant `cbor:"3,keyasint"` // for Call.Resource
+}
+
+// Withhold reduces a request that has a Call to what the API shows of it. Its tenant, its queue and its LimitKey stay the same.
+func (r *Request) Withhold() {
+	r.Withheld = &Withheld{Tenant: TenantOf(r), Queue: r.queue(), Limit: r.LimitKey(r.Call.Resource)}
+	shown := make([]Header, len(r.Headers))
+	for i, h := range r.Headers {
+		shown[i] = Header{Name: h.Name, Value: h.shown()}
+	}
+	r.URL, r.Headers, r.Body = RedactURL(r.URL), shown, nil
+}
+
 // routePayload is Payload for the request of a named route. Of the headers only the API key counts, because SDKs change other
 // headers with each retry. An attached job has a random key, so its payload is never compared.
 func (r *Request) routePayload() PayloadHash {

@@ -12,10 +12,18 @@ type Tenant [16]byte
 
 // TenantOf returns the tenant of a request. The API key is the first non-empty value among the headers Authorization, X-Api-Key and
 // Api-Key, in that order, and then X-Goog-Api-Key for the request of a named route. Header names are not case-sensitive.
-func TenantOf(r *Request) Tenant { return tenant(r.UserID, r.apiKey()) }
+func TenantOf(r *Request) Tenant {
+	if r.Withheld != nil {
+		return r.Withheld.Tenant
+	}
+	return tenant(r.UserID, r.apiKey())
+}
 
 // queue returns the tenant whose queue the request joins.
 func (r *Request) queue() Tenant {
+	if r.Withheld != nil {
+		return r.Withheld.Queue
+	}
 	if r.Call == nil || r.Call.Class == 0 {
 		return TenantOf(r)
 	}
@@ -23,7 +31,12 @@ func (r *Request) queue() Tenant {
 }
 
 // LimitKey identifies the requests that share a target's rate limits: those with the same API key for the same resource.
-func (r *Request) LimitKey(resource string) Tenant { return tenant(resource, r.apiKey()) }
+func (r *Request) LimitKey(resource string) Tenant {
+	if r.Withheld != nil {
+		return r.Withheld.Limit
+	}
+	return tenant(resource, r.apiKey())
+}
 
 func (r *Request) apiKey() string {
 	var key string

@@ -177,6 +177,8 @@ type Finish struct {
 	Job     *job.Job
 	Next    job.State
 	Payload []byte // see Transitions.Finish
+	// ReplaceJob stores Job in place of the inserted job, whose payload was withheld. If a store ignores it, the job cannot be redriven.
+	ReplaceJob bool
 }
 
 // Lanes gives access to the tenant queues and the retry schedule. Entries become visible in sequence-number order across all

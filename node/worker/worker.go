@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -44,6 +45,8 @@ type Config struct {
 	Ending *Ending
 	Policy Policy
 	NodeID string
+	// Payloads is required if the payload of a job is withheld.
+	Payloads *payload.Holder
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.
@@ -286,7 +289,9 @@ func (w *Worker) call(t *queue.Turn, s job.Snapshot) dispatch.Call {
 		timeout = w.Timeout(t.Entry.Lane.Host())
 	}
 	if r.Route != "" {
-		return dispatch.Call{Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout, Verbatim: true}
+		c := dispatch.Call{Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout, Verbatim: true}
+		w.Payloads.Fill(&c, r)
+		return c
 	}
 	c := dispatch.Call{
 		Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout,

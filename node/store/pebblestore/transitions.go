@@ -131,6 +131,9 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			return nil, err
 		}
 		err := s.setFinalState(c, f, lane)
+		if f.ReplaceJob {
+			err = errors.Join(err, s.setRecord(c, appendID(nil, kindJob, id), f.Job, 0))
+		}
 		entered := s.ledger.enabled && !f.Job.Voided(f.Next)
 		if entered {
 			err = errors.Join(err, s.appendLedgerEntry(c, f))

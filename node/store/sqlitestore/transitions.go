@@ -80,6 +80,12 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		}
 		r.State, r.Open = f.Next, nil
 		r.State.Order, r.State.DueAt = 0, 0
+		if f.ReplaceJob {
+			r.job = f.Job
+			if err := db.create(r, false); err != nil { // no client knows the random key of such a job
+				return err
+			}
+		}
 		if ledgered {
 			if err := db.appendLedgerEntry(r); err != nil {
 				return err
