@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -54,7 +53,6 @@ type Forwarder struct {
 	inFlight   inFlight
 	authChecks authChecks
 	logLimit   ratelog.Limiter // limits warnings about failing members
-	buffers    sync.Pool       // of *[]byte
 	metrics    *forwarderMetrics
 }
 
@@ -68,7 +66,6 @@ func NewForwarder(c ForwarderConfig) *Forwarder {
 	f := &Forwarder{
 		ForwarderConfig: c,
 		inFlight:        inFlight{requests: make(map[string]int)},
-		buffers:         sync.Pool{New: func() any { b := make([]byte, relayBufferSize); return &b }},
 	}
 	f.metrics = newForwarderMetrics(c.Registerer, c.Owners, &f.inFlight)
 	return f

@@ -32,6 +32,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -90,6 +91,7 @@ type parts struct {
 	payloads     *payload.Holder
 	webhooks     *queue.Queue
 	completion   *worker.Ending
+	clients      *relay.Clients
 	jobRunner    *runner.Jobs
 	jobs         *queue.Queue
 	scheduler    *agenda.Agenda
@@ -342,8 +344,12 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 }
 
 func (n *Node) newJobRunner(p *parts) *runner.Jobs {
+	p.clients = relay.New(relay.Config{
+		MemoryBytes: n.MemoryLimit() / relayMemoryDivisor, ReadAheadBytes: n.cfg.MaxResponseBytes, Registerer: n.deps.Registry,
+	})
 	w := worker.New(worker.Config{
-		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,
+		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients,
+		Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		Policy: worker.Policy{

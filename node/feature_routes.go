@@ -11,12 +11,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/proxy"
 )
 
 // addRoutes registers the named routes. The feature exists even without routes, because a reload may add some and a peer may hand
-// off their jobs. Streamed responses share their memory budget with those of direct.
-func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
+// off their jobs.
+func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	bodies := admit.NewBodyQueue(p.gate)
 	submit := func(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
 		defer bodies.Hold(int64(len(s.Request.Body)))()
@@ -27,10 +26,9 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake, direct *proxy.Proxy) {
 	}
 	service := routes.New(routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
-		Queue: p.jobs, ReadAheadBytes: n.cfg.MaxResponseBytes, Budget: direct.Budget(),
+		Queue: p.jobs, Clients: p.clients,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
-	p.jobRunner.Worker.Clients = service
 	n.via.Store(service)
 	p.register(feature{
 		name: "routes",

@@ -27,7 +27,7 @@ import (
 func (n *Node) addServer(p *parts) error {
 	in := n.newIntake(p, n.addInboundPacing(p))
 	direct := n.newProxy(p, in)
-	n.addRoutes(p, in, direct)
+	n.addRoutes(p, in)
 	p.addConsole(in)
 	c := api.Config{
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.store, Hub: p.hub, Cancel: p.canceller.Cancel,
@@ -112,12 +112,11 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 }
 
 // newProxy returns the part behind POST /proxy. Direct attempts share their context and their memory budget with queued
-// attempts. Relayed responses have a budget of their own.
+// attempts.
 func (n *Node) newProxy(p *parts, in *intake.Intake) *proxy.Proxy {
 	return proxy.New(proxy.Config{
 		Intake: in, Worker: p.jobRunner.Worker, Hub: p.hub, Attempts: p.attempts, Room: p.jobRunner.Memory, Load: p.admission.Load,
-		Rerouting: p.jobs.Rerouting, Keep: in.Keep, RelayBytes: n.MemoryLimit() / relayMemoryDivisor, ReadAheadBytes: n.cfg.MaxResponseBytes,
-		Registerer: n.deps.Registry,
+		Rerouting: p.jobs.Rerouting, Keep: in.Keep, Clients: p.clients, Registerer: n.deps.Registry,
 	})
 }
 

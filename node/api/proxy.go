@@ -11,6 +11,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 	"github.com/aquifer-fleet/aquifer/redirect"
@@ -53,6 +55,28 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 	}
 	defer got.Live.Close()
 	return h.proxyFallback(w, r, got)
+}
+
+// relay sends a target's response to the client of POST /proxy. A client that is too slow gets the result by webhook.
+func (h *handler) relay(w http.ResponseWriter, r *http.Request, id job.ID, a *proxy.Relay) int {
+	resp := relay.Response{Status: a.Status, Header: a.Header, Body: a.Body, Trailer: a.Trailer, Stream: (*relay.Stream)(a.Stream)}
+	delivered := resp.Write(w, r, newWriter(w, r)) == nil && waitAcked(r.Context(), socket.Of(r)) && !h.lostIfNotPassedOn(r, id)
+	if delivered {
+		a.Delivered(r.Context())
+	}
+	h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "response relayed", slog.String("job_id", id.String()),
+		slog.Int("status", a.Status), slog.Bool("delivered", delivered))
+	return a.Status
+}
+
+// lostIfNotPassedOn reports whether r came through another node and the job's result is truncated. That node may still fail to
+// reach the client, and then only the webhook has the whole body.
+func (h *handler) lostIfNotPassedOn(r *http.Request, id job.ID) bool {
+	if _, fromPeer := cluster.HopOf(r); !fromPeer {
+		return false
+	}
+	s, err := h.Jobs.Get(context.WithoutCancel(r.Context()), id)
+	return err != nil || s.State.Result != nil && s.State.Result.Truncated
 }
 
 // notDirectBody is the body of the 503 for a direct-only request that could not be served directly.

@@ -3,19 +3,17 @@ package api
 import (
 	"context"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
 
 const (
-	// writeTimeout limits each write of up to chunkSize bytes. A stalled client therefore cannot hold a stream open, while a
-	// slow client can still receive a large result.
+	// writeTimeout is how long a client may take for one chunk of a response.
 	writeTimeout = 10 * time.Second
-	chunkSize    = 64 << 10
 	// maxUnsentBytes limits the unsent data that the kernel buffers for a client. Without the limit, even a small write
 	// blocks until the client has read half of the send buffer, which may be megabytes.
 	maxUnsentBytes = 32 << 10
@@ -23,23 +21,25 @@ const (
 	reconnectAfter = "2000"
 )
 
-// writer sends a body to a client that may be slow or stalled. One goroutine owns it.
-type writer struct {
-	w         http.ResponseWriter
-	rc        *http.ResponseController
-	conn      *socket.Socket
-	lastWrite time.Time // time of the last flush
-	end       time.Time // deadline for the whole body; zero for none
+// newWriter returns the writer for a response that may be large or long.
+func newWriter(w http.ResponseWriter, r *http.Request) *httpcopy.Writer {
+	socket.Of(r).BoundUnsent(maxUnsentBytes)
+	return httpcopy.NewWriter(w, writeTimeout)
 }
 
-func newWriter(w http.ResponseWriter, r *http.Request) writer {
-	conn := socket.Of(r)
-	conn.BoundUnsent(maxUnsentBytes)
-	return writer{w: w, rc: http.NewResponseController(w), conn: conn}
+// waitAcked waits up to writeTimeout for the client's TCP stack to acknowledge everything sent, and reports whether it did.
+func waitAcked(ctx context.Context, conn *socket.Socket) bool {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	return conn.Taken(ctx)
 }
 
 // sse writes server-sent events. One goroutine owns it.
-type sse struct{ writer }
+type sse struct {
+	*httpcopy.Writer
+	conn      *socket.Socket
+	lastWrite time.Time // time of the last flush
+}
 
 // newSSE sets the response headers of an event stream. Nothing is sent before open.
 func newSSE(w http.ResponseWriter, r *http.Request) *sse {
@@ -50,7 +50,7 @@ func newSSE(w http.ResponseWriter, r *http.Request) *sse {
 	if r.ProtoMajor == 1 {
 		header.Set("Connection", "keep-alive")
 	}
-	return &sse{newWriter(w, r)}
+	return &sse{Writer: newWriter(w, r), conn: socket.Of(r)}
 }
 
 // open sends the headers and the first bytes, which some proxies wait for.
@@ -67,12 +67,12 @@ func (s *sse) frame(e events.Event, extra string) error {
 	head = strconv.AppendInt(append(head, "id: "...), int64(e.Seq), 10)
 	head = append(append(append(head, "\nevent: "...), e.Name...), '\n')
 	head = append(append(head, extra...), "data: "...)
-	if err := s.write(head); err != nil {
+	if err := s.Write(head); err != nil {
 		return err
 	}
 	for piece, err := range e.Pieces() {
 		if err == nil {
-			err = s.write(piece)
+			err = s.Write(piece)
 		}
 		if err != nil {
 			return err
@@ -84,41 +84,8 @@ func (s *sse) frame(e events.Event, extra string) error {
 // comment sends an SSE comment as a keep-alive.
 func (s *sse) comment() error { return s.send([]byte(": keepalive\n\n")) }
 
-// send writes and flushes b, then clears the deadline. Over HTTP/2 an expired deadline would end the stream even while
-// nothing is being written.
-func (s *writer) send(b []byte) error {
-	if err := s.write(b); err != nil {
-		return err
-	}
-	if err := s.rc.Flush(); err != nil {
-		return err
-	}
+func (s *sse) send(b []byte) error {
+	err := s.Send(b)
 	s.lastWrite = time.Now()
-	s.deadline(time.Time{})
-	return nil
+	return err
 }
-
-// write writes b in chunks, each with its own deadline.
-func (s *writer) write(b []byte) error {
-	for piece := range slices.Chunk(b, chunkSize) {
-		by := time.Now().Add(writeTimeout)
-		if !s.end.IsZero() {
-			by = earliest(by, s.end)
-		}
-		s.deadline(by)
-		if _, err := s.w.Write(piece); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// waitAcked waits up to writeTimeout for the client's TCP stack to acknowledge everything sent, and reports whether it did.
-func (s *writer) waitAcked(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-	return s.conn.Taken(ctx)
-}
-
-// deadline sets the write deadline. The error is ignored, because a ResponseWriter without deadlines cannot stall.
-func (s *writer) deadline(t time.Time) { _ = s.rc.SetWriteDeadline(t) }

@@ -117,7 +117,7 @@ func (js *jobStream) next(ctx context.Context, wake time.Time) (events.Event, er
 
 // confirm marks the result as delivered once the client's TCP stack has acknowledged the terminal event.
 func (js *jobStream) confirm(ctx context.Context) {
-	if !js.replayed && js.out.waitAcked(ctx) {
+	if !js.replayed && waitAcked(ctx, js.out.conn) {
 		js.live.Confirm()
 	}
 }

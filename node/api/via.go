@@ -3,17 +3,14 @@ package api
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/http"
-	"slices"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/socket"
@@ -53,8 +50,15 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 		header.Set("Preference-Applied", "respond-async")
 		return writeJSON(w, http.StatusAccepted, receiptOf(got.Receipt))
 	}
-	defer got.Response.Close(r.Context())
-	return relayVia(w, r, got.Response)
+	defer got.Close(r.Context())
+	if got.Replayed {
+		header.Set("Idempotent-Replayed", "true")
+	}
+	if got.Response.Stream != nil || len(got.Response.Body) > maxUnsentBytes { // a small response saves the system call
+		socket.Of(r).BoundUnsent(maxUnsentBytes)
+	}
+	_ = got.Response.Write(w, r, httpcopy.NewWriter(w, writeTimeout)) // an error has aborted the connection
+	return got.Response.Status
 }
 
 // viaSubmission reads and validates a request to a named route. Errors are faults.
@@ -72,41 +76,6 @@ func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *
 	}
 	s.Request.Body, err = h.readViaBody(w, r, route)
 	return route, s, err
-}
-
-// relayVia sends a target's response to the client. The node's own headers win over the target's.
-func relayVia(w http.ResponseWriter, r *http.Request, resp *routes.Response) int {
-	header := w.Header()
-	addTargetHeaders(header, relay.EndToEnd(resp.Header))
-	if resp.Replayed {
-		header.Set("Idempotent-Replayed", "true")
-	}
-	out := writer{w: w, rc: http.NewResponseController(w)}
-	if resp.Stream != nil || len(resp.Body) > maxUnsentBytes { // a small response saves the system call
-		out = newWriter(w, r)
-	}
-	var err error
-	switch {
-	case resp.Stream != nil:
-		err = streamVia(r.Context(), &out, resp)
-	case r.Method == http.MethodHead:
-		header["Content-Length"] = resp.Header["Content-Length"]
-		w.WriteHeader(resp.Status)
-	default:
-		writeHead(w, resp.Status, int64(len(resp.Body)), slices.Sorted(maps.Keys(resp.Trailer)))
-		out.end = time.Now().Add(relayTimeout)
-		err = out.send(resp.Body)
-		setTrailer(w, resp.Trailer)
-	}
-	if err != nil {
-		out.deadline(time.Unix(1, 0)) // the server cannot finish the response, so it aborts the connection
-	}
-	return resp.Status
-}
-
-func streamVia(ctx context.Context, out *writer, resp *routes.Response) error {
-	writeHead(out.w, resp.Status, resp.Stream.Length, resp.Stream.TrailerNames)
-	return copyStream(ctx, out, resp.Stream)
 }
 
 // rejectVia is viaError for a request whose body may be unread.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -56,6 +56,8 @@ type Call struct {
 	BodyReader *io.SectionReader
 	// Timeout limits the whole attempt, from the DNS lookup to the last byte. 0 means no limit.
 	Timeout time.Duration
+	// Sink, if not nil, passes the response on to the clients that wait for it.
+	Sink *sink.Attempt
 	// KeepBytes is how much of a body that is streamed to a client must also be kept in the Outcome. With KeepWhole, the
 	// whole body is kept unless it exceeds Config.MaxResponseBytes.
 	KeepBytes int64
@@ -107,8 +109,8 @@ func (d *Dispatcher) exchange(ctx context.Context, c Call, o *Outcome) error {
 		c.Observe(resp)
 	}
 	mem := reserver{LeaseOf(ctx), ctx, r.Deadline}
-	if a := relay.FromContext(ctx); a != nil && relayable(resp) && a.Offer(resp) {
-		err = d.readRelayed(resp, a, c, mem, o)
+	if c.Sink != nil && relayable(resp) && c.Sink.Offer(resp) {
+		err = d.readRelayed(resp, c, mem, o)
 	} else {
 		o.Body, o.Truncated, err = egress.ReadBody(resp, d.limit, mem.reserve)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -21,17 +21,17 @@ func relayable(resp *http.Response) bool {
 	return resp.StatusCode < http.StatusMultipleChoices || !pace.ReadOverload(resp.StatusCode, resp.Header, time.Now()).Rejects()
 }
 
-// readRelayed streams a response body to the client of a direct attempt. The client gets the whole body, whatever its size.
+// readRelayed streams a response body to the clients that wait for it. The client gets the whole body, whatever its size.
 // o keeps as much as the job needs.
-func (d *Dispatcher) readRelayed(resp *http.Response, a *relay.Attempt, c Call, mem reserver, o *Outcome) (err error) {
-	stored := max(c.KeepBytes, relay.Window) // a response that is not streamed is relayed from o
+func (d *Dispatcher) readRelayed(resp *http.Response, c Call, mem reserver, o *Outcome) (err error) {
+	stored := max(c.KeepBytes, sink.Window) // a response that is not streamed is relayed from o
 	limit := d.limit
 	if !c.KeepWhole || limit >= 0 && max(resp.ContentLength, stored) > limit {
 		limit = stored
 	}
 	body := resp.Body
 	defer func() { _ = body.Close() }() // the outcome is known by then
-	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: a}
+	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: c.Sink}
 	head := *resp
 	head.Body = io.NopCloser(src)
 	if o.Body, o.Truncated, err = egress.ReadBody(&head, limit, mem.reserve); err != nil || !o.Truncated {
@@ -53,21 +53,21 @@ type tee struct {
 	ctx          context.Context
 	deadline     time.Time
 	body         io.Reader
-	attempt      *relay.Attempt
+	attempt      *sink.Attempt
 	read         int64
 	disconnected bool // the client has disconnected
 }
 
 // Read reads from the body and writes to the client. Any error other than io.EOF is an *egress.Error.
 func (t *tee) Read(p []byte) (int, error) {
-	n, err := t.body.Read(p[:min(len(p), relay.Window/2)])
+	n, err := t.body.Read(p[:min(len(p), sink.Window/2)])
 	t.read += int64(n)
 	if n == 0 || t.disconnected {
 		return n, err
 	}
 	switch werr := t.attempt.Write(t.ctx, p[:n], t.deadline); {
 	case werr == nil:
-	case errors.Is(werr, relay.ErrNoClient):
+	case errors.Is(werr, sink.ErrNoClient):
 		t.disconnected = true
 	case errors.Is(werr, context.DeadlineExceeded):
 		return 0, &egress.Error{Cause: egress.Timeout, Sent: true, Err: werr}
@@ -80,7 +80,7 @@ func (t *tee) Read(p []byte) (int, error) {
 // drain reads the rest of the body. Once the client has disconnected, it stops after limit bytes in total, as the attempt of
 // a queued job does.
 func (t *tee) drain(limit int64) error {
-	buf := make([]byte, relay.Window/2)
+	buf := make([]byte, sink.Window/2)
 	for !t.disconnected || limit < 0 || t.read <= limit {
 		_, err := t.Read(buf)
 		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
 // Request is an outgoing HTTP request. Do does not modify it.
@@ -48,31 +50,7 @@ func (r *Request) openBody() io.Reader {
 
 // OfConnection reports whether name is a hop-by-hop or framing header, which only the code that writes to the connection may
 // set. These are the headers of RFC 9110, 7.6.1 and 8.6, as well as Host and Expect, which the next hop responds to.
-func OfConnection(name string) bool {
-	switch len(name) {
-	case len("TE"):
-		return equalFold(name, "TE")
-	case len("Host"):
-		return equalFold(name, "Host")
-	case len("Expect"):
-		return equalFold(name, "Expect")
-	case len("Trailer"):
-		return equalFold(name, "Trailer") || equalFold(name, "Upgrade")
-	case len("Connection"):
-		return equalFold(name, "Connection") || equalFold(name, "Keep-Alive")
-	case len("Content-Length"):
-		return equalFold(name, "Content-Length") || equalFold(name, "HTTP2-Settings")
-	case len("Transfer-Encoding"):
-		if equalFold(name, "Transfer-Encoding") {
-			return true
-		}
-	}
-	const proxy = "Proxy-"
-	return len(name) > len(proxy) && equalFold(name[:len(proxy)], proxy)
-}
-
-// equalFold compares header names case-insensitively. It checks the length first because most names differ in length.
-func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
+func OfConnection(name string) bool { return httpcopy.OfConnection(name) }
 
 var (
 	errMethod = errors.New("the method is invalid or not supported")

@@ -10,7 +10,6 @@ import (
 // metrics counts direct attempts and fallbacks. Each label has a fixed set of values.
 type metrics struct {
 	attempts, fallbacks *prometheus.CounterVec
-	relaying            prometheus.Gauge
 }
 
 // Values of the "outcome" label.
@@ -32,10 +31,6 @@ func newMetrics(r prometheus.Registerer) metrics {
 			Name: "aquifer_proxy_fallbacks_total",
 			Help: "Proxy requests that fell back to the queue, by reason.",
 		}, []string{"reason"}),
-		relaying: auto.NewGauge(prometheus.GaugeOpts{
-			Name: "aquifer_proxy_relay_bytes",
-			Help: "Memory reserved for responses over 64 KiB that clients are reading.",
-		}),
 	}
 	for _, outcome := range [...]string{outcomeCompleted, outcomeOverloaded, outcomeUnreachable, outcomeUntried} {
 		m.attempts.WithLabelValues(outcome)

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -39,6 +40,8 @@ type Config struct {
 	Intake Intake
 	Worker Worker
 	Hub    Hub
+	// Clients is the relay to which Worker writes responses. If it is nil, New makes one from RelayBytes and ReadAheadBytes.
+	Clients *relay.Clients
 	// Attempts is the parent context of all attempts. Canceling it aborts the attempts in flight.
 	Attempts context.Context
 	// Room is the memory budget for responses until they are recorded.
@@ -62,17 +65,21 @@ type Config struct {
 type Proxy struct {
 	Config
 	metrics metrics
-	budget  *relayBudget
 }
 
 // New returns a proxy.
 func New(c Config) *Proxy {
-	m := newMetrics(c.Registerer)
-	return &Proxy{Config: c, metrics: m, budget: newRelayBudget(c.RelayBytes, m.relaying)}
+	if c.Clients == nil {
+		c.Clients = relay.New(relay.Config{MemoryBytes: c.RelayBytes, ReadAheadBytes: c.ReadAheadBytes, Registerer: c.Registerer})
+		if w, ok := c.Worker.(*worker.Worker); ok && w.Clients == nil {
+			w.Clients = c.Clients
+		}
+	}
+	return &Proxy{Config: c, metrics: newMetrics(c.Registerer)}
 }
 
 // Budget returns the memory budget of streamed responses, which named routes share.
-func (p *Proxy) Budget() relay.Budget { return p.budget }
+func (p *Proxy) Budget() sink.Budget { return p.Clients.Budget }
 
 // Reason explains why a request fell back to its target's queue. Reasons lists all values.
 type Reason string
@@ -145,10 +152,10 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	got, err := p.Intake.Submit(ctx, s)
 	switch {
 	case errors.Is(err, intake.ErrNotDirect):
-		c.abandon()
+		c.close()
 		return Result{}, &NotDirectError{Reason: skipReason(s.Request), Reroute: breakerOpen}
 	case err != nil, got.Duplicate:
-		c.abandon()
+		c.close()
 		return Result{Receipt: got}, err
 	case !got.Direct:
 		if got.Load == (intake.Load{}) { // the job was admitted for a direct attempt, so the receipt has no load
@@ -158,10 +165,11 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 		p.metrics.fallback(why)
 		return Result{Receipt: got, Reason: why, Live: c.live}, nil
 	}
-	if err := c.wait(ctx); err != nil {
+	state, err := c.wait(ctx)
+	if err != nil {
 		return Result{}, err
 	}
-	return c.result(got)
+	return c.result(got, state)
 }
 
 // skipReason returns why a request got no direct attempt. Its deadline may have passed only after the job was stored.

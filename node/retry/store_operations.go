@@ -1,7 +1,3 @@
-// Package retry repeats failed operations on the job store, with back-off, until they succeed. The outcome of an attempt must
-// not be lost because a disk was full for a minute.
-//
-// This package does not retry jobs. The delay before a job's next attempt is computed in node/worker/retry_delay.go.
 package retry
 
 import (

@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
 // Policy holds a node's settings for retry delays and result retention.
@@ -40,20 +41,27 @@ type decision struct {
 // immediately. If it was cancelled before anything was sent, the job is retried even if it has no attempts left.
 func (p Policy) decide(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, jitter float64) decision {
 	d := newDecision(s, out, hint)
-	var uncharged bool
-	if out.Throttled {
-		d.state, uncharged = s.Job.Throttled(s.State, d.now)
-	}
-	switch {
-	case out.Class == "" && !out.NoRetry && !out.Retryable():
+	if out.Class == "" && !out.NoRetry && !out.Retryable() {
 		return p.completed(d, out)
-	case out.Canceled() && !out.MaybeExecuted:
-		return p.retryOrFail(d.withReason(out), s, out, 0)
-	case !out.Retryable() || s.State.Tried >= s.Job.AttemptsAllowed(d.state):
-		return p.failed(d.withReason(out), out)
-	default:
-		return p.retryOrFail(d.withReason(out), s, out, p.retryDelay(s.State, uncharged, hint, jitter))
 	}
+	next, wait, ok := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}.Next(s, out.Throttled, hint, d.now, jitter)
+	if d.state = next; ok && out.Retryable() || out.Canceled() && !out.MaybeExecuted {
+		return p.retryOrFail(d.withReason(out), s, out, wait)
+	}
+	return p.failed(d.withReason(out), out)
+}
+
+// retryOrFail schedules the job's next attempt after wait. It fails the job instead if that would be past the job's deadline.
+func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wait time.Duration) decision {
+	if out.Canceled() {
+		wait = 0
+	}
+	if d.retryAt = d.now.Add(wait); s.Job.Expired(d.retryAt) {
+		d.reason = "retry_window_exhausted: " + d.reason
+		return p.failed(d, out)
+	}
+	d.attempt.RetryWaitMS, d.attempt.Asked = wait.Milliseconds(), d.hasRetryAfter
+	return d
 }
 
 // newDecision fills in the fields that all decisions share.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -20,7 +20,8 @@ type abortable struct {
 	cancel  context.CancelFunc
 	aborted atomic.Pointer[string] // the reason given to Worker.Abort; a shutdown does not set it
 	member  *Member                // set for a pool job once its member is picked
-	relay   *relay.Attempt         // nil unless the job is relayed
+	sink    *sink.Attempt          // nil unless clients may wait for the response
+	direct  bool
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -47,61 +47,53 @@ func (a *Answer) set(out dispatch.Outcome, recorded, completed bool) {
 	}
 }
 
-// sendDirect makes a direct attempt, releases its slot and decides the job's next state.
-func (w *Worker) sendDirect(ctx context.Context, t *queue.Turn, s job.Snapshot) (decision, dispatch.Outcome) {
-	c := w.call(t, s)
-	c.KeepBytes, c.KeepWhole = int64(w.Policy.ResultMaxBytes), s.Job.HasWebhook()
-	rules := relay.Rules{Idempotent: s.Job.Request.Idempotent(), Commit: func() { s.State = w.commit(ctx, s) }}
-	if c.Timeout == 0 || c.Timeout > w.DirectTimeout {
+// directRules returns the terms of a direct attempt whose own limit is timeout.
+func (w *Worker) directRules(ctx context.Context, s job.Snapshot, timeout time.Duration) sink.Rules {
+	rules := sink.Rules{Idempotent: s.Job.Request.Idempotent()}
+	if timeout == 0 || timeout > w.DirectTimeout {
 		rules.Timeout = w.DirectTimeout
 	}
-	attempt := relay.FromContext(ctx)
-	if attempt == nil {
-		attempt = relay.New(nil, nil)
+	if s.Job.DirectOnly && w.Record != nil { // the job becomes an ordinary one, because its client is about to rely on it
+		id, state := s.Job.ID, s.State
+		state.Committed = true
+		rules.Commit = func() { // This fails only when the node stops, and the state is recorded again with the outcome.
+			_ = w.Ending.storeRetry.Do(ctx, "commit", id, func() error { return w.Record(context.WithoutCancel(ctx), id, state) })
+		}
 	}
-	defer attempt.Settle() // also after a panic
-	out, sig := w.do(attempt.Begin(ctx, rules), t, c)
-	if out.Class == job.Timeout && out.MaybeExecuted && !rules.Idempotent {
-		attempt.Expire() // The request is slow, also if the job's own timeout was the shorter one.
+	return rules
+}
+
+// endDirect settles a direct attempt, and adds what its state means to the job, the outcome and the signal.
+func (w *Worker) endDirect(a *sink.Attempt, s *job.Snapshot, out *dispatch.Outcome, sig *pace.Signal) {
+	if out.Class == job.Timeout && out.MaybeExecuted && !s.Job.Request.Idempotent() {
+		a.Expire() // The request is slow, also if the job's own timeout was the shorter one.
 	}
-	state := attempt.Settle() // Commit no longer runs, so s is safe to read
-	if state == relay.Cut && (out.Class == job.Timeout || out.Class == job.ConnectTimeout) {
+	switch state := a.Settle(); {
+	case state == sink.Streaming || state == sink.Overdue:
+		s.State.Committed = s.Job.DirectOnly
+	case state == sink.Cut && (out.Class == job.Timeout || out.Class == job.ConnectTimeout):
 		out.Err = fmt.Errorf("no response within %v", w.DirectTimeout)
 	}
 	if sig.Status != 0 {
 		sig.Overload = sig.ReadOverload(out.Header, out.StartedAt.Add(out.Took))
 	}
-	sig = w.release(ctx, t, out, sig)
-	return w.Policy.decideDirect(s, out, sig, state), out
-}
-
-// commit turns a direct-only job into an ordinary one, because its client is about to rely on it. It returns the job's state.
-func (w *Worker) commit(ctx context.Context, s job.Snapshot) job.State {
-	if !s.Job.DirectOnly {
-		return s.State
-	}
-	s.State.Committed = true
-	if w.Record != nil { // This fails only when the node stops, and the state is recorded again with the outcome.
-		_ = w.Ending.storeRetry.Do(ctx, "commit", s.Job.ID, func() error { return w.Record(context.WithoutCancel(ctx), s.Job.ID, s.State) })
-	}
-	return s.State
 }
 
 // decideDirect decides what a direct attempt means for its job. state says how much of the response the client has received.
-func (p Policy) decideDirect(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state relay.State) decision {
+func (p Policy) decideDirect(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision {
 	d := newDecision(s, out, sig.RetryAfter)
 	responded := out.Class == ""
 	overloaded := sig.Overload.Rejects() && (out.Throttled || out.Status/100 != http.StatusOK/100)
 	// A slow request that the target may have executed is not repeated, and neither is a response that the client has seen.
 	// A node that stops is the exception: its next process repeats every interrupted attempt.
 	unrepeatable := !responded && !out.Canceled() &&
-		(state == relay.Streaming || state != relay.Pending && out.MaybeExecuted && !s.Job.Request.Idempotent())
+		(state == sink.Streaming || state != sink.Pending && out.MaybeExecuted && !s.Job.Request.Idempotent())
 	switch {
-	case responded && (!overloaded || state == relay.Streaming):
+	case responded && (!overloaded || state == sink.Streaming):
 		return p.completed(d, out)
 	case unrepeatable:
 		return p.failed(d.withReason(out), out)
-	case (state == relay.Pending || state == relay.Cut) && reroutes(s.Job, out, sig):
+	case (state == sink.Pending || state == sink.Cut) && reroutes(s.Job, out, sig):
 		return p.rerouted(d.withReason(out), out)
 	case s.Job.Tentative(s.State), responded && out.NoRetry, !responded && !out.Retryable():
 		return p.failed(d.withReason(out), out)

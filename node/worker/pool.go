@@ -2,12 +2,10 @@ package worker
 
 import (
 	"context"
-	"math/rand/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 // Pools selects the member that receives an attempt of a pool job.
@@ -35,21 +33,21 @@ func (w *Worker) acquireMember(ctx context.Context, s job.Snapshot) (*Member, bo
 	return &m, ok
 }
 
-// sendToMember is like send for a pool job.
-func (w *Worker) sendToMember(ctx context.Context, t *queue.Turn, s job.Snapshot, m Member) (decision, dispatch.Outcome) {
-	c := w.call(t, s)
-	c.URL = m.Address
-	out, sig := w.do(ctx, t, c)
+// reportMember records the outcome of an attempt at a member, and returns the part of sig that applies to the whole pool.
+func (w *Worker) reportMember(m Member, out *dispatch.Outcome, sig pace.Signal) pace.Signal {
 	if out.Class == job.BlockedTarget && !out.MaybeExecuted {
 		// The member's address is at fault and not the job, so another member may succeed.
 		out.Class, sig.Failed = job.ConnectRefused, true
 	}
-	sig.RetryAfter = sig.RetryAfter.UpTo(w.Policy.RetryAfterMax)
-	w.release(ctx, t, out, w.Pools.Report(m, out, sig))
-	d := w.Policy.decide(s, out, sig.RetryAfter, rand.Float64())
-	d.attempt.Member = m.ID
-	if d.end != nil {
-		d.end.Last.Member = m.ID
+	return w.Pools.Report(m, *out, sig)
+}
+
+// byMember notes the member that got the attempt. m is nil for a job without a pool.
+func (d decision) byMember(m *Member) decision {
+	if m != nil {
+		if d.attempt.Member = m.ID; d.end != nil {
+			d.end.Last.Member = m.ID
+		}
 	}
-	return d, out
+	return d
 }

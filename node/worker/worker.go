@@ -1,5 +1,5 @@
 // Package worker runs one attempt of a job. It records the start of the attempt, sends the request, classifies the outcome, and
-// records either the result or a retry. The retry delay is computed in retry_delay.go.
+// records either the result or a retry. Package retry decides when that retry is due.
 //
 // Each step is recorded before the next externally visible one, so the next process can recover the job after a crash at any
 // point. A worker holds its target's slot while it records the start and while the request is in flight, but not while it
@@ -9,7 +9,6 @@ package worker
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"runtime/debug"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -55,7 +55,8 @@ type Config struct {
 	DirectTimeout time.Duration
 	// Record is store.Transitions.Record. Without it, a direct-only job does not survive a restart even if it is committed.
 	Record func(ctx context.Context, id job.ID, next job.State) error
-	// Clients gets the responses of relayed jobs. If it is nil, they run like other jobs. It must not change after the first Run.
+	// Clients gets the responses that clients wait for. If it is nil, a relayed job runs like any other.
+	// It must not change after the first Run.
 	Clients Clients
 	// Wake is called with the time of each retry or deadline that the scheduler must handle.
 	Wake   func(at time.Time)
@@ -87,6 +88,7 @@ func (w *Worker) Run(ctx context.Context, t *queue.Turn) queue.Verdict { return 
 func (w *Worker) run(ctx context.Context, t *queue.Turn, direct *Answer) (v queue.Verdict) {
 	started := time.Now()
 	run := w.running.add(ctx, t.Entry.ID)
+	run.direct = direct != nil
 	defer w.running.remove(t.Entry.ID, run)
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -128,10 +130,25 @@ func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, dir
 		return w.expire(ctx, t, s)
 	case !maySend:
 		return w.requeueUnsent(ctx, s.Job)
-	case s.Job.Relayed() && w.Clients != nil:
-		return w.attemptRelayed(ctx, run, t, s)
+	case w.Clients != nil && (run.direct || s.Job.Relayed()):
+		return w.attemptForClients(ctx, run, t, s, direct)
+	case run.direct:
+		run.sink = sink.New(nil, nil, nil)
 	}
 	return w.attempt(ctx, run, t, s, direct)
+}
+
+// attemptForClients makes an attempt whose response clients may wait for.
+func (w *Worker) attemptForClients(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, a *Answer) queue.Verdict {
+	var reason string
+	if run.sink, reason = w.Clients.Begin(s.Job); run.sink == nil {
+		return w.cancelUnsent(ctx, t, s, reason)
+	}
+	if !run.direct {
+		a = new(Answer)
+		defer func() { w.Clients.End(s.Job.ID, *a) }() // also after a panic
+	}
+	return w.attempt(ctx, run, t, s, a)
 }
 
 // requeueUnsent returns a job that may not be sent now to the queue. It undoes the recorded start, so that the start counts
@@ -199,25 +216,14 @@ func (w *Worker) discardTentative(ctx context.Context, t *queue.Turn, s job.Snap
 }
 
 // attempt sends the request and records the outcome.
-func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, direct *Answer) queue.Verdict {
+func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, answer *Answer) queue.Verdict {
 	w.Ending.Listeners.Publish(s.Job.ID, events.Dispatching(s))
 	if w.Ending.Dispatched != nil {
 		w.Ending.Dispatched(s)
 	}
 	crashpoint.Reach(crashpoint.Begun)
 	w.logBegun(ctx, s)
-	var d decision
-	var out dispatch.Outcome
-	switch {
-	case run.relay != nil:
-		d, out = w.sendRelayed(run, t, s, run.relay)
-	case run.member != nil:
-		d, out = w.sendToMember(run, t, s, *run.member)
-	case direct != nil:
-		d, out = w.sendDirect(run, t, s)
-	default:
-		d, out = w.send(run, t, s)
-	}
+	d, out := w.send(run, t, s)
 	if reason := run.reason(); reason != "" {
 		d = w.Policy.cancelled(d, out, reason)
 	}
@@ -231,14 +237,14 @@ func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s j
 	if d.end != nil {
 		f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
 		v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
-		direct.set(out, v == queue.Ended, d.end.Status == job.Completed)
-		if direct != nil {
-			direct.Rerouted = direct.Recorded && d.end.Reason == job.ReasonRerouted
-			direct.Cancelled = d.end.Reason == job.ReasonCancelled
+		answer.set(out, v == queue.Ended, d.end.Status == job.Completed)
+		if answer != nil {
+			answer.Rerouted = answer.Recorded && d.end.Reason == job.ReasonRerouted
+			answer.Cancelled = d.end.Reason == job.ReasonCancelled
 		}
 		return v
 	}
-	direct.set(out, false, false)
+	answer.set(out, false, false)
 	next, ok := d.state.Retry(d.attempt, d.retryAt.UnixMilli())
 	if !ok {
 		return queue.Ended
@@ -246,8 +252,8 @@ func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s j
 	if err := w.retry(ctx, t.Entry, next); err != nil {
 		return w.verdictAfterError("retry", err)
 	}
-	if direct.set(out, true, false); direct != nil {
-		direct.RetryAt = d.retryAt
+	if answer.set(out, true, false); answer != nil {
+		answer.RetryAt = d.retryAt
 	}
 	s.State = next
 	w.logRetry(ctx, s.Job, &d.attempt)
@@ -256,62 +262,12 @@ func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s j
 	return queue.Waits
 }
 
-// send makes a queued attempt, releases its slot and decides the job's next state.
-func (w *Worker) send(ctx context.Context, t *queue.Turn, s job.Snapshot) (decision, dispatch.Outcome) {
-	out, sig := w.do(ctx, t, w.call(t, s))
-	sig.Repeated = s.State.Retries() > 0
-	sig = w.release(ctx, t, out, sig)
-	return w.Policy.decide(s, out, sig.RetryAfter, rand.Float64()), out
-}
-
-// release frees the attempt's slot and the memory that its response does not need. It returns the signal with its wait capped.
-func (w *Worker) release(ctx context.Context, t *queue.Turn, out dispatch.Outcome, sig pace.Signal) pace.Signal {
-	dispatch.LeaseOf(ctx).Keep(int64(cap(out.Body)))
-	sig.RetryAfter = sig.RetryAfter.UpTo(w.Policy.RetryAfterMax)
-	t.Release(sig)
-	crashpoint.Reach(crashpoint.Answered)
-	return sig
-}
-
 func (w *Worker) retry(ctx context.Context, e job.Entry, next job.State) error {
 	return w.Ending.storeRetry.Do(ctx, "retry", e.ID, func() error {
 		return store.Certain(ctx, w.Store, e.ID,
 			func(ctx context.Context) error { return w.Store.Retry(ctx, e, next) },
 			func(s job.Snapshot) bool { return !s.State.Open() })
 	})
-}
-
-// call builds the request to the target.
-func (w *Worker) call(t *queue.Turn, s job.Snapshot) dispatch.Call {
-	r := &s.Job.Request
-	timeout := time.Duration(r.TimeoutMS) * time.Millisecond
-	if r.TimeoutMS == job.UnsetTimeout {
-		timeout = w.Timeout(t.Entry.Lane.Host())
-	}
-	if r.Route != "" {
-		c := dispatch.Call{Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout, Verbatim: true}
-		w.Payloads.Fill(&c, r)
-		return c
-	}
-	c := dispatch.Call{
-		Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout,
-		Extra: dispatch.Headers(dispatch.Identity{
-			NodeID: w.NodeID, JobID: s.Job.ID.String(), Attempt: s.State.Tried, KeyHash: r.Key().WireHash(),
-		}, LoadOf(t)),
-	}
-	if w.Ending.traces(s.Job) {
-		c.Extra = append(c.Extra, w.Ending.Tracer.AttemptHeaders(s)...)
-	}
-	return c
-}
-
-// LoadOf returns the queue load to report to the target in the request's headers.
-func LoadOf(t *queue.Turn) dispatch.Load {
-	l := t.Load()
-	return dispatch.Load{
-		TotalJobs: l.Total, QueueDepth: l.Waiting, FlowRate: l.Rate,
-		ActiveQueues: l.ActiveLanes, UpstreamBacklog: l.TargetBacklog,
-	}
 }
 
 // failAfterPanic fails a job whose attempt panicked, because a retry would panic again.

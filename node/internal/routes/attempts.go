@@ -4,112 +4,49 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
-// entry is the state of a job that has a waiter, has an attempt in flight, or is being rejected. Service.mu guards it.
-type entry struct {
-	// waiter gets the response of the next attempt. Of several requests with one idempotency key, the waiter is the latest.
-	waiter *waiter
-	// served gets the response of the attempt in flight. It is nil if the job had no waiter when the attempt began.
-	served   *waiter
-	inFlight bool
-	began    time.Time // of the attempt that serves a waiter
-	// rejected is set while the job is being discarded. No attempt may begin.
-	rejected bool
-}
-
-// entryOf returns the entry of a job, and adds one if there is none. The caller holds s.mu.
-func (s *Service) entryOf(id job.ID) *entry {
-	e := s.jobs[id]
-	if e == nil {
-		e = new(entry)
-		s.jobs[id] = e
-	}
-	return e
-}
-
-// prune removes an entry that holds no state. The caller holds s.mu.
-func (s *Service) prune(id job.ID, e *entry) {
-	if *e == (entry{}) {
-		delete(s.jobs, id)
-	}
-}
-
-// Begin implements worker.Clients.
-func (s *Service) Begin(j *job.Job) (_ *relay.Attempt, reason string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e := s.entryOf(j.ID)
-	w := e.waiter
-	switch {
-	case e.rejected:
-		return nil, job.ReasonNotExecuted
-	case w == nil && j.Request.Attached:
-		s.prune(j.ID, e)
-		return nil, job.ReasonCancelled
-	}
-	e.inFlight, e.served = true, w
-	if w == nil {
-		return relay.New(nil, nil), ""
-	}
-	e.began = time.Now()
-	w.history.inFlight++
-	w.body = relay.NewBuffer(s.cfg.ReadAheadBytes, s.cfg.Budget)
-	return relay.New(w.body, w.streamStarted), ""
-}
-
-// streamStarted gives the client a response whose body is still arriving.
-func (w *waiter) streamStarted(state relay.State, head *relay.Head) {
-	if state != relay.Streaming {
-		return
-	}
+// Began implements relay.Observer.
+func (w *waiter) Began() {
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
-	w.history.accepted(head.Status, w.service.jobs[w.id].began, time.Now())
-	w.progress.response = &Response{
-		Status: head.Status, Header: head.Header,
-		Stream: &Stream{Length: head.Length, TrailerNames: head.Trailers, waiter: w, body: w.body, ended: make(chan struct{})},
-	}
-	w.notify()
+	w.began = time.Now()
+	w.history.inFlight++
 }
 
-// End implements worker.Clients.
-func (s *Service) End(id job.ID, a worker.Answer) {
+// Committed implements relay.Observer.
+func (w *waiter) Committed(state sink.State, head *sink.Head) {
+	w.service.mu.Lock()
+	defer w.service.mu.Unlock()
+	if w.streamed = state == sink.Streaming; w.streamed && !w.began.IsZero() {
+		w.history.accepted(head.Status, w.began, time.Now())
+	}
+}
+
+// Ended implements relay.Observer.
+func (w *waiter) Ended(a worker.Answer) {
 	now := time.Now()
-	if w := s.end(id, a, rejectionOf(a, now), now); w != nil {
-		s.cfg.Queue.Unthrottle(w.lane.Target, w.key.limit)
+	r := rejectionOf(a, now)
+	w.service.mu.Lock()
+	stalled := !w.began.IsZero() && w.record(a, r, now) // a waiter that joined during the attempt has not counted it
+	p := &w.progress
+	w.began, p.retryAt, p.failure, p.rejection = time.Time{}, a.RetryAt, failureOf(a), r
+	if !a.RetryAt.IsZero() { // a retry joins the end of its tenant queue
+		w.history.waiters.MoveToBack(w.position)
+		w.ahead = w.history.waiters.Len()
+	}
+	p.ended = a.RetryAt.IsZero()
+	w.service.mu.Unlock()
+	if stalled {
+		w.service.cfg.Queue.Unthrottle(w.lane.Target, w.key.limit)
 	}
 }
 
-// end passes an attempt's outcome to the job's waiters. It returns the waiter that the attempt served if its target is stalled.
-func (s *Service) end(id job.ID, a worker.Answer, r *rejection, now time.Time) (stalled *waiter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e := s.jobs[id]
-	served, began := e.served, e.began
-	e.inFlight, e.served, e.began = false, nil, time.Time{}
-	s.prune(id, e)
-	if served != nil {
-		if served.record(a, r, began, now); served.history.stalled {
-			stalled = served
-		}
-	}
-	if served != nil && served.progress.response != nil {
-		served.progress.response.Stream.end(a)
-	} else if served != nil {
-		served.attemptEnded(a, r)
-	}
-	if e.waiter != nil && e.waiter != served { // the waiter joined during the attempt
-		e.waiter.attemptEnded(a, r)
-	}
-	return stalled
-}
-
-// record adds an attempt that served w to the history. r is the attempt's rejection, or nil. The caller holds Service.mu.
-func (w *waiter) record(a worker.Answer, r *rejection, began, now time.Time) {
+// record adds an attempt to the history, and reports whether the target is stalled. r is the attempt's rejection, or nil. The
+// caller holds Service.mu.
+func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) (stalled bool) {
 	h := w.history
 	h.inFlight--
 	switch {
@@ -117,35 +54,15 @@ func (w *waiter) record(a worker.Answer, r *rejection, began, now time.Time) {
 		if before := w.progress.rejection; before != nil && h.acceptedAt.After(before.at) {
 			w.progress.overtaken++
 		}
-		h.rejected(r, began, a.RetryAt, now)
+		h.rejected(r, w.began, a.RetryAt, now)
 	case !a.Tried || a.Class != "":
 	default:
-		if w.progress.response == nil { // a stream was recorded when it started
-			h.accepted(a.Status, began, now)
+		if !w.streamed { // a stream was recorded when it started
+			h.accepted(a.Status, w.began, now)
 		}
 		if a.Status < http.StatusBadRequest {
-			h.untilEnd.add(now.Sub(began))
+			h.untilEnd.add(now.Sub(w.began))
 		}
 	}
-}
-
-// attemptEnded passes the outcome of an attempt to the client's goroutine. The caller holds Service.mu.
-func (w *waiter) attemptEnded(a worker.Answer, r *rejection) {
-	defer w.notify()
-	p := &w.progress
-	w.body, p.retryAt, p.failure, p.rejection = nil, a.RetryAt, nil, r
-	if !a.Tried || a.Class != "" {
-		p.failure = failureOf(a)
-	}
-	switch {
-	case !a.RetryAt.IsZero(): // a retry joins the end of its tenant queue
-		w.history.waiters.MoveToBack(w.position)
-		w.ahead = w.history.waiters.Len()
-	case p.failure != nil:
-		p.failed = true
-	case a.Truncated:
-		p.failure, p.failed = errTooLarge(), true
-	default:
-		p.response = &Response{Status: a.Status, Header: a.Header, Body: a.Body, Trailer: a.Trailer}
-	}
+	return h.stalled
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 )
 
 // The values of fault.Limit.Reason for a call that the node has not sent.
@@ -19,8 +20,9 @@ const (
 // also happens by chance, so the number is higher.
 const maxOvertaken, maxOvertakenAtRateLimit = 3, 12
 
-// outlook is what a waiter knows about a job that has no attempt in flight.
+// outlook is what a waiter knows about its job.
 type outlook struct {
+	relay.State
 	progress
 	stalled bool // history.stalled
 	startBy time.Time
@@ -28,7 +30,7 @@ type outlook struct {
 
 // giveUp returns what the client gets instead of waiting any longer, or neither value if it must keep waiting. wait is the time
 // until the job could start.
-func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*Response, error) {
+func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.Response, error) {
 	wait = max(wait, o.retryAt.Sub(now))
 	tried := o.rejection != nil || o.failure != nil
 	switch limit := w.arrived.Add(w.route.MaxWait); {

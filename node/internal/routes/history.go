@@ -88,7 +88,7 @@ func (h *history) rejected(r *rejection, began, retryAt, now time.Time) {
 // ahead returns the number of calls that wait before w in its tenant queue.
 func (h *history) ahead(w *waiter) (n int) {
 	for e := w.position.Prev(); e != nil; e = e.Prev() {
-		if other := e.Value.(*waiter); other.lane == w.lane && other.body == nil {
+		if other := e.Value.(*waiter); other.lane == w.lane && other.began.IsZero() {
 			n++
 		}
 	}

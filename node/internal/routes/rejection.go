@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
@@ -34,7 +35,7 @@ func rejectionOf(a worker.Answer, now time.Time) *rejection {
 }
 
 // response returns the rejection for a client. Its Retry-After counts from now.
-func (r *rejection) response(now time.Time) *Response {
+func (r *rejection) response(now time.Time) *relay.Response {
 	header := r.header
 	if age := int(now.Sub(r.at).Seconds()); age > 0 {
 		header = header.Clone()
@@ -44,5 +45,5 @@ func (r *rejection) response(now time.Time) *Response {
 			}
 		}
 	}
-	return &Response{Status: r.status, Header: header, Body: r.body, rejected: true}
+	return &relay.Response{Status: r.status, Header: header, Body: r.body}
 }

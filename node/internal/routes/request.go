@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -42,7 +42,7 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 		return nil, fault.New(fault.Invalid, "the query, X-Aqueduct-User-ID and Idempotency-Key must be UTF-8")
 	}
 	otherPreferences, async := cutRespondAsync(r.Header["Prefer"])
-	for name, values := range relay.EndToEnd(r.Header) {
+	for name, values := range httpcopy.EndToEnd(r.Header) {
 		switch {
 		case strings.HasPrefix(name, "X-Aqueduct-"), strings.HasPrefix(name, "X-Aquifer-"):
 			continue

@@ -1,8 +1,8 @@
 // Package routes serves named routes. A request to /via/NAME/PATH becomes an ordinary job for the route's URL, and its client waits
 // on the open connection for the target's response.
 //
-// The job goes through the same intake, queue and worker as any other. The Service connects two goroutines: the one that serves
-// the client (waiter.go) and the one that makes an attempt (attempts.go). Package api reads the request and writes the response.
+// The job goes through the same intake, queue and worker as any other. Package relay carries the response, and package api reads
+// the request. This package holds the policy: paths, and how long a client waits before it gets a 429 (give_up.go).
 package routes
 
 import (

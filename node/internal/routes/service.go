@@ -42,12 +42,10 @@ type Config struct {
 	// Submit is intake.Intake.Submit.
 	Submit func(ctx context.Context, s intake.Submission) (intake.Receipt, error)
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
-	Cancel func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
-	Queue  Queue
-	// ReadAheadBytes is how far a streamed response is read ahead of a client that stalls, within Budget.
-	ReadAheadBytes int64
-	Budget         relay.Budget
-	Logger         *slog.Logger
+	Cancel  func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
+	Queue   Queue
+	Clients *relay.Clients
+	Logger  *slog.Logger
 	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
@@ -61,7 +59,6 @@ type Service struct {
 	draining chan struct{} // closed by Drain
 
 	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
-	jobs      map[job.ID]*entry
 	histories map[historyKey]*history
 	pruneAt   int // number of histories at which expired ones are next dropped
 }
@@ -70,7 +67,7 @@ type Service struct {
 func New(c Config) *Service {
 	s := &Service{
 		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
-		jobs: make(map[job.ID]*entry), histories: make(map[historyKey]*history),
+		histories: make(map[historyKey]*history),
 	}
 	s.SetRoutes(c.Routes)
 	return s
@@ -93,9 +90,16 @@ func (s *Service) Drain() { close(s.draining) }
 // Result is the outcome of Do. Its ID is zero if the node has kept no job.
 type Result struct {
 	intake.Receipt
-	// Response is nil after an error and for an asynchronous request. The caller must close it.
-	Response *Response
+	// Response is nil after an error and for an asynchronous request. Otherwise the caller must call Close.
+	Response *relay.Response
+	// Replayed marks a response that was read from the store.
+	Replayed bool
+
+	waiter *waiter
 }
+
+// Close releases the response. If the body of an attached job is still arriving, Close cancels the job.
+func (r Result) Close(ctx context.Context) { r.waiter.close(ctx) }
 
 // Do submits a job that NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
 //
@@ -112,7 +116,7 @@ func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intak
 		sub.Stored = w.register
 	}
 	got, err := s.cfg.Submit(ctx, sub)
-	res := Result{Receipt: got}
+	res := Result{Receipt: got, waiter: w}
 	switch {
 	case err != nil && !w.id.IsZero(): // the job is stored, but less durably than requested
 		w.hangUp(ctx)
@@ -120,8 +124,9 @@ func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intak
 		err = fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", got.ID)
 	case err == nil && relayed:
 		res.Response, err = w.wait(ctx, got)
+		res.Replayed = w.replayed
 	}
-	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || res.Response != nil && res.Response.rejected {
+	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || w.rejected {
 		res.ID = job.ID{}
 	}
 	s.metrics.count(route, res, err)

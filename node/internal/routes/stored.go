@@ -3,16 +3,18 @@ package routes
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // join makes a repeated request wait for the job that has its idempotency key. It returns the stored outcome of a finished job.
-func (w *waiter) join(ctx context.Context, id job.ID) (*Response, error) {
+func (w *waiter) join(ctx context.Context, id job.ID) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
@@ -20,7 +22,7 @@ func (w *waiter) join(ctx context.Context, id job.ID) (*Response, error) {
 	case err != nil:
 		return nil, err
 	case s.State.Phase().Ended():
-		return storedResponse(s)
+		return w.storedResponse(s)
 	}
 	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
 	w.register(s.Job)
@@ -28,25 +30,22 @@ func (w *waiter) join(ctx context.Context, id job.ID) (*Response, error) {
 }
 
 // checkEnded returns the outcome of a job that has ended without serving w: the job was cancelled, or served another request.
-func (w *waiter) checkEnded(ctx context.Context) (*Response, error) {
+func (w *waiter) checkEnded(ctx context.Context) (*relay.Response, error) {
 	if w.live == nil {
 		w.live = w.service.cfg.Hub.Subscribe(w.id) // before the read, so that no end is missed
 	} else if !hasEnded(w.live) {
 		return nil, nil
 	}
 	s, err := w.service.cfg.Store.Get(ctx, w.id)
-	w.service.mu.Lock()
-	served := w.body != nil || w.progress.response != nil || w.progress.failed
-	w.service.mu.Unlock()
-	switch {
-	case served: // the attempt delivers the complete response
+	switch o := w.outlook(); {
+	case o.InFlight || o.ended: // the attempt delivers the complete response
 		return nil, nil
 	case errors.Is(err, store.ErrNotFound):
 		return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the job has left this node; send the request again", RetryAfter: time.Second}
 	case err != nil, !s.State.Phase().Ended():
 		return nil, nil //nolint:nilerr // a read error is no reason to give up a job that can still run
 	}
-	return storedResponse(s)
+	return w.storedResponse(s)
 }
 
 // hasEnded reports, without blocking, whether a subscription has received the job's terminal event or will receive nothing more.
@@ -58,4 +57,27 @@ func hasEnded(live *events.Subscription) bool {
 			return !errors.Is(err, context.Canceled)
 		}
 	}
+}
+
+// storedResponse returns the outcome of a finished job.
+func (w *waiter) storedResponse(s job.Snapshot) (*relay.Response, error) {
+	result := s.State.Result
+	switch {
+	case s.State.Cancelled():
+		return nil, errCancelled()
+	case result == nil:
+		e := &TargetError{Detail: s.State.Reason}
+		for _, a := range s.State.Attempts {
+			e.Class, e.MaybeExecuted = a.Error, e.MaybeExecuted || a.MaybeExecuted
+		}
+		return nil, e
+	case result.Truncated || result.Partial:
+		return nil, errTooLarge()
+	}
+	w.replayed = true
+	header := make(http.Header)
+	for name, value := range result.Headers.All() {
+		header[name] = []string{value}
+	}
+	return &relay.Response{Status: result.Status, Header: header, Body: result.Body}, nil
 }

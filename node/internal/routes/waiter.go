@@ -25,11 +25,14 @@ type waiter struct {
 	id       job.ID
 	lane     job.Lane
 	key      historyKey
-	wake     chan struct{}        // has a token if progress has changed
+	relay    *relay.Waiter
 	live     *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
+	replayed bool                 // the response was read from the store
+	rejected bool                 // the node has given up on a throttled call, and keeps no job
 
 	// Service.mu guards the following fields.
-	body     *relay.Buffer // the response body of the attempt in flight
+	began    time.Time // of the attempt in flight; zero if there is none, or if it began before w joined
+	streamed bool
 	progress progress
 	history  *history
 	position *list.Element // in history.waiters
@@ -38,9 +41,8 @@ type waiter struct {
 
 // progress is what the attempts of a job have produced so far.
 type progress struct {
-	response  *Response
-	failure   error      // why the latest attempt got no response
-	failed    bool       // the failure is final
+	ended     bool       // no further attempt follows
+	failure   error      // why the latest attempt left no response
 	rejection *rejection // the response to the latest attempt, if the node will retry it
 	overtaken int        // rejections before which the target had accepted another call
 	retryAt   time.Time  // when the next attempt is due
@@ -48,6 +50,7 @@ type progress struct {
 
 // prepare finds the history of a request that is about to be submitted, and notes in the request how long its client waits.
 func (w *waiter) prepare(q *job.Request) {
+	w.relay = w.service.cfg.Clients.NewWaiter(w)
 	w.key = historyKey{w.route.URL, q.LimitKey(q.Call.Resource)}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
@@ -55,49 +58,54 @@ func (w *waiter) prepare(q *job.Request) {
 	q.Call.StartBy = w.startBy().UnixMilli()
 }
 
-// register makes w the receiver of the job's next attempt.
+// register makes w a receiver of the job's response.
 func (w *waiter) register(j *job.Job) {
-	w.id, w.lane, w.wake = j.ID, j.Lane(), make(chan struct{}, 1)
+	w.id, w.lane = j.ID, j.Lane()
 	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
-	w.service.entryOf(j.ID).waiter = w
 	w.ahead, w.position = w.history.waiters.Len(), w.history.waiters.PushBack(w)
+	w.service.mu.Unlock()
+	w.relay.Join(j.ID)
 }
 
-// unregister undoes register. It returns the buffer of the attempt in flight, if that attempt serves w.
-func (w *waiter) unregister() *relay.Buffer {
+// unregister removes w from the calls that wait for the start of a response.
+func (w *waiter) unregister() {
 	if w.live != nil {
 		w.live.Close()
 	}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.history.waiters.Remove(w.position)
-	if e := w.service.jobs[w.id]; e != nil && e.waiter == w {
-		e.waiter = nil
-		w.service.prune(w.id, e)
-	}
-	return w.body
-}
-
-func (w *waiter) notify() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
 }
 
 // hangUp ends the wait of a client that has gone, and cancels an attached job.
 func (w *waiter) hangUp(ctx context.Context) {
-	if body := w.unregister(); body != nil {
-		body.Close()
-	}
-	if w.attached {
+	w.unregister()
+	if w.relay.Leave(); w.attached {
 		w.service.cancel(ctx, w.id, job.ReasonCancelled)
 	}
 }
 
+// hangUpGrace is how long an attempt may outlive its client. Some SDKs close the connection after the last event of a stream, just
+// before the target ends the body, and that job should complete.
+const hangUpGrace = 250 * time.Millisecond
+
+// close releases the response of a client, and cancels an attached job whose body is still arriving.
+func (w *waiter) close(ctx context.Context) {
+	if w.relay.Leave(); !w.attached || !w.relay.State().InFlight {
+		return
+	}
+	for grace := time.After(hangUpGrace); w.relay.State().InFlight; {
+		select {
+		case <-w.relay.Changed():
+		case <-grace:
+			w.service.cancel(ctx, w.id, job.ReasonCancelled)
+			return
+		}
+	}
+}
+
 // wait blocks until the job that got describes has a response, has failed or is rejected.
-func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*Response, error) {
+func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*relay.Response, error) {
 	if got.Duplicate {
 		if resp, err := w.join(ctx, got.ID); resp != nil || err != nil {
 			return resp, err
@@ -110,7 +118,9 @@ func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*Response, error
 		w.hangUp(ctx)
 		return nil, ctx.Err()
 	}
-	w.unregister()
+	if w.unregister(); err != nil {
+		w.relay.Leave()
+	}
 	return resp, err
 }
 
@@ -118,7 +128,7 @@ func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*Response, error
 //
 // The first estimate of the wait is the likely one. Later estimates are lower bounds, because a brief drop of the target's rate
 // must not evict requests that would still be served in time.
-func (w *waiter) poll(ctx context.Context, ahead int) (*Response, error) {
+func (w *waiter) poll(ctx context.Context, ahead int) (*relay.Response, error) {
 	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
 	estimate := func(time.Duration) time.Duration { return w.service.cfg.Queue.ExpectedWait(w.lane, w.id, ahead) }
@@ -130,7 +140,7 @@ func (w *waiter) poll(ctx context.Context, ahead int) (*Response, error) {
 		}
 		timer.Reset(next)
 		select {
-		case <-w.wake:
+		case <-w.relay.Changed():
 		case <-draining:
 			draining = nil
 		case <-ctx.Done():
@@ -163,27 +173,26 @@ func (w *waiter) leastWait(left time.Duration) time.Duration {
 	return s.cfg.Queue.LeastWait(w.lane, w.id, ahead)
 }
 
-// state returns the job's outlook, and reports whether an attempt is in flight.
-func (w *waiter) state() (o outlook, inFlight bool) {
+func (w *waiter) outlook() outlook {
+	state := w.relay.State() // first, because an attempt updates the progress before the state
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
-	e := w.service.jobs[w.id]
-	return outlook{w.progress, w.history.stalled, w.startBy()}, e != nil && e.inFlight
+	return outlook{state, w.progress, w.history.stalled, w.startBy()}
 }
 
 // check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to
 // start, and returns its wait.
 func (w *waiter) check(
 	ctx context.Context, estimate func(left time.Duration) time.Duration, draining bool,
-) (resp *Response, next time.Duration, err error) {
-	o, inFlight := w.state()
+) (resp *relay.Response, next time.Duration, err error) {
+	o := w.outlook()
 	switch now := time.Now(); {
-	case o.response != nil:
-		return o.response, 0, nil
-	case o.failed:
-		return nil, 0, o.failure
-	case inFlight:
+	case o.Response != nil:
+		return o.Response, 0, nil
+	case o.InFlight || o.State != w.relay.State():
 		return nil, pollInterval, nil
+	case o.ended:
+		return nil, 0, o.failure
 	case draining:
 		err = fault.New(fault.Draining, "the node is draining")
 	default:
@@ -192,28 +201,9 @@ func (w *waiter) check(
 			return nil, min(pollInterval, left), nil
 		}
 	}
-	if !w.reject(ctx) {
+	if !w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) }) {
 		return nil, pollInterval, nil
 	}
+	w.rejected = resp != nil
 	return resp, 0, err
-}
-
-// reject discards the job, unless a later request waits for the job. It returns false if an attempt has begun meanwhile.
-func (w *waiter) reject(ctx context.Context) bool {
-	s := w.service
-	s.mu.Lock()
-	e := s.entryOf(w.id)
-	begun := e.inFlight || w.progress.response != nil || w.progress.failed
-	discard := !begun && !e.rejected && (e.waiter == w || e.waiter == nil)
-	e.rejected = e.rejected || discard
-	s.prune(w.id, e)
-	s.mu.Unlock()
-	if discard {
-		s.cancel(ctx, w.id, job.ReasonNotExecuted)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		e.rejected = false
-		s.prune(w.id, e)
-	}
-	return !begun
 }

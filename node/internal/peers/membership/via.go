@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -16,7 +16,7 @@ func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Reques
 		return 0
 	}
 	header := make(http.Header, len(r.Header))
-	for name, values := range relay.EndToEnd(r.Header) {
+	for name, values := range httpcopy.EndToEnd(r.Header) {
 		header[name] = values
 	}
 	return c.forwarder.ToOwner(w, r, cluster.Call{Key: routingKey(q.Key()), Body: q.Body, Header: header, ExtraWait: wait, Transparent: true})

@@ -1,7 +1,7 @@
-// Package relay connects a direct attempt to the client that waits for it.
+// Package sink is the side of the relay to which the dispatcher writes a response.
 //
-// An Attempt decides what the client gets: the whole response when the attempt has ended, a stream of the response while it
-// arrives, or the job's events because the target is slow. A Buffer carries the bytes of a stream.
+// An Attempt decides what the clients get: the whole response when the attempt has ended, a stream of the response while it
+// arrives, or the job's events because the target is slow. A Spool carries the bytes of a stream.
 //
 //	          response too large or too slow to hold back
 //	Pending ------------------------------------------------> Streaming
@@ -10,12 +10,11 @@
 //	   |      timeout, request is safe to send again
 //	   '----------------------------------------------------> Cut
 //
-// The worker and the dispatcher find the Attempt in their context. The package knows nothing about jobs.
-package relay
+// Only a direct attempt has a timeout. The package knows nothing about jobs.
+package sink
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/http/httptrace"
@@ -44,16 +43,10 @@ const (
 // in the body of a 200 sends that body with the headers.
 const holdBack = 10 * time.Millisecond
 
-// maxHints limits the 103 responses that wait for the client.
-const maxHints = 8
-
-// Attempt is one direct attempt. It is safe for concurrent use.
+// Attempt is the sink of one attempt. It is safe for concurrent use.
 type Attempt struct {
-	// Body carries the response's body. It is nil if the client cannot take a stream.
-	Body *Buffer
-	// Hints receives the headers of 103 responses.
-	Hints chan http.Header
-
+	body      *Spool
+	hints     chan<- http.Header
 	committed func(State, *Head)
 
 	mu        sync.Mutex // guards what follows, so that exactly one state is chosen
@@ -66,7 +59,7 @@ type Attempt struct {
 	settled   bool  // the exchange is over
 }
 
-// Rules are the terms of an attempt.
+// Rules are the terms of a direct attempt.
 type Rules struct {
 	// Timeout limits connecting and the wait for the response's headers; 0 for no limit.
 	Timeout time.Duration
@@ -84,27 +77,14 @@ type Head struct {
 	Trailers []string // the announced names
 }
 
-// New returns an attempt that streams through body. It calls committed when the state becomes Streaming, with the response, or Overdue.
-// Both arguments may be nil.
-func New(body *Buffer, committed func(State, *Head)) *Attempt {
-	return &Attempt{Body: body, Hints: make(chan http.Header, maxHints), committed: committed}
+// New returns an attempt that streams through body, and passes the headers of 103 responses to hints. It calls committed when the
+// state becomes Streaming, with the response, or Overdue. Each argument may be nil.
+func New(body *Spool, hints chan<- http.Header, committed func(State, *Head)) *Attempt {
+	return &Attempt{body: body, hints: hints, committed: committed}
 }
 
-type contextKey struct{}
-
-// NewContext returns a context that carries a.
-func NewContext(ctx context.Context, a *Attempt) context.Context {
-	return context.WithValue(ctx, contextKey{}, a)
-}
-
-// FromContext returns the attempt that ctx carries, or nil.
-func FromContext(ctx context.Context) *Attempt {
-	a, _ := ctx.Value(contextKey{}).(*Attempt)
-	return a
-}
-
-// Begin starts the timeout and returns the context for the exchange. The timeout cancels it with the cause
-// context.DeadlineExceeded. The caller must call Settle when the exchange is over.
+// Begin starts the timeout of a direct attempt and returns the context for the exchange. The timeout cancels it with the cause
+// context.DeadlineExceeded.
 func (a *Attempt) Begin(ctx context.Context, rules Rules) context.Context {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -125,7 +105,7 @@ func (a *Attempt) gotConn(httptrace.GotConnInfo) {
 func (a *Attempt) got1xx(status int, h textproto.MIMEHeader) error {
 	if status == http.StatusEarlyHints {
 		select {
-		case a.Hints <- http.Header(h):
+		case a.hints <- http.Header(h):
 		default: // a hint is optional
 		}
 	}
@@ -138,11 +118,11 @@ func (a *Attempt) got1xx(status int, h textproto.MIMEHeader) error {
 func (a *Attempt) Offer(resp *http.Response) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.state != Pending || a.Body == nil {
+	if a.state != Pending || a.body == nil {
 		return false
 	}
 	a.head = &Head{Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailers: slices.Sorted(maps.Keys(resp.Trailer))}
-	a.Body.expect(resp.ContentLength)
+	a.body.expect(resp.ContentLength)
 	switch {
 	case resp.ContentLength > Window:
 		a.stream()
@@ -154,18 +134,15 @@ func (a *Attempt) Offer(resp *http.Response) bool {
 }
 
 // Write adds to the body of the offered response, and starts the stream once more than Window bytes have arrived. While the
-// buffer is full, it waits for the client, for ctx, or for the deadline unless that is zero. It returns ErrNoClient if the client has left.
+// spool is full, it waits for the client, for ctx, or for the deadline unless that is zero. It returns ErrNoClient if the client has left.
 func (a *Attempt) Write(ctx context.Context, b []byte, deadline time.Time) error {
-	if a.Body.written()+int64(len(b)) > Window {
+	if written, _ := a.body.progress(); written+int64(len(b)) > Window {
 		a.mu.Lock()
 		a.stream()
 		a.mu.Unlock()
 	}
-	return a.Body.write(ctx, b, deadline)
+	return a.body.write(ctx, b, deadline)
 }
-
-// ErrNoClient reports that the client has left.
-var ErrNoClient = errors.New("relay: the client has left")
 
 // Expire acts as if the timeout had passed.
 func (a *Attempt) Expire() {
@@ -185,9 +162,9 @@ func (a *Attempt) Expire() {
 
 // stream starts the stream, or lets the attempt go on alone if the client has left.
 func (a *Attempt) stream() {
-	switch {
+	switch _, wanted := a.body.progress(); {
 	case a.state != Pending:
-	case a.Body.closed():
+	case !wanted:
 		a.commit(Overdue)
 	default:
 		a.commit(Streaming)
@@ -196,7 +173,9 @@ func (a *Attempt) stream() {
 
 func (a *Attempt) commit(s State) {
 	a.state = s
-	a.rules.Commit()
+	if a.rules.Commit != nil {
+		a.rules.Commit()
+	}
 	if a.committed != nil {
 		a.committed(s, a.head)
 	}
@@ -208,12 +187,17 @@ func (a *Attempt) stopTimer() {
 	}
 }
 
-// Settle ends the exchange and returns the state, which no longer changes.
+// Settle ends the exchange and returns the state, which no longer changes. A nil Attempt is Pending.
 func (a *Attempt) Settle() State {
+	if a == nil {
+		return Pending
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.settled = true
 	a.stopTimer()
-	a.cancel(nil)
+	if a.cancel != nil {
+		a.cancel(nil)
+	}
 	return a.state
 }

@@ -1,4 +1,4 @@
-package relay
+package sink
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// budget is a Budget for one buffer.
+// budget is a Budget for one spool.
 type budget struct {
 	limit int64
 	used  atomic.Int64
@@ -29,14 +29,14 @@ func (b *budget) TryAcquire(n int64) bool {
 
 func (b *budget) Release(n int64) { b.used.Add(-n) }
 
-func newTestBuffer(length, readAhead, limit int64) (*Buffer, *budget) {
+func newTestSpool(length, readAhead, limit int64) (*Spool, *Reader, *budget) {
 	memory := &budget{limit: limit}
-	b := NewBuffer(readAhead, memory)
+	b := NewSpool(readAhead, memory)
 	b.expect(length)
-	return b, memory
+	return b, b.Open(), memory
 }
 
-func TestBufferDeliversEveryByteInOrder(t *testing.T) {
+func TestSpoolDeliversEveryByteInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.IntRange(1, Window/2), 1, 30).Draw(t, "writes")
 		pauses := rapid.SliceOfN(rapid.SampledFrom([]time.Duration{0, time.Millisecond, time.Second}), 1, 5).Draw(t, "pauses")
@@ -50,7 +50,7 @@ func TestBufferDeliversEveryByteInOrder(t *testing.T) {
 			length = int64(len(want))
 		}
 		rapid.SyncTest(t, func(t *rapid.T) {
-			b, memory := newTestBuffer(length, 3*Window, limit)
+			b, r, memory := newTestSpool(length, 3*Window, limit)
 			go func() {
 				var err error
 				for _, part := range parts {
@@ -63,43 +63,43 @@ func TestBufferDeliversEveryByteInOrder(t *testing.T) {
 			for i := 0; err == nil; i++ {
 				time.Sleep(pauses[i%len(pauses)])
 				var part []byte
-				part, err = b.Next(context.Background())
+				part, err = r.Next(context.Background())
 				got = append(got, part...)
 			}
-			if b.Close(); !errors.Is(err, io.EOF) || !bytes.Equal(got, want) || memory.used.Load() != 0 {
+			if r.Close(); !errors.Is(err, io.EOF) || !bytes.Equal(got, want) || memory.used.Load() != 0 {
 				t.Errorf("got %d of %d bytes and %v; %d bytes are still reserved", len(got), len(want), err, memory.used.Load())
 			}
 		})
 	})
 }
 
-func TestBufferNeverCompletesABodyThatWasNotRecorded(t *testing.T) {
+func TestSpoolNeverCompletesABodyThatWasNotRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, _ := newTestBuffer(5, 0, 0)
+		b, r, _ := newTestSpool(5, 0, 0)
 		if err := b.write(t.Context(), []byte("whole"), time.Time{}); err != nil {
 			t.Fatal(err)
 		}
 		notRecorded := errors.New("not recorded")
 		time.AfterFunc(time.Minute, func() { b.End(notRecorded) })
-		if part, err := b.Next(t.Context()); len(part) != 0 || !errors.Is(err, notRecorded) {
+		if part, err := r.Next(t.Context()); len(part) != 0 || !errors.Is(err, notRecorded) {
 			t.Errorf("got %q, %v", part, err)
 		}
 	})
 }
 
-func TestBufferReadsAheadOfAStalledClientWithinItsLimits(t *testing.T) {
+func TestSpoolReadsAheadOfAStalledClientWithinItsLimits(t *testing.T) {
 	for name, limits := range map[string][2]int64{"read-ahead": {2 * Window, 9 * Window}, "budget": {9 * Window, 2 * Window}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, memory := newTestBuffer(-1, limits[0], limits[1])
+				b, r, memory := newTestSpool(-1, limits[0], limits[1])
 				var err error
 				for deadline := time.Now().Add(time.Minute); err == nil; {
 					err = b.write(t.Context(), make([]byte, Window/2), deadline)
 				}
-				if !errors.Is(err, context.DeadlineExceeded) || b.written() != 3*Window {
-					t.Errorf("wrote %d bytes until %v", b.written(), err)
+				if !errors.Is(err, context.DeadlineExceeded) || b.total() != 3*Window {
+					t.Errorf("wrote %d bytes until %v", b.total(), err)
 				}
-				b.Close()
+				r.Close()
 				if err := b.write(t.Context(), []byte("x"), time.Time{}); !errors.Is(err, ErrNoClient) || memory.used.Load() != 0 {
 					t.Errorf("after Close: %v, with %d bytes reserved", err, memory.used.Load())
 				}

@@ -1,0 +1,58 @@
+// Package httpcopy passes a response from a target or from another node on to a client.
+package httpcopy
+
+import (
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// OfConnection reports whether name is a hop-by-hop or framing header (RFC 9110, 7.6.1 and 8.6), or Host or Expect.
+func OfConnection(name string) bool {
+	for _, known := range [...]string{
+		"TE", "Host", "Expect", "Trailer", "Upgrade", "Connection", "Keep-Alive", "Content-Length", "HTTP2-Settings", "Transfer-Encoding",
+	} {
+		if len(name) == len(known) && strings.EqualFold(name, known) {
+			return true
+		}
+	}
+	const proxy = "Proxy-"
+	return len(name) > len(proxy) && strings.EqualFold(name[:len(proxy)], proxy)
+}
+
+// EndToEnd iterates over the headers of h that a proxy passes on: all but those of OfConnection and those that Connection lists.
+func EndToEnd(h http.Header) iter.Seq2[string, []string] {
+	return func(yield func(string, []string) bool) {
+		connection := h["Connection"]
+		for name, values := range h {
+			if !OfConnection(name) && !lists(connection, name) && !yield(name, values) {
+				return
+			}
+		}
+	}
+}
+
+// lists reports whether the lines of a Connection header contain name.
+func lists(connection []string, name string) bool {
+	for _, line := range connection {
+		for option := range strings.SplitSeq(line, ",") {
+			if strings.EqualFold(strings.TrimSpace(option), name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Header copies the end-to-end headers of a response, except those that skip selects. They replace values of the same name, but
+// a Content-Security-Policy is added to the node's own, so that a browser enforces both.
+func Header(to, from http.Header, skip func(name string) bool) {
+	for name, values := range EndToEnd(from) {
+		if name == "Content-Security-Policy" {
+			to[name] = slices.Compact(slices.Concat(to[name], values))
+		} else if !skip(name) {
+			to[name] = values
+		}
+	}
+}

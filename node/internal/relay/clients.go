@@ -1,0 +1,164 @@
+// Package relay delivers a target's response to the clients that wait for it: those of POST /proxy and of named routes.
+//
+// A client's goroutine joins its job as a Waiter. The worker finds the job's waiters by ID in Clients, and writes the response to
+// the sink that it gets there. Each waiter then has a Response, whole or as a stream, and writes it to its connection.
+//
+// The package holds no policy. Packages proxy and routes decide how long a client waits, and what it gets instead of a response.
+package relay
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// Config configures Clients.
+type Config struct {
+	// MemoryBytes limits the memory of the responses that clients are still reading. 0 means no limit.
+	MemoryBytes int64
+	// ReadAheadBytes is how far a stream is read ahead of a client that stalls, within MemoryBytes. With 0, a direct attempt is
+	// not streamed.
+	ReadAheadBytes int64
+	// Registerer registers the metrics. It may be nil.
+	Registerer prometheus.Registerer
+}
+
+// Clients holds the waiters of all jobs, and implements worker.Clients. It is safe for concurrent use.
+type Clients struct {
+	// Budget is the memory of the responses that clients are still reading.
+	Budget *Budget
+	cfg    Config
+
+	mu    sync.Mutex // guards calls, what it points to, and the marked fields of every waiter
+	calls map[job.ID]*call
+}
+
+// call is the state of a job that has waiters or an attempt in flight, or is being rejected.
+type call struct {
+	waiters  []*Waiter // an attempt keeps those that leave, because their observers need its end
+	attempt  *attempt  // nil between attempts
+	rejected bool      // the job is being discarded, so no attempt may begin
+}
+
+// attempt is an attempt in flight.
+type attempt struct {
+	job     *job.Job
+	spool   *sink.Spool // nil if no client can take a stream
+	head    *sink.Head  // set once the response is a stream
+	trailer http.Header // set before the spool ends
+}
+
+// New returns an empty Clients.
+func New(c Config) *Clients {
+	return &Clients{Budget: newBudget(c.MemoryBytes, c.Registerer), cfg: c, calls: make(map[job.ID]*call)}
+}
+
+// callOf returns the call of a job, and adds one if there is none. The caller holds c.mu.
+func (c *Clients) callOf(id job.ID) *call {
+	e := c.calls[id]
+	if e == nil {
+		e = new(call)
+		c.calls[id] = e
+	}
+	return e
+}
+
+// prune removes the waiters that have left, and then the call if it holds no state. The caller holds c.mu.
+func (c *Clients) prune(id job.ID, e *call) {
+	if e.attempt != nil {
+		return
+	}
+	e.waiters = slices.DeleteFunc(e.waiters, func(w *Waiter) bool { return w.left })
+	if len(e.waiters) == 0 && !e.rejected {
+		delete(c.calls, id)
+	}
+}
+
+// Begin implements worker.Clients.
+func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.callOf(j.ID)
+	switch {
+	case e.rejected:
+		return nil, job.ReasonNotExecuted
+	case len(e.waiters) == 0 && j.Request.Attached:
+		c.prune(j.ID, e)
+		return nil, job.ReasonCancelled
+	}
+	a := &attempt{job: j}
+	if j.Relayed() && len(e.waiters) > 0 || j.Direct && c.cfg.ReadAheadBytes > 0 {
+		a.spool = sink.NewSpool(c.cfg.ReadAheadBytes, c.Budget)
+	}
+	e.attempt = a
+	var hints chan<- http.Header
+	for _, w := range e.waiters {
+		w.observer.Began()
+		w.attach(a)
+		hints = w.Hints
+	}
+	return sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) }), ""
+}
+
+// committed gives the waiters the stream of an attempt, or lets them know that they get none.
+func (c *Clients) committed(e *call, state sink.State, head *sink.Head) {
+	for _, w := range c.waitersOf(e) {
+		w.observer.Committed(state, head)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if state == sink.Streaming {
+		e.attempt.head = head
+	}
+	for _, w := range e.waiters {
+		w.state.Overdue = state == sink.Overdue
+		w.stream(e.attempt)
+		w.notify()
+	}
+}
+
+// waitersOf returns the waiters of a call with an attempt in flight. Until the attempt ends, their list only grows.
+func (c *Clients) waitersOf(e *call) []*Waiter {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return e.waiters
+}
+
+var errBroken = errors.New("the target's response broke off")
+
+// End implements worker.Clients.
+func (c *Clients) End(id job.ID, answer worker.Answer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.callOf(id)
+	a := e.attempt // nil if a direct attempt was never sent
+	final := answer.Tried && answer.Class == "" && answer.RetryAt.IsZero()
+	if a != nil && a.spool != nil {
+		if a.trailer = answer.Trailer; final && (answer.Recorded || a.job.Relayed()) {
+			a.spool.End(nil)
+		} else {
+			a.spool.End(errBroken)
+		}
+	}
+	for _, w := range e.waiters {
+		w.observer.Ended(answer)
+		if w.state.Response == nil {
+			w.detach()
+			if final && !answer.Truncated && !w.left {
+				w.state.Response = &Response{Status: answer.Status, Header: answer.Header, Body: answer.Body, Trailer: answer.Trailer}
+			}
+		}
+		w.state.InFlight = false
+		w.state.Ended++
+		w.notify()
+	}
+	e.attempt = nil
+	c.prune(id, e)
+}

@@ -1,0 +1,74 @@
+package relay
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+)
+
+// wholeTimeout is how long a client may take to read a response that has ended. It allows 16 MiB at 56 kB/s.
+const wholeTimeout = 5 * time.Minute
+
+// Response is a target's response on its way to a client. Its headers must not be modified.
+type Response struct {
+	Status int
+	// Header and Trailer may include hop-by-hop headers.
+	Header, Trailer http.Header
+	Body            []byte
+	// Stream is set instead of Body and Trailer if the body is still arriving.
+	Stream *Stream
+}
+
+// Stream is the body of a response that is still arriving. One goroutine at a time may use it.
+type Stream struct {
+	// Length is the announced length of the body, or -1.
+	Length int64
+	// TrailerNames are the trailers that the target has announced.
+	TrailerNames []string
+
+	reader  *sink.Reader
+	attempt *attempt
+}
+
+// Next implements httpcopy.Body.
+func (s *Stream) Next(ctx context.Context) ([]byte, error) { return s.reader.Next(ctx) }
+
+// Trailer implements httpcopy.Body.
+func (s *Stream) Trailer() http.Header { return s.attempt.trailer }
+
+// Write sends and flushes the response to r through out, which writes to w. The node's own headers win over the target's. Write
+// aborts the connection after an error.
+func (resp *Response) Write(w http.ResponseWriter, r *http.Request, out *httpcopy.Writer) (err error) {
+	header := w.Header()
+	httpcopy.Header(header, resp.Header, func(name string) bool {
+		_, ours := header[name]
+		return ours || name == "X-Aqueduct-Node-State" || name == "X-Aquifer-Node-State"
+	})
+	switch {
+	case resp.Stream != nil:
+		out.WriteHead(resp.Status, resp.Stream.Length, resp.Stream.TrailerNames)
+		if err = out.Send(nil); err == nil {
+			err = out.WriteBody(r.Context(), resp.Stream)
+		}
+		if err == nil {
+			err = out.Send(nil)
+		}
+	case r.Method == http.MethodHead:
+		header["Content-Length"] = resp.Header["Content-Length"]
+		out.WriteHead(resp.Status, -1, nil)
+	default:
+		out.WriteHead(resp.Status, int64(len(resp.Body)), slices.Sorted(maps.Keys(resp.Trailer)))
+		out.End = time.Now().Add(wholeTimeout)
+		err = out.Send(resp.Body)
+		out.WriteTrailer(resp.Trailer)
+	}
+	if err != nil {
+		out.Abort()
+	}
+	return err
+}

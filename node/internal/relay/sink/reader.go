@@ -1,0 +1,81 @@
+package sink
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+)
+
+// drainLimit is how long a client may take for the bytes that are left when the response has ended.
+const drainLimit = 5 * time.Minute
+
+var errSlowClient = errors.New("relay: the client is too slow")
+
+// Reader reads a Spool from its first byte. One goroutine at a time may call Next.
+type Reader struct {
+	spool    *Spool
+	readable chan struct{} // has a token if Next should look again
+	buf      []byte
+
+	// Spool.mu guards the following fields.
+	offset  int64
+	evicted bool
+}
+
+// Open returns a new reader, or nil if the spool no longer has the start of the body. The caller must close the reader.
+func (s *Spool) Open() *Reader {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.base > 0 {
+		return nil
+	}
+	r := &Reader{spool: s, readable: make(chan struct{}, 1)}
+	s.readers = append(s.readers, r)
+	return r
+}
+
+// Next waits for more of the body and returns at most Window bytes, which are valid until the next call. It returns io.EOF after a
+// complete body. It holds back the end of a body of known length until End, because the client would take that for success.
+func (r *Reader) Next(ctx context.Context) ([]byte, error) {
+	for {
+		if p, err := r.tryNext(); len(p) > 0 || err != nil {
+			return p, err
+		}
+		select {
+		case <-r.readable:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (r *Reader) tryNext() ([]byte, error) {
+	s := r.spool
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := min(s.total()-s.held-r.offset, Window)
+	switch {
+	case r.evicted, s.err != nil && time.Since(s.endedAt) > drainLimit:
+		return nil, errSlowClient
+	case n <= 0:
+		return nil, s.err
+	case len(s.readers) == 1 && n == int64(len(s.mem)): // saves a copy
+		r.buf, s.mem, s.base = s.mem, r.buf[:0], s.base+n
+	default:
+		r.buf = append(r.buf[:0], s.mem[r.offset-s.base:][:n]...)
+	}
+	r.offset += n
+	s.trim()
+	return r.buf, nil
+}
+
+// Close releases the reader. It may be called more than once.
+func (r *Reader) Close() {
+	s := r.spool
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.evicted = true
+	s.readers = slices.DeleteFunc(s.readers, func(other *Reader) bool { return other == r })
+	s.trim()
+}

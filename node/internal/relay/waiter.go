@@ -1,0 +1,138 @@
+package relay
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// Observer learns of the attempts of a waiter's job before the waiter's State shows them. It also learns the rest of an attempt
+// during which the waiter has left. Its methods must not call this package, and only Committed may block.
+type Observer interface {
+	Began()
+	// Committed reports that the attempt has become sink.Streaming, with head, or sink.Overdue.
+	Committed(state sink.State, head *sink.Head)
+	Ended(a worker.Answer)
+}
+
+// State is what the attempts of a job have produced for one waiter.
+type State struct {
+	// Response is the job's response, once it has begun.
+	Response *Response
+	InFlight bool
+	// Overdue means that the attempt goes on, but that its response will not be streamed.
+	Overdue bool
+	// Ended counts the attempts that have ended.
+	Ended int
+}
+
+// Waiter is a client that waits for the response of a job. It is safe for concurrent use.
+type Waiter struct {
+	// Hints, if set before Join, receives the headers of the 103 responses to a direct attempt.
+	Hints chan http.Header
+
+	clients  *Clients
+	observer Observer
+	changed  chan struct{}
+
+	// Clients.mu guards the following fields.
+	id     job.ID
+	state  State
+	reader *sink.Reader // of the latest attempt
+	left   bool
+}
+
+// NewWaiter returns a waiter that has not joined a job. The caller must call Leave.
+func (c *Clients) NewWaiter(o Observer) *Waiter {
+	return &Waiter{clients: c, observer: o, changed: make(chan struct{}, 1)}
+}
+
+// Join makes w a receiver of the job's response. It does nothing after Leave.
+func (w *Waiter) Join(id job.ID) {
+	c := w.clients
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.callOf(id)
+	w.id, e.waiters = id, append(e.waiters, w)
+	if e.attempt != nil {
+		w.attach(e.attempt)
+		w.stream(e.attempt)
+	}
+	c.prune(id, e)
+}
+
+// attach opens the body of an attempt. The caller holds Clients.mu, as for the next three methods.
+func (w *Waiter) attach(a *attempt) {
+	if w.state.InFlight = true; a.spool != nil && !w.left {
+		w.reader = a.spool.Open()
+	}
+}
+
+// stream gives w the attempt's response if that is a stream.
+func (w *Waiter) stream(a *attempt) {
+	if h := a.head; h != nil && w.reader != nil && w.state.Response == nil {
+		body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: w.reader, attempt: a}
+		w.state.Response = &Response{Status: h.Status, Header: h.Header, Stream: body}
+	}
+}
+
+func (w *Waiter) detach() {
+	if w.reader != nil {
+		w.reader.Close()
+		w.reader = nil
+	}
+}
+
+func (w *Waiter) notify() {
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Changed has a token if State may have changed.
+func (w *Waiter) Changed() <-chan struct{} { return w.changed }
+
+// State returns the current state.
+func (w *Waiter) State() State {
+	w.clients.mu.Lock()
+	defer w.clients.mu.Unlock()
+	return w.state
+}
+
+// Leave ends the wait and closes the stream of the response. It may be called more than once.
+func (w *Waiter) Leave() {
+	c := w.clients
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w.left = true
+	w.detach()
+	if e := c.calls[w.id]; e != nil {
+		c.prune(w.id, e)
+	}
+}
+
+// Reject leaves, and calls discard unless another client waits for the job. No attempt begins meanwhile. If the state is no longer
+// seen, or an attempt is in flight, Reject does nothing and returns false.
+func (w *Waiter) Reject(seen State, discard func()) bool {
+	c := w.clients
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.state != seen || seen.InFlight {
+		return false
+	}
+	e := c.callOf(w.id)
+	w.left = true
+	if !e.rejected && !slices.ContainsFunc(e.waiters, func(other *Waiter) bool { return !other.left }) {
+		e.rejected = true
+		c.mu.Unlock()
+		discard()
+		c.mu.Lock()
+		e.rejected = false
+	}
+	c.prune(w.id, e)
+	return true
+}

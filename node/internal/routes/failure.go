@@ -1,0 +1,39 @@
+package routes
+
+import (
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// TargetError reports that a job got no response that the node could relay.
+type TargetError struct {
+	Detail string
+	// Class is the class of the last attempt's failure. It may be empty.
+	Class job.ErrorClass
+	// MaybeExecuted reports that the target may have executed the request.
+	MaybeExecuted bool
+}
+
+func (e *TargetError) Error() string { return e.Detail }
+
+func errTooLarge() error {
+	return fault.New(fault.Conflict, "the job has run, but the node has not kept its whole response; see AQUIFER_RESULT_MAX_BYTES")
+}
+
+func errCancelled() error { return fault.New(fault.Conflict, "the job was cancelled") }
+
+// failureOf returns the client's error for an attempt that has left no response to relay, and nil for any other.
+func failureOf(a worker.Answer) error {
+	switch {
+	case !a.Tried:
+		return fault.New(fault.Internal, "the attempt panicked")
+	case a.Class == "" && a.Truncated && a.RetryAt.IsZero():
+		return errTooLarge()
+	case a.Class == "":
+		return nil
+	case a.Cancelled:
+		return errCancelled()
+	}
+	return &TargetError{Detail: a.Reason(), Class: a.Class, MaybeExecuted: a.MaybeExecuted}
+}
