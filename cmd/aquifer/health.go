@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/caarlos0/env/v11"
-
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -28,7 +26,7 @@ func (c *healthCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
-	if own := ownTLSClient(c.Target.Server, p.environ); own != nil {
+	if own := ownTLSClient(c.Target.Server, p.env("AQUIFER_TLS_CERT_FILE")); own != nil {
 		node = own
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
@@ -50,9 +48,9 @@ func (c *healthCommand) Run(p *process) error {
 
 // ownTLSClient returns a client for a check that runs beside a node with a certificate, as in its container. Otherwise it returns nil.
 // The certificate is rarely valid for localhost, so the client does not verify it, and sends no token.
-func ownTLSClient(server string, environ []string) *client.Client {
+func ownTLSClient(server, certFile string) *client.Client {
 	u, err := url.Parse("//" + strings.TrimPrefix(strings.TrimPrefix(server, "http://"), "https://"))
-	if err != nil || u.Hostname() != "localhost" || env.ToMap(environ)["AQUIFER_TLS_CERT_FILE"] == "" {
+	if err != nil || u.Hostname() != "localhost" || certFile == "" {
 		return nil
 	}
 	unverified := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above

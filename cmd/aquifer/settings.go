@@ -70,7 +70,7 @@ func (p *process) settings(flags settingFlags) (node.Config, []node.Warning, err
 	return cfg, warnings, nil
 }
 
-// env returns the value of an environment variable. It is for variables that are not node settings.
+// env returns the value of an environment variable. It is for commands that do not load the node's settings.
 func (p *process) env(name string) string {
 	for _, entry := range p.environ {
 		if n, value, _ := strings.Cut(entry, "="); n == name {
