@@ -12,14 +12,17 @@ const Redacted = "[redacted]"
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
 // X-Hub-Signature. docs/operate/security.md has the rule.
 func Secret(name string) bool {
-	name = strings.ToLower(name)
-	words := strings.FieldsFunc(name, func(r rune) bool { return r < 'a' || r > 'z' })
-	letters := strings.Join(words, "")
+	joined := make([]byte, 0, 64)
+	for word := range strings.FieldsFuncSeq(strings.ToLower(name), func(r rune) bool { return r < 'a' || r > 'z' }) {
+		if slices.Contains([]string{"auth", "sig", "pass", "pwd"}, word) {
+			return true
+		}
+		joined = append(joined, word...)
+	}
+	letters := string(joined)
 	endsIn := func(suffix string) bool { return strings.HasSuffix(letters, suffix) }
 	contains := func(part string) bool { return strings.Contains(letters, part) }
-	hasWord := func(word string) bool { return slices.Contains(words, word) }
 	return slices.ContainsFunc([]string{"key", "token", "auth"}, endsIn) ||
-		slices.ContainsFunc([]string{"auth", "sig", "pass", "pwd"}, hasWord) ||
 		slices.ContainsFunc([]string{
 			"apikey", "accesskey", "authentic", "authoriz", "cookie", "credential", "hmac", "jwt", "passphrase", "passw", "secret", "session", "signature",
 		}, contains)

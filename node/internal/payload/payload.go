@@ -26,7 +26,7 @@ const (
 	// smallBody is the size up to which a body always stays in memory. Its client's connection uses more.
 	smallBody = 16 << 10
 	// storeCopies is how often a body is in memory while it is stored.
-	storeCopies = 4
+	storeCopies = 10
 )
 
 // Holder holds payloads until their jobs finish: in memory within a budget, and beyond it in temporary files. It wraps the store
@@ -138,11 +138,12 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 		return h.Store.Finish(ctx, f)
 	}
 	if p := h.get(r); p.url != "" && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {
-		weight := min(storeCopies*p.size, h.budget)
-		if err := h.storing.Acquire(ctx, weight); err != nil {
-			return job.Entry{}, err
+		if weight := min(storeCopies*p.size, h.budget); p.size > smallBody {
+			if err := h.storing.Acquire(ctx, weight); err != nil {
+				return job.Entry{}, err
+			}
+			defer h.storing.Release(weight)
 		}
-		defer h.storing.Release(weight)
 		if whole, err := p.restore(*f.Job); err == nil { // the job must end even if the file is unreadable
 			f.Job, f.ReplaceJob = whole, true
 		}
