@@ -344,9 +344,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 }
 
 func (n *Node) newJobRunner(p *parts) *runner.Jobs {
-	p.clients = relay.New(relay.Config{
-		MemoryBytes: n.MemoryLimit() / relayMemoryDivisor, ReadAheadBytes: n.cfg.MaxResponseBytes, Registerer: n.deps.Registry,
-	})
+	p.clients = n.newRelay()
 	w := worker.New(worker.Config{
 		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients,
 		Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,

@@ -66,6 +66,10 @@ type Config struct {
 	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept."`
 	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept."`
 
+	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
+	SpoolResponseMaxBytes int64 `env:"AQUIFER_SPOOL_RESPONSE_MAX_BYTES" envDefault:"268435456" unit:"bytes" min:"0" doc:"The largest response that can be resumed."`
+	SpoolTTLSeconds       int   `env:"AQUIFER_SPOOL_TTL_SECONDS" envDefault:"1800" unit:"s" min:"0" max:"31536000" doc:"How long a response that exceeds AQUIFER_RESULT_MAX_BYTES can be read after its end."`
+
 	StreamDeliveryWaitMS int `env:"AQUIFER_STREAM_DELIVERY_WAIT_MS" envDefault:"2000" unit:"ms" min:"0" max:"60000" doc:"How long a finished job waits for an open event stream to receive its result before the webhook is queued."`
 	StreamMaxSeconds     int `env:"AQUIFER_STREAM_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"How long an event stream stays open at most. The client then resumes with Last-Event-ID."`
 

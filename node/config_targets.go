@@ -45,6 +45,7 @@ type Route struct {
 	URL          string        // absolute http or https URL, which may have a path
 	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes
 	MaxBodyBytes int64         // largest request body; 0 means 32 MiB, or Config.MaxBodyBytes if that is larger or below 1 MiB
+	ResumeFor    time.Duration // how long a call outlives a hang-up of its client; 0 cancels it at once
 }
 
 const (

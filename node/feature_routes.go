@@ -9,9 +9,22 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+// newRelay returns the part that passes responses to the clients that wait for them.
+func (n *Node) newRelay() *relay.Clients {
+	return relay.New(relay.Config{
+		MemoryBytes: n.MemoryLimit() / relayMemoryDivisor, ReadAheadBytes: n.cfg.MaxResponseBytes, Registerer: n.deps.Registry,
+		Spool: relay.SpoolConfig{
+			MaxBytes: n.cfg.SpoolMaxBytes, MaxResponseBytes: n.cfg.SpoolResponseMaxBytes, StoredBytes: n.cfg.ResultMaxBytes,
+			TTL: time.Duration(n.cfg.SpoolTTLSeconds) * time.Second, Dir: n.tempDir(), Logger: n.deps.Logger,
+			FreeBytes: func() (int64, error) { free, _, err := n.diskSpace(); return free, err },
+		},
+	})
+}
 
 // addRoutes registers the named routes. The feature exists even without routes, because a reload may add some and a peer may hand
 // off their jobs.
@@ -33,13 +46,14 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	p.register(feature{
 		name: "routes",
 		configure: func(c *api.Config) {
-			c.ViaRequests, c.AwaitMemory = &n.viaRequests, bodies.Reserve
+			c.Clients, c.ViaRequests, c.AwaitMemory = p.clients, &n.viaRequests, bodies.Reserve
 			if c.Via = service; p.cluster != nil {
 				c.ViaOwner = p.viaOwner
 			}
 		},
 		usage: func() (disk, memory int64) { return p.payloads.DiskBytes(), 0 },
-		run:   func(ctx context.Context) error { service.CancelOrphans(ctx); return nil },
+		run:   func(ctx context.Context) error { service.CancelLeftovers(ctx); return nil },
+		close: p.clients.Close,
 		drain: func(context.Context) func() { service.Drain(); return nil },
 	})
 }

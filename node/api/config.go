@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
@@ -83,6 +84,8 @@ type Config struct {
 	Advertise func(userID string) string
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
+	// Clients serves GET /jobs/{id}/response; nil for no such route.
+	Clients *relay.Clients
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
 	Via      *routes.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int

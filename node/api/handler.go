@@ -71,6 +71,11 @@ func Routes(c Config) []mux.Route {
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
 		all = append(all, named)
 	}
+	if c.Clients != nil {
+		response := h.declare("GET /jobs/{id}/response", mux.API, h.withSecondLookup(lookup.response))
+		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay
+		all = append(all, response)
+	}
 	if c.Pools != nil {
 		all = append(all,
 			h.declare("GET /pools", mux.API, h.pools),

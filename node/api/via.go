@@ -50,14 +50,21 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 		header.Set("Preference-Applied", "respond-async")
 		return writeJSON(w, http.StatusAccepted, receiptOf(got.Receipt))
 	}
-	defer got.Close(r.Context())
 	if got.Replayed {
 		header.Set("Idempotent-Replayed", "true")
+	}
+	if got.Replayed && got.Response.Status >= http.StatusBadRequest {
+		header.Set("X-Should-Retry", "false") // a retry with the same key would get the same response
+	}
+	if !got.ID.IsZero() && (!s.Request.Attached || route.ResumeFor > 0) {
+		setAttempt(header, got.Response)
 	}
 	if got.Response.Stream != nil || len(got.Response.Body) > maxUnsentBytes { // a small response saves the system call
 		socket.Of(r).BoundUnsent(maxUnsentBytes)
 	}
-	_ = got.Response.Write(w, r, httpcopy.NewWriter(w, writeTimeout)) // an error has aborted the connection
+	delivered := false
+	defer func() { got.Close(r.Context(), delivered) }()
+	delivered = got.Response.Write(w, r, httpcopy.NewWriter(w, writeTimeout)) == nil
 	return got.Response.Status
 }
 

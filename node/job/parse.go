@@ -37,6 +37,7 @@ type fields struct {
 	timeoutMS               *int64
 	retries, webhookRetries retryLimit
 	directOnly              bool
+	streamResponse          bool
 	cost                    float64
 
 	unknown []string // names, in the order of the request
@@ -133,6 +134,8 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 		f.webhookRetries.n, err = integerValue(name, v)
 	case "cost":
 		f.cost, err = costValue(v)
+	case "stream_response":
+		f.streamResponse, err = boolValue(name, v)
 	case "direct_only":
 		f.directOnly, err = boolValue(name, v)
 	case "origin_machine_id", "origin_region", "visited_regions", "reroute_count": // set by a redirect between regions

@@ -38,6 +38,8 @@ type Request struct {
 	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
 	// tenant's main queue.
 	Call *Call `cbor:"27,keyasint,omitempty"`
+	// StreamResponse keeps the response for GET /jobs/{id}/response.
+	StreamResponse bool `cbor:"29,keyasint,omitempty"`
 	// Withheld is set if the request has no body, and its credentials are redacted. Such a request must not be sent. See Withhold.
 	Withheld *Withheld `cbor:"28,keyasint,omitempty"`
 }

@@ -12,6 +12,11 @@ const ReasonNotExecuted = "not_executed"
 // Relayed reports whether the job's response goes to a client of a named route. A redriven job has no such client.
 func (j *Job) Relayed() bool { return j.Request.Relayed && j.RedriveOf.IsZero() }
 
+// KeepsResponse reports whether a client may ask for the job's response while it arrives or afterwards.
+func (j *Job) KeepsResponse() bool {
+	return j.Request.StreamResponse || j.Request.Route != "" && !j.Request.Attached
+}
+
 // Withheld holds the hashes that a request has derived from its API key before Withhold redacted the key.
 type Withheld struct {
 	Tenant Tenant `cbor:"1,keyasint"`

@@ -59,6 +59,7 @@ func jobFields() map[string]schema {
 		"execute_before":      integer("A deadline in Unix milliseconds, after which the request is not sent."),
 		"execute_after":       integer("A time in Unix milliseconds, before which the request is not sent."),
 		"delay_ms":            integer("How long to wait before the request is sent, instead of execute_after. At most 30 days."),
+		"stream_response":     {Type: "boolean", Description: "Lets an HTTP client read the response as it arrives, at /jobs/{id}/response."},
 		"cost":                {Type: "number", Description: "How much of the API's budget the request uses, if the API is limited by cost."},
 		"idempotency_scope": {
 			Type: "string", Enum: []string{"user", "shared"},

@@ -156,7 +156,7 @@ func TestViaReplaysOnlyTheSameRequest(t *testing.T) {
 		ann := []string{"Idempotency-Key", "k", "X-Aqueduct-User-ID", "ann", "Authorization", "Bearer one"}
 		s.target.Reply(nodetest.Text(strings.Repeat("x", 100_000)))
 		s.startVia(ann...).want(t, 200, "x")
-		s.startVia(ann...).want(t, 409, "AQUIFER_RESULT_MAX_BYTES")
+		s.startVia(ann...).wantBody(t, strings.Repeat("x", 100_000))
 		s.startViaRequest("POST", "/via/api/chat", "other", ann...).want(t, 422, "different request")
 		s.startVia(append(ann[:4:4], "Authorization", "Bearer two")...).want(t, 422, "different request")
 		s.wantTargetRequests(1)

@@ -21,6 +21,7 @@ const maxHints = 8
 
 // directCall is one request that may get a direct attempt.
 type directCall struct {
+	relay.NopObserver
 	proxy  *Proxy
 	waiter *relay.Waiter
 	live   *events.Subscription // set when the job is stored
@@ -60,9 +61,6 @@ func (c *directCall) Run(_ context.Context, t *queue.Turn) (v queue.Verdict) {
 	}
 	return v
 }
-
-func (*directCall) Began()              {}
-func (*directCall) Ended(worker.Answer) {}
 
 // Committed keeps the job here, because the client is about to rely on it.
 func (c *directCall) Committed(sink.State, *sink.Head) {

@@ -18,6 +18,8 @@ type Answer struct {
 	dispatch.Outcome
 	// Tried is set if there was an attempt. Otherwise the Outcome is zero.
 	Tried bool
+	// Attempt is the number of that attempt.
+	Attempt int
 	// Recorded is set if the store has the job's next state. Otherwise the node is stopping, and the next process knows only of the attempt.
 	Recorded bool
 	// Completed is set if the job is recorded as completed with this outcome. Otherwise it is queued or has failed.
@@ -41,9 +43,9 @@ func (w *Worker) Direct(ctx context.Context, t *queue.Turn) (a Answer, v queue.V
 }
 
 // set stores the outcome in a. It does nothing if a is nil, as it is for a queued attempt.
-func (a *Answer) set(out dispatch.Outcome, recorded, completed bool) {
+func (a *Answer) set(s job.Snapshot, out dispatch.Outcome, recorded, completed bool) {
 	if a != nil {
-		*a = Answer{Outcome: out, Tried: true, Recorded: recorded, Completed: recorded && completed}
+		*a = Answer{Outcome: out, Attempt: s.State.Tried, Tried: true, Recorded: recorded, Completed: recorded && completed}
 	}
 }
 

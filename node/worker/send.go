@@ -27,7 +27,8 @@ func (w *Worker) send(run *abortable, t *queue.Turn, s job.Snapshot) (decision, 
 	c, ctx := w.call(t, s), context.Context(run)
 	if c.Sink = run.sink; c.Sink != nil {
 		defer c.Sink.Settle() // also after a panic
-		c.KeepBytes, c.KeepWhole = int64(w.Policy.ResultMaxBytes), s.Job.HasWebhook()
+		c.Sink.Number, c.KeepBytes = s.State.Tried, int64(w.Policy.ResultMaxBytes)
+		c.KeepWhole = s.Job.HasWebhook() || !run.direct && !s.Job.Relayed() // the events of a queued job carry the whole body
 	}
 	if run.direct {
 		ctx = c.Sink.Begin(ctx, w.directRules(run, s, c.Timeout))

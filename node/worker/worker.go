@@ -130,7 +130,7 @@ func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, dir
 		return w.expire(ctx, t, s)
 	case !maySend:
 		return w.requeueUnsent(ctx, s.Job)
-	case w.Clients != nil && (run.direct || s.Job.Relayed()):
+	case w.Clients != nil && (run.direct || s.Job.Relayed() || s.Job.KeepsResponse()):
 		return w.attemptForClients(ctx, run, t, s, direct)
 	case run.direct:
 		run.sink = sink.New(nil, nil, nil)
@@ -237,14 +237,14 @@ func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s j
 	if d.end != nil {
 		f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
 		v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
-		answer.set(out, v == queue.Ended, d.end.Status == job.Completed)
+		answer.set(s, out, v == queue.Ended, d.end.Status == job.Completed)
 		if answer != nil {
 			answer.Rerouted = answer.Recorded && d.end.Reason == job.ReasonRerouted
 			answer.Cancelled = d.end.Reason == job.ReasonCancelled
 		}
 		return v
 	}
-	answer.set(out, false, false)
+	answer.set(s, out, false, false)
 	next, ok := d.state.Retry(d.attempt, d.retryAt.UnixMilli())
 	if !ok {
 		return queue.Ended
@@ -252,7 +252,7 @@ func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s j
 	if err := w.retry(ctx, t.Entry, next); err != nil {
 		return w.verdictAfterError("retry", err)
 	}
-	if answer.set(out, true, false); answer != nil {
+	if answer.set(s, out, true, false); answer != nil {
 		answer.RetryAt = d.retryAt
 	}
 	s.State = next

@@ -3,14 +3,19 @@
 // A client's goroutine joins its job as a Waiter. The worker finds the job's waiters by ID in Clients, and writes the response to
 // the sink that it gets there. Each waiter then has a Response, whole or as a stream, and writes it to its connection.
 //
+// If the response may get a second reader, its spool keeps it from the first byte, and a waiter that joins later reads it from
+// there. After its end it stays for a while, unless the job store has all of it (retention.go).
+//
 // The package holds no policy. Packages proxy and routes decide how long a client waits, and what it gets instead of a response.
 package relay
 
 import (
+	"container/list"
 	"errors"
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -26,6 +31,7 @@ type Config struct {
 	// ReadAheadBytes is how far a stream is read ahead of a client that stalls, within MemoryBytes. With 0, a direct attempt is
 	// not streamed.
 	ReadAheadBytes int64
+	Spool          SpoolConfig
 	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
@@ -35,21 +41,30 @@ type Clients struct {
 	// Budget is the memory of the responses that clients are still reading.
 	Budget *Budget
 	cfg    Config
+	disk   *sink.Disk
 
-	mu    sync.Mutex // guards calls, what it points to, and the marked fields of every waiter
-	calls map[job.ID]*call
+	mu       sync.Mutex // guards what follows, what it points to, and the marked fields of every waiter
+	calls    map[job.ID]*call
+	retained list.List // of *call, oldest first
 }
 
-// call is the state of a job that has waiters or an attempt in flight, or is being rejected.
+// call is the state of a job that has waiters, an attempt in flight or a retained response, or is being rejected.
 type call struct {
 	waiters  []*Waiter // an attempt keeps those that leave, because their observers need its end
 	attempt  *attempt  // nil between attempts
 	rejected bool      // the job is being discarded, so no attempt may begin
+	leftAt   time.Time // when a client last left; set only if a waiter is parked
+
+	retained *attempt      // the last attempt, while its spool keeps the response
+	position *list.Element // in Clients.retained
+	expiry   *time.Timer
 }
 
-// attempt is an attempt in flight.
+// attempt is the response of one attempt.
 type attempt struct {
-	job     *job.Job
+	id      job.ID
+	relayed bool        // job.Job.Relayed
+	keep    bool        // the spool keeps the response for later readers
 	spool   *sink.Spool // nil if no client can take a stream
 	head    *sink.Head  // set once the response is a stream
 	trailer http.Header // set before the spool ends
@@ -57,7 +72,9 @@ type attempt struct {
 
 // New returns an empty Clients.
 func New(c Config) *Clients {
-	return &Clients{Budget: newBudget(c.MemoryBytes, c.Registerer), cfg: c, calls: make(map[job.ID]*call)}
+	clients := &Clients{Budget: newBudget(c.MemoryBytes, c.Registerer), cfg: c, calls: make(map[job.ID]*call)}
+	clients.disk = clients.newDisk()
+	return clients
 }
 
 // callOf returns the call of a job, and adds one if there is none. The caller holds c.mu.
@@ -76,7 +93,7 @@ func (c *Clients) prune(id job.ID, e *call) {
 		return
 	}
 	e.waiters = slices.DeleteFunc(e.waiters, func(w *Waiter) bool { return w.left })
-	if len(e.waiters) == 0 && !e.rejected {
+	if len(e.waiters) == 0 && !e.rejected && e.retained == nil {
 		delete(c.calls, id)
 	}
 }
@@ -93,16 +110,22 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 		c.prune(j.ID, e)
 		return nil, job.ReasonCancelled
 	}
-	a := &attempt{job: j}
-	if j.Relayed() && len(e.waiters) > 0 || j.Direct && c.cfg.ReadAheadBytes > 0 {
+	a := &attempt{id: j.ID, relayed: j.Relayed()}
+	a.keep = j.KeepsResponse() || slices.ContainsFunc(e.waiters, func(w *Waiter) bool { return w.Resumable })
+	if a.keep || a.relayed || c.cfg.ReadAheadBytes > 0 {
 		a.spool = sink.NewSpool(c.cfg.ReadAheadBytes, c.Budget)
+	}
+	if a.keep {
+		a.spool.Keep(c.disk)
 	}
 	e.attempt = a
 	var hints chan<- http.Header
 	for _, w := range e.waiters {
 		w.observer.Began()
 		w.attach(a)
-		hints = w.Hints
+		if w.Hints != nil {
+			hints = w.Hints
+		}
 	}
 	return sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) }), ""
 }
@@ -141,24 +164,44 @@ func (c *Clients) End(id job.ID, answer worker.Answer) {
 	a := e.attempt // nil if a direct attempt was never sent
 	final := answer.Tried && answer.Class == "" && answer.RetryAt.IsZero()
 	if a != nil && a.spool != nil {
-		if a.trailer = answer.Trailer; final && (answer.Recorded || a.job.Relayed()) {
-			a.spool.End(nil)
-		} else {
-			a.spool.End(errBroken)
-		}
+		a.trailer = answer.Trailer
+		c.endSpool(e, answer, final && (answer.Recorded || a.relayed))
 	}
 	for _, w := range e.waiters {
 		w.observer.Ended(answer)
 		if w.state.Response == nil {
 			w.detach()
-			if final && !answer.Truncated && !w.left {
-				w.state.Response = &Response{Status: answer.Status, Header: answer.Header, Body: answer.Body, Trailer: answer.Trailer}
+			if final && !answer.Truncated && w.present() {
+				w.state.Response = &Response{
+					Attempt: answer.Attempt, Status: answer.Status, Header: answer.Header, Body: answer.Body, Trailer: answer.Trailer,
+				}
 			}
 		}
-		w.state.InFlight = false
+		w.state.InFlight, w.state.Lost = false, false
 		w.state.Ended++
 		w.notify()
 	}
 	e.attempt = nil
 	c.prune(id, e)
+}
+
+// endSpool ends the body of a call's attempt, and retains it if it is complete and still needed. The caller holds c.mu, which
+// endSpool may release meanwhile.
+func (c *Clients) endSpool(e *call, answer worker.Answer, complete bool) {
+	a, retain := e.attempt, false
+	if a.keep && complete {
+		c.mu.Unlock()
+		retain = c.flush(a, answer)
+		c.mu.Lock()
+	}
+	if complete {
+		a.spool.End(nil)
+	} else {
+		a.spool.End(errBroken)
+	}
+	if retain {
+		c.retain(e, a, answer)
+	} else if a.keep {
+		a.spool.Drop()
+	}
 }

@@ -1,7 +1,9 @@
 package relay
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // wholeTimeout is how long a client may take to read a response that has ended. It allows 16 MiB at 56 kB/s.
@@ -16,7 +19,9 @@ const wholeTimeout = 5 * time.Minute
 
 // Response is a target's response on its way to a client. Its headers must not be modified.
 type Response struct {
-	Status int
+	// Attempt is the number of the attempt that got the response, or 0 if the node keeps no job.
+	Attempt int
+	Status  int
 	// Header and Trailer may include hop-by-hop headers.
 	Header, Trailer http.Header
 	Body            []byte
@@ -40,6 +45,41 @@ func (s *Stream) Next(ctx context.Context) ([]byte, error) { return s.reader.Nex
 
 // Trailer implements httpcopy.Body.
 func (s *Stream) Trailer() http.Header { return s.attempt.trailer }
+
+// Stored returns the response that the job store has for a finished job, or nil if it has none or only a part.
+func Stored(s job.State) *Response {
+	if s.Result == nil || s.Result.Truncated || s.Result.Partial {
+		return nil
+	}
+	header := make(http.Header)
+	for name, value := range s.Result.Headers.All() {
+		header[name] = []string{value}
+	}
+	return &Response{Attempt: s.Tried, Status: s.Result.Status, Header: header, Body: s.Result.Body}
+}
+
+// Reader returns the body. A read waits for more until ctx ends.
+func (resp *Response) Reader(ctx context.Context) io.Reader {
+	if resp.Stream == nil {
+		return bytes.NewReader(resp.Body)
+	}
+	return &streamReader{ctx: ctx, stream: resp.Stream}
+}
+
+type streamReader struct {
+	ctx    context.Context
+	stream *Stream
+	rest   []byte
+}
+
+func (r *streamReader) Read(p []byte) (n int, err error) {
+	if len(r.rest) == 0 {
+		r.rest, err = r.stream.Next(r.ctx)
+	}
+	n = copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, err
+}
 
 // Write sends and flushes the response to r through out, which writes to w. The node's own headers win over the target's. Write
 // aborts the connection after an error.

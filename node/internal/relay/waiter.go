@@ -1,8 +1,10 @@
 package relay
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -18,6 +20,16 @@ type Observer interface {
 	Ended(a worker.Answer)
 }
 
+// NopObserver ignores the attempts.
+type NopObserver struct{}
+
+func (NopObserver) Began()                           {} //nolint:revive // see Observer
+func (NopObserver) Committed(sink.State, *sink.Head) {} //nolint:revive // see Observer
+func (NopObserver) Ended(worker.Answer)              {} //nolint:revive // see Observer
+
+// MaxWait is how long a request for a job's response waits for its start.
+const MaxWait = 15 * time.Minute
+
 // State is what the attempts of a job have produced for one waiter.
 type State struct {
 	// Response is the job's response, once it has begun.
@@ -25,6 +37,8 @@ type State struct {
 	InFlight bool
 	// Overdue means that the attempt goes on, but that its response will not be streamed.
 	Overdue bool
+	// Lost means that the response is a stream whose start the spool no longer has.
+	Lost bool
 	// Ended counts the attempts that have ended.
 	Ended int
 }
@@ -33,20 +47,25 @@ type State struct {
 type Waiter struct {
 	// Hints, if set before Join, receives the headers of the 103 responses to a direct attempt.
 	Hints chan http.Header
+	// Resumable, if set before Join, keeps the response for a later waiter even if the job does not ask for that.
+	Resumable bool
 
 	clients  *Clients
 	observer Observer
 	changed  chan struct{}
 
 	// Clients.mu guards the following fields.
-	id     job.ID
-	state  State
-	reader *sink.Reader // of the latest attempt
-	left   bool
+	id           job.ID
+	state        State
+	reader       *sink.Reader // of the latest attempt
+	left, parked bool
 }
 
-// NewWaiter returns a waiter that has not joined a job. The caller must call Leave.
+// NewWaiter returns a waiter that has not joined a job. o may be nil. The caller must call Leave.
 func (c *Clients) NewWaiter(o Observer) *Waiter {
+	if o == nil {
+		o = NopObserver{}
+	}
 	return &Waiter{clients: c, observer: o, changed: make(chan struct{}, 1)}
 }
 
@@ -57,27 +76,31 @@ func (w *Waiter) Join(id job.ID) {
 	defer c.mu.Unlock()
 	e := c.callOf(id)
 	w.id, e.waiters = id, append(e.waiters, w)
-	if e.attempt != nil {
-		w.attach(e.attempt)
-		w.stream(e.attempt)
+	if a := cmp.Or(e.attempt, e.retained); a != nil {
+		w.attach(a)
+		w.stream(a)
+		w.state.InFlight = e.attempt != nil
 	}
 	c.prune(id, e)
 }
 
-// attach opens the body of an attempt. The caller holds Clients.mu, as for the next three methods.
+// attach opens the body of an attempt. The caller holds Clients.mu, as for the next four methods.
 func (w *Waiter) attach(a *attempt) {
-	if w.state.InFlight = true; a.spool != nil && !w.left {
+	if w.state.InFlight = true; a.spool != nil && w.present() && w.state.Response == nil {
 		w.reader = a.spool.Open()
 	}
 }
 
 // stream gives w the attempt's response if that is a stream.
 func (w *Waiter) stream(a *attempt) {
-	if h := a.head; h != nil && w.reader != nil && w.state.Response == nil {
+	h := a.head
+	if w.state.Lost = h != nil && w.reader == nil; h != nil && w.reader != nil && w.state.Response == nil {
 		body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: w.reader, attempt: a}
-		w.state.Response = &Response{Status: h.Status, Header: h.Header, Stream: body}
+		w.state.Response = &Response{Attempt: h.Attempt, Status: h.Status, Header: h.Header, Stream: body}
 	}
 }
+
+func (w *Waiter) present() bool { return !w.left && !w.parked }
 
 func (w *Waiter) detach() {
 	if w.reader != nil {
@@ -111,8 +134,31 @@ func (w *Waiter) Leave() {
 	w.left = true
 	w.detach()
 	if e := c.calls[w.id]; e != nil {
+		if !e.leftAt.IsZero() {
+			e.leftAt = time.Now()
+		}
 		c.prune(w.id, e)
 	}
+}
+
+// Park keeps the job of a client that has gone from being cancelled for lack of a waiter. w gets no response any more.
+func (w *Waiter) Park() {
+	w.clients.mu.Lock()
+	defer w.clients.mu.Unlock()
+	w.parked, w.state.Response = true, nil
+	w.detach()
+	w.clients.calls[w.id].leftAt = time.Now()
+}
+
+// Unattended returns how long the job of a parked waiter has had no client, or 0 if it has one.
+func (w *Waiter) Unattended() time.Duration {
+	w.clients.mu.Lock()
+	defer w.clients.mu.Unlock()
+	e := w.clients.calls[w.id]
+	if e == nil || slices.ContainsFunc(e.waiters, (*Waiter).present) {
+		return 0
+	}
+	return max(time.Since(e.leftAt), 1)
 }
 
 // Reject leaves, and calls discard unless another client waits for the job. No attempt begins meanwhile. If the state is no longer

@@ -37,7 +37,9 @@ func (w *waiter) Ended(a worker.Answer) {
 		w.history.waiters.MoveToBack(w.position)
 		w.ahead = w.history.waiters.Len()
 	}
-	p.ended = a.RetryAt.IsZero()
+	if p.ended = a.RetryAt.IsZero(); p.ended && w.expiry != nil { // an orphan no longer waits before other calls
+		w.history.waiters.Remove(w.position)
+	}
 	w.service.mu.Unlock()
 	if stalled {
 		w.service.cfg.Queue.Unthrottle(w.lane.Target, w.key.limit)

@@ -14,6 +14,8 @@ type Client struct {
 	Timeout time.Duration
 	// TimeoutCoversBody is set if the whole response must arrive within Timeout.
 	TimeoutCoversBody bool
+	// Retry is set if the request is an SDK's second or later try.
+	Retry bool
 	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.
 	KeepAlive func()
 }
@@ -33,6 +35,10 @@ var timeoutHeaders = [...]string{"X-Stainless-Read-Timeout", "X-Stainless-Timeou
 // ClientOf inspects the request that w responds to.
 func ClientOf(w http.ResponseWriter, r *http.Request) Client {
 	c := Client{Timeout: statedTimeout(r.Header), TimeoutCoversBody: r.Header.Get("X-Stainless-Lang") == "go"}
+	if count := r.Header.Get("X-Stainless-Retry-Count"); count != "" && count != "0" {
+		n, _ := strconv.Atoi(count)
+		c.Retry = n > 0
+	}
 	switch {
 	case c.Timeout == 0 && strings.HasPrefix(r.UserAgent(), "PyGithub/"):
 		c.Timeout = pyGithubTimeout

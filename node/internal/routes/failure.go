@@ -18,7 +18,7 @@ type TargetError struct {
 func (e *TargetError) Error() string { return e.Detail }
 
 func errTooLarge() error {
-	return fault.New(fault.Conflict, "the job has run, but the node has not kept its whole response; see AQUIFER_RESULT_MAX_BYTES")
+	return fault.New(fault.Conflict, "the job has run, but the node no longer has its whole response; see AQUIFER_RESULT_MAX_BYTES and AQUIFER_SPOOL_*")
 }
 
 func errCancelled() error { return fault.New(fault.Conflict, "the job was cancelled") }

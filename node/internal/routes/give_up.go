@@ -67,14 +67,14 @@ func (p *progress) hopeless() bool {
 	return p.overtaken >= maxOvertakenAtRateLimit || p.overtaken >= maxOvertaken && p.rejection != nil && !p.rejection.aboutRate
 }
 
-// startBy returns the latest start of an attempt. A job with an idempotency key outlives its client, whose retry joins it. The
-// caller holds Service.mu.
+// startBy returns the latest start of an attempt. A job with an idempotency key or ResumeFor outlives its client, whose retry
+// joins it. The caller holds Service.mu.
 func (w *waiter) startBy() time.Time {
 	wait, took := w.route.MaxWait, &w.history.untilHead
 	if w.client.TimeoutCoversBody {
 		took = &w.history.untilEnd
 	}
-	if w.client.Timeout > 0 && w.attached {
+	if w.client.Timeout > 0 && w.attached && w.route.ResumeFor == 0 {
 		wait = min(wait, w.client.Timeout-took.reserve(w.client.Timeout))
 	}
 	return w.arrived.Add(wait)

@@ -39,7 +39,7 @@ func (m metrics) declare(route string) {
 func (m metrics) count(route *Route, res Result, err error) {
 	outcome := "failed"
 	switch {
-	case res.Response != nil && res.waiter.rejected:
+	case res.Response != nil && res.waiter.gaveUp:
 		outcome = "rejected"
 	case res.Response != nil:
 		outcome = "relayed"

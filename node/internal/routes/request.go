@@ -63,15 +63,20 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	return q, nil
 }
 
+// APIKey returns the API key in a request's headers, or "".
+func APIKey(h http.Header) (key string) {
+	for _, name := range apiKeyHeaders {
+		key = cmp.Or(key, h.Get(name))
+	}
+	return key
+}
+
 // userOf returns the user that a request names. Without one, the user is a hash of the API key, so that the key is never shown.
 func userOf(h http.Header) string {
 	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {
 		return user
 	}
-	var key string
-	for _, name := range apiKeyHeaders {
-		key = cmp.Or(key, h.Get(name))
-	}
+	key := APIKey(h)
 	if key == "" {
 		return anonymous
 	}

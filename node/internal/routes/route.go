@@ -22,6 +22,8 @@ type Route struct {
 	URL string
 	// MaxWait limits the time from a request's arrival to the start of its last attempt.
 	MaxWait time.Duration
+	// ResumeFor is how long a call without an idempotency key outlives its client. With 0, a hang-up cancels it.
+	ResumeFor time.Duration
 	// MaxBodyBytes limits a request's body. 0 means no limit.
 	MaxBodyBytes int64
 }

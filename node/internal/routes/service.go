@@ -60,14 +60,15 @@ type Service struct {
 
 	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
 	histories map[historyKey]*history
-	pruneAt   int // number of histories at which expired ones are next dropped
+	orphans   map[fingerprint][]*waiter // oldest first; nil after Drain
+	pruneAt   int                       // number of histories at which expired ones are next dropped
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	s := &Service{
 		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
-		histories: make(map[historyKey]*history),
+		histories: make(map[historyKey]*history), orphans: make(map[fingerprint][]*waiter),
 	}
 	s.SetRoutes(c.Routes)
 	return s
@@ -85,51 +86,71 @@ func (s *Service) SetRoutes(routes Table) {
 }
 
 // Drain rejects the requests that wait for an attempt, now and from now on. Attempts in flight continue. Call Drain at most once.
-func (s *Service) Drain() { close(s.draining) }
+func (s *Service) Drain() {
+	close(s.draining)
+	s.expireOrphans()
+}
 
 // Result is the outcome of Do. Its ID is zero if the node has kept no job.
 type Result struct {
 	intake.Receipt
 	// Response is nil after an error and for an asynchronous request. Otherwise the caller must call Close.
 	Response *relay.Response
-	// Replayed marks a response that was read from the store.
+	// Replayed marks the response of a job that had ended.
 	Replayed bool
 
 	waiter *waiter
 }
 
-// Close releases the response. If the body of an attached job is still arriving, Close cancels the job.
-func (r Result) Close(ctx context.Context) { r.waiter.close(ctx) }
+// Close releases the response. delivered reports whether the client has got all of it.
+func (r Result) Close(ctx context.Context, delivered bool) {
+	r.waiter.close(ctx, r.Response, delivered)
+}
 
 // Do submits a job that NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
 //
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
 func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intake.Submission) (Result, error) {
-	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
 	sub.Request.Call = route.inspect(sub.Request)
 	if s.cfg.Queue.HintsPerTenant(sub.Request.Target()) {
 		sub.Request.Call.Class = tenantClass
 	}
+	res, err := s.start(ctx, route, client, sub)
+	w := res.waiter
+	if err == nil && res.Response == nil && sub.Request.Relayed {
+		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
+	}
+	if res.Replayed = w.replayed; fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || res.Response != nil && w.gaveUp {
+		res.ID = job.ID{}
+	}
+	s.metrics.count(route, res, err)
+	return res, err
+}
+
+// start finds or submits the job of a request. The result has a response if that job has already ended.
+func (s *Service) start(ctx context.Context, route *Route, client Client, sub intake.Submission) (res Result, err error) {
+	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
 	relayed := sub.Request.Relayed
 	if sub.Isolate = true; relayed {
 		w.prepare(sub.Request)
 		sub.Stored = w.register
 	}
-	got, err := s.cfg.Submit(ctx, sub)
-	res := Result{Receipt: got, waiter: w}
-	switch {
+	if res.waiter = w; relayed && client.Retry && w.relay.Resumable {
+		if resp, ok := w.takeOver(ctx); ok {
+			res.ID, res.Response = w.id, resp
+			return res, nil
+		}
+		client.Retry = false
+		return s.start(ctx, route, client, sub)
+	}
+	switch res.Receipt, err = s.cfg.Submit(ctx, sub); {
 	case err != nil && !w.id.IsZero(): // the job is stored, but less durably than requested
 		w.hangUp(ctx)
-	case got.PayloadMismatch:
-		err = fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", got.ID)
-	case err == nil && relayed:
-		res.Response, err = w.wait(ctx, got)
-		res.Replayed = w.replayed
+	case res.PayloadMismatch:
+		err = fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", res.ID)
+	case err == nil && relayed && res.Duplicate:
+		res.Response, err = w.join(ctx, res.ID)
 	}
-	if fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || w.rejected {
-		res.ID = job.ID{}
-	}
-	s.metrics.count(route, res, err)
 	return res, err
 }
 

@@ -3,7 +3,6 @@ package routes
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -13,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// join makes a repeated request wait for the job that has its idempotency key. It returns the stored outcome of a finished job.
+// join makes a repeated request wait for the job that has its idempotency key. It returns the outcome of a finished job.
 func (w *waiter) join(ctx context.Context, id job.ID) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch {
@@ -21,12 +20,22 @@ func (w *waiter) join(ctx context.Context, id job.ID) (*relay.Response, error) {
 		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
 	case err != nil:
 		return nil, err
-	case s.State.Phase().Ended():
-		return w.storedResponse(s)
 	}
 	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
 	w.register(s.Job)
-	return nil, nil
+	state := w.relay.State()
+	if !s.State.Phase().Ended() || state.InFlight {
+		return nil, nil
+	}
+	w.unregister()
+	if w.replayed = true; state.Response != nil {
+		return state.Response, nil
+	}
+	resp, err := w.storedResponse(s)
+	if err != nil {
+		w.relay.Leave()
+	}
+	return resp, err
 }
 
 // checkEnded returns the outcome of a job that has ended without serving w: the job was cancelled, or served another request.
@@ -61,23 +70,19 @@ func hasEnded(live *events.Subscription) bool {
 
 // storedResponse returns the outcome of a finished job.
 func (w *waiter) storedResponse(s job.Snapshot) (*relay.Response, error) {
-	result := s.State.Result
 	switch {
 	case s.State.Cancelled():
 		return nil, errCancelled()
-	case result == nil:
+	case s.State.Result == nil:
 		e := &TargetError{Detail: s.State.Reason}
 		for _, a := range s.State.Attempts {
 			e.Class, e.MaybeExecuted = a.Error, e.MaybeExecuted || a.MaybeExecuted
 		}
 		return nil, e
-	case result.Truncated || result.Partial:
-		return nil, errTooLarge()
 	}
-	w.replayed = true
-	header := make(http.Header)
-	for name, value := range result.Headers.All() {
-		header[name] = []string{value}
+	if resp := relay.Stored(s.State); resp != nil {
+		w.replayed = true
+		return resp, nil
 	}
-	return &relay.Response{Status: result.Status, Header: header, Body: result.Body}, nil
+	return nil, errTooLarge()
 }

@@ -3,11 +3,11 @@ package routes
 import (
 	"container/list"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -17,22 +17,24 @@ const pollInterval = 500 * time.Millisecond
 
 // waiter is a client that waits for a job's response. The client's goroutine owns the fields that Service.mu does not guard.
 type waiter struct {
-	service  *Service
-	route    *Route
-	client   Client
-	attached bool // job.Request.Attached
-	arrived  time.Time
-	id       job.ID
-	lane     job.Lane
-	key      historyKey
-	relay    *relay.Waiter
-	live     *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
-	replayed bool                 // the response was read from the store
-	rejected bool                 // the node has given up on a throttled call, and keeps no job
+	service     *Service
+	route       *Route
+	client      Client
+	attached    bool // job.Request.Attached
+	arrived     time.Time
+	id          job.ID
+	fingerprint fingerprint // set if the call is resumable
+	lane        job.Lane
+	key         historyKey
+	relay       *relay.Waiter
+	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
+	replayed    bool                 // the response was read from the store
+	gaveUp      bool                 // the node has rejected the call, and keeps no job
 
 	// Service.mu guards the following fields.
 	began    time.Time // of the attempt in flight; zero if there is none, or if it began before w joined
 	streamed bool
+	expiry   *time.Timer // set while w is an orphan
 	progress progress
 	history  *history
 	position *list.Element // in history.waiters
@@ -51,6 +53,9 @@ type progress struct {
 // prepare finds the history of a request that is about to be submitted, and notes in the request how long its client waits.
 func (w *waiter) prepare(q *job.Request) {
 	w.relay = w.service.cfg.Clients.NewWaiter(w)
+	if w.relay.Resumable = w.attached && w.route.ResumeFor > 0; w.relay.Resumable {
+		w.fingerprint = fingerprintOf(q)
+	}
 	w.key = historyKey{w.route.URL, q.LimitKey(q.Call.Resource)}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
@@ -69,9 +74,6 @@ func (w *waiter) register(j *job.Job) {
 
 // unregister removes w from the calls that wait for the start of a response.
 func (w *waiter) unregister() {
-	if w.live != nil {
-		w.live.Close()
-	}
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.history.waiters.Remove(w.position)
@@ -89,8 +91,12 @@ func (w *waiter) hangUp(ctx context.Context) {
 // before the target ends the body, and that job should complete.
 const hangUpGrace = 250 * time.Millisecond
 
-// close releases the response of a client, and cancels an attached job whose body is still arriving.
-func (w *waiter) close(ctx context.Context) {
+// close releases a response. If the client has not got all of it, an attached job becomes an orphan or is cancelled.
+func (w *waiter) close(ctx context.Context, resp *relay.Response, delivered bool) {
+	// No SDK retries an event stream that has begun, and some close it before its end.
+	if !delivered && !w.gaveUp && w.orphan(ctx, !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")) {
+		return
+	}
 	if w.relay.Leave(); !w.attached || !w.relay.State().InFlight {
 		return
 	}
@@ -104,18 +110,18 @@ func (w *waiter) close(ctx context.Context) {
 	}
 }
 
-// wait blocks until the job that got describes has a response, has failed or is rejected.
-func (w *waiter) wait(ctx context.Context, got intake.Receipt) (*relay.Response, error) {
-	if got.Duplicate {
-		if resp, err := w.join(ctx, got.ID); resp != nil || err != nil {
-			return resp, err
-		}
-	}
+// wait blocks until the job has a response, has failed or is rejected. backlog is what the job found in its tenant queue.
+func (w *waiter) wait(ctx context.Context, backlog int) (*relay.Response, error) {
 	w.service.metrics.waiting.Inc()
 	defer w.service.metrics.waiting.Dec()
-	resp, err := w.poll(ctx, max(got.Load.QueueBacklog-1, 0))
+	resp, err := w.poll(ctx, max(backlog-1, 0))
+	if w.live != nil {
+		w.live.Close()
+	}
 	if ctx.Err() != nil {
-		w.hangUp(ctx)
+		if w.gaveUp || !w.orphan(ctx, true) {
+			w.hangUp(ctx)
+		}
 		return nil, ctx.Err()
 	}
 	if w.unregister(); err != nil {
@@ -204,6 +210,6 @@ func (w *waiter) check(
 	if !w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) }) {
 		return nil, pollInterval, nil
 	}
-	w.rejected = resp != nil
+	w.gaveUp = true
 	return resp, 0, err
 }

@@ -54,7 +54,11 @@ func (f File) String() string {
 		b.WriteString("# Routes\n")
 	}
 	for name, r := range sorted(f.RouteTable()) {
-		fmt.Fprintf(&b, "#   %s: {url: %q, max_wait: %.0f, max_body: %d}\n", name, r.URL, r.MaxWait.Seconds(), r.MaxBodyBytes)
+		fmt.Fprintf(&b, "#   %s: {url: %q, max_wait: %.0f, max_body: %d", name, r.URL, r.MaxWait.Seconds(), r.MaxBodyBytes)
+		if r.ResumeFor > 0 {
+			fmt.Fprintf(&b, ", resume_for: %.0f", r.ResumeFor.Seconds())
+		}
+		b.WriteString("}\n")
 	}
 	return b.String()
 }

@@ -16,6 +16,7 @@ type Route struct {
 	URL          string
 	MaxWait      time.Duration
 	MaxBodyBytes int64
+	ResumeFor    time.Duration
 }
 
 const defaultMaxWait = 5 * time.Minute
@@ -30,7 +31,7 @@ func (f File) RouteTable() routes.Table {
 	table := make(routes.Table, len(f.Routes))
 	for name, r := range f.Routes {
 		table[name] = &routes.Route{
-			Name: name, URL: strings.TrimRight(r.URL, "/"),
+			Name: name, URL: strings.TrimRight(r.URL, "/"), ResumeFor: r.ResumeFor,
 			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, f.RouteBodyBytes),
 		}
 	}
@@ -56,6 +57,8 @@ func (f *File) setRoutes(d document, r *Report) {
 		}
 		route.MaxWait = time.Duration(read(b.MaxWait, "max_wait", maxWaitRule, int64(maxMaxWait.Seconds()))) * time.Second
 		route.MaxBodyBytes = read(b.MaxBody, "max_body", maxBodyRule, maxRouteBody)
+		route.ResumeFor = time.Duration(min(max(b.ResumeFor, 0), int64(maxMaxWait.Seconds()))) * time.Second
+		r.Check(int64(route.ResumeFor.Seconds()) == b.ResumeFor, path+".resume_for", resumeForRule, b.ResumeFor)
 		f.Routes[name] = route
 	}
 }
@@ -70,5 +73,6 @@ func (f File) checkRoute(name string, route Route, path string, r *Report) {
 	r.Check(valid, path+".url", routeURLRule, RedactURL(route.URL))
 	r.Check(!valid || f.Rules.AllowsHost(u.Hostname()), path+".url", "at a host in AQUIFER_ALLOWED_URL_DOMAINS", route.URL)
 	r.Check(route.MaxWait >= 0 && route.MaxWait <= maxMaxWait, path+".max_wait", maxWaitRule, route.MaxWait.Seconds())
+	r.Check(route.ResumeFor >= 0 && route.ResumeFor <= maxMaxWait, path+".resume_for", resumeForRule, route.ResumeFor.Seconds())
 	r.Check(route.MaxBodyBytes >= 0 && route.MaxBodyBytes <= maxRouteBody, path+".max_body", maxBodyRule, route.MaxBodyBytes)
 }

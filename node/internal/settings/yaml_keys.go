@@ -24,10 +24,11 @@ type block struct {
 
 // routeBlock is one entry under routes in the YAML file.
 type routeBlock struct {
-	URL     string `yaml:"url"`
-	MaxWait *int64 `yaml:"max_wait"`
-	MaxBody *int64 `yaml:"max_body"`
-	block   `yaml:",inline"`
+	URL       string `yaml:"url"`
+	MaxWait   *int64 `yaml:"max_wait"`
+	MaxBody   *int64 `yaml:"max_body"`
+	ResumeFor int64  `yaml:"resume_for"`
+	block     `yaml:",inline"`
 }
 
 // key describes a field of block or routeBlock.
@@ -57,6 +58,7 @@ var (
 		{"url", routeURLRule, "", nil},
 		{"max_wait", maxWaitRule, "s", normalizeWhole},
 		{"max_body", maxBodyRule, "bytes", normalizeWhole},
+		{"resume_for", resumeForRule, "s", normalizeWhole},
 	}
 	allKeys = slices.Concat(routeKeys, blockKeys)
 )
@@ -99,6 +101,7 @@ const (
 	maxMaxWait, maxWaitRule             = time.Hour, "whole seconds from 1 to 3600"
 	maxRouteBody, maxBodyRule           = 256 << 20, "a size from 1 byte to 256MB"
 
+	resumeForRule = "whole seconds from 0 to 3600"
 	timeoutRule   = "whole seconds from 0 to 86400"
 	boolRule      = "true or false"
 	shareByRule   = shareByDispatch + " or " + shareByUse

@@ -73,8 +73,31 @@ func (g *Guard) handler(rt mux.Route, closed bool) http.Handler {
 				return
 			}
 		}
+		if rt.MarkAdmin && !g.fromPeer(r) {
+			r = r.Clone(r.Context())
+			r.Header.Del(mux.AdminHeader)
+			if granted, e := g.grantOf(rt, r); e == nil && granted == mux.Admin {
+				r.Header.Set(mux.AdminHeader, "true")
+			}
+		}
 		rt.Handler.ServeHTTP(w, g.withoutToken(r, rt.BackendAuth))
 	})
+}
+
+// grantOf returns the access that a client's request has.
+func (g *Guard) grantOf(rt mux.Route, r *http.Request) (mux.Access, *rejection) {
+	if granted, ok := r.Context().Value(grantKey{}).(mux.Access); ok {
+		return granted, nil
+	}
+	backendAuth := rt.BackendAuth && !(rt.MarkAdmin && g.isToken(bearer(r.Header.Get(authorization))))
+	token := tokenOf(r.Header, backendAuth)
+	if token == "" {
+		return mux.Open, missingToken(backendAuth)
+	}
+	if granted, ok := g.accessOf(token); ok {
+		return granted, nil
+	}
+	return mux.Open, &rejection{reason: reasonInvalid, message: "the token is not valid"}
 }
 
 // check returns nil if the request may use the route.
@@ -82,17 +105,9 @@ func (g *Guard) check(rt mux.Route, r *http.Request) *rejection {
 	if g.fromPeer(r) {
 		return nil
 	}
-	granted, ok := r.Context().Value(grantKey{}).(mux.Access)
-	if !ok {
-		token := tokenOf(r.Header, rt.BackendAuth)
-		if token == "" {
-			return missingToken(rt.BackendAuth)
-		}
-		if granted, ok = g.accessOf(token); !ok {
-			return &rejection{reason: reasonInvalid, message: "the token is not valid"}
-		}
-	}
-	switch {
+	switch granted, e := g.grantOf(rt, r); {
+	case e != nil:
+		return e
 	case rt.Access == mux.Peer:
 		return &rejection{reason: reasonForbidden, message: "only other nodes may use this route"}
 	case granted == mux.Admin:

@@ -40,6 +40,9 @@ const (
 	WebSocket
 )
 
+// AdminHeader is set on a request to a route with MarkAdmin if the client has presented an admin token, here or at a peer.
+const AdminHeader = "X-Aqueduct-Admin"
+
 // Route is one HTTP route of a node.
 type Route struct {
 	// Pattern is an http.ServeMux pattern, such as "GET /jobs/{id}".
@@ -51,6 +54,8 @@ type Route struct {
 	// BackendAuth marks a route whose Authorization header belongs to the backend. The node neither reads nor removes that
 	// header, and the client sends its token in X-Aqueduct-Token.
 	BackendAuth bool
+	// MarkAdmin marks a route with BackendAuth that also finds the node's token in Authorization, and whose handler gets AdminHeader.
+	MarkAdmin bool
 	// RawPath marks a route that receives paths as the client sent them, whereas http.ServeMux redirects a path with "//" or
 	// "..". Pattern must then be a path prefix without a method or a wildcard, such as "/via/".
 	RawPath bool

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"path"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket"
 )
@@ -55,8 +57,11 @@ func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request
 // the node that accepted the job but not the tenant, so that node is tried first and there is no routing key.
 func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) int {
 	call := cluster.Call{Header: cluster.Carried(r.Header), Since: id.Time()}
-	if strings.HasSuffix(r.URL.Path, "/cancel") {
+	switch path.Base(r.URL.Path) {
+	case "cancel":
 		call.Feature = "cancellation"
+	case "response":
+		call.Feature, call.ExtraWait = "resumable responses", relay.MaxWait
 	}
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return job.TagOf(member) == id.NodeTag() })
 }

@@ -45,6 +45,9 @@ const holdBack = 10 * time.Millisecond
 
 // Attempt is the sink of one attempt. It is safe for concurrent use.
 type Attempt struct {
+	// Number counts the job's attempts from 1. The worker sets it before the exchange.
+	Number int
+
 	body      *Spool
 	hints     chan<- http.Header
 	committed func(State, *Head)
@@ -71,6 +74,7 @@ type Rules struct {
 
 // Head is a response without its body.
 type Head struct {
+	Attempt  int // Attempt.Number
 	Status   int
 	Header   http.Header
 	Length   int64    // -1 if unknown
@@ -121,7 +125,9 @@ func (a *Attempt) Offer(resp *http.Response) bool {
 	if a.state != Pending || a.body == nil {
 		return false
 	}
-	a.head = &Head{Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailers: slices.Sorted(maps.Keys(resp.Trailer))}
+	a.head = &Head{
+		Attempt: a.Number, Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailers: slices.Sorted(maps.Keys(resp.Trailer)),
+	}
 	a.body.expect(resp.ContentLength)
 	switch {
 	case resp.ContentLength > Window:

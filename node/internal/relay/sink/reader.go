@@ -3,6 +3,7 @@ package sink
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -17,6 +18,7 @@ type Reader struct {
 	spool    *Spool
 	readable chan struct{} // has a token if Next should look again
 	buf      []byte
+	openedAt time.Time
 
 	// Spool.mu guards the following fields.
 	offset  int64
@@ -27,10 +29,10 @@ type Reader struct {
 func (s *Spool) Open() *Reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.base > 0 {
+	if s.base > 0 && !s.keep {
 		return nil
 	}
-	r := &Reader{spool: s, readable: make(chan struct{}, 1)}
+	r := &Reader{spool: s, readable: make(chan struct{}, 1), openedAt: time.Now()}
 	s.readers = append(s.readers, r)
 	return r
 }
@@ -56,11 +58,18 @@ func (r *Reader) tryNext() ([]byte, error) {
 	defer s.mu.Unlock()
 	n := min(s.total()-s.held-r.offset, Window)
 	switch {
-	case r.evicted, s.err != nil && time.Since(s.endedAt) > drainLimit:
+	case r.evicted, s.err != nil && min(time.Since(s.endedAt), time.Since(r.openedAt)) > drainLimit:
 		return nil, errSlowClient
 	case n <= 0:
 		return nil, s.err
-	case len(s.readers) == 1 && n == int64(len(s.mem)): // saves a copy
+	case r.offset < s.base:
+		b, within := s.blocks[r.offset/blockSize], r.offset%blockSize
+		n = min(n, s.base-r.offset, blockSize-within)
+		r.buf = slices.Grow(r.buf[:0], int(n))[:n]
+		if _, err := b.file.ReadAt(r.buf, b.offset+within); err != nil {
+			return nil, fmt.Errorf("relay: read the spool: %w", err)
+		}
+	case !s.keep && len(s.readers) == 1 && n == int64(len(s.mem)): // saves a copy
 		r.buf, s.mem, s.base = s.mem, r.buf[:0], s.base+n
 	default:
 		r.buf = append(r.buf[:0], s.mem[r.offset-s.base:][:n]...)

@@ -31,15 +31,19 @@ type Budget interface {
 //
 // It forgets the bytes that all readers have passed. Readers that keep up set the pace, so memory does not grow with the response.
 // When they stall or are slow, the spool reads ahead, so that they neither hold the target's slot nor use up the job's timeout.
+// A response that may get another reader later is kept instead; see Keep.
 type Spool struct {
 	readAhead int64
 	budget    Budget
+	disk      *Disk         // nil without Keep
 	writable  chan struct{} // has a token if the writer should look again
 	waited    time.Duration // how long the writer, who owns this field, has waited for readers
 
 	mu       sync.Mutex // guards what follows, and the marked fields of the readers
 	readers  []*Reader
-	mem      []byte // the bytes from base on
+	keep     bool
+	blocks   []block // the bytes that were spilled; no reader is between their end and base
+	mem      []byte  // the bytes from base on
 	base     int64
 	reserved int64 // the part of the budget that mem uses
 	length   int64 // the announced total, or -1
@@ -70,9 +74,10 @@ func (s *Spool) progress() (written int64, wanted bool) {
 	return s.total(), s.wanted()
 }
 
-func (s *Spool) wanted() bool { return len(s.readers) > 0 }
+func (s *Spool) wanted() bool { return s.keep || len(s.readers) > 0 }
 
 func (s *Spool) write(ctx context.Context, p []byte, deadline time.Time) error {
+	s.spill(len(p))
 	for stalled := false; ; {
 		if ok, err := s.tryWrite(p, stalled || s.waited >= slowAfter); ok || err != nil {
 			return err
@@ -142,6 +147,13 @@ func (s *Spool) notifyReaders() {
 
 // trim forgets what all readers have passed, once that is at least half of the memory. The caller holds s.mu.
 func (s *Spool) trim() {
+	if s.keep {
+		return
+	}
+	if len(s.readers) == 0 && len(s.blocks) > 0 {
+		s.disk.release(s.blocks)
+		s.blocks = nil
+	}
 	passed := int64(len(s.mem))
 	for _, r := range s.readers {
 		passed = min(passed, r.offset-s.base)

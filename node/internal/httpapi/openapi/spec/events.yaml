@@ -17,6 +17,27 @@ paths:
         "204": {description: The client already has the final event.}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Error"}
+  /jobs/{id}/response:
+    get:
+      operationId: getJobResponse
+      tags: [jobs]
+      summary: Read the target's response as it arrives
+      description: The response of a route call requires the call's API key header or an admin token.
+      parameters:
+        - {$ref: "#/components/parameters/JobID"}
+        - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}
+        - {name: attempt, in: query, description: The attempt to which the bytes before the offset belong., schema: {type: integer, minimum: 0}}
+      responses:
+        "200":
+          description: The decoded body, with the target's content type. The connection is aborted if the body breaks off.
+          headers:
+            X-Aqueduct-Upstream-Status: {description: The target's status., schema: {type: integer}}
+            X-Aqueduct-Attempt: {description: The attempt that got the response., schema: {type: integer}}
+          content:
+            "*/*":
+              schema: {type: string, format: binary}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
     EventStream:

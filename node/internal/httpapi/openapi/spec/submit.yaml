@@ -164,6 +164,9 @@ components:
           minimum: -1
           maximum: 100
           description: Retries of the webhook, or -1 to retry for 24 hours. The default is 10.
+        stream_response:
+          type: boolean
+          description: Keeps the response for `GET /jobs/{id}/response`.
         timeout_ms:
           type: integer
           minimum: 0

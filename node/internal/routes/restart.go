@@ -8,12 +8,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// orphanWorkers is how many jobs CancelOrphans handles at once, so that their cancellations share disk syncs.
-const orphanWorkers = 64
+// leftoverWorkers is how many jobs CancelLeftovers handles at once, so that their cancellations share disk syncs.
+const leftoverWorkers = 64
 
-// CancelOrphans cancels the attached jobs that the previous process left for the targets of the current routes. The worker never
+// CancelLeftovers cancels the attached jobs that the previous process left for the targets of the current routes. The worker never
 // sends such a job, but each would use up a permit and so delay the request with which its client tries again.
-func (s *Service) CancelOrphans(ctx context.Context) {
+func (s *Service) CancelLeftovers(ctx context.Context) {
 	targets := make(map[string]bool)
 	for _, route := range s.Routes() {
 		targets[job.TargetOf(route.URL)] = true
@@ -22,10 +22,10 @@ func (s *Service) CancelOrphans(ctx context.Context) {
 		return
 	}
 	var group errgroup.Group
-	group.SetLimit(orphanWorkers)
+	group.SetLimit(leftoverWorkers)
 	visit := func(lane job.Lane, id job.ID, err error) bool {
 		if err == nil && targets[lane.Target] && id.Time().UnixMilli() < s.created.UnixMilli() {
-			group.Go(func() error { s.cancelOrphan(ctx, id); return nil })
+			group.Go(func() error { s.cancelLeftover(ctx, id); return nil })
 		}
 		return err == nil && ctx.Err() == nil // the worker cancels the jobs that an error hides
 	}
@@ -42,7 +42,7 @@ func (s *Service) CancelOrphans(ctx context.Context) {
 	_ = group.Wait() // no function returns an error
 }
 
-func (s *Service) cancelOrphan(ctx context.Context, id job.ID) {
+func (s *Service) cancelLeftover(ctx context.Context, id job.ID) {
 	if snapshot, err := s.cfg.Store.Get(ctx, id); err == nil && snapshot.Job.Relayed() && snapshot.Job.Request.Attached {
 		s.cancel(ctx, id, job.ReasonCancelled)
 	}

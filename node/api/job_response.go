@@ -1,0 +1,177 @@
+package api
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/socket"
+)
+
+// apiKeyHeader carries the caller's API key to the node that has the job. Nodes do not forward Authorization.
+const apiKeyHeader = aqueductPrefix + "Api-Key"
+
+// statusError is a rejection with a status that no kind of fault has.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+var (
+	errOtherKey = &statusError{http.StatusForbidden, "the response of a route call requires the call's API key or an admin token"}
+	errGone     = &statusError{http.StatusGone, "the node no longer has the response: it was not kept, it has expired or exceeded " +
+		"the AQUIFER_SPOOL_* limits, or the node has restarted"}
+	errBrokeOff = &statusError{http.StatusBadGateway, "the target's response broke off or cannot be decoded"}
+)
+
+// response serves GET /jobs/{id}/response, which sends the decoded body of the target's response from an offset, and follows it.
+func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
+	w, done := socket.ResetOnAbort(w, r)
+	defer done()
+	id, idErr := idOf(r)
+	offset, offsetErr := queryCount(r, "offset")
+	attempt, attemptErr := queryCount(r, "attempt")
+	if err := cmp.Or(idErr, offsetErr, attemptErr); err != nil {
+		return h.fail(w, r, err)
+	}
+	r = r.Clone(r.Context())
+	r.Header.Set(apiKeyHeader, cmp.Or(routes.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
+	waiter := h.Clients.NewWaiter(nil)
+	defer waiter.Leave()
+	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
+	if err == nil {
+		err = sendFrom(w, r, resp, offset)
+	}
+	switch e, rejected := errors.AsType[*statusError](err); {
+	case err == nil:
+		return http.StatusOK
+	case r.Context().Err() != nil:
+		return statusClientClosed
+	case rejected:
+		return writeJSON(w, e.status, errorBody{Error: e.text})
+	}
+	return h.forwardJobLookup(w, r, id, err)
+}
+
+func queryCount(r *http.Request, name string) (int64, error) {
+	text := r.URL.Query().Get(name)
+	n, err := strconv.ParseInt(cmp.Or(text, "0"), 10, 64)
+	if err != nil || n < 0 {
+		return 0, fault.New(fault.Invalid, "%s must be a whole number, 0 or more, got %.64q", name, text)
+	}
+	return n, nil
+}
+
+// awaitResponse waits until a job's response has begun. It must be that of the given attempt, unless that is 0.
+func (h *handler) awaitResponse(r *http.Request, waiter *relay.Waiter, id job.ID, attempt int) (*relay.Response, error) {
+	ctx := r.Context()
+	s, err := h.Jobs.Get(ctx, id)
+	if err == nil {
+		err = mayRead(r, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	waiter.Join(id)
+	poll := time.NewTicker(time.Second) // a job can also end, or leave the node, without an attempt
+	defer poll.Stop()
+	for end := time.Now().Add(relay.MaxWait); err == nil; s, err = h.Jobs.Get(ctx, id) {
+		// The store shows the end of an attempt before the waiter does, so s is read first.
+		switch state, ended := waiter.State(), s.State.Phase().Ended(); {
+		case state.Response != nil && attempt != 0 && state.Response.Attempt != attempt:
+			return nil, otherAttempt(attempt, state.Response.Attempt)
+		case state.Response != nil:
+			return state.Response, nil
+		case attempt != 0 && (attempt != s.State.Tried || !ended && !s.State.Open()):
+			return nil, otherAttempt(attempt, s.State.Tried)
+		case state.Lost:
+			return nil, errGone
+		case ended && !state.InFlight:
+			return storedResponse(s)
+		case time.Now().After(end):
+			return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the job has no response yet; ask again", RetryAfter: time.Second}
+		case h.Draining() && !state.InFlight:
+			return nil, h.drainingFault()
+		}
+		select {
+		case <-waiter.Changed():
+		case <-poll.C:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return nil, err
+}
+
+// mayRead returns nil if the job's response is available to the caller.
+func mayRead(r *http.Request, s job.Snapshot) error {
+	q := &s.Job.Request
+	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: r.Header.Get(apiKeyHeader)}}}
+	switch {
+	case q.Route != "" && r.Header.Get(mux.AdminHeader) == "" && job.TenantOf(&caller) != job.TenantOf(q):
+		return errOtherKey
+	case q.Route == "" && !q.StreamResponse && !s.State.Phase().Ended():
+		return fault.New(fault.Conflict, "the job has not finished, and was submitted without stream_response")
+	}
+	return nil
+}
+
+func otherAttempt(asked, latest int) error {
+	if asked > latest {
+		return fault.New(fault.Conflict, "attempt must be at most %d, the job's latest, got %d", latest, asked)
+	}
+	return fault.New(fault.Conflict, "the bytes of attempt %d are obsolete, because the job runs again; read from offset 0 without attempt", asked)
+}
+
+func storedResponse(s job.Snapshot) (*relay.Response, error) {
+	if s.State.Result == nil {
+		return nil, &statusError{http.StatusBadGateway, "the job has ended without a whole response: " + s.State.Reason}
+	}
+	if resp := relay.Stored(s.State); resp != nil {
+		return resp, nil
+	}
+	return nil, errGone
+}
+
+// sendFrom sends the decoded body of resp from offset on. After an error it has written nothing.
+//
+// Offsets count decoded bytes, because those are all that a client such as fetch sees.
+func sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.Response, offset int64) error {
+	body, err := contentcoding.NewReader(resp.Reader(r.Context()), contentcoding.Of(resp.Header))
+	if err != nil {
+		return &statusError{http.StatusBadGateway, "the target's response cannot be decoded: " + err.Error()}
+	}
+	switch skipped, err := io.CopyN(io.Discard, body, offset); {
+	case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
+		return &statusError{http.StatusRequestedRangeNotSatisfiable, fmt.Sprintf("offset must be at most %d, the size of the body, got %d", skipped, offset)}
+	case err != nil:
+		return errBrokeOff
+	}
+	header := w.Header()
+	httpcopy.Header(header, resp.Header, func(name string) bool { return name != "Content-Type" })
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Accel-Buffering", "no")
+	setProtocolHeader(header, aqueductPrefix+"Upstream-Status", aquiferPrefix+"Upstream-Status", strconv.Itoa(resp.Status))
+	setAttempt(header, resp)
+	if r.Method != http.MethodHead {
+		_ = newWriter(w, r).Copy(&http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: io.NopCloser(body)}) // an error has aborted the connection
+	}
+	return nil
+}
+
+func setAttempt(h http.Header, resp *relay.Response) {
+	setProtocolHeader(h, aqueductPrefix+"Attempt", aquiferPrefix+"Attempt", strconv.Itoa(resp.Attempt))
+}
