@@ -5,12 +5,14 @@ from ._errors import APIError, InvalidSignatureError
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
 from ._schema import Attempt, Job, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._transport import AsyncResumingTransport, ResumingTransport
 from ._webhook import verify_webhook
 
 __all__ = [
     "APIError",
     "AsyncClient",
     "AsyncJobResponse",
+    "AsyncResumingTransport",
     "Attempt",
     "Client",
     "Event",
@@ -19,6 +21,7 @@ __all__ = [
     "JobResponse",
     "Receipt",
     "Result",
+    "ResumingTransport",
     "Submission",
     "Waiting",
     "WebhookStatus",

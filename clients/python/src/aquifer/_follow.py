@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import AsyncGenerator, Generator
-from contextlib import aclosing
+from contextlib import suppress
 from typing import Protocol, TypeVar
 
 import anyio
@@ -58,7 +58,7 @@ async def afollow(
 ) -> AsyncGenerator[T, None]:
     """The asynchronous form of follow."""
     while True:
-        error = None
+        error = chunks = None
         try:
             if response is None:
                 response = await http.send(source.request(), stream=True, follow_redirects=False)
@@ -67,15 +67,18 @@ async def afollow(
                     raise response_error(response)
                 for item in source.opened(response):
                     yield item
-            async with aclosing(response.aiter_bytes()) as chunks:
-                async for chunk in chunks:
-                    for item in source.feed(chunk):
-                        yield item
+            chunks = response.aiter_bytes()
+            async for chunk in chunks:
+                for item in source.feed(chunk):
+                    yield item
         except (httpx2.TransportError, APIError) as caught:
             error = caught
         finally:
             if response is not None:
                 await response.aclose()
+            if chunks is not None:
+                with suppress(RuntimeError):  # an event loop that shuts down is closing it too
+                    await chunks.aclose()
         if (delay := source.ended(error)) is None:
             return
         response = None

@@ -1,0 +1,32 @@
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from conftest import SECRET, run_node
+from servers import PATIENCE, Reply, Target, sse
+
+
+def test_examples_run(
+    tmp_path: Path, target: Target, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    readme = (Path(__file__).parent.parent / "README.md").read_text()
+    code = "\n".join(re.findall(r"```python\n(.*?)```", readme, re.DOTALL))
+    monkeypatch.setenv("OPENAI_API_KEY", "test")
+    monkeypatch.setenv("AQUIFER_WEBHOOK_SECRET", SECRET)
+    events = [sse({"choices": [{"delta": {"content": "Hi!\n"}}]}), b"data: [DONE]\n\n"]
+    target.replies.append(Reply(events, headers={"Content-Type": "text/event-stream"}))
+    names: dict[str, Any] = {}
+    with run_node(tmp_path, target, AQUIFER_WEBHOOK_SECRET=SECRET) as port:
+        node = f"http://127.0.0.1:{port}"
+        code = code.replace("http://localhost:8080", node).replace("https://api.example.com", target.url)
+        exec(code, names)  # noqa: S102
+        names["llm"].close()
+        with names["aquifer"].Client(node) as client:
+            client.submit(user_id=1, idempotent_key=1, method="GET", url=target.url, webhook_url=target.url + "/hook")
+        hook = target.webhooks.get(timeout=PATIENCE)
+    output = capsys.readouterr().out
+    assert output.startswith('Hi!\ncompleted {"ok": true}\n' + "cancelled\n" * 3 + "200 application/json\n")
+    assert output.endswith("\ncompleted\n")
+    assert [names["receive"](body, hook.headers) for body in (hook.body, b"{}")] == [204, 401]
