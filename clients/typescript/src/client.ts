@@ -1,6 +1,7 @@
 import { Backoff } from "./backoff.js";
 import { AquiferError, checkStatus } from "./error.js";
 import type { Job, JobEvent, Outcome, Receipt, Submission } from "./job.js";
+import { persist, resumable } from "./resume.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
 
@@ -118,6 +119,22 @@ export class Client {
         unlisten();
       }
     }
+  }
+
+  /**
+   * Waits for the target's response to a job, and returns its status, its Content-Type and its decoded body as it arrives.
+   * A broken body is resumed. The job needs `stream_response`; for a call through a route, pass its API key in `headers`.
+   */
+  async response(id: string, { signal, headers }: CallOptions = {}): Promise<Response> {
+    const path = `${jobPath(id)}/response`;
+    const { reconnectTimeoutMs } = this.#options;
+    const connections = new AbortController();
+    const backoff = new Backoff(reconnectTimeoutMs, signal);
+    const reopen = (query: string) => this.#send("GET", path + query, { headers, signal: connections.signal });
+    const unlisten = onAbort(signal, () => connections.abort(signal?.reason));
+    const first = await persist(() => reopen(""), backoff).finally(unlisten);
+    const status = Number(first.headers.get("X-Aqueduct-Upstream-Status"));
+    return resumable({ first, connections, reopen, signal, reconnectTimeoutMs }, status);
   }
 
   async #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {

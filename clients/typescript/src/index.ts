@@ -4,4 +4,5 @@ export { CloseError, GapError, HandshakeError, Session } from "../../../websocke
 export { type CallOptions, Client, type ClientOptions } from "./client.js";
 export { AquiferError } from "./error.js";
 export type * from "./job.js";
+export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";
 export { verifyWebhook, WebhookVerificationError } from "./webhook.js";

@@ -28,6 +28,8 @@ export interface Submission {
   execute_before?: number;
   execute_after?: number;
   delay_ms?: number;
+  /** Lets `Client.response` read the target's response as it arrives. */
+  stream_response?: boolean;
 }
 
 /** The node's response to a submission. */

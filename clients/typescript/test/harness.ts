@@ -17,6 +17,9 @@ import type { Submission } from "aquifer-client";
 export const TOKEN = "token-of-the-client-tests";
 export const SECRET = `whsec_${Buffer.alloc(32, 7).toString("base64")}`;
 
+// The runner ends a file that times out with SIGTERM, which by default skips the exit handlers.
+process.on("SIGTERM", () => process.exit(1));
+
 /** Starts `server` on a free port and returns its URL. */
 export async function listen(server: net.Server): Promise<string> {
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -33,6 +36,7 @@ export async function aquifer(args: string[], env: Record<string, string> = {}, 
     stdio: ["ignore", "ignore", "pipe"],
   });
   const exited = once(child, "exit");
+  process.on("exit", () => child.kill("SIGKILL"));
   after(async () => {
     child.kill("SIGKILL");
     await exited;

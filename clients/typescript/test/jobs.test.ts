@@ -44,6 +44,11 @@ test("an error has the node's status and message", async () => {
   await assert.rejects(new Client(node, { token: "" }).submit(job), { status: 401, message: /token is required/ });
 });
 
+test("the token defaults to AQUIFER_TOKEN", async () => {
+  process.env.AQUIFER_TOKEN = TOKEN;
+  await assert.rejects(new Client(node).get("0".repeat(32)), { status: 404 });
+});
+
 test("a gateway's error has its status and Retry-After", async () => {
   const target = endpoint();
   target.next().then(({ response }) => response.writeHead(503, { "Retry-After": "7" }).end("<html>"));

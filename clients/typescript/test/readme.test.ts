@@ -5,11 +5,14 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { format } from "node:util";
 import { Client } from "aquifer-client";
-import { aquifer, SECRET, start, TOKEN } from "./harness.js";
+import { aquifer, SECRET, start } from "./harness.js";
 
 const sink = await aquifer(["sink", "--listen", "127.0.0.1:0"]);
-const { node, endpoint } = await start({ AQUIFER_WS_DEFAULT_UPSTREAM: sink.replace("http", "ws") });
-Object.assign(process.env, { AQUIFER_TOKEN: TOKEN, WEBHOOK_SECRET: SECRET });
+const { node, endpoint } = await start({
+  AQUIFER_API_TOKENS: "",
+  AQUIFER_WS_DEFAULT_UPSTREAM: sink.replace("http", "ws"),
+});
+Object.assign(process.env, { OPENAI_API_KEY: "sk-test", WEBHOOK_SECRET: SECRET });
 const folder = new URL("readme/", import.meta.url);
 const remaining = new Set(readdirSync(folder));
 
@@ -27,6 +30,23 @@ async function run<Exports>(t: TestContext, heading: string, addresses: Record<s
   const exports: Exports = await import(file.href);
   return { exports, output: () => log.mock.calls.map((call) => format(...call.arguments)) };
 }
+
+test("Resume an SDK's calls", async (t) => {
+  const target = endpoint();
+  target.next().then(({ response }) => {
+    response.writeHead(200, { "Content-Type": "text/event-stream" });
+    response.end('data: {"choices":[{"delta":{"content":"Hi"}}]}\n\ndata: [DONE]\n\n');
+  });
+  const { output } = await run(t, "Resume an SDK's calls", { "/via/openai": `/via/mock${target.path}` });
+  assert.deepEqual(output(), ["Hi"]);
+});
+
+test("Read a response as it arrives", async (t) => {
+  const target = endpoint();
+  target.next().then(({ response }) => response.end("report"));
+  const { output } = await run(t, "Read a response as it arrives", { "https://api.example.com": target.url });
+  assert.equal(output().join(""), "report");
+});
 
 test("Jobs", async (t) => {
   const target = endpoint();

@@ -1,0 +1,119 @@
+import { Backoff } from "./backoff.js";
+import { checkStatus } from "./error.js";
+import { persist, resumable } from "./resume.js";
+import { onAbort } from "./stream.js";
+
+const CANCEL_TIMEOUT_MS = 5000;
+const MAX_UNFINISHED = 1024;
+// SDKs wait at most 8 s before they retry a timeout.
+const UNFINISHED_TTL_MS = 60_000;
+const IDENTITY_HEADERS = ["Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "X-Aqueduct-User-ID"];
+
+export interface ResumingFetchOptions {
+  /** Sends the requests. The default is the global `fetch`. */
+  fetch?: typeof fetch | undefined;
+  /** How long to reconnect without progress before giving up. The default is 30,000. */
+  reconnectTimeoutMs?: number | undefined;
+}
+
+/**
+ * Returns a `fetch` whose calls through a node's routes survive a lost connection, without a second call to the target.
+ * Requests whose path lacks `/via/` pass through unchanged.
+ *
+ * @example new OpenAI({ baseURL: "http://localhost:8080/via/openai/v1", fetch: resumingFetch() })
+ */
+export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch {
+  const { fetch: send = fetch, reconnectTimeoutMs } = options;
+  const unfinished = new UnfinishedCalls();
+  return async (input, init) => {
+    const original = typeof input === "object" && "url" in input ? input : undefined;
+    const base = nodeURL(original?.url ?? String(input));
+    if (!base) return send(input, init);
+
+    const signal = init?.signal ?? original?.signal;
+    const request = new Request(input, init);
+    // A stream can be read only once, and a form gets a new boundary each time that it is encoded.
+    const content = await request.blob();
+    const body = content.size > 0 ? content : null;
+    const headers = new Headers(request.headers);
+    headers.delete("Accept-Encoding"); // fetch then asks for the codings that it decodes
+    const ownKey = headers.has("Idempotency-Key") ? undefined : await unfinished.keyFor(request, body);
+    if (ownKey) headers.set("Idempotency-Key", ownKey);
+
+    const connections = new AbortController();
+    const { method, redirect, credentials } = request;
+    const shared = { ...init, redirect, credentials, signal: connections.signal };
+    const unlisten = onAbort(signal, () => connections.abort(signal?.reason));
+    let first: Response;
+    try {
+      const backoff = new Backoff(reconnectTimeoutMs, connections.signal);
+      first = await persist(() => send(request.url, { ...shared, method, headers, body }), backoff);
+    } catch (error) {
+      if (ownKey) await unfinished.add(request, body, ownKey);
+      throw error;
+    } finally {
+      unlisten();
+    }
+
+    const id = first.headers.get("X-Aqueduct-Job-Id");
+    // The node's offsets count decoded bytes.
+    const decoded = /^(gzip|deflate|br|zstd|identity)$/i.test(first.headers.get("Content-Encoding") ?? "identity");
+    if (!id || !first.headers.has("X-Aqueduct-Attempt") || !first.body || !decoded) {
+      onAbort(signal, () => connections.abort(signal?.reason));
+      return first;
+    }
+    const job = `${base}/jobs/${encodeURIComponent(id)}`;
+    const followUp = { ...shared, method: "GET", headers: followUpHeaders(headers), body: null };
+    const reopen = async (query: string) => checkStatus(await send(`${job}/response${query}`, followUp));
+    const cancel = () =>
+      send(`${job}/cancel`, { ...followUp, method: "POST", signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) })
+        .then((response) => response.arrayBuffer())
+        .catch(() => {}); // best effort
+    const onAbandon = ownKey ? cancel : undefined;
+    return resumable({ first, connections, reopen, signal, reconnectTimeoutMs, onAbandon }, first.status);
+  };
+}
+
+/** Returns what precedes /via/ in a URL's path, or undefined if the URL is not a route's. */
+function nodeURL(address: string): string | undefined {
+  const { origin, pathname } = new URL(address, globalThis.location?.href);
+  const index = pathname.indexOf("/via/");
+  return index < 0 ? undefined : origin + pathname.slice(0, index);
+}
+
+/** Keeps the credentials for the node and for any gateway, and drops what describes the call. */
+function followUpHeaders(call: Headers): Headers {
+  const headers = new Headers();
+  call.forEach((value, name) => {
+    if (!/^(content-|if-|accept|range$|idempotency-key$)/.test(name)) headers.set(name, value);
+  });
+  return headers;
+}
+
+/** The keys of calls that ended without a response. An SDK's retry takes its call's key, and so joins the running call. */
+class UnfinishedCalls {
+  // A list, because identical calls may run at once.
+  readonly #calls: { retry: string; key: string; expires: number }[] = [];
+
+  async add(request: Request, body: Blob | null, key: string): Promise<void> {
+    const count = request.headers.get("X-Stainless-Retry-Count");
+    if (count === null) return;
+    const retry = await fingerprint(request, body, Number(count) + 1);
+    this.#calls.push({ retry, key, expires: performance.now() + UNFINISHED_TTL_MS });
+    if (this.#calls.length > MAX_UNFINISHED) this.#calls.shift();
+  }
+
+  /** Returns the key of the call that `request` retries, or a new key. */
+  async keyFor(request: Request, body: Blob | null): Promise<string> {
+    const count = Number(request.headers.get("X-Stainless-Retry-Count"));
+    const retry = count > 0 ? await fingerprint(request, body, count) : undefined;
+    const index = this.#calls.findIndex((call) => call.retry === retry && call.expires > performance.now());
+    return (index >= 0 && this.#calls.splice(index, 1)[0]?.key) || crypto.randomUUID();
+  }
+}
+
+async function fingerprint({ method, url, headers }: Request, body: Blob | null, retryCount: number): Promise<string> {
+  const head = JSON.stringify([retryCount, method, url, IDENTITY_HEADERS.map((name) => headers.get(name))]);
+  const digest = await crypto.subtle.digest("SHA-256", await new Blob([head, body ?? ""]).arrayBuffer());
+  return String.fromCharCode(...new Uint8Array(digest));
+}
