@@ -1,8 +1,9 @@
 // Package client is the Go client for a node's HTTP API.
 //
 // It works over any http.RoundTripper. InProcess returns one that calls a handler directly, without a socket. The methods do
-// not retry. A caller may safely retry Submit, because the idempotency key prevents a second job. Only event streams
-// reconnect automatically, and resume after the last event received.
+// not retry. A caller may safely retry Submit, because the idempotency key prevents a second job. Only event streams and
+// response bodies reconnect automatically, and resume where they broke. ResumingTransport does the same for an SDK's calls
+// through a route.
 //
 // An error response from the node is returned as an *Error, which wraps a *fault.Error.
 package client

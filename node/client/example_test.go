@@ -53,6 +53,24 @@ func Example() {
 	// 201 created
 }
 
+// This example calls a route over a connection that breaks in the middle of the response. An SDK takes the same client, as in
+// openai.NewClient(option.WithBaseURL("http://localhost:8080/via/openai/v1"), option.WithHTTPClient(httpClient)).
+func ExampleResumingTransport() {
+	node := fakeNode()
+	defer node.Close()
+
+	httpClient := &http.Client{Transport: &client.ResumingTransport{}}
+	resp, err := httpClient.Get(node.URL + "/via/llm/greeting")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	fmt.Println(string(body), err)
+	// Output: Hello, world <nil>
+}
+
 // fakeNode serves canned responses in place of a running node.
 func fakeNode() *httptest.Server {
 	mux := http.NewServeMux()
@@ -68,5 +86,12 @@ func fakeNode() *httptest.Server {
 		"event: queued\ndata: {}\n\nevent: dispatching\ndata: {}\n\nevent: completed\ndata: {}\n\n")
 	respond("GET /jobs/1", http.StatusOK, "application/json",
 		`{"job_id":"1","status":"completed","result":{"response_status":201,"body":"created"}}`)
+	mux.HandleFunc("GET /via/llm/greeting", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Aqueduct-Job-Id", "2")
+		w.Header().Set("X-Aqueduct-Attempt", "1")
+		w.Header().Set("Content-Length", "12") // the shorter body breaks the connection
+		_, _ = io.WriteString(w, "Hello, ")
+	})
+	respond("GET /jobs/2/response", http.StatusOK, "text/plain", "world")
 	return httptest.NewServer(mux)
 }

@@ -34,6 +34,8 @@ type Submission struct {
 	DelayMS      int64 `json:"delay_ms,omitzero"`
 	// Cost is what an attempt uses of the target's cost_per_minute. 0 means 1, or the estimated tokens with cost: llm_tokens.
 	Cost float64 `json:"cost,omitzero"`
+	// StreamResponse lets Client.Response read the target's response as it arrives.
+	StreamResponse bool `json:"stream_response,omitzero"`
 }
 
 // Receipt is the node's response to a submission.

@@ -1,0 +1,68 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"time"
+)
+
+// DefaultReconnectTimeout is how long a response is resumed without progress before the client gives up.
+const DefaultReconnectTimeout = 30 * time.Second
+
+const (
+	minResumeDelay = 50 * time.Millisecond
+	maxResumeDelay = 2 * time.Second
+	// healthyAfter is how long a connection that waits for the target must last to count as progress.
+	healthyAfter = 15 * time.Second
+)
+
+// backoff paces the reconnects of one response, and ends them after a time without progress.
+type backoff struct {
+	timeout             time.Duration
+	failures            int
+	deadline, lastStart time.Time
+}
+
+// reset records progress.
+func (b *backoff) reset() { b.failures = 0 }
+
+// wait waits before the request that follows err. It reports false if the time is up or ctx has ended.
+func (b *backoff) wait(ctx context.Context, err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	if connected := !ok || op.Op != "dial"; connected && time.Since(b.lastStart) >= healthyAfter {
+		b.reset()
+	}
+	if b.failures == 0 {
+		b.deadline = time.Now().Add(b.timeout)
+	}
+	left := time.Until(b.deadline)
+	limit := min(minResumeDelay<<min(b.failures, 10), maxResumeDelay)
+	delay := limit - rand.N(limit/2)
+	if e, ok := errors.AsType[*Error](err); ok {
+		delay += e.Fault.RetryAfter
+	}
+	if left <= 0 || sleep(ctx, min(delay, left)) != nil {
+		return false
+	}
+	b.failures++
+	b.lastStart = time.Now()
+	return true
+}
+
+// isTransient reports whether another request for a job's response may succeed after err.
+func isTransient(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return !errors.Is(err, ErrForeign)
+	}
+	switch e.Status {
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	default:
+		// An error without the node's message is a gateway's, which may not reach the node at the moment.
+		return e.Status >= http.StatusInternalServerError && e.Fault.Detail == http.StatusText(e.Status)
+	}
+}
