@@ -76,7 +76,7 @@ func securityOf(rt mux.Route) security {
 	switch {
 	case rt.Access == mux.Open:
 		return security{}
-	case rt.BackendAuth:
+	case rt.BackendAuth && !rt.MarkAdmin:
 		return security{{"headerToken": role}}
 	default:
 		return security{{"bearerToken": role}, {"headerToken": role}}

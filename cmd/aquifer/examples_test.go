@@ -27,6 +27,7 @@ var examplePages = []string{
 	"docs/guides/pools.md",
 	"docs/guides/proxy.md",
 	"docs/guides/results.md",
+	"docs/guides/resume.md",
 	"docs/guides/retries.md",
 	"docs/guides/troubleshooting.md",
 	"docs/guides/webhooks.md",

@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -66,29 +67,34 @@ func Routes(c Config) []mux.Route {
 		ready,
 		{Pattern: "GET /websocket", Access: mux.API, Browser: mux.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
 	}
-	if c.Via != nil {
+	return slices.Concat(all, h.optionalRoutes(), h.l8Routes())
+}
+
+// optionalRoutes returns the routes of the parts that Config may lack.
+func (h *handler) optionalRoutes() (all []mux.Route) {
+	if h.Via != nil {
 		named := h.declare(routes.Prefix, mux.API, h.via)
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
 		all = append(all, named)
 	}
-	if c.Clients != nil {
+	if h.Clients != nil {
 		response := h.declare("GET /jobs/{id}/response", mux.API, h.withSecondLookup(lookup.response))
 		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay
 		all = append(all, response)
 	}
-	if c.Pools != nil {
+	if h.Pools != nil {
 		all = append(all,
 			h.declare("GET /pools", mux.API, h.pools),
 			h.declare("POST /pools/{pool}/members", mux.Admin, h.registerMember),
 			h.declare("DELETE /pools/{pool}/members/{member}", mux.Admin, h.removeMember))
 	}
-	if c.Stats != nil {
+	if h.Stats != nil {
 		all = append(all, h.declare("GET /stats", mux.API, h.stats))
 	}
-	if c.Metrics != nil {
-		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Open, Handler: c.Metrics})
+	if h.Metrics != nil {
+		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Open, Handler: h.Metrics})
 	}
-	return append(all, h.l8Routes()...)
+	return all
 }
 
 // declare returns a route whose requests are counted in the HTTP metrics.
