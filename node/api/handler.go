@@ -75,7 +75,9 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Via != nil {
 		named := h.declare(routes.Prefix, mux.API, h.via)
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
-		all = append(all, named)
+		stats := h.declare("GET /routes", mux.API, h.listRoutes)
+		stats.AdminIf = listsAllUsers
+		all = append(all, named, stats)
 	}
 	if h.Clients != nil {
 		response := h.declare("GET /jobs/{id}/response", mux.API, h.withSecondLookup(lookup.response))

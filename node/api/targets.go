@@ -45,8 +45,10 @@ type Target struct {
 	Ordered       *Ordered    `json:"ordered,omitempty"` // the operator's override
 	Backlog       int         `json:"backlog"`           // unfinished jobs
 	InFlight      int         `json:"in_flight"`
-	ActiveQueues  int         `json:"active_queues"`    // tenant queues with unfinished jobs
-	Queues        []QueueView `json:"queues,omitempty"` // the tenant queues with the largest backlogs
+	Bottleneck    *Bottleneck `json:"bottleneck,omitempty"` // nil unless jobs wait
+	DrainMS       int64       `json:"drain_ms,omitzero"`    // until the last waiting job starts; a lower bound without Bottleneck.RPS
+	ActiveQueues  int         `json:"active_queues"`        // tenant queues with unfinished jobs
+	Queues        []QueueView `json:"queues,omitempty"`     // the tenant queues with the largest backlogs
 }
 
 // Limit is a target's rate or concurrency limit, and its source.

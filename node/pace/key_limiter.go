@@ -212,6 +212,12 @@ func (k *keyLimiter) countsTokens() bool {
 	return slices.ContainsFunc(k.quotas, func(q quota) bool { return q.unit != classify.Requests })
 }
 
+// rampTime returns how long the ramp delays a job that has the given number of jobs ahead of it.
+func (k *keyLimiter) rampTime(rate, ahead float64, now time.Time) time.Duration {
+	ramp := seconds(math.Log1p(ahead*k.step()/rate) / k.step()) // the sum of the shrinking intervals
+	return saturatingAdd(ramp, k.starts.wait(rate, now))
+}
+
 // drainTime estimates the time until a request starts that has the given number of requests like it ahead of it. For a waiting
 // client it is the least time, because the node rejects a call whose wait is too long.
 func (k *keyLimiter) drainTime(d *demand, ahead float64, m *Metering, now time.Time) time.Duration {
@@ -220,8 +226,7 @@ func (k *keyLimiter) drainTime(d *demand, ahead float64, m *Metering, now time.T
 	}
 	drain := k.throttle.drainTime(d.size(), ahead, now)
 	if rate := k.rampRate(m); rate > 0 && !d.client {
-		ramp := seconds(math.Log1p(ahead*k.step()/rate) / k.step()) // the sum of the shrinking intervals
-		drain = max(drain, saturatingAdd(ramp, k.starts.wait(rate, now)))
+		drain = max(drain, k.rampTime(rate, ahead, now))
 	}
 	for i := range k.quotas {
 		if q := &k.quotas[i]; k.enforces(q, d, now) {

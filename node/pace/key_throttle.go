@@ -40,6 +40,9 @@ type keyThrottle struct {
 	resumedAt, sentAt time.Time // the first and the latest dispatch after the pause
 	accepted          float64   // dispatches after the pause, less the rejected ones
 	whole             bool      // resumedAt followed a stated pause, so accepted is what one window holds
+
+	firstUntil time.Time // the end of the first pause
+	passed     float64   // like accepted, but since firstUntil
 }
 
 // limitedWithin reports whether the target has limited the key in the time d before now.
@@ -68,9 +71,11 @@ func (o *keyThrottle) take(now time.Time) {
 	case now.Before(o.until): // a call that was exempt from the pause
 	case !o.resumedAt.After(o.trippedAt):
 		o.resumedAt, o.sentAt, o.accepted, o.whole = now, now, 1, o.stated
+		o.passed++
 	default:
 		o.sentAt = now
 		o.accepted++
+		o.passed++
 	}
 }
 
@@ -94,6 +99,7 @@ func (o *keyThrottle) rejected(t *keyTicket, wait RetryAfter, now time.Time) {
 	o.limitedAt, o.latest = now, max(o.latest, t.number)
 	if active && !t.at.Before(o.resumedAt) && !t.at.After(o.sentAt) {
 		o.accepted--
+		o.passed--
 	}
 	if active && !t.at.After(o.trippedAt) { // the call was on its way when the key paused
 		return
@@ -120,6 +126,9 @@ func (o *keyThrottle) trip(t *keyTicket, wait RetryAfter, now time.Time) {
 	o.interval = max(o.interval, min(now.Sub(t.at)*3/2, maxProbeGap), minInterval)
 	o.gap = min(max(o.gap, minProbeGap), maxProbeGap)
 	o.trippedAt, o.until, o.stated, o.size = now, now.Add(wait.Or(o.gap, math.MaxInt64)), wait.OK, t.size()
+	if o.firstUntil.IsZero() {
+		o.firstUntil = o.until
+	}
 }
 
 // drainTime returns the least time until a call starts that has the given number of calls ahead of it.

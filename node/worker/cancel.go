@@ -22,6 +22,7 @@ type abortable struct {
 	member  *Member                // set for a pool job once its member is picked
 	sink    *sink.Attempt          // nil unless clients may wait for the response
 	direct  bool
+	usage   pace.Usage // of the response
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.

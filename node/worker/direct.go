@@ -30,6 +30,8 @@ type Answer struct {
 	Cancelled bool
 	// RetryAt is when the job's next attempt is due, or zero if no retry is recorded.
 	RetryAt time.Time
+	// Usage is what the response to a relayed job has reported.
+	Usage pace.Usage
 }
 
 // Direct makes a job's direct attempt and returns when the outcome is recorded, as Run does.

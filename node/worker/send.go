@@ -35,7 +35,9 @@ func (w *Worker) send(run *abortable, t *queue.Turn, s job.Snapshot) (decision, 
 	} else if run.member != nil {
 		c.URL = run.member.Address
 	}
-	out, sig := w.do(ctx, t, c)
+	call := s.Job.Request.Call
+	out, sig, usage := w.do(ctx, t, c, s.Job.Relayed() && call != nil && call.InputTokens > 0)
+	run.usage = usage
 	if run.direct {
 		w.endDirect(c.Sink, &s, &out, &sig)
 	} else {

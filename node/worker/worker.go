@@ -146,7 +146,10 @@ func (w *Worker) attemptForClients(ctx context.Context, run *abortable, t *queue
 	}
 	if !run.direct {
 		a = new(Answer)
-		defer func() { w.Clients.End(s.Job.ID, *a) }() // also after a panic
+		defer func() { // also after a panic
+			a.Usage = run.usage
+			w.Clients.End(s.Job.ID, *a)
+		}()
 	}
 	return w.attempt(ctx, run, t, s, a)
 }

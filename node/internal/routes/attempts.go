@@ -13,7 +13,11 @@ func (w *waiter) Began() {
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.began = time.Now()
+	w.sentAt = w.began
 	w.history.inFlight++
+	for _, t := range w.tallies {
+		t.InFlight++
+	}
 }
 
 // Committed implements relay.Observer.
@@ -35,7 +39,7 @@ func (w *waiter) Ended(a worker.Answer) {
 	w.began, p.retryAt, p.failure, p.rejection = time.Time{}, a.RetryAt, failureOf(a), r
 	if !a.RetryAt.IsZero() { // a retry joins the end of its tenant queue
 		w.history.waiters.MoveToBack(w.position)
-		w.ahead = w.history.waiters.Len()
+		w.ahead, w.sentAt = w.history.waiters.Len(), time.Time{}
 	}
 	if p.ended = a.RetryAt.IsZero(); p.ended && w.expiry != nil { // an orphan no longer waits before other calls
 		w.history.waiters.Remove(w.position)
@@ -51,6 +55,7 @@ func (w *waiter) Ended(a worker.Answer) {
 func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) (stalled bool) {
 	h := w.history
 	h.inFlight--
+	w.countAttempt(a)
 	switch {
 	case !a.RetryAt.IsZero():
 		if before := w.progress.rejection; before != nil && h.acceptedAt.After(before.at) {

@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"iter"
@@ -16,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -32,6 +34,8 @@ type Queue interface {
 	LeastWait(l job.Lane, id job.ID, ahead int) time.Duration
 	Unthrottle(target string, key job.Tenant)
 	HintsPerTenant(target string) bool
+	Forecast(target string) pace.Forecast
+	Quotas(target string, key job.Tenant) []pace.QuotaView
 }
 
 // Config holds the dependencies and settings of a Service.
@@ -62,13 +66,16 @@ type Service struct {
 	histories map[historyKey]*history
 	orphans   map[fingerprint][]*waiter // oldest first; nil after Drain
 	pruneAt   int                       // number of histories at which expired ones are next dropped
+	tallies   map[tallyKey]*tally
+	recent    list.List // of *tally, least recently used first
+	counted   attemptID // the latest attempt that was added to tallies
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	s := &Service{
 		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
-		histories: make(map[historyKey]*history), orphans: make(map[fingerprint][]*waiter),
+		histories: make(map[historyKey]*history), orphans: make(map[fingerprint][]*waiter), tallies: make(map[tallyKey]*tally),
 	}
 	s.SetRoutes(c.Routes)
 	return s
@@ -124,6 +131,7 @@ func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intak
 		res.ID = job.ID{}
 	}
 	s.metrics.count(route, res, err)
+	w.countCall(res, err)
 	return res, err
 }
 

@@ -33,6 +33,8 @@ type waiter struct {
 
 	// Service.mu guards the following fields.
 	began    time.Time // of the attempt in flight; zero if there is none, or if it began before w joined
+	sentAt   time.Time // when the latest attempt began, unless the node will retry it
+	tallies  [2]*tally // for all users, and for the call's user
 	streamed bool
 	expiry   *time.Timer // set while w is an orphan
 	progress progress
@@ -57,9 +59,13 @@ func (w *waiter) prepare(q *job.Request) {
 		w.fingerprint = fingerprintOf(q)
 	}
 	w.key = historyKey{w.route.URL, q.LimitKey(q.Call.Resource)}
+	user := job.TenantOfUser(q.UserID)
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.history = w.service.historyOf(w.key, w.arrived)
+	for i, user := range [...]job.Tenant{{}, user} {
+		w.tallies[i] = w.service.tallyOf(tallyKey{w.route.Name, w.key.limit, user}, q)
+	}
 	q.Call.StartBy = w.startBy().UnixMilli()
 }
 

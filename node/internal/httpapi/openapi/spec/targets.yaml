@@ -118,6 +118,8 @@ components:
         ordered: {$ref: "#/components/schemas/Override"}
         backlog: {type: integer, description: The number of unfinished jobs.}
         in_flight: {type: integer}
+        bottleneck: {$ref: "#/components/schemas/Bottleneck"}
+        drain_ms: {type: integer, format: int64, description: The time until the last waiting job starts. Absent if none wait or the target is paused.}
         active_queues: {type: integer, description: The number of tenant queues with unfinished jobs.}
         queues: {type: array, description: The 100 longest tenant queues., items: {$ref: "#/components/schemas/TenantQueue"}}
     TargetLimit:

@@ -1,0 +1,101 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+type routeList struct {
+	Routes []routeView `json:"routes"`
+}
+
+type routeView struct {
+	Name string    `json:"name"`
+	URL  string    `json:"url"`
+	Keys []keyView `json:"keys"`
+}
+
+// keyView is the JSON form of routes.KeyStats.
+type keyView struct {
+	Key          string      `json:"key"`
+	Model        string      `json:"model"`
+	Waiting      int         `json:"waiting"`
+	InFlight     int         `json:"in_flight"`
+	Calls        int64       `json:"calls"`
+	Failed       int64       `json:"failed"`
+	Throttled    int64       `json:"throttled"`
+	InputTokens  int64       `json:"input_tokens"`
+	OutputTokens int64       `json:"output_tokens"`
+	WaitTotalMS  int64       `json:"wait_total_ms"`
+	WaitP50MS    int64       `json:"wait_p50_ms"`
+	WaitP90MS    int64       `json:"wait_p90_ms"`
+	WaitP99MS    int64       `json:"wait_p99_ms"`
+	DrainMS      int64       `json:"drain_ms"`
+	Bottleneck   *Bottleneck `json:"bottleneck,omitempty"`
+	Quotas       []Quota     `json:"quotas"`
+}
+
+// Bottleneck is the limit that delays the waiting jobs the longest.
+type Bottleneck struct {
+	Limit string  `json:"limit"`           // a value of pace.Bottleneck.Limit
+	RPS   float64 `json:"rps,omitzero"`    // the rate that the limit allows; absent if that is not known yet
+	Quota *Quota  `json:"quota,omitempty"` // set if Limit is quota
+}
+
+// Quota is a rate limit that a target reports for an API key and model.
+type Quota struct {
+	Name      string  `json:"name"`   // requests, tokens, input_tokens or output_tokens
+	Source    string  `json:"source"` // the response header or its policy
+	Limit     float64 `json:"limit"`
+	Remaining float64 `json:"remaining"`
+	ResetAt   int64   `json:"reset_at"` // Unix ms
+}
+
+// BottleneckOf returns the JSON form of b, or nil if no job waits.
+func BottleneckOf(b pace.Bottleneck) *Bottleneck {
+	if b.Limit == "" {
+		return nil
+	}
+	v := &Bottleneck{Limit: b.Limit, RPS: b.RPS}
+	if b.Limit == pace.LimitQuota {
+		v.Quota = new(quotaOf(b.Quota))
+	}
+	return v
+}
+
+func quotaOf(q pace.QuotaView) Quota {
+	return Quota{Name: q.Unit, Source: q.Source, Limit: q.Limit, Remaining: q.Remaining, ResetAt: q.ResetAt.UnixMilli()}
+}
+
+// listRoutes serves GET /routes.
+func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
+	params, err := paramsOf(r.URL.RawQuery, "user_id")
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	all := h.Via.Stats(params.Get("user_id"))
+	list := routeList{make([]routeView, len(all))}
+	for i, s := range all {
+		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), Keys: make([]keyView, len(s.Keys))}
+		for j := range s.Keys {
+			list.Routes[i].Keys[j] = keyViewOf(&s.Keys[j])
+		}
+	}
+	return writeJSON(w, http.StatusOK, list)
+}
+
+func keyViewOf(k *routes.KeyStats) keyView {
+	v := keyView{
+		Key: k.Key, Model: k.Model, Waiting: k.Waiting, InFlight: k.InFlight, Calls: k.Calls, Failed: k.Failed, Throttled: k.Throttled,
+		InputTokens: k.InputTokens, OutputTokens: k.OutputTokens, WaitTotalMS: k.Waited.Milliseconds(),
+		WaitP50MS: k.WaitP50.Milliseconds(), WaitP90MS: k.WaitP90.Milliseconds(), WaitP99MS: k.WaitP99.Milliseconds(),
+		DrainMS: k.Bottleneck.Drain.Milliseconds(), Bottleneck: BottleneckOf(k.Bottleneck), Quotas: make([]Quota, len(k.Quotas)),
+	}
+	for i, q := range k.Quotas {
+		v.Quotas[i] = quotaOf(q)
+	}
+	return v
+}

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Route is the state of a named route.
+type Route struct {
+	Name string     `json:"name"`
+	URL  string     `json:"url"`
+	Keys []RouteKey `json:"keys"`
+}
+
+// RouteKey counts a route's calls with one API key and model.
+type RouteKey struct {
+	Key      string `json:"key"`   // a short hash of the API key, or "" for calls without one
+	Model    string `json:"model"` // a path, such as /search, for calls that name no model
+	Waiting  int    `json:"waiting"`
+	InFlight int    `json:"in_flight"`
+	// Calls counts the requests whose wait is over. Failed counts those that got an error or a status of 400 or more.
+	Calls  int64 `json:"calls"`
+	Failed int64 `json:"failed"`
+	// Throttled counts the 429s and similar rejections that did not reach a client.
+	Throttled int64 `json:"throttled"`
+	// The tokens of a call are added when it is no longer in flight.
+	InputTokens  int64 `json:"input_tokens"`
+	OutputTokens int64 `json:"output_tokens"`
+	// A call waits from its arrival to the start of its last attempt.
+	WaitTotalMS int64 `json:"wait_total_ms"`
+	WaitP50MS   int64 `json:"wait_p50_ms"`
+	WaitP90MS   int64 `json:"wait_p90_ms"`
+	WaitP99MS   int64 `json:"wait_p99_ms"`
+	// DrainMS is the time until the last waiting call of any user starts. It is a lower bound while Bottleneck.RPS is 0.
+	DrainMS    int64      `json:"drain_ms"`
+	Bottleneck Bottleneck `json:"bottleneck,omitzero"` // zero unless calls wait
+	Quotas     []Quota    `json:"quotas"`
+}
+
+// Bottleneck is the limit that delays the waiting calls the longest.
+type Bottleneck struct {
+	// Limit is paused, rps, max_concurrent, cost_per_minute, quota, slowdown or start_rps.
+	Limit string  `json:"limit"`
+	RPS   float64 `json:"rps,omitzero"`   // the rate that the limit allows, or 0 if that is not known yet
+	Quota Quota   `json:"quota,omitzero"` // set if Limit is quota
+}
+
+// Quota is a rate limit that a target reports for an API key and model.
+type Quota struct {
+	Name      string  `json:"name"`   // requests, tokens, input_tokens or output_tokens
+	Source    string  `json:"source"` // the response header or its policy
+	Limit     float64 `json:"limit"`
+	Remaining float64 `json:"remaining"`
+	ResetAt   int64   `json:"reset_at"` // Unix ms
+}
+
+type routeList struct {
+	Routes []Route `json:"routes"`
+}
+
+func (l *routeList) valid() bool { return l.Routes != nil }
+
+// Routes returns the node's named routes with the calls of one user. An empty userID selects all users and needs an admin token.
+func (c *Client) Routes(ctx context.Context, userID string) ([]Route, error) {
+	q := request{method: http.MethodGet, path: "/routes"}
+	if userID != "" {
+		q.query = url.Values{"user_id": {userID}}
+	}
+	var list routeList
+	_, err := c.call(ctx, q, &list)
+	return list.Routes, err
+}

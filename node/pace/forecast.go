@@ -1,0 +1,199 @@
+package pace
+
+import (
+	"iter"
+	"math"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+)
+
+// Bottleneck is the limit that delays a backlog the longest. The zero Bottleneck means that no job waits.
+type Bottleneck struct {
+	// Limit is one of the Limit constants.
+	Limit string
+	// RPS is the rate at which the limit lets jobs start in the long run, or 0 if that is not known yet.
+	RPS float64
+	// Drain is the time until the last waiting job starts. While RPS is 0, it is only a lower bound.
+	Drain time.Duration
+	// Quota is set for LimitQuota.
+	Quota QuotaView
+}
+
+// The values of Bottleneck.Limit.
+const (
+	LimitPaused      = "paused"
+	LimitRate        = "rps"
+	LimitConcurrency = "max_concurrent"
+	LimitCost        = "cost_per_minute"
+	LimitQuota       = "quota"     // a limit that the target reports in its headers
+	LimitSlowdown    = "slowdown"  // the pause or the reduced rate after rejections and failures
+	LimitRamp        = "start_rps" // Metering.StartRPS
+)
+
+// consider replaces b if other delays the backlog longer.
+func (b *Bottleneck) consider(other Bottleneck) {
+	if other.Drain > b.Drain {
+		*b = other
+	}
+}
+
+// QuotaView is the current state of a rate limit that the target reports for an API key.
+type QuotaView struct {
+	Unit             string // requests, tokens, input_tokens or output_tokens
+	Source           string // the header or policy that reports the limit
+	Limit, Remaining float64
+	ResetAt          time.Time // when the whole limit is available again
+}
+
+var unitNames = [classify.Units]string{
+	classify.Requests: "requests", classify.ReservedTokens: "tokens", classify.Tokens: "tokens",
+	classify.InputTokens: "input_tokens", classify.OutputTokens: "output_tokens",
+}
+
+func (q quota) view(now time.Time) QuotaView {
+	q = q.at(now)
+	return QuotaView{unitNames[q.unit], q.name, q.limit, math.Floor(max(q.left+epsilon, 0)), q.resetAt}
+}
+
+// Quotas returns the limits that the target has reported for a Price.Key.
+func (t *Target[T]) Quotas(key [16]byte, now time.Time) (views []QuotaView) {
+	if t.meter != nil && t.meter.keys[key] != nil {
+		for _, q := range t.meter.keys[key].quotas {
+			views = append(views, q.view(now))
+		}
+	}
+	return views
+}
+
+// Forecast predicts how a target's backlog drains if no job is added.
+type Forecast struct {
+	// Bottleneck applies to the whole backlog.
+	Bottleneck Bottleneck
+	// Keys holds the bottleneck of each Price.Key that has waiting jobs. It is empty without Settings.Metering.
+	Keys map[[16]byte]Bottleneck
+}
+
+// keyBacklog is the total demand of the jobs that wait for one API key.
+type keyBacklog struct {
+	demand
+	slowdown Bottleneck // of the key's slowest flow
+}
+
+// Forecast predicts the drain of the given number of waiting jobs. flows yields each flow with its share of them. Like ETA, it
+// assumes that each job has the typical price of its flow.
+func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now time.Time) Forecast {
+	if waiting <= 0 {
+		return Forecast{}
+	}
+	common, m := t.budgetBottleneck(float64(waiting), now), t.metering()
+	var slowdown Bottleneck
+	var cost float64
+	backlogs := map[[16]byte]*keyBacklog{}
+	for f, jobs := range flows {
+		own := f.slowdown(float64(jobs), now)
+		if slowdown.consider(own); !m.Enabled() {
+			continue
+		}
+		typical := &t.meter.typical
+		if f.meter != nil && f.meter.typical.input.samples > 0 {
+			typical = &f.meter.typical
+		}
+		if backlogs[typical.key] == nil {
+			backlogs[typical.key] = new(keyBacklog)
+		}
+		b, history := backlogs[typical.key], new(tokenHistory)
+		if k := t.meter.keys[typical.key]; k != nil {
+			history = &k.history
+		}
+		for unit, amount := range history.amounts(typical.price()) {
+			b.amounts[unit] += amount * float64(jobs)
+		}
+		b.client = b.client || typical.client
+		b.slowdown.consider(own)
+		cost += history.cost(typical.price(), m) * float64(jobs)
+	}
+	if rate := t.costRate(); rate > 0 && cost > 0 {
+		rps := rate * float64(waiting) / cost
+		common.consider(Bottleneck{Limit: LimitCost, RPS: rps, Drain: after(t.meter.starts.wait(rate, Slack, now), float64(waiting-1), rps)})
+	}
+	forecast := Forecast{Bottleneck: common, Keys: make(map[[16]byte]Bottleneck, len(backlogs))}
+	forecast.Bottleneck.consider(slowdown)
+	for key, b := range backlogs {
+		own := common
+		if own.consider(b.slowdown); t.meter.keys[key] != nil {
+			own.consider(t.meter.keys[key].bottleneck(&b.demand, m, now))
+		}
+		forecast.Keys[key] = own
+		forecast.Bottleneck.consider(own)
+	}
+	return forecast
+}
+
+// after returns wait plus the time that the given number of jobs need at a rate. A rate of 0 adds nothing.
+func after(wait time.Duration, jobs, rps float64) time.Duration {
+	if rps <= 0 {
+		return wait
+	}
+	return saturatingAdd(wait, seconds(jobs/rps))
+}
+
+// budgetBottleneck returns the target's rate or its concurrency, whichever delays the given number of jobs longer.
+func (t *Target[T]) budgetBottleneck(jobs float64, now time.Time) Bottleneck {
+	w := t.drainTime(jobs-1, now)
+	b := Bottleneck{Limit: LimitRate, RPS: t.budget.Rate(), Drain: w.For}
+	if w.Reason == WaitConcurrency {
+		if b.Limit, b.RPS = LimitConcurrency, 0; t.latency > 0 {
+			b.RPS = float64(t.budget.MaxConcurrent()) / time.Duration(t.latency).Seconds()
+		}
+	}
+	return b
+}
+
+// slowdown returns how the flow's own failures delay the given number of its jobs.
+func (f *Flow[T]) slowdown(jobs float64, now time.Time) Bottleneck {
+	return Bottleneck{Limit: LimitSlowdown, RPS: f.OwnRate(), Drain: after(f.throttle.wait(now).For, jobs-1, f.OwnRate())}
+}
+
+// bottleneck returns the limit of the key that delays a backlog the longest. total is the sum of the jobs' demands.
+func (k *keyLimiter) bottleneck(total *demand, m *Metering, now time.Time) (b Bottleneck) {
+	jobs := total.amounts[classify.Requests]
+	for i := range k.quotas {
+		q := &k.quotas[i]
+		need := min(total.amounts[q.unit], jobs*q.limit)
+		if need == 0 || !k.enforces(q, total, now) {
+			continue
+		}
+		perSecond := q.refill
+		if perSecond == 0 {
+			perSecond = q.limit / max(q.window, resetPrecision).Seconds()
+		}
+		b.consider(Bottleneck{LimitQuota, perSecond * jobs / need, q.drainTime(need, now), q.view(now)})
+	}
+	slowdown := k.throttle.bottleneck(jobs, now)
+	if b.Drain > 0 { // the rejections are probably the quota's, whose numbers are more exact than a measured rate
+		slowdown.Drain = k.throttle.drainTime(k.throttle.size, 0, now)
+	}
+	b.consider(slowdown)
+	if rate := k.rampRate(m); rate > 0 && !total.client {
+		b.consider(Bottleneck{Limit: LimitRamp, RPS: rate, Drain: k.rampTime(rate, jobs-1, now)})
+	}
+	return b
+}
+
+// bottleneck extrapolates from the calls that the target has accepted since the key's first pause.
+func (o *keyThrottle) bottleneck(jobs float64, now time.Time) Bottleneck {
+	if !o.active(now) {
+		return Bottleneck{}
+	}
+	b := Bottleneck{Limit: LimitSlowdown, Drain: max(o.until.Sub(now), 0)}
+	switch window, measured := o.until.Sub(o.resumedAt), laterOf(o.until, now).Sub(o.firstUntil); {
+	case o.whole && o.stated && window >= minWindow && o.accepted >= 1:
+		b.RPS = o.accepted / window.Seconds()
+		b.Drain = after(b.Drain, math.Floor((jobs-1)/o.accepted)*o.accepted, b.RPS)
+	case o.passed > 0 && measured >= time.Second:
+		b.RPS = o.passed / measured.Seconds()
+		b.Drain = after(b.Drain, jobs-1, b.RPS)
+	}
+	return b
+}
