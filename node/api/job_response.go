@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	defer waiter.Leave()
 	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
 	if err == nil {
-		err = sendFrom(w, r, resp, offset)
+		err = sendFrom(w, r, resp, offset, !waiter.State().InFlight)
 	}
 	switch e, rejected := errors.AsType[*statusError](err); {
 	case err == nil:
@@ -149,16 +150,22 @@ func storedResponse(s job.Snapshot) (*relay.Response, error) {
 // sendFrom sends the decoded body of resp from offset on. After an error it has written nothing.
 //
 // Offsets count decoded bytes, because those are all that a client such as fetch sees.
-func sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.Response, offset int64) error {
-	body, err := contentcoding.NewReader(resp.Reader(r.Context()), contentcoding.Of(resp.Header))
+func sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.Response, offset int64, ended bool) error {
+	decoded, err := contentcoding.NewReader(resp.Reader(r.Context()), contentcoding.Of(resp.Header))
 	if err != nil {
 		return &statusError{http.StatusBadGateway, "the target's response cannot be decoded: " + err.Error()}
 	}
+	body := bufio.NewReader(decoded)
 	switch skipped, err := io.CopyN(io.Discard, body, offset); {
 	case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 		return &statusError{http.StatusRequestedRangeNotSatisfiable, fmt.Sprintf("offset must be at most %d, the size of the body, got %d", skipped, offset)}
 	case err != nil:
 		return errBrokeOff
+	}
+	if ended { // a client that got only aborted connections would ask for ever
+		if _, err := body.Peek(1); err != nil && err != io.EOF { //nolint:errorlint // as above
+			return errBrokeOff
+		}
 	}
 	header := w.Header()
 	httpcopy.Header(header, resp.Header, func(name string) bool { return name != "Content-Type" })

@@ -139,6 +139,9 @@ func TestResponseOffsetCountsDecodedBytes(t *testing.T) {
 			if c := s.readResponse(id, "offset=700", "Accept-Encoding", "gzip").wantBody(t, text[700:]); c.header["Content-Encoding"] != nil {
 				t.Errorf("got %v", c.header)
 			}
+			s.target.Reply(nodetest.Text(packed.String()[:packed.Len()-4]).With("Content-Encoding", "gzip"))
+			id = s.startVia("Idempotency-Key", "truncated", "Accept-Encoding", "gzip").id()
+			s.readResponse(id, fmt.Sprint("offset=", size)).want(t, 502, "cannot be decoded")
 		}, route(0))
 	}
 }
