@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
@@ -38,6 +39,15 @@ func (t Targets) For(host string) Target {
 		return target
 	}
 	return t.Default
+}
+
+// ParseRate converts a rate as the YAML file accepts it, such as 5 or 300/min, to requests a second.
+func ParseRate(text string) (float64, error) {
+	rps, ok := settings.ParseRPS(text)
+	if !ok {
+		return 0, fmt.Errorf("must be a number of requests a second or a rate such as 300/min, got %q", text)
+	}
+	return rps, nil
 }
 
 // Route is a named route. The node sends each request to /via/NAME/PATH on to URL/PATH. See docs/guides/routes.md.

@@ -2,9 +2,11 @@ package node
 
 import (
 	"crypto/tls"
+	"maps"
 	"net"
 	"net/url"
 	"slices"
+	"strconv"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -54,6 +56,30 @@ func (n *Node) loadCertificate() error {
 		n.deps.Logger.Info("loaded the TLS certificate", "expires", leaf.NotAfter)
 	}
 	return nil
+}
+
+// urlAttrs returns the log attributes with the URL of the console and the base URL of each route, as seen from this machine.
+func (n *Node) urlAttrs() []any {
+	addr, ok := n.addr.(*net.TCPAddr)
+	if !ok {
+		return nil
+	}
+	base := url.URL{Scheme: "http", Host: addr.String()}
+	if addr.IP.IsUnspecified() {
+		base.Host = "localhost:" + strconv.Itoa(addr.Port)
+	}
+	if n.cfg.TLS.enabled() {
+		base.Scheme = "https"
+	}
+	attrs := []any{"console", base.String() + "/console/"}
+	var routes []string
+	for _, name := range slices.Sorted(maps.Keys(n.cfg.Routes)) {
+		routes = append(routes, base.String()+"/via/"+name)
+	}
+	if routes != nil {
+		attrs = append(attrs, "routes", routes)
+	}
+	return attrs
 }
 
 // warnIfExposed logs that other machines can use the node without a token.

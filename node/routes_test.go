@@ -50,7 +50,7 @@ func nodeWithAllRoutes(t *testing.T) *Node {
 // Opening a route takes two changes: its declaration, and this list.
 func TestOnlyListedRoutesAreOpen(t *testing.T) {
 	open := []string{
-		"GET /console/", "GET /health", "GET /ready", "GET /metrics", "GET /openapi.json",
+		"GET /{$}", "GET /console/", "GET /health", "GET /ready", "GET /metrics", "GET /openapi.json",
 		"GET /.well-known/l8", "POST /l8/challenge", "GET /l8-spec",
 		"GET /.well-known/agent-card.json",
 	}

@@ -183,5 +183,7 @@ func (p *parts) addConsole(in *intake.Intake) {
 			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
 		}
 	}
-	p.register(feature{name: "console", routes: []mux.Route{console.Route()}, configure: func(c *api.Config) { c.Stats = stats }})
+	p.register(feature{
+		name: "console", routes: []mux.Route{console.Route(), console.RootRoute()}, configure: func(c *api.Config) { c.Stats = stats },
+	})
 }

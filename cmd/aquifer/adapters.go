@@ -26,14 +26,14 @@ func (p *process) adapters(c node.AdaptersConfig) (list []adapter.Adapter) {
 
 // mcpCommand serves an MCP client on standard input and output with the queue of a running node.
 type mcpCommand struct {
-	URL string `env:"AQUIFER_SERVER" default:"http://localhost:8080" placeholder:"URL" help:"Address of the node (default: ${default})."`
+	Server string `aliases:"url" env:"AQUIFER_SERVER" default:"http://localhost:8080" placeholder:"URL" help:"Address of the node (default: ${default})."`
 }
 
 // Run does not check that the node is up. An MCP client starts the command only once, and the node may start later.
 func (c mcpCommand) Run(p *process) error {
-	remote, err := nodeFlags{Server: c.URL}.client()
+	remote, err := nodeFlags(c).client()
 	if err != nil {
-		return fail(exitUsage, "--url or %s must be the http or https address of a node, got %q", serverVar, c.URL)
+		return fail(exitUsage, "--server or %s must be the http or https address of a node, got %q", serverVar, c.Server)
 	}
 	bridge := mcp.Stdio(p.stdin, p.stdout)
 	if _, err := bridge.Attach(adapter.Host{Client: remote}); err != nil {
@@ -47,7 +47,7 @@ func (c mcpCommand) Run(p *process) error {
 func (*mcpCommand) examples() string {
 	return `Examples:
   aquifer mcp                               use the node at localhost:8080
-  aquifer mcp --url https://queue.example.com
+  aquifer mcp --server https://queue.example.com
 
 An MCP client starts this command and talks to it on standard input and output. All clients that use
 the same node share that node's queue and rate limits. The command sends AQUIFER_TOKEN, if set, to the

@@ -16,6 +16,8 @@ type commands struct {
 	Demo  demoCommand    `cmd:"" help:"Watch a burst of jobs being accepted at once and dispatched at the rate limit."`
 	Pilot pilotCommand   `cmd:"" help:"Find out whether Aquifer helps a backend: send a burst directly and through a node."`
 	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`
+	State statusCommand  `cmd:"" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
+	Hosts targetsCommand `cmd:"" name:"targets" help:"List, pause and limit targets."`
 	WS    wsCommand      `cmd:"" name:"ws" help:"Talk to a WebSocket backend through a node."`
 	MCP   mcpCommand     `cmd:"" name:"mcp" help:"Serve an MCP client on standard input and output with the queue of a running node."`
 	Nodes clusterCommand `cmd:"" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`

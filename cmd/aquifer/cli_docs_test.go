@@ -2,11 +2,26 @@ package main
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/alecthomas/kong"
 )
+
+func TestEveryClientCommandTakesServer(t *testing.T) {
+	parser, err := kong.New(&commands{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, leaf := range parser.Model.Leaves(true) {
+		for _, flag := range leaf.Flags {
+			if slices.Contains(flag.Envs, serverVar) && flag.Name != "server" {
+				t.Errorf("aquifer %s names its node with --%s, want --server", leaf.Path(), flag.Name)
+			}
+		}
+	}
+}
 
 // docs/reference/cli.md documents every command, flag and exit code.
 func TestCLIPageIsComplete(t *testing.T) {

@@ -8,20 +8,25 @@ import (
 )
 
 const description = `Accepts HTTP jobs, stores them on disk, and sends them to each target within its ` +
-	`rate limit, fairly between tenants. Results are available by stream, webhook or polling.`
+	`rate limit, fairly between tenants. Results are available by stream, webhook or polling. ` +
+	`A route does the same for an existing SDK: its calls wait for the quota instead of failing with 429.`
 
 const firstSteps = `Start here:
+  aquifer run -- python eval.py         pace a program's calls to OpenAI, Anthropic and Gemini
   aquifer demo                          see it work; needs nothing else
   aquifer                               run a node on port 8080, with its store in ./aquifer.db
   aquifer --port 9000 --db DIR --config FILE
                                         the same with another port, store and YAML file
   aquifer job submit --url URL --wait
                                         submit a job and wait for its result
+  aquifer status                        what the node is doing
   aquifer config                        every setting, with its value
 
 A node is configured by environment variables, such as PORT, DB_PATH and AQUIFER_LOG_LEVEL, and by the
-YAML file that CONFIG_PATH names, which sets each target's limits. The job commands talk to the node at
-AQUIFER_SERVER.
+YAML file that CONFIG_PATH names, which sets each target's limits and the routes. With
+  routes: {openai: {url: "https://api.openai.com"}}
+an SDK's base URL is http://localhost:8080/via/openai/v1. The client commands talk to the node at
+--server or AQUIFER_SERVER.
 
 ` + exitTable
 

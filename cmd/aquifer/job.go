@@ -40,13 +40,18 @@ type nodeFlags struct {
 	Server string `env:"AQUIFER_SERVER" default:"http://localhost:8080" placeholder:"URL" help:"Address of the node (default: ${default})."`
 }
 
-// client returns a client of the node.
-func (f nodeFlags) client() (*client.Client, error) {
+// url returns the node's base URL.
+func (f nodeFlags) url() string {
 	address := f.Server
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
 	}
-	c, err := client.New(address, http.DefaultTransport)
+	return strings.TrimSuffix(address, "/")
+}
+
+// client returns a client of the node.
+func (f nodeFlags) client() (*client.Client, error) {
+	c, err := client.New(f.url(), http.DefaultTransport)
 	if err != nil {
 		return nil, &exitError{code: exitUsage, err: fmt.Errorf("--server or %s: %w", serverVar, err)}
 	}

@@ -87,7 +87,8 @@ func (*serveCommand) examples() string {
 	return `Examples:
   aquifer                                   port 8080, store in ./aquifer.db
   aquifer --port 9000 --db /var/lib/aquifer
-  aquifer --config targets.yaml             with limits for your targets, such as
+  aquifer --config targets.yaml             with routes and limits, such as
+      routes:    {openai: {url: "https://api.openai.com"}}
       defaults:  {rps: 2, max_concurrent: 1}
       upstreams: {api.example.com: {rps: 300/min, max_concurrent: 2, timeout: 60s}}
       webhooks:  {rps: 100, max_concurrent: 16}
@@ -98,7 +99,7 @@ Settings come from the environment, and a flag wins over its variable. aquifer c
 them. Often used:
   PORT                             port of the API (8080)
   DB_PATH                          directory of the store (aquifer.db)
-  CONFIG_PATH                      YAML file with the limits of each target
+  CONFIG_PATH                      YAML file with routes and the limits of each target
   AQUIFER_PEBBLE_FLUSH_INTERVAL_MS writes that a power failure may lose, in ms (100); 0 loses none
   AQUIFER_SHUTDOWN_TIMEOUT_SECONDS time limit of a graceful shutdown (30)
   AQUIFER_LOG, AQUIFER_LOG_LEVEL   log format (auto, json, text) and level
@@ -108,6 +109,6 @@ due work, and leaves the rest on disk for the next start. A second signal exits 
 lost, but requests in flight are sent again. SIGHUP reloads the YAML file. If the file is invalid, the
 node logs the reason and keeps its current limits.
 
-Try next: curl localhost:8080/health, aquifer job list
+Try next: aquifer status, or the console at http://localhost:8080
 `
 }

@@ -47,6 +47,24 @@ func (c *child) serving() {
 	c.url = "http://" + log.Address
 }
 
+func TestServeLeadsToTheConsoleAndTheRoutes(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "routes.yaml")
+	if err := os.WriteFile(file, []byte(`routes: {b: {url: "http://127.0.0.1:1"}, a: {url: "http://127.0.0.1:2"}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := serve(t, "CONFIG_PATH="+file)
+	c.line(strings.ReplaceAll(`"console":"URL/console/","routes":["URL/via/a","URL/via/b"]`, "URL", c.url))
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, c.url, nil)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if got := resp.Request.URL.String(); got != c.url+"/console/" || resp.StatusCode != http.StatusOK {
+		t.Errorf("GET / led to %s with status %d, want the console", got, resp.StatusCode)
+	}
+}
+
 func TestServeStopsGracefullyAtTheFirstSignal(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		c := serve(t)
@@ -205,13 +223,16 @@ func fetch(t *testing.T, url string) string {
 // TestNodeScripts runs the scripts that need a node. The target echoes the path and the body, with the status that the path names.
 func TestNodeScripts(t *testing.T) {
 	target := httptest.NewServer(http.HandlerFunc(echo))
-	t.Cleanup(target.Close) // the scripts run in parallel, after this function
+	t.Cleanup(target.Close)                             // the scripts run in parallel, after this function
+	spare := httptest.NewServer(http.HandlerFunc(echo)) // for the one script that pauses its target
+	t.Cleanup(spare.Close)
 	store := filepath.Join(t.TempDir(), "store")
 	c := serve(t, "DB_PATH="+store)
 	p := scripts("testdata/node")
 	p.Setup = func(e *testscript.Env) error {
 		e.Setenv("AQUIFER_SERVER", c.url)
 		e.Setenv("NODE_STORE", store)
+		e.Setenv("SPARE_HOST", spare.Listener.Addr().String())
 		e.Setenv("TARGET", target.URL)
 		e.Setenv("TARGET_HOST", strings.TrimPrefix(target.URL, "http://"))
 		return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +21,7 @@ const (
 // settingFlags are the settings that have a flag. A flag wins over its variable.
 type settingFlags struct {
 	Port   portFlag `placeholder:"PORT" help:"Port of the API, in place of PORT or the port of AQUIFER_LISTEN."`
-	Config nonEmpty `placeholder:"FILE" help:"YAML file with the limits of each target, in place of CONFIG_PATH."`
+	Config nonEmpty `placeholder:"FILE" help:"YAML file with routes and the limits of each target, in place of CONFIG_PATH."`
 	DB     nonEmpty `placeholder:"DIR" help:"Directory of the job store, in place of DB_PATH."`
 }
 
@@ -67,7 +68,20 @@ func (p *process) settings(flags settingFlags) (node.Config, []node.Warning, err
 	if host, _, err := net.SplitHostPort(cfg.Listen); err == nil && flags.Port != "" {
 		cfg.Listen = net.JoinHostPort(host, string(flags.Port))
 	}
+	if cfg.ConfigPath == "" {
+		warnings = append(warnings, unloadedFiles()...)
+	}
 	return cfg, warnings, nil
+}
+
+// unloadedFiles warns of a YAML file in the working directory, which a user may expect the node to find by itself.
+func unloadedFiles() (warnings []node.Warning) {
+	for _, name := range []string{"aquifer.yaml", "aquifer.yml"} {
+		if _, err := os.Stat(name); err == nil {
+			warnings = append(warnings, node.Warning{Name: "./" + name, Text: "the file is not loaded; pass --config " + name + " or set CONFIG_PATH"})
+		}
+	}
+	return warnings
 }
 
 // env returns the value of an environment variable. It is for commands that do not load the node's settings.

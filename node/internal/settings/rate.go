@@ -10,6 +10,16 @@ import (
 
 var ratePattern = regexp.MustCompile(`^(` + decimalPattern + `)\s*(?:rp([smhd])|([a-z]*?)\s*(?:/|\sper\s)\s*(.+))$`)
 
+// ParseRPS converts a value of the key rps to requests a second. It does not check the range.
+func ParseRPS(text string) (float64, bool) {
+	n, ok := parseNumber(text, "requests/s")
+	if !ok {
+		return 0, false
+	}
+	rps, _ := n.Float64()
+	return rps, true
+}
+
 // parseRate converts 100/min, 10/30s, "100 requests per minute" or 100rpm to a rate per second.
 func parseRate(text, unit string) (*big.Rat, bool) {
 	m := ratePattern.FindStringSubmatch(text)

@@ -40,6 +40,15 @@ func Route() mux.Route {
 	return mux.Route{Pattern: "GET " + prefix, Access: mux.Open, Handler: http.HandlerFunc(serveFile)}
 }
 
+// RootRoute returns the route that redirects GET / to the console. The location is relative, so it also holds behind a proxy that
+// adds a prefix.
+func RootRoute() mux.Route {
+	return mux.Route{Pattern: "GET /{$}", Access: mux.Open, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", "."+prefix)
+		w.WriteHeader(http.StatusFound)
+	})}
+}
+
 func serveFile(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, prefix)
 	if name == "" {

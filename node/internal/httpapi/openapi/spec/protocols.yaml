@@ -99,6 +99,13 @@ paths:
         "202": {description: The node has accepted a notification.}
         default: &rpcError {description: The token check or the protocol's transport has rejected the request.}
   /:
+    get:
+      operationId: getRoot
+      tags: [node]
+      summary: Go to the web console
+      security: []
+      responses:
+        "302": {description: A redirect to the console.}
     post:
       operationId: callA2A
       tags: [protocols]

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// statusRows caps the targets that the status shows, and the keys of each route.
+const statusRows = 10
+
+// statusCommand shows what a node is doing.
+type statusCommand struct {
+	User   nonEmpty  `help:"Count only this tenant's calls to routes, which needs no admin token." placeholder:"NAME"`
+	JSON   bool      `name:"json" help:"Print the node's health, totals, targets and routes as JSON."`
+	Target nodeFlags `embed:""`
+}
+
+// nodeStatus holds the responses that the status is made of.
+type nodeStatus struct {
+	Health  client.Health   `json:"health"`
+	Stats   client.Stats    `json:"stats"`
+	Targets []client.Target `json:"targets"`
+	Routes  []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
+}
+
+func (c *statusCommand) Run(p *process) error {
+	node, err := c.Target.client()
+	if err != nil {
+		return err
+	}
+	s, err := c.read(context.Background(), node, p.stderr)
+	switch {
+	case err != nil:
+		return c.Target.explain(err)
+	case c.JSON:
+		return printJSON(p.stdout, s, jsontext.Multiline(true))
+	}
+	_, err = io.WriteString(p.stdout, s.format(c.Target.url()))
+	return err
+}
+
+func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io.Writer) (s nodeStatus, err error) {
+	if s.Health, err = node.Health(ctx); err != nil {
+		return s, err
+	}
+	if s.Stats, err = node.Stats(ctx); err != nil {
+		return s, err
+	}
+	if s.Targets, err = node.Targets(ctx); err != nil {
+		return s, err
+	}
+	s.Routes, err = node.Routes(ctx, string(c.User))
+	var response *client.Error
+	switch {
+	case errors.As(err, &response) && response.Status == http.StatusForbidden:
+		_, _ = fmt.Fprintln(stderr, "routes are not shown: they need an admin token or --user")
+	case errors.Is(err, client.ErrForeign):
+		_, _ = fmt.Fprintln(stderr, "routes are not shown: the node's release does not report them")
+	default:
+		return s, err
+	}
+	return s, nil
+}
+
+// format renders the status of the node at base as human-readable text.
+func (s nodeStatus) format(base string) string {
+	var b strings.Builder
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
+	}
+	stats, used := s.Stats, s.Health.Admission
+	row("node", "%s, up %s", printable(s.Health.Status), (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
+	row("console", "%s/console/", base)
+	row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
+	row("webhooks", "%d pending", stats.PendingWebhooks)
+	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
+	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
+	if c := s.Health.Cluster; c != nil {
+		row("cluster", "%s, of which this is %s", plural(c.Members, "node"), printable(c.Self.ID))
+	}
+	for _, r := range s.Routes {
+		row("route", "%s/via/%s to %s", base, printable(r.Name), printable(r.URL))
+	}
+	if busy := busyTargets(s.Targets); len(busy) > 0 {
+		b.WriteString("\n")
+		_ = printTargets(&b, busy[:min(len(busy), statusRows)]) // a Builder never fails
+		if len(busy) > statusRows {
+			fmt.Fprintf(&b, "and %d more; see aquifer targets\n", len(busy)-statusRows)
+		}
+	}
+	printRouteKeys(&b, s.Routes)
+	return b.String()
+}
+
+// formatUsage formats megabytes in use. A limit of 0 is none.
+func formatUsage(used, limit int64) string {
+	if limit == 0 {
+		return fmt.Sprintf("%d MB", used)
+	}
+	return fmt.Sprintf("%d of %d MB", used, limit)
+}
+
+// busyTargets returns the targets that have unfinished jobs or are paused, the largest backlog first.
+func busyTargets(all []client.Target) []client.Target {
+	busy := slices.DeleteFunc(slices.Clone(all), func(t client.Target) bool { return t.Backlog == 0 && t.State != "paused" })
+	slices.SortStableFunc(busy, func(a, b client.Target) int { return cmp.Compare(b.Backlog, a.Backlog) })
+	return busy
+}
+
+// printRouteKeys prints the busiest keys and models of each route, if any route has had a call.
+func printRouteKeys(b *strings.Builder, routes []client.Route) {
+	if !slices.ContainsFunc(routes, func(r client.Route) bool { return len(r.Keys) > 0 }) {
+		return
+	}
+	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(w, "\nROUTE\tKEY\tMODEL\tWAITING\tIN FLIGHT\tCALLS\tFAILED\t429S\tTOKENS\tQUOTA LEFT\tDRAIN")
+	hidden := 0
+	for _, r := range routes {
+		keys := slices.SortedStableFunc(slices.Values(r.Keys), func(a, b client.RouteKey) int {
+			return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(b.Calls, a.Calls))
+		})
+		hidden += max(0, len(keys)-statusRows)
+		for _, k := range keys[:min(len(keys), statusRows)] {
+			_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", printable(r.Name), cmp.Or(printable(k.Key), "-"),
+				cmp.Or(printable(k.Model), "-"), k.Waiting, k.InFlight, k.Calls, k.Failed, k.Throttled, k.InputTokens+k.OutputTokens,
+				formatQuota(k.Quotas), formatDrain(k.DrainMS, k.Bottleneck))
+		}
+	}
+	_ = w.Flush() // a Builder never fails
+	if hidden > 0 {
+		fmt.Fprintf(b, "and %d more; see aquifer status --json\n", hidden)
+	}
+}
+
+// formatQuota returns the quota of which the smallest share remains.
+func formatQuota(quotas []client.Quota) string {
+	if len(quotas) == 0 {
+		return "-"
+	}
+	q := slices.MinFunc(quotas, func(a, b client.Quota) int {
+		return cmp.Compare(a.Remaining/max(a.Limit, 1), b.Remaining/max(b.Limit, 1))
+	})
+	if q.Limit == 0 {
+		return fmt.Sprintf("%.0f %s", q.Remaining, printable(q.Name))
+	}
+	return fmt.Sprintf("%.0f of %.0f %s", q.Remaining, q.Limit, printable(q.Name))
+}
+
+func (*statusCommand) examples() string {
+	return `Examples:
+  aquifer status
+  watch aquifer status
+  aquifer status --json | jq .stats.backlog
+
+The tables show the targets that have unfinished jobs or are paused, and each route's calls by API key
+and model. 429S counts the rejections that the node absorbed. All figures are those of one node.
+
+Try next: aquifer targets, aquifer job list
+`
+}

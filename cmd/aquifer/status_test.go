@@ -1,0 +1,61 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+func TestStatusShowsTheBindingLimit(t *testing.T) {
+	requests := client.Quota{Name: "requests", Source: "x-ratelimit-limit-requests", Limit: 50}
+	quota := client.Bottleneck{Limit: "quota", RPS: 50.0 / 60, Quota: requests}
+	target := func(host string, backlog int, b client.Bottleneck, drainMS int64) client.Target {
+		return client.Target{
+			Host: host, State: "running", Backlog: backlog, Bottleneck: b, DrainMS: drainMS,
+			RPS: client.Limit{Effective: 1000, Source: "configured"}, MaxConcurrent: client.Limit{Effective: 8, Source: "configured"},
+		}
+	}
+	s := nodeStatus{
+		Health: client.Health{Status: "ok", Admission: client.Admission{MemoryMB: 40, MemoryLimitMB: 512, DBBytes: 3 << 20}},
+		Stats:  client.Stats{StartedAt: 1000, Time: 91_000, Backlog: 162, Accepted: 200},
+		Targets: []client.Target{
+			target("idle.test", 0, client.Bottleneck{}, 0),
+			target("slow.test", 9, client.Bottleneck{Limit: "max_concurrent"}, 2000),
+			target("llm.test", 153, quota, 183_600),
+		},
+		Routes: []client.Route{{Name: "llm", URL: "https://llm.test", Keys: []client.RouteKey{
+			{Model: "/\x1b[2J", Calls: 1},
+			{
+				Key: "0123abcd", Model: "large", Waiting: 153, Calls: 46, Throttled: 2, InputTokens: 900, OutputTokens: 20,
+				Quotas: []client.Quota{{Name: "tokens", Limit: 9000, Remaining: 8000}, requests}, Bottleneck: quota, DrainMS: 183_600,
+			},
+		}}},
+	}
+	const want = `node      ok, up 1m30s
+console   http://node/console/
+jobs      162 unfinished, 0 in flight, 0 delayed, 200 accepted since the start
+webhooks  0 pending
+memory    40 of 512 MB
+store     3 MB
+route     http://node/via/llm to https://llm.test
+
+HOST       STATE    BACKLOG  IN FLIGHT  RATE    LIMITED BY                                   DRAIN
+llm.test   running  153      0 of 8     50/min  requests quota (x-ratelimit-limit-requests)  3m4s
+slow.test  running  9        0 of 8     ?       max_concurrent (configured)                  at least 2s
+
+ROUTE  KEY       MODEL     WAITING  IN FLIGHT  CALLS  FAILED  429S  TOKENS  QUOTA LEFT        DRAIN
+llm    0123abcd  large     153      0          46     0       2     920     0 of 50 requests  3m4s
+llm    -         /\x1b[2J  0        0          1      0       0     0       -                 -
+`
+	if got := s.format("http://node"); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+	for range statusRows {
+		s.Targets = append(s.Targets, target("more.test", 1, client.Bottleneck{}, 0))
+		s.Routes[0].Keys = append(s.Routes[0].Keys, client.RouteKey{})
+	}
+	if got := s.format("http://node"); strings.Count(got, "\nand 2 more; see aquifer ") != 2 {
+		t.Errorf("the tables do not count the rows that they omit:\n%s", got)
+	}
+}

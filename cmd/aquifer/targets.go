@@ -1,0 +1,140 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// targetsCommand groups the commands that inspect and override targets.
+type targetsCommand struct {
+	List   targetsListCommand `cmd:"" default:"withargs" help:"List the targets with their backlogs and limits. This is the default subcommand."`
+	Pause  pauseCommand       `cmd:"" help:"Stop sending requests to a host."`
+	Resume resumeCommand      `cmd:"" help:"Send requests to a paused host again."`
+	Limit  limitCommand       `cmd:"" help:"Override a host's rate or concurrency."`
+}
+
+// targetFlags are common to the commands that print targets.
+type targetFlags struct {
+	JSON   bool      `name:"json" help:"Print each target as a line of JSON."`
+	Target nodeFlags `embed:""`
+}
+
+// targetsListCommand lists targets.
+type targetsListCommand struct{ targetFlags }
+
+func (c *targetsListCommand) Run(p *process) error {
+	node, err := c.Target.client()
+	if err != nil {
+		return err
+	}
+	targets, err := node.Targets(context.Background())
+	if err != nil {
+		return c.Target.explain(err)
+	}
+	if len(targets) == 0 && !c.JSON {
+		_, _ = fmt.Fprintln(p.stderr, "no targets yet")
+	}
+	return c.print(p.stdout, targets)
+}
+
+func (f targetFlags) print(w io.Writer, targets []client.Target) error {
+	if !f.JSON {
+		return printTargets(w, targets)
+	}
+	for _, t := range targets {
+		if err := printJSON(w, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func printTargets(out io.Writer, targets []client.Target) error {
+	if len(targets) == 0 {
+		return nil
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(w, "HOST\tSTATE\tBACKLOG\tIN FLIGHT\tRATE\tLIMITED BY\tDRAIN") // tabwriter buffers until Flush
+	for _, t := range targets {
+		rate, source := formatLimit(t)
+		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.State), t.Backlog,
+			t.InFlight, t.MaxConcurrent.Effective, rate, source, formatDrain(t.DrainMS, t.Bottleneck))
+	}
+	return w.Flush()
+}
+
+// formatLimit returns the rate that a target's binding limit allows, and the limit's name and origin. While no job waits, that
+// limit is the target's rps.
+func formatLimit(t client.Target) (rate, source string) {
+	b, o := t.Bottleneck, *cmp.Or(t.Override, &client.Override{})
+	rate = "?"
+	if b.RPS > 0 {
+		rate = formatRate(b.RPS)
+	}
+	switch b.Limit {
+	case "", "paused", "rps":
+		return formatRate(cmp.Or(b.RPS, t.RPS.Effective)), "rps (" + formatSource(t.RPS, o.RPS > 0, o.Until) + ")"
+	case "max_concurrent":
+		return rate, "max_concurrent (" + formatSource(t.MaxConcurrent, o.MaxConcurrent > 0, o.Until) + ")"
+	case "quota":
+		return rate, printable(b.Quota.Name + " quota (" + b.Quota.Source + ")")
+	default:
+		return rate, printable(b.Limit)
+	}
+}
+
+// formatSource returns where a limit comes from. The node reports an override as configured.
+func formatSource(l client.Limit, overridden bool, until int64) string {
+	switch {
+	case l.Source != "configured" || !overridden:
+		return printable(l.Source)
+	case until == 0:
+		return "override"
+	default:
+		return "override, " + time.Until(time.UnixMilli(until)).Round(time.Second).String() + " left"
+	}
+}
+
+// formatDrain formats the time until the last waiting job starts.
+func formatDrain(ms int64, b client.Bottleneck) string {
+	text := (time.Duration(ms) * time.Millisecond).Round(time.Second).String()
+	switch {
+	case b.Limit == "" || b.Limit == "paused":
+		return "-"
+	case b.RPS == 0:
+		return "at least " + text
+	default:
+		return text
+	}
+}
+
+// formatRate formats a rate per second in the first unit in which it is at least 1.
+func formatRate(rate float64) string {
+	unit := "/s"
+	for _, next := range []string{"/min", "/h"} {
+		if rate > 0 && rate < 1 {
+			rate, unit = rate*60, next
+		}
+	}
+	return strconv.FormatFloat(math.Round(rate*100)/100, 'f', -1, 64) + unit
+}
+
+func (*targetsListCommand) examples() string {
+	return `Examples:
+  aquifer targets
+  aquifer targets --json | jq -r 'select(.backlog > 0) | .host'
+
+RATE and LIMITED BY show the limit that delays the waiting jobs, and DRAIN the time until the last starts.
+A target appears with its first job or call, and stays for at least an hour after its last.
+
+Try next: aquifer targets limit HOST --rps 300/min
+`
+}

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// overrideFlags are common to the commands that override a host.
+type overrideFlags struct {
+	Host   nonEmpty    `arg:"" name:"host" help:"HOST[:PORT] as in the URL of a job or a route, or pool@ID."`
+	Output targetFlags `embed:""`
+}
+
+// apply sends an override and prints the host's targets.
+func (f overrideFlags) apply(p *process, send func(*client.Client, context.Context, string) ([]client.Target, error)) error {
+	remote, err := f.Output.Target.client()
+	if err != nil {
+		return err
+	}
+	targets, err := send(remote, context.Background(), string(f.Host))
+	if err != nil {
+		return f.Output.Target.explain(err)
+	}
+	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
+	if len(targets) == 0 || targets[0].Target == "" {
+		_, _ = fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", f.Host)
+	}
+	return f.Output.print(p.stdout, targets)
+}
+
+// pauseCommand stops dispatch to a host.
+type pauseCommand struct{ overrideFlags }
+
+func (c *pauseCommand) Run(p *process) error { return c.apply(p, (*client.Client).PauseTarget) }
+
+// resumeCommand ends a pause.
+type resumeCommand struct{ overrideFlags }
+
+func (c *resumeCommand) Run(p *process) error { return c.apply(p, (*client.Client).ResumeTarget) }
+
+// limitCommand replaces or removes the limit override of a host.
+type limitCommand struct {
+	RPS           *rateFlag      `name:"rps" xor:"rps" placeholder:"RATE" help:"Requests a second, or a rate such as 300/min."`
+	MaxConcurrent *int           `xor:"concurrent" placeholder:"N" help:"Requests in flight."`
+	For           *time.Duration `xor:"for" placeholder:"TIME" help:"Remove the override after this long, such as 30m (default: never)."`
+	Clear         bool           `xor:"rps,concurrent,for" help:"Remove the override."`
+	overrideFlags
+}
+
+func (c *limitCommand) Run(p *process) error {
+	if c.RPS == nil && c.MaxConcurrent == nil && !c.Clear {
+		return fail(exitUsage, "give --rps, --max-concurrent or --clear")
+	}
+	limits := client.TargetLimits{RPS: (*float64)(c.RPS), MaxConcurrent: c.MaxConcurrent}
+	if c.For != nil {
+		if *c.For < time.Second {
+			return fail(exitUsage, "--for must be at least 1s, got %s", *c.For)
+		}
+		limits.TTLSeconds = int64(*c.For / time.Second)
+	}
+	return c.apply(p, func(remote *client.Client, ctx context.Context, host string) ([]client.Target, error) {
+		return remote.LimitTarget(ctx, host, limits)
+	})
+}
+
+// rateFlag is a rate in requests a second.
+type rateFlag float64
+
+// UnmarshalText accepts the forms of the YAML file.
+func (f *rateFlag) UnmarshalText(text []byte) error {
+	rps, err := node.ParseRate(string(text))
+	*f = rateFlag(rps)
+	return err
+}
+
+const overrideScope = `An override survives restarts and applies only to the node at --server. With tokens, it needs an
+admin token.
+`
+
+func (*pauseCommand) examples() string {
+	return `Examples:
+  aquifer targets pause api.example.com
+
+Requests in flight finish. New jobs are accepted and wait, and their deadlines still apply.
+` + overrideScope
+}
+
+func (*resumeCommand) examples() string {
+	return `Examples:
+  aquifer targets resume api.example.com
+`
+}
+
+func (*limitCommand) examples() string {
+	return `Examples:
+  aquifer targets limit api.example.com --rps 300/min --max-concurrent 4
+  aquifer targets limit api.example.com --rps 1 --for 30m
+  aquifer targets limit api.example.com --clear
+
+Each command replaces the host's earlier override, so a limit that it omits returns to the configured one.
+` + overrideScope
+}

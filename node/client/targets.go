@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Target is the state of a target on one node. Times are Unix ms.
+type Target struct {
+	Target        string    `json:"target,omitzero"` // scheme://host[:port]; empty for a host that only has an override
+	Host          string    `json:"host"`
+	State         string    `json:"state"` // running or paused
+	RPS           Limit     `json:"rps"`
+	MaxConcurrent Limit     `json:"max_concurrent"`
+	Override      *Override `json:"ordered,omitzero"` // nil without one
+	Backlog       int       `json:"backlog"`          // unfinished jobs
+	InFlight      int       `json:"in_flight"`
+	// Bottleneck is zero unless jobs wait. DrainMS is the time until the last of them starts, and a lower bound while Bottleneck.RPS is 0.
+	Bottleneck Bottleneck `json:"bottleneck,omitzero"`
+	DrainMS    int64      `json:"drain_ms,omitzero"`
+	// Other holds the remaining fields, which the OpenAPI document describes.
+	Other map[string]any `json:",embed"`
+}
+
+// Limit is a target's rate or concurrency limit, and its source.
+type Limit struct {
+	Effective  float64  `json:"effective"`
+	Configured float64  `json:"configured"`       // from the override or the file
+	Source     string   `json:"source"`           // configured, slow start, or a response header
+	Learned    *float64 `json:"learned,omitzero"` // from that header
+	Since      int64    `json:"since,omitzero"`   // when the header was last received
+	Stale      bool     `json:"stale,omitzero"`   // the header is so old that the limit is rising again
+}
+
+// Override is an operator's pause or limits of a host.
+type Override struct {
+	Paused        bool    `json:"paused,omitzero"`
+	RPS           float64 `json:"rps,omitzero"`
+	MaxConcurrent int     `json:"max_concurrent,omitzero"`
+	Until         int64   `json:"until,omitzero"` // when the limits expire; 0 if they never do
+	At            int64   `json:"at"`
+}
+
+// TargetLimits are the limits that LimitTarget sets. A nil limit keeps its configured value.
+type TargetLimits struct {
+	RPS           *float64 `json:"rps,omitzero"`
+	MaxConcurrent *int     `json:"max_concurrent,omitzero"`
+	TTLSeconds    int64    `json:"ttl_seconds,omitzero"` // 0: the limits never expire
+}
+
+// Targets returns the targets that the node knows, followed by the hosts that only have an override.
+func (c *Client) Targets(ctx context.Context) ([]Target, error) {
+	return c.targets(ctx, request{method: http.MethodGet, path: "/targets"})
+}
+
+// PauseTarget stops dispatch to a host[:port], and returns the host's targets.
+func (c *Client) PauseTarget(ctx context.Context, host string) ([]Target, error) {
+	return c.targets(ctx, request{method: http.MethodPost, path: targetPath(host) + "/pause"})
+}
+
+// ResumeTarget ends the pause of a host[:port], and returns the host's targets.
+func (c *Client) ResumeTarget(ctx context.Context, host string) ([]Target, error) {
+	return c.targets(ctx, request{method: http.MethodPost, path: targetPath(host) + "/resume"})
+}
+
+// LimitTarget replaces the limit override of a host[:port], and returns the host's targets. The zero value removes the override.
+func (c *Client) LimitTarget(ctx context.Context, host string, l TargetLimits) ([]Target, error) {
+	return c.targets(ctx, request{method: http.MethodPut, path: targetPath(host) + "/limits", body: l})
+}
+
+func targetPath(host string) string { return "/targets/" + url.PathEscape(host) }
+
+func (c *Client) targets(ctx context.Context, q request) ([]Target, error) {
+	var list targetList
+	_, err := c.call(ctx, q, &list)
+	return list.Targets, err
+}
+
+type targetList struct {
+	Targets []Target `json:"targets"`
+}
+
+func (l *targetList) valid() bool { return l.Targets != nil }
