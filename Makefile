@@ -10,7 +10,7 @@ APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 
 # RELEASED is the commit of the last release, v0.2.0, and EARLIER lists those before it: v0.1.0.
-# make compat compares the exported Go API with each.
+# make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
 RELEASED := 18ecc2a
 EARLIER  := 9262bc6
 
@@ -24,7 +24,7 @@ PATIENCE  := 30m
 # Packages tested at a time. Tests with real servers mostly wait, so Go's one package per core would leave cores idle.
 PACKAGES  ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 
-.PHONY: help build dist image deps test race lint compat release-check fuzz bench e2e e2e-sdk e2e-interop e2e-kill e2e-chaos e2e-regions e2e-compose e2e-install
+.PHONY: help build dist image deps tools test race lint compat release-check fuzz bench e2e e2e-sdk e2e-interop e2e-kill e2e-chaos e2e-regions e2e-compose e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -46,39 +46,57 @@ image: ## Build the container image from a locally compiled binary, without a re
 	docker build --target node --file deploy/Dockerfile --tag $(IMAGE)-node .
 	docker build --build-arg NODE=$(IMAGE)-node --file deploy/local.Dockerfile --tag $(IMAGE) .
 
-deps:
-	go mod download
+deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/valkey
 	.ci/chromium
 	.ci/python
+	.ci/e2e-deps
 
-test: deps ## Install what the tests need and run them all.
-	go test -p $(PACKAGES) -timeout $(PATIENCE) ./...
-	go -C e2e test -p $(PACKAGES) -timeout $(PATIENCE) ./...
+tools: $(GOLANGCI_LINT) $(APIDIFF)
+
+# make lint runs the checks of go vet.
+GO_TEST = test -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
+
+test: deps build ## Install what the tests need and run them all: the root module, e2e/ and the Python and TypeScript clients.
+	go $(GO_TEST) ./...
+	go -C e2e $(GO_TEST) ./...
+	AQUIFER_BIN=bin/aquifer .ci/client-python test
+	AQUIFER_BIN=bin/aquifer .ci/client-typescript test
 
 # The timers of one synctest bubble share one race detector context. The detector crashes when two CPUs fire such timers at once,
 # which happens with zero-duration timers and late receivers. So the tests run with -cpu 1.
 # By default the detector also sleeps for a second before each exit, and the tests start hundreds of processes.
-# node/nodetest takes longest, so it starts first. SHORT=1 leaves out the two measuring programs, which are not part of a node.
-RACE_PACKAGES = ./node/nodetest $(if $(SHORT),$$(go list ./... | grep -v -e /aquifer-bench -e /aquifer-scenario),./...)
-race: ## Run the tests with the race detector (needs a C compiler); SHORT=1 shortens the slowest.
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off $(if $(SHORT),-short) -p $(PACKAGES) -cpu 1 -timeout $(PATIENCE) $(RACE_PACKAGES)
-	CGO_ENABLED=1 go test -race -tags crashpoints ./node/crashpoint
+RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1
 
-lint: $(GOLANGCI_LINT) ## Run go vet and golangci-lint on all code, tests included.
-	go mod tidy -diff
-	go vet ./...
-	CGO_ENABLED=0 go vet ./cmd/aquifer # as the container image is built
-	$(GOLANGCI_LINT) run --allow-serial-runners
-	$(GOLANGCI_LINT) run --allow-serial-runners --build-tags crashpoints,compose ./cmd/aquifer ./node/crashpoint
-	.ci/lint-e2e $(GOLANGCI_LINT)
+# SHORT=1 covers the concurrent packages and the cheaper scenarios of node/nodetest. It leaves SQLite uninstrumented, which compiles faster.
+RACE_SHORT    = $(RACE) -short -gcflags='modernc.org/...=-dwarf=false -race=false -l'
+RACE_PACKAGES = ./node/{admit,agenda,api,dispatch,egress,events,handoff,intake,pace,proxy,queue,store/pebblestore,webhook,worker} \
+	./node/internal/{limits/...,peers/...,pool,relay,routes} ./cluster ./cluster/gossip ./websocket/...
+RACE_RUN      = Via|Proxy|WebSocket|Cancel|Stream|Webhook|Stop|Batch|Pool|Token|LeavingNode
+RACE_SKIP     = 32MB|LargestBody|LearnedLimit|LastingRejection|TooManyForwarded|AtEveryStep|FailsClosed|Shared
+
+race: ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
+ifdef SHORT
+	$(RACE_SHORT) -run '$(RACE_RUN)' -skip '$(RACE_SKIP)' ./node/nodetest
+	$(RACE_SHORT) $(RACE_PACKAGES)
+else
+	$(RACE) ./node/nodetest ./... # the slowest package starts first
+	cd e2e && $(RACE) ./console
+endif
+	$(RACE) -tags crashpoints ./node/crashpoint
+
+lint: $(GOLANGCI_LINT) ## Lint and type-check all Go, Python and TypeScript, tests included.
+	.ci/lint-go $(GOLANGCI_LINT)
+	.ci/lint-e2e
+	.ci/client-python lint
+	.ci/client-typescript lint
 
 $(GOLANGCI_LINT):
 	GOBIN=$(CURDIR)/.tools go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_LINT_VERSION)
 	mv .tools/golangci-lint $@
 
 compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release.
-	for commit in $(EARLIER) $(RELEASED); do .ci/compat $(APIDIFF) $$commit; done
+	for commit in $(if $(SHORT),,$(EARLIER)) $(RELEASED); do .ci/compat $(APIDIFF) $$commit; done
 
 $(APIDIFF):
 	GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
