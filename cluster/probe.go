@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // probeInterval is how often pruned and missing members are probed. Until a probe settles a member's state, this node may choose
@@ -23,16 +25,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	if f.Owners.auth.enabled {
 		watch.Go(func() { f.watchAuthStatus(ctx) })
 	}
-	tick := time.NewTicker(probeInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			f.probe(ctx)
-		}
-	}
+	ctxtime.Every(ctx, probeInterval, f.probe)
+	return nil
 }
 
 func (f *Forwarder) probe(ctx context.Context) {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -33,10 +35,8 @@ func (rt *Router) Run(ctx context.Context) error {
 		rt.probeAll(ctx, poll)
 		rt.metrics.setRegions(rt.Status().Regions)
 		firstRound()
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, min(recheckInterval, rt.cfg.PollInterval)) {
 			return nil
-		case <-time.After(min(recheckInterval, rt.cfg.PollInterval)):
 		}
 	}
 }

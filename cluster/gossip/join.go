@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -42,10 +44,7 @@ func (s *session) joinLoop(ctx context.Context) {
 		}
 		// Jitter keeps nodes that started together from staying in step.
 		pause = pause/2 + rand.N(pause)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		ctxtime.Sleep(ctx, pause)
 	}
 }
 

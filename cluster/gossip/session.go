@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -83,10 +84,7 @@ func (v *View) runSession(ctx context.Context, known map[netip.AddrPort]time.Tim
 	if !yielded {
 		return false, nil
 	}
-	select {
-	case <-time.After(yieldPeriod):
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, yieldPeriod)
 	for _, p := range s.seen {
 		known[p.addr] = time.Now()
 	}
@@ -101,9 +99,7 @@ func (v *View) awaitAdvertised(ctx context.Context) (netip.AddrPort, error) {
 			return at, nil
 		}
 		v.Edit(func(r *cluster.Roster) { r.Unsettled = err })
-		select {
-		case <-time.After(lookupRetryDelay):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, lookupRetryDelay) {
 			return netip.AddrPort{}, ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // delayedCmd compares the memory of two nodes with different numbers of delayed jobs.
@@ -116,9 +117,7 @@ func (c *delayedCmd) restingRSS(ctx context.Context, n *node, use func(*dispatch
 	if err := use(d); err != nil {
 		return 0, err
 	}
-	select {
-	case <-time.After(c.Rest):
-	case <-ctx.Done():
+	if !ctxtime.Sleep(ctx, c.Rest) {
 		return 0, ctx.Err()
 	}
 	u, err := usageOf(d.ID())

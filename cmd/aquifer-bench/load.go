@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // load submits jobs over a number of connections, one request at a time on each.
@@ -69,9 +71,7 @@ func (l *load) submit(ctx context.Context, c *conn, seq int, request []byte) err
 			return err
 		}
 		l.ledger.retried.Add(1)
-		select {
-		case <-time.After(l.retryDelay):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, l.retryDelay) {
 			return err
 		}
 	}

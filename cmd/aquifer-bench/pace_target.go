@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // pacedTarget serves requests on any number of addresses and records their arrival times.
@@ -54,10 +56,7 @@ func (t *pacedTarget) respond(ctx context.Context, m *message) []byte {
 	case <-ctx.Done():
 	}
 	if d := t.latency(seq); d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
+		ctxtime.Sleep(ctx, d)
 	}
 	return t.leave()
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"runtime"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // result is the outcome of one run against one candidate.
@@ -90,10 +92,7 @@ func (r *run) against(ctx context.Context, dir string, who candidate, w workload
 	res.CPUSeconds = (after.dispatcher - before.dispatcher).Seconds() * 1000 / jobs
 	res.HarnessMicros = float64((after.harness - before.harness).Microseconds()) / jobs
 
-	select {
-	case <-time.After(linger):
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, linger)
 	return res, ctx.Err()
 }
 

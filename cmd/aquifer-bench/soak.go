@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // soakCmd runs a node for a long time, with restarts, and checks that its resource use does not grow.
@@ -168,10 +169,7 @@ func (c *soakCmd) drive(ctx context.Context, r *run, k *supervisor, w workload) 
 		return err
 	})
 	err := group.Wait()
-	select {
-	case <-time.After(linger):
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, linger)
 	return samples, err
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // supervisor starts, stops and restarts one node.
@@ -54,10 +56,8 @@ func (k *supervisor) end(crash bool) error {
 // restarts restarts the node at the given offsets from begin, alternating between SIGKILL and SIGTERM.
 func (k *supervisor) restarts(ctx context.Context, begin int64, moments []time.Duration) error {
 	for i, m := range moments {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, time.Duration(begin+int64(m)-k.clk.now())) {
 			return ctx.Err()
-		case <-time.After(time.Duration(begin + int64(m) - k.clk.now())):
 		}
 		if err := k.end(i%2 == 0); err != nil {
 			return fmt.Errorf("restart %d: %w", i+1, err)

@@ -5,6 +5,8 @@ package main
 import (
 	"context"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // preciseTimer falls back to the runtime's timers on systems without timerfd.
@@ -17,10 +19,7 @@ func (*preciseTimer) wait(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
+	ctxtime.Sleep(ctx, d)
 	return ctx.Err()
 }
 

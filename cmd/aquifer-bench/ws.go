@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // wsCmd measures WebSocket sessions through a node against a proxy that records nothing.
@@ -79,12 +80,8 @@ func (c *wsCmd) measureIdle(ctx context.Context, s *wsRig, result *wsResult) err
 			return err
 		}
 		used, err := s.cpuDuring(func() error {
-			select {
-			case <-time.After(c.IdleFor):
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+			ctxtime.Sleep(ctx, c.IdleFor)
+			return ctx.Err()
 		})
 		if err != nil {
 			return err

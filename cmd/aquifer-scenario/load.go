@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // load submits jobs at a steady rate, whether or not the nodes respond. It retries each job with the same key until it is
@@ -93,10 +95,7 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 		if done {
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(max(wait, asked), maxRetryDelay)):
-		}
+		ctxtime.Sleep(ctx, min(max(wait, asked), maxRetryDelay))
 	}
 }
 

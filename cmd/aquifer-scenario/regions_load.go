@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -50,7 +52,7 @@ func (f *regionalFleet) send(ctx context.Context, r *proxyRecord, node int) {
 	})
 	url := "http://" + f.nodes[r.entered][node%nodesPerRegion].listen + "/proxy"
 	start := time.Now()
-	for ; ctx.Err() == nil; sleep(ctx, repeatAfter) {
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, repeatAfter) {
 		status, header, text := f.post(ctx, url, body)
 		if status == http.StatusOK {
 			r.acked, r.hasResult = true, strings.Contains(text, resultOf(r.key))
@@ -77,13 +79,6 @@ func (f *regionalFleet) post(ctx context.Context, url string, body []byte) (stat
 		return 0, nil, ""
 	}
 	return resp.StatusCode, resp.Header, string(raw)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // failover sends GET and POST jobs into all regions at a steady rate while it goes through the four phases.
@@ -161,13 +156,13 @@ func (f *regionalFleet) sameKey(ctx context.Context, clients int) ([]sameKeyResu
 			region := n % len(allRegions())
 			records[n] = proxyRecord{method: http.MethodPost, user: "ada", key: fmt.Sprint("same-key-", i), entered: allRegions()[region]}
 			group.Go(func() {
-				sleep(ctx, time.Duration(region)*s.gap)
+				ctxtime.Sleep(ctx, time.Duration(region)*s.gap)
 				f.send(ctx, &records[n], n)
 			})
 		}
 		group.Wait()
 		f.target.failFor()
-		sleep(ctx, 2*time.Second) // A second job that was queued would run now.
+		ctxtime.Sleep(ctx, 2*time.Second) // A second job that was queued would run now.
 		result := sameKeyResult{situation: s.name, sharedClaims: f.sharedClaims, clients: clients, executions: f.target.executions(records[0].key)}
 		for _, r := range records {
 			if r.acked {

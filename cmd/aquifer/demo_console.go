@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -66,9 +67,7 @@ func runConsoleDemo(ctx context.Context, dir string, stdout io.Writer) (err erro
 		if err := d.tick(ctx, second); err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, time.Second) {
 			return ctx.Err()
 		}
 	}
@@ -106,9 +105,7 @@ func (d *consoleDemo) tick(ctx context.Context, second int) error {
 }
 
 func respondSlowly(w http.ResponseWriter, r *http.Request) {
-	select {
-	case <-r.Context().Done():
-	case <-time.After(50*time.Millisecond + rand.N(200*time.Millisecond)):
+	if ctxtime.Sleep(r.Context(), 50*time.Millisecond+rand.N(200*time.Millisecond)) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintln(w, `{"ok": true}`)
 	}

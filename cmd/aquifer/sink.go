@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
@@ -95,7 +96,7 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "cannot log the request", http.StatusInternalServerError)
 		return
 	}
-	if !sleepFor(r.Context(), s.delay) {
+	if !ctxtime.Sleep(r.Context(), s.delay) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -106,16 +107,6 @@ func (s *sink) logArrival(a arrival) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return printJSON(s.out, a)
-}
-
-// sleepFor waits for d. It returns false if ctx ends first.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func (*sinkCommand) examples() string {

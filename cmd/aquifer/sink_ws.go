@@ -8,6 +8,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -56,6 +57,6 @@ func (s *sink) respond(ctx context.Context, conn *websocket.Conn, command protoc
 		return conn.Write(ctx, websocket.MessageText, e.AppendJSON(nil)) == nil
 	}
 	id := command.MessageID
-	return send(protocol.Envelope{Type: protocol.TypeAck, MessageID: id}) && sleepFor(ctx, s.delay) &&
+	return send(protocol.Envelope{Type: protocol.TypeAck, MessageID: id}) && ctxtime.Sleep(ctx, s.delay) &&
 		send(protocol.Envelope{Type: protocol.TypeEvent, MessageID: "echo-" + command.StreamID.String(), CausedBy: id, Payload: command.Payload})
 }

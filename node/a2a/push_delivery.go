@@ -13,6 +13,7 @@ import (
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
@@ -35,7 +36,7 @@ const (
 // watch polls the job. A stream would count as the delivery of the result, and the node would skip the job's durable webhook
 // in favor of a notification that a restart can lose.
 func (n *notifier) watch(jobID string) {
-	for interval := minPollInterval; n.sleep(interval); interval = min(interval*5/4, maxPollInterval) {
+	for interval := minPollInterval; ctxtime.Sleep(n.stopping, interval); interval = min(interval*5/4, maxPollInterval) {
 		j, err := n.host.Client.Get(n.stopping, jobID)
 		finished := err == nil && j.Status.Ended()
 		configs, done := n.release(jobID, finished || fault.Is(err, fault.NotFound))
@@ -74,7 +75,7 @@ func (n *notifier) deliver(c sdk.PushConfig, outcome agentrpc.Outcome) {
 		if err == nil {
 			return
 		}
-		if !retry || attempt == pushAttempts || !n.sleep(backoff) {
+		if !retry || attempt == pushAttempts || !ctxtime.Sleep(n.stopping, backoff) {
 			n.host.Logger.Warn("push notification failed", "job_id", outcome.JobID, "attempts", attempt, "error", err)
 			return
 		}
@@ -114,14 +115,4 @@ func (n *notifier) post(c sdk.PushConfig, task *sdk.Task) (retry bool, err error
 	}
 	retry = status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
 	return retry, fmt.Errorf("the receiver responded with status %d", status)
-}
-
-// sleep waits for d. It returns false if the node shuts down first.
-func (n *notifier) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-n.stopping.Done():
-		return false
-	}
 }

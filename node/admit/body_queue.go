@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -41,10 +42,8 @@ func (q *BodyQueue) Reserve(ctx context.Context, bytes int64) error {
 	case <-ctx.Done():
 	}
 	for collected := time.Now(); !q.tryReserve(bytes); {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, awaitInterval) {
 			return g.Reserve(bytes)
-		case <-time.After(awaitInterval):
 		}
 		if time.Since(collected) >= minReclaimInterval { // a node whose clients all wait allocates too little to collect by itself
 			g.config.Collect()

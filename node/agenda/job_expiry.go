@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -15,20 +16,6 @@ func (a *Agenda) failOverdue(ctx context.Context, d store.Due) result {
 	}
 	done, err := a.Remove(s, func() error { return ignoreStale(a.Fail(ctx, s)) })
 	return result{done, err}
-}
-
-// sweep deletes expired jobs at every Sweep interval until ctx ends.
-func (a *Agenda) sweep(ctx context.Context) {
-	ticker := time.NewTicker(a.Sweep)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			a.expire(ctx)
-		}
-	}
 }
 
 // expire deletes expired jobs in batches. It pauses between batches to leave CPU time for requests. It stops pausing once the
@@ -45,9 +32,6 @@ func (a *Agenda) expire(ctx context.Context) {
 		if n < expireBatch {
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(expirePauseFactor*time.Since(began), time.Until(due))):
-		}
+		ctxtime.Sleep(ctx, min(expirePauseFactor*time.Since(began), time.Until(due)))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -112,7 +113,7 @@ func (a *Agenda) bringForward(at time.Time) bool {
 func (a *Agenda) Run(ctx context.Context) error {
 	var sweeping sync.WaitGroup
 	defer sweeping.Wait()
-	sweeping.Go(func() { a.sweep(ctx) })
+	sweeping.Go(func() { ctxtime.Every(ctx, a.Sweep, a.expire) })
 	for ctx.Err() == nil {
 		a.next.Store(time.Now().Add(maxSleep).UnixMilli())
 		if next := a.poll(ctx); !next.IsZero() {

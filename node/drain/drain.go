@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -97,21 +98,14 @@ func (d *Drain) Run(ctx context.Context) error {
 
 // pollLoop updates the state. It has its own goroutine so that a hanging sink cannot delay it.
 func (d *Drain) pollLoop(ctx context.Context) {
-	ticks := time.NewTicker(pollInterval)
-	defer ticks.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticks.C:
-		}
+	ctxtime.Every(ctx, pollInterval, func(context.Context) {
 		if d.poll() {
 			select {
 			case d.releaseDue <- struct{}{}:
 			default:
 			}
 		}
-	}
+	})
 }
 
 // poll updates the state from the node's activity and reports whether the node is due for release.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -135,9 +136,7 @@ func (c *copier) post(ctx context.Context, peer Peer, jobs []store.Handed) (outc
 		if _, member := g.Peers.Member(peer.ID); !linkFailed || !member || !time.Now().Before(c.retryUntil()) {
 			return out, err
 		}
-		select {
-		case <-time.After(min(pause, time.Until(c.retryUntil()))):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, min(pause, time.Until(c.retryUntil()))) {
 			return out, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -158,7 +159,7 @@ func (g *Giver) record(ctx context.Context, change func(context.Context) error) 
 		if err == nil {
 			return true
 		}
-		if !pause(ctx, firstPause) {
+		if !ctxtime.Sleep(ctx, firstPause) {
 			g.Logger.ErrorContext(ctx, "failed to record handoff response", "error", err)
 			return false
 		}

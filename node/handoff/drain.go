@@ -3,8 +3,8 @@ package handoff
 import (
 	"context"
 	"sync"
-	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -60,7 +60,7 @@ func (g *Giver) drainUnfinished(ctx context.Context, settled <-chan struct{}, st
 			} else if last {
 				stalled()
 			}
-			if !pause(ctx, wait) {
+			if !ctxtime.Sleep(ctx, wait) {
 				return r, nil
 			}
 		case last || !await(ctx, settled):
@@ -83,18 +83,6 @@ func await(ctx context.Context, c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// pause sleeps for d. It returns false if ctx is done first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
 	case <-ctx.Done():
 		return false
 	}

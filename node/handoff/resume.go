@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -27,7 +28,7 @@ func (g *Giver) Resume(ctx context.Context) error {
 		case err != nil && ctx.Err() == nil:
 			g.Logger.ErrorContext(ctx, "failed to read offered jobs", "error", err)
 		}
-		if !pause(ctx, wait) {
+		if !ctxtime.Sleep(ctx, wait) {
 			return nil
 		}
 	}

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -55,12 +56,7 @@ func (t *target) readAll(r *run) {
 		t.q.counts.metrics.failedReads.Inc()
 		t.q.cfg.Logger.Error("reading tenant queue failed", "line", t.q.cfg.Line.String(), "target", t.name,
 			"error", err, "retry_in", wait)
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-r.reads.Done():
-			timer.Stop()
-		}
+		ctxtime.Sleep(r.reads, wait)
 	}
 }
 

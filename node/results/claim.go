@@ -9,6 +9,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -164,6 +165,6 @@ func pause(ctx context.Context, limit time.Time) bool {
 	if !time.Now().Before(limit) {
 		return false
 	}
-	sleep(ctx, pollInterval)
+	ctxtime.Sleep(ctx, pollInterval)
 	return ctx.Err() == nil
 }

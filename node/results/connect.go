@@ -3,6 +3,8 @@ package results
 import (
 	"context"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -22,7 +24,7 @@ func (r *Region) Connect(ctx context.Context) error {
 
 // KeepConnected reopens that connection whenever it is lost, until ctx ends.
 func (r *Region) KeepConnected(ctx context.Context) {
-	for sleep(ctx, reconnectPause); ctx.Err() == nil; sleep(ctx, reconnectPause) {
+	for ctxtime.Sleep(ctx, reconnectPause); ctx.Err() == nil; ctxtime.Sleep(ctx, reconnectPause) {
 		_ = r.foreground.Connect(ctx) // the calls that fail report the outage
 	}
 }

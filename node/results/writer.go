@@ -9,6 +9,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -190,7 +191,7 @@ func (r *Region) Run(ctx context.Context) error {
 		}
 		if err := r.record(ctx, list); err != nil {
 			r.cfg.Logger.DebugContext(ctx, "results not written to valkey", "records", len(list), "error", err)
-			sleep(ctx, wait)
+			ctxtime.Sleep(ctx, wait)
 			wait = min(2*wait, retryMax)
 			continue
 		}
@@ -269,11 +270,4 @@ func firstError(answers []valkey.ValkeyResult) error {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/alarm"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -37,11 +38,7 @@ func (r *Retrier) Do(ctx context.Context, step string, id job.ID, do func() erro
 		if r.Alarm != nil {
 			r.Alarm.Raise(ctx, err, "step", step, "job_id", id.String())
 		}
-		timer := time.NewTimer(pace.Backoff(failures, r.Limit, rand.Float64()))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !ctxtime.Sleep(ctx, pace.Backoff(failures, r.Limit, rand.Float64())) {
 			return err
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"net/http"
 	"syscall"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // Taken polls the socket with exponential backoff. The first interval suits a nearby client and the longest a stalled one.
@@ -88,9 +90,6 @@ func (s *Socket) Taken(ctx context.Context) bool {
 		case left == 0 || over:
 			return left == 0
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		ctxtime.Sleep(ctx, pause)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // Fault is a failure to inject into pings. Answer writes the response. The ping still registers the node only if Lands is true.
@@ -36,10 +38,7 @@ func Hang(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 // Late returns a handler that responds with 200 after a delay.
 func Late(d time.Duration) http.HandlerFunc {
 	return func(_ http.ResponseWriter, r *http.Request) {
-		select {
-		case <-time.After(d):
-		case <-r.Context().Done():
-		}
+		ctxtime.Sleep(r.Context(), d)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -104,9 +105,7 @@ func (c *Client) reconnectLoop(ctx context.Context, handle Handler) error {
 		if c.cfg.OnRetry != nil {
 			c.cfg.OnRetry(lost.cause, delay)
 		}
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, delay) {
 			return context.Cause(ctx)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -16,14 +17,8 @@ func (r *Registry) Acquire(ctx context.Context, id, avoid string) (worker.Member
 	if !ok {
 		return worker.Member{}, false
 	}
-	if wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-ctx.Done():
-			return worker.Member{}, false
-		case <-timer.C:
-		}
+	if wait > 0 && !ctxtime.Sleep(ctx, wait) {
+		return worker.Member{}, false
 	}
 	return r.confirm(id, memberID)
 }

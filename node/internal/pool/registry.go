@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -178,16 +179,8 @@ func (r *Registry) Run(ctx context.Context) error {
 		return nil
 	case <-r.inUse:
 	}
-	tick := time.NewTicker(sweepInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			r.sweep()
-		}
-	}
+	ctxtime.Every(ctx, sweepInterval, func(context.Context) { r.sweep() })
+	return nil
 }
 
 // sweep evicts silent members. Each update also publishes the rates that have changed with time.

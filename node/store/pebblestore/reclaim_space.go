@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -42,10 +44,8 @@ func (s *Store) reclaim() {
 		case <-s.reclaimer.wake:
 		}
 		for again := true; again; {
-			select {
-			case <-ctx.Done():
+			if !ctxtime.Sleep(ctx, pause) {
 				return
-			case <-time.After(pause):
 			}
 			var failed bool
 			if again, failed = s.reclaimOnce(ctx); failed {

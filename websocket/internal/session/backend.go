@@ -11,6 +11,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -64,12 +65,10 @@ func (s *Session) backOff(reason protocol.Reason, delay time.Duration) *schedule
 		return nil
 	}
 	s.status(protocol.Envelope{State: protocol.StateReconnecting, Reason: reason, RetryAfterMS: delay.Milliseconds()})
-	select {
-	case <-time.After(delay):
-		return s.Scheduler.Join()
-	case <-s.connecting.Done():
+	if !ctxtime.Sleep(s.connecting, delay) {
 		return nil
 	}
+	return s.Scheduler.Join()
 }
 
 // reconnectDelay doubles from 1 s up to limit, is at least retryAfter, and is stretched by up to 10 %. jitter is in [0, 1).

@@ -18,6 +18,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -104,9 +105,7 @@ func (s *Store) do(ctx context.Context, c call) (reply []valkey.ValkeyMessage, r
 		if err == nil || attempt == c.attempts || errors.Is(err, link.ErrClosed) {
 			return reply, attempt > 1, err
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, retryPause) {
 			return nil, true, fmt.Errorf("%w; last attempt: %w", ctx.Err(), err)
 		}
 	}

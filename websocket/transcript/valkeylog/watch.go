@@ -10,6 +10,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -138,9 +139,7 @@ func (sh *shard) run(ctx context.Context) {
 			sh.markChanged(channel)
 		}
 		sh.mu.Unlock()
-		select {
-		case <-time.After(resubscribePause):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, resubscribePause) {
 			return
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -45,10 +47,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, `{"error": {"message": "the KV cache is full"}}`)
 		return
 	}
-	select {
-	case <-time.After(duration):
-	case <-r.Context().Done():
-	}
+	ctxtime.Sleep(r.Context(), duration)
 	s.reportLoad(w.Header())
 	s.release(tokens)
 	fmt.Fprintf(w, `{"model": "simulated", "usage": {"total_tokens": %d}}`+"\n", tokens)

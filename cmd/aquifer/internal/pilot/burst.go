@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // The names of the two bursts in progress lines and reports.
@@ -31,7 +33,7 @@ func (p *pilot) runBurst(ctx context.Context, name string, c *client, m *meter) 
 	epoch, results := time.Now(), make(chan result)
 	for i := range p.Requests {
 		go func() {
-			_ = wait(ctx, time.Duration(i)*requestPeriod) // call returns at once if ctx has ended
+			ctxtime.Sleep(ctx, time.Duration(i)*requestPeriod) // call returns at once if ctx has ended
 			results <- result{p.tenantOf(i), c.call(ctx, i, epoch)}
 		}()
 	}

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // The retry policy of the OpenAI and Anthropic SDKs.
@@ -69,7 +71,7 @@ func (c *client) call(ctx context.Context, i int, epoch time.Time) span {
 			result = outcomeBroken
 		}
 		again := result != outcomeOK && retry < c.retries && (err != nil || retryable(status, header))
-		if again && wait(ctx, retryDelay(header, retry, jitter.Float64())) == nil {
+		if again && ctxtime.Sleep(ctx, retryDelay(header, retry, jitter.Float64())) {
 			continue
 		}
 		if (again || err != nil) && ctx.Err() != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/inferencesim"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -69,8 +70,8 @@ func (p *pilot) compare(ctx context.Context) (*Report, error) {
 	}
 	r.limits = estimateLimits(p.Limits, r.direct, unloaded)
 	p.env.Progress(fmt.Sprintf("Pausing for %v. The node will use %v.", p.Pause, r.limits))
-	if err := wait(ctx, p.Pause); err != nil {
-		return nil, err
+	if !ctxtime.Sleep(ctx, p.Pause) {
+		return nil, ctx.Err()
 	}
 	if r.paced, err = p.runPaced(ctx, r.limits); err != nil {
 		return nil, err
@@ -137,13 +138,4 @@ func (p *pilot) serve(ctx context.Context, h http.Handler) (*http.Server, error)
 	}
 	go func() { _ = s.Serve(l) }() // returns after Close; an earlier failure shows up as failed requests
 	return s, nil
-}
-
-// wait blocks for d, or until ctx ends.
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }

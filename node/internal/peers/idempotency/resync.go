@@ -3,6 +3,8 @@ package idempotency
 import (
 	"context"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -35,7 +37,7 @@ type resyncer struct {
 func (r resyncer) run(ctx context.Context) {
 	var next time.Time
 	backoff := resyncInterval
-	for due := true; ctx.Err() == nil; sleep(ctx, resyncInterval) {
+	for due := true; ctx.Err() == nil; ctxtime.Sleep(ctx, resyncInterval) {
 		lost, err := r.lost(ctx)
 		if err != nil {
 			continue // check again after the interval
@@ -50,12 +52,5 @@ func (r resyncer) run(ctx context.Context) {
 		}
 		next = time.Now().Add(backoff)
 		backoff = min(2*backoff, maxResyncBackoff)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -57,16 +58,8 @@ func (s *Service) post(ctx context.Context, id string, key job.Key) (resp respon
 
 // Run probes the silent peers until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	tick := time.NewTicker(probeInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			s.probe(ctx)
-		}
-	}
+	ctxtime.Every(ctx, probeInterval, s.probe)
+	return nil
 }
 
 // probe looks up an empty key at each silent peer. It forgets the peers that respond or have left the cluster.

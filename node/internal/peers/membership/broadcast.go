@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -23,13 +25,9 @@ func (c *Cluster) Broadcast(r *http.Request, body []byte) {
 
 // Fetch waits until the node knows its cluster, and then reads path from the first member that serves it.
 func (c *Cluster) Fetch(ctx context.Context, path string, read func(io.Reader) error) error {
-	poll := time.NewTicker(readyPollInterval)
-	defer poll.Stop()
 	for c.Ready() != nil {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, readyPollInterval) {
 			return ctx.Err()
-		case <-poll.C:
 		}
 	}
 	return c.forwarder.Fetch(ctx, path, fetchTimeout, read)

@@ -16,6 +16,8 @@ import (
 	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -90,9 +92,7 @@ func (u *uploader) upload(ctx context.Context, batch []*tracepb.ResourceSpans) e
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, wait) {
 			return err
 		}
 	}
