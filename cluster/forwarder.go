@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -58,24 +59,17 @@ type Forwarder struct {
 
 // NewForwarder returns a Forwarder. It starts no goroutines.
 func NewForwarder(c ForwarderConfig) *Forwarder {
-	setDefault(&c.ConnectTimeout, 5*time.Second)
-	setDefault(&c.AnswerTimeout, 10*time.Second)
-	setDefault(&c.WriteTimeout, 30*time.Second)
-	setDefault(&c.MaxWaiting, 2048)
-	setDefault(&c.MaxWaitingBytes, 64<<20)
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 5*time.Second)
+	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, 10*time.Second)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
+	c.MaxWaiting = cmp.Or(c.MaxWaiting, 2048)
+	c.MaxWaitingBytes = cmp.Or(c.MaxWaitingBytes, 64<<20)
 	f := &Forwarder{
 		ForwarderConfig: c,
 		inFlight:        inFlight{requests: make(map[string]int)},
 	}
 	f.metrics = newForwarderMetrics(c.Registerer, c.Owners, &f.inFlight)
 	return f
-}
-
-func setDefault[T comparable](p *T, value T) {
-	var zero T
-	if *p == zero {
-		*p = value
-	}
 }
 
 // Call describes a request to forward. The method and path come from the incoming request.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,9 +69,7 @@ type Owners struct {
 
 // NewOwners returns an Owners that picks among the members of c.View.
 func NewOwners(c OwnersConfig) *Owners {
-	if c.PruneTTL == 0 {
-		c.PruneTTL = defaultPruneTTL
-	}
+	c.PruneTTL = cmp.Or(c.PruneTTL, defaultPruneTTL)
 	o := &Owners{
 		placement: c.Placement, candidates: candidateTracker{view: c.View, grace: c.PruneTTL}, pruned: newPrunedSet(c.PruneTTL),
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -84,15 +85,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Transport == nil {
 		errs = append(errs, errors.New("registry: no Transport"))
 	}
-	if c.Interval == 0 {
-		c.Interval = DefaultInterval
-	}
-	if c.Withdrawal == 0 {
-		c.Withdrawal = DefaultWithdrawal
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Interval = cmp.Or(c.Interval, DefaultInterval)
+	c.Withdrawal = cmp.Or(c.Withdrawal, DefaultWithdrawal)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Jitter == nil {
 		c.Jitter = rand.Float64
 	}

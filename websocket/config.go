@@ -65,9 +65,7 @@ func (c Config) withDefaults() Config {
 	c.MaxMessageBytes, c.ReadBatch = cmp.Or(c.MaxMessageBytes, 1<<20), cmp.Or(c.ReadBatch, 100)
 	c.HandshakeTimeout, c.ReconnectMax = cmp.Or(c.HandshakeTimeout, 10*time.Second), cmp.Or(c.ReconnectMax, 30*time.Second)
 	c.StoreTimeout, c.PingInterval = cmp.Or(c.StoreTimeout, 5*time.Second), cmp.Or(c.PingInterval, 20*time.Second)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

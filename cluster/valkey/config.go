@@ -1,6 +1,7 @@
 package valkey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,22 +75,18 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Heartbeat < 0 || c.TTL < 0 || c.Idle < 0 {
 		err = errors.Join(err, errors.New("heartbeat, TTL and idle time must not be negative"))
 	}
-	orDefault(&c.Heartbeat, defaultHeartbeat)
-	orDefault(&c.TTL, defaultTTL)
-	orDefault(&c.Idle, defaultIdle)
+	c.Heartbeat = cmp.Or(c.Heartbeat, defaultHeartbeat)
+	c.TTL = cmp.Or(c.TTL, defaultTTL)
+	c.Idle = cmp.Or(c.Idle, defaultIdle)
 	c.TTL = max(c.TTL, MinBeats*c.Heartbeat)
-	if c.Prefix == "" {
-		c.Prefix = defaultPrefix
-	}
+	c.Prefix = cmp.Or(c.Prefix, defaultPrefix)
 	if !strings.HasSuffix(c.Prefix, ":") {
 		c.Prefix += ":"
 	}
 	if c.HashTag != "" {
 		c.Prefix += "{" + c.HashTag + "}:"
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, errors.Join(err, c.Self.Check())
 }
 
@@ -99,12 +96,6 @@ func CheckHashTag(tag string) error {
 		return fmt.Errorf("the hash tag of Valkey keys must not contain { or }, got %q", tag)
 	}
 	return nil
-}
-
-func orDefault(d *time.Duration, value time.Duration) {
-	if *d == 0 {
-		*d = value
-	}
 }
 
 // assignmentTTL returns the lifetime of an assignment that is not renewed.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -136,9 +137,7 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 		Headers: headers, Body: body, WebhookURL: string(f.Webhook), MaxRetries: f.MaxRetries, WebhookMaxRetries: f.WebhookMaxRetries,
 		DelayMS: f.Delay.Milliseconds(),
 	}
-	if s.UserID == "" {
-		s.UserID = "cli"
-	}
+	s.UserID = cmp.Or(s.UserID, "cli")
 	if s.IdempotentKey == "" {
 		s.IdempotentKey = rand.Text()
 	}

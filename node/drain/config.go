@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -60,18 +61,10 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Timer == 0 {
-		c.Timer = DefaultTimer
-	}
-	if c.BatchMaxEvents == 0 {
-		c.BatchMaxEvents = DefaultBatchMaxEvents
-	}
-	if c.Sink == "" {
-		c.Sink = SinkWebhook
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Timer = cmp.Or(c.Timer, DefaultTimer)
+	c.BatchMaxEvents = cmp.Or(c.BatchMaxEvents, DefaultBatchMaxEvents)
+	c.Sink = cmp.Or(c.Sink, SinkWebhook)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Jitter == nil {
 		c.Jitter = rand.Float64
 	}

@@ -1,6 +1,7 @@
 package handoff
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"log/slog"
@@ -98,19 +99,11 @@ type Giver struct {
 
 // NewGiver returns a Giver. An error indicates a bug in this package.
 func NewGiver(c GiverConfig) (*Giver, error) {
-	if c.BatchJobs == 0 {
-		c.BatchJobs = defaultJobs
-	}
+	c.BatchJobs = cmp.Or(c.BatchJobs, defaultJobs)
 	c.BatchJobs = min(c.BatchJobs, MaxJobs)
-	if c.BatchBytes == 0 {
-		c.BatchBytes = defaultBytes
-	}
-	if c.AnswerTimeout == 0 {
-		c.AnswerTimeout = defaultTimeout
-	}
-	if c.Patience == 0 {
-		c.Patience = defaultPatience
-	}
+	c.BatchBytes = cmp.Or(c.BatchBytes, defaultBytes)
+	c.AnswerTimeout = cmp.Or(c.AnswerTimeout, defaultTimeout)
+	c.Patience = cmp.Or(c.Patience, defaultPatience)
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)
 	}

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -112,9 +113,7 @@ func (r Reply) bytes() string {
 // message returns the complete response in HTTP/1.1 format.
 func (r Reply) message() string {
 	code := r.status
-	if code == 0 {
-		code = http.StatusOK
-	}
+	code = cmp.Or(code, http.StatusOK)
 	h := make(http.Header)
 	for pair := range slices.Chunk(r.header, 2) {
 		h.Add(pair[0], pair[1])

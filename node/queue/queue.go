@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -87,9 +88,7 @@ func New(cfg Config) *Queue {
 	if cfg.HeldBytes <= 0 {
 		cfg.HeldBytes = 16 << 20
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	q := &Queue{cfg: cfg, epoch: time.Now(), targets: map[string]*target{}, pruneAt: maxIdleTargets, started: make(chan struct{})}
 	q.counts.metrics = newMetrics(q)
 	if cfg.CountTenants {

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -101,9 +102,7 @@ func (r *Region) holderOf(text string, key job.Key) (h *Holder, wait bool) {
 	if err != nil {
 		return nil, false
 	}
-	if e.Status == "" {
-		e.Status = job.Queued
-	}
+	e.Status = cmp.Or(e.Status, job.Queued)
 	return &Holder{ID: id, Status: e.Status, ResultKey: e.ResultKey, payload: e.Payload}, false
 }
 

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -65,11 +66,11 @@ type Region struct {
 
 // New returns a Region that is not connected yet. It returns an error if c.Target is invalid.
 func New(c Config) (*Region, error) {
-	orDefault(&c.Timeout, defaultTimeout)
-	orDefault(&c.TTL, defaultTTL)
-	orDefault(&c.Prefix, defaultPrefix)
-	orDefault(&c.ResultPrefix, defaultResultPrefix)
-	orDefault(&c.Logger, slog.New(slog.DiscardHandler))
+	c.Timeout = cmp.Or(c.Timeout, defaultTimeout)
+	c.TTL = cmp.Or(c.TTL, defaultTTL)
+	c.Prefix = cmp.Or(c.Prefix, defaultPrefix)
+	c.ResultPrefix = cmp.Or(c.ResultPrefix, defaultResultPrefix)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	foreground, err1 := link.New(link.Config{Target: c.Target, Timeout: c.Timeout, Logger: c.Logger})
 	background, err2 := link.New(link.Config{Target: c.Target, Timeout: recordTimeout, Logger: c.Logger})
 	if err := errors.Join(err1, err2); err != nil {
@@ -80,13 +81,6 @@ func New(c Config) (*Region, error) {
 		cfg: c, foreground: foreground, background: background, waiting: waiting, metrics: newMetrics(c.Registerer, waiting),
 		marker: newMarker(c.Prefix), abandon: valkey.NewLuaScriptRetryable(abandonScript),
 	}, nil
-}
-
-func orDefault[T comparable](value *T, otherwise T) {
-	var zero T
-	if *value == zero {
-		*value = otherwise
-	}
 }
 
 // Close closes the connections. The Region must not be used afterwards.

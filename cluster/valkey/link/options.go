@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -141,9 +142,7 @@ func addresses(list []string) ([]string, error) {
 	for i, a := range list {
 		u := url.URL{Host: a}
 		host, port := u.Hostname(), u.Port()
-		if port == "" {
-			port = defaultPort
-		}
+		port = cmp.Or(port, defaultPort)
 		if n, err := strconv.ParseUint(port, 10, 16); host == "" || err != nil || n == 0 || strings.ContainsAny(host, "/@ ") {
 			return nil, fmt.Errorf("an address of Valkey must be host or host:port, got %q", a)
 		}

@@ -12,6 +12,7 @@
 package pebblestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,12 +126,8 @@ func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = defaultCache
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCache)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.FS = private.FS(o.FS)
 	o.SyncInterval = min(o.SyncInterval, 2*time.Millisecond)
 	return o

@@ -71,9 +71,7 @@ type Store struct {
 // store does not use ctx after Open returns.
 func Open(ctx context.Context, o Options) (*Store, error) {
 	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{options: o, lock: make(chan struct{}, 1), closing: make(chan struct{})}
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.close = sync.OnceValue(s.shutdown)

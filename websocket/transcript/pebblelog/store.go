@@ -6,6 +6,7 @@
 package pebblelog
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -68,9 +69,7 @@ func New(cfg Config) *Store {
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Store{cfg: cfg, ops: make(chan *operation, maxOperations), stopped: make(chan struct{}), watchers: map[string][]*watcher{}}
 }
 

@@ -109,9 +109,7 @@ func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 }
 
 func routeOf(method, path string) string {
-	if path == "" {
-		path = "/"
-	}
+	path = cmp.Or(path, "/")
 	return strings.ToUpper(method) + " " + path
 }
 

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -15,9 +16,7 @@ const unknownClusterSize = 100
 // divisors returns the numbers by which a shared limit is divided. The caller holds p.mu.
 func (p *Policy) divisors() pace.Parts {
 	n := p.nodes
-	if n == 0 {
-		n = unknownClusterSize
-	}
+	n = cmp.Or(n, unknownClusterSize)
 	return pace.Parts{RPS: n, MaxConcurrent: n, Cost: n}
 }
 
