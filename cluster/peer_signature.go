@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -110,12 +111,7 @@ func (s Seal) misdirected(r *http.Request) bool {
 }
 
 func (s Seal) matchesAnySecret(r *http.Request, signature []byte) bool {
-	for _, secret := range s.secrets {
-		if hmac.Equal(signature, mac(secret, r)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.secrets, func(secret []byte) bool { return hmac.Equal(signature, mac(secret, r)) })
 }
 
 // verifyBody returns ErrSealBody if body does not match the signed hash.

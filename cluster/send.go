@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -127,9 +128,7 @@ func (f *Forwarder) newRequest(ctx context.Context, r *http.Request, m Member, c
 	u.Path, u.RawPath = r.URL.Path, r.URL.RawPath
 	u.RawQuery, u.ForceQuery = r.URL.RawQuery, r.URL.ForceQuery
 	header := make(http.Header, len(c.Header)+10)
-	for name, values := range c.Header {
-		header[name] = values
-	}
+	maps.Copy(header, c.Header)
 	if !c.Transparent {
 		header["Accept-Encoding"] = []string{"identity"} // the response is relayed unchanged
 		header["User-Agent"] = []string{"aquifer"}

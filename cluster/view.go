@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -46,7 +45,7 @@ type Roster struct {
 
 // Member returns the member with the given ID.
 func (r *Roster) Member(id string) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(r.Members, id, func(m Member, id string) int { return strings.Compare(m.ID, id) })
+	i, ok := slices.BinarySearchFunc(r.Members, id, byID)
 	if !ok {
 		return Member{}, false
 	}

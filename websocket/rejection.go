@@ -2,6 +2,7 @@ package websocket
 
 import (
 	"encoding/json"
+	"maps"
 	"net/http"
 	"strconv"
 	"time"
@@ -78,9 +79,7 @@ func conflict(gap protocol.Envelope) *rejection {
 }
 
 func (r *rejection) write(w http.ResponseWriter) {
-	for name, values := range r.header {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), r.header)
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(r.status)
 	_ = json.NewEncoder(w).Encode(r.body) // fails only if the client has left

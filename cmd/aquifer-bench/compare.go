@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // summary aggregates one candidate's results over all rounds. Figures are medians of the rounds, and latency quantiles cover all jobs.
@@ -33,16 +34,10 @@ type spread struct {
 }
 
 func spreadOf(values []float64) spread {
-	s := spread{Median: median(values)}
-	for i, v := range values {
-		if i == 0 || v < s.Min {
-			s.Min = v
-		}
-		if i == 0 || v > s.Max {
-			s.Max = v
-		}
+	if len(values) == 0 {
+		return spread{}
 	}
-	return s
+	return spread{Median: median(values), Min: slices.Min(values), Max: slices.Max(values)}
 }
 
 // runRounds runs the workload against each candidate once per round, so that a drift in machine speed affects all candidates equally.

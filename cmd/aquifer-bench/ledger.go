@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -144,10 +145,5 @@ func (l *ledger) tally(crashes []int64) tally {
 }
 
 func explained(r repeat, crashes []int64) bool {
-	for _, c := range crashes {
-		if c >= r.first-crashSlack && c <= r.at {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(crashes, func(c int64) bool { return c >= r.first-crashSlack && c <= r.at })
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -8,12 +9,7 @@ import (
 
 // firstAt returns the index of the first request at or after the given time.
 func firstAt(calls []arrival, at int64) int {
-	i, _ := slices.BinarySearchFunc(calls, at, func(a arrival, at int64) int {
-		if a.at < at {
-			return -1
-		}
-		return 1
-	})
+	i, _ := slices.BinarySearchFunc(calls, at, func(a arrival, at int64) int { return cmp.Compare(a.at, at) })
 	return i
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -101,12 +102,7 @@ func (e *entry) ended() bool { return len(e.Hooks) > 0 }
 
 // completed reports whether a webhook has reported the job as completed.
 func (e *entry) completed() bool {
-	for _, h := range e.Hooks {
-		if h.Status == "completed" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.Hooks, func(h hook) bool { return h.Status == "completed" })
 }
 
 // executions returns the attempts in which the target did the work.

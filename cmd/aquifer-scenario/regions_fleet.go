@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,8 +67,8 @@ func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFl
 	}
 	defer func() {
 		f.http.CloseIdleConnections()
-		for i := len(f.cleanup) - 1; i >= 0; i-- {
-			f.cleanup[i]()
+		for _, clean := range slices.Backward(f.cleanup) {
+			clean()
 		}
 	}()
 	if err := f.build(ctx); err != nil {

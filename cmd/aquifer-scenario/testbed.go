@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -133,9 +134,7 @@ func (w *testbed) configure(m *member, valkeyURL string) {
 	m.env["AQUIFER_VALKEY_URL"] = valkeyURL
 	m.env["AQUIFER_CLUSTER_PROVIDER"] = w.provider
 	providers()[w.provider](m, w.members, valkeyURL)
-	for name, value := range w.env {
-		m.env[name] = value
-	}
+	maps.Copy(m.env, w.env)
 }
 
 // processes returns the process IDs of the running nodes.

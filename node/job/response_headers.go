@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+	"golang.org/x/net/http/httpguts"
 )
 
 // MaxResponseHeaderBytes limits the size of the ResponseHeaders that a result stores.
@@ -62,14 +63,7 @@ func hopByHop(h http.Header, name string) bool {
 		"Transfer-Encoding", "Upgrade":
 		return true
 	}
-	for _, line := range h["Connection"] {
-		for option := range strings.SplitSeq(line, ",") {
-			if strings.EqualFold(strings.TrimSpace(option), name) {
-				return true
-			}
-		}
-	}
-	return false
+	return httpguts.HeaderValuesContainsToken(h["Connection"], name)
 }
 
 // asUTF8 decodes a header value that is not UTF-8 as ISO-8859-1, the historical charset of HTTP.

@@ -52,7 +52,7 @@ func newBallast(under vfs.FS, dir string, table int64, logger *slog.Logger) *bal
 	return b
 }
 
-// removeAll deletes both ballast files. It runs before Pebble opens.
+// removeAll deletes both ballast files. It also runs before Pebble opens.
 func (b *ballast) removeAll() error {
 	return errors.Join(b.remove(ballastWork), b.remove(ballastOpen))
 }
@@ -65,10 +65,7 @@ func (b *ballast) release() bool {
 		return false
 	}
 	b.released.Store(true)
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	signal(b.wake)
 	b.logger.Warn(msgDiskFull)
 	err := b.remove(ballastWork)
 	if err != nil {
@@ -119,7 +116,7 @@ func (b *ballast) allocate() bool {
 	}
 	for name, tables := range map[string]int64{ballastOpen: openBallastMemtables, ballastWork: workBallastMemtables} {
 		if err := b.allocateFile(name, tables*b.memtableSize); err != nil {
-			if err := errors.Join(b.remove(ballastWork), b.remove(ballastOpen)); err != nil {
+			if err := b.removeAll(); err != nil {
 				b.logger.Error("failed to delete ballast file", "error", err)
 			}
 			return false

@@ -113,14 +113,9 @@ func (c *committer) cancel(ch *change) bool {
 	if !ch.queued {
 		return false
 	}
-	for i, other := range c.queue {
-		if other == ch {
-			c.queue = append(c.queue[:i], c.queue[i+1:]...)
-			ch.queued = false
-			return true
-		}
-	}
-	return false
+	c.queue = slices.DeleteFunc(c.queue, func(other *change) bool { return other == ch })
+	ch.queued = false
+	return true
 }
 
 // take dequeues the changes for one batch. more reports whether the queue still has changes. open reports whether the committer

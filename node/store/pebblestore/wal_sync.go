@@ -3,6 +3,8 @@ package pebblestore
 import (
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -256,10 +258,7 @@ func (l *walSyncer) syncAll() {
 	case <-l.urgent: // the signal is for these waiters, and would cause a needless second sync
 	default:
 	}
-	files := make([]*walFile, 0, len(l.dirty))
-	for f := range l.dirty {
-		files = append(files, f)
-	}
+	files := slices.AppendSeq(make([]*walFile, 0, len(l.dirty)), maps.Keys(l.dirty))
 	l.mu.Unlock()
 
 	var failed error
