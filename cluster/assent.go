@@ -30,11 +30,7 @@ const (
 
 // AskAssent requests a member's vote. It returns Refused if the connection is refused, and an error if the vote is unknown.
 func (f *Forwarder) AskAssent(ctx context.Context, m Member) (Assent, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, m.Address+AssentPath, http.NoBody)
-	if err != nil {
-		return "", err
-	}
-	resp, err := f.send(r, m, Call{}, Hop{From: f.self()})
+	resp, err := f.request(ctx, m, http.MethodPost, AssentPath, Call{})
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return Refused, nil // the host is up, but the process is not
 	}

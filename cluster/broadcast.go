@@ -52,11 +52,7 @@ func (f *Forwarder) Fetch(ctx context.Context, path string, timeout time.Duratio
 func (f *Forwarder) fetchFrom(ctx context.Context, m Member, path string, timeout time.Duration, read func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, m.Address+path, http.NoBody)
-	if err != nil {
-		return err
-	}
-	resp, err := f.send(r, m, Call{}, Hop{From: f.self()})
+	resp, err := f.request(ctx, m, http.MethodGet, path, Call{})
 	if err != nil {
 		return err
 	}

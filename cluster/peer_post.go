@@ -25,11 +25,7 @@ func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]b
 	if !ok {
 		return nil, fmt.Errorf("%s is not a member", id)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, m.Address+path, http.NoBody)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := f.send(r, m, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body}, Hop{From: f.self()})
+	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
 	if err != nil {
 		return nil, err
 	}

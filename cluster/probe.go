@@ -81,11 +81,7 @@ var errNotReady = errors.New("the member is not ready")
 
 // ready sends a signed GET /ready to a member. It returns nil if the member accepts work.
 func (f *Forwarder) ready(ctx context.Context, m Member) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.Address+"/ready", http.NoBody)
-	if err != nil {
-		return err
-	}
-	resp, err := f.send(req, m, Call{}, Hop{From: f.self()})
+	resp, err := f.request(ctx, m, http.MethodGet, "/ready", Call{})
 	if err != nil {
 		return err
 	}

@@ -52,6 +52,15 @@ func (a *peerResponse) discard() {
 	a.close()
 }
 
+// request sends a request of this node's own to a member. See send.
+func (f *Forwarder) request(ctx context.Context, m Member, method, path string, c Call) (*peerResponse, error) {
+	r, err := http.NewRequestWithContext(ctx, method, m.Address+path, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	return f.send(r, m, c, Hop{From: f.self()})
+}
+
 // send sends one request to a member. Its error wraps one of the errors above.
 func (f *Forwarder) send(r *http.Request, m Member, c Call, hop Hop) (*peerResponse, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
