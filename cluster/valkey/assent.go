@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // This file implements the assent protocol. During a Valkey outage, a node asks the other members whether it may keep serving.
@@ -23,19 +24,12 @@ func (v *View) runAssentLoop(ctx context.Context) {
 	if v.cfg.Ask == nil {
 		return
 	}
-	tick := time.NewTicker(assentInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	ctxtime.Every(ctx, assentInterval, func(ctx context.Context) {
 		if v.lease.needsAssent(time.Now()) {
 			v.collectAssents(ctx)
 		}
 		v.updateStale(time.Now())
-	}
+	})
 }
 
 // collectAssents asks every member that could take over this node's tenants. It extends the lease if all respond and none

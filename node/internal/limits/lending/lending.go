@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
@@ -119,20 +120,14 @@ func New(cfg Config) *Leases {
 // Run requests, renews and expires leases until ctx ends. It always returns nil.
 func (l *Leases) Run(ctx context.Context) error {
 	var requests sync.WaitGroup
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			requests.Wait()
-			l.dropBorrowed()
-			return nil
-		case <-ticker.C:
-		}
+	ctxtime.Every(ctx, tick, func(ctx context.Context) {
 		for id, req := range l.advance(time.Now()) {
 			requests.Go(func() { l.ask(ctx, id, req) })
 		}
-	}
+	})
+	requests.Wait()
+	l.dropBorrowed()
+	return nil
 }
 
 // advance updates all accounts and returns the requests that are due, by peer.
