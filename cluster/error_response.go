@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"encoding/json"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 )
 
@@ -19,13 +19,7 @@ type errorBody struct {
 
 // writeError writes an error response and returns its status.
 func writeError(w http.ResponseWriter, status int, body any) int {
-	text, err := json.Marshal(body)
-	if err != nil { // cannot happen: the body holds only strings and numbers
-		status, text = http.StatusInternalServerError, []byte(`{"error":"internal error"}`)
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_, _ = w.Write(append(text, '\n')) // a write error means that the client has disconnected
+	httpjson.Write(w, status, body)
 	return status
 }
 

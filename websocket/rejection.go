@@ -1,12 +1,12 @@
 package websocket
 
 import (
-	"encoding/json"
 	"maps"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -80,7 +80,5 @@ func conflict(gap protocol.Envelope) *rejection {
 
 func (r *rejection) write(w http.ResponseWriter) {
 	maps.Copy(w.Header(), r.header)
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(r.status)
-	_ = json.NewEncoder(w).Encode(r.body) // fails only if the client has left
+	httpjson.Write(w, r.status, r.body)
 }

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
 // relayFile is the file descriptor of the listener that the relay inherits.
@@ -89,7 +91,7 @@ func (r *relay) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /jobs", r.accept)
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, map[string]string{"status": "ready"})
+		httpjson.Write(w, http.StatusOK, map[string]string{"status": "ready"})
 	})
 	return mux
 }
@@ -113,7 +115,7 @@ func (r *relay) accept(w http.ResponseWriter, req *http.Request) {
 		err = json.Unmarshal(body, &j)
 	}
 	if err != nil {
-		writeJSON(w, http.StatusBadRequest, map[string]string{"error": err.Error()})
+		httpjson.Write(w, http.StatusBadRequest, map[string]string{"error": err.Error()})
 		return
 	}
 	var id [16]byte
@@ -124,7 +126,7 @@ func (r *relay) accept(w http.ResponseWriter, req *http.Request) {
 			r.log.Error("job was not relayed", "job", j.id, "err", err)
 		}
 	})
-	writeJSON(w, http.StatusCreated, map[string]string{"job_id": j.id, "status": "queued"})
+	httpjson.Write(w, http.StatusCreated, map[string]string{"job_id": j.id, "status": "queued"})
 }
 
 func (r *relay) run(j *relayJob) error {
@@ -165,11 +167,4 @@ func (r *relay) exchange(req *http.Request) (int, []byte, error) {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	return resp.StatusCode, body, err
-}
-
-func writeJSON(w http.ResponseWriter, status int, v map[string]string) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	// If the client has disconnected, the harness counts the job as rejected.
-	_ = json.NewEncoder(w).Encode(v)
 }

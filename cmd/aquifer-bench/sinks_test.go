@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
 func TestEventsOfRequests(t *testing.T) {
@@ -143,7 +145,7 @@ func TestLoadRetriesUntilAcknowledged(t *testing.T) {
 		case 2:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		default:
-			writeJSON(w, http.StatusOK, map[string]string{"job_id": "00000000000000000000000000000005", "duplicate": "true"})
+			httpjson.Write(w, http.StatusOK, map[string]string{"job_id": "00000000000000000000000000000005", "duplicate": "true"})
 		}
 	}))
 	defer server.Close()

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -153,20 +154,20 @@ func (t *Taker) importCopies(w http.ResponseWriter, r *http.Request, copies []st
 	case t.sem <- struct{}{}:
 		defer func() { <-t.sem }()
 	case <-r.Context().Done():
-		writeError(w, http.StatusServiceUnavailable, errSenderGone.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, errSenderGone.Error())
 		return
 	}
 	if err := t.Room(bytes); err != nil {
-		writeError(w, http.StatusServiceUnavailable, err.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 		return
 	}
 	added, err := t.Copies.Import(context.WithoutCancel(r.Context()), copies)
 	switch {
 	case errors.Is(err, store.ErrFull), errors.Is(err, store.ErrClosed):
-		writeError(w, http.StatusServiceUnavailable, err.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 	case err != nil:
 		t.Logger.ErrorContext(r.Context(), "failed to store finished jobs from a peer", "remote", r.RemoteAddr, "jobs", len(copies), "error", err)
-		writeError(w, http.StatusInternalServerError, "the batch could not be stored")
+		httpjson.Error(w, http.StatusInternalServerError, "the batch could not be stored")
 	default:
 		t.Metrics.imported.Add(float64(added))
 	}

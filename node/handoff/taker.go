@@ -2,7 +2,6 @@ package handoff
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -65,23 +65,23 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	finished := r.URL.Path == FinishedPath
 	switch {
 	case finished && t.Copies == nil:
-		writeError(w, http.StatusNotFound, "this node does not store finished jobs for peers")
+		httpjson.Error(w, http.StatusNotFound, "this node does not store finished jobs for peers")
 		return
 	case !t.FromPeer(r):
-		writeError(w, http.StatusForbidden, "only cluster members may hand off jobs")
+		httpjson.Error(w, http.StatusForbidden, "only cluster members may hand off jobs")
 		return
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
-		writeError(w, http.StatusMethodNotAllowed, "method must be POST")
+		httpjson.Error(w, http.StatusMethodNotAllowed, "method must be POST")
 		return
 	case r.Header.Get("Content-Type") != ContentType:
-		writeError(w, http.StatusUnsupportedMediaType, "a batch must be "+ContentType)
+		httpjson.Error(w, http.StatusUnsupportedMediaType, "a batch must be "+ContentType)
 		return
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, t.MaxBytes))
 	var large *http.MaxBytesError
 	if errors.As(err, &large) {
-		writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a batch must have at most %d bytes", t.MaxBytes))
+		httpjson.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a batch must have at most %d bytes", t.MaxBytes))
 		return
 	}
 	var work []store.Handed
@@ -90,7 +90,7 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case err != nil:
-		writeError(w, http.StatusBadRequest, err.Error())
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
 	case finished:
 		t.importCopies(w, r, work, int64(len(body)))
 	default:
@@ -112,11 +112,11 @@ func (t *Taker) reply(w http.ResponseWriter, r *http.Request, work []store.Hande
 	}
 	switch {
 	case errors.Is(err, errSenderGone): // the sender is unlikely to read this and will resend
-		writeError(w, http.StatusServiceUnavailable, err.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 		return
 	case err != nil:
 		t.Logger.ErrorContext(r.Context(), "failed to store handoff batch", "remote", r.RemoteAddr, "jobs", len(work), "error", err)
-		writeError(w, http.StatusInternalServerError, "the batch could not be stored")
+		httpjson.Error(w, http.StatusInternalServerError, "the batch could not be stored")
 		return
 	}
 	w.Header().Set("Content-Type", ContentType)
@@ -135,12 +135,6 @@ func (t *Taker) count(verdicts []Verdict) {
 			t.Metrics.refused.Inc()
 		}
 	}
-}
-
-func writeError(w http.ResponseWriter, status int, reason string) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": reason})
 }
 
 // take stores and queues the jobs that the node can accept.

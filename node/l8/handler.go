@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
 )
 
@@ -18,7 +19,7 @@ const maxChallengeBytes = 8 << 10
 // next, with the decrypted body and its content type. It responds to any other delivery itself, as Verify describes.
 func (r *Receiver) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+MetadataPath, func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, r.Metadata()) })
+	mux.HandleFunc("GET "+MetadataPath, func(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, http.StatusOK, r.Metadata()) })
 	mux.HandleFunc("POST "+ChallengePath, r.serveChallenge)
 	mux.HandleFunc("/", func(w http.ResponseWriter, req *http.Request) { r.serveDelivery(w, req, next) })
 	return mux
@@ -27,15 +28,15 @@ func (r *Receiver) Handler(next http.Handler) http.Handler {
 func (r *Receiver) serveChallenge(w http.ResponseWriter, req *http.Request) {
 	c, err := ReadChallenge(req.Body)
 	if err != nil {
-		writeError(w, http.StatusBadRequest, err.Error())
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
 	response, err := r.Respond(c)
 	if err != nil {
-		writeError(w, http.StatusBadRequest, err.Error())
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	writeJSON(w, http.StatusOK, response)
+	httpjson.Write(w, http.StatusOK, response)
 }
 
 // ReadChallenge decodes a request body of at most 8 KiB. The text of an error is meant for the sender.
@@ -57,20 +58,20 @@ func ReadChallenge(body io.Reader) (Challenge, error) {
 func (r *Receiver) serveDelivery(w http.ResponseWriter, req *http.Request, next http.Handler) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.cfg.MaxBodyBytes))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		writeError(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body must not be larger than %d bytes", r.cfg.MaxBodyBytes))
+		httpjson.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body must not be larger than %d bytes", r.cfg.MaxBodyBytes))
 		return
 	}
 	if err != nil {
-		writeError(w, http.StatusRequestTimeout, "the body is incomplete") // a sender retries a 408
+		httpjson.Error(w, http.StatusRequestTimeout, "the body is incomplete") // a sender retries a 408
 		return
 	}
 	payload, err := r.Verify(req.Context(), req.Header, body)
 	if errors.Is(err, ErrRejected) {
-		writeError(w, http.StatusUnauthorized, err.Error())
+		httpjson.Error(w, http.StatusUnauthorized, err.Error())
 		return
 	}
 	if err != nil {
-		writeError(w, http.StatusServiceUnavailable, "the sender's key is not available") // err may contain internal addresses
+		httpjson.Error(w, http.StatusServiceUnavailable, "the sender's key is not available") // err may contain internal addresses
 		return
 	}
 	req = req.Clone(req.Context())
@@ -80,16 +81,4 @@ func (r *Receiver) serveDelivery(w http.ResponseWriter, req *http.Request, next 
 		req.Header.Del("Content-Length")
 	}
 	next.ServeHTTP(w, req)
-}
-
-func writeError(w http.ResponseWriter, status int, message string) {
-	writeJSON(w, status, struct {
-		Error string `json:"error"`
-	}{message})
-}
-
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

@@ -8,12 +8,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/json"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
@@ -188,13 +188,9 @@ func (e *rejection) write(w http.ResponseWriter, rt mux.Route) {
 		status, challenge = http.StatusForbidden, challenge+`, error="insufficient_scope"`
 	}
 	w.Header().Set("WWW-Authenticate", challenge)
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
 	if rt.SDKErrors {
-		_ = json.NewEncoder(w).Encode(sdkerror.New(sdkerror.Detail{Message: e.message}))
+		httpjson.Write(w, status, sdkerror.New(sdkerror.Detail{Message: e.message}))
 		return
 	}
-	_ = json.NewEncoder(w).Encode(struct { // a write error means that the client has disconnected
-		Error string `json:"error"`
-	}{e.message})
+	httpjson.Error(w, status, e.message)
 }

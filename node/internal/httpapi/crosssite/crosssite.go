@@ -5,7 +5,6 @@
 package crosssite
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -14,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -145,7 +145,5 @@ func reject(w http.ResponseWriter, rt mux.Route, why string) {
 	if rt.SDKErrors {
 		body = sdkerror.New(sdkerror.Detail{Message: why})
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusForbidden)
-	_ = json.NewEncoder(w).Encode(body) // a write error means that the client has disconnected
+	httpjson.Write(w, http.StatusForbidden, body)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
 // Path is the route at which a node grants leases to its peers.
@@ -68,13 +70,11 @@ func (l *Leases) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = req.check()
 	}
-	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
-		w.WriteHeader(http.StatusBadRequest)
-		_ = json.NewEncoder(w).Encode(map[string]string{"error": "invalid lease request: " + err.Error()})
+		httpjson.Error(w, http.StatusBadRequest, "invalid lease request: "+err.Error())
 		return
 	}
-	_ = json.NewEncoder(w).Encode(l.respond(&req)) // if the response is lost, the borrower's next request returns the grants
+	httpjson.Write(w, http.StatusOK, l.respond(&req)) // if the response is lost, the borrower's next request returns the grants
 }
 
 func (l *Leases) respond(req *request) response {
