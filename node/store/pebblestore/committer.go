@@ -31,11 +31,12 @@ const (
 // changes that need no sync and passes the rest to the walSyncer. As a result, sequence numbers become visible in order, and a
 // slow disk leads to larger batches instead of more batches.
 type committer struct {
-	db      *pebble.DB
-	wal     *walSyncer
-	volume  *volume
-	filter  *keyFilter
-	metrics *metrics
+	db     *pebble.DB
+	wal    *walSyncer
+	volume *volume
+	filter *keyFilter
+
+	batches, changes atomic.Int64 // committed so far
 	// maxBatchBytes limits a batch of several changes, so that one batch does not fill a memtable.
 	maxBatchBytes int
 
@@ -181,7 +182,8 @@ func (c *committer) apply(changes []*change) {
 		}
 		return
 	}
-	c.metrics.committed(len(changes))
+	c.batches.Add(1)
+	c.changes.Add(int64(len(changes)))
 	g := appliedBatch{batch: batch, changes: slices.Clone(changes), applied: time.Now()}
 	for _, ch := range changes {
 		if ch.onVisible != nil {

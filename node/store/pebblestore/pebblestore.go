@@ -58,19 +58,19 @@ const logInterval = 10 * time.Second
 // Store is an open database. All writes go through one committer, which orders them. Reads go directly to Pebble. A writer locks
 // the job's ID, so that what it has read is still valid when its change is applied.
 type Store struct {
-	db             *pebble.DB
-	codec          codec
-	volume         *volume
-	wal            *walSyncer
-	committer      *committer
-	filter         *keyFilter
-	keyLocks       *keyedMutex[job.KeyHash]
-	jobLocks       *keyedMutex[job.ID]
-	attempts       *attempts
-	offers         *offers
-	queuedJobs     *entryCache // recent queue entries of jobs
-	queuedWebhooks *entryCache // recent queue entries of webhook deliveries
-	metrics        *metrics
+	db                *pebble.DB
+	codec             codec
+	volume            *volume
+	wal               *walSyncer
+	committer         *committer
+	filter            *keyFilter
+	keyLocks          *keyedMutex[job.KeyHash]
+	jobLocks          *keyedMutex[job.ID]
+	attempts          *attempts
+	offers            *offers
+	queuedJobs        *entryCache // recent queue entries of jobs
+	queuedWebhooks    *entryCache // recent queue entries of webhook deliveries
+	unregisterMetrics func()
 	// corrupt tracks the corrupt records. Scans skip them, and direct reads return store.ErrCorrupt.
 	corrupt *corruptRecords
 	changes sync.Pool // of *change
@@ -174,7 +174,6 @@ func (s *Store) unlock() error {
 
 // openDatabase opens Pebble, loads the in-memory state and starts the background goroutines.
 func (s *Store) openDatabase(ctx context.Context, o Options) error {
-	s.metrics = newMetrics(o.Registerer)
 	var err error
 	if s.db, err = openPebble(o, s.volume); err != nil {
 		return err
@@ -182,7 +181,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) error {
 	s.volume.running.Store(true)
 	inTime := context.AfterFunc(ctx, s.volume.abortOpen)
 	s.committer = &committer{
-		db: s.db, wal: s.wal, volume: s.volume, filter: s.filter, metrics: s.metrics,
+		db: s.db, wal: s.wal, volume: s.volume, filter: s.filter,
 		maxBatchBytes: int(memtableBytes(o) / 16),
 	}
 	err = errors.Join(s.checkVersion(), s.loadSequence())
@@ -193,7 +192,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) error {
 		err = errors.Join(s.volume.failure(), context.Cause(ctx), err)
 	}
 	if err == nil {
-		err = s.metrics.register(s)
+		s.unregisterMetrics, err = s.registerMetrics(o.Registerer)
 	}
 	if err != nil {
 		return errors.Join(err, s.db.Close())
@@ -247,7 +246,7 @@ func (s *Store) Close() error {
 		}
 		close(s.ended)
 		s.background.Wait()
-		s.metrics.unregister()
+		s.unregisterMetrics()
 		if err := s.volume.failure(); err != nil && !errors.Is(err, store.ErrClosed) {
 			s.closeErr = errors.Join(err, s.closeErr)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/storemetrics"
 )
 
 var _ store.Store = (*Store)(nil)
@@ -52,9 +53,11 @@ type Store struct {
 	db      *database
 	wal     *walSyncer
 	ballast ballast
-	metrics *metrics
+
+	unregisterMetrics func()
 
 	bytes     atomic.Int64  // size of the pages in use
+	commits   atomic.Int64  // transactions that changed a row
 	fullUntil atomic.Int64  // Unix ms
 	ledgered  atomic.Uint64 // ledger entries appended since Open
 
@@ -95,7 +98,9 @@ func (s *Store) open(ctx context.Context) (err error) {
 	bytes, err := s.db.usedBytes()
 	s.bytes.Store(bytes)
 	if err == nil {
-		s.metrics, err = registerMetrics(s)
+		s.unregisterMetrics, err = storemetrics.Register(s.options.Registerer, storemetrics.Source{
+			Usage: s.Usage, Full: s.Full, Batches: &s.commits, Changes: &s.commits, Corrupt: &s.db.corruptCount, LastSync: &s.wal.lastSync,
+		})
 	}
 	if err != nil {
 		return errors.Join(err, s.wal.file.Close(), s.db.close())
@@ -111,7 +116,7 @@ func (s *Store) shutdown() error {
 	s.background.Wait()
 	s.lock <- struct{}{}
 	s.wal.lock <- struct{}{}
-	s.metrics.unregister()
+	s.unregisterMetrics()
 	s.ballast.release()
 	return errors.Join(s.syncLocked(), s.wal.file.Close(), s.db.close())
 }

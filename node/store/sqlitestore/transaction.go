@@ -92,7 +92,7 @@ func (s *Store) commit(f func() error) error {
 	}
 	if err == nil && s.db.changed {
 		s.bytes.Store(bytes)
-		s.metrics.commits.Add(1)
+		s.commits.Add(1)
 		s.wal.committed()
 	}
 	return err
