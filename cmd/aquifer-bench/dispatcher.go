@@ -8,11 +8,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
@@ -75,7 +75,7 @@ func relayCandidate(env map[string]string) candidate {
 		if err != nil {
 			return nil, err
 		}
-		p.Env = envList(env)
+		p.Env = harness.Environ(env)
 		c, err := child.Start(p)
 		if err != nil {
 			return nil, err
@@ -145,16 +145,8 @@ func (o nodeOptions) newNode(dir string, setup nodeSetup) (*node, error) {
 	maps.Copy(env, setup.env)
 	maps.Copy(env, o.Env)
 	n.addr, n.debug = env["AQUIFER_LISTEN"], env["AQUIFER_DEBUG_ADDR"]
-	n.env = envList(env)
+	n.env = harness.Environ(env)
 	return n, nil
-}
-
-// envList converts variables to sorted NAME=value entries.
-func envList(env map[string]string) (list []string) {
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		list = append(list, name+"="+env[name])
-	}
-	return list
 }
 
 func (n *node) data() string { return filepath.Join(n.dir, "db") }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
@@ -20,7 +21,7 @@ func (ps *processes) startSelf(ctx context.Context, dir, command string, env map
 	if err != nil {
 		return nil, err
 	}
-	p.Env = envList(env)
+	p.Env = harness.Environ(env)
 	d := &dispatcher{addr: addr, debug: addr}
 	if d.Process, err = child.Start(p); err != nil {
 		return nil, err

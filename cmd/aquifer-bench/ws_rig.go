@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"os"
-	"os/exec"
 	"regexp"
 	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
@@ -90,28 +89,19 @@ func (c *wsCmd) startNode(ctx context.Context, s *wsRig, dir, store string) (*di
 
 // startValkey starts a server without persistence and returns its address.
 func (s *wsRig) startValkey(ctx context.Context, dir string) (string, error) {
-	path, err := exec.LookPath("valkey-server")
-	if err != nil {
-		if path, err = exec.LookPath("redis-server"); err != nil {
-			return "", errors.New("no valkey-server: make deps installs it, --stores=pebble runs without it")
-		}
-	}
 	addr, err := port.Take()
 	if err != nil {
 		return "", err
 	}
-	host, number, _ := net.SplitHostPort(addr) // Take returns host:port
-	s.valkey, err = child.Start(child.Program{Name: wsValkey, Path: path, Dir: dir, Args: []string{
-		"--bind", host, "--port", number, "--dir", dir, "--save", "", "--loglevel", "warning",
-	}})
+	s.valkey, err = harness.StartValkey(dir, addr)
+	if errors.Is(err, harness.ErrNoValkey) {
+		return "", fmt.Errorf("%w, --stores=pebble runs without it", err)
+	}
 	if err != nil {
 		return "", err
 	}
 	s.started = append(s.started, s.valkey)
-	return addr, s.valkey.Await(ctx, readyTimeout, func(ctx context.Context) bool {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-		return err == nil && conn.Close() == nil
-	})
+	return addr, s.valkey.Await(ctx, readyTimeout, func(ctx context.Context) bool { return harness.Listens(ctx, addr) })
 }
 
 // cpu returns the CPU time of the proxy and its Valkey together.

@@ -3,17 +3,16 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 )
 
 // member is a node that can be restarted on the same data. Each of its addresses has a proxy, so that no traffic bypasses the faults.
@@ -54,11 +53,7 @@ func (m *member) running() *child.Process {
 
 // start starts the node, opens its proxies and waits until it is ready.
 func (m *member) start(ctx context.Context) error {
-	env := make([]string, 0, len(m.env))
-	for _, name := range slices.Sorted(maps.Keys(m.env)) {
-		env = append(env, name+"="+m.env[name])
-	}
-	p, err := child.Start(child.Program{Name: string(m.id), Path: m.path, Dir: m.dir, Env: env})
+	p, err := child.Start(child.Program{Name: string(m.id), Path: m.path, Dir: m.dir, Env: harness.Environ(m.env)})
 	if err != nil {
 		return err
 	}
@@ -90,7 +85,7 @@ func (m *member) terminate() error {
 	// Close the proxies as soon as the node closes its own port, so that later connections are refused.
 	var doors sync.WaitGroup
 	doors.Go(func() {
-		_ = p.Await(context.Background(), stopTimeout, func(ctx context.Context) bool { return !m.listens(ctx) })
+		_ = p.Await(context.Background(), stopTimeout, func(ctx context.Context) bool { return !harness.Listens(ctx, m.listen) })
 		m.closeProxies()
 	})
 	err := p.Terminate(stopTimeout)

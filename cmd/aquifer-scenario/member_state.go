@@ -4,21 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"time"
 )
-
-// listens reports whether the node accepts connections.
-func (m *member) listens(ctx context.Context) bool {
-	d := net.Dialer{Timeout: time.Second}
-	c, err := d.DialContext(ctx, "tcp", m.listen)
-	if err != nil {
-		return false
-	}
-	c.Close()
-	return true
-}
 
 // sees returns the members that the node considers active.
 func (m *member) sees(ctx context.Context) (map[endpoint]bool, error) {
