@@ -65,22 +65,13 @@ func (s cpuLimit) env() map[string]string {
 const relayName = "relay"
 
 func relayCandidate(env map[string]string) candidate {
-	return candidate{name: relayName, start: func(_ context.Context, dir string) (*dispatcher, error) {
-		ln, addr, err := loopback()
+	return candidate{name: relayName, start: func(ctx context.Context, dir string) (*dispatcher, error) {
+		var started processes
+		d, err := started.startSelf(ctx, dir, "relay", env)
 		if err != nil {
-			return nil, err
+			started.kill()
 		}
-		defer ln.Close() // the subprocess has its own descriptor
-		p, err := self(dir, "relay", []*os.File{ln})
-		if err != nil {
-			return nil, err
-		}
-		p.Env = harness.Environ(env)
-		c, err := child.Start(p)
-		if err != nil {
-			return nil, err
-		}
-		return &dispatcher{Process: c, addr: addr}, nil
+		return d, err
 	}}
 }
 

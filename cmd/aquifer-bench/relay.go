@@ -20,9 +20,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
-// relayFile is the file descriptor of the listener that the relay inherits.
-const relayFile = 3
-
 // relayDrain limits how long the relay waits for open requests at shutdown.
 const relayDrain = 5 * time.Second
 
@@ -30,14 +27,14 @@ const relayDrain = 5 * time.Second
 // defaults. It does not store, pace, retry or time out. Its cost per job is close to the minimum for any dispatcher
 // built on net/http.
 type relayCmd struct {
-	Listen string `help:"host:port to listen on, instead of the inherited listener."`
+	Listen string `required:"" help:"host:port to listen on."`
 }
 
 // Run serves until ctx ends, and then waits for the accepted jobs to finish.
 func (c *relayCmd) Run(ctx context.Context, log *slog.Logger) error {
-	ln, err := c.listener(ctx)
+	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", c.Listen)
 	if err != nil {
-		return err
+		return fmt.Errorf("listen: %w", err)
 	}
 	r := newRelay(log)
 	server := &http.Server{Handler: r.routes()}
@@ -58,18 +55,6 @@ func (c *relayCmd) Run(ctx context.Context, log *slog.Logger) error {
 	err = group.Wait()
 	r.jobs.Wait()
 	return err
-}
-
-func (c *relayCmd) listener(ctx context.Context) (net.Listener, error) {
-	if c.Listen == "" {
-		return inheritedListener(relayFile)
-	}
-	var lc net.ListenConfig
-	ln, err := lc.Listen(ctx, "tcp", c.Listen)
-	if err != nil {
-		return nil, fmt.Errorf("listen: %w", err)
-	}
-	return ln, nil
 }
 
 type relay struct {

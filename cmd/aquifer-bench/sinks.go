@@ -62,21 +62,13 @@ func (c *sinksCmd) Run(ctx context.Context) error {
 }
 
 func (c *sinksCmd) listener(fd uintptr) (net.Listener, error) {
-	ln, err := inheritedListener(fd)
-	if err != nil {
-		return nil, err
-	}
-	return tlsListener(ln, c.Certificate)
-}
-
-func inheritedListener(fd uintptr) (net.Listener, error) {
 	f := os.NewFile(fd, "listener")
 	defer f.Close() // the listener has a copy
 	ln, err := net.FileListener(f)
 	if err != nil {
 		return nil, fmt.Errorf("listener inherited as file %d (only aquifer-bench itself starts this command): %w", fd, err)
 	}
-	return ln, nil
+	return tlsListener(ln, c.Certificate)
 }
 
 func callEvent(at int64, m *message, want []byte) event {
