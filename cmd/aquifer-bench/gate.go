@@ -113,10 +113,14 @@ func (c *gateCmd) write(w io.Writer, rep gateReport) error {
 			return err
 		}
 	}
-	fmt.Fprintln(w)
-	t := table{head: []string{"mode", "figure", "must be", "is", ""}}
-	for _, x := range rep.Checks {
+	return writeTables(w, checksTable("mode", rep.Checks))
+}
+
+// checksTable lists checks. first is the heading of their Mode.
+func checksTable(first string, list []check) table {
+	t := table{head: []string{first, "figure", "must be", "is", ""}}
+	for _, x := range list {
 		t.add(x.Mode, x.Figure, x.limit(), fmt.Sprintf("%.3g", x.Got), x.verdict())
 	}
-	return t.write(w)
+	return t
 }

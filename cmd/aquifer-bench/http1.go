@@ -144,7 +144,8 @@ func idTail(id []byte) uint64 {
 	return n
 }
 
-// field returns the text value of a field of a flat JSON object whose values need no unescaping.
+// field returns the text value of a field of a flat JSON object whose values need no unescaping. The harness shares the cores with the
+// system under test, so it avoids a JSON decoder.
 func field(object []byte, name string) []byte {
 	_, rest, found := bytes.Cut(object, []byte(`"`+name+`"`))
 	if !found {

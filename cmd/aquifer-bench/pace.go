@@ -154,7 +154,7 @@ func (c *paceCmd) write(w io.Writer, rep paceReport) error {
 	if c.JSON {
 		return writeIndented(w, rep)
 	}
-	fmt.Fprintf(w, "%s\n\n", rep.Machine)
+	fmt.Fprintln(w, rep.Machine)
 	seen := table{head: []string{"scene", "calls", "s", "calls/s", "most in a second", "most open", "node's cores", "run-queue wait"}}
 	promises := table{head: []string{"scene", "figure", "must be", "is", "", "judged"}}
 	for _, a := range rep.Acts {
@@ -168,11 +168,7 @@ func (c *paceCmd) write(w io.Writer, rep paceReport) error {
 			promises.add(a.Scene, p.Figure, p.limit(), fmt.Sprintf("%.4g", p.Got), p.verdict(), word)
 		}
 	}
-	if err := seen.write(w); err != nil {
-		return err
-	}
-	fmt.Fprintln(w)
-	if err := promises.write(w); err != nil {
+	if err := writeTables(w, seen, promises); err != nil {
 		return err
 	}
 	for _, a := range rep.Acts {

@@ -52,15 +52,12 @@ func (c *soakCmd) write(w io.Writer, rep soakReport) error {
 	if c.JSON {
 		return writeIndented(w, rep)
 	}
-	fmt.Fprintf(w, "%s\ndurability %s, %.0f jobs/s for %s, %d starts, %d kill -9\n\n",
+	fmt.Fprintf(w, "%s\ndurability %s, %.0f jobs/s for %s, %d starts, %d kill -9\n",
 		rep.Machine, rep.Durability, rep.Rate, c.Duration, rep.Starts, rep.Kills)
-	for _, t := range []table{samplesTable(rep.Samples), trendsTable(rep.Trends), accountTable(rep)} {
-		if err := t.write(w); err != nil {
-			return err
-		}
-		fmt.Fprintln(w)
+	if err := writeTables(w, samplesTable(rep.Samples), trendsTable(rep.Trends), accountTable(rep)); err != nil {
+		return err
 	}
-	fmt.Fprintf(w, "judged from second %.0f on\n", rep.JudgedFrom)
+	fmt.Fprintf(w, "\njudged from second %.0f on\n", rep.JudgedFrom)
 	return nil
 }
 

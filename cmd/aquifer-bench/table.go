@@ -52,7 +52,12 @@ func writeSummaries(w io.Writer, list []summary) error {
 			latency.add(s.Contender, stage.name, millis(stage.q.P50), millis(stage.q.P90), millis(stage.q.P99), millis(stage.q.Max))
 		}
 	}
-	for _, t := range []table{figures, latency, faults} {
+	return writeTables(w, figures, latency, faults)
+}
+
+// writeTables writes each table after an empty line.
+func writeTables(w io.Writer, tables ...table) error {
+	for _, t := range tables {
 		fmt.Fprintln(w)
 		if err := t.write(w); err != nil {
 			return err

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -144,7 +143,7 @@ func (s *wsSession) read() error {
 		}
 		var reply wsReply
 		idField := "message_id"
-		switch string(stringField(message, "type")) {
+		switch string(field(message, "type")) {
 		case "ack":
 		case "event":
 			reply.event, idField = true, "caused_by"
@@ -153,19 +152,11 @@ func (s *wsSession) read() error {
 		default:
 			continue
 		}
-		reply.command, _ = strconv.Atoi(string(stringField(message, idField))) // 0 matches no command
+		reply.command, _ = strconv.Atoi(string(field(message, idField))) // 0 matches no command
 		select {
 		case s.replies <- reply:
 		default:
 			return fmt.Errorf("more responses than commands: %s", message)
 		}
 	}
-}
-
-// stringField returns a string member of a compact JSON object without escapes, or nil. The load and the
-// backend share the cores with the proxy, so they avoid a JSON decoder.
-func stringField(object []byte, name string) []byte {
-	_, rest, _ := bytes.Cut(object, []byte(`"`+name+`":"`))
-	value, _, _ := bytes.Cut(rest, []byte(`"`))
-	return value
 }

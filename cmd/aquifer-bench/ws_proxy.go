@@ -84,7 +84,7 @@ func echoSession(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return
 		}
-		id := stringField(command, "message_id")
+		id := field(command, "message_id")
 		out = fmt.Appendf(out[:0], `{"type":"ack","message_id":"%s"}`, id)
 		if conn.Write(ctx, websocket.MessageText, out) != nil {
 			return

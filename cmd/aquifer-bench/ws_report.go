@@ -57,16 +57,6 @@ func (rep wsReport) write(w io.Writer) error {
 		active.add(r.Proxy, fmt.Sprintf("%.0f", r.Rate.Median), fmt.Sprintf("%.0f-%.0f", r.Rate.Min, r.Rate.Max),
 			fmt.Sprintf("%.2f", r.Ratio.Median), fmt.Sprintf("%.2f-%.2f", r.Ratio.Min, r.Ratio.Max), fmt.Sprintf("%.1f", r.CPUMicros.Median))
 	}
-	limits := table{head: []string{"store", "figure", "must be", "is", ""}}
-	for _, x := range rep.Checks {
-		limits.add(x.Mode, x.Figure, x.limit(), fmt.Sprintf("%.3g", x.Got), x.verdict())
-	}
 	fmt.Fprintln(w, rep.Machine)
-	for _, t := range []table{idle, active, limits} {
-		fmt.Fprintln(w)
-		if err := t.write(w); err != nil {
-			return err
-		}
-	}
-	return nil
+	return writeTables(w, idle, active, checksTable("store", rep.Checks))
 }
