@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,29 +15,12 @@ type demoCommand struct {
 	Console bool `help:"Keep the demo running with simulated traffic, and print the address of its web console."`
 }
 
-func (c demoCommand) Run(p *process) (err error) {
-	dir, err := os.MkdirTemp("", "aquifer-demo-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	ctx, stop := untilSignal(context.Background(), signalHandlers{
-		hangup: func() {},
-		first:  func(os.Signal) { _, _ = fmt.Fprintln(p.stderr, "\nStopping.") },
-		exit: func(code int) {
-			_ = os.RemoveAll(dir) // best effort: the process is about to exit
-			p.exit(code)
-		},
-	})
+func (c demoCommand) Run(p *process) error {
 	run := standardDemo().run
 	if c.Console {
 		run = runConsoleDemo
 	}
-	err = run(ctx, dir, p.stdout)
-	if sig := stop(); sig != nil && errors.Is(err, context.Canceled) {
-		return &exitError{code: signalExitCode(sig)}
-	}
-	return err
+	return p.inTempDir("aquifer-demo-", func(ctx context.Context, dir string) error { return run(ctx, dir, p.stdout) })
 }
 
 func (*demoCommand) examples() string {

@@ -130,23 +130,10 @@ func checkWritable(dir string) error {
 
 // runPilot runs the plan until it ends or a signal arrives, and removes the node's files.
 func runPilot(p *process, plan pilot.Plan) (result *pilot.Report, err error) {
-	dir, err := os.MkdirTemp("", "aquifer-pilot-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	ctx, stop := untilSignal(context.Background(), signalHandlers{
-		hangup: func() {},
-		first:  func(os.Signal) { fmt.Fprintln(p.stderr, "\nStopping.") },
-		exit: func(code int) {
-			_ = os.RemoveAll(dir) // best effort: the process is about to exit
-			p.exit(code)
-		},
+	err = p.inTempDir("aquifer-pilot-", func(ctx context.Context, dir string) (err error) {
+		result, err = pilot.Run(ctx, plan, pilot.Env{Dir: dir, Progress: func(line string) { fmt.Fprintln(p.stderr, line) }})
+		return err
 	})
-	result, err = pilot.Run(ctx, plan, pilot.Env{Dir: dir, Progress: func(line string) { fmt.Fprintln(p.stderr, line) }})
-	if sig := stop(); sig != nil && errors.Is(err, context.Canceled) {
-		return nil, &exitError{code: signalExitCode(sig)}
-	}
 	return result, err
 }
 

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -32,6 +34,28 @@ func untilSignal(parent context.Context, s signalHandlers) (ctx context.Context,
 		close(got)
 		return <-ended
 	}
+}
+
+// inTempDir calls run with a new directory and a context that a signal cancels. It removes the directory even after a second signal.
+func (p *process) inTempDir(prefix string, run func(ctx context.Context, dir string) error) (err error) {
+	dir, err := os.MkdirTemp("", prefix)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	ctx, stop := untilSignal(context.Background(), signalHandlers{
+		hangup: func() {},
+		first:  func(os.Signal) { fmt.Fprintln(p.stderr, "\nStopping.") },
+		exit: func(code int) {
+			_ = os.RemoveAll(dir) // best effort: the process is about to exit
+			p.exit(code)
+		},
+	})
+	err = run(ctx, dir)
+	if sig := stop(); sig != nil && errors.Is(err, context.Canceled) {
+		return &exitError{code: signalExitCode(sig)}
+	}
+	return err
 }
 
 // watch handles signals until got is closed. It returns the signal that triggered cancel.
