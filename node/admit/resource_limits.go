@@ -1,5 +1,6 @@
 // Package admit implements admission control. It accepts or rejects new jobs based on the node's memory use, disk use and fsync
-// lag.
+// lag. It neither authenticates clients nor creates jobs: package intake creates them, and package inbound computes the advisory
+// rate.
 //
 // Decide is the pure decision function. A Gate feeds it the readings of this process, and doubles the Retry-After with each
 // consecutive rejection. Jobs that were already accepted are never checked, so a rejection cannot lose one.

@@ -1,5 +1,6 @@
 // Package agenda is the scheduler. It queues retries and delayed jobs that are due, fails waiting jobs whose deadline has passed,
-// and deletes finished jobs whose retention has expired.
+// and deletes finished jobs whose retention has expired. It does not pace or order the jobs that are ready to run: packages queue
+// and pace do.
 //
 // The schedule is kept in the store, sorted by time. The scheduler holds only the time of its next poll, so it costs the same
 // for ten jobs as for ten million, and a restart loses nothing.

@@ -1,5 +1,6 @@
 // Package drain implements drain mode, which frees a node for its next tenant. The node reports every finished job to an external
-// system, the sink. Once it has been idle for a while, it deletes those jobs and becomes unassigned.
+// system, the sink. Once it has been idle for a while, it deletes those jobs and becomes unassigned. It is not the graceful
+// shutdown, which is also called draining: package node runs that, and package handoff moves the jobs.
 //
 // The reports are batches of entries from the store's ledger. A batch is resent with the same ID and entries until the sink accepts
 // it, even across a restart. The sink may therefore see a batch twice, but never misses one. The node deletes only jobs whose batch

@@ -1,8 +1,7 @@
-// Package inbound estimates how fast the node can accept jobs, and advertises a share of that rate to each client.
+// Package inbound estimates how fast the node can accept jobs, and advertises a share of that rate to each client. It handles no
+// requests and rejects nothing: package api serves them, and package admit rejects jobs when resources run short.
 //
 // A Controller raises the rate while the node keeps up, and cuts it when insert latency rises or the backlog keeps growing. As
 // in TCP congestion control, the rate rises quickly up to a threshold set by the last congestion, and slowly above it. The
 // Controller has no clock or goroutine. A Meter feeds it the measurements of a running node once a second.
-//
-// The rate is advisory, and this package rejects nothing. Package admit rejects jobs when the node runs short of resources.
 package inbound

@@ -1,4 +1,5 @@
-// Package intake turns a request into a durable, queued job, exactly once.
+// Package intake turns a request into a durable, queued job, exactly once. It is neither the HTTP handler nor the admission rules:
+// those are packages api and admit.
 //
 // A request with a known idempotency key returns the existing job, even while the node rejects new ones. A new job passes
 // admission control, reserves its queue position, claims its key in the shared idempotency store if there is one, is stored,

@@ -1,4 +1,5 @@
-// Package logbook records log output in memory, so that tests can inspect it.
+// Package logbook records log output in memory, so that tests can inspect it. It is neither the node's logger nor its ledger of
+// finished jobs: see node.Deps.Logger and store.Ledger.
 package logbook
 
 import (

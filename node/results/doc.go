@@ -1,5 +1,5 @@
 // Package results implements the shared idempotency store: a Valkey database in which nodes record which job owns each idempotency
-// key, and that job's result.
+// key, and that job's result. It is not where a node keeps its own jobs' results: that is package store.
 //
 // A node claims a key before it stores a job, so that only one job is created even if clients send the key to several nodes at
 // once. A claim is not reported as a duplicate until its job is stored. If the node dies in between, the claim soon expires. Key

@@ -1,4 +1,5 @@
-// Package socket reports whether a client has received the bytes of a response.
+// Package socket reports whether a client has received the bytes of a response. It has nothing to do with WebSockets: the top-level
+// package websocket proxies those.
 //
 // A write returns as soon as the kernel has copied the bytes, and the kernel buffers megabytes for a client that reads
 // nothing. A server that uses Attach as its ConnContext can get the Socket of a request. With it, a handler can limit that
