@@ -178,8 +178,9 @@ func (p *parts) addConsole(in *intake.Intake) {
 	startedAt := time.Now().UnixMilli()
 	stats := func() api.Stats {
 		jobs := p.jobs.Stats()
+		failed, failedAttempts := p.metrics.Failures()
 		return api.Stats{
-			StartedAt: startedAt, Accepted: in.Accepted(), Released: p.jobs.Released(),
+			StartedAt: startedAt, Accepted: in.Accepted(), Released: p.jobs.Released(), Failed: failed, FailedAttempts: failedAttempts,
 			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
 		}
 	}

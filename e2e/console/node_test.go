@@ -27,7 +27,9 @@ upstreams:
   billing.example.com: {rps: 5, max_concurrent: 2}
   llm.example.com: {rps: 20, max_concurrent: 8, cost_per_minute: 2}
 webhooks: {rps: 100, max_concurrent: 8}
-routes: {api: {url: "http://api.example.com"}}
+routes:
+  api: {url: "http://api.example.com"}
+  llm: {url: "http://models.example.com", rps: 20, max_concurrent: 8}
 `
 
 // testNode is a real node on a loopback port. Its connections to all named hosts go to one test server.
@@ -91,6 +93,8 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case "/fail":
 		http.Error(w, markup, http.StatusInternalServerError)
+	case "/v1/chat/completions":
+		serveCompletion(w)
 	case "/html":
 		w.Header().Set("Content-Security-Policy", "script-src 'unsafe-inline'")
 		fmt.Fprint(w, `<!doctype html><body>inert<script>document.body.innerText = "ran"</script>`)

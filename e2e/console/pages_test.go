@@ -102,11 +102,11 @@ func TestAPoolWithoutMembersHasNoPace(t *testing.T) {
 	p.see("running", "0.01/s")
 }
 
-func TestACostBudgetMakesTheTimeToDrainALowerBound(t *testing.T) {
+func TestACostBudgetSetsThePaceAndTheTimeToDrain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.submit(100, client.Submission{UserID: "ada", URL: "http://llm.example.com/"})
-	openConsole(n, "").inspect("cost-budget", "#/targets", "20/s", "cost 2/min", "or longer")
+	openConsole(n, "").inspect("cost-budget", "#/targets", "cost budget", "cost 2/min", "ceiling 20/s", "49 min")
 }
 
 func TestPagesOfAFleet(t *testing.T) {

@@ -25,6 +25,8 @@ type summary struct {
 	Reason            string      `json:"reason,omitempty"`              // why it failed
 	RedriveOf         string      `json:"redrive_of,omitempty"`
 	RedrivenAs        string      `json:"redriven_as,omitempty"`
+	ResponseStatus    int         `json:"response_status,omitzero"` // of the latest attempt that has ended; absent without a response
+	DurationMS        *int64      `json:"duration_ms,omitempty"`    // of that attempt
 	Webhook           webhookView `json:"webhook"`
 }
 
@@ -65,6 +67,9 @@ type resultView struct {
 	BodyEncoding   string              `json:"body_encoding,omitempty"`
 	BodyTruncated  bool                `json:"body_truncated"`
 	Headers        job.ResponseHeaders `json:"headers,omitzero"`
+	// DecodedBody is the text of a compressed Body, and DecodedTruncated is set if it is only the start.
+	DecodedBody      string `json:"decoded_body,omitzero"`
+	DecodedTruncated bool   `json:"decoded_truncated,omitzero"`
 }
 
 // getJob serves GET /jobs/{id}.
@@ -95,6 +100,9 @@ func summaryOf(s job.Snapshot) summary {
 	}
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS
+	}
+	if n := len(s.State.Attempts); n > 0 {
+		v.ResponseStatus, v.DurationMS = s.State.Attempts[n-1].Status, &s.State.Attempts[n-1].DurationMS
 	}
 	if !s.State.RedrivenAs.IsZero() {
 		v.RedrivenAs = s.State.RedrivenAs.String()
@@ -129,6 +137,7 @@ func resultOf(s job.State) *resultView {
 	}
 	if s.Result != nil {
 		v.ContentType = s.Result.ContentType
+		v.DecodedBody, v.DecodedTruncated = decodedBody(s.Result)
 	}
 	return v
 }

@@ -61,7 +61,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"Job": {detail{}}, "JobPage": {page{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
 		"PoolList": {PoolList{}}, "Registration": {Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
-		"Readiness": {readiness{}}, "Stats": {Stats{}}, "Owner": {Owner{}},
+		"Readiness": {readiness{}}, "Stats": {Stats{}}, "RouteList": {routeList{}}, "Owner": {Owner{}},
 		"L8Metadata": {l8.Metadata{}}, "L8Challenge": {l8.Challenge{}}, "L8ChallengeResponse": {l8.ChallengeResponse{}},
 		"ProxyFallbackEvent": {events.ProxyFallbackData{}}, "ReroutedEvent": {events.ReroutedData{}},
 		"QueuedEvent": {events.QueuedData{}}, "PositionEvent": {events.PositionData{}},

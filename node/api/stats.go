@@ -8,11 +8,14 @@ import (
 // Stats is the body of GET /stats: the node's totals, which take constant time to read. Times are Unix ms.
 type Stats struct {
 	Time      int64 `json:"time"`       // when the totals were read
-	StartedAt int64 `json:"started_at"` // when Accepted and Released were zero
+	StartedAt int64 `json:"started_at"` // when the counters were zero
 	Draining  bool  `json:"draining"`   // whether the node is shutting down
 
 	Accepted int64 `json:"accepted"` // new jobs stored, without duplicates
 	Released int64 `json:"released"` // attempts, counted when they end; a retry counts again
+
+	Failed         int64 `json:"failed"`          // jobs that have failed, without cancelled jobs
+	FailedAttempts int64 `json:"failed_attempts"` // attempts without a response or with a status of 400 or more
 
 	Backlog         int `json:"backlog"` // unfinished jobs, without delayed jobs
 	Delayed         int `json:"delayed"` // jobs that wait for their execute_after

@@ -42,13 +42,13 @@ type Target struct {
 	AccountQueue  string      `json:"account_queue,omitempty"` // enabled or disabled, if the target has set it by header
 	MaxBacklog    *int        `json:"max_backlog,omitempty"`   // requested by the target; 0 means no limit
 	Breaker       Breaker     `json:"breaker"`
-	Ordered       *Ordered    `json:"ordered,omitempty"` // the operator's override
-	Backlog       int         `json:"backlog"`           // unfinished jobs
-	InFlight      int         `json:"in_flight"`
+	Ordered       *Ordered    `json:"ordered,omitempty"`    // the operator's override
 	Bottleneck    *Bottleneck `json:"bottleneck,omitempty"` // nil unless jobs wait
 	DrainMS       int64       `json:"drain_ms,omitzero"`    // until the last waiting job starts; a lower bound without Bottleneck.RPS
-	ActiveQueues  int         `json:"active_queues"`        // tenant queues with unfinished jobs
-	Queues        []QueueView `json:"queues,omitempty"`     // the tenant queues with the largest backlogs
+	Backlog       int         `json:"backlog"`              // unfinished jobs
+	InFlight      int         `json:"in_flight"`
+	ActiveQueues  int         `json:"active_queues"`    // tenant queues with unfinished jobs
+	Queues        []QueueView `json:"queues,omitempty"` // the tenant queues with the largest backlogs
 }
 
 // Limit is a target's rate or concurrency limit, and its source.

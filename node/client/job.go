@@ -26,7 +26,9 @@ type Job struct {
 	Cost              float64           `json:"cost,omitzero"`                // 0 if unset
 	Reason            string            `json:"reason,omitzero"`              // why it failed
 	RedriveOf         string            `json:"redrive_of,omitzero"`
-	RedrivenAs        string            `json:"redriven_as,omitzero"` // the latest job that reruns this job
+	RedrivenAs        string            `json:"redriven_as,omitzero"`     // the latest job that reruns this job
+	ResponseStatus    int               `json:"response_status,omitzero"` // of the latest attempt that has ended; 0 without a response
+	DurationMS        *int64            `json:"duration_ms,omitzero"`     // of that attempt; nil if there is none
 	Webhook           Webhook           `json:"webhook"`
 	Headers           map[string]string `json:"headers,omitzero"`  // secrets redacted; nil in a list
 	Waiting           *Waiting          `json:"waiting,omitzero"`  // nil in a list, or if the job is not waiting
@@ -76,6 +78,9 @@ type Result struct {
 	BodyTruncated  bool   `json:"body_truncated"`
 	// Headers are the response's headers, without Set-Cookie and hop-by-hop headers.
 	Headers job.ResponseHeaders `json:"headers,omitzero"`
+	// DecodedBody is the text of a compressed Body, and otherwise empty. DecodedTruncated is set if it is only the start.
+	DecodedBody      string `json:"decoded_body,omitzero"`
+	DecodedTruncated bool   `json:"decoded_truncated,omitzero"`
 }
 
 // Bytes returns the stored body exactly as the target sent it. BodyTruncated reports whether it is incomplete.

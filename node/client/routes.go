@@ -40,7 +40,7 @@ type RouteKey struct {
 
 // Bottleneck is the limit that delays the waiting calls the longest.
 type Bottleneck struct {
-	// Limit is paused, rps, max_concurrent, cost_per_minute, quota, slowdown or start_rps.
+	// Limit is paused, rps, max_concurrent, cost_per_minute, quota, slowdown, start_rps or backoff.
 	Limit string  `json:"limit"`
 	RPS   float64 `json:"rps,omitzero"`   // the rate that the limit allows, or 0 if that is not known yet
 	Quota Quota   `json:"quota,omitzero"` // set if Limit is quota

@@ -29,6 +29,7 @@ const (
 	LimitQuota       = "quota"     // a limit that the target reports in its headers
 	LimitSlowdown    = "slowdown"  // the pause or the reduced rate after rejections and failures
 	LimitRamp        = "start_rps" // Metering.StartRPS
+	LimitBackoff     = "backoff"   // jobs wait for their retries, whose times a Target does not have
 )
 
 // consider replaces b if other delays the backlog longer.

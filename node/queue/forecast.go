@@ -19,25 +19,32 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f := t.pace.Forecast(t.backlog-t.pace.Budget().InFlight(), t.waitingFlows, time.Now())
-	if t.paused && f.Bottleneck.Limit != "" {
-		f.Bottleneck = pace.Bottleneck{Limit: pace.LimitPaused}
-		for key := range f.Keys {
-			f.Keys[key] = f.Bottleneck
+	backoff := false // a job is neither in memory nor queued on disk, so it waits for its retry
+	flows := func(yield func(*pace.Flow[*tenantQueue], int) bool) {
+		left := maxForecastQueues
+		for _, l := range t.tenantQueues {
+			backoff = backoff || l.backlog > l.tracked && !l.more
+			if waiting := int(l.backlog) - l.flow.InFlight(); left == 0 || waiting > 0 && !yield(&l.flow, waiting) {
+				return
+			}
+			left--
 		}
+	}
+	f := t.pace.Forecast(t.backlog-t.pace.Budget().InFlight(), flows, time.Now())
+	correct := func(b pace.Bottleneck) pace.Bottleneck {
+		switch {
+		case t.paused && b.Limit != "":
+			return pace.Bottleneck{Limit: pace.LimitPaused}
+		case backoff && b.Limit == pace.LimitRate && b.Drain < time.Second:
+			return pace.Bottleneck{Limit: pace.LimitBackoff}
+		}
+		return b
+	}
+	f.Bottleneck = correct(f.Bottleneck)
+	for key, b := range f.Keys {
+		f.Keys[key] = correct(b)
 	}
 	return f
-}
-
-// waitingFlows yields the flows that have waiting jobs, and their number.
-func (t *target) waitingFlows(yield func(*pace.Flow[*tenantQueue], int) bool) {
-	left := maxForecastQueues
-	for _, l := range t.tenantQueues {
-		if waiting := int(l.backlog) - l.flow.InFlight(); left == 0 || waiting > 0 && !yield(&l.flow, waiting) {
-			return
-		}
-		left--
-	}
 }
 
 // Quotas returns the limits that a target has reported for a job.Request.LimitKey.

@@ -68,6 +68,9 @@ export interface Job {
   reason?: string;
   redrive_of?: string;
   redriven_as?: string;
+  /** The status and the duration of the latest attempt that has ended. */
+  response_status?: number;
+  duration_ms?: number;
   webhook: WebhookStatus;
   /** Why the job is not running. */
   waiting?: { for: string; since: number; position?: number; eta_ms?: number };
@@ -110,6 +113,9 @@ export interface Result {
   /** Present if the body is not UTF-8. */
   body_encoding?: "base64";
   body_truncated: boolean;
+  /** The text of a compressed body, up to 1 MiB. */
+  decoded_body?: string;
+  decoded_truncated?: boolean;
 }
 
 /** A job that got a response that is not retried, such as 200 or 404. */

@@ -37,6 +37,8 @@ class Result(TypedDict):
     body: str
     body_encoding: NotRequired[Literal["base64"]]
     body_truncated: bool
+    decoded_body: NotRequired[str]
+    decoded_truncated: NotRequired[bool]
     headers: NotRequired[dict[str, str]]
 
 
@@ -102,6 +104,8 @@ class Job(TypedDict):
     reason: NotRequired[str]
     redrive_of: NotRequired[str]
     redriven_as: NotRequired[str]
+    response_status: NotRequired[int]
+    duration_ms: NotRequired[int]
     waiting: NotRequired[Waiting]
     attempts: list[Attempt]
     result: NotRequired[Result]

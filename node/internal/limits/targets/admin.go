@@ -74,6 +74,9 @@ func (s *Service) view(host string, v queue.View) api.Target {
 	}
 	if reason := s.policy.poolHold(host); reason != "" {
 		t.RPS.Effective, t.RPS.Source = 0, reason
+		if t.Bottleneck != nil {
+			t.Bottleneck, t.DrainMS = &api.Bottleneck{Limit: reason}, 0
+		}
 	}
 	if q := v.Limits.AccountQueue; q.Given() {
 		t.AccountQueue = "disabled"

@@ -6,6 +6,7 @@ package jobmetrics
 import (
 	"net/http"
 	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -15,8 +16,9 @@ import (
 
 // Recorder holds the metrics of a node's jobs. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
-	targets *labelCache[Target]
-	tenants *labelCache[tenant] // nil without tenant labels
+	failures failures
+	targets  *labelCache[Target]
+	tenants  *labelCache[tenant] // nil without tenant labels
 }
 
 // Target holds the series of one value of the target label. A nil Target records nothing.
@@ -28,6 +30,15 @@ type Target struct {
 	durations [len(outcomes)]func() prometheus.Observer
 	fairness  fairness
 	tenants   *labelCache[tenant] // the Recorder's
+	failures  *failures           // likewise
+}
+
+// failures holds the totals of all targets, which GET /stats reads in constant time.
+type failures struct{ jobs, attempts atomic.Int64 }
+
+// Failures returns the number of jobs that have failed without being cancelled, and of attempts without a status below 400.
+func (r *Recorder) Failures() (jobs, attempts int64) {
+	return r.failures.jobs.Load(), r.failures.attempts.Load()
 }
 
 type tenant struct {
@@ -76,7 +87,7 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 		Help: "Time from a job's acceptance to its end, including any delay, the wait in the queue and retries.",
 	}, []string{"target", "outcome"})
 	m.targets = newLabelCache(func(label string) *Target {
-		t := &Target{label: label, tenants: m.tenants}
+		t := &Target{label: label, tenants: m.tenants, failures: &m.failures}
 		for i, class := range statusClasses {
 			t.attempts[i] = attempts.WithLabelValues(label, class)
 		}
@@ -111,8 +122,12 @@ func (r *Recorder) Target(name string) *Target {
 
 // Attempted counts an attempt that has ended.
 func (t *Target) Attempted(a *job.Attempt) {
-	if t != nil {
-		t.attempts[statusClass(a)].Inc()
+	if t == nil {
+		return
+	}
+	class := statusClass(a)
+	if t.attempts[class].Inc(); class >= class4xx {
+		t.failures.attempts.Add(1)
 	}
 }
 
@@ -145,6 +160,9 @@ func (t *Target) Finished(j *job.Job, end *job.End) {
 		t.fairness.add(j.Request.UserID, end.At)
 	case end.Reason == string(job.DeadlineExceeded):
 		outcome = expired
+	}
+	if outcome != completed && end.Reason != job.ReasonCancelled {
+		t.failures.jobs.Add(1)
 	}
 	seconds := float64(max(end.At-j.CreatedAt, 0)) / 1000 // the job may come from a node whose clock is ahead
 	t.jobs[outcome].Inc()

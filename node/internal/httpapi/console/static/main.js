@@ -17,12 +17,13 @@ import * as jobs from "./views/jobs.js";
 import * as overview from "./views/overview.js";
 import * as pools from "./views/pools.js";
 import * as regions from "./views/regions.js";
+import * as routes from "./views/routes.js";
 import { signIn } from "./views/sign-in.js";
 import * as targets from "./views/targets.js";
 import * as websockets from "./views/websockets.js";
 
 const pollMS = 1000;
-const pages = new Map(Object.entries({ "": overview, targets, jobs, pools, cluster, regions, websockets }));
+const pages = new Map(Object.entries({ "": overview, routes, targets, jobs, pools, cluster, regions, websockets }));
 const notFound = {
   title: "Not found",
   load: () => ({}),

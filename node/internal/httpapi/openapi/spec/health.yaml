@@ -82,13 +82,15 @@ components:
         status: {type: string, enum: [ready]}
     Stats:
       type: object
-      required: [time, started_at, draining, accepted, released, backlog, delayed, in_flight, pending_webhooks]
+      required: [time, started_at, draining, accepted, released, failed, failed_attempts, backlog, delayed, in_flight, pending_webhooks]
       properties:
         time: {type: integer, format: int64, description: When the totals were read.}
-        started_at: {type: integer, format: int64, description: When `accepted` and `released` were 0.}
+        started_at: {type: integer, format: int64, description: When the counters were 0.}
         draining: {type: boolean, description: The node is shutting down.}
         accepted: {type: integer, format: int64, description: "New jobs stored, without duplicates."}
         released: {type: integer, format: int64, description: Attempts that have ended. A retry counts again.}
+        failed: {type: integer, format: int64, description: "Jobs that have failed, without cancelled jobs."}
+        failed_attempts: {type: integer, format: int64, description: Attempts without a response or with a status of 400 or more.}
         backlog: {type: integer, description: "Unfinished jobs, without delayed jobs."}
         delayed: {type: integer}
         in_flight: {type: integer}

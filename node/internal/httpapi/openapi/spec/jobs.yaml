@@ -146,6 +146,8 @@ components:
         reason: {type: string, description: Why the job failed.}
         redrive_of: {$ref: "#/components/schemas/JobID"}
         redriven_as: {$ref: "#/components/schemas/JobID"}
+        response_status: {type: integer, description: The HTTP status of the latest attempt that has ended. Absent without a response.}
+        duration_ms: {type: integer, format: int64, description: The duration of that attempt.}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         headers: {$ref: "#/components/schemas/Headers"}
         waiting: {$ref: "#/components/schemas/Waiting"}
@@ -190,6 +192,8 @@ components:
         body_encoding: {$ref: "#/components/schemas/BodyEncoding"}
         body_truncated: {type: boolean}
         headers: {$ref: "#/components/schemas/Headers"}
+        decoded_body: {type: string, description: "The decompressed body, up to 1 MiB. Present only if the body is compressed text."}
+        decoded_truncated: {type: boolean, description: "`decoded_body` is only the start of the text."}
     KeyResult:
       type: object
       required: [job_id, status]

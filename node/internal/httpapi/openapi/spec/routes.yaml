@@ -56,7 +56,7 @@ components:
       description: The limit that delays the waiting jobs the longest. Absent if none wait.
       required: [limit]
       properties:
-        limit: {type: string, description: "`paused`, `rps`, `max_concurrent`, `cost_per_minute`, `quota`, `slowdown` or `start_rps`."}
+        limit: {type: string, description: "`paused`, `rps`, `max_concurrent`, `cost_per_minute`, `quota`, `slowdown`, `start_rps`, `backoff`, or `pool_empty` or `retry_after` for a pool."}
         rps: {type: number, format: double, description: "The rate that the limit allows. While it is absent, `drain_ms` is a lower bound."}
         quota: {$ref: "#/components/schemas/Quota"}
     Quota:

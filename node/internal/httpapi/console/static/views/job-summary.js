@@ -5,4 +5,6 @@ import { maskURLs } from "../secrets.js";
 
 export const statusBadge = (job) => badge(job.reason === "cancelled" ? "cancelled" : job.status);
 
+export const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
+
 export const destination = (job) => [muted(`${job.method} `), job.pool_id ? `pool:${job.pool_id}` : maskURLs(job.url)];

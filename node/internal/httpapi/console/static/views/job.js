@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { count, duration, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
-import { destination, statusBadge } from "./job-summary.js";
+import { destination, statusBadge, statusCode } from "./job-summary.js";
 
 const maxPosition = 1000; // stands for every later position too
 
@@ -106,8 +106,6 @@ function headers(values) {
   return pairs.length > 0 ? facts(pairs) : h("p", { class: "muted" }, "No headers.");
 }
 
-const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
-
 const attemptColumns = [
   { label: "Attempt", kind: "wide", cell: (a) => [`#${a.number} `, muted(time(a.started_at)), note(a.member_id && `member ${a.member_id}`)] },
   {
@@ -124,8 +122,11 @@ const attemptColumns = [
 ];
 
 function response(result) {
-  const footer = [result.body_encoding && "The body is shown in base64.", result.body_truncated && "The stored body is truncated."]
-    .filter(Boolean).join(" ");
+  const body = result.decoded_body ?? result.body;
+  const footer = [
+    result.decoded_body ? "The body is shown decompressed." : result.body_encoding && "The body is shown in base64.",
+    result.body_truncated ? "The stored body is truncated." : result.decoded_truncated && "Only its start is shown.",
+  ].filter(Boolean).join(" ");
   return card({ title: "Response", aside: statusCode(result.response_status), footer },
-    headers(result.headers), result.body && h("pre", { class: "body", tabindex: 0 }, result.body));
+    headers(result.headers), body && h("pre", { class: "body", tabindex: 0 }, body));
 }

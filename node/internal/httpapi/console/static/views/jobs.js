@@ -1,13 +1,13 @@
 // The jobs page: a filtered list, newest first.
 
 import { openDialog } from "../actions.js";
-import { get } from "../api.js";
+import { get, post, query } from "../api.js";
 import { actions, badge, card, choice, code, empty, field, filters, heading, link, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
-import { ago, plural, time } from "../format.js";
+import { ago, duration, plural, time } from "../format.js";
 import { href, navigate, reload } from "../router.js";
 import { maskURLs } from "../secrets.js";
-import { destination, statusBadge } from "./job-summary.js";
+import { destination, statusBadge, statusCode } from "./job-summary.js";
 
 const pageSize = 50;
 // The node examines a bounded number of jobs for each request, so a filter may need several requests to fill a page.
@@ -39,6 +39,7 @@ export const isLive = () => false;
 export function view(data, { parameters, stats }) {
   return [
     heading(title, `The jobs on this node, newest first${data.loadedAt ? `, as of ${time(data.loadedAt)}` : ""}.`,
+      h("button", { onclick: () => redriveFailed(parameters) }, "Redrive failed jobs"),
       h("button", { onclick: openByID }, "Open by ID"), h("button", { onclick: reload }, "Refresh")),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
@@ -74,9 +75,41 @@ const columns = (now) => [
   { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), job.reason && clip(note(maskURLs(job.reason)))] },
   { label: "User", cell: (job) => clip(job.user_id) },
   { label: "Status", kind: "short", cell: statusBadge },
+  { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
+  { label: "Duration", kind: "number", cell: (job) => (job.duration_ms === undefined ? muted("–") : duration(job.duration_ms)) },
   { label: "Webhook", kind: "short", cell: (job) => (job.webhook.state === "none" ? muted("–") : badge(job.webhook.state)) },
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
 ];
+
+function redriveFailed({ user_id: user, target }) {
+  openDialog({
+    title: "Run failed jobs again?",
+    text: "The node sends each failed job that matches as a new job. It skips cancelled jobs and those that were already redriven.",
+    fields: [
+      field("User ID", { name: "user_id", value: user, placeholder: "any" }),
+      field("Target", { name: "target", value: target?.trim(), placeholder: "any" }),
+      field("Reason starts with", { name: "reason", placeholder: "any" }),
+    ],
+    submit: "Redrive",
+    action: redriveAll,
+  });
+}
+
+async function redriveAll(filter) {
+  let redriven = 0;
+  let cursor;
+  try {
+    do {
+      const page = await post(`jobs/redrive${query({ ...filter, cursor })}`);
+      redriven += page.redriven.length;
+      cursor = page.next_cursor;
+    } while (cursor);
+  } catch (error) {
+    if (redriven > 0) error.message = `Stopped after ${plural(redriven, "job")}: ${error.message}`;
+    throw error;
+  }
+  return `Created ${plural(redriven, "new job")}.`;
+}
 
 function openByID() {
   openDialog({

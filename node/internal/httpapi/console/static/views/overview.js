@@ -25,14 +25,19 @@ export function view({ targets, total, health }, { stats }) {
     tiles(
       ["Accepted", current(acceptedRate), `${count(stats.accepted)} since start`],
       ["Released", current(releasedRate), `${count(stats.released)} since start`],
+      ["Failed", count(stats.failed), `and ${plural(stats.failed_attempts, "failed attempt")}`],
       ["Backlog", count(stats.backlog), stats.delayed > 0 ? `and ${count(stats.delayed)} delayed` : "unfinished jobs"],
       ["In flight", count(stats.in_flight), `${plural(stats.pending_webhooks, "webhook")} pending`]),
-    h("div", { class: "columns" },
+    h("div", { class: "columns three" },
       chart("Jobs per second", [
         { name: "accepted", label: "Accepted", field: "acceptedRate" },
         { name: "released", label: "Released", field: "releasedRate" },
       ], samples),
-      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], samples)),
+      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], samples),
+      chart("Failures per second", [
+        { name: "failed-attempts", label: "Attempts", field: "failedAttemptRate" },
+        { name: "failed-jobs", label: "Jobs", field: "failedRate" },
+      ], samples)),
     targets.length === 0 ? noTargets() : card(
       { title: "Largest backlogs", aside: link(href("targets"), `All targets (${count(total)})`) },
       table(targetColumns, targets, targetKey)),

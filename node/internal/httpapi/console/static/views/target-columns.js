@@ -2,15 +2,16 @@
 
 import { apiURL } from "../api.js";
 import { badge, empty, link, muted, note } from "../components.js";
-import { compact, count, duration, plural, rate } from "../format.js";
+import { compact, count, plural, rate } from "../format.js";
 import { href } from "../router.js";
+import { limitName, perMinute, timeToDrain } from "./bottleneck.js";
 
 export const targetKey = (target) => target.target ?? target.host;
 
 export const targetColumns = [
   { label: "Target", kind: "wide", cell: (t) => link(href("jobs", { target: t.host }), targetKey(t)) },
   { label: "State", kind: "short", cell: (t) => [badge(state(t)), note(t.breaker.reason?.replaceAll("_", " "))] },
-  { label: "Pace", kind: "number", cell: (t) => [rate(t.rps.effective), note(paceSource(t)), ...otherLimits(t).map(note)] },
+  { label: "Pace", kind: "number", cell: pace },
   { label: "In flight", kind: "number", cell: (t) => [count(t.in_flight), muted(` of ${count(t.max_concurrent.effective)}`)] },
   { label: "Backlog", kind: "number", cell: (t) => [count(t.backlog), t.backlog > 0 && note(plural(t.active_queues, "queue"))] },
   { label: "Time to drain", kind: "number", cell: timeToDrain },
@@ -32,16 +33,16 @@ function paceSource({ target, rps, ordered, shared }) {
   return shared?.nodes ? `shared by ${plural(shared.nodes, "node")}` : "configured";
 }
 
-/** Names the limits that can keep a target below its pace, apart from concurrency. */
-function otherLimits({ cost_budget: budget, delayed_keys: delayedKeys }) {
-  return [budget && `cost ${compact(budget.per_minute)}/min`, delayedKeys && `${plural(delayedKeys, "API key")} delayed`].filter(Boolean);
-}
-
-/** The backlog divided by the pace. The result is only a lower bound while another limit holds jobs back. */
-function timeToDrain(target) {
-  if (target.backlog === 0 || target.state === "paused" || target.rps.effective === 0) return muted("–");
-  const heldBack = target.in_flight >= target.max_concurrent.effective || otherLimits(target).length > 0;
-  return [duration(Math.max(target.backlog / target.rps.effective, 1) * 1000), heldBack && note("or longer")];
+/** Shows the limit that binds now, and otherwise the target's rate with the limits that can keep it lower. */
+function pace(target) {
+  const { bottleneck, rps, cost_budget: budget } = target;
+  const notes = (...texts) => texts.map(note);
+  const cost = budget && `cost ${compact(budget.per_minute)}/min`;
+  if (!bottleneck || ["rps", "paused"].includes(bottleneck.limit) || rps.effective === 0) {
+    return [rate(rps.effective), notes(paceSource(target), cost, target.learn_limits && "or a learned limit")];
+  }
+  return [bottleneck.rps ? perMinute(bottleneck.rps) : muted("–"),
+    notes(limitName(bottleneck), cost, `ceiling ${rate(rps.effective)}, ${paceSource(target)}`)];
 }
 
 export function noTargets() {

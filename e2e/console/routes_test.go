@@ -1,0 +1,84 @@
+package console_test
+
+import (
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// serveCompletion responds with gzip, and with an exhausted limit of 50 requests a minute.
+func serveCompletion(w http.ResponseWriter) {
+	for name, value := range map[string]string{
+		"X-Ratelimit-Limit-Requests": "50", "X-Ratelimit-Remaining-Requests": "0", "X-Ratelimit-Reset-Requests": "60s",
+		"Content-Type": "application/json", "Content-Encoding": "gzip",
+	} {
+		w.Header().Set(name, value)
+	}
+	packed := gzip.NewWriter(w)
+	defer packed.Close()
+	fmt.Fprint(packed, `{"answer": "forty-two", "usage": {"prompt_tokens": 30, "completion_tokens": 12}}`)
+}
+
+// complete calls a model through the route llm. It returns the job's ID, or "" if ctx ends first.
+func (n *testNode) complete(ctx context.Context) string {
+	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, n.url+"/via/llm/v1/chat/completions", strings.NewReader(`{"model": "large"}`))
+	req.Header.Set("Authorization", "Bearer secret")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return ""
+	}
+	defer resp.Body.Close()
+	_, _ = io.Copy(io.Discard, resp.Body)
+	return resp.Header.Get("X-Aqueduct-Job-Id")
+}
+
+func TestARouteShowsItsLearnedLimit(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	p := openConsole(n, "#/routes")
+	p.see("/via/llm", "No calls yet")
+	id := n.complete(t.Context())
+	p.see("large", "30 in", "12 out", "of 50")
+	p.inspect("compressed", "#/jobs/"+id, "forty-two", "The body is shown decompressed")
+
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	for range 200 {
+		calls.Go(func() { n.complete(t.Context()) })
+	}
+	p.inspect("routes", "#/routes", "at 50/min", "learned limit of requests")
+	p.inspect("learned-limit", "#/targets", "50/min", "learned limit of requests", "ceiling 20/s")
+	p.waitFor(`/^[1-4] min/.test(document.querySelector('td[data-label="Time to drain"]').innerText)`)
+}
+
+func TestRedriveFailedJobsInBulk(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	p := openConsole(n, "")
+	p.see("No targets yet")
+	n.submit(2, client.Submission{UserID: "ada", URL: "http://api.example.com/fail", MaxRetries: new(0)})
+	n.submit(1, client.Submission{UserID: "bob", URL: "http://api.example.com/fail", MaxRetries: new(0)})
+	p.waitFor(tile("Failed") + `.startsWith("3")`)
+	const charted = `["failed-jobs", "failed-attempts"].every((name) => document.querySelector("g." + name + " .line")?.getBBox().y < 100)`
+	p.waitFor(charted)
+	check(t, chromedp.Do(p.ctx, chromedp.Reload()))
+	p.waitFor(charted) // the history survives a reload
+
+	p.visit("#/jobs?user_id=ada")
+	p.see("2 jobs")
+	p.waitFor(`document.querySelector('td[data-label="Response"]').innerText === "500"`)
+	p.waitFor(`/^\d+ m?s$/.test(document.querySelector('td[data-label="Duration"]').innerText)`)
+	p.press("#view .heading button")
+	p.inspect("redrive", "#/jobs?user_id=ada", "Run failed jobs again?")
+	p.press("dialog button.primary")
+	p.see("Created 2 new jobs", "4 jobs")
+}

@@ -1,0 +1,31 @@
+package api
+
+import (
+	"bytes"
+	"io"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// maxDecodedBody limits the decoded text of a stored body, which may be a thousand times its size.
+const maxDecodedBody = 1 << 20
+
+// decodedBody returns the text of a compressed result, and whether that is only its start. It returns "" if the result is not
+// compressed or not text.
+func decodedBody(r *job.Result) (text string, truncated bool) {
+	codings := contentcoding.Of(map[string][]string{"Content-Encoding": {r.Headers.Get("Content-Encoding")}})
+	if codings == nil {
+		return "", false
+	}
+	decoder, err := contentcoding.NewReader(bytes.NewReader(r.Body), codings)
+	if err != nil {
+		return "", false
+	}
+	body, err := io.ReadAll(io.LimitReader(decoder, maxDecodedBody+1)) // a truncated body yields its start and an error
+	truncated = err != nil || len(body) > maxDecodedBody || r.Truncated || r.Partial
+	if text, encoding := job.Text(body[:min(len(body), maxDecodedBody)], truncated); encoding == "" && text != "" {
+		return text, truncated
+	}
+	return "", false
+}

@@ -1,0 +1,72 @@
+// The routes page: the quotas, waits and tokens of each API key and model.
+
+import { get } from "../api.js";
+import { card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
+import { h } from "../dom.js";
+import { compact, count, duration } from "../format.js";
+import { href } from "../router.js";
+import { maskURLs } from "../secrets.js";
+import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
+
+const maxRows = 50;
+
+export const title = "Routes";
+
+export async function load({ parameters }) {
+  try {
+    return await get("routes", { user_id: parameters.user_id });
+  } catch (error) {
+    if (error.status !== 403) throw error;
+    return { forbidden: true };
+  }
+}
+
+export function view({ routes, forbidden }, { parameters, stats }) {
+  const top = heading(title, "The calls of SDKs since the node started, by API key and model.");
+  if (routes?.length === 0) {
+    return [top, empty("No routes", "A route puts the node between an SDK and its API. Name one in the YAML file:",
+      'routes:\n  openai: {url: "https://api.openai.com"}')];
+  }
+  return [
+    top,
+    filters("routes", field("User ID", { name: "user_id", value: parameters.user_id ?? "" })),
+    forbidden ? empty("Enter a user ID", "Counting the calls of all users needs an admin token.") : routes.map((r) => route(r, stats.time)),
+  ];
+}
+
+function route({ name, url, keys }, now) {
+  const listed = keys.length > maxRows ? keys.toSorted((a, b) => b.waiting - a.waiting || b.calls - a.calls).slice(0, maxRows) : keys;
+  return card({
+    title: name,
+    aside: muted([code(`/via/${name}`), ` → ${maskURLs(url)}`]),
+    footer: keys.length > 0 && [link(href("jobs", { target: new URL(url).host }), "Show jobs"),
+      keys.length > maxRows && ` · The ${maxRows} busiest of ${count(keys.length)} keys and models.`],
+  }, keys.length > 0 ? table(columns(now), listed, (k) => `${k.key} ${k.model}`) : h("p", { class: "muted" }, "No calls yet."));
+}
+
+const columns = (now) => [
+  { label: "Model", kind: "wide", cell: (k) => [k.model, note(k.key ? ["key ", code(k.key)] : "no key")] },
+  { label: "Remaining quota", kind: "short wide", cell: (k) => (k.quotas.length > 0 ? k.quotas.map((q) => quota(q, now)) : muted("no quota reported")) },
+  { label: "Waiting", kind: "number", cell: (k) => [count(k.waiting), note(`${count(k.in_flight)} in flight`)] },
+  { label: "Time to drain", kind: "number", cell: (k) => [timeToDrain(k), k.bottleneck && pace(k.bottleneck)] },
+  { label: "Calls", kind: "number", cell: (k) => [count(k.calls), note(k.failed > 0 && `${count(k.failed)} failed`)] },
+  { label: "429s absorbed", kind: "number", cell: (k) => count(k.throttled) },
+  { label: "Tokens", kind: "number", cell: tokens },
+  { label: "Wait", kind: "number", cell: waits },
+];
+
+function quota(q, now) {
+  return h("div", {}, meter(q.remaining, q.limit), `${compact(q.remaining)} of ${compact(q.limit)}`,
+    note([quotaName(q), q.remaining < q.limit && `, reset in ${duration(Math.max(q.reset_at - now, 1000))}`]));
+}
+
+const pace = (bottleneck) => [note(bottleneck.rps && `at ${perMinute(bottleneck.rps)}`), note(limitName(bottleneck))];
+
+function tokens({ input_tokens: input, output_tokens: output }) {
+  return input + output > 0 ? [compact(input + output), note(`${compact(input)} in`), note(`${compact(output)} out`)] : muted("–");
+}
+
+function waits(k) {
+  if (k.calls === 0) return muted("–");
+  return [muted("p50 "), duration(k.wait_p50_ms), note(`p90 ${duration(k.wait_p90_ms)}`), note(`p99 ${duration(k.wait_p99_ms)}`)];
+}
