@@ -34,7 +34,7 @@ build: ## Build the commands into ./bin.
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
-dist: ## Build the release archives and their checksums into ./dist.
+dist: ## Build the release archives, wheels, npm packages and their checksums into ./dist.
 	.ci/dist $(PLATFORMS)
 
 IMAGE ?= aquifer
@@ -145,5 +145,5 @@ e2e-regions: build ## Fail over between three regions of real nodes; no request 
 e2e-compose: ## Kill containers of compose.yaml under load; does nothing without a Docker engine.
 	.ci/e2e-compose
 
-e2e-install: dist ## Run the README's first job from the archive and after go install.
+e2e-install: dist ## Run the README's first job from the archive, the wheel and the npm package, and after go install.
 	.ci/install-check
