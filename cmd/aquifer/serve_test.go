@@ -47,13 +47,19 @@ func (c *child) serving() {
 	c.url = "http://" + log.Address
 }
 
-func TestServeLeadsToTheConsoleAndTheRoutes(t *testing.T) {
+// routesFile returns the setting for a YAML file with the route spare.
+func routesFile(t *testing.T, url string) string {
+	t.Helper()
 	file := filepath.Join(t.TempDir(), "routes.yaml")
-	if err := os.WriteFile(file, []byte(`routes: {b: {url: "http://127.0.0.1:1"}, a: {url: "http://127.0.0.1:2"}}`), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, `routes: {spare: {url: "%s/v1", rps: 2, max_concurrent: 1}}`, url), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, "CONFIG_PATH="+file)
-	c.line(strings.ReplaceAll(`"console":"URL/console/","routes":["URL/via/a","URL/via/b"]`, "URL", c.url))
+	return "CONFIG_PATH=" + file
+}
+
+func TestServeLeadsToTheConsoleAndTheRoutes(t *testing.T) {
+	c := serve(t, routesFile(t, "http://api.test"))
+	c.line(strings.ReplaceAll(`"console":"URL/console/","routes":["URL/via/spare"]`, "URL", c.url))
 	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, c.url, nil)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
@@ -227,7 +233,7 @@ func TestNodeScripts(t *testing.T) {
 	spare := httptest.NewServer(http.HandlerFunc(echo)) // for the one script that pauses its target
 	t.Cleanup(spare.Close)
 	store := filepath.Join(t.TempDir(), "store")
-	c := serve(t, "DB_PATH="+store)
+	c := serve(t, "DB_PATH="+store, routesFile(t, spare.URL))
 	p := scripts("testdata/node")
 	p.Setup = func(e *testscript.Env) error {
 		e.Setenv("AQUIFER_SERVER", c.url)

@@ -7,11 +7,12 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // overrideFlags are common to the commands that override a host.
 type overrideFlags struct {
-	Host   nonEmpty    `arg:"" name:"host" help:"HOST[:PORT] as in the URL of a job or a route, or pool@ID."`
+	Host   nonEmpty    `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
 	Output targetFlags `embed:""`
 }
 
@@ -21,15 +22,28 @@ func (f overrideFlags) apply(p *process, send func(*client.Client, context.Conte
 	if err != nil {
 		return err
 	}
-	targets, err := send(remote, context.Background(), string(f.Host))
+	ctx := context.Background()
+	host := resolveRoute(ctx, remote, string(f.Host))
+	targets, err := send(remote, ctx, host)
 	if err != nil {
 		return f.Output.Target.explain(err)
 	}
 	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
 	if len(targets) == 0 || targets[0].Target == "" {
-		_, _ = fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", f.Host)
+		_, _ = fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
 	}
 	return f.Output.print(p.stdout, targets)
+}
+
+// resolveRoute returns the host of the route with the given name, or else the name.
+func resolveRoute(ctx context.Context, remote *client.Client, name string) string {
+	routes, _ := remote.Routes(ctx, "") // an earlier release has no GET /routes, and the override's request reports any other error
+	for _, r := range routes {
+		if r.Name == name {
+			return job.Lane{Target: job.TargetOf(r.URL)}.Host()
+		}
+	}
+	return name
 }
 
 // pauseCommand stops dispatch to a host.
