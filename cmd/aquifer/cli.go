@@ -13,6 +13,8 @@ type commands struct {
 	Version versionFlag `help:"Print the version and exit."`
 
 	Serve serveCommand   `cmd:"" default:"1" help:"Run a node. This is the default command."`
+	Wrap  runCommand     `cmd:"" name:"run" help:"Run a program whose calls to OpenAI, Anthropic and Gemini wait for their quota."`
+	Runs  runsCommand    `cmd:"" help:"List and delete the responses that run --resume keeps."`
 	Demo  demoCommand    `cmd:"" help:"Watch a burst of jobs being accepted at once and dispatched at the rate limit."`
 	Pilot pilotCommand   `cmd:"" help:"Find out whether Aquifer helps a backend: send a burst directly and through a node."`
 	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`
@@ -26,6 +28,8 @@ type commands struct {
 	Sink  sinkCommand    `cmd:"" help:"Run a test target and webhook receiver that prints every request."`
 	Conf  configCommand  `cmd:"" name:"config" help:"Print the settings that a node would run with."`
 	Vers  versionCommand `cmd:"" name:"version" help:"Print the version."`
+
+	RunNode runNodeCommand `cmd:"" hidden:""`
 }
 
 // run parses the arguments, runs the selected command and returns the exit code.

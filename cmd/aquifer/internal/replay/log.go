@@ -1,0 +1,113 @@
+// Package replay keeps the responses of aquifer run --resume, in one append-only file for each name.
+//
+// A call has a Key, and its n-th repeat in a run has the n-th Slot of that key. A failed call releases its slot, so that an SDK's
+// retry does not count as a repeat.
+package replay
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"sync"
+)
+
+// Slot identifies one repeat of a call.
+type Slot struct {
+	Key    Key
+	Repeat uint32 // from 0
+}
+
+// Log is a file as one run uses it. It is safe for concurrent use.
+type Log struct {
+	file *os.File
+
+	mu    sync.Mutex
+	index map[Slot]extent
+	end   int64
+	next  map[Key]uint32   // the first repeat that this run has not claimed
+	free  map[Key][]uint32 // the released repeats
+}
+
+// Open reads a file that Dir.Lock has returned, and drops a record that a crash has cut off. The Log owns the file unless Open fails.
+func Open(f *os.File) (*Log, error) {
+	index, end, err := scan(f)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := f.WriteAt([]byte(magic), 0); err != nil {
+		return nil, err
+	}
+	if err := f.Truncate(end); err != nil {
+		return nil, err
+	}
+	return &Log{file: f, index: index, end: end, next: make(map[Key]uint32), free: make(map[Key][]uint32)}, nil
+}
+
+// SkipKept counts every kept response as claimed. It is for a run that has lost its count of repeats.
+func (l *Log) SkipKept() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for slot := range l.index {
+		l.next[slot.Key] = max(l.next[slot.Key], slot.Repeat+1)
+	}
+}
+
+// Claim returns the first slot of a key that is not claimed.
+func (l *Log) Claim(key Key) Slot {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if free := l.free[key]; len(free) > 0 {
+		l.free[key] = free[1:]
+		return Slot{key, free[0]}
+	}
+	l.next[key]++
+	return Slot{key, l.next[key] - 1}
+}
+
+// Release undoes the Claim of a call that has failed.
+func (l *Log) Release(slot Slot) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.free[slot.Key] = append(l.free[slot.Key], slot.Repeat)
+	slices.Sort(l.free[slot.Key])
+}
+
+// Get returns the response of a slot. ok is false if there is none or if it is damaged.
+func (l *Log) Get(slot Slot) (_ Response, ok bool) {
+	l.mu.Lock()
+	e, ok := l.index[slot]
+	l.mu.Unlock()
+	if !ok {
+		return Response{}, false
+	}
+	return e.read(l.file)
+}
+
+// Put keeps the response of a claimed slot. It survives a crash of the process at once, and a power cut after Close.
+func (l *Log) Put(slot Slot, resp Response) error {
+	record, err := encode(slot, resp)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, err := l.file.WriteAt(record, l.end); err != nil {
+		return err // the next record overwrites what was written
+	}
+	_, l.index[slot], _ = decodeHead(record, l.end)
+	l.end += int64(len(record))
+	return nil
+}
+
+// Add keeps a response in the first slot of a key that is neither claimed nor filled.
+func (l *Log) Add(key Key, resp Response) error {
+	for {
+		slot := l.Claim(key)
+		if _, filled := l.Get(slot); !filled {
+			return l.Put(slot, resp)
+		}
+	}
+}
+
+// Close syncs and closes the file.
+func (l *Log) Close() error { return errors.Join(l.file.Sync(), l.file.Close()) }

@@ -1,0 +1,117 @@
+package runner
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// streamGrace is how long a stream outlives its client. SDKs close a stream after its last event, just before the target ends the
+// body. The connections of a command that is killed also close just before its exit is known.
+const streamGrace = 250 * time.Millisecond
+
+// cancelWorkers is how many jobs stop cancels at once, so that their cancellations share disk syncs.
+const cancelWorkers = 64
+
+// setAbandoned records the call of a job, or forgets it if c is nil.
+func (s *session) setAbandoned(jobID string, c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c == nil || jobID == "" {
+		delete(s.abandoned, jobID)
+	} else {
+		s.abandoned[jobID] = c
+	}
+}
+
+// closeStream cancels a stream that its client has closed. No SDK retries it, so resume_for would only add to its cost.
+func (s *session) closeStream(c *call) {
+	s.setAbandoned(c.jobID, nil)
+	select {
+	case <-s.exited:
+		s.setAbandoned(c.jobID, c)
+		s.release(c)
+	case <-time.After(streamGrace):
+		if _, err := s.node.Client().Cancel(context.Background(), c.jobID); err != nil && c.keep { // it has ended by itself
+			s.keep(c, s.fetch(c))
+		} else {
+			s.release(c)
+		}
+	}
+}
+
+// stop closes the command's connections and cancels its calls. It spares and returns those that have been sent and can be kept.
+func (s *session) stop() (finishing []*call) {
+	s.mu.Lock()
+	close(s.exited)
+	s.mu.Unlock()
+	_ = s.server.Close()
+	s.active.Wait()
+	ctx, client := context.Background(), s.node.Client()
+	var group errgroup.Group
+	group.SetLimit(cancelWorkers)
+	for _, id := range slices.Sorted(maps.Keys(s.abandoned)) { // oldest first, because those start first
+		group.Go(func() error {
+			if c := s.abandoned[id]; c.keep {
+				if j, err := client.Get(ctx, id); err == nil && j.Waiting == nil && j.Status != job.Failed {
+					s.mu.Lock()
+					defer s.mu.Unlock()
+					finishing = append(finishing, c)
+					return nil
+				}
+			}
+			_, _ = client.Cancel(ctx, id) // it may have ended
+			return nil
+		})
+	}
+	_ = group.Wait() // no function returns an error
+	return finishing
+}
+
+// finish keeps the responses of the calls that stop has spared, and closes the log.
+func (s *session) finish(calls []*call) {
+	var fetches sync.WaitGroup
+	for _, c := range calls {
+		fetches.Go(func() {
+			if resp, ok := s.keepable(s.fetch(c)); ok {
+				_ = s.log.Add(c.slot.Key, resp) // the next run repeats the call
+			}
+		})
+	}
+	if fetches.Wait(); s.log != nil {
+		_ = s.log.Close()
+	}
+}
+
+// fetch follows the response of an abandoned call to its end.
+func (s *session) fetch(c *call) (rec *recorder) {
+	rec = &recorder{ResponseWriter: discard{}, keep: true}
+	defer func() {
+		if recover() != nil { // as an http.Server would
+			rec.aborted = true
+		}
+	}()
+	r, err := http.NewRequest(http.MethodGet, "http://localhost/jobs/"+c.jobID+"/response", http.NoBody)
+	if err != nil {
+		return rec
+	}
+	r.Header = c.credentials
+	s.node.Handler().ServeHTTP(rec, r)
+	rec.status, _ = strconv.Atoi(rec.Header().Get("X-Aqueduct-Upstream-Status"))
+	return rec
+}
+
+// discard is an http.ResponseWriter that keeps only the headers.
+type discard http.Header
+
+func (d discard) Header() http.Header       { return http.Header(d) }
+func (discard) WriteHeader(int)             {}
+func (discard) Write(b []byte) (int, error) { return len(b), nil }

@@ -1,0 +1,148 @@
+package runner
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
+)
+
+// maxRequestBytes is the largest max_body of a route.
+const maxRequestBytes = 256 << 20
+
+// call is a request of the command.
+type call struct {
+	jobID string
+	keep  bool        // the response belongs in the log
+	slot  replay.Slot // set if keep is
+	// credentials are the headers that GET /jobs/{id}/response requires.
+	credentials http.Header
+}
+
+// serveCall answers a request to a route from the log, or else passes it to the node.
+func (s *session) serveCall(w http.ResponseWriter, r *http.Request) {
+	if !s.enter() {
+		reject(w, http.StatusServiceUnavailable, "the command has exited")
+		return
+	}
+	defer s.active.Done()
+	r.Header.Set("X-Aqueduct-User-Id", s.User)
+	c := &call{keep: s.log != nil && replay.Applies(r)}
+	if c.keep && s.claim(w, r, c) {
+		return
+	}
+	rec := &recorder{ResponseWriter: w, keep: c.keep}
+	defer s.settle(c, rec) // the handler panics with http.ErrAbortHandler if the client leaves before the response
+	s.node.Handler().ServeHTTP(rec, r)
+}
+
+// settle decides what becomes of a call whose request has ended.
+func (s *session) settle(c *call, rec *recorder) {
+	c.jobID = rec.Header().Get("X-Aqueduct-Job-Id")
+	switch {
+	case rec.complete():
+		s.setAbandoned(c.jobID, nil) // a retry may have taken the job over
+		s.keep(c, rec)
+	case rec.status != 0 && rec.Header().Get("Content-Length") == "":
+		s.active.Go(func() { s.closeStream(c) })
+	default:
+		s.setAbandoned(c.jobID, c)
+		s.release(c)
+	}
+}
+
+// claim sets the slot of a call. It reports whether it has responded.
+func (s *session) claim(w http.ResponseWriter, r *http.Request, c *call) (responded bool) {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+	if err != nil {
+		reject(w, http.StatusBadRequest, "cannot read the request body: "+err.Error())
+		return true
+	}
+	route, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/via/"), "/")
+	url := s.Origins[route] + strings.TrimPrefix(r.URL.RequestURI(), "/via/"+route)
+	c.slot = s.log.Claim(replay.KeyOf(r.Method, url, r.Header.Get("Content-Type"), body))
+	resp, ok := s.log.Get(c.slot)
+	if !ok {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		r.Header.Set("Accept-Encoding", "identity") // the next run may accept other codings
+		c.credentials = r.Header
+		return false
+	}
+	s.mu.Lock()
+	s.replayed++
+	s.mu.Unlock()
+	maps.Copy(w.Header(), resp.Header)
+	w.Header().Set("Content-Length", strconv.Itoa(len(resp.Body)))
+	w.Header().Set("Idempotent-Replayed", "true")
+	w.WriteHeader(resp.Status)
+	if _, err := w.Write(resp.Body); err != nil {
+		s.release(c)
+	}
+	return true
+}
+
+// keep puts a successful response into the call's slot, and otherwise releases the slot.
+func (s *session) keep(c *call, rec *recorder) {
+	if resp, ok := s.keepable(rec); !ok {
+		s.release(c)
+	} else if err := s.log.Put(c.slot, resp); err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.keepError = err.Error()
+	}
+}
+
+func (s *session) keepable(rec *recorder) (resp replay.Response, ok bool) {
+	if !rec.keep || !rec.complete() {
+		return resp, false
+	}
+	resp = replay.Response{Status: rec.status, Header: replay.KeptHeader(rec.Header()), Body: rec.body}
+	// A URL that the node has rewritten leads to this run's listener.
+	maps.DeleteFunc(resp.Header, func(_ string, values []string) bool { return strings.Contains(strings.Join(values, ""), s.Secret) })
+	return resp, resp.Successful()
+}
+
+func (s *session) release(c *call) {
+	if c.keep {
+		s.log.Release(c.slot)
+	}
+}
+
+// recorder notes how a response ends, and copies its body if keep is set.
+type recorder struct {
+	http.ResponseWriter
+	keep    bool
+	status  int
+	body    []byte
+	aborted bool
+}
+
+func (r *recorder) complete() bool { return r.status != 0 && !r.aborted }
+
+// Unwrap is for http.ResponseController.
+func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+
+func (r *recorder) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		r.status = status
+	}
+	r.ResponseWriter.WriteHeader(status)
+}
+
+func (r *recorder) Write(b []byte) (int, error) {
+	if r.keep = r.keep && len(r.body)+len(b) <= replay.MaxBodyBytes; r.keep {
+		r.body = append(r.body, b...)
+	}
+	return r.ResponseWriter.Write(b)
+}
+
+// SetWriteDeadline is for http.ResponseController. The node aborts a response with a deadline in the past.
+func (r *recorder) SetWriteDeadline(t time.Time) error {
+	r.aborted = r.aborted || !t.IsZero() && t.Before(time.Now())
+	return http.NewResponseController(r.ResponseWriter).SetWriteDeadline(t)
+}

@@ -1,0 +1,108 @@
+package runner
+
+import (
+	"bufio"
+	"errors"
+	"net"
+	"os"
+	"syscall"
+
+	"github.com/go-json-experiment/json"
+)
+
+// hello starts a session. It follows the descriptors of the command's listener and, with --resume, of its file of responses.
+type hello struct {
+	User          string            // the command's X-Aqueduct-User-ID
+	Secret        string            // the first segment of the path of each call
+	ConsoleSecret string            // the same for the whole API. It differs from Secret, which SDKs write to their logs.
+	Config        string            // YAML
+	Origins       map[string]string // by route
+	Rejoined      bool              // the command has outlived a node
+}
+
+// poll asks for a report.
+type poll struct {
+	Exited bool // ends the session
+}
+
+// report is the node's response to each message. It counts the calls of one command.
+type report struct {
+	Error    string // why the session did not start
+	Warnings []string
+
+	Waiting, InFlight        int
+	Calls, Failed, Throttled int64
+	WaitMS, DrainMS          int64
+	Tokens                   map[string]tokens // by model
+
+	Replayed  int64
+	KeepError string // why a response was not kept
+	Finishing int    // calls of an exited command that run on, so that their responses are kept
+}
+
+type tokens struct{ Input, Output int64 }
+
+// conn carries lines of JSON between aquifer run and the node. Both are the same build, so the protocol has no versions.
+type conn struct {
+	*net.UnixConn
+	lines *bufio.Reader
+}
+
+func newConn(c *net.UnixConn) *conn { return &conn{c, bufio.NewReader(c)} }
+
+func (c *conn) send(message any) error {
+	line, err := json.Marshal(message)
+	if err == nil {
+		_, err = c.Write(append(line, '\n'))
+	}
+	return err
+}
+
+func (c *conn) receive(message any) error {
+	line, err := c.lines.ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(line, message)
+}
+
+func (c *conn) ask(message any) (r report, err error) {
+	if err = c.send(message); err == nil {
+		err = c.receive(&r)
+	}
+	return r, err
+}
+
+// sendFiles passes descriptors. It avoids File.Fd, which would put the listener into blocking mode for both processes.
+func (c *conn) sendFiles(files []syscall.Conn) error {
+	var fds []int
+	for _, f := range files {
+		raw, err := f.SyscallConn()
+		if err == nil {
+			err = raw.Control(func(fd uintptr) { fds = append(fds, int(fd)) }) // the caller keeps the files open
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, _, err := c.WriteMsgUnix([]byte{0}, syscall.UnixRights(fds...), nil)
+	return err
+}
+
+// receiveFiles returns one or two files.
+func (c *conn) receiveFiles() (files []*os.File, err error) {
+	control := make([]byte, syscall.CmsgSpace(2*4))
+	_, n, _, _, err := c.ReadMsgUnix(make([]byte, 1), control)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := syscall.ParseSocketControlMessage(control[:n])
+	if err != nil || len(messages) != 1 {
+		return nil, errors.Join(errors.New("no descriptors received"), err)
+	}
+	fds, err := syscall.ParseUnixRights(&messages[0])
+	for _, fd := range fds {
+		files = append(files, os.NewFile(uintptr(fd), "responses"))
+	}
+	return files, err
+}

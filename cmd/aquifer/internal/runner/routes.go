@@ -1,0 +1,173 @@
+package runner
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+)
+
+// TargetsVariable maps the base URLs that a command has got to their targets, so that a nested aquifer run finds the targets.
+const TargetsVariable = "AQUIFER_RUN_TARGETS"
+
+// provider is a variable from which SDKs read a base URL.
+type provider struct {
+	route, variable string
+	// url is the SDKs' default. Without it, the variable is replaced only if it is set.
+	url string
+	// overrides are variables that some SDKs ignore once this one is set. If one of them is set, url does not apply.
+	overrides []string
+}
+
+var providers = []provider{
+	{"openai", "OPENAI_BASE_URL", "https://api.openai.com/v1", []string{"OPENAI_API_BASE", "AZURE_OPENAI_ENDPOINT"}},
+	{"anthropic", "ANTHROPIC_BASE_URL", "https://api.anthropic.com", nil},
+	{"gemini", "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com", nil},
+	{route: "openai", variable: "OPENAI_API_BASE"},
+	{route: "azure", variable: "AZURE_OPENAI_ENDPOINT"},
+	{route: "vertex", variable: "GOOGLE_VERTEX_BASE_URL"},
+}
+
+// environment holds environment variables by name.
+type environment map[string]string
+
+func (e environment) list() (list []string) {
+	for _, name := range slices.Sorted(maps.Keys(e)) {
+		list = append(list, name+"="+e[name])
+	}
+	return list
+}
+
+// newEnvironment undoes the changes of an enclosing aquifer run, and keeps the command's calls to the node away from a proxy.
+func newEnvironment(environ []string) environment {
+	env, targets := make(environment), make(map[string]string)
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	_ = json.Unmarshal([]byte(env[TargetsVariable]), &targets) // without it there is nothing to undo
+	for name, value := range env {
+		if target, ok := targets[value]; ok {
+			env[name] = target
+		}
+	}
+	if cmp.Or(env["HTTP_PROXY"], env["http_proxy"], env["HTTPS_PROXY"], env["https_proxy"], env["ALL_PROXY"], env["all_proxy"]) != "" {
+		direct := cmp.Or(env["no_proxy"], env["NO_PROXY"])
+		if direct != "*" && !slices.Contains(strings.Split(direct, ","), loopback) {
+			direct = strings.TrimPrefix(direct+","+loopback, ",")
+		}
+		env["no_proxy"], env["NO_PROXY"] = direct, direct
+	}
+	return env
+}
+
+// forNode returns the variables that decide how the node reaches a target. It takes no others from a command.
+func (e environment) forNode() []string {
+	all := cmp.Or(e["all_proxy"], e["ALL_PROXY"])
+	env := environment{
+		"HTTPS_PROXY": cmp.Or(e["https_proxy"], e["HTTPS_PROXY"], all), "HTTP_PROXY": cmp.Or(e["http_proxy"], e["HTTP_PROXY"], all),
+		"SSL_CERT_FILE": e["SSL_CERT_FILE"], "SSL_CERT_DIR": e["SSL_CERT_DIR"],
+	}
+	if env["HTTPS_PROXY"]+env["HTTP_PROXY"] != "" {
+		env["AQUIFER_EGRESS_PROXY"], env["NO_PROXY"] = "true", e["NO_PROXY"]
+	}
+	return env.list()
+}
+
+// plan is the routes of one command.
+type plan struct {
+	config   document
+	bindings map[string]binding // by variable
+	origins  map[string]string  // by route
+	warnings []string
+}
+
+// binding is a base URL and its path at the node.
+type binding struct{ target, path string }
+
+// newPlan has a route for each entry of the YAML file, and for each provider that the file does not name.
+func newPlan(o Options, env environment) (*plan, error) {
+	config, err := readDocument(o.Config)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{config: config, bindings: make(map[string]binding), origins: make(map[string]string)}
+	written := config.section("routes")
+	config["routes"] = document{}
+	dotenv, _ := os.ReadFile(".env") // most commands have none
+	for _, v := range withProvidersOf(written) {
+		entry := written.section(v.route)
+		target, warning := v.target(entry, env, dotenv)
+		if warning != "" {
+			p.warnings = append(p.warnings, warning)
+		} else if target != "" {
+			p.add(v, target, entry.with(o.limits()))
+		}
+	}
+	return p, nil
+}
+
+// withProvidersOf returns the providers, and one with the variable NAME_BASE_URL for each other route.
+func withProvidersOf(routes document) []provider {
+	all := slices.Clone(providers)
+	for _, name := range slices.Sorted(maps.Keys(routes)) {
+		if !slices.ContainsFunc(providers, func(v provider) bool { return v.route == name }) {
+			all = append(all, provider{route: name, variable: strings.ToUpper(strings.ReplaceAll(name, "-", "_")) + "_BASE_URL"})
+		}
+	}
+	return all
+}
+
+// target returns the base URL that the variable's route leads to, or "" if the variable must stay as it is.
+func (v provider) target(entry document, env environment, dotenv []byte) (target, warning string) {
+	target, _ = entry["url"].(string)
+	if u, err := url.Parse(target); err == nil && u.Host != "" && v.route == "openai" && strings.Trim(u.Path, "/") == "" {
+		target = strings.TrimSuffix(target, "/") + "/v1" // a node's file names the host, and its clients add /v1
+	}
+	if target = cmp.Or(target, strings.TrimSpace(env[v.variable])); target != "" {
+		u, err := url.Parse(target)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+			return "", fmt.Sprintf("calls to %s bypass the node: its URL must be http or https, without credentials and query", v.variable)
+		}
+		return target, ""
+	}
+	if v.url == "" || slices.ContainsFunc(v.overrides, func(name string) bool { return env[name] != "" }) {
+		return "", ""
+	}
+	// Loaders of .env files keep a variable that is already set, so the default would send the program's key to another provider.
+	names := strings.Join(append([]string{v.variable}, v.overrides...), "|")
+	if found := regexp.MustCompile(`(?m)^[ \t]*(?:export +)?(` + names + `) *= *\S`).FindSubmatch(dotenv); found != nil {
+		return "", fmt.Sprintf("calls to the %s in .env bypass the node; export the variable first", found[1])
+	}
+	return v.url, ""
+}
+
+// add adds a route to the target's origin, because an API may have paths beside its base URL. The name of a route includes a hash of
+// an origin other than the default, so that commands with different base URLs can share a node.
+func (p *plan) add(v provider, target string, entry document) {
+	u, _ := url.Parse(target) // provider.target has checked it
+	name, origin := v.route, u.Scheme+"://"+u.Host
+	if !slices.ContainsFunc(providers, func(d provider) bool { return d.route == name && strings.TrimSuffix(d.url, "/v1") == origin }) {
+		name = fmt.Sprintf("%s-%.3x", name, sha256.Sum256([]byte(origin)))
+	}
+	p.config.section("routes")[name] = entry.with(document{"url": origin})
+	p.origins[name] = origin
+	p.bindings[v.variable] = binding{target, "/via/" + name + u.EscapedPath()}
+}
+
+// apply points the variables at the node's address base.
+func (p *plan) apply(env environment, base string) {
+	targets := make(map[string]string)
+	for variable, b := range p.bindings {
+		env[variable], targets[base+b.path] = base+b.path, b.target
+	}
+	text, _ := json.Marshal(targets) // fails only for a URL that is not UTF-8
+	env[TargetsVariable] = string(text)
+}

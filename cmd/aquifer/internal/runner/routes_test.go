@@ -1,0 +1,70 @@
+package runner
+
+import (
+	"maps"
+	"os"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v4"
+)
+
+func planFor(t *testing.T, o Options, environ ...string) (*plan, environment) {
+	t.Helper()
+	env := newEnvironment(environ)
+	p, err := newPlan(o, env)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.apply(env, "http://node")
+	return p, env
+}
+
+func TestBaseURLs(t *testing.T) {
+	for _, c := range []struct{ environ, dotenv, variable, want string }{
+		{"", "", "OPENAI_BASE_URL", "http://node/via/openai/v1"},
+		{"", "", "ANTHROPIC_BASE_URL", "http://node/via/anthropic"},
+		{"", "", "GOOGLE_GEMINI_BASE_URL", "http://node/via/gemini"},
+		{"", "", "GOOGLE_VERTEX_BASE_URL", ""},
+		{"OPENAI_BASE_URL=https://example.com/api/v1", "", "OPENAI_BASE_URL", "http://node/via/openai-100680/api/v1"},
+		{"OPENAI_BASE_URL=https://a:b@example.com", "", "OPENAI_BASE_URL", "https://a:b@example.com"},
+		{"AZURE_OPENAI_ENDPOINT=https://example.com/", "", "AZURE_OPENAI_ENDPOINT", "http://node/via/azure-100680/"},
+		{"AZURE_OPENAI_ENDPOINT=https://example.com/", "", "OPENAI_BASE_URL", ""},
+		{"", "A=b\nexport OPENAI_BASE_URL=https://example.com", "OPENAI_BASE_URL", ""},
+		{"", "# OPENAI_BASE_URL=https://example.com", "OPENAI_BASE_URL", "http://node/via/openai/v1"},
+		{"http_proxy=http://proxy NO_PROXY=a", "", "no_proxy", "a,127.0.0.1"},
+	} {
+		t.Chdir(t.TempDir())
+		_ = os.WriteFile(".env", []byte(c.dotenv), 0o600)
+		if _, env := planFor(t, Options{}, strings.Fields(c.environ)...); env[c.variable] != c.want {
+			t.Errorf("%+v: got %q", c, env[c.variable])
+		}
+	}
+}
+
+func TestANestedRunHasTheSameTargetsAndNode(t *testing.T) {
+	outer, env := planFor(t, Options{}, "OPENAI_BASE_URL=https://example.com/v1", "HTTPS_PROXY=http://proxy")
+	inner, innerEnv := planFor(t, Options{}, env.list()...)
+	if !maps.Equal(inner.bindings, outer.bindings) || !maps.Equal(innerEnv, env) {
+		t.Errorf("outer: %v, %v\ninner: %v, %v", outer.bindings, env, inner.bindings, innerEnv)
+	}
+}
+
+func TestTheFileAndTheLatestFlagsSetTheLimits(t *testing.T) {
+	t.Chdir(t.TempDir())
+	_ = os.WriteFile("a.yaml", []byte(`Routes: {openai: {url: "https://api.openai.com", rps: 1, max_wait: 5}, my-api: {url: "https://example.com"}}`), 0o600)
+	first, env := planFor(t, Options{Config: "a.yaml"})
+	if env["OPENAI_BASE_URL"] != "http://node/via/openai/v1" || env["MY_API_BASE_URL"] != "http://node/via/my-api-100680" {
+		t.Errorf("environment: %v", env)
+	}
+	second, _ := planFor(t, Options{RPS: "2"})
+	a, _ := yaml.Marshal(first.config)
+	b, _ := yaml.Marshal(second.config)
+	text, err := mergeConfigs([]string{string(a), string(b)})
+	var merged document
+	_ = yaml.Unmarshal(text, &merged)
+	want := document{"url": "https://api.openai.com", "rps": "2", "maxwait": 5, "resumefor": "60s"}
+	if err != nil || !maps.Equal(merged.section("routes").section("openai"), want) || len(merged.section("routes")) != 4 {
+		t.Errorf("%v:\n%s", err, text)
+	}
+}

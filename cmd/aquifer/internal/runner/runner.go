@@ -1,0 +1,143 @@
+// Package runner implements aquifer run, which sends a command's API calls through a node. See docs/guides/run.md.
+//
+// The commands of a user share one node in a detached process (discover.go, node.go). Each aquifer run opens a loopback port for
+// its command and passes the listener to the node over a Unix socket. That connection is the command's session: when it closes, for
+// whatever reason, the node ends the command's calls, and exits if no other session is left. Because aquifer run also holds the
+// listener, the command's URLs stay valid if the node dies and is replaced.
+package runner
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
+)
+
+const (
+	loopback     = "127.0.0.1"
+	pollInterval = 250 * time.Millisecond
+	// joinAttempts allows for nodes that exit just as a command connects.
+	joinAttempts = 4
+)
+
+// Options describe a run.
+type Options struct {
+	Command []string
+	Environ []string
+	Stderr  io.Writer // for messages; the command inherits the standard streams of the process
+
+	Config                      string // path of a YAML file, or ""
+	RPS, MaxConcurrent, MaxWait string // as in the YAML file, or ""
+
+	Resume         string // a name in Responses, or ""
+	Responses      replay.Dir
+	Quiet, Console bool
+}
+
+// ConfigError is an invalid flag or YAML file.
+type ConfigError struct{ error }
+
+// Run runs the command and returns its exit code. After an error, the command has not run.
+func Run(o Options) (code int, err error) {
+	env := newEnvironment(o.Environ)
+	p, err := newPlan(o, env)
+	if err != nil {
+		return 0, ConfigError{err}
+	}
+	config, err := yaml.Marshal(p.config)
+	if err != nil {
+		return 0, err
+	}
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(loopback)})
+	if err != nil {
+		return 0, err
+	}
+	defer listener.Close()
+	m := &member{nodeEnv: env.forNode(), files: []syscall.Conn{listener}, hello: hello{
+		User: "run-" + rand.Text()[:8], Secret: rand.Text(), ConsoleSecret: rand.Text(), Config: string(config), Origins: p.origins,
+	}}
+	if o.Resume != "" {
+		f, err := o.Responses.Lock(o.Resume, func() { o.printf("waiting for the calls of another run with --resume %s", o.Resume) })
+		if err != nil {
+			return 0, fmt.Errorf("--resume: %w", err)
+		}
+		defer f.Close()
+		m.files = append(m.files, f)
+	}
+	warnings, err := m.join()
+	if invalid, ok := errors.AsType[ConfigError](err); ok {
+		return 0, ConfigError{errors.New(o.nameFlags(invalid.Error()))}
+	} else if err != nil {
+		return 0, err
+	}
+	defer func() { _ = m.conn.Close() }()
+	for _, w := range append(p.warnings, warnings...) {
+		o.printf("warning: %s", w)
+	}
+	address := "http://" + listener.Addr().String() + "/"
+	if p.apply(env, address+m.hello.Secret); o.Console {
+		o.printf("console at %s%s/console/", address, m.hello.ConsoleSecret)
+	}
+	return o.supervise(m, env.list()), nil
+}
+
+func (o Options) printf(format string, args ...any) {
+	fmt.Fprintf(o.Stderr, "aquifer: "+format+"\n", args...)
+}
+
+// member is aquifer run's side of a session.
+type member struct {
+	hello   hello
+	files   []syscall.Conn
+	nodeEnv []string
+	conn    *conn
+}
+
+func (m *member) join() (warnings []string, err error) {
+	for range joinAttempts {
+		var c *conn
+		if c, err = connect(m.nodeEnv); err != nil {
+			break
+		}
+		var r report
+		if err = c.sendFiles(m.files); err == nil {
+			r, err = c.ask(m.hello)
+		}
+		if err == nil && r.Error == "" {
+			m.conn, m.hello.Rejoined = c, true
+			return r.Warnings, nil
+		}
+		if _ = c.Close(); err == nil {
+			return nil, ConfigError{errors.New(r.Error)}
+		}
+	}
+	return nil, fmt.Errorf("cannot start the node: %w", err)
+}
+
+// watch passes the status to show until exited is closed. It replaces a node that has died, and fails if it cannot.
+func (m *member) watch(exited <-chan struct{}, show func(string)) error {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-exited:
+			return nil
+		case <-ticker.C:
+		}
+		r, err := m.conn.ask(poll{})
+		if show(r.status()); err == nil {
+			continue
+		}
+		_ = m.conn.Close()
+		if _, err := m.join(); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package runner
+
+import (
+	"context"
+	"crypto/subtle"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
+	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/node/api"
+)
+
+// session is the node's side of one command. It serves the command's listener.
+type session struct {
+	hello
+	node   *sharedNode
+	server *http.Server
+	log    *replay.Log   // nil without --resume
+	exited chan struct{} // closed, under mu, when the command has exited
+	active sync.WaitGroup
+
+	mu        sync.Mutex
+	abandoned map[string]*call // by job ID; the calls whose clients have gone and that may still run
+	replayed  int64
+	keepError string
+}
+
+// serve runs a session until its command has exited and its calls have ended.
+func (n *sharedNode) serve(c *conn) {
+	defer c.Close()
+	files, err := c.receiveFiles()
+	for _, f := range files {
+		defer f.Close() //nolint:revive // they are needed until the session ends
+	}
+	s := &session{node: n, exited: make(chan struct{}), abandoned: make(map[string]*call)}
+	if err != nil || c.receive(&s.hello) != nil {
+		return
+	}
+	warnings, err := n.join(&s.hello)
+	defer n.leave(&s.hello)
+	if err == nil {
+		err = s.start(files)
+	}
+	if err != nil {
+		_ = c.send(report{Error: err.Error()})
+		return
+	}
+	var p poll
+	for r := (report{Warnings: warnings}); c.send(r) == nil && c.receive(&p) == nil && !p.Exited; {
+		r = s.report()
+	}
+	finishing := s.stop()
+	last := s.report()
+	last.Finishing = min(len(finishing), last.InFlight)
+	_ = c.send(last) // aquifer run may have been killed
+	s.finish(finishing)
+}
+
+func (s *session) start(files []*os.File) error {
+	if len(files) > 1 {
+		log, err := replay.Open(files[1])
+		if err != nil {
+			return fmt.Errorf("--resume: %w", err)
+		}
+		if s.log = log; s.Rejoined {
+			log.SkipKept()
+		}
+	}
+	listener, err := net.FileListener(files[0])
+	if err != nil {
+		return err
+	}
+	s.server = api.NewServer(s, slog.New(slog.DiscardHandler))
+	go func() { _ = s.server.Serve(listener) }() // until stop
+	return files[0].Close()                      // the listener has a copy
+}
+
+// ServeHTTP serves the routes under the command's secret, and the whole API under the console's.
+func (s *session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	first, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	is := func(secret string) bool { return subtle.ConstantTimeCompare([]byte(first), []byte(secret)) == 1 }
+	switch {
+	case is(s.Secret) && strings.HasPrefix(rest, "via/"):
+		http.StripPrefix("/"+first, http.HandlerFunc(s.serveCall)).ServeHTTP(w, r)
+	case is(s.ConsoleSecret):
+		http.StripPrefix("/"+first, s.node.Handler()).ServeHTTP(w, r)
+	default:
+		reject(w, http.StatusUnauthorized, "the URL must start with a base URL that aquifer run has given to its command")
+	}
+}
+
+func reject(w http.ResponseWriter, status int, message string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.MarshalWrite(w, sdkerror.New(sdkerror.Detail{Message: message})) // the client may have gone
+}
+
+// enter counts a call, unless the command has exited.
+func (s *session) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-s.exited:
+		return false
+	default:
+		s.active.Add(1)
+		return true
+	}
+}
+
+func (s *session) report() report {
+	s.mu.Lock()
+	r := report{Replayed: s.replayed, KeepError: s.keepError, Tokens: make(map[string]tokens)}
+	s.mu.Unlock()
+	routes, _ := s.node.Client().Routes(context.Background(), s.User) // fails only if the node has stopped
+	for _, route := range routes {
+		for _, k := range route.Keys {
+			r.Waiting, r.InFlight = r.Waiting+k.Waiting, r.InFlight+k.InFlight
+			r.Calls, r.Failed, r.Throttled = r.Calls+k.Calls, r.Failed+k.Failed, r.Throttled+k.Throttled
+			if r.WaitMS += k.WaitTotalMS; k.Waiting > 0 {
+				r.DrainMS = max(r.DrainMS, k.DrainMS)
+			}
+			if t := r.Tokens[k.Model]; k.InputTokens+k.OutputTokens > 0 {
+				r.Tokens[k.Model] = tokens{t.Input + k.InputTokens, t.Output + k.OutputTokens}
+			}
+		}
+	}
+	return r
+}

@@ -1,0 +1,56 @@
+package runner
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// status returns the status line, which is empty unless calls wait.
+func (r report) status() string {
+	if r.Waiting == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("aquifer: %d waiting, %d in flight, %d done", r.Waiting, r.InFlight, r.Calls+r.Replayed)
+	if r.DrainMS >= 1000 {
+		text += fmt.Sprintf(", queue empty in %v", (time.Duration(r.DrainMS) * time.Millisecond).Round(time.Second))
+	}
+	if r.Throttled > 0 {
+		text += fmt.Sprint(", 429s absorbed: ", r.Throttled)
+	}
+	return text
+}
+
+// summary returns the lines that follow the command's output.
+func (r report) summary() []string {
+	parts := []string{count(r.Calls+r.Replayed, "call")}
+	if r.Replayed > 0 {
+		parts = append(parts, fmt.Sprint(r.Replayed, " replayed"))
+	}
+	if r.Failed > 0 {
+		parts = append(parts, fmt.Sprint(r.Failed, " failed"))
+	}
+	if r.Calls > 0 {
+		mean := time.Duration(r.WaitMS/r.Calls) * time.Millisecond
+		parts = append(parts, fmt.Sprintf("waited %v on average", mean.Round(100*time.Millisecond)), fmt.Sprint("429s absorbed: ", r.Throttled))
+	}
+	lines := []string{strings.Join(parts, ", ")}
+	for _, model := range slices.Sorted(maps.Keys(r.Tokens)) {
+		name := strings.Trim(strconv.QuoteToGraphic(model), `"`)
+		lines = append(lines, fmt.Sprintf("%s: %d input and %d output tokens", name, r.Tokens[model].Input, r.Tokens[model].Output))
+	}
+	if r.Finishing > 0 {
+		lines = append(lines, "keeping the responses of "+count(int64(r.Finishing), "call")+" in flight for the next run")
+	}
+	return lines
+}
+
+func count(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
