@@ -33,7 +33,8 @@ func newTestSpool(length, readAhead, limit int64) (*Spool, *Reader, *budget) {
 	memory := &budget{limit: limit}
 	b := NewSpool(readAhead, memory)
 	b.expect(length)
-	return b, b.Open(), memory
+	reader := b.Open()
+	return b, reader, memory
 }
 
 func TestSpoolDeliversEveryByteInOrder(t *testing.T) {
