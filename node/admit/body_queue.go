@@ -2,6 +2,7 @@ package admit
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -16,8 +17,9 @@ const (
 
 // BodyQueue lets request bodies wait for memory instead of being rejected. It is safe for concurrent use.
 type BodyQueue struct {
-	gate *Gate
-	head chan struct{} // a one-slot semaphore, so that one body at a time polls and forces collections
+	gate  *Gate
+	head  chan struct{} // a one-slot semaphore, so that one body at a time polls and forces collections
+	asked atomic.Int64  // bytes of all tries to reserve
 }
 
 // NewBodyQueue returns a BodyQueue that reserves from g.
@@ -62,8 +64,8 @@ func (q *BodyQueue) Hold(bytes int64) (release func()) {
 func (q *BodyQueue) tryReserve(bytes int64) bool {
 	g := q.gate
 	limits, reserved := g.config.Limits, g.reserved.Add(bytes)
-	if bytes >= MB {
-		g.config.Sampler.Expire() // a few large bodies fill the memory within one sample's age
+	if total := q.asked.Add(bytes); total/MB != (total-bytes)/MB {
+		g.config.Sampler.Expire() // once for each MB, because bodies can fill the memory within one sample's age
 	}
 	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+bodyCopies*reserved <= limits.Memory {
 		return true
