@@ -155,6 +155,9 @@ func formatAttempt(a client.Attempt) string {
 
 func formatBody(r *client.Result) string {
 	text := excerpt(r.Body, r.BodyEncoding)
+	if r.DecodedBody != "" {
+		text = excerpt(r.DecodedBody, "") + " (decompressed)"
+	}
 	if r.BodyTruncated {
 		text += " (truncated by the node)"
 	}
@@ -169,6 +172,7 @@ func (*getCommand) examples() string {
   aquifer job get ID
   aquifer job get ID --json | jq .attempts
   aquifer job get ID --body > answer.json
+  aquifer job get ID --json | jq -r .result.decoded_body    the text of a compressed body
 
 A finished job is kept for the node's AQUIFER_COMPLETED_TTL_SECONDS or AQUIFER_FAILED_TTL_SECONDS.
 The exit code is 4 if the job has expired or never existed.

@@ -60,6 +60,17 @@ func TestGetShowsWaitReason(t *testing.T) {
 	}
 }
 
+func TestGetShowsACompressedBodyAsText(t *testing.T) {
+	const shown = `{"job_id":"7","status":"completed","result":{"body":"H4sI","body_encoding":"base64","decoded_body":"hi\u001b"}}`
+	got := against(t, answer(200, shown), "", "job", "get", someID)
+	if got.code != exitDone || !strings.HasSuffix(got.stdout, `body      "hi\x1b" (decompressed)`+"\n") {
+		t.Errorf("%+v", got)
+	}
+	if got = against(t, answer(200, shown), "", "job", "get", someID, "--body"); got.stdout != "\x1f\x8b\x08" {
+		t.Errorf("the body alone: %+v", got)
+	}
+}
+
 func TestGetBodyIsByteForByte(t *testing.T) {
 	got := against(t, answer(200, `{"job_id":"7","status":"completed","result":{"body":"/wA=","body_encoding":"base64"}}`), "", "job", "get", someID, "--body")
 	if got != (outcome{exitDone, "\xff\x00", ""}) {
