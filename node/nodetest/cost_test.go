@@ -170,6 +170,22 @@ func TestDirectAttemptCountsAgainstTheCostBudget(t *testing.T) {
 	}, metered(pace.Metering{CostPerMinute: 60}))
 }
 
+func TestDirectAttemptsSkipTheRampOfQueuedJobsButNotAUsedUpQuota(t *testing.T) {
+	t.Parallel()
+	play(t, func(t *testing.T, s *stage) {
+		done := nodetest.Text("done")
+		usedUp := nodetest.Text("done").With("X-Ratelimit-Limit", "3").With("X-Ratelimit-Remaining", "0").With("X-Ratelimit-Reset-After", "20")
+		s.target.Reply(done, done, usedUp, done)
+		for i := range 4 {
+			body := fmt.Sprintf(`{"user_id":"u","idempotent_key":"%d","method":"GET","url":%q}`, i, s.target.URL("/"))
+			_, _, text := s.send("POST", "/proxy", strings.NewReader(body), nil)
+			if queued := strings.Contains(text, "proxy_fallback"); queued != (i == 3) {
+				t.Errorf("request %d got %s", i, text)
+			}
+		}
+	}, metered(pace.Metering{LearnLimits: true, StartRPS: 10}))
+}
+
 func TestRouteRejectsAtOnceWhatTheCostBudgetCannotServeInTime(t *testing.T) {
 	t.Parallel()
 	play(t, func(t *testing.T, s *stage) {

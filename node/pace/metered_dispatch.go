@@ -144,9 +144,14 @@ func (t *Target[T]) StartMeteredAtOnce(f *Flow[T], p *Price, now time.Time) (Slo
 
 // KeyAllows reports whether the limits of a job's API key let the job start now, without overtaking another job. The target
 // must have Settings.Metering.
-func (t *Target[T]) KeyAllows(p *Price, now time.Time) bool {
+func (t *Target[T]) KeyAllows(p *Price, now time.Time) bool { return t.keyAllows(p, 1, now) }
+
+// KeyAllowsDirect is KeyAllows for a direct attempt. Only limits that the target has stated apply; the ramp of queued jobs does not.
+func (t *Target[T]) KeyAllowsDirect(p *Price, now time.Time) bool { return t.keyAllows(p, 0, now) }
+
+func (t *Target[T]) keyAllows(p *Price, jobs float64, now time.Time) bool {
 	k := t.keyOf(p, now)
-	d := k.demand(p, 1)
+	d := k.demand(p, jobs)
 	return k.head == nil && k.wait(&d, t.metering(), now) == 0
 }
 
