@@ -252,6 +252,9 @@ func TestRunCancelsAClosedStreamAndTheCallsOfAnExitedCommand(t *testing.T) {
 	<-w.aborted
 
 	w.abandon(c)
-	c.end()
+	summary := c.end()
 	<-w.aborted
+	if !strings.Contains(summary, "1 call, 1 hang-up,") {
+		t.Errorf("summary: %q", summary)
+	}
 }

@@ -52,7 +52,11 @@ func (s *session) settle(c *call, rec *recorder) {
 		s.active.Go(func() { s.closeStream(c) })
 	default:
 		s.setAbandoned(c.jobID, c)
-		s.release(c)
+		if s.release(c); c.jobID != "" {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.hangUps++
+		}
 	}
 }
 

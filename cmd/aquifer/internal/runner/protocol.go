@@ -36,6 +36,7 @@ type report struct {
 	Tokens                   map[string]tokens // by model
 
 	Replayed  int64
+	HangUps   int64  // the part of Calls that ended without a response, and that an SDK may have retried
 	KeepError string // why a response was not kept
 	Finishing int    // calls of an exited command that run on, so that their responses are kept
 }

@@ -30,6 +30,7 @@ type session struct {
 	mu        sync.Mutex
 	abandoned map[string]*call // by job ID; the calls whose clients have gone and that may still run
 	replayed  int64
+	hangUps   int64 // requests whose client left before the response
 	keepError string
 }
 
@@ -118,7 +119,7 @@ func (s *session) enter() bool {
 
 func (s *session) report() report {
 	s.mu.Lock()
-	r := report{Replayed: s.replayed, KeepError: s.keepError, Tokens: make(map[string]tokens)}
+	r := report{Replayed: s.replayed, HangUps: s.hangUps, KeepError: s.keepError, Tokens: make(map[string]tokens)}
 	s.mu.Unlock()
 	routes, _ := s.node.Client().Routes(context.Background(), s.User) // fails only if the node has stopped
 	for _, route := range routes {

@@ -9,12 +9,14 @@ import (
 	"time"
 )
 
+func (r report) done() int64 { return r.Calls - r.HangUps + r.Replayed }
+
 // status returns the status line, which is empty unless calls wait.
 func (r report) status() string {
 	if r.Waiting == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("aquifer: %d waiting, %d in flight, %d done", r.Waiting, r.InFlight, r.Calls+r.Replayed)
+	text := fmt.Sprintf("aquifer: %d waiting, %d in flight, %d done", r.Waiting, r.InFlight, r.done())
 	if r.DrainMS >= 1000 {
 		text += fmt.Sprintf(", queue empty in %v", (time.Duration(r.DrainMS) * time.Millisecond).Round(time.Second))
 	}
@@ -26,12 +28,15 @@ func (r report) status() string {
 
 // summary returns the lines that follow the command's output.
 func (r report) summary() []string {
-	parts := []string{count(r.Calls+r.Replayed, "call")}
+	parts := []string{count(r.done(), "call")}
 	if r.Replayed > 0 {
 		parts = append(parts, fmt.Sprint(r.Replayed, " replayed"))
 	}
 	if r.Failed > 0 {
 		parts = append(parts, fmt.Sprint(r.Failed, " failed"))
+	}
+	if r.HangUps > 0 {
+		parts = append(parts, count(r.HangUps, "hang-up"))
 	}
 	if r.Calls > 0 {
 		mean := time.Duration(r.WaitMS/r.Calls) * time.Millisecond
