@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/option"
+
+	aquifer "github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // A batch asks a driver to make calls in parallel with one new client. All times are in seconds.
@@ -22,6 +25,7 @@ type batch struct {
 	URL     string  `json:"url"`
 	Key     string  `json:"key"`
 	Stream  bool    `json:"stream"`
+	Resume  bool    `json:"resume"`  // use our resuming transport
 	Timeout float64 `json:"timeout"` // 0 keeps the SDK's default
 	Calls   []call  `json:"calls"`
 }
@@ -30,6 +34,7 @@ type call struct {
 	Model     string  `json:"model"`
 	MaxTokens int     `json:"max_tokens"`
 	Delay     float64 `json:"delay"`
+	Prompt    string  `json:"prompt"`
 }
 
 // A result is the outcome of a call, after the SDK's own retries.
@@ -56,6 +61,7 @@ func startDriver(ctx context.Context, program, script string) (driver, error) {
 	cmd.Stderr = os.Stderr
 	// SDKs read proxies, credentials and tracing endpoints from the environment.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "PATH=") && !strings.HasPrefix(v, "HOME=") })
+	cmd.Env = append(cmd.Env, "PYTHONPATH=../clients/python/src")
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -110,8 +116,11 @@ func (p *process) run(ctx context.Context, b batch) ([]result, error) {
 // runOpenAIGo is the driver of the Go SDK.
 func runOpenAIGo(ctx context.Context, b batch) ([]result, error) {
 	options := []option.RequestOption{option.WithBaseURL(b.URL), option.WithAPIKey(b.Key)}
-	if b.Timeout > 0 {
-		options = append(options, option.WithRequestTimeout(seconds(b.Timeout)))
+	if b.Timeout > 0 { // the SDK does not retry after the timeout of option.WithRequestTimeout
+		options = append(options, option.WithHTTPClient(&http.Client{Timeout: seconds(b.Timeout)}))
+	}
+	if b.Resume {
+		options = append(options, option.WithHTTPClient(&http.Client{Transport: &aquifer.ResumingTransport{}}))
 	}
 	c := openai.NewClient(options...)
 	results, start := make([]result, len(b.Calls)), time.Now()
@@ -134,7 +143,7 @@ func complete(ctx context.Context, chat *openai.ChatCompletionService, c call, s
 	params := openai.ChatCompletionNewParams{
 		Model:               c.Model,
 		MaxCompletionTokens: openai.Int(int64(c.MaxTokens)),
-		Messages:            []openai.ChatCompletionMessageParamUnion{openai.UserMessage("Hello")},
+		Messages:            []openai.ChatCompletionMessageParamUnion{openai.UserMessage(c.Prompt)},
 	}
 	if !stream {
 		completion, err := chat.New(ctx, params)

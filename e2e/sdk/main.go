@@ -57,6 +57,21 @@ func (h *harness) run(ctx context.Context, out io.Writer) error {
 	if err := h.startDrivers(ctx, scenarios); err != nil {
 		return err
 	}
+	// The resumption scenarios follow the others, whose times they would distort.
+	resuming := slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return !s.resumes() })
+	h.table(ctx, out, tableHead, slices.DeleteFunc(scenarios, scenario.resumes))
+	h.table(ctx, out, resumptionHead, resuming)
+	if h.failed.Load() {
+		return errors.New("some scenarios failed")
+	}
+	return ctx.Err()
+}
+
+// table runs the scenarios and prints their rows.
+func (h *harness) table(ctx context.Context, out io.Writer, head string, scenarios []scenario) {
+	if len(scenarios) == 0 {
+		return
+	}
 	rows := make([]string, len(scenarios))
 	var wg sync.WaitGroup
 	for i, s := range scenarios {
@@ -64,16 +79,19 @@ func (h *harness) run(ctx context.Context, out io.Writer) error {
 			rows[i] = h.compare(ctx, s)
 			fmt.Fprintln(os.Stderr, rows[i])
 		})
-		if !sleep(ctx, 2*h.stagger()) {
+		pause := 2 * h.stagger()
+		if s.resumes() {
+			pause = 200 * time.Millisecond
+			if !h.short {
+				wg.Wait() // hundreds of streams keep the CPUs busy
+			}
+		}
+		if !sleep(ctx, pause) {
 			break
 		}
 	}
 	wg.Wait()
-	fmt.Fprintf(out, "\n%s\n%s\n", tableHead, strings.Join(rows, "\n"))
-	if h.failed.Load() {
-		return errors.New("some scenarios failed")
-	}
-	return ctx.Err()
+	fmt.Fprintf(out, "\n%s\n%s\n", head, strings.Join(rows, "\n"))
 }
 
 // stagger returns the time between the starts of runs. Runs overlap because they mostly wait, but each begins with a burst of
@@ -91,12 +109,14 @@ func (h *harness) scenarios() ([]scenario, error) {
 		return nil, fmt.Errorf("-run: %w", err)
 	}
 	var list []scenario
-	for i, w := range workloads() {
+	for i, w := range append(workloads(), resumptionWorkloads(h.short)...) {
 		if w.length == long && !h.long || w.length != short && h.short {
 			continue
 		}
 		variants := []scenario{{w, false, false}, {w, true, true}, {w, false, true}, {w, true, false}}
-		if w.client.dialect.events == nil {
+		if w.resumes() {
+			variants = []scenario{{w, w.cut, false}}
+		} else if w.client.dialect.events == nil {
 			variants = slices.DeleteFunc(variants, func(s scenario) bool { return s.stream })
 		} else if h.short {
 			variants = variants[i%2*2:][:2] // either pair has both kinds of response and of key
@@ -112,7 +132,7 @@ func (h *harness) scenarios() ([]scenario, error) {
 // startDrivers also makes a call with each client, so that no measurement includes start-up or lazy imports.
 func (h *harness) startDrivers(ctx context.Context, scenarios []scenario) error {
 	h.drivers = map[string]driver{"go": runOpenAIGo}
-	commands := map[string][2]string{"python": {h.python, "sdk/drivers/driver.py"}, "node": {"node", "build/driver.js"}}
+	commands := map[string][2]string{"python": {h.python, "sdk/drivers/driver.py"}, "node": {"node", "build/e2e/sdk/drivers/driver.js"}}
 	warm := map[string]bool{}
 	for _, s := range scenarios {
 		c := s.client
@@ -163,11 +183,14 @@ func (h *harness) compare(ctx context.Context, s scenario) string {
 		if len(s.groups) > 1 {
 			name += ", " + g.model
 		}
-		faults := c.faults(!h.short)
+		faults, row := c.faults(!h.short), c.row
+		if s.resumes() {
+			faults, row = c.resumptionFaults(s.resumption), c.resumptionRow
+		}
 		if len(faults) > 0 {
 			h.failed.Store(true)
 		}
-		rows = append(rows, c.row(name, faults))
+		rows = append(rows, row(name, faults))
 	}
 	return strings.Join(rows, "\n")
 }

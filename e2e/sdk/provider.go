@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -19,6 +20,7 @@ const apiKey = "test-key"
 // A provider simulates an API for one run, and so for one API key. Each model has its own quota.
 type provider struct {
 	dialect *dialect
+	gzip    bool
 
 	mu     sync.Mutex
 	models map[string]*model
@@ -33,12 +35,13 @@ type model struct {
 
 // counts are the provider's observations of one model.
 type counts struct {
+	executed int // requests that were charged
 	rejected int // rate-limit responses
 	aborted  int // requests that were charged, and whose connection closed before the response ended
 }
 
 func newProvider(w workload) *provider {
-	p := &provider{dialect: w.client.dialect, models: map[string]*model{}}
+	p := &provider{dialect: w.client.dialect, gzip: w.gzip, models: map[string]*model{}}
 	for _, g := range w.groups {
 		p.models[g.model] = &model{group: g, quota: newQuota(g, time.Now())}
 	}
@@ -67,10 +70,11 @@ func (p *provider) counts(g group) counts {
 
 func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var body struct {
-		Model               string `json:"model"`
-		Stream              bool   `json:"stream"`
-		MaxTokens           int    `json:"max_tokens"`
-		MaxCompletionTokens int    `json:"max_completion_tokens"`
+		Model               string                     `json:"model"`
+		Stream              bool                       `json:"stream"`
+		MaxTokens           int                        `json:"max_tokens"`
+		MaxCompletionTokens int                        `json:"max_completion_tokens"`
+		Messages            []struct{ Content string } `json:"messages"`
 	}
 	raw, err := io.ReadAll(r.Body)
 	if err == nil && len(raw) > 0 {
@@ -102,6 +106,15 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		parts = p.dialect.events
 	}
+	if m.distinct {
+		parts = withWords(parts, words(body.Messages[0].Content))
+	}
+	if p.gzip { // every SDK accepts it
+		w.Header().Set("Content-Encoding", "gzip")
+		z := gzip.NewWriter(w)
+		defer z.Close()
+		w = gzipWriter{w, z}
+	}
 	if !respond(r.Context(), w, parts, strings.NewReplacer("$MODEL", m.model, "$TOKENS", strconv.Itoa(m.maxTokens)), m.latency) {
 		p.mu.Lock()
 		m.aborted++
@@ -121,6 +134,7 @@ func (p *provider) admit(h http.Header, m *model, tokens int) *rejection {
 	wait := m.quota.take(tokens)
 	p.dialect.report(h, m.quota)
 	if wait == 0 {
+		m.executed++
 		return nil
 	}
 	m.rejected++
@@ -140,6 +154,19 @@ func respond(ctx context.Context, w http.ResponseWriter, parts []string, fields 
 	}
 	return true
 }
+
+// A gzipWriter compresses a response, and holds nothing back.
+type gzipWriter struct {
+	http.ResponseWriter
+	z *gzip.Writer
+}
+
+func (w gzipWriter) Write(p []byte) (int, error) {
+	n, err := w.z.Write(p)
+	return n, cmp.Or(err, w.z.Flush())
+}
+
+func (w gzipWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // sleep reports whether d passed before ctx ended.
 func sleep(ctx context.Context, d time.Duration) bool {

@@ -4,16 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
 const (
@@ -49,14 +43,21 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 	defer server.CloseClientConnections()
 	url := server.URL
 	if binary != "" {
-		addr, stop, err := startNode(ctx, binary, p.dialect.name, url)
+		addr, stop, err := s.startRoute(ctx, binary, url)
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
 		url = "http://" + addr + "/via/" + p.dialect.name
 	}
+	var network cutter
+	if s.cut {
+		var stop func()
+		url, stop = network.start(url)
+		defer stop()
+	}
 	b := batch{Client: s.client.name, URL: url + p.dialect.base, Key: apiKey, Stream: s.stream, Timeout: s.timeout.Seconds()}
+	b.Resume = s.cut && binary != ""
 	if s.used {
 		if err := s.useKey(ctx, drive, b); err != nil {
 			return nil, err
@@ -66,7 +67,9 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 	for i, g := range s.groups {
 		outcomes[i].starts = p.measure(g)
 		least = max(least, min(slices.Max(outcomes[i].starts), maxWait)+g.latency)
-		b.Calls = append(b.Calls, slices.Repeat([]call{{g.model, g.maxTokens, g.delay.Seconds()}}, g.calls)...)
+		for n := range g.calls {
+			b.Calls = append(b.Calls, call{g.model, g.maxTokens, g.delay.Seconds(), g.prompt(n)})
+		}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, least+patience, fmt.Errorf("calls did not end within %s", (least+patience).Round(time.Second)))
 	defer cancel()
@@ -76,7 +79,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 	}
 	for i, g := range s.groups {
 		outcomes[i].add(g, results[:g.calls])
-		outcomes[i].counts, results = p.counts(g), results[g.calls:]
+		outcomes[i].counts, outcomes[i].cuts, results = p.counts(g), network.count(), results[g.calls:]
 	}
 	return outcomes, nil
 }
@@ -84,7 +87,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 // useKey makes the calls that precede the measured ones on a used key.
 func (s scenario) useKey(ctx context.Context, drive driver, b batch) error {
 	for _, g := range s.groups {
-		b.Calls = append(b.Calls, slices.Repeat([]call{{Model: g.model, MaxTokens: g.maxTokens}}, earlierCalls)...)
+		b.Calls = append(b.Calls, slices.Repeat([]call{{Model: g.model, MaxTokens: g.maxTokens, Prompt: g.prompt(0)}}, earlierCalls)...)
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -95,48 +98,4 @@ func (s scenario) useKey(ctx context.Context, drive driver, b batch) error {
 		}
 	}
 	return err
-}
-
-// startNode starts a node whose whole configuration is one route.
-func startNode(ctx context.Context, binary, route, url string) (addr string, stop func(), err error) {
-	if addr, err = port.Take(); err != nil {
-		return "", nil, err
-	}
-	dir, err := os.MkdirTemp("", "aquifer-e2e-")
-	if err != nil {
-		return "", nil, err
-	}
-	var node *child.Process
-	stop = func() {
-		if node != nil {
-			node.Kill()
-		}
-		_ = os.RemoveAll(dir) // a leftover does not affect the result
-	}
-	err = os.WriteFile(filepath.Join(dir, "aquifer.yaml"), fmt.Appendf(nil, "routes:\n  %s: {url: %q}\n", route, url), 0o600)
-	if err == nil {
-		node, err = child.Start(child.Program{
-			Name: "aquifer", Path: binary, Dir: dir, Args: []string{"--config", "aquifer.yaml"}, Env: []string{"AQUIFER_LISTEN=" + addr},
-		})
-	}
-	if err == nil {
-		err = node.Await(ctx, patience, func(ctx context.Context) bool { return ready(ctx, addr) })
-	}
-	if err != nil {
-		stop()
-	}
-	return addr, stop, err
-}
-
-func ready(ctx context.Context, addr string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/ready", http.NoBody)
-	if err != nil {
-		return false
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return false
-	}
-	defer res.Body.Close()
-	return res.StatusCode == http.StatusOK
 }

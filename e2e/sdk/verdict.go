@@ -17,6 +17,7 @@ const (
 type outcome struct {
 	counts
 	starts      []time.Duration // the earliest start of each call under the provider's limits
+	cuts        cuts
 	successes   int
 	errors      []string
 	lastSuccess time.Duration
@@ -24,8 +25,8 @@ type outcome struct {
 }
 
 func (o *outcome) add(g group, results []result) {
-	for _, r := range results {
-		if r.Text == strings.Repeat(reply, max(g.pages, 1)) {
+	for i, r := range results {
+		if r.Text == g.reply(i) {
 			o.successes++
 			o.lastSuccess = max(o.lastSuccess, seconds(r.Seconds))
 		} else {
@@ -117,14 +118,18 @@ const tableHead = `| Workload/client/response/key | Calls | Quota | Direct: OK |
 |---|--:|---|--:|--:|--:|--:|--:|--:|---|`
 
 func (c comparison) row(name string, faults []string) string {
-	quota, verdict := fmt.Sprintf("needs %.1f s", c.least().Seconds()), "ok"
+	quota := fmt.Sprintf("needs %.1f s", c.least().Seconds())
 	if c.rejection != nil {
 		quota = "rejects all"
 	} else if c.fits() {
 		quota = "fits"
 	}
+	return fmt.Sprintf("| %s | %d | %s | %s | %s | %s |", name, c.calls, quota, c.direct, c.routed, verdict(faults))
+}
+
+func verdict(faults []string) string {
 	if len(faults) > 0 {
-		verdict = "FAIL: " + strings.Join(faults, "; ")
+		return "FAIL: " + strings.Join(faults, "; ")
 	}
-	return fmt.Sprintf("| %s | %d | %s | %s | %s | %s |", name, c.calls, quota, c.direct, c.routed, verdict)
+	return "ok"
 }

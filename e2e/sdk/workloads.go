@@ -21,6 +21,7 @@ var (
 	openAIGo        = client{"openai-go", "go", openAI}
 	langChain       = client{"langchain-openai", "python", openAI}
 	anthropicPython = client{"anthropic-python", "python", anthropic}
+	anthropicAsync  = client{"anthropic-python-async", "python", anthropic}
 	anthropicNode   = client{"anthropic-node", "node", anthropic}
 	googleGenAI     = client{"google-genai", "python", gemini}
 	pyGitHub        = client{"pygithub", "python", gitHub}
@@ -43,6 +44,7 @@ type workload struct {
 	client  client
 	timeout time.Duration // replaces the SDK's default, if set
 	groups  []group
+	resumption
 }
 
 // A group is the calls of a workload for one model, and the provider's limits for that model. It is one row of the table.
@@ -51,8 +53,9 @@ type group struct {
 	calls     int
 	delay     time.Duration // from the start of the workload to the calls
 	latency   time.Duration
-	maxTokens int // every response uses all of them
-	pages     int // of a list
+	maxTokens int  // every response uses all of them
+	pages     int  // of a list
+	distinct  bool // each call has its own prompt and a long reply; for streams only
 
 	requests  int           // per minute from a token bucket, or per window
 	tokens    int           // per minute; 0 is ample

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypedDict
 
 import anthropic
+import aquifer
 import github
 import openai
 from google import genai
@@ -23,6 +24,7 @@ class Call(TypedDict):
     model: str
     max_tokens: int
     delay: float
+    prompt: str
 
 
 class Batch(TypedDict):
@@ -31,6 +33,7 @@ class Batch(TypedDict):
     url: str
     key: str
     stream: bool
+    resume: bool
     timeout: float
     calls: list[Call]
 
@@ -43,19 +46,20 @@ class Result(TypedDict):
 Caller = Callable[[Call], str]
 
 
-def options(batch: Batch) -> dict[str, Any]:
+def options(batch: Batch, http_client: Callable[..., object], transport: Callable[[], object]) -> dict[str, Any]:
     """Returns the client options that the OpenAI and Anthropic SDKs share."""
     timeout = {"timeout": batch["timeout"]} if batch["timeout"] else {}
-    return {"base_url": batch["url"], "api_key": batch["key"], **timeout}
+    resume = {"http_client": http_client(transport=transport())} if batch["resume"] else {}
+    return {"base_url": batch["url"], "api_key": batch["key"], **timeout, **resume}
 
 
 def params(call: Call) -> dict[str, Any]:
-    messages = [{"role": "user", "content": "Hello"}]
+    messages = [{"role": "user", "content": call["prompt"]}]
     return {"model": call["model"], "max_tokens": call["max_tokens"], "messages": messages}
 
 
 def openai_sync(batch: Batch) -> Caller:
-    chat = openai.OpenAI(**options(batch)).chat.completions
+    chat = openai.OpenAI(**options(batch, openai.DefaultHttpxClient, aquifer.ResumingTransport)).chat.completions
 
     def run(call: Call) -> str:
         if batch["stream"]:
@@ -66,7 +70,8 @@ def openai_sync(batch: Batch) -> Caller:
 
 
 def openai_async(batch: Batch) -> Caller:
-    chat = openai.AsyncOpenAI(**options(batch)).chat.completions
+    client = openai.AsyncOpenAI(**options(batch, openai.DefaultAsyncHttpxClient, aquifer.AsyncResumingTransport))
+    chat = client.chat.completions
 
     async def run(call: Call) -> str:
         if batch["stream"]:
@@ -88,7 +93,7 @@ def langchain_openai(batch: Batch) -> Caller:
 
 
 def anthropic_sync(batch: Batch) -> Caller:
-    messages = anthropic.Anthropic(**options(batch)).messages
+    messages = anthropic.Anthropic(**options(batch, anthropic.DefaultHttpxClient, aquifer.ResumingTransport)).messages
 
     def run(call: Call) -> str:
         if batch["stream"]:
@@ -97,6 +102,19 @@ def anthropic_sync(batch: Batch) -> Caller:
         return str(messages.create(**params(call)).content[0].text)
 
     return run
+
+
+def anthropic_async(batch: Batch) -> Caller:
+    args = options(batch, anthropic.DefaultAsyncHttpxClient, aquifer.AsyncResumingTransport)
+    messages = anthropic.AsyncAnthropic(**args).messages
+
+    async def run(call: Call) -> str:
+        if batch["stream"]:
+            async with messages.stream(**params(call)) as stream:
+                return await stream.get_final_text()
+        return str((await messages.create(**params(call))).content[0].text)
+
+    return lambda call: asyncio.run_coroutine_threadsafe(run(call), LOOP).result()
 
 
 def google_genai(batch: Batch) -> Caller:
@@ -127,6 +145,7 @@ CLIENTS: dict[str, Callable[[Batch], Caller]] = {
     "openai-python-async": openai_async,
     "langchain-openai": langchain_openai,
     "anthropic-python": anthropic_sync,
+    "anthropic-python-async": anthropic_async,
     "google-genai": google_genai,
     "pygithub": pygithub,
 }

@@ -5,11 +5,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Anthropic from "@anthropic-ai/sdk";
 import { Octokit } from "@octokit/rest";
 import OpenAI from "openai";
+import { resumingFetch } from "../../../clients/typescript/src/resuming-fetch.js";
 
 interface Call {
   model: string;
   max_tokens: number;
   delay: number;
+  prompt: string;
 }
 
 interface Batch {
@@ -18,6 +20,7 @@ interface Batch {
   url: string;
   key: string;
   stream: boolean;
+  resume: boolean;
   timeout: number;
   calls: Call[];
 }
@@ -25,11 +28,12 @@ interface Batch {
 type Caller = (call: Call) => Promise<string>;
 
 function options(batch: Batch) {
-  return { baseURL: batch.url, apiKey: batch.key, timeout: batch.timeout * 1000 || undefined };
+  const fetch = batch.resume ? resumingFetch() : undefined;
+  return { baseURL: batch.url, apiKey: batch.key, timeout: batch.timeout * 1000 || undefined, fetch };
 }
 
-function params({ model, max_tokens }: Call) {
-  return { model, max_tokens, messages: [{ role: "user" as const, content: "Hello" }] };
+function params({ model, max_tokens, prompt }: Call) {
+  return { model, max_tokens, messages: [{ role: "user" as const, content: prompt }] };
 }
 
 function openai(batch: Batch): Caller {
