@@ -34,7 +34,7 @@ func (e *statusError) Error() string { return e.text }
 var (
 	errOtherKey = &statusError{http.StatusForbidden, "the response of a route call requires the call's API key or an admin token"}
 	errGone     = &statusError{http.StatusGone, "the node no longer has the response: it was not kept, it has expired or exceeded " +
-		"the AQUIFER_SPOOL_* limits, or the node has restarted"}
+		"the AQUIFER_SPOOL_* limits, the disk was full, or the node has restarted"}
 	errBrokeOff = &statusError{http.StatusBadGateway, "the target's response broke off or cannot be decoded"}
 )
 
