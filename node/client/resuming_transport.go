@@ -32,7 +32,7 @@ const (
 // call to the target. Requests whose path lacks /via/ pass through unchanged. The zero value is ready to use.
 //
 // The transport adds an Idempotency-Key to a call that has none. It sends the call again if the connection fails before the
-// response, and resumes a broken body at its offset. If an SDK retries a call that got no response, the retry joins that call.
+// response, and resumes a broken body at its offset. If an SDK retries a call that got no response from its job, the retry joins it.
 // Closing a body early or ending its context cancels the job, unless the body ends within 250 ms or the caller set the key.
 // Close waits for that. A call whose context ends before the response starts keeps running.
 //
@@ -47,7 +47,7 @@ type ResumingTransport struct {
 	unfinished []unfinishedCall // oldest first; identical calls may run at once
 }
 
-// unfinishedCall is a call that ended without a response.
+// unfinishedCall is a call that ended without a response from its job.
 type unfinishedCall struct {
 	retry   [sha256.Size]byte // the fingerprint of its next retry
 	key     string
@@ -80,10 +80,10 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	for err != nil && d.backoff.wait(d.conns, err) {
 		resp, err = base.RoundTrip(withBody(call, body))
 	}
+	if ownKey && (err != nil || outcomeUnknown(resp)) {
+		t.remember(call, body)
+	}
 	if err != nil {
-		if ownKey {
-			t.remember(call, body)
-		}
 		return nil, d.fail(err)
 	}
 
@@ -99,6 +99,12 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	}
 	resp.Request, resp.Body = req, d.start(resp)
 	return resp, nil
+}
+
+// outcomeUnknown reports whether resp is a rejection or a gateway's error that names no job. The call may still be running, from
+// this request or from an earlier one whose connection broke.
+func outcomeUnknown(resp *http.Response) bool {
+	return header(resp.Header, "Job-Id") == "" && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode >= http.StatusInternalServerError)
 }
 
 // readBody reads and closes the body of req.

@@ -165,7 +165,9 @@ func TestResumingTransportDoesNotResumeAnEncodedBody(t *testing.T) {
 
 func TestResumingTransportReusesTheKeyOfAnUnfinishedCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, rt := resuming(lost(time.Hour, errCut), plain(500, ""))
+		n, rt := resuming(lost(time.Hour, errCut), func(*http.Request) (*http.Response, error) { // the target's error
+			return &http.Response{StatusCode: 500, Header: http.Header{"X-Aqueduct-Job-Id": {"7"}}, Body: http.NoBody}, nil
+		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := readRoute(ctx, rt, "X-Stainless-Retry-Count", "0"); err != context.DeadlineExceeded {
@@ -236,6 +238,22 @@ func TestResponse(t *testing.T) {
 		_, err = c.Response(t.Context(), "7")
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 410 || e.Fault.Detail != "gone" {
 			t.Errorf("a 410 gave %v", err)
+		}
+	})
+}
+
+func TestResumingTransportKeepsTheKeyAfterAnErrorWithoutAJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for status, kept := range map[int]bool{429: true, 502: true, 504: true, 409: false} {
+			n, rt := resuming(lost(0, errCut), plain(status, "error"))
+			for _, count := range []string{"0", "1"} {
+				if _, err := readRoute(t.Context(), rt, "X-Stainless-Retry-Count", count); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got := n.key(2) == n.key(0); got != kept {
+				t.Errorf("after %d: key kept = %t, want %t", status, got, kept)
+			}
 		}
 	})
 }

@@ -103,6 +103,20 @@ def test_retry_after_a_timeout_joins_the_call(http: httpx2.Client, target: Targe
     assert http.post(CALL, content=b"a", headers=retry(1)).text != "first"
 
 
+@pytest.mark.parametrize(("status", "keys"), [(429, 1), (504, 1), (409, 2)])
+def test_retry_after_an_error_without_a_job_keeps_the_key(status: int, keys: int) -> None:
+    seen = set()
+
+    def gateway(request: httpx2.Request) -> httpx2.Response:
+        seen.add(request.headers["Idempotency-Key"])
+        return httpx2.Response(status)
+
+    transport = aquifer.ResumingTransport(httpx2.Client(transport=httpx2.MockTransport(gateway)))
+    with httpx2.Client(transport=transport, base_url="http://127.0.0.1") as client:
+        assert [client.post(CALL, headers=retry(n)).status_code for n in range(2)] == [status, status]
+    assert len(seen) == keys
+
+
 def test_retry_after_a_response_is_a_new_call(http: httpx2.Client, target: Target) -> None:
     target.replies.append(Reply(status=500))
     assert [http.post(CALL, headers=retry(n)).status_code for n in range(2)] == [500, 200]

@@ -56,6 +56,8 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
     }
 
     const id = first.headers.get("X-Aqueduct-Job-Id");
+    // After a rejection or a gateway's error, the call may still be running, from this request or an earlier one.
+    if (ownKey && !id && (first.status === 429 || first.status >= 500)) await unfinished.add(request, body, ownKey);
     // The node's offsets count decoded bytes.
     const decoded = /^(gzip|deflate|br|zstd|identity)$/i.test(first.headers.get("Content-Encoding") ?? "identity");
     if (!id || !first.headers.has("X-Aqueduct-Attempt") || !first.body || !decoded) {
@@ -90,7 +92,7 @@ function followUpHeaders(call: Headers): Headers {
   return headers;
 }
 
-/** The keys of calls that ended without a response. An SDK's retry takes its call's key, and so joins the running call. */
+/** The keys of calls that got no response from their job. An SDK's retry takes its call's key, and so joins it. */
 class UnfinishedCalls {
   // A list, because identical calls may run at once.
   readonly #calls: { retry: string; key: string; expires: number }[] = [];

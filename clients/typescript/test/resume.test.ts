@@ -183,6 +183,19 @@ test("each retry of identical calls that timed out joins one of them", async (t)
   assert.equal(target.count, 2);
 });
 
+test("a retry after a rejection or a gateway's error keeps the key", async () => {
+  for (const [status, expected] of Object.entries({ 429: 1, 504: 1, 409: 2 })) {
+    const keys = new Set<string | null>();
+    const gateway: typeof fetch = async (_, init) => {
+      keys.add(new Headers(init?.headers).get("Idempotency-Key"));
+      return new Response(null, { status: Number(status) });
+    };
+    const send = resumingFetch({ fetch: gateway });
+    for (const count of ["0", "1"]) await send(`${node}/via/mock`, { headers: { "X-Stainless-Retry-Count": count } });
+    assert.equal(keys.size, expected, status);
+  }
+});
+
 test("a target that breaks off fails the read", async (t) => {
   const { open } = await setUp(t);
   const { served, body } = await open();

@@ -98,6 +98,10 @@ class Call:
     def opened(self, response: httpx2.Response, decodable: str) -> tuple[httpx2.Headers, BodySource]:
         """Return the headers for the SDK and the source of the body. decodable is the library's Accept-Encoding."""
         headers = response.headers.copy()
+        # After a rejection or a gateway's error, the call may still be running, from this request or an earlier one.
+        retried = response.status_code == 429 or response.is_server_error
+        if self._owns_key and retried and "X-Aqueduct-Job-Id" not in headers:
+            self._unfinished.add(self._original, self.request.headers[_KEY])
         # With respond-async, the body is the node's receipt, and the job is meant to outlive the call.
         if "respond-async" not in self.request.headers.get("Prefer", "").lower():
             self._job_id = headers.get("X-Aqueduct-Job-Id", "")
