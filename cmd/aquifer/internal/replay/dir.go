@@ -30,7 +30,7 @@ func CheckName(name string) error {
 func (d Dir) path(name string) string { return filepath.Join(string(d), name+suffix) }
 
 // Lock opens or creates the file of a name, and locks it until every copy of its descriptor is closed. If another process holds
-// the lock, Lock calls waiting and blocks.
+// the lock, Lock blocks, and calls waiting after a second.
 func (d Dir) Lock(name string, waiting func()) (*os.File, error) {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return nil, err
@@ -39,11 +39,8 @@ func (d Dir) Lock(name string, waiting func()) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
-		waiting()
-		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX)
-	}
-	if err != nil {
+	defer time.AfterFunc(time.Second, waiting).Stop()
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close())
 	}
 	return f, nil

@@ -17,7 +17,7 @@ func open(t *testing.T, contents []byte) (*Log, string) {
 	if err := os.WriteFile(dir.path("a"), contents, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f, err := dir.Lock("a", t.Fail)
+	f, err := dir.Lock("a", func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
