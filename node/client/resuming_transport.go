@@ -25,7 +25,7 @@ const (
 	cancelTimeout = 2 * time.Second
 	maxErrorBytes = 1 << 20
 	maxUnfinished = 1024
-	unfinishedTTL = time.Minute // SDKs wait at most 8 s before they retry a timeout
+	unfinishedTTL = 2 * time.Minute // an SDK may wait for a draining node's Retry-After, up to 60 s
 )
 
 // ResumingTransport is an http.RoundTripper whose calls through a node's routes survive a lost connection, without a second

@@ -250,6 +250,7 @@ func TestResumingTransportKeepsTheKeyAfterAnErrorWithoutAJob(t *testing.T) {
 				if _, err := readRoute(t.Context(), rt, "X-Stainless-Retry-Count", count); err != nil {
 					t.Fatal(err)
 				}
+				time.Sleep(61 * time.Second) // past the longest Retry-After of a draining node
 			}
 			if got := n.key(2) == n.key(0); got != kept {
 				t.Errorf("after %d: key kept = %t, want %t", status, got, kept)

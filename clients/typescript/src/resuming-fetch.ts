@@ -5,8 +5,8 @@ import { onAbort } from "./stream.js";
 
 const CANCEL_TIMEOUT_MS = 5000;
 const MAX_UNFINISHED = 1024;
-// SDKs wait at most 8 s before they retry a timeout.
-const UNFINISHED_TTL_MS = 60_000;
+// An SDK may wait for a draining node's Retry-After, up to 60 s.
+const UNFINISHED_TTL_MS = 120_000;
 const IDENTITY_HEADERS = ["Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "X-Aqueduct-User-ID"];
 
 export interface ResumingFetchOptions {

@@ -31,7 +31,7 @@ def node_url(url: httpx2.URL) -> httpx2.URL | None:
 class Unfinished:
     """The keys of recent calls that ended without a complete response, for the SDK's next retry."""
 
-    _TTL = 60.0  # an SDK retries within 8 s
+    _TTL = 120.0  # an SDK may wait for a draining node's Retry-After, up to 60 s
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
