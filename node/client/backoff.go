@@ -62,7 +62,8 @@ func isTransient(err error) bool {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	default:
-		// An error without the node's message is a gateway's, which may not reach the node at the moment.
-		return e.Status >= http.StatusInternalServerError && e.Fault.Detail == http.StatusText(e.Status)
+		// An error without the node's message is a gateway's, which may not reach the node at the moment. A node that
+		// cannot reach its peer sends Retry-After.
+		return e.Status >= http.StatusInternalServerError && (e.Fault.Detail == http.StatusText(e.Status) || e.Fault.RetryAfter > 0)
 	}
 }

@@ -133,6 +133,19 @@ func TestResumingTransportResendsAndResumes(t *testing.T) {
 	})
 }
 
+func TestResumingTransportWaitsForAnUnreachablePeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unreachable := func(*http.Request) (*http.Response, error) {
+			body := io.NopCloser(strings.NewReader(`{"error":"a node that may hold this item could not be reached"}`))
+			return &http.Response{StatusCode: 502, Header: http.Header{"Retry-After": {"1"}}, Body: body}, nil
+		}
+		_, rt := resuming(relayed("one", 0, errCut), unreachable, relayed("two", 0, io.EOF))
+		if body, err := readRoute(t.Context(), rt); body != "onetwo" || err != nil {
+			t.Errorf("got %q, %v", body, err)
+		}
+	})
+}
+
 func TestResumingTransportGivesUp(t *testing.T) {
 	cut, blackHole := relayed("one", 0, errCut), &net.OpError{Op: "dial", Err: errCut}
 	for name, c := range map[string]struct {

@@ -41,3 +41,11 @@ def test_broken_response_is_an_error(
         gate.set()
         with pytest.raises(aquifer.APIError, match="status 502"):
             response.read()
+
+
+def test_response_waits_for_an_unreachable_peer(target: Target) -> None:
+    unreachable = Reply([b'{"error": "a node could not be reached"}'], 502, {"Retry-After": "1"})
+    found = Reply([b"a"], headers={"X-Aqueduct-Upstream-Status": "200", "X-Aqueduct-Attempt": "1"})
+    target.replies.extend([unreachable, found])  # the target stands in for a node
+    with aquifer.Client(target.url) as client, client.response("7") as response:
+        assert response.read() == b"a"

@@ -26,12 +26,15 @@ export async function persist(send: () => Promise<Response>, backoff: Backoff): 
     try {
       return await send();
     } catch (error) {
-      // An error without the node's body is a gateway's, which may not reach the node at the moment.
-      const transient = (e: AquiferError) => [429, 503, 504].includes(e.status) || (e.status >= 500 && !e.body);
-      if (error instanceof AquiferError && !transient(error)) throw error;
+      if (error instanceof AquiferError && !isTransient(error)) throw error;
       await backoff.wait(error);
     }
   }
+}
+
+// A gateway that cannot reach the node sends no body of the node's. A node that cannot reach its peer sends Retry-After.
+function isTransient({ status, body, retryAfterSeconds }: AquiferError): boolean {
+  return [429, 503, 504].includes(status) || (status >= 500 && (!body || retryAfterSeconds !== undefined));
 }
 
 /** Returns a response with the first connection's headers, whose decoded body continues over new connections. */

@@ -196,6 +196,15 @@ test("a retry after a rejection or a gateway's error keeps the key", async () =>
   }
 });
 
+test("a response waits for an unreachable peer", async () => {
+  const replies = [
+    Response.json({ error: "a node could not be reached" }, { status: 502, headers: { "Retry-After": "0" } }),
+    new Response("one", { headers: { "X-Aqueduct-Upstream-Status": "200", "X-Aqueduct-Attempt": "1" } }),
+  ];
+  const scripted = new Client("http://node", { fetch: async () => replies.shift() ?? assert.fail("no reply left") });
+  assert.equal(await (await scripted.response("7")).text(), "one");
+});
+
 test("a target that breaks off fails the read", async (t) => {
   const { open } = await setUp(t);
   const { served, body } = await open();

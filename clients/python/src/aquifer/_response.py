@@ -70,8 +70,9 @@ def is_unavailable(error: Exception) -> bool:
     """Report whether an error response leaves open that the body can be read later."""
     if not isinstance(error, APIError):
         return False
-    # The node's 502 is final. One without the node's JSON is from a gateway that cannot reach the node.
-    return error.status in (429, 503, 504) or (error.status == 502 and "error" not in error.body)
+    # A 502 is final, unless a gateway cannot reach the node (no JSON) or the node cannot reach its peer (Retry-After).
+    unreachable = "error" not in error.body or error.retry_after is not None
+    return error.status in (429, 503, 504) or (error.status == 502 and unreachable)
 
 
 @dataclass(frozen=True)
