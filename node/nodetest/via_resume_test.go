@@ -66,6 +66,20 @@ func TestOnlyTheSameRequestsRetryTakesOver(t *testing.T) {
 	}, resumeFor(time.Minute), takes(100, 10))
 }
 
+func TestRepeatWithAnotherKeyInACustomHeaderIsRejected(t *testing.T) {
+	for _, name := range []string{"Private-Token", "Xi-Api-Key"} {
+		play(t, func(t *testing.T, s *stage) {
+			s.target.Reply(nodetest.Text("mine").Late(10 * time.Second))
+			first := s.startVia("Idempotency-Key", "k", name, "one")
+			s.startVia("Idempotency-Key", "k", name, "two").want(t, 422, "different request")
+			first.wantBody(t, "mine")
+			s.startVia("Idempotency-Key", "k").want(t, 422, "different request")
+			s.startVia("Idempotency-Key", "k", name, "one", "Cookie", "new").wantBody(t, "mine")
+			s.wantTargetRequests(1)
+		}, resumeFor(0))
+	}
+}
+
 func TestOrphanKeepsItsPlaceInTheQueue(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Text("1").Late(10*time.Second), nodetest.Text("2"), nodetest.Text("3"))

@@ -21,6 +21,10 @@ func errTooLarge() error {
 	return fault.New(fault.Conflict, "the job has run, but the node no longer has its whole response; see AQUIFER_RESULT_MAX_BYTES and AQUIFER_SPOOL_*")
 }
 
+func errMismatch(id job.ID) error {
+	return fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", id)
+}
+
 func errCancelled() error { return fault.New(fault.Conflict, "the job was cancelled") }
 
 // failureOf returns the client's error for an attempt that has left no response to relay, and nil for any other.

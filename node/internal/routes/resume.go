@@ -106,7 +106,7 @@ func (s *Service) expireOrphans() {
 
 // takeOver makes w the client of the oldest orphan with its fingerprint, in that orphan's place. It returns the job's response if
 // the job has ended. ok is false if there is no orphan, or if its call has failed in a way that the SDK would retry.
-func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
+func (w *waiter) takeOver(ctx context.Context, q *job.Request) (_ *relay.Response, ok bool) {
 	s := w.service
 	s.mu.Lock()
 	var old *waiter
@@ -120,7 +120,7 @@ func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
 	}
 	defer old.relay.Leave()
 	defer old.unregister()
-	resp, err := w.join(context.WithoutCancel(ctx), old.id)
+	resp, err := w.join(context.WithoutCancel(ctx), old.id, q)
 	if err != nil || resp != nil && resp.Status >= http.StatusInternalServerError {
 		w.relay.Leave()
 		return nil, false

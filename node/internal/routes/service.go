@@ -144,7 +144,7 @@ func (s *Service) start(ctx context.Context, route *Route, client Client, sub in
 		sub.Stored = w.register
 	}
 	if res.waiter = w; relayed && client.Retry && w.relay.Resumable {
-		if resp, ok := w.takeOver(ctx); ok {
+		if resp, ok := w.takeOver(ctx, sub.Request); ok {
 			res.ID, res.Response = w.id, resp
 			return res, nil
 		}
@@ -155,9 +155,9 @@ func (s *Service) start(ctx context.Context, route *Route, client Client, sub in
 	case err != nil && !w.id.IsZero(): // the job is stored, but less durably than requested
 		w.hangUp(ctx)
 	case res.PayloadMismatch:
-		err = fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", res.ID)
+		err = errMismatch(res.ID)
 	case err == nil && relayed && res.Duplicate:
-		res.Response, err = w.join(ctx, res.ID)
+		res.Response, err = w.join(ctx, res.ID, sub.Request)
 	}
 	return res, err
 }

@@ -3,6 +3,7 @@ package routes
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -13,13 +14,15 @@ import (
 )
 
 // join makes a repeated request wait for the job that has its idempotency key. It returns the outcome of a finished job.
-func (w *waiter) join(ctx context.Context, id job.ID) (*relay.Response, error) {
+func (w *waiter) join(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
 	case err != nil:
 		return nil, err
+	case !w.attached && !slices.Equal(customKeys(q), customKeys(&s.Job.Request)): // the stored payload hash does not cover them
+		return nil, errMismatch(id)
 	}
 	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
 	w.register(s.Job)
