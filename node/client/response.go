@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // Response is the target's response to a job.
@@ -47,7 +49,7 @@ type download struct {
 	client *Client // nil if the response cannot be resumed
 	id     string
 	header http.Header // of the requests to the node
-	// abandoned, unless nil, is called if the caller leaves a body that goes on.
+	// abandoned, unless nil, is called if the caller leaves a body that goes on, or if the job runs again without a reader.
 	abandoned func()
 
 	caller context.Context // also ends with Close
@@ -113,12 +115,12 @@ func (d *download) start(first *http.Response) io.ReadCloser {
 		defer d.abort()
 		err := d.copy(body, attempt)
 		stop()
-		if err == nil || d.caller.Err() == nil {
-			d.writer.CloseWithError(err)
-			return
+		left := err != nil && d.caller.Err() != nil
+		if left {
+			err = context.Cause(d.caller)
 		}
-		d.writer.CloseWithError(context.Cause(d.caller))
-		if d.abandoned != nil {
+		d.writer.CloseWithError(err)
+		if d.abandoned != nil && (left || fault.Is(err, fault.Conflict)) {
 			d.abandoned()
 		}
 	}()

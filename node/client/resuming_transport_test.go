@@ -230,6 +230,15 @@ func TestResumingTransportCancelsAnAbandonedCall(t *testing.T) {
 	}
 }
 
+func TestResumingTransportCancelsAJobThatRunsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, rt := resuming(relayed("one", 0, errCut), plain(409, `{"error":"obsolete"}`), plain(200, "{}"))
+		if _, err := readRoute(t.Context(), rt); err == nil || !slices.Contains(n.lines(), "POST /base/jobs/7/cancel") {
+			t.Errorf("got %v after %q", err, n.lines())
+		}
+	})
+}
+
 func TestResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := resuming(relayed("one", 0, errCut, "X-Aqueduct-Upstream-Status", "404", "Content-Type", "text/plain"), relayed("two", 0, io.EOF),

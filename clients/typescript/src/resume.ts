@@ -16,7 +16,7 @@ export interface Source {
   /** The caller's signal. */
   signal: AbortSignal | null | undefined;
   reconnectTimeoutMs: number | undefined;
-  /** Called if the caller stops reading a body that goes on. */
+  /** Called if the caller stops reading a body that goes on, or if the job runs again without a reader. */
   onAbandon?: (() => void) | undefined;
 }
 
@@ -110,6 +110,7 @@ async function* follow(source: Source): AsyncGenerator<Uint8Array, void> {
     } catch (error) {
       // An apparent end stands unless the node contradicts it.
       if (ended && !(error instanceof AquiferError && error.body && [409, 502].includes(error.status))) return;
+      if (error instanceof AquiferError && error.status === 409) source.onAbandon?.();
       throw readError(offset, error);
     }
   }

@@ -205,6 +205,23 @@ test("a response waits for an unreachable peer", async () => {
   assert.equal(await (await scripted.response("7")).text(), "one");
 });
 
+test("a job that runs again without a reader is cancelled", async () => {
+  const broken = new ReadableStream({ pull: (controller) => controller.error(new TypeError("cut")) });
+  const replies = [
+    new Response(broken, { headers: { "X-Aqueduct-Job-Id": "7", "X-Aqueduct-Attempt": "1" } }),
+    Response.json({ error: "obsolete" }, { status: 409 }),
+  ];
+  const urls: string[] = [];
+  const send = resumingFetch({
+    fetch: async (url) => {
+      urls.push(String(url));
+      return replies.shift() ?? new Response();
+    },
+  });
+  await assert.rejects(new BodyReader(await send("http://node/via/mock")).read(), failsWithStatus(409));
+  assert.equal(urls.at(-1), "http://node/jobs/7/cancel");
+});
+
 test("a target that breaks off fails the read", async (t) => {
   const { open } = await setUp(t);
   const { served, body } = await open();
