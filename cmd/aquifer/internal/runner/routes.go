@@ -168,6 +168,6 @@ func (p *plan) apply(env environment, base string) {
 	for variable, b := range p.bindings {
 		env[variable], targets[base+b.path] = base+b.path, b.target
 	}
-	text, _ := json.Marshal(targets) // fails only for a URL that is not UTF-8
+	text, _ := json.Marshal(targets, json.Deterministic(true)) // fails only for a URL that is not UTF-8
 	env[TargetsVariable] = string(text)
 }
