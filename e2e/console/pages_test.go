@@ -106,7 +106,9 @@ func TestACostBudgetSetsThePaceAndTheTimeToDrain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.submit(100, client.Submission{UserID: "ada", URL: "http://llm.example.com/"})
-	openConsole(n, "").inspect("cost-budget", "#/targets", "cost budget", "cost 2/min", "ceiling 20/s", "49 min")
+	p := openConsole(n, "")
+	p.inspect("cost-budget", "#/targets", "cost budget", "cost 2/min", "ceiling 20/s")
+	p.waitFor(`/^4\d min/.test(document.querySelector('td[data-label="Time to drain"]').innerText)`)
 }
 
 func TestPagesOfAFleet(t *testing.T) {

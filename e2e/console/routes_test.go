@@ -50,6 +50,8 @@ func TestARouteShowsItsLearnedLimit(t *testing.T) {
 	p.see("large", "30 in", "12 out", "of 50")
 	p.inspect("compressed", "#/jobs/"+id, "forty-two", "The body is shown decompressed")
 
+	p.inspect("route-jobs", "#/jobs", "/v1/chat/completions", "200")
+
 	var calls sync.WaitGroup
 	t.Cleanup(calls.Wait)
 	for range 200 {

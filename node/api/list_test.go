@@ -142,7 +142,7 @@ func TestListedJobsAreSummaries(t *testing.T) {
 	_, body := doRequest(t, client.InProcess(f.handler()), http.MethodGet, "/jobs", nil)
 	want := `{"jobs":[{"job_id":"` + idOf(1).String() + `","status":"completed","user_id":"u","url":"http://target.example:81/x","method":"POST",` +
 		`"webhook_url":"http://receiver.example/hook","created_at":1000,"execute_before":0,"max_retries":4,` +
-		`"webhook":{"state":"pending","attempts":0,"last_status":0}}]}` + "\n"
+		`"response_status":200,"duration_ms":1000,"webhook":{"state":"pending","attempts":0,"last_status":0}}]}` + "\n"
 	if body != want {
 		t.Errorf("listed as\n%s, want\n%s", body, want)
 	}

@@ -70,10 +70,13 @@ function results({ jobs, cursor, error }, parameters, now) {
 
 const clip = (...content) => h("span", { class: "clip" }, content);
 
+/** Shortens the default user ID of a route call to the digits that the routes page shows. */
+const shortUser = (id) => id.replace(/^(key-[0-9a-f]{8})[0-9a-f]{24}$/, "$1…");
+
 const columns = (now) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
   { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), job.reason && clip(note(maskURLs(job.reason)))] },
-  { label: "User", cell: (job) => clip(job.user_id) },
+  { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
   { label: "Duration", kind: "number", cell: (job) => (job.duration_ms === undefined ? muted("–") : duration(job.duration_ms)) },

@@ -39,7 +39,7 @@ function pace(target) {
   const notes = (...texts) => texts.map(note);
   const cost = budget && `cost ${compact(budget.per_minute)}/min`;
   if (!bottleneck || ["rps", "paused"].includes(bottleneck.limit) || rps.effective === 0) {
-    return [rate(rps.effective), notes(paceSource(target), cost, target.learn_limits && "or a learned limit")];
+    return [rate(rps.effective), notes(paceSource(target), cost, target.learn_limits && bottleneck?.limit !== "rps" && "or a learned limit")];
   }
   return [bottleneck.rps ? perMinute(bottleneck.rps) : muted("–"),
     notes(limitName(bottleneck), cost, `ceiling ${rate(rps.effective)}, ${paceSource(target)}`)];
