@@ -131,7 +131,7 @@ func (r *reader) read(b block) {
 		r.meet(serve(r.t, append(strings.Fields(b.node), exampleName)...))
 	}
 	switch b.language {
-	case "text": // a diagram
+	case "text", "python", "ts": // a diagram, or a line that the clients' own tests cover
 	case "console":
 		for _, c := range commandsOf(b) {
 			r.follow(c)
