@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -82,7 +82,7 @@ func (o *Outcome) fail(err error, limit time.Duration) {
 // Retryable reports whether a retry may succeed: the response was missing, incomplete, throttled or a transient failure, and
 // nothing rules a retry out.
 func (o Outcome) Retryable() bool {
-	return !o.NoRetry && !o.Class.Final() && (o.Class != "" || o.Throttled || classify.RetryableStatus(o.Status))
+	return !o.NoRetry && !o.Class.Final() && (o.Class != "" || o.Throttled || ratelimit.RetryableStatus(o.Status))
 }
 
 // signal returns the attempt's feedback for the target's rate limiter.

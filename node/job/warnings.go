@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/spelling"
+	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
 )
 
 // maxFieldWarnings limits how many unknown fields Warnings names, because the warnings are also sent as response headers.
@@ -76,5 +76,5 @@ func intendedField(name string) string {
 	case "delay", "delayseconds":
 		return "delay_ms"
 	}
-	return spelling.Nearest(name, FieldNames())
+	return didyoumean.Nearest(name, FieldNames())
 }

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Bottleneck is the limit that delays a backlog the longest. The zero Bottleneck means that no job waits.
@@ -47,9 +47,9 @@ type QuotaView struct {
 	ResetAt          time.Time // when the whole limit is available again
 }
 
-var unitNames = [classify.Units]string{
-	classify.Requests: "requests", classify.ReservedTokens: "tokens", classify.Tokens: "tokens",
-	classify.InputTokens: "input_tokens", classify.OutputTokens: "output_tokens",
+var unitNames = [ratelimit.Units]string{
+	ratelimit.Requests: "requests", ratelimit.ReservedTokens: "tokens", ratelimit.Tokens: "tokens",
+	ratelimit.InputTokens: "input_tokens", ratelimit.OutputTokens: "output_tokens",
 }
 
 func (q quota) view(now time.Time) QuotaView {
@@ -158,7 +158,7 @@ func (f *Flow[T]) slowdown(jobs float64, now time.Time) Bottleneck {
 
 // bottleneck returns the limit of the key that delays a backlog the longest. total is the sum of the jobs' demands.
 func (k *keyLimiter) bottleneck(total *demand, m *Metering, now time.Time) (b Bottleneck) {
-	jobs := total.amounts[classify.Requests]
+	jobs := total.amounts[ratelimit.Requests]
 	for i := range k.quotas {
 		q := &k.quotas[i]
 		need := min(total.amounts[q.unit], jobs*q.limit)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // amounts is what a request uses of each kind of quota.
-type amounts [classify.Units]float64
+type amounts [ratelimit.Units]float64
 
 const (
 	// Each success adds rampStep to a key's rate, or carefulStep once the target has throttled the key. A factor per success
@@ -48,7 +48,7 @@ type demand struct {
 }
 
 // size returns the tokens that a request may use.
-func (a *amounts) size() float64 { return a[classify.ReservedTokens] }
+func (a *amounts) size() float64 { return a[ratelimit.ReservedTokens] }
 
 // keyTicket identifies a dispatch to its keyLimiter.
 type keyTicket struct {
@@ -69,7 +69,7 @@ func (k *keyLimiter) rampRate(m *Metering) float64 {
 // enforces reports whether a quota may delay a job. A number of tokens is an estimate and targets count differently, so a quota
 // of tokens delays a waiting client only while the target confirms the limit.
 func (k *keyLimiter) enforces(q *quota, d *demand, now time.Time) bool {
-	return !d.client || q.unit == classify.Requests || k.throttle.limitedWithin(time.Minute, now)
+	return !d.client || q.unit == ratelimit.Requests || k.throttle.limitedWithin(time.Minute, now)
 }
 
 // wait returns how long a request must wait before it is checked again; 0 means that it may start.
@@ -151,7 +151,7 @@ func (k *keyLimiter) giveBack(t *keyTicket) {
 
 // learn applies the quotas in the response to a dispatch. Responses arrive out of order, and a report is ignored if a later
 // request has already brought one. A quota that the target has stopped reporting is dropped after a window.
-func (k *keyLimiter) learn(t *keyTicket, reports []classify.Quota, now time.Time) {
+func (k *keyLimiter) learn(t *keyTicket, reports []ratelimit.Quota, now time.Time) {
 	later := k.close(t)
 	if t.number < k.reported {
 		return
@@ -209,7 +209,7 @@ func (k *keyLimiter) step() float64 {
 
 // countsTokens reports whether the target has reported a quota of tokens.
 func (k *keyLimiter) countsTokens() bool {
-	return slices.ContainsFunc(k.quotas, func(q quota) bool { return q.unit != classify.Requests })
+	return slices.ContainsFunc(k.quotas, func(q quota) bool { return q.unit != ratelimit.Requests })
 }
 
 // rampTime returns how long the ramp delays a job that has the given number of jobs ahead of it.

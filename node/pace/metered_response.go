@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Learn updates the limits of a dispatch's API key from the head of its response. Call it as soon as the head arrives, because
@@ -12,7 +12,7 @@ import (
 func (t *Target[T]) Learn(s Slot[T], status int, h http.Header, now time.Time) (needsUsage bool) {
 	c, m := s.charge, t.metering()
 	if m.LearnLimits {
-		c.key.learn(&c.ticket, classify.Quotas(h, now), now)
+		c.key.learn(&c.ticket, ratelimit.Quotas(h, now), now)
 	}
 	if status >= http.StatusBadRequest { // Settle wakes the key, once the rejection is known
 		return false

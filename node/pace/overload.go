@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Overload is what the response to a direct attempt means for later direct attempts. The zero value means no overload.
@@ -48,7 +48,7 @@ func (s *Signal) ReadOverload(h http.Header, now time.Time) Overload {
 		return Overload{}
 	}
 	if !s.Failed {
-		o.RetryAfter = classify.RetryAfter(h, now).Wait
+		o.RetryAfter = ratelimit.RetryAfter(h, now).Wait
 	}
 	return o
 }

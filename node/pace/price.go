@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Price is what a metered target needs to know about a job. The zero Price is a job of cost 1 without an API key.
@@ -67,11 +67,11 @@ func (h *tokenHistory) expect(p *Price) (input, output float64) {
 func (h *tokenHistory) amounts(p *Price) amounts {
 	input, output := h.expect(p)
 	return amounts{
-		classify.Requests:       1,
-		classify.ReservedTokens: p.InputTokens + cmp.Or(p.MaxOutputTokens, output),
-		classify.Tokens:         input + output,
-		classify.InputTokens:    input,
-		classify.OutputTokens:   output,
+		ratelimit.Requests:       1,
+		ratelimit.ReservedTokens: p.InputTokens + cmp.Or(p.MaxOutputTokens, output),
+		ratelimit.Tokens:         input + output,
+		ratelimit.InputTokens:    input,
+		ratelimit.OutputTokens:   output,
 	}
 }
 

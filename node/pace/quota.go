@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // once at its reset, or a token bucket, which refills evenly and whose reset is the time until it is full.
 type quota struct {
 	name       string
-	unit       classify.Unit
+	unit       ratelimit.Unit
 	limit      float64
 	left       float64 // at updatedAt: what the target reported, less the dispatches since
 	updatedAt  time.Time
@@ -42,7 +42,7 @@ type quotaSample struct {
 
 // report replaces the state with a report from the target. The reporting request was sent latency ago, and since is the amount
 // dispatched after it.
-func (q *quota) report(r classify.Quota, since float64, latency time.Duration, now time.Time) {
+func (q *quota) report(r ratelimit.Quota, since float64, latency time.Duration, now time.Time) {
 	if r.Limit > 0 {
 		q.limit = r.Limit
 	} else {
@@ -63,7 +63,7 @@ func (q *quota) report(r classify.Quota, since float64, latency time.Duration, n
 
 // isBucket reports whether r describes a token bucket. As a bucket is used, its reset moves back by the time that it needs to
 // refill the amount, while the reset of a window stays. Until reports show the difference, the names of the headers decide.
-func (q *quota) isBucket(r classify.Quota, latency time.Duration, now time.Time) bool {
+func (q *quota) isBucket(r ratelimit.Quota, latency time.Duration, now time.Time) bool {
 	bucket, before := q.refill > 0, q.sample
 	if q.name == "" {
 		bucket = r.Window >= time.Minute // the headers of OpenAI and Anthropic
@@ -81,7 +81,7 @@ func (q *quota) isBucket(r classify.Quota, latency time.Duration, now time.Time)
 
 // refillRate returns the rate at which the reported limit refills if it is a token bucket. The rounded numbers of a nearly
 // full bucket say little, so it is one limit a minute unless the report rules that out.
-func refillRate(r classify.Quota, latency time.Duration) float64 {
+func refillRate(r ratelimit.Quota, latency time.Duration) float64 {
 	used, usual := r.Limit-r.Remaining, r.Limit/60
 	shortest, longest := r.Reset-resetPrecision, r.Reset+resetPrecision+latency
 	if used == 0 || usual*shortest.Seconds() <= used && used-1 <= usual*longest.Seconds() {
@@ -112,7 +112,7 @@ func (q quota) timeToRefill(amount float64) time.Duration {
 // wait returns the time until the given amount remains. A request that needs more than the limit runs when the quota is full.
 func (q quota) wait(need float64, now time.Time) time.Duration {
 	q = q.at(now)
-	if q.refill > 0 && q.unit != classify.Requests && need > 0 {
+	if q.refill > 0 && q.unit != ratelimit.Requests && need > 0 {
 		need += tokenMargin * (need + q.unreported)
 	}
 	switch need = min(need, q.limit); {

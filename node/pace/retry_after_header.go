@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // RetryAfter is the retry delay that a target asked for.
@@ -41,5 +41,5 @@ func (r RetryAfter) UpTo(limit time.Duration) RetryAfter {
 // Fractions of a second are rounded up. A point in time is measured from the response's Date header, or from now if there is
 // none. Only "Retry-After: 0" gives a wait below MinBackoff.
 func ParseRetryAfter(h http.Header, now time.Time) RetryAfter {
-	return RetryAfter(classify.Response(http.StatusTooManyRequests, h, nil, now).Wait)
+	return RetryAfter(ratelimit.Response(http.StatusTooManyRequests, h, nil, now).Wait)
 }

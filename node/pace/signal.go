@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Signal is the rate-limiting information from one attempt at a target. The zero Signal carries none.
@@ -56,13 +56,13 @@ type Signal struct {
 // Of the node's own headers, the X-Aqueduct name wins over its X-Aquifer alias, the most conservative of several values wins,
 // and a value that cannot be parsed is ignored.
 func ReadResponse(status int, h http.Header, body []byte, now time.Time) Signal {
-	v := classify.Response(status, h, body, now)
+	v := ratelimit.Response(status, h, body, now)
 	s := Signal{Status: status}
 	if hasHintHeaders(h) {
 		s.readHints(h)
 	}
-	if v.Class == classify.Throttled || v.Class == classify.Transient || v.Exhausted {
-		s.Failed, s.Throttled, s.Isolated = true, v.Class == classify.Throttled, !v.Overload
+	if v.Class == ratelimit.Throttled || v.Class == ratelimit.Transient || v.Exhausted {
+		s.Failed, s.Throttled, s.Isolated = true, v.Class == ratelimit.Throttled, !v.Overload
 		s.RetryAfter, s.Exhausted, s.NoRetry = RetryAfter(v.Wait), v.Exhausted, s.NoRetry || v.Exhausted
 	}
 	return s
@@ -76,7 +76,7 @@ func ReadSignal(status int, failed bool, h http.Header, now time.Time) Signal {
 	case !failed:
 		s.Failed, s.Throttled, s.Isolated, s.RetryAfter = false, false, false, RetryAfter{}
 	case !s.Failed:
-		s.RetryAfter = RetryAfter(classify.RetryAfter(h, now))
+		s.RetryAfter = RetryAfter(ratelimit.RetryAfter(h, now))
 		s.Failed, s.Isolated = true, !s.RetryAfter.OK
 	}
 	return s

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
@@ -27,10 +27,10 @@ func rejectionOf(a worker.Answer, now time.Time) *rejection {
 		return nil
 	}
 	// A 529 that states no wait is an outage, from which a program may want to fall back to another model.
-	outage := a.Status >= http.StatusInternalServerError && !classify.RetryAfter(a.Header, now).OK
+	outage := a.Status >= http.StatusInternalServerError && !ratelimit.RetryAfter(a.Header, now).OK
 	return &rejection{
 		status: a.Status, header: a.Header, body: bytes.Clone(a.Body), at: now,
-		aboutRate: !outage && classify.AboutRate(a.Header, a.Body), hasQuotas: len(classify.Quotas(a.Header, now)) > 0,
+		aboutRate: !outage && ratelimit.AboutRate(a.Header, a.Body), hasQuotas: len(ratelimit.Quotas(a.Header, now)) > 0,
 	}
 }
 

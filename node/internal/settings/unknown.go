@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/spelling"
+	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -22,7 +22,7 @@ func (l List) WarnUnknown(vars map[string]string, r *Report) {
 		if !ok || l.index(name) >= 0 || name == client.TokenVariable {
 			continue
 		}
-		if i := slices.Index(short, spelling.Nearest(rest, short)); i >= 0 {
+		if i := slices.Index(short, didyoumean.Nearest(rest, short)); i >= 0 {
 			r.Warnf(name, "unknown setting; the closest match is %s", l[i].Name)
 		} else {
 			r.Warnf(name, "unknown setting")

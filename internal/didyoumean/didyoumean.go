@@ -1,5 +1,5 @@
-// Package spelling finds the name that a misspelled name was probably meant to be.
-package spelling
+// Package didyoumean finds the name that a misspelled name was probably meant to be.
+package didyoumean
 
 // Nearest returns the first of the known names with the smallest edit distance to name. It returns "" if more than a third of
 // name would have to change.

@@ -1,9 +1,9 @@
-// Package classify decides what an HTTP response means for the request that caused it: success, throttled, transient or permanent.
-// Queued jobs, direct attempts and webhooks all use it.
+// Package ratelimit reads the rate-limit headers and errors of providers, and decides what a response means for its request:
+// success, throttled, transient or permanent. Queued jobs, direct attempts and webhooks all use it.
 //
 // The knowledge about providers is in three tables: rules, waits and buckets. They match the form of a response and never its
 // host, so they also work through gateways and for APIs that imitate a provider. docs/guides/pace.md summarizes the forms for users.
-package classify
+package ratelimit
 
 import (
 	"net/http"

@@ -1,4 +1,4 @@
-package classify_test
+package ratelimit_test
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/classify"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // now is 1767268800 in Unix seconds, and 04:00 in California.
@@ -27,12 +27,12 @@ func header(fields string) http.Header {
 	return h
 }
 
-func describe(v classify.Verdict) string {
+func describe(v ratelimit.Verdict) string {
 	text := [...]string{"success", "throttled", "transient", "permanent"}[v.Class]
 	if v.Exhausted {
 		text += " exhausted"
 	}
-	if v.Overload != (v.Class == classify.Throttled) {
+	if v.Overload != (v.Class == ratelimit.Throttled) {
 		text += " overload"
 	}
 	if v.Wait.OK {
@@ -167,7 +167,7 @@ func TestProviderForms(t *testing.T) {
 	for _, f := range providerForms {
 		t.Run(f.name, func(t *testing.T) {
 			h := header(f.header)
-			if got := describe(classify.Response(f.status, h, []byte(f.body), now)); got != f.want {
+			if got := describe(ratelimit.Response(f.status, h, []byte(f.body), now)); got != f.want {
 				t.Errorf("got %q, want %q", got, f.want)
 			}
 			// A client that sets Accept-Encoding gets the target's compressed bytes.
@@ -176,7 +176,7 @@ func TestProviderForms(t *testing.T) {
 			_, _ = w.Write([]byte(f.body))
 			_ = w.Close()
 			h.Set("Content-Encoding", "gzip")
-			if got := describe(classify.Response(f.status, h, compressed.Bytes(), now)); got != f.want {
+			if got := describe(ratelimit.Response(f.status, h, compressed.Bytes(), now)); got != f.want {
 				t.Errorf("compressed: got %q, want %q", got, f.want)
 			}
 		})
@@ -188,7 +188,7 @@ func FuzzResponse(f *testing.F) {
 		f.Add(form.status, form.header, []byte(form.body))
 	}
 	f.Fuzz(func(t *testing.T, status int, fields string, body []byte) {
-		w := classify.Response(status, header(fields), body, now).Wait
+		w := ratelimit.Response(status, header(fields), body, now).Wait
 		if w.Wait < 0 || !w.OK && w.Wait != 0 || len(w.Raw) > 128 || !utf8.ValidString(w.Raw) {
 			t.Errorf("got %+v", w)
 		}

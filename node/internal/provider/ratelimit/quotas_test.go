@@ -1,4 +1,4 @@
-package classify
+package ratelimit
 
 import (
 	"fmt"
