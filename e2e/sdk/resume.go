@@ -36,10 +36,11 @@ func resumptionWorkloads(few bool) []workload {
 		}
 	}
 	add("resume-for", short, resumption{resumeFor: time.Minute}, 2*time.Second, slow)
-	add("cuts", short, resumption{cut: true}, 0, streams)
-	add("cuts-gzip", full, resumption{cut: true, gzip: true}, 0, streams)
-	add("cuts-cluster", full, resumption{cut: true, cluster: true}, 0, streams)
-	add("cuts-gzip-cluster", short, resumption{cut: true, gzip: true, cluster: true}, 0, streams)
+	// A timeout also replaces Python's 5 s for connecting, which a busy event loop exceeds.
+	add("cuts", short, resumption{cut: true}, patience, streams)
+	add("cuts-gzip", full, resumption{cut: true, gzip: true}, patience, streams)
+	add("cuts-cluster", full, resumption{cut: true, cluster: true}, patience, streams)
+	add("cuts-gzip-cluster", short, resumption{cut: true, gzip: true, cluster: true}, patience, streams)
 	return list
 }
 
