@@ -23,9 +23,9 @@ func (r resumption) resumes() bool { return r != resumption{} }
 
 // resumptionWorkloads lists the workloads whose calls must each succeed with one execution.
 func resumptionWorkloads(few bool) []workload {
-	streams, slow := group{calls: 200, requests: 10_000, distinct: true}, group{calls: 1, latency: 5 * time.Second}
+	streams := group{calls: 200, requests: 10_000, distinct: true}
 	if few {
-		streams.calls, slow.latency = 8, 3*time.Second // a busy machine may use up one of the SDK's three tries
+		streams.calls = 8
 	}
 	var list []workload
 	add := func(name string, l length, r resumption, timeout time.Duration, g group) {
@@ -35,7 +35,7 @@ func resumptionWorkloads(few bool) []workload {
 			list = append(list, w)
 		}
 	}
-	add("resume-for", short, resumption{resumeFor: time.Minute}, 2*time.Second, slow)
+	add("resume-for", full, resumption{resumeFor: time.Minute}, 2*time.Second, group{calls: 1, latency: 5 * time.Second})
 	// A timeout also replaces Python's 5 s for connecting, which a busy event loop exceeds.
 	add("cuts", short, resumption{cut: true}, patience, streams)
 	add("cuts-gzip", full, resumption{cut: true, gzip: true}, patience, streams)
