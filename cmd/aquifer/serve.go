@@ -44,9 +44,10 @@ func (c serveCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
-	// The soft limit makes the runtime collect garbage before that garbage counts against the node's memory limit.
+	// The soft limit makes the runtime collect garbage before that garbage counts against the node's memory limit. It leaves
+	// room for what the runtime does not count: the program's code and, with cgo, the store's cache.
 	if limit := n.MemoryLimit(); limit > 0 && p.env("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit)
+		debug.SetMemoryLimit(limit - min(limit/3, 160<<20))
 	}
 	ctx, stop := untilSignal(context.Background(), signalHandlers{
 		hangup: func() { reload(n, logger) },

@@ -174,8 +174,8 @@ func TestServeTunesRuntimeUnlessOverridden(t *testing.T) {
 		{[]string{"GOGC=50"}, "go_gc_gogc_percent 50\n"},
 		{[]string{"GOMAXPROCS="}, fmt.Sprintf("go_sched_gomaxprocs_threads %d\n", max(defaultThreads(), 2))},
 		{[]string{"GOMAXPROCS=2"}, "go_sched_gomaxprocs_threads 2\n"},
-		{[]string{"AQUIFER_MEMORY_LIMIT_MB=300"}, "go_gc_gomemlimit_bytes 3.145728e+08\n"},
-		{[]string{"AQUIFER_MEMORY_LIMIT_MB=300", "GOMEMLIMIT=200MiB"}, "go_gc_gomemlimit_bytes 2.097152e+08\n"},
+		{[]string{"AQUIFER_MEMORY_LIMIT_MB=300"}, "go_gc_gomemlimit_bytes 2.097152e+08\n"},
+		{[]string{"AQUIFER_MEMORY_LIMIT_MB=300", "GOMEMLIMIT=300MiB"}, "go_gc_gomemlimit_bytes 3.145728e+08\n"},
 		{[]string{"AQUIFER_MEMORY_LIMIT_MB=0"}, "go_gc_gomemlimit_bytes 9.223372036854776e+18\n"},
 	} {
 		n := serve(t, c.env...)

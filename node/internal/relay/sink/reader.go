@@ -64,7 +64,7 @@ func (r *Reader) tryNext() ([]byte, error) {
 		return nil, s.err
 	case r.offset < s.base:
 		b, within := s.blocks[r.offset/blockSize], r.offset%blockSize
-		n = min(n, s.base-r.offset, blockSize-within)
+		n = min(n, s.base-r.offset, blockSize-within, Window/2)
 		r.buf = slices.Grow(r.buf[:0], int(n))[:n]
 		if _, err := b.file.ReadAt(r.buf, b.offset+within); err != nil {
 			return nil, fmt.Errorf("relay: read the spool: %w", err)
