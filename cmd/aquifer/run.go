@@ -1,3 +1,5 @@
+//go:build unix
+
 package main
 
 import (
@@ -12,6 +14,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
 )
+
+// runTargetsVar is the variable that aquifer run sets for a nested run.
+const runTargetsVar = runner.TargetsVariable
 
 // runCommand runs a program whose API calls go through a node.
 type runCommand struct {

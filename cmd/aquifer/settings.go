@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -99,7 +98,7 @@ func (p *process) env(name string) string {
 func withoutCLIVars(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return name == serverVar || name == crashVar || name == runner.TargetsVariable
+		return name == serverVar || name == crashVar || name == runTargetsVar
 	})
 }
 

@@ -1,0 +1,20 @@
+//go:build !unix
+
+package main
+
+const runTargetsVar = "AQUIFER_RUN_TARGETS"
+
+// unixCommand replaces a command that needs file locks and passes descriptors between processes.
+type unixCommand struct {
+	Args []string `arg:"" optional:"" passthrough:"all" help:"Ignored."`
+}
+
+type (
+	runCommand     = unixCommand
+	runsCommand    = unixCommand
+	runNodeCommand = unixCommand
+)
+
+func (unixCommand) Run() error {
+	return fail(exitUsage, "run and runs need Linux or macOS; use WSL, or aquifer serve with a route")
+}
