@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -101,7 +100,7 @@ func newPlan(o Options, env environment) (*plan, error) {
 	p := &plan{config: config, bindings: make(map[string]binding), origins: make(map[string]string)}
 	written := config.section("routes")
 	config["routes"] = document{}
-	dotenv, _ := os.ReadFile(".env") // most commands have none
+	dotenv := readDotenv(o.Command)
 	for _, v := range withProvidersOf(written) {
 		entry := written.section(v.route)
 		target, warning := v.target(entry, env, dotenv)
@@ -126,7 +125,7 @@ func withProvidersOf(routes document) []provider {
 }
 
 // target returns the base URL that the variable's route leads to, or "" if the variable must stay as it is.
-func (v provider) target(entry document, env environment, dotenv []byte) (target, warning string) {
+func (v provider) target(entry document, env environment, dotenv []dotenvFile) (target, warning string) {
 	target, _ = entry["url"].(string)
 	if u, err := url.Parse(target); err == nil && u.Host != "" && v.route == "openai" && strings.Trim(u.Path, "/") == "" {
 		target = strings.TrimSuffix(target, "/") + "/v1" // a node's file names the host, and its clients add /v1
@@ -143,8 +142,11 @@ func (v provider) target(entry document, env environment, dotenv []byte) (target
 	}
 	// Loaders of .env files keep a variable that is already set, so the default would send the program's key to another provider.
 	names := strings.Join(append([]string{v.variable}, v.overrides...), "|")
-	if found := regexp.MustCompile(`(?m)^[ \t]*(?:export +)?(` + names + `) *= *\S`).FindSubmatch(dotenv); found != nil {
-		return "", fmt.Sprintf("calls to the %s in .env bypass the node; export the variable first", found[1])
+	assignment := regexp.MustCompile(`(?m)^[ \t]*(?:export +)?(` + names + `) *= *\S`)
+	for _, f := range dotenv {
+		if found := assignment.FindSubmatch(f.text); found != nil {
+			return "", fmt.Sprintf("calls to the %s in %s bypass the node; export the variable first", found[1], f.path)
+		}
 	}
 	return v.url, ""
 }

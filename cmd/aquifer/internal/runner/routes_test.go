@@ -42,6 +42,23 @@ func TestBaseURLs(t *testing.T) {
 	}
 }
 
+// With the default target, the key for another provider would go to OpenAI.
+func TestABaseURLInAnyDotenvFileOfTheCommandIsLeftAlone(t *testing.T) {
+	for file, command := range map[string]string{
+		"../.env": "python", ".env.local": "node", "sub/.env": "python sub/eval.py", "prod.env": "node --env-file=prod.env",
+	} {
+		dir := t.TempDir() + "/work"
+		_ = os.MkdirAll(dir+"/sub", 0o700)
+		t.Chdir(dir)
+		_ = os.WriteFile("sub/eval.py", nil, 0o600)
+		_ = os.WriteFile(file, []byte("OPENAI_BASE_URL=https://example.com"), 0o600)
+		p, env := planFor(t, Options{Command: strings.Fields(command)})
+		if env["OPENAI_BASE_URL"] != "" || len(p.warnings) != 1 || !strings.Contains(p.warnings[0], strings.TrimPrefix(file, "..")) {
+			t.Errorf("%s: got %q and the warnings %q", file, env["OPENAI_BASE_URL"], p.warnings)
+		}
+	}
+}
+
 func TestANestedRunHasTheSameTargetsAndNode(t *testing.T) {
 	outer, env := planFor(t, Options{}, "OPENAI_BASE_URL=https://example.com/v1", "HTTPS_PROXY=http://proxy")
 	inner, innerEnv := planFor(t, Options{}, env.list()...)
