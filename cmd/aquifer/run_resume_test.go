@@ -1,3 +1,5 @@
+//go:build unix
+
 package main
 
 import (
@@ -45,6 +47,19 @@ func TestResumeReplaysEachRepeatOfASuccessfulPOST(t *testing.T) {
 		t.Fatalf("delete: %v, %s", err, out)
 	}
 	w.start("--resume", "eval").expect("POST", "/flaky", "200 answer 8")
+}
+
+func TestResumeReplaysARetryThatOvertakesItsFailedAttempt(t *testing.T) {
+	w := newRunWorld(t)
+	c := w.start("--resume", "eval")
+	unread, err := c.send(t.Context(), "POST", "/failing")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unread.Body.Close()
+	c.expect("POST", "/failing", "200 answer 2")
+	c.end()
+	w.start("--resume", "eval").expect("POST", "/failing", "200 answer 2")
 }
 
 func TestResumeKeepsTheCallsInFlightWhenRunIsKilled(t *testing.T) {

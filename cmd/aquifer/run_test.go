@@ -1,3 +1,5 @@
+//go:build unix
+
 package main
 
 import (
@@ -10,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -58,6 +61,10 @@ func (w *runWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(out, `{"usage": {"prompt_tokens": 12, "completion_tokens": 3}}`)
 	case name == "flaky" && n == 1:
 		out.WriteHeader(http.StatusInternalServerError)
+	case name == "failing" && n == 1:
+		out.Header().Set("Content-Type", "text/event-stream")
+		out.WriteHeader(http.StatusBadRequest)
+		fmt.Fprint(out, strings.Repeat("x", 32<<20)) // more than the sockets buffer
 	case name == "upload":
 		out.Header().Set("X-Goog-Upload-Url", w.url+"/upload/next")
 	case name == "hold", name == "stream":
@@ -188,6 +195,30 @@ func TestRunPassesOnStreamsAndExitCode(t *testing.T) {
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != c.code || !strings.Contains(string(out), c.output) {
 			t.Errorf("%q: exit code %d and %q, want %d and %q", c.args, cmd.ProcessState.ExitCode(), out, c.code, c.output)
 		}
+	}
+}
+
+func TestRunDiesOfSIGINTLikeItsCommand(t *testing.T) {
+	if signal.Ignored(syscall.SIGINT) {
+		t.Skip("the command would inherit the ignored signal")
+	}
+	cmd := newRunWorld(t).command("run", "sh", "-c", "kill -INT $$")
+	if out, err := cmd.CombinedOutput(); err == nil || err.Error() != "signal: interrupt" || string(out) != "aquifer: 0 calls\n" {
+		t.Errorf("%v: %q", err, out)
+	}
+}
+
+func TestRunKeepsTheExitCodeIfNobodyReadsTheSummary(t *testing.T) {
+	cmd := newRunWorld(t).command("run", "true")
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	r.Close()
+	cmd.Stderr = w
+	if err := cmd.Run(); err != nil {
+		t.Error(err)
 	}
 }
 

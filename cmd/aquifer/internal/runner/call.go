@@ -37,6 +37,10 @@ func (s *session) serveCall(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rec := &recorder{ResponseWriter: w, keep: c.keep}
+	rec.onError = func() { // a prompt retry must find the slot free
+		s.release(c)
+		c.keep, rec.keep = false, false
+	}
 	defer s.settle(c, rec) // the handler panics with http.ErrAbortHandler if the client leaves before the response
 	s.node.Handler().ServeHTTP(rec, r)
 }
@@ -124,6 +128,7 @@ type recorder struct {
 	status  int
 	body    []byte
 	aborted bool
+	onError func() // if set, it runs before the client gets an error status
 }
 
 func (r *recorder) complete() bool { return r.status != 0 && !r.aborted }
@@ -134,6 +139,9 @@ func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 func (r *recorder) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		r.status = status
+	}
+	if status >= http.StatusBadRequest && r.onError != nil {
+		r.onError()
 	}
 	r.ResponseWriter.WriteHeader(status)
 }

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -55,15 +56,27 @@ func (o Options) supervise(m *member, env []string) int {
 	}()
 	_ = cmd.Wait() // ProcessState has the outcome
 	close(exited)
+	signal.Ignore(syscall.SIGPIPE) // a summary that nobody reads must not change the exit code
 	err := <-watched
 	if terminal.Close(); err != nil {
 		o.printf("ended the command, because its node has died: %v", err)
 	}
 	o.summarize(m)
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		if status.Signal() == syscall.SIGINT {
+			interruptSelf()
+		}
 		return exitSignalBase + int(status.Signal())
 	}
 	return cmd.ProcessState.ExitCode()
+}
+
+// interruptSelf ends this process with SIGINT. After Ctrl-C, a shell goes on with its loop or script if the process exits normally.
+func interruptSelf() {
+	if signal.Reset(syscall.SIGINT); !signal.Ignored(syscall.SIGINT) && os.Getpid() != 1 { // no signal ends a container's first process
+		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
+		<-time.After(time.Second) // another thread may receive the signal
+	}
 }
 
 // summarize ends the session.
