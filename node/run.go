@@ -40,7 +40,7 @@ func (n *Node) Run(ctx context.Context) error {
 	limits := p.gate.View()
 	n.deps.Logger.Info("resource limits", "memory_limit_mb", limits.MemoryLimitMB, "db_max_bytes", limits.DBMaxBytes, "max_body_bytes", limits.MaxBodyBytes)
 	n.cfg.file().LogRoutes(n.deps.Logger)
-	n.deps.Logger.Info("serving", slices.Concat([]any{"address", address, "node_id", n.cfg.NodeID}, n.urlAttrs(), n.cfg.Cluster.logAttrs())...)
+	n.deps.Logger.Info("serving", slices.Concat([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs(), n.urlAttrs())...)
 
 	t := start(p, l)
 	n.embedded.set(p.server.Handler)
