@@ -163,7 +163,7 @@ func sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.Response, offs
 		return errBrokeOff
 	}
 	if ended { // a client that got only aborted connections would ask for ever
-		if _, err := body.Peek(1); err != nil && err != io.EOF { //nolint:errorlint // as above
+		if _, err := body.Peek(1); err != nil && err != io.EOF {
 			return errBrokeOff
 		}
 	}

@@ -29,7 +29,7 @@ type Response struct {
 func (c *Client) Response(ctx context.Context, id string) (*Response, error) {
 	d := newDownload(ctx, DefaultReconnectTimeout)
 	d.client, d.id = c, id
-	resp, err := d.open(nil) //nolint:bodyclose // the download closes it
+	resp, err := d.open(nil)
 	if err != nil {
 		return nil, d.fail(err)
 	}

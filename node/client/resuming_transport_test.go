@@ -116,7 +116,7 @@ func TestResumingTransportPassesOtherRequestsThrough(t *testing.T) {
 
 func TestResumingTransportResendsAndResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, rt := resuming(lost(time.Minute, errCut), lost(time.Minute, errCut), relayed("one", 0, errCut), plain(503, `{"error":"draining"}`),
+		n, rt := resuming(lost(time.Minute, errCut), lost(time.Minute, io.ErrUnexpectedEOF), relayed("one", 0, errCut), plain(503, `{"error":"draining"}`),
 			plain(502, "<html>"), relayed("", time.Minute, errCut), relayed("two", 0, errCut), relayed("three", 0, io.EOF))
 		body, err := readRoute(t.Context(), rt, "X-Api-Key", "k", "X-Aqueduct-Token", "t", "Accept-Encoding", "br", "Content-Type", "text/plain")
 		const call, at3 = "POST /base/via/llm/chat", "GET /base/jobs/7/response?attempt=2&offset=3"

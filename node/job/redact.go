@@ -12,6 +12,13 @@ const Redacted = "[redacted]"
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
 // X-Hub-Signature. docs/operate/security.md has the rule.
 func Secret(name string) bool {
+	switch name { // every call of an SDK has these
+	case "Authorization", "X-Api-Key":
+		return true
+	case "Accept", "Accept-Encoding", "Content-Type", "User-Agent", "X-Stainless-Arch", "X-Stainless-Lang", "X-Stainless-Os",
+		"X-Stainless-Package-Version", "X-Stainless-Retry-Count", "X-Stainless-Runtime", "X-Stainless-Runtime-Version":
+		return false
+	}
 	joined := make([]byte, 0, 64)
 	for word := range strings.FieldsFuncSeq(strings.ToLower(name), func(r rune) bool { return r < 'a' || r > 'z' }) {
 		if slices.Contains([]string{"auth", "sig", "pass", "pwd"}, word) {

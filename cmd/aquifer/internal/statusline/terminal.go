@@ -252,7 +252,7 @@ func readable(fd int, wait time.Duration) bool {
 		var set unix.FdSet
 		set.Set(fd)
 		timeout := unix.NsecToTimeval(wait.Nanoseconds())
-		if n, err := unix.Select(fd+1, &set, nil, nil, &timeout); err != unix.EINTR { //nolint:errorlint // an Errno is not wrapped
+		if n, err := unix.Select(fd+1, &set, nil, nil, &timeout); err != unix.EINTR {
 			return n > 0
 		}
 	}
