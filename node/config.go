@@ -28,7 +28,7 @@ type Config struct {
 
 	DBPath string `section:"Storage" env:"DB_PATH" envDefault:"aquifer.db" unit:"path" doc:"Directory of the Pebble store, or file of the SQLite store."`
 	// StoreBackend is "pebble" or "sqlite".
-	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. See docs/internals/sqlite.md."`
+	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. See docs/operate/node.md."`
 	Pebble       PebbleConfig
 	// DBMaxBytes is the store size above which new jobs are rejected. Auto derives it from the size of the volume.
 	DBMaxBytes   AutoInt `env:"AQUIFER_DB_MAX_BYTES" envDefault:"auto" unit:"bytes" doc:"Store size above which new jobs are rejected. auto is 80% of the space available to the store; 0 turns the check off."`
