@@ -15,14 +15,14 @@ import (
 const (
 	// The ballast consists of two files, sized in memtables.
 	//
-	// ballastWork is deleted when a write finds the disk full. The WAL may use two of its three memtables, which is enough to
-	// finish many thousands of jobs. The third is left for the compactions that free space.
+	// ballastWork is deleted when a write finds the disk full. The memtables that are unflushed by then may take most of it.
+	// One memtable is left for the compactions that free space, and the WAL uses the rest to finish thousands of jobs.
 	//
 	// ballastOpen is deleted at startup, when Pebble flushes every unflushed memtable to a table. It has room for all of them and
 	// a margin.
 	ballastWork          = "BALLAST-WORK"
 	ballastOpen          = "BALLAST-OPEN"
-	workBallastMemtables = 3
+	workBallastMemtables = maxMemtables + 1
 	openBallastMemtables = maxMemtables + 2
 	// freeSpacePollInterval is how often the store checks a full disk for free space.
 	freeSpacePollInterval = time.Second

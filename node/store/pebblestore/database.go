@@ -29,7 +29,7 @@ const (
 )
 
 // memtableBytes returns a memtable size that suits the volume: 1/64 of its capacity, within minMemtable and maxMemtable. On a
-// small volume, the ballast then takes about an eighth of the space.
+// small volume, the ballast then takes about a seventh of the space.
 func memtableBytes(o Options) int64 {
 	use, err := o.FS.GetDiskUsage(existingAncestor(o))
 	if err != nil {

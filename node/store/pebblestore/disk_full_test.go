@@ -156,11 +156,16 @@ func TestFullDiskRejectsNewJobsAndRecovers(t *testing.T) {
 			t.Fatalf("only %d jobs of 100 kB fit", len(v.jobs))
 		}
 		v.check()
+		stuck := time.AfterFunc(time.Minute, func() { // fails instead of hanging
+			t.Error("accepted jobs wait for space")
+			v.fs.resize(64 << 20)
+		})
 		for _, j := range v.jobs[:40] {
 			if err := v.runJob(t.Context(), j); err != nil {
 				t.Fatalf("an accepted job cannot go on: %v", err)
 			}
 		}
+		stuck.Stop()
 		if err := v.insert(t.Context()); !errors.Is(err, store.ErrFull) {
 			t.Fatalf("insert on a full disk: %v", err)
 		}
