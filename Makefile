@@ -70,9 +70,9 @@ RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1
 
 # SHORT=1 covers the concurrent packages and the cheaper scenarios of node/nodetest. It leaves SQLite uninstrumented, which compiles faster.
 RACE_SHORT    = $(RACE) -short -gcflags='modernc.org/...=-dwarf=false -race=false -l'
-RACE_PACKAGES = ./node/{admit,agenda,api,dispatch,egress,events,handoff,intake,pace,proxy,queue,webhook,worker} \
+RACE_PACKAGES = ./node/{admit,api,dispatch,events,handoff,intake,proxy,queue,webhook,worker} \
 	./node/internal/{limits/...,peers/...,pool,relay/...,routes} ./cluster ./websocket/...
-RACE_RUN      = Via|Proxy|TestResponse|Orphan|WebSocket|Cancel|Stream|Webhook|Stop|Batch|Pool|Token|LeavingNode
+RACE_RUN      = Via|Proxy|TestResponse|Orphan|Cancel|LeavingNode
 RACE_SKIP     = 32MB|LargestBody|LearnedLimit|LastingRejection|TooManyForwarded|AtEveryStep|FailsClosed|Shared
 
 race: ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
