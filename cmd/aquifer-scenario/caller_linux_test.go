@@ -51,6 +51,19 @@ func TestCallerIsFoundByItsProcess(t *testing.T) {
 	}
 }
 
+func TestSocketsThatClosedWhileWaitingShareOneScan(t *testing.T) {
+	looks := 0
+	c := &callers{processes: func() map[endpoint]int { looks++; return nil }}
+	for inode := range uint32(100) {
+		if p, known := c.owner(inode, 0); known {
+			t.Errorf("closed socket %d found in %q", inode, p)
+		}
+	}
+	if looks != 1 {
+		t.Errorf("%d scans for sockets that waited together", looks)
+	}
+}
+
 func TestDiagInodeRejectsOtherReplies(t *testing.T) {
 	for _, answer := range [][]byte{nil, make([]byte, replySize), make([]byte, 20)} {
 		if _, err := diagInode(answer); err == nil {

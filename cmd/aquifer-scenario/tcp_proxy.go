@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
+	"time"
 )
 
 // tcpProxy fronts an endpoint. It identifies the caller of each connection and routes the connection through the link between the two.
@@ -55,11 +57,17 @@ func (d *tcpProxy) close() {
 	}
 }
 
+const acceptRetryEvery = 10 * time.Millisecond
+
 func (d *tcpProxy) serve(ln net.Listener, backend string) {
 	for {
 		c, err := ln.Accept()
-		if err != nil { // closed
+		if errors.Is(err, net.ErrClosed) {
 			return
+		}
+		if err != nil { // out of file descriptors
+			<-time.After(acceptRetryEvery)
+			continue
 		}
 		go d.admit(c, backend)
 	}
