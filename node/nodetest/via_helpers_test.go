@@ -22,7 +22,7 @@ func route(maxWait time.Duration) func(*node.Config) {
 
 // viaCall is a request to a named route that runs in the background.
 type viaCall struct {
-	hangUp context.CancelFunc
+	cancel context.CancelFunc
 	done   chan struct{}
 	// The fields below are set when done is closed.
 	status int
@@ -47,7 +47,7 @@ func (s *stage) startViaRequest(method, path, body string, headers ...string) *v
 	for i := 0; i < len(headers); i += 2 {
 		req.Header.Add(headers[i], headers[i+1])
 	}
-	c, transport, start := &viaCall{hangUp: cancel, done: make(chan struct{})}, s.Transport("caller.test"), time.Now()
+	c, transport, start := &viaCall{cancel: cancel, done: make(chan struct{})}, s.Transport("caller.test"), time.Now()
 	go func() {
 		defer close(c.done)
 		defer cancel()
@@ -62,6 +62,12 @@ func (s *stage) startViaRequest(method, path, body string, headers ...string) *v
 	}()
 	time.Sleep(time.Millisecond) // calls arrive in the order in which they were started
 	return c
+}
+
+// hangUp disconnects the client, and returns after the node has noticed.
+func (c *viaCall) hangUp() {
+	c.cancel()
+	time.Sleep(time.Nanosecond) // virtual time advances only when all goroutines wait
 }
 
 func (c *viaCall) wait() *viaCall { <-c.done; return c }
