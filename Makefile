@@ -22,7 +22,8 @@ E2E_JOBS  ?= 4000
 # PATIENCE is the test timeout per package. Go's default of 10 minutes is too short for the race detector on two slow cores.
 PATIENCE  := 45m
 # Packages tested at a time. Tests with real servers mostly wait, so Go's one package per core would leave cores idle.
-PACKAGES  ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+CORES     := $(shell getconf _NPROCESSORS_ONLN)
+PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
 .PHONY: help build dist image deps tools test race lint compat release-check fuzz bench e2e e2e-sdk e2e-realtime e2e-inference e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-install
 
@@ -72,6 +73,8 @@ RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1
 RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
 	./node/internal/{limits/{lending,targets},pool,relay/...,routes} ./cluster ./websocket/{client,internal/...}
 
+# Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
+race: PACKAGES = $(CORES)
 race: ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
 ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)

@@ -127,10 +127,12 @@ func (u *wsUser) fail(err error) {
 	u.faults = append(u.faults, err.Error())
 }
 
-// sendNext sends a command unless several are unrecorded.
+// sendNext sends a command unless several are unrecorded or unanswered. On a slow machine, echoes would otherwise fall ever further
+// behind. Each fault can cost a session the echo of one acknowledged command, so the second limit exceeds the number of faults.
 func (u *wsUser) sendNext() {
 	u.mu.Lock()
-	id, room := fmt.Sprint("c", len(u.sent)), len(u.sent)-len(u.recorded) < 8
+	id := fmt.Sprint("c", len(u.sent))
+	room := len(u.sent)-len(u.recorded) < 8 && len(u.sent)-len(u.echoed)-len(u.reported) < 16
 	if room {
 		u.sent = append(u.sent, id)
 	}
