@@ -1,6 +1,6 @@
 package valkey
 
-// The Lua scripts. Each gets one key, which a Valkey Cluster uses to route the call, and the prefix of all other keys. A
+// The Lua scripts. Each gets one key, declared with valkeyscript.Keys, and the prefix of all other keys. A
 // heartbeat record that is not JSON or has the wrong type is treated as absent.
 
 // common defines the functions that the scripts share.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkeyscript"
 )
 
 // errNoHashTag means that the server is a Valkey Cluster and no hash tag is configured.
@@ -198,7 +199,7 @@ func run[T any](
 			var none T
 			return none, errNoHashTag
 		}
-		return read(script.Exec(ctx, c, []string{s.prefix + key}, append([]string{s.prefix}, args...)))
+		return read(script.Exec(ctx, c, valkeyscript.Keys(s.prefix+key), append([]string{s.prefix}, args...)))
 	})
 }
 
