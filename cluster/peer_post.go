@@ -19,9 +19,10 @@ func (f *Forwarder) PeerIDs() []string {
 	return ids
 }
 
-// Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
+// Post sends a signed JSON request to one member, or former member, and returns the response body, up to 1 MiB.
+// Any status but 200 is an error.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
-	m, ok := f.Owners.candidates.get().member(id)
+	m, ok := f.Owners.candidates.get().memberOrFormer(id)
 	if !ok {
 		return nil, fmt.Errorf("%s is not a member", id)
 	}

@@ -73,6 +73,8 @@ type parts struct {
 	// store is what the parts read and write. local is the same without replication, and has all optional interfaces.
 	store, local store.Store
 	replicator   *replication.Replicator // nil without replication
+	// superseded ends when another process has started with this node's ID.
+	superseded context.Context
 	// delayer is the store, and delayed counts its delayed jobs. Both are nil if the store does not support delays.
 	delayer store.Delayer
 	delayed *atomic.Int64
@@ -159,7 +161,7 @@ func (p *parts) register(f feature) { p.features = append(p.features, f) }
 func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) {
 	n.warnIfFewDescriptors()
 	n.warnIfLowMemory()
-	p := new(parts)
+	p := &parts{superseded: context.Background()}
 	if p.store, err = n.openStore(ctx); err != nil {
 		return nil, err
 	}

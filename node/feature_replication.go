@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -23,7 +25,7 @@ type ReplicationConfig struct {
 	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies, and any decrypts. Without a key, Valkey's users can read the API keys in jobs."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
 	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
-	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node's lease in Valkey must have lapsed before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
+	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached neither Valkey nor a peer before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
 }
 
 func (c ReplicationConfig) enabled() bool { return c.Mode == "valkey" }
@@ -63,16 +65,22 @@ func (n *Node) addReplication(p *parts) (err error) {
 	}
 	p.replicator, err = replication.New(replication.Config{
 		Local: local, Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Group: c.Group, NodeID: n.cfg.memberID(), Keys: c.Keys,
-		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: n.cfg.FailedTTL(), Backlog: p.backlog,
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Cluster: n.cfg.Cluster.describe(), WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: n.cfg.FailedTTL(),
+		Backlog: p.backlog, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
 		return fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
 	}
 	r := p.replicator
-	p.store = r.Store()
+	p.store, p.superseded = r.Store(), r.Superseded()
+	var routes []mux.Route
+	if n.cfg.Cluster.Enabled {
+		routes = []mux.Route{{Pattern: "POST " + replication.Path, Access: mux.Peer, Handler: r}}
+	}
 	p.register(feature{
 		name:      "replication",
+		routes:    routes,
+		ready:     r.Ready,
 		configure: func(c *api.Config) { c.Orphan, c.TakeOver = r.Orphan, r.TakeOver },
 		health:    func(h *api.Health) { h.Replication = new(r.Status()) },
 		run:       r.Run,
@@ -89,15 +97,28 @@ func (n *Node) startReplication(ctx context.Context, p *parts) (err error) {
 	}
 	node := replication.Node{Withdraw: p.withdraw, Scheduler: p.scheduler, Draining: n.draining.Load}
 	if p.cluster != nil {
-		node.Owner = p.cluster.OwnerOfJob
+		node.Owner, node.Peers = p.cluster.OwnerOfJob, p.cluster
 	}
 	if p.handoff != nil {
 		node.Taker = p.handoff.Taker()
 	} else if node.Taker, err = handoff.NewTaker(handoff.TakerConfig{Store: p.store, Lines: p.lines(), Room: p.gate.Admit}); err != nil {
 		return err
 	}
-	p.replicator.Start(ctx, node)
-	return nil
+	return p.replicator.Start(ctx, node)
+}
+
+// describe returns a description that two processes of one member have in common, and that differs between most clusters.
+func (c ClusterConfig) describe() string {
+	switch {
+	case !c.Enabled:
+		return "a node without a cluster"
+	case c.Provider == providerGossip:
+		return "a member that joins " + strings.Join(slices.Sorted(slices.Values(c.Join)), ",")
+	case c.Provider == providerValkey:
+		return "a member under the Valkey prefix " + c.ValkeyPrefix
+	default:
+		return "a static member at " + c.self().Address
+	}
 }
 
 // withdraw keeps a waiting job or webhook delivery from starting. It returns false if it is too late.

@@ -54,6 +54,7 @@ type Deps struct {
 	//   - Identity: without it, a restarted node must wait for its own unconfirmed claims in Valkey to expire.
 	//   - Finished and Import: without them, a handoff moves unfinished work but does not copy finished jobs. Replication needs
 	//     them and store.Delayer.
+	//   - ReplicationState and SetReplicationState: without them, a restarted node runs the expired jobs of an older Valkey snapshot again.
 	//   - The methods of redirect.Pins: without them, Run fails if regions are configured.
 	OpenStore func(ctx context.Context, options StoreOptions) (store.Store, error)
 	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/guides/embedding.md.

@@ -54,6 +54,9 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-t.failed:
 	case <-p.adapterEnded:
+	case <-p.superseded.Done():
+		n.retire(ctx, p, t)
+		return n.shutdown(p, t, 0)
 	case <-storeFailed(p.local):
 		// No result can be recorded, so there is no point in waiting for work. The supervisor restarts the process, and the
 		// store then reopens with everything that was acknowledged.

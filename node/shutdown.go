@@ -46,12 +46,14 @@ func newDeadlines(now time.Time, limit, grace time.Duration) deadlines {
 // or hand off the work, abort what remains, and close the store. Each step has a deadline, and a failed step does not prevent
 // the next. A node that hands off its work closes the port afterwards, because its peers look up keys here until then.
 //
-// grace is the time allowed for the whole shutdown. It is zero after the store has failed, and the node then waits for no work.
+// grace is the time allowed for the whole shutdown. It is zero if the store has failed or the node is superseded, and the node then
+// waits for no work.
 func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	log, limit := n.deps.Logger, cmp.Or(grace, min(cleanupTime, n.cfg.ShutdownTimeout()))
 	plan := newDeadlines(time.Now(), limit, grace)
 	workCtx, cancel := context.WithDeadline(context.Background(), plan.work)
 	defer cancel()
+	defer context.AfterFunc(p.superseded, func() { t.stopQueues(); cancel() })()
 	if p.jobs.Stats().Backlog > 0 && !p.hasSuccessors() { // otherwise a rejected client is served again soon
 		n.viaRequests.SetRestart(plan.store)
 	}
@@ -77,6 +79,9 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	})
 	await(workCtx, emptied) // the handoff logs what it has left
 	awaitFeatures()
+	if grace > 0 && p.superseded.Err() != nil {
+		p.yield(t, plan.work)
+	}
 
 	t.stopQueues()
 	t.stopBackground()
@@ -99,13 +104,14 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	return errors.Join(aborted, servers, features, late, store)
 }
 
-// drainFeatures calls the features' drain hooks, and returns a function that waits for all of them.
+// drainFeatures calls the features' drain hooks, and returns a function that waits for all of them. It calls each hook only once.
 func (p *parts) drainFeatures(ctx context.Context) (wait func()) {
 	var waits []func()
-	for _, f := range slices.Backward(p.features) {
+	for i, f := range slices.Backward(p.features) {
 		if f.drain == nil {
 			continue
 		}
+		p.features[i].drain = nil
 		if wait := f.drain(ctx); wait != nil {
 			waits = append(waits, wait)
 		}

@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/redirect"
 	"github.com/aquifer-fleet/aquifer/websocket"
 )
@@ -87,9 +88,9 @@ type readiness struct {
 
 // ready serves GET /ready, which reports whether the node should be sent new work.
 func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
-	err := h.drainingFault()
-	if err == nil {
-		err = h.Ready()
+	err := h.Ready()
+	if h.Draining() && !fault.Is(err, fault.Draining) { // otherwise err says why the node drains
+		err = h.drainingFault()
 	}
 	if err != nil {
 		return h.fail(w, r, err)

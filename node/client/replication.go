@@ -8,7 +8,7 @@ import (
 
 // Replication is the state of the copies that a node keeps in Valkey.
 type Replication struct {
-	// State is ok while new jobs get a copy. Otherwise it is unavailable, full, replicas_behind or superseded.
+	// State is ok while new jobs get a copy. Otherwise it is unavailable, full, replicas_behind, evicting, unverified or superseded.
 	State     string `json:"state"`
 	Encrypted bool   `json:"encrypted"`
 	// JobsWithoutCopy counts the unfinished jobs and pending webhooks that exist only on the node's disk.

@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"time"
 
@@ -25,7 +24,7 @@ func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jo
 	var unreadable int
 	var firstErr error
 	for offset := 0; !r.node.Draining(); {
-		reply, err := r.run(ctx, r.scripts.page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(batchBytes))
+		reply, err := r.run(ctx, r.scripts.page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(pageBytes))
 		if err != nil {
 			return err
 		}
@@ -88,21 +87,25 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 	return err
 }
 
-// adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set.
+// adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set. It
+// discards the copies of jobs that have left the store.
 func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy) (err error) {
 	var work, finished []store.Handed
 	var workBytes, finishedBytes int64
-	ids := make([]job.ID, len(page))
-	for i, c := range page {
-		ids[i] = c.Job.ID
-		if s, err := r.cfg.Local.Get(ctx, c.Job.ID); err == nil && s.Job.Moves >= c.Job.Moves {
-			continue
-		}
-		if h := r.prepare(ctx, c); h.Finished() {
-			finished, finishedBytes = append(finished, h), finishedBytes+int64(c.size)
-		} else {
-			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
-			work, workBytes = append(work, h), workBytes+int64(c.size)
+	var stored, gone []job.ID
+	for _, c := range page {
+		switch s, err := r.cfg.Local.Get(ctx, c.Job.ID); {
+		case err == nil && s.Job.Moves >= c.Job.Moves:
+			stored = append(stored, c.Job.ID)
+		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
+			gone = append(gone, c.Job.ID)
+		default:
+			if h := r.prepare(ctx, c); h.Finished() {
+				finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
+			} else {
+				h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
+				work, workBytes = append(work, h), workBytes+int64(c.size)
+			}
 		}
 	}
 	if len(finished) > 0 {
@@ -110,20 +113,21 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy) (err error) 
 			_, err = r.cfg.Local.Import(ctx, finished)
 		}
 	}
+	var others []job.ID
 	if err == nil && len(work) > 0 {
-		ids, err = r.adoptWork(ctx, work, workBytes, ids)
+		others, gone, err = r.adoptWork(ctx, work, workBytes, gone)
 	}
 	if err != nil {
 		return err
 	}
-	return r.update(ctx, ids)
+	return errors.Join(r.discard(ctx, gone), r.update(ctx, append(stored, others...)))
 }
 
 // prepare returns a copy in the form in which it is stored. An open attempt counts as interrupted, as it does after a restart.
 func (r *Replicator) prepare(ctx context.Context, c jobCopy) store.Handed {
 	h := c.Handed
 	if !h.State.Phase().Ended() && h.State.Open() {
-		h.State = recovery.AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: c.copiedAt}, r.cfg.FailedTTL)
+		h.State = recovery.AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: c.progress.At}, r.cfg.FailedTTL)
 		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
 			h.Webhook = job.Webhook{State: job.WebhookPending}
 		}
@@ -137,29 +141,38 @@ func (r *Replicator) prepare(ctx context.Context, c jobCopy) store.Handed {
 	return h
 }
 
-// adoptWork stores and queues jobs with work left. It returns ids without the jobs that it has dealt with.
-func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, ids []job.ID) ([]job.ID, error) {
+// adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that
+// have expired or were handed off.
+func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []job.ID) (others, _ []job.ID, err error) {
 	verdicts, err := r.node.Taker.Take(ctx, work, bytes)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	adopted := make(map[job.ID]bool)
-	var gone []write
 	for i, v := range verdicts {
 		switch id := work[i].Job.ID; v {
 		case handoff.Refused:
-			return nil, errNoRoom
+			return nil, nil, errNoRoom
 		case store.Adopted: // Store.Adopt has updated the copy
-			adopted[id] = true
-		case store.Held:
-			if _, err := r.cfg.Local.Get(ctx, id); errors.Is(err, store.ErrNotFound) { // the job has expired or was handed off
-				gone = append(gone, write{op: opDiscard, id: id})
+			r.adopted.Add(1)
+		default:
+			others = append(others, id)
+			if _, err := r.cfg.Local.Get(ctx, id); v == store.Held && errors.Is(err, store.ErrNotFound) {
+				gone = append(gone, id)
 			}
 		}
 	}
-	r.adopted.Add(int64(len(adopted)))
-	if v := r.lease.view.Load(); v.now-v.since >= claimWait.Milliseconds() {
-		err = r.exclusively(ctx, func() error { _, err := r.sendUpdates(ctx, gone); return err })
+	return others, gone, nil
+}
+
+// discard deletes the copies of jobs that have left the store, once no peer is expected to claim them.
+func (r *Replicator) discard(ctx context.Context, ids []job.ID) error {
+	v := r.lease.view.Load()
+	if len(ids) == 0 || len(v.renewedAt) > 1 && v.now-v.since < claimWait.Milliseconds() {
+		return nil
 	}
-	return slices.DeleteFunc(ids, func(id job.ID) bool { return adopted[id] }), err
+	writes := make([]write, len(ids))
+	for i, id := range ids {
+		writes[i] = write{op: opDiscard, id: id}
+	}
+	return r.exclusively(ctx, func() error { _, err := r.sendUpdates(ctx, writes); return err })
 }

@@ -50,6 +50,9 @@ type progress struct {
 	Webhook job.Webhook `cbor:"2,keyasint,omitzero"`
 	// At is when the state was copied, in Unix ms. It stands in for the start of an open attempt.
 	At int64 `cbor:"3,keyasint"`
+	// Stamp identifies the write, and Moves is the version that it wrote. Copies of earlier releases lack both.
+	Stamp stamp `cbor:"4,keyasint"`
+	Moves int   `cbor:"5,keyasint,omitzero"`
 }
 
 // codec converts between jobs and copies. It is safe for concurrent use.
@@ -64,7 +67,7 @@ func newCodec(keys []string) (codec, error) {
 }
 
 // encode returns the write that brings a copy up to date with h.
-func (c codec) encode(op string, h store.Handed) (w write, err error) {
+func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
 	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued}
 	if h.Finished() {
@@ -72,7 +75,7 @@ func (c codec) encode(op string, h store.Handed) (w write, err error) {
 	} else if h.Line() == job.Deliveries {
 		w.keep = keepDelivering
 	}
-	if w.state, err = c.marshal(j.ID, "state", &progress{State: h.State, Webhook: h.Webhook, At: now}); err != nil {
+	if w.state, err = c.marshal(j.ID, "state", &progress{State: h.State, Webhook: h.Webhook, At: now, Stamp: s, Moves: j.Moves}); err != nil {
 		return w, err
 	}
 	if op == opSet {
@@ -115,7 +118,7 @@ func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
 // jobCopy is a copy as it was read from Valkey.
 type jobCopy struct {
 	store.Handed
-	copiedAt int64 // progress.At
+	progress progress
 	size     int
 }
 
@@ -153,7 +156,7 @@ func (c codec) decode(fields []string) (got jobCopy, err error) {
 	if got.Job.ID != id {
 		return got, errors.New("it belongs to another job")
 	}
-	got.State, got.Webhook, got.copiedAt, got.size = p.State, p.Webhook, p.At, len(fields[2])+len(fields[3])+len(fields[4])
+	got.State, got.Webhook, got.progress, got.size = p.State, p.Webhook, p, len(fields[2])+len(fields[3])+len(fields[4])
 	if got.Job.Moves, err = strconv.Atoi(fields[1]); err == nil && fields[4] != "" {
 		got.Payload, err = c.open(id, "payload", []byte(fields[4]))
 	}

@@ -14,5 +14,8 @@
 // a copy that has ended.
 //
 // Each write raises a counter in the node's lease. A counter that has gone back shows that Valkey has lost data, and the node then
-// copies everything again (resync.go). See docs/operate/replication.md.
+// copies everything again (resync.go). Checkpoints do the same across restarts (checkpoint.go).
+//
+// A node is not taken over while it responds to a peer (members.go), and yields its lease to a new process with its ID
+// (succession.go). See docs/operate/replication.md.
 package replication

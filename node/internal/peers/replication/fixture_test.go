@@ -139,19 +139,43 @@ type member struct {
 	dir   string
 	cable *cable
 	stop  func()
+	log   logBuffer
+}
+
+// logBuffer keeps a node's log.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logBuffer) has(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Contains(l.text.String(), text)
+}
+
+// member returns a member with an empty disk that does not run yet.
+func (w *world) member(id string, env ...string) *member {
+	return &member{w: w, id: id, env: env, dir: w.t.TempDir(), cable: newCable(w.t, w.Addr)}
 }
 
 // start starts a node on an empty disk. It runs until the test ends.
 func (w *world) start(id string, env ...string) *member {
 	w.t.Helper()
-	m := &member{w: w, id: id, env: env, dir: w.t.TempDir(), cable: newCable(w.t, w.Addr)}
+	m := w.member(id, env...)
 	m.run()
 	w.t.Cleanup(func() { m.stop() })
 	return m
 }
 
-// run starts the node on its disk.
-func (m *member) run(env ...string) {
+// build returns a node on the member's disk.
+func (m *member) build(env ...string) *node.Node {
 	t := m.w.t
 	t.Helper()
 	cfg, _, err := node.FromEnv(append(append([]string{
@@ -165,10 +189,18 @@ func (m *member) run(env ...string) {
 	for _, d := range []*node.Target{&cfg.Targets.Default, &cfg.Webhooks.Default} {
 		d.RPS, d.MaxConcurrent = 10000, 10
 	}
-	n, err := node.New(cfg, node.Deps{Logger: slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", m.id)})
+	n, err := node.New(cfg, node.Deps{Logger: slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &m.log), nil)).With("node", m.id)})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return n
+}
+
+// run starts the node on its disk.
+func (m *member) run(env ...string) {
+	t := m.w.t
+	t.Helper()
+	n := m.build(env...)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {

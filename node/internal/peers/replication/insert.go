@@ -3,7 +3,9 @@ package replication
 import (
 	"context"
 	"errors"
+	"maps"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,14 +22,18 @@ type inserter struct {
 	mu      sync.Mutex // guards the fields below
 	waiting []*newCopy
 	stopped bool
-	// jobs and keys hold the inserts in progress. A key's channel is closed when its insert ends.
-	jobs map[job.ID]struct{}
+	// jobs and keys hold the inserts in progress. A job has the epoch in which its insert began, and a key's channel is closed when
+	// its insert ends.
+	jobs map[job.ID]int64
 	keys map[job.KeyHash]chan struct{}
+	// epoch is that of the next stamp, and stamped reports whether a stamp has it already.
+	epoch   int64
+	stamped bool
 }
 
 func (in *inserter) init() {
-	in.name, in.wake = "insert", make(chan struct{}, 1)
-	in.jobs, in.keys = make(map[job.ID]struct{}), make(map[job.KeyHash]chan struct{})
+	in.name, in.wake, in.epoch = "insert", make(chan struct{}, 1), 1
+	in.jobs, in.keys = make(map[job.ID]int64), make(map[job.KeyHash]chan struct{})
 }
 
 // newCopy is the copy of a new job on its way to Valkey.
@@ -36,6 +42,7 @@ type newCopy struct {
 	done sync.WaitGroup
 	// The fields below may be read after done.
 	replicated bool
+	refused    bool   // the copy is too large for Valkey
 	duplicate  job.ID // the job that has the idempotency key, or zero
 }
 
@@ -57,6 +64,9 @@ func (r *Replicator) insert(
 	}
 	key := j.Request.Key().Hash()
 	defer r.inserter.lock(j.ID, key)()
+	if err := r.Ready(); err != nil {
+		return store.Inserted{}, err
+	}
 	if j.RedriveOf.IsZero() { // a duplicate that has raced with the original must not get a copy
 		if holder, err := r.cfg.Local.Find(ctx, key); !errors.Is(err, store.ErrNotFound) {
 			return duplicateOf(holder, err)
@@ -74,7 +84,7 @@ func (r *Replicator) insert(
 		}
 		if demanded && !c.replicated {
 			r.markChanged(j.ID) // deletes the copy if it has arrived after all
-			return store.Inserted{}, r.notReplicated()
+			return store.Inserted{}, r.notReplicated(c.refused)
 		}
 	}
 	got, err := local(d)
@@ -85,6 +95,7 @@ func (r *Replicator) insert(
 		got.Durability = store.Replicated
 	default:
 		r.markMissing(j.ID, true)
+		err = r.Ready() // a superseded process never runs the job
 	}
 	return got, err
 }
@@ -97,8 +108,12 @@ func duplicateOf(h store.Holder, err error) (store.Inserted, error) {
 }
 
 // notReplicated returns the fault for a request that demands a copy and cannot get one.
-func (r *Replicator) notReplicated() error {
-	f := fault.New(fault.Unavailable, `the durability "replicated" is not available now: the state of replication is %s`, r.state())
+func (r *Replicator) notReplicated(refused bool) error {
+	why := "the state of replication is " + r.state().String()
+	if refused {
+		why = errRefused.Error()
+	}
+	f := fault.New(fault.Unavailable, `the durability "replicated" is not available now: %s`, why)
 	f.RetryAfter = time.Second
 	return f
 }
@@ -113,13 +128,26 @@ func (in *inserter) lock(id job.ID, key job.KeyHash) (unlock func()) {
 		in.mu.Lock()
 	}
 	done := make(chan struct{})
-	in.jobs[id], in.keys[key] = struct{}{}, done
+	in.jobs[id], in.keys[key] = in.epoch, done
 	return func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		delete(in.jobs, id)
 		delete(in.keys, key)
 		close(done)
+	}
+}
+
+// await waits until the inserts that are in progress now have ended, or ctx ends.
+func (in *inserter) await(ctx context.Context) {
+	in.mu.Lock()
+	inserts := slices.Collect(maps.Values(in.keys))
+	in.mu.Unlock()
+	for _, done := range inserts {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -138,7 +166,7 @@ func (r *Replicator) enqueue(op string, h store.Handed) *newCopy {
 		return c
 	}
 	var err error
-	if c.write, err = r.codec.encode(op, h); err != nil {
+	if c.write, err = r.codec.encode(op, h, r.stamp()); err != nil {
 		return c // the updater reports the error
 	}
 	in.mu.Lock()
@@ -173,14 +201,15 @@ func (r *Replicator) insertLoop(ctx context.Context) {
 
 // sendNew sends the first copies as one batch, and returns their number.
 func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
-	batch := make([]write, 0, min(len(waiting), batchJobs))
-	for bytes := 0; len(batch) < cap(batch) && bytes < batchBytes; bytes += batch[len(batch)-1].size() {
-		batch = append(batch, waiting[len(batch)].write)
+	batch := make([]write, takeBatch(waiting))
+	for i := range batch {
+		batch[i] = waiting[i].write
 	}
 	outcomes, confirmed, err := r.send(ctx, &r.inserter.writer, batch)
 	for i, c := range waiting[:len(batch)] {
 		switch {
 		case err != nil:
+			c.refused = errors.Is(err, errRefused)
 		case outcomes[i] == outcomeOK:
 			c.replicated = confirmed
 		case outcomes[i] == outcomeFull:

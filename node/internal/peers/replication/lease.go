@@ -22,8 +22,16 @@ type lease struct {
 	// interrupted is set when a call fails, and cleared by the next renewal.
 	interrupted atomic.Bool
 
-	mu   sync.Mutex // serializes renewals and guards held
-	held bool       // this process has had the lease
+	// ended is set once the process has given up or lost the lease for good.
+	ended atomic.Bool
+	// predecessor is the token of the previous process on the local store, which cannot be running any more.
+	predecessor string
+
+	mu sync.Mutex // serializes renewals and guards the fields below
+	// waitingSince is when the process first asked another for the lease.
+	waitingSince time.Time
+	// inherited holds the checkpoints that the lease had before this process. They apply once the inbox is empty.
+	inherited []stamp
 }
 
 // leaseView is the immutable result of a renewal. Times are Unix ms on Valkey's clock.
@@ -36,7 +44,13 @@ type leaseView struct {
 	completeAt int64
 	// inbox and taken are the sizes of the node's inbox and of its list of taken jobs.
 	inbox, taken int
+	// policy is Valkey's maxmemory-policy, or "" if Valkey does not show it.
+	policy string
 }
+
+// keepsCopies reports whether Valkey keeps all keys when it is full. The volatile policies would evict finished jobs, with their
+// idempotency keys, and the lists of taken jobs.
+func (v *leaseView) keepsCopies() bool { return v.policy == "noeviction" }
 
 // alone reports whether all copies belong to jobs in the local store.
 func (v *leaseView) alone() bool {
@@ -65,87 +79,124 @@ func (r *Replicator) renewLoop(ctx context.Context) {
 	}
 }
 
-// renew renews the lease and sets the state. It schedules a resync if Valkey has lost any of the node's writes.
+// renew renews the lease and sets the state.
 func (r *Replicator) renew(ctx context.Context) error {
 	l := &r.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var replaceAfter int64 // a new process replaces its predecessor at once
-	if l.held {
-		replaceAfter = r.staleAfter()
+	if l.ended.Load() {
+		return errUnavailable
 	}
-	writers := []*writer{&r.inserter.writer, &r.updater.writer}
-	confirmed := []int64{writers[0].confirmed.Load(), writers[1].confirmed.Load()}
-	got, err := r.runAndWait(ctx, r.scripts.renew, r.token, strconv.FormatInt(replaceAfter, 10))
+	last := l.view.Load()
+	replaceAfter := r.staleAfter()
+	if last.now == 0 && !l.waitingSince.IsZero() && time.Since(l.waitingSince) > successionWait {
+		replaceAfter = 0
+	}
+	confirmed := [2]int64{r.inserter.confirmed.Load(), r.updater.confirmed.Load()}
+	got, err := r.runAndWait(ctx, r.link, r.cfg.WaitReplicas, r.scripts.renew, r.token, strconv.FormatInt(last.now, 10),
+		strconv.FormatInt(replaceAfter, 10), l.predecessor, r.cfg.Cluster, r.checkpointsForSuccessor())
 	var p renewal
 	if err == nil {
 		p, err = parseRenewal(got.reply)
 	}
-	switch {
-	case hasCode(err, "SUPERSEDED"):
-		r.setState(superseded, err)
-		return err
-	case err != nil && ctx.Err() == nil:
-		r.setState(unavailable, err)
-		return err
-	case err != nil:
-		return err
+	if err == nil {
+		p.policy, err = r.evictionPolicy(ctx, last.policy)
+		r.applyRenewal(&p, confirmed)
 	}
-	lost := p.fresh
-	for i, w := range writers {
+	switch {
+	case hasCode(err, "WAITING") && l.waitingSince.IsZero():
+		l.waitingSince = time.Now()
+	case hasCode(err, "SUPERSEDED"):
+		r.supersede()
+		l.ended.Store(true)
+		l.state.Store(int32(released))
+	case p.wanted:
+		r.supersede()
+	}
+	if err == nil {
+		r.setState(p.state(got.confirmed))
+	} else if ctx.Err() == nil {
+		r.setState(unavailable, err)
+	}
+	return err
+}
+
+// applyRenewal publishes the view of a renewal. It schedules a resync if Valkey has lost, or may have evicted, any of the node's
+// writes. confirmed holds the writers' counters from before the renewal. The caller must hold the lease's mutex.
+func (r *Replicator) applyRenewal(p *renewal, confirmed [2]int64) {
+	l := &r.lease
+	last, lost := l.view.Load(), p.fresh
+	for i, w := range []*writer{&r.inserter.writer, &r.updater.writer} {
 		if p.counters[i] < confirmed[i] {
 			lost = true
 			w.confirmed.Store(p.counters[i])
 		}
 	}
-	if lost && l.held {
+	p.completeAt, p.since = last.completeAt, last.since
+	if lost && last.now > 0 {
 		r.cfg.Logger.Warn("valkey has lost writes or the lease was revoked; copying all jobs again")
-	}
-	if lost {
-		r.resync.due.Store(true)
-	}
-	last := l.view.Load()
-	if p.completeAt = last.completeAt; lost && l.held {
 		p.completeAt = p.now + r.staleAfter()
 	}
-	if p.since = last.since; l.interrupted.Swap(false) || lost || p.now-last.now > r.staleAfter()+replicaWait.Milliseconds() {
+	if lost || p.keepsCopies() && !last.keepsCopies() {
+		r.resync.due.Store(true)
+	}
+	if l.interrupted.Swap(false) || lost || p.now-last.now > r.staleAfter()+replicaWait.Milliseconds() {
 		p.since = p.now
 	}
-	l.held = true
+	if p.fresh {
+		l.inherited = parseCheckpoints(p.checkpoints)
+	}
+	if p.inbox == 0 {
+		r.checkpoints.add(l.inherited)
+		l.inherited = nil
+	}
 	l.view.Store(&p.leaseView)
-	r.setState(stateOf(p.full, got.confirmed), nil)
-	return nil
+}
+
+// checkpointsForSuccessor returns the checkpoints to keep in the lease, from which a process on an empty disk inherits them. It
+// returns "" while the lease has checkpoints that this process has yet to inherit. The caller must hold the lease's mutex.
+func (r *Replicator) checkpointsForSuccessor() string {
+	if len(r.lease.inherited) > 0 {
+		return ""
+	}
+	return r.checkpoints.text()
 }
 
 // renewal is the reply of renewScript.
 type renewal struct {
 	leaseView
-	fresh    bool // Valkey had no lease of this process
-	full     bool
-	counters []int64 // of the inserter and the updater
+	fresh       bool // Valkey had no lease of this process
+	full        bool
+	wanted      bool    // a new process waits for the lease
+	counters    []int64 // of the inserter and the updater
+	checkpoints string  // of the previous holder, if fresh is set
 }
 
 func parseRenewal(reply valkey.ValkeyMessage) (p renewal, err error) {
 	parts, err := reply.ToArray()
-	if err != nil || len(parts) != 2 {
+	if err != nil || len(parts) != 3 {
 		return p, fmt.Errorf("unexpected reply to a renewal: %s", reply.String())
 	}
 	n, err := parts[0].AsIntSlice()
-	if err != nil || len(n) != 7 {
+	if err != nil || len(n) != 8 {
 		return p, fmt.Errorf("unexpected reply to a renewal: %s", reply.String())
 	}
-	p.now, p.fresh, p.full, p.inbox, p.taken, p.counters = n[0], n[1] == 1, n[2] == 1, int(n[3]), int(n[4]), n[5:]
+	p.now, p.fresh, p.full, p.wanted, p.inbox, p.taken, p.counters = n[0], n[1] == 1, n[2] == 1, n[3] == 1, int(n[4]), int(n[5]), n[6:]
+	p.checkpoints, _ = parts[2].ToString()
 	p.renewedAt, err = parts[1].AsIntMap()
 	return p, err
 }
 
-// warnIfEvicting warns if Valkey deletes keys when it is full. A server that hides its policy gets no warning.
-func (r *Replicator) warnIfEvicting(ctx context.Context) {
-	info, _ := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
-		return c.Do(ctx, c.B().Info().Section("memory").Build()).ToString()
+// evictionPolicy returns the maxmemory-policy of the server that has the copies, or "" if the server does not show it. If the call
+// fails, it returns last with the error.
+func (r *Replicator) evictionPolicy(ctx context.Context, last string) (string, error) {
+	info, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
+		return c.Do(ctx, c.B().Info().Section("memory").Build().SetSlot(r.keys[0])).ToString()
 	})
-	_, rest, found := strings.Cut(info, "maxmemory_policy:")
-	if policy, _, _ := strings.Cut(rest, "\r"); found && policy != "noeviction" {
-		r.cfg.Logger.Warn("valkey may evict copies: set its maxmemory-policy to noeviction", "policy", policy)
+	if err != nil && !link.Refuses(err) {
+		return last, err
 	}
+	_, rest, _ := strings.Cut(info, "maxmemory_policy:")
+	policy, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(policy), nil
 }

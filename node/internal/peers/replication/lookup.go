@@ -65,7 +65,7 @@ func (r *Replicator) Confirm(ctx context.Context, id job.ID) error {
 		return err
 	})
 	if !replicated {
-		return r.notReplicated()
+		return r.notReplicated(r.refusals.waits(id))
 	}
 	return nil
 }

@@ -250,15 +250,6 @@ func TestHugeBodyCannotBeReplicated(t *testing.T) {
 	}
 }
 
-func TestSecondProcessWithTheSameIDSupersedesTheFirst(t *testing.T) {
-	w := newWorld(t)
-	first := w.start("a")
-	second := w.start("a")
-	first.submit(w.job("ada", "first"), "flush")
-	first.awaitState("superseded")
-	second.submit(w.job("ada", "second"), "replicated")
-}
-
 func TestValkeyCluster(t *testing.T) {
 	w := newWorld(t)
 	w.Server = valkeytest.StartCluster(t)

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/internal/valkeyscript"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -23,9 +25,8 @@ import (
 // startWait is how long Start waits for Valkey to compare the store's jobs with their copies.
 const startWait = 10 * time.Second
 
-// startTries is how often Start tries to take the lease while Valkey times out. The first connection may be slow, and a start
-// without Valkey can run jobs twice.
-const startTries = 3
+// tokenLength is the length of a process's token, which each copy carries. It has 60 random bits.
+const tokenLength = 12
 
 // Local is a store that can be replicated. Both built-in stores implement it.
 type Local interface {
@@ -42,6 +43,8 @@ type Config struct {
 	// Group names the nodes that take over each other's jobs.
 	Group  string
 	NodeID string
+	// Cluster describes the node's cluster. A process does not supersede a running one with another description.
+	Cluster string
 	// Keys encrypt the copies. The first one encrypts, and all decrypt.
 	Keys []string
 	// WaitReplicas is how many of Valkey's replicas must have a copy.
@@ -70,36 +73,47 @@ type Node struct {
 	// Owner returns the ID of the member that owns a job's tenant, other than those in skip. It is nil without a cluster.
 	Owner    func(ctx context.Context, j *job.Job, skip []string) (string, error)
 	Draining func() bool
+	// Peers is nil without a cluster.
+	Peers Peers
 }
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.
 type Replicator struct {
-	cfg     Config
-	node    Node
-	link    *link.Link
-	scripts scripts
-	codec   codec
-	prefix  string // of all keys
-	token   string // identifies this process
+	cfg  Config
+	node Node
+	// largeLink carries the large copies, and link all other calls.
+	link, largeLink *link.Link
+	scripts         scripts
+	codec           codec
+	prefix          string   // of all keys
+	keys            []string // that each script declares
+	token           string   // identifies this process
 
-	lease    lease
-	inserter inserter
-	updater  updater
-	resync   resync
+	lease       lease
+	inserter    inserter
+	updater     updater
+	resync      resync
+	checkpoints checkpoints
+	refusals    refusals
 	// unreadable maps a node's ID to the number of unreadable copies in its inbox.
 	unreadable sync.Map
 	adopted    atomic.Int64
 	dropped    atomic.Int64
 	failureLog ratelog.Limiter
 
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	superseded     context.Context
+	markSuperseded context.CancelFunc
+	flush          sync.Once
+	stop           context.CancelFunc
+	running        sync.WaitGroup
 }
 
 // New returns a Replicator that has not contacted Valkey yet.
 func New(c Config) (*Replicator, error) {
 	// The braces are a hash tag, which keeps a group's keys in one slot of a Valkey Cluster.
-	r := &Replicator{cfg: c, scripts: newScripts(), prefix: "aquifer:{" + c.Group + "}:", token: rand.Text(), stop: func() {}}
+	r := &Replicator{cfg: c, scripts: newScripts(), prefix: "aquifer:{" + c.Group + "}:", token: rand.Text()[:tokenLength], stop: func() {}}
+	r.keys = valkeyscript.Keys(r.prefix + "nodes")
+	r.superseded, r.markSuperseded = context.WithCancel(context.Background())
 	r.inserter.init()
 	r.updater.init()
 	r.lease.view.Store(new(leaseView))
@@ -110,30 +124,37 @@ func New(c Config) (*Replicator, error) {
 	if r.link, err = link.New(link.Config{Target: c.Target, Timeout: callTimeout, Logger: c.Logger}); err != nil {
 		return nil, err
 	}
+	if r.largeLink, err = link.New(link.Config{Target: c.Target, Timeout: callTimeout, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+		return nil, err
+	}
 	return r, nil
 }
 
 // Start takes the lease, starts copying, and drops the jobs that other nodes have taken over. Call it before the node recovers its
-// queues. If Valkey is unavailable, the node starts anyway, and Run drops those jobs later.
-func (r *Replicator) Start(ctx context.Context, node Node) {
+// queues. If Valkey is unavailable, the node starts anyway, and Run drops those jobs later. Start fails only if a node of another
+// cluster has this node's ID.
+func (r *Replicator) Start(ctx context.Context, node Node) error {
 	r.node = node
 	r.registerMetrics()
 	if len(r.cfg.Keys) == 0 {
 		r.cfg.Logger.Warn("AQUIFER_REPLICATION_KEYS is not set: the copies in Valkey show the API keys and bodies of jobs")
 	}
 	r.resync.due.Store(true)
-	err := r.renew(ctx)
-	for tries := 1; tries < startTries && errors.Is(err, context.DeadlineExceeded); tries++ {
-		err = r.renew(ctx)
+	r.loadCheckpoints(ctx)
+	err := r.acquire(ctx)
+	if errors.Is(err, errOtherCluster) {
+		return err
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	r.stop = stop
 	r.running.Go(func() { r.renewLoop(background) })
 	r.running.Go(func() { r.insertLoop(background) })
 	r.running.Go(func() { r.updateLoop(background) })
+	r.running.Go(func() {
+		ctxtime.Every(background, r.interval(), func(ctx context.Context) { r.logFailure(ctx, r.checkpoint(ctx)) })
+	})
 	var compared bool
 	if err == nil {
-		r.warnIfEvicting(ctx)
 		limited, cancel := context.WithTimeout(ctx, startWait)
 		defer cancel()
 		// The comparison finds the taken jobs even if Valkey has lost their list.
@@ -144,14 +165,19 @@ func (r *Replicator) Start(ctx context.Context, node Node) {
 		r.cfg.Logger.Warn("starting without Valkey: jobs that another node has taken over may run twice", "error", err)
 	}
 	r.running.Go(func() { r.resyncLoop(background, compared) })
+	return nil
 }
 
 // Run drops, adopts and takes over jobs until ctx ends. The node's queues must be running.
 func (r *Replicator) Run(ctx context.Context) error {
+	var first *leaseView
+	var checked bool
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, r.interval()) {
 		if r.node.Draining() || !r.state().reachable() {
 			continue
 		}
+		first = cmp.Or(first, r.lease.view.Load())
+		checked = checked || r.warnOfStrangers(first)
 		var err error
 		if r.lease.view.Load().taken > 0 {
 			err = r.dropTaken(ctx, true)
@@ -171,18 +197,10 @@ func (r *Replicator) logFailure(ctx context.Context, err error) {
 	}
 }
 
-// Flush sends the changes that are still waiting, until deadline. Call it when no job can change any more.
-func (r *Replicator) Flush(deadline time.Time) {
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	if err := errors.Join(r.copyChanged(ctx), r.copyMissing(ctx)); err != nil || r.withoutCopy() > 0 {
-		r.cfg.Logger.Warn("stopping with changes that Valkey lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
-	}
-}
-
-// Close stops the Replicator and closes its connections. The lease then lapses.
+// Close stops the Replicator and closes its connections.
 func (r *Replicator) Close() {
 	r.stop()
 	r.running.Wait()
 	r.link.Close()
+	r.largeLink.Close()
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 )
 
-// script is a Lua script. It gets one key, by which a Valkey Cluster routes the call. ARGV starts with the prefix of all keys and
-// the caller's node ID.
+// script is a Lua script. It derives its keys from its data, so the call declares valkeyscript.Keys. ARGV starts with the prefix
+// of all keys and the caller's node ID.
 type script struct{ source, sha string }
 
 func newScript(body string) script {
@@ -17,7 +17,8 @@ func newScript(body string) script {
 // common names the keys and defines the functions that the scripts share.
 //
 //	nodes         sorted set  node ID, scored by the time of its last renewal
-//	lease:NODE    hash        the token of the node's process, and the counter of each writer
+//	lease:NODE    hash        the token, cluster and checkpoints of the node's process, and the counter of each writer;
+//	                          the successor that waits for the lease; when a peer last vouched for the node
 //	held:NODE     sorted set  job ID, scored by its expiry, or by 0 while the job has work left
 //	inbox:NODE    sorted set  the same, for copies that the node has yet to adopt
 //	taken:NODE    hash        job ID to the version under which another node has the job
@@ -66,26 +67,63 @@ local function delete(id, holder)
 end
 `
 
-// renewScript renews the caller's lease. Its arguments are the process's token, and the age in ms from which the lease of another
-// process may be replaced. It returns the fields of a leaseView.
+// renewScript renews the caller's lease, and returns the fields of a renewal. Its arguments are the process's token, the time of its
+// last renewal or 0, the age in ms from which the lease of another process may be replaced, the token of a process that is known
+// to be dead, the caller's cluster, and its checkpoints or "".
+//
+// Only a process that has renewed after the caller supersedes it. An earlier one is its predecessor in an older snapshot.
 const renewScript = `
-local full, token = isFull(), call('HGET', lease(me), 'token')
-local fresh = token ~= ARGV[3]
+local token, last, cluster = ARGV[3], tonumber(ARGV[4]), ARGV[7]
+local full, old = isFull(), call('HMGET', lease(me), 'token', 'successor', 'cluster', 'checkpoints')
+local fresh, at = old[1] ~= token, renewedAt(me) or 0
+if fresh and old[1] and old[1] ~= ARGV[6] and at > last and now - at < tonumber(ARGV[5]) then
+  if old[3] and old[3] ~= cluster then return redis.error_reply('FOREIGN this is ' .. cluster .. ', and the other is ' .. old[3]) end
+  if last > 0 then return redis.error_reply('SUPERSEDED another process has the node ID ' .. me) end
+  call('HSET', lease(me), 'successor', token)
+  return redis.error_reply('WAITING another process has the node ID ' .. me .. ', and is asked to stop')
+end
 if fresh then
-  if token and now - (renewedAt(me) or 0) < tonumber(ARGV[4]) then
-    return redis.error_reply('SUPERSEDED another process has the node ID ' .. me)
-  end
   moveToInbox(me)
-  call('HSET', lease(me), 'token', ARGV[3], 'insert', 0, 'update', 0)
+  call('HSET', lease(me), 'token', token, 'insert', 0, 'update', 0, 'cluster', cluster)
+  call('HDEL', lease(me), 'successor')
+elseif ARGV[8] ~= '' and ARGV[8] ~= old[4] then
+  call('HSET', lease(me), 'checkpoints', ARGV[8])
 end
 call('ZADD', nodes, now, me)
 call('ZREMRANGEBYSCORE', held(me), 1, now)
 call('ZREMRANGEBYSCORE', inbox(me), 1, now)
 local counters = call('HMGET', lease(me), 'insert', 'update')
 return {
-  {now, fresh and 1 or 0, full and 1 or 0, call('ZCARD', inbox(me)), call('HLEN', taken(me)), tonumber(counters[1]), tonumber(counters[2])},
+  {
+    now, fresh and 1 or 0, full and 1 or 0, old[2] and not fresh and 1 or 0, call('ZCARD', inbox(me)), call('HLEN', taken(me)),
+    tonumber(counters[1]), tonumber(counters[2]),
+  },
   call('ZRANGE', nodes, 0, -1, 'WITHSCORES'),
+  fresh and old[4] or '',
 }
+`
+
+// releaseScript gives up the caller's lease. Its arguments are the process's token, and its checkpoints or "".
+const releaseScript = `
+if call('HGET', lease(me), 'token') ~= ARGV[3] then return 0 end
+call('HDEL', lease(me), 'token')
+if ARGV[4] ~= '' then call('HSET', lease(me), 'checkpoints', ARGV[4]) end
+return 1
+`
+
+// vouchScript notes that a node still runs its jobs, and returns 1. Its arguments are the node, and the tokens of the processes
+// whose jobs it has. It returns 0 if the lease belongs to none of them.
+const vouchScript = `
+local node = ARGV[3]
+local token, checkpoints = unpack(call('HMGET', lease(node), 'token', 'checkpoints'))
+for i = 4, #ARGV do
+  if ARGV[i] == token or not token and checkpoints and string.find(checkpoints, ARGV[i], 1, true) then
+    isFull()
+    call('HSET', lease(node), 'vouched', now)
+    return 1
+  end
+end
+return 0
 `
 
 // writeScript applies a batch of writes. Its arguments are the process's token, the writer's name, its last confirmed counter, its
@@ -217,11 +255,12 @@ if not c[1] or ARGV[4] and now - (renewedAt(c[1]) or 0) < tonumber(ARGV[4]) and 
 return {{id, c[2] or '', c[3] or '', c[4] or '', ''}}
 `
 
-// revokeScript ends the lease of a node, unless it was renewed after the given time. It returns the number of copies that are left
-// to take over, or -1 if the node is back. It forgets a node that has none.
+// revokeScript ends the lease of a node, unless it was renewed after the given time, or a peer has vouched for it within the given
+// number of ms. It returns the number of copies that are left to take over, or -1 if the node runs. It forgets a node that has none.
 const revokeScript = `
 local node = ARGV[3]
 if (renewedAt(node) or 0) > tonumber(ARGV[4]) then return -1 end
+if now - (tonumber(call('HGET', lease(node), 'vouched')) or 0) < tonumber(ARGV[5]) then return -1 end
 call('DEL', lease(node))
 moveToInbox(node)
 call('ZREMRANGEBYSCORE', inbox(node), 1, now)
@@ -271,12 +310,12 @@ return 0
 `
 
 // scripts holds the compiled scripts.
-type scripts struct{ renew, write, page, countListed, read, revoke, move, clearTaken script }
+type scripts struct{ renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken script }
 
 func newScripts() scripts {
 	return scripts{
 		renew: newScript(renewScript), write: newScript(writeScript), page: newScript(pageScript), read: newScript(readScript),
 		revoke: newScript(revokeScript), move: newScript(moveScript), clearTaken: newScript(clearTakenScript),
-		countListed: newScript(countListedScript),
+		countListed: newScript(countListedScript), release: newScript(releaseScript), vouch: newScript(vouchScript),
 	}
 }

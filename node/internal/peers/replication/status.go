@@ -1,6 +1,9 @@
 package replication
 
 import (
+	"errors"
+	"fmt"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -13,28 +16,34 @@ type state int32
 const (
 	starting state = iota
 	unavailable
-	superseded // another process has the node's ID
+	released // the process has given up or lost its lease for good
 	full
+	evicting   // Valkey deletes keys when it is full
+	unverified // Valkey does not show whether it does
 	replicasBehind
 	healthy
 )
 
 func (s state) String() string {
-	return [...]string{"unavailable", "unavailable", "superseded", "full", "replicas_behind", "ok"}[s]
+	return [...]string{"unavailable", "unavailable", "unavailable", "full", "evicting", "unverified", "replicas_behind", "ok"}[s]
 }
 
 // reachable reports whether the node can change the copies that exist.
 func (s state) reachable() bool { return s >= full }
 
-// stateOf returns the state of a node that has its lease.
-func stateOf(isFull, confirmed bool) state {
+// state returns the state of a node that has renewed its lease, and what to do about it.
+func (p *renewal) state(confirmed bool) (state, error) {
 	switch {
-	case isFull:
-		return full
+	case p.full:
+		return full, nil
 	case !confirmed:
-		return replicasBehind
+		return replicasBehind, nil
+	case p.policy == "":
+		return unverified, errors.New("valkey does not show its maxmemory-policy: allow this user the command INFO (+info)")
+	case !p.keepsCopies():
+		return evicting, fmt.Errorf("valkey may evict copies: its maxmemory-policy must be noeviction, got %s", p.policy)
 	default:
-		return healthy
+		return healthy, nil
 	}
 }
 
@@ -42,6 +51,9 @@ func (r *Replicator) state() state { return state(r.lease.state.Load()) }
 
 // setState sets the state and logs a change. cause may be nil.
 func (r *Replicator) setState(s state, cause error) {
+	if r.lease.ended.Load() {
+		return
+	}
 	if !s.reachable() {
 		r.lease.interrupted.Store(true)
 	}
@@ -58,8 +70,12 @@ func (r *Replicator) setState(s state, cause error) {
 
 // Status returns the replication entry of GET /health.
 func (r *Replicator) Status() api.Replication {
+	name := r.state().String()
+	if r.superseded.Err() != nil {
+		name = "superseded"
+	}
 	return api.Replication{
-		State: r.state().String(), Encrypted: len(r.cfg.Keys) > 0, JobsWithoutCopy: r.withoutCopy(), UnreadableCopies: r.unreadableCopies(),
+		State: name, Encrypted: len(r.cfg.Keys) > 0, JobsWithoutCopy: r.withoutCopy(), UnreadableCopies: r.unreadableCopies(),
 		JobsToAdopt: r.lease.view.Load().inbox,
 	}
 }
@@ -86,7 +102,7 @@ func (r *Replicator) registerMetrics() {
 	with.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_replication_up", Help: "1 while new jobs get a copy in Valkey, and 0 otherwise.",
 	}, func() float64 {
-		if r.state() == healthy {
+		if r.state() == healthy && r.superseded.Err() == nil {
 			return 1
 		}
 		return 0

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -14,7 +15,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// takeOverLapsed takes over the jobs of every node whose lease has lapsed. All nodes do so, and Valkey moves each copy once.
+// takeOverLapsed takes over the jobs of every node whose lease has lapsed, and that responds to no peer. All nodes do so, and
+// Valkey moves each copy once.
 func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
 	v := r.lease.view.Load()
 	for node := range r.unreadable.Range {
@@ -22,19 +24,28 @@ func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
 			r.unreadable.Delete(node) // the copies are another node's concern now
 		}
 	}
+	var asking sync.WaitGroup
+	for node := range v.renewedAt {
+		if node != r.cfg.NodeID && !r.live(v, node) {
+			asking.Go(func() { r.vouch(ctx, node) })
+		}
+	}
+	asking.Wait()
 	for node, renewedAt := range v.renewedAt {
-		if node != r.cfg.NodeID && v.now-max(renewedAt, v.since) >= r.cfg.Takeover.Milliseconds() {
-			_, failed := r.takeOver(ctx, node, renewedAt)
+		if node == r.cfg.NodeID || v.now-max(renewedAt, v.since) < r.cfg.Takeover.Milliseconds() {
+			continue
+		}
+		if _, failed := r.takeOver(ctx, node, renewedAt, r.cfg.Takeover); !fault.Is(failed, fault.Conflict) {
 			err = errors.Join(err, failed)
 		}
 	}
 	return err
 }
 
-// takeOver moves a node's copies to the inboxes of their tenants' owners, unless the node has renewed its lease after renewedAt.
-// It returns the number of moved jobs that have work left.
-func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64) (moved int, err error) {
-	left, err := r.count(ctx, r.scripts.revoke, node, strconv.FormatInt(renewedAt, 10))
+// takeOver moves a node's copies to the inboxes of their tenants' owners, unless the node has renewed its lease after renewedAt, or
+// has responded to a peer within silence. It returns the number of moved jobs that have work left.
+func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64, silence time.Duration) (moved int, err error) {
+	left, err := r.count(ctx, r.scripts.revoke, node, strconv.FormatInt(renewedAt, 10), strconv.FormatInt(silence.Milliseconds(), 10))
 	switch {
 	case err != nil:
 		return 0, err
@@ -82,7 +93,7 @@ func (r *Replicator) newOwner(ctx context.Context, j *job.Job, old string) (stri
 }
 
 func isRunning(node string) error {
-	return fault.New(fault.Conflict, "node %q is renewing its lease; stop it before you take over its jobs", node)
+	return fault.New(fault.Conflict, "node %q is running; stop it before you take over its jobs", node)
 }
 
 // TakeOver takes over a node's jobs without waiting for Config.Takeover, and returns the number of those with work left. It waits
@@ -100,7 +111,10 @@ func (r *Replicator) TakeOver(ctx context.Context, node string) (moved int, err 
 		return 0, isRunning(node)
 	}
 	ctxtime.Sleep(ctx, time.Duration(max(renewedAt, v.since)+r.staleAfter()-v.now)*time.Millisecond)
-	moved, err = r.takeOver(ctx, node, renewedAt)
+	if r.vouch(ctx, node) {
+		return 0, isRunning(node)
+	}
+	moved, err = r.takeOver(ctx, node, renewedAt, 0)
 	if err != nil && !fault.Is(err, fault.Conflict) {
 		err = fault.Wrap(fault.Unavailable, err, "the takeover did not finish")
 	}

@@ -143,7 +143,7 @@ func (r *Replicator) copyMissing(ctx context.Context) error {
 	u.mu.Lock()
 	ids := slices.Collect(maps.Keys(u.missing))
 	u.mu.Unlock()
-	for part := range slices.Chunk(ids, batchJobs) {
+	for part := range slices.Chunk(slices.DeleteFunc(ids, r.refusals.waits), batchJobs) {
 		if r.state() != healthy {
 			return errUnavailable
 		}
@@ -177,7 +177,7 @@ func (r *Replicator) exclusively(ctx context.Context, f func() error) error {
 func (r *Replicator) writeCopies(ctx context.Context, op string, ids []job.ID) error {
 	for len(ids) > 0 {
 		var batch []write
-		for bytes := 0; len(ids) > 0 && len(batch) < batchJobs && bytes < batchBytes; ids = ids[1:] {
+		for bytes := 0; len(ids) > 0 && len(batch) < batchJobs && bytes < writeBytes; ids = ids[1:] {
 			switch w, err := r.read(ctx, op, ids[0]); {
 			case err != nil:
 				return err
@@ -216,14 +216,39 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 	case err != nil:
 		return write{}, err
 	}
-	return r.codec.encode(op, h)
+	return r.codec.encode(op, h, r.stamp())
 }
 
-// sendUpdates sends a batch, and returns the jobs of which Valkey needs the whole copy.
-func (r *Replicator) sendUpdates(ctx context.Context, batch []write) (incomplete []job.ID, err error) {
-	if len(batch) == 0 {
-		return nil, nil
+// sendUpdates sends writes, and returns the jobs of which Valkey needs the whole copy.
+func (r *Replicator) sendUpdates(ctx context.Context, writes []write) (incomplete []job.ID, err error) {
+	for len(writes) > 0 && err == nil {
+		n := takeBatch(writes)
+		var more []job.ID
+		more, err = r.sendBatch(ctx, writes[:n])
+		if errors.Is(err, errRefused) {
+			err = r.sendOutcomeAlone(ctx, writes[0])
+		}
+		incomplete, writes = append(incomplete, more...), writes[n:]
 	}
+	return incomplete, err
+}
+
+// sendOutcomeAlone handles a write that is too large for Valkey. If the job has no work left, the response body is omitted, so
+// that an older copy does not run the job again.
+func (r *Replicator) sendOutcomeAlone(ctx context.Context, w write) error {
+	r.markMissing(w.id, w.keep <= 0)
+	if w.keep <= 0 || len(w.payload) == 0 {
+		return nil
+	}
+	w.op, w.job, w.payload = opSet, nil, nil
+	if _, err := r.sendBatch(ctx, []write{w}); !errors.Is(err, errRefused) {
+		return err
+	}
+	return nil
+}
+
+// sendBatch is sendUpdates for one batch.
+func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete []job.ID, err error) {
 	outcomes, confirmed, err := r.send(ctx, &r.updater.writer, batch)
 	for i, outcome := range outcomes[:min(len(outcomes), len(batch))] {
 		switch w := batch[i]; {

@@ -3,27 +3,27 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
 	// callTimeout bounds a call to Valkey, and replicaWait the part of it that waits for Valkey's replicas.
 	callTimeout = 2 * time.Second
 	replicaWait = time.Second
-	// batchJobs and batchBytes bound the copies in one call. One copy may be larger.
-	batchJobs  = 256
-	batchBytes = 4 << 20
-	// maxBodyBytes is the largest body of a job that gets a copy. A copy that cannot be sent within callTimeout would fail the batch
-	// of each attempt, and with it the copies of other jobs.
+	// reshardWait is how long a call waits while a Valkey Cluster moves the group's slot. Valkey then counts as unavailable.
+	reshardWait = time.Second
+	// batchJobs bounds the copies in one call, and pageBytes those that it reads. One copy may be larger.
+	batchJobs = 256
+	pageBytes = 4 << 20
+	// maxBodyBytes is the largest body of a job that gets a copy, which must be sent within callTimeout.
 	maxBodyBytes = 32 << 20
 )
 
@@ -32,10 +32,10 @@ var errUnavailable = errors.New("valkey is unavailable")
 
 // eval runs a script, and sends its source if the server lacks it.
 func (r *Replicator) eval(ctx context.Context, c valkey.CoreClient, s script, args []string) (valkey.ValkeyMessage, error) {
-	key := r.prefix + "nodes"
-	reply, err := c.Do(ctx, c.B().Evalsha().Sha1(s.sha).Numkeys(1).Key(key).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
+	n := int64(len(r.keys))
+	reply, err := c.Do(ctx, c.B().Evalsha().Sha1(s.sha).Numkeys(n).Key(r.keys...).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
 	if hasCode(err, "NOSCRIPT") {
-		return c.Do(ctx, c.B().Eval().Script(s.source).Numkeys(1).Key(key).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
+		return c.Do(ctx, c.B().Eval().Script(s.source).Numkeys(n).Key(r.keys...).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
 	}
 	return reply, err
 }
@@ -46,11 +46,23 @@ func hasCode(err error, code string) bool {
 	return ok && strings.HasPrefix(reply.Error(), code)
 }
 
+// call is link.Do, but repeats a call that Valkey has rejected because the group's slot is moving.
+func call[T any](ctx context.Context, l *link.Link, f func(context.Context, valkey.Client) (T, error)) (T, error) {
+	return link.Do(ctx, l, func(ctx context.Context, c valkey.Client) (T, error) {
+		for began := time.Now(); ; {
+			got, err := f(ctx, c)
+			moving := hasCode(err, "TRYAGAIN") || hasCode(err, "ASK") || hasCode(err, "MOVED") // a dedicated connection follows no redirect
+			if !moving || time.Since(began) > reshardWait || !ctxtime.Sleep(ctx, reshardWait/50) {
+				return got, err
+			}
+		}
+	})
+}
+
 // run runs a script.
 func (r *Replicator) run(ctx context.Context, s script, args ...string) (valkey.ValkeyMessage, error) {
-	return link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (valkey.ValkeyMessage, error) {
-		return r.eval(ctx, c, s, args)
-	})
+	got, err := r.runAndWait(ctx, r.link, 0, s, args...)
+	return got.reply, err
 }
 
 // count runs a script that returns a number.
@@ -63,27 +75,27 @@ func (r *Replicator) count(ctx context.Context, s script, args ...string) (int, 
 	return int(n), err
 }
 
-// waited is the reply of a script, and whether Config.WaitReplicas replicas have confirmed its writes.
+// waited is the reply of a script, and whether enough replicas have confirmed its writes.
 type waited struct {
 	reply     valkey.ValkeyMessage
 	confirmed bool
 }
 
-// runAndWait runs a script and waits for Valkey's replicas. WAIT blocks its connection, so the two get one of their own.
-func (r *Replicator) runAndWait(ctx context.Context, s script, args ...string) (waited, error) {
-	replicas := int64(r.cfg.WaitReplicas)
-	if replicas == 0 {
-		reply, err := r.run(ctx, s, args...)
-		return waited{reply: reply, confirmed: true}, err
-	}
-	return link.Do(ctx, r.link, func(ctx context.Context, shared valkey.Client) (w waited, err error) {
+// runAndWait runs a script and waits for a number of Valkey's replicas. WAIT blocks its connection, so the two get one of their own.
+func (r *Replicator) runAndWait(ctx context.Context, l *link.Link, replicas int, s script, args ...string) (waited, error) {
+	return call(ctx, l, func(ctx context.Context, shared valkey.Client) (w waited, err error) {
+		if replicas == 0 {
+			w.reply, err = r.eval(ctx, shared, s, args)
+			w.confirmed = true
+			return w, err
+		}
 		c, release := shared.Dedicate()
 		defer release()
 		if w.reply, err = r.eval(ctx, c, s, args); err != nil {
 			return w, err
 		}
-		n, err := c.Do(ctx, c.B().Wait().Numreplicas(replicas).Timeout(replicaWait.Milliseconds()).Build()).AsInt64()
-		w.confirmed = n >= replicas
+		n, err := c.Do(ctx, c.B().Wait().Numreplicas(int64(replicas)).Timeout(replicaWait.Milliseconds()).Build()).AsInt64()
+		w.confirmed = n >= int64(replicas)
 		return w, err
 	})
 }
@@ -102,63 +114,4 @@ func (r *Replicator) scan(ctx context.Context, command, collection string) iter.
 			}
 		}
 	}
-}
-
-// The outcomes of a write.
-const (
-	outcomeOK      = "ok"
-	outcomeMissing = "missing" // Valkey needs the whole copy
-	outcomeFull    = "full"    // Valkey has no memory for a new copy
-	outcomeForeign = "foreign" // another node holds the copy, or this node has yet to adopt it
-)
-
-// writer is a sequence of batches that are sent one at a time.
-type writer struct {
-	name string
-	sent int64 // the counter of the last batch; owned by the sender
-	// confirmed is the counter of the last batch that Valkey has confirmed.
-	confirmed atomic.Int64
-}
-
-// send applies a batch and returns the outcome of each write. confirmed is false if too few of Valkey's replicas have the batch.
-func (r *Replicator) send(ctx context.Context, w *writer, batch []write) (outcomes []string, confirmed bool, err error) {
-	if !r.state().reachable() {
-		return nil, false, errUnavailable
-	}
-	got, err := r.sendOnce(ctx, w, batch)
-	if hasCode(err, "NOLEASE") {
-		if err = r.renew(ctx); err == nil {
-			got, err = r.sendOnce(ctx, w, batch)
-		}
-	}
-	if err == nil {
-		outcomes, err = got.reply.AsStrSlice()
-	}
-	if err == nil && len(outcomes) != len(batch) {
-		err = fmt.Errorf("valkey returned %d outcomes for %d writes", len(outcomes), len(batch))
-	}
-	if err != nil && ctx.Err() == nil {
-		r.setState(unavailable, err)
-	}
-	return outcomes, got.confirmed, err
-}
-
-func (r *Replicator) sendOnce(ctx context.Context, w *writer, batch []write) (got waited, err error) {
-	w.sent++
-	args := make([]string, 0, 5+8*len(batch))
-	args = append(args, r.token, w.name, strconv.FormatInt(w.confirmed.Load(), 10), strconv.FormatInt(w.sent, 10), r.codec.keyID())
-	for _, x := range batch {
-		args = append(args, x.op, x.id.String(), strconv.Itoa(x.moves), strconv.FormatInt(x.keep, 10), x.key,
-			valkey.BinaryString(x.job), valkey.BinaryString(x.state), valkey.BinaryString(x.payload))
-	}
-	// While the replicas are behind, only the renewals wait for them. A write that has not waited must not undo a renewal's result.
-	if r.state() == replicasBehind {
-		got.reply, err = r.run(ctx, r.scripts.write, args...)
-	} else if got, err = r.runAndWait(ctx, r.scripts.write, args...); err == nil && !got.confirmed {
-		r.setState(replicasBehind, nil)
-	}
-	if err == nil {
-		w.confirmed.Store(w.sent)
-	}
-	return got, err
 }

@@ -68,7 +68,7 @@ components:
       type: object
       required: [state, encrypted, jobs_without_copy, jobs_to_adopt, unreadable_copies]
       properties:
-        state: {type: string, enum: [ok, unavailable, full, replicas_behind, superseded], description: New jobs get a copy only while it is ok.}
+        state: {type: string, enum: [ok, unavailable, full, replicas_behind, evicting, unverified, superseded], description: New jobs get a copy only while it is ok.}
         encrypted: {type: boolean}
         jobs_without_copy: {type: integer, description: Unfinished jobs and pending webhooks that exist only on this node's disk.}
         jobs_to_adopt: {type: integer, description: Copies that this node has yet to restore.}

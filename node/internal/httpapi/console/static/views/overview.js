@@ -55,6 +55,8 @@ const replicationProblems = new Map([
   ["unavailable", "Valkey is unavailable."],
   ["full", "Valkey is full."],
   ["replicas_behind", "Too few of Valkey's replicas confirm writes."],
+  ["evicting", "Valkey may evict copies. Set its maxmemory-policy to noeviction."],
+  ["unverified", "Valkey denies INFO, so the node cannot check that it keeps copies."],
   ["superseded", "Another process has started with this node's ID."],
 ]);
 

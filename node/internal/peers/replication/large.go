@@ -1,0 +1,99 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// A copy above writeBytes may exceed a limit of the server, such as proto-max-bulk-len, or the time of a call. The server then
+// closes the connection. Such a copy is therefore sent alone and on a connection of its own, and its failure is not Valkey's.
+
+const (
+	// writeBytes bounds a batch of writes. It is the lowest value of proto-max-bulk-len.
+	writeBytes = 1 << 20
+	// maxRefusalDelay caps the time for which copies of a refused size are not sent.
+	maxRefusalDelay = time.Minute
+)
+
+// errRefused means that Valkey works, but has not accepted a large copy.
+var errRefused = errors.New("valkey does not accept a copy of this size")
+
+// refusals spares Valkey and the other jobs from large copies that would fail again.
+type refusals struct {
+	mu    sync.Mutex // guards the fields below
+	size  int        // of the smallest copy that has failed since one of its size succeeded; 0 if none has
+	delay time.Duration
+	until time.Time
+	jobs  map[job.ID]struct{} // the jobs that were refused during the present delay
+}
+
+// takeBatch returns how many of the writes form the next batch. That is at least one.
+func takeBatch[W interface{ size() int }](writes []W) (n int) {
+	for bytes := 0; n < min(len(writes), batchJobs); n++ {
+		if bytes += writes[n].size(); n > 0 && bytes > writeBytes {
+			break
+		}
+	}
+	return n
+}
+
+// sendLarge is send for one large copy.
+func (r *Replicator) sendLarge(ctx context.Context, w *writer, x write) (outcomes []string, confirmed bool, err error) {
+	if r.refusals.skip(x) {
+		return nil, false, errRefused
+	}
+	outcomes, confirmed, err = r.sendOn(ctx, r.largeLink, w, []write{x})
+	if err == nil {
+		r.refusals.accepted(x)
+		return outcomes, confirmed, nil
+	}
+	if r.renew(ctx) != nil { // the failure was Valkey's after all
+		return nil, false, err
+	}
+	r.refusals.refused(x, r.interval())
+	r.cfg.Logger.Warn("valkey did not accept a large copy; check its proto-max-bulk-len", "job_id", x.id.String(), "bytes", x.size(), "error", err)
+	return nil, false, fmt.Errorf("%w: %w", errRefused, err)
+}
+
+// skip reports whether a copy is too large to be sent now, and if so, records its job.
+func (f *refusals) skip(x write) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	skip := x.size() >= f.size && time.Now().Before(f.until)
+	if skip {
+		f.jobs[x.id] = struct{}{}
+	}
+	return skip
+}
+
+// waits reports whether a job's copy was refused and is not due again yet.
+func (f *refusals) waits(id job.ID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, refused := f.jobs[id]
+	return refused && time.Now().Before(f.until)
+}
+
+// refused starts a delay, which is twice the previous one, or else first.
+func (f *refusals) refused(x write, first time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.size == 0 || x.size() < f.size {
+		f.size = x.size()
+	}
+	f.delay = min(max(2*f.delay, first), maxRefusalDelay)
+	f.until, f.jobs = time.Now().Add(f.delay), map[job.ID]struct{}{x.id: {}}
+}
+
+func (f *refusals) accepted(x write) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if x.size() >= f.size {
+		f.size, f.delay, f.until, f.jobs = 0, 0, time.Time{}, nil
+	}
+}

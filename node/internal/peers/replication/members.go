@@ -1,0 +1,84 @@
+package replication
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+)
+
+// Path is the route at which a member says whose jobs it runs. A node of an earlier release, or without replication, responds with
+// 404 and can be taken over.
+const Path = "/internal/cluster/replication"
+
+// Peers is the node's cluster.
+type Peers interface {
+	// Ready returns an error until the node knows its cluster.
+	Ready() error
+	PeerIDs() []string
+	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+}
+
+// running is the JSON body of the response at Path.
+type running struct {
+	// Processes holds the tokens of the processes whose jobs the member has. It is empty once the member is superseded.
+	Processes []string `json:"processes"`
+}
+
+// ServeHTTP serves Path.
+func (r *Replicator) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	var resp running
+	if r.superseded.Err() == nil {
+		resp.Processes = r.checkpoints.processes()
+	}
+	httpjson.Write(w, http.StatusOK, resp)
+}
+
+// vouch asks a member whose lease has lapsed whether it still runs its jobs. If it does, vouch notes that in its lease, which
+// restarts the takeover timer of all nodes, also of those that cannot reach the member.
+func (r *Replicator) vouch(ctx context.Context, node string) bool {
+	if r.node.Peers == nil {
+		return false
+	}
+	asking, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	body, err := r.node.Peers.Post(asking, node, Path, nil)
+	var resp running
+	if err != nil || json.Unmarshal(body, &resp) != nil {
+		return false
+	}
+	n, err := r.count(ctx, r.scripts.vouch, append([]string{node}, resp.Processes...)...)
+	return n == 1 || err != nil // the next round decides after an error
+}
+
+// warnOfStrangers warns of the nodes in first that still run and are not members of this node's cluster. first is the view of the
+// node's first renewal: a node that starts later is not a member until it has joined, and makes this check itself. warnOfStrangers
+// returns false if it is too early to tell.
+func (r *Replicator) warnOfStrangers(first *leaseView) bool {
+	v := r.lease.view.Load()
+	if v.now-first.now < r.staleAfter() {
+		return false
+	}
+	members := []string{r.cfg.NodeID}
+	if p := r.node.Peers; p != nil {
+		if p.Ready() != nil {
+			return false
+		}
+		members = append(members, p.PeerIDs()...)
+	}
+	var strangers []string
+	for node := range first.renewedAt {
+		if r.live(v, node) && !slices.Contains(members, node) {
+			strangers = append(strangers, node)
+		}
+	}
+	if len(strangers) > 0 {
+		slices.Sort(strangers)
+		r.cfg.Logger.Warn("nodes outside this cluster use the same Valkey and AQUIFER_REPLICATION_GROUP: a job whose idempotency key they have "+
+			"does not run here, and they can take over this node's jobs; give each cluster or separate node a group of its own",
+			"group", r.cfg.Group, "nodes", strangers)
+	}
+	return true
+}
