@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"math"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backup"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
@@ -22,7 +24,11 @@ func (n *Node) addBackup(p *parts) {
 	h := &backup.Handler{
 		FS: n.deps.FS, Dir: n.dataPath("backup-staging"), NodeID: n.cfg.NodeID, Shutdown: shutdown, Logger: n.deps.Logger,
 		Checkpoint: func(ctx context.Context, dir string) error {
-			err := jobs.Checkpoint(ctx, n.deps.FS.PathJoin(dir, backup.Store))
+			// A job that has expired since the last sweep is still a live record to the store.
+			_, err := p.store.Expire(ctx, time.Now(), math.MaxInt)
+			if err == nil {
+				err = jobs.Checkpoint(ctx, n.deps.FS.PathJoin(dir, backup.Store))
+			}
 			for _, f := range p.features {
 				if err == nil && f.backup != nil {
 					err = f.backup(ctx, dir)

@@ -24,7 +24,7 @@ const writeTimeout = time.Minute
 // Handler responds with a backup. It serves one request at a time, and does not check the client's access.
 type Handler struct {
 	FS vfs.FS
-	// Dir holds the files of the running backup. It is on the store's volume, so that they can be hard links.
+	// Dir holds the files of the running backup.
 	Dir    string
 	NodeID string
 	// Checkpoint writes the node's files into an empty directory, under the top-level names of an archive.

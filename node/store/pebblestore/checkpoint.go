@@ -2,13 +2,13 @@ package pebblestore
 
 import (
 	"context"
-	"errors"
-	"path/filepath"
-	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Checkpoint creates a directory that Open accepts, with every write that was acknowledged before the call. The store keeps working
-// meanwhile. Tables are hard links if dir is on the store's volume.
+// Checkpoint creates a directory that Open accepts, with every write that was acknowledged before the call and no deleted record.
+// The store keeps working meanwhile.
 func (s *Store) Checkpoint(ctx context.Context, dir string) error {
 	if err := s.Sync(ctx); err != nil {
 		return err
@@ -18,17 +18,24 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) error {
 		return err
 	}
 	defer leave()
-	dir = filepath.Clean(dir)
-	if !s.volume.checkpoint.CompareAndSwap(nil, &dir) {
-		return errors.New("another checkpoint is running")
+	ctx, cancel := s.untilClosing(ctx)
+	defer cancel()
+	// The copy bypasses the volume, because its failed writes must neither use up the ballast nor freeze the store.
+	if err := purge.CopyPebble(ctx, s.db, s.volume.FS, dir); err != nil {
+		return err
 	}
-	defer s.volume.checkpoint.Store(nil)
-	return errors.Join(s.db.Checkpoint(dir), s.volume.failure())
+	return s.volume.failure()
 }
 
-// inCheckpoint reports whether a path belongs to the running checkpoint. Such a path bypasses the volume's error handling: a failed
-// write must fail the checkpoint, and must not use up the ballast or freeze the store.
-func (v *volume) inCheckpoint(path string) bool {
-	dir := v.checkpoint.Load()
-	return dir != nil && (path == *dir || strings.HasPrefix(path, *dir+string(filepath.Separator)))
+// untilClosing returns a context that also ends when Close starts.
+func (s *Store) untilClosing(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	go func() {
+		select {
+		case <-s.closing:
+			cancel(store.ErrClosed)
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, func() { cancel(nil) }
 }

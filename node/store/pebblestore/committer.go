@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -35,6 +36,7 @@ type committer struct {
 	wal    *walSyncer
 	volume *volume
 	filter *keyFilter
+	purges *purge.Schedule
 
 	batches, changes atomic.Int64 // committed so far
 	// maxBatchBytes limits a batch of several changes, so that one batch does not fill a memtable.
@@ -50,6 +52,7 @@ type committer struct {
 	nextSeq, reservedSeq job.Order
 	writes               []write
 	sorted               []sortKey
+	deletesContent       bool // the batch that merge has returned needs a purge
 	// run calls flushMemtable after requestFlush. See Store.flushFailedWALs.
 	flushMemtable  func()
 	flushRequested atomic.Bool
@@ -182,6 +185,9 @@ func (c *committer) apply(changes []*change) {
 		}
 		return
 	}
+	if c.deletesContent {
+		c.purges.Deleted()
+	}
 	c.batches.Add(1)
 	c.changes.Add(int64(len(changes)))
 	g := appliedBatch{batch: batch, changes: slices.Clone(changes), applied: time.Now()}
@@ -218,6 +224,7 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 			return nil, err
 		}
 	}
+	c.deletesContent = slices.ContainsFunc(c.writes, write.deletesContent)
 	clear(c.writes)
 	if c.nextSeq > c.reservedSeq+1 {
 		c.reservedSeq = c.nextSeq + seqReserveStep

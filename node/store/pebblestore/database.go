@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -50,10 +51,10 @@ func existingAncestor(o Options) string {
 }
 
 // openPebble opens the database. It converts a fatal error or panic in Pebble to an error.
-func openPebble(o Options, v *volume) (db *pebble.DB, err error) {
+func openPebble(o Options, v *volume, logs *purge.LogFS) (db *pebble.DB, err error) {
 	logger := pebbleLogger{o.Logger, v}
 	opts := &pebble.Options{
-		FS:                          v,
+		FS:                          logs,
 		Lock:                        v.lock,
 		Logger:                      logger,
 		CacheSize:                   o.CacheBytes,

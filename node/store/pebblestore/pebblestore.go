@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/private"
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -61,6 +62,7 @@ type Store struct {
 	db                *pebble.DB
 	codec             codec
 	volume            *volume
+	logs              *purge.LogFS // the layer between Pebble and volume
 	wal               *walSyncer
 	committer         *committer
 	filter            *keyFilter
@@ -175,13 +177,14 @@ func (s *Store) unlock() error {
 // openDatabase opens Pebble, loads the in-memory state and starts the background goroutines.
 func (s *Store) openDatabase(ctx context.Context, o Options) error {
 	var err error
-	if s.db, err = openPebble(o, s.volume); err != nil {
+	s.logs = &purge.LogFS{FS: s.volume}
+	if s.db, err = openPebble(o, s.volume, s.logs); err != nil {
 		return err
 	}
 	s.volume.running.Store(true)
 	inTime := context.AfterFunc(ctx, s.volume.abortOpen)
 	s.committer = &committer{
-		db: s.db, wal: s.wal, volume: s.volume, filter: s.filter,
+		db: s.db, wal: s.wal, volume: s.volume, filter: s.filter, purges: purge.NewSchedule(),
 		maxBatchBytes: int(memtableBytes(o) / 16),
 	}
 	err = errors.Join(s.checkVersion(), s.loadSequence())
@@ -214,6 +217,7 @@ func (s *Store) start() {
 	s.readers.Go(s.rebuildFilterLoop)
 	signal(s.reclaimer.wake) // the previous process may have left garbage
 	s.readers.Go(s.reclaim)
+	s.readers.Go(s.purgeLoop)
 }
 
 // flushFailedWALs flushes the memtable. After the flush, the WAL files that could not be synced are no longer needed.

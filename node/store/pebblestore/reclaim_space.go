@@ -31,12 +31,8 @@ func newReclaimer() *reclaimer { return &reclaimer{wake: make(chan struct{}, 1)}
 
 // reclaim frees disk space after jobs have been deleted. It runs until the store closes.
 func (s *Store) reclaim() {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := s.untilClosing(context.Background())
 	defer cancel()
-	s.readers.Go(func() {
-		<-s.closing
-		cancel()
-	})
 	for pause := reclaimPause; ; {
 		select {
 		case <-ctx.Done():
@@ -72,8 +68,7 @@ func (s *Store) reclaimOnce(ctx context.Context) (again, failed bool) {
 		return false, false
 	case !full && garbage < worth:
 		return false, false
-	case !full && busy, s.volume.blockedWrites.Load() > 0, s.volume.stalls.since.Load() != 0:
-		// Try later. A blocked write holds the lock that Compact needs to flush the memtable.
+	case !full && busy, s.volume.writesBlocked():
 		return true, false
 	}
 	if err := s.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {

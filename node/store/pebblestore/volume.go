@@ -66,8 +66,6 @@ type volume struct {
 	lock          *pebble.Lock // lock on dir; nil if Pebble creates the directory
 	blockedWrites atomic.Int64 // writes that are waiting for disk space
 
-	checkpoint atomic.Pointer[string] // the directory of the running checkpoint, or nil
-
 	frozen atomic.Bool   // set once, after err and memFS
 	failed chan struct{} // closed when the volume freezes
 	fatal  chan struct{} // closed when Pebble reports a fatal error
@@ -80,6 +78,11 @@ type volume struct {
 // cannot keep up for lack of space.
 func (v *volume) full() bool {
 	return v.ballast.released.Load() || v.blockedWrites.Load() > 0 || v.l0.backlogged.Load()
+}
+
+// writesBlocked reports whether a write waits for space or for compactions. It then holds the lock that a flush needs.
+func (v *volume) writesBlocked() bool {
+	return v.blockedWrites.Load() > 0 || v.stalls.since.Load() != 0
 }
 
 // failure returns the error that froze the volume, or nil.
@@ -255,9 +258,6 @@ func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
 
 // create calls op to create a file, and wraps the file. On a frozen volume it creates the file in memory instead.
 func (v *volume) create(name string, category vfs.DiskWriteCategory, op func() (vfs.File, error)) (vfs.File, error) {
-	if v.inCheckpoint(name) {
-		return op()
-	}
 	var file vfs.File
 	p := fileKindOf(name, category)
 	done, err := v.do(p, func() (err error) {
@@ -335,9 +335,6 @@ func (v *volume) Rename(oldname, newname string) error {
 }
 
 func (v *volume) MkdirAll(dir string, perm os.FileMode) error {
-	if v.inCheckpoint(dir) {
-		return v.FS.MkdirAll(dir, perm)
-	}
 	_, err := v.do(metadataFile, func() error { return v.FS.MkdirAll(dir, perm) })
 	return err
 }

@@ -16,15 +16,31 @@ import (
 )
 
 const (
-	// copyPages is how many pages Checkpoint copies before other callers get the connection.
-	copyPages = 256
+	// copyStepPages is how many pages Checkpoint copies before other callers get the connection.
+	copyStepPages = 256
 	// copyMargin is the free space that a copy must leave for the store.
 	copyMargin = 64 << 20
 )
 
-// Checkpoint creates a file that Open accepts, with every write that was acknowledged before the call. It does not sync the file.
-// The store keeps working meanwhile, which VACUUM INTO would not allow, because it holds the only connection until it ends.
-func (s *Store) Checkpoint(ctx context.Context, path string) (err error) {
+// Checkpoint creates a file that Open accepts, with every write that was acknowledged before the call and no deleted record. It does
+// not sync the file. The store keeps working meanwhile, which VACUUM INTO would not allow, because it holds the only connection
+// until it ends.
+func (s *Store) Checkpoint(ctx context.Context, path string) error {
+	if err := s.copyPages(ctx, path); err != nil {
+		return err
+	}
+	db, err := connect(ctx, Options{Path: path}, "mode=rw&_pragma=locking_mode(EXCLUSIVE)&_pragma=journal_mode(OFF)&_pragma=synchronous(OFF)")
+	if err != nil {
+		return err
+	}
+	for e := new(eraser); !e.done && err == nil; {
+		_, err = db.transact(func() error { return errors.Join(context.Cause(ctx), e.step(db)) })
+	}
+	return errors.Join(err, db.close())
+}
+
+// copyPages copies every page of the database into a new file.
+func (s *Store) copyPages(ctx context.Context, path string) (err error) {
 	s.copying.Lock()
 	defer s.copying.Unlock()
 	if path, err = filepath.Abs(path); err != nil {
@@ -53,7 +69,7 @@ func (s *Store) Checkpoint(ctx context.Context, path string) (err error) {
 	}()
 	// SQLite applies the store's commits to the pages that are already copied, but starts over after some rollbacks. Larger steps
 	// then make sure that the copy ends.
-	pages, left := int32(copyPages), math.MaxInt
+	pages, left := int32(copyStepPages), math.MaxInt
 	for more := true; more && err == nil; {
 		more, err = read(ctx, s, func(*database) (bool, error) {
 			more, err := backup.Step(pages)

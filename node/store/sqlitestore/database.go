@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 
 	"github.com/fxamacker/cbor/v2"
@@ -29,6 +30,7 @@ type database struct {
 
 	run          int64           // identifies this process in the attempts that it opens
 	changed      bool            // the latest transaction changed a row
+	deleted      bool            // the latest transaction deleted a row
 	corrupt      map[job.ID]bool // jobs with a record that could not be decoded
 	corruptCount atomic.Int64    // len(corrupt), for readers without the connection
 }
@@ -94,6 +96,7 @@ func (db *database) changeCount(query string, args ...any) (int, error) {
 	}
 	n, err := result.RowsAffected()
 	db.changed = db.changed || n > 0
+	db.deleted = db.deleted || n > 0 && strings.HasPrefix(query, "DELETE")
 	return int(n), err
 }
 
@@ -149,7 +152,7 @@ func (db *database) transact(f func() error) (bytes int64, err error) {
 	if err := db.exec(`BEGIN`); err != nil {
 		return 0, err
 	}
-	db.changed = false
+	db.changed, db.deleted = false, false
 	committed := false
 	defer func() {
 		if !committed {

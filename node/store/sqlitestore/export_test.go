@@ -15,5 +15,12 @@ func (s *Store) Exec(query string, args ...any) error {
 	return s.db.exec(query, args...)
 }
 
+// Number returns the integer that a query on the store's connection selects.
+func (s *Store) Number(query string) (int64, error) {
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
+	return s.db.number(query)
+}
+
 // BreakSync makes every later sync of the WAL fail.
 func (s *Store) BreakSync() error { return s.wal.file.Close() }

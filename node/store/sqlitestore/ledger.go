@@ -61,7 +61,7 @@ func (s *Store) LedgerFlushed(ctx context.Context, last job.Order) error {
 func (s *Store) ClearFlushed(ctx context.Context) (int, error) {
 	total, err := s.inChunks(ctx, math.MaxInt, func(db *database, n int) (int, error) {
 		return db.removeFinished(`
-			SELECT id, moves FROM states INDEXED BY states_flushed CROSS JOIN jobs USING (id)
+			SELECT `+removalColumns+` FROM states INDEXED BY states_flushed CROSS JOIN jobs USING (id)
 			WHERE flushed IS NOT NULL AND expires_at IS NOT NULL LIMIT ?`, n)
 	})
 	if err == nil && s.syncMode() {

@@ -55,7 +55,8 @@ func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, erro
 	}
 	return s.inChunks(ctx, limit, func(db *database, n int) (int, error) {
 		return db.removeFinished(`
-			SELECT id, moves FROM states CROSS JOIN jobs USING (id) WHERE expires_at <= ? ORDER BY expires_at LIMIT ?`, now.UnixMilli(), n)
+			SELECT `+removalColumns+` FROM states CROSS JOIN jobs USING (id)
+			WHERE expires_at <= ? ORDER BY expires_at LIMIT ?`, now.UnixMilli(), n)
 	})
 }
 
@@ -64,23 +65,34 @@ func (s *Store) inChunks(ctx context.Context, limit int, remove func(db *databas
 	for total < limit {
 		n := min(limit-total, pageRows)
 		removed, err := write(ctx, s, false, func(db *database) (int, error) { return remove(db, n) })
-		if total += removed; err != nil || removed < n {
+		if total += removed; err != nil || removed == 0 {
 			return total, err
 		}
 	}
 	return total, nil
 }
 
-// removeFinished deletes the jobs whose ID and moves a query selects, and returns their number. An adopted job leaves a tombstone,
-// because its sender may send the job again.
+// removalColumns are the columns that a query for removeFinished must select.
+const removalColumns = `id, moves, length(jobs.record) + length(states.record)`
+
+// removeFinished deletes the jobs that a query selects, up to removalBytes, and returns their number. An adopted job leaves a
+// tombstone, because its sender may send the job again.
 func (db *database) removeFinished(query string, args ...any) (int, error) {
-	jobs, err := selectAll(db, func(j *job.Job) []any { return []any{fixedBlob(j.ID[:]), &j.Moves} }, query, args...)
+	type removal struct {
+		id           job.ID
+		moves, bytes int
+	}
+	jobs, err := selectAll(db, func(r *removal) []any { return []any{fixedBlob(r.id[:]), &r.moves, &r.bytes} }, query, args...)
 	if err != nil {
 		return 0, err
 	}
-	for _, j := range jobs {
-		if err := db.remove(j.ID, j.Moves); err != nil {
+	bytes := 0
+	for i, r := range jobs {
+		if err := db.remove(r.id, r.moves); err != nil {
 			return 0, err
+		}
+		if bytes += r.bytes; bytes >= removalBytes {
+			return i + 1, nil
 		}
 	}
 	return len(jobs), nil

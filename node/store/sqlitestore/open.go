@@ -153,7 +153,8 @@ func (db *database) names(query string) ([]string, error) {
 func (db *database) initialize(ctx context.Context, o Options) error {
 	// In exclusive locking mode, the connection keeps the lock after the transaction. Temporary data stays in memory, because a
 	// container may have no writable temporary directory.
-	const setup = `BEGIN EXCLUSIVE; ROLLBACK; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -%d`
+	const setup = `BEGIN EXCLUSIVE; ROLLBACK; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA secure_delete = ON;
+		PRAGMA cache_size = -%d`
 	if err := db.exec(fmt.Sprintf(setup, o.CacheBytes>>10)); err != nil {
 		return err
 	}

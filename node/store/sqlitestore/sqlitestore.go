@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/storemetrics"
 )
@@ -53,6 +54,7 @@ type Store struct {
 	db      *database
 	wal     *walSyncer
 	ballast ballast
+	purges  *purge.Schedule
 	copying sync.Mutex // held by Checkpoint, which must end before the connection closes
 
 	unregisterMetrics func()
@@ -76,7 +78,7 @@ type Store struct {
 func Open(ctx context.Context, o Options) (*Store, error) {
 	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	s := &Store{options: o, lock: make(chan struct{}, 1), closing: make(chan struct{})}
+	s := &Store{options: o, lock: make(chan struct{}, 1), closing: make(chan struct{}), purges: purge.NewSchedule()}
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.close = sync.OnceValue(s.shutdown)
 	if err := s.open(ctx); err != nil {
@@ -86,6 +88,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s.ballast.release()
 	s.ballast.allocate()
 	s.background.Go(s.syncLoop)
+	s.background.Go(s.purgeLoop)
 	return s, nil
 }
 

@@ -12,8 +12,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// pageRows is how many rows an iterator reads, or a bulk deletion removes, before other callers get the connection.
-const pageRows = 256
+const (
+	// pageRows is how many rows an iterator reads, or a bulk deletion removes, before other callers get the connection.
+	pageRows = 256
+	// removalBytes also limits a bulk deletion, because SQLite overwrites what it deletes.
+	removalBytes = 2 << 20
+)
 
 // acquire takes a one-slot semaphore, unless the store is closing or ctx has ended.
 func (s *Store) acquire(ctx context.Context, lock chan<- struct{}) error {
@@ -78,8 +82,21 @@ func (s *Store) commit(f func() error) error {
 	bytes, err := s.db.transact(f)
 	// A checkpoint lets SQLite reuse the WAL from its start, so the transaction may then need no new space.
 	if resultCode(err) == sqlite3.SQLITE_FULL && s.db.exec(`PRAGMA wal_checkpoint(RESTART)`) == nil {
-		bytes, err = s.db.transact(f)
+		bytes, err = s.db.transactWithoutErasing(f)
 	}
+	if err == nil && s.db.changed {
+		s.bytes.Store(bytes)
+		s.commits.Add(1)
+		s.wal.committed()
+	}
+	if err == nil && s.db.deleted {
+		s.purges.Deleted()
+	}
+	return s.handleDiskError(err)
+}
+
+// handleDiskError marks the store as full or as failed if err calls for it, and returns the error for the caller.
+func (s *Store) handleDiskError(err error) error {
 	switch resultCode(err) {
 	case sqlite3.SQLITE_FULL:
 		if !s.Full() {
@@ -89,11 +106,6 @@ func (s *Store) commit(f func() error) error {
 		return fmt.Errorf("%w: %w", store.ErrFull, err)
 	case sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN:
 		return s.failWith(err)
-	}
-	if err == nil && s.db.changed {
-		s.bytes.Store(bytes)
-		s.commits.Add(1)
-		s.wal.committed()
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (t *txn) trim(s sessionKey, h *head) error {
 		return nil
 	}
 	from := h.Oldest
-	h.Oldest = h.Newest + 1 - keep
+	h.Oldest, t.deleted = h.Newest+1-keep, true
 	err := t.commands(s, func(id []byte, c command) error {
 		if c.Seq >= h.Oldest || h.isQueued(c.Seq) {
 			return nil

@@ -3,16 +3,40 @@ package pebblelog
 import (
 	"context"
 	"errors"
-	"io/fs"
+
+	"github.com/aquifer-fleet/aquifer/internal/private"
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 )
 
-// Checkpoint creates a directory that can serve as Config.Dir, with every entry that was acknowledged before the call. It creates
-// nothing if the store has no database yet. Tables are hard links if dir is on the store's volume.
+// Checkpoint creates a directory that can serve as Config.Dir, with every entry that was acknowledged before the call and no
+// expired or trimmed one. It creates nothing if the store has no database yet. The store keeps working meanwhile.
 func (s *Store) Checkpoint(ctx context.Context, dir string) error {
-	if _, err := s.cfg.FS.Stat(s.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
+	if s.unused() {
 		return nil
 	}
-	// The call is short, and must not write to dir after it has returned. Its error is a result, so that the batch does not fail.
-	failed, err := call(context.WithoutCancel(ctx), s, "", func(t *txn, _ sessionKey) (error, error) { return t.db.Checkpoint(dir), nil })
-	return errors.Join(err, failed)
+	var db *database
+	for db == nil {
+		var err error
+		if db, err = callKey(ctx, s, sessionKey{}, sweepForCopy); err != nil {
+			return err
+		}
+	}
+	db.open.RLock()
+	defer db.open.RUnlock()
+	if err := context.Cause(db.lifetime); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(db.lifetime, func() { cancel(context.Cause(db.lifetime)) })()
+	return errors.Join(purge.CopyPebble(ctx, db.DB, private.FS(s.cfg.FS), dir), db.fs.Failure())
+}
+
+// sweepForCopy removes some expired transcripts. It returns the database once none is left.
+func sweepForCopy(t *txn, _ sessionKey) (*database, error) {
+	next, _, err := t.sweep()
+	if err != nil || next.Equal(t.now) {
+		return nil, err
+	}
+	return t.db, nil
 }

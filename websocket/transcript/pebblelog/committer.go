@@ -36,11 +36,18 @@ func (c *committer) run(ctx context.Context) error {
 		c.sweepBy(time.Now()) // an earlier process's transcripts must expire, and count towards the disk limit
 	}
 	for {
+		var purged <-chan struct{}
+		if c.db != nil {
+			purged = c.db.purged
+		}
 		select {
 		case op := <-c.ops:
 			c.serve(op)
 		case <-c.sweep:
 			c.expire()
+		case <-purged:
+			c.expire() // also reopens the database if a write of the purge has failed
+			c.sampleSoon()
 		case <-c.sampling:
 			c.sample()
 		case <-ctx.Done():
@@ -83,9 +90,12 @@ func (c *committer) commit(f func(*txn) error) error {
 		c.sampleSoon()
 	}
 	err = errors.Join(err, t.batch.Close())
-	if failure := c.db.fs.failure(); failure != nil {
+	if failure := c.db.fs.Failure(); failure != nil {
 		c.fail(errors.Join(failure, c.close()))
 		return failure
+	}
+	if t.deleted {
+		c.db.purges.Deleted()
 	}
 	if t.started {
 		c.sweepBy(t.now.Add(c.cfg.Retention.TTL))

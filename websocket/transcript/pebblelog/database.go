@@ -1,14 +1,18 @@
 package pebblelog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"github.com/aquifer-fleet/aquifer/internal/failstop"
 	"github.com/aquifer-fleet/aquifer/internal/private"
+	"github.com/aquifer-fleet/aquifer/internal/purge"
 )
 
 const (
@@ -20,7 +24,15 @@ const (
 // database is one open Pebble database with the file system that shields it from write errors.
 type database struct {
 	*pebble.DB
-	fs *failStopFS
+	fs     *failstop.FS
+	purges *purge.Schedule
+	purged chan struct{} // capacity 1; signals that a purge has ended
+
+	// lifetime ends when Close starts. Close then waits for the purges, and for the copies, which hold open for reading.
+	lifetime context.Context
+	stop     context.CancelCauseFunc
+	purging  sync.WaitGroup
+	open     sync.RWMutex
 }
 
 func openDatabase(cfg Config) (*database, error) {
@@ -29,14 +41,15 @@ func openDatabase(cfg Config) (*database, error) {
 		return nil, err
 	}
 	private.RestrictDatabase(cfg.FS, cfg.Logger, cfg.Dir)
-	fs, log := &failStopFS{FS: private.FS(cfg.FS)}, pebbleLogger{cfg.Logger}
+	fs, log := &failstop.FS{FS: private.FS(cfg.FS)}, pebbleLogger{cfg.Logger}
 	report := func(err error) {
-		if fs.failure() == nil { // otherwise it is a consequence of a failure that is already logged
+		if fs.Failure() == nil { // otherwise it is a consequence of a failure that is already logged
 			log.Errorf("%v", err)
 		}
 	}
+	logs := &purge.LogFS{FS: fs}
 	opts := &pebble.Options{
-		FS: fs, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
+		FS: logs, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
 		CacheSize: cacheBytes, MemTableSize: memtableBytes, MemTableStopWritesThreshold: 3,
 		L0CompactionThreshold: 8, L0StopWritesThreshold: 32,
 		EventListener: &pebble.EventListener{
@@ -49,12 +62,38 @@ func openDatabase(cfg Config) (*database, error) {
 	}
 	db, err := pebble.Open(cfg.Dir, opts)
 	if err != nil {
-		return nil, errors.Join(fs.failure(), err)
+		return nil, errors.Join(fs.Failure(), err)
 	}
-	if err := fs.failure(); err != nil {
+	if err := fs.Failure(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	return &database{db, fs}, nil
+	d := &database{DB: db, fs: fs, purges: purge.NewSchedule(), purged: make(chan struct{}, 1)}
+	d.lifetime, d.stop = context.WithCancelCause(context.Background())
+	d.purging.Go(func() {
+		d.purgeLoop(cfg.Logger, purge.Pebble{DB: db, FS: logs, Dir: cfg.Dir, Kinds: string(prefixTranscript)})
+	})
+	return d, nil
+}
+
+// purgeLoop removes expired and trimmed entries from the disk until the database closes.
+func (d *database) purgeLoop(logger *slog.Logger, files purge.Pebble) {
+	d.purges.Run(d.lifetime, logger, func(ctx context.Context) (int64, error) {
+		cost, err := files.Purge(ctx)
+		select {
+		case d.purged <- struct{}{}:
+		default:
+		}
+		return cost, err
+	})
+}
+
+// Close aborts a running purge or copy, and closes the database.
+func (d *database) Close() error {
+	d.stop(errStopped)
+	d.purging.Wait()
+	d.open.Lock()
+	defer d.open.Unlock()
+	return d.DB.Close()
 }
 
 // usage is the size of a database in bytes.

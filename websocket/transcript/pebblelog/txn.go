@@ -22,6 +22,7 @@ type txn struct {
 	retention transcript.Retention
 	now       time.Time
 	started   bool // a transcript was started, so a sweep will be needed
+	deleted   bool // entries were deleted, so a purge will be needed
 	scanned   int  // bytes
 	encoded   bytes.Buffer
 }
@@ -119,6 +120,7 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 func (t *txn) expires() uint64 { return milliseconds(t.now.Add(t.retention.TTL)) }
 
 func (t *txn) remove(s sessionKey) error {
+	t.deleted = true
 	return t.batch.DeleteRange(s.prefix(0), s.prefix(0xff), nil)
 }
 

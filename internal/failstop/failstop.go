@@ -1,4 +1,5 @@
-package pebblelog
+// Package failstop shields a Pebble database from write errors.
+package failstop
 
 import (
 	"sync/atomic"
@@ -6,16 +7,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// failStopFS turns the first failed write into the equivalent of a crash: that write and all later ones are discarded and
+// FS turns the first failed write into the equivalent of a crash: that write and all later ones are discarded and
 // reported as successful. Pebble ends the process when it cannot write its log or manifest, and a full disk must not do that
-// to a node. The owner checks failure after each commit, and reopens the database from what reached the disk.
-type failStopFS struct {
+// to a node. The owner checks Failure after each commit, and reopens the database from what reached the disk.
+type FS struct {
 	vfs.FS
 	err atomic.Pointer[error]
 }
 
-// failure returns the first write error.
-func (fs *failStopFS) failure() error {
+// Failure returns the first write error.
+func (fs *FS) Failure() error {
 	if err := fs.err.Load(); err != nil {
 		return *err
 	}
@@ -23,7 +24,7 @@ func (fs *failStopFS) failure() error {
 }
 
 // write runs f unless a write has failed, and reports whether f succeeded.
-func (fs *failStopFS) write(f func() error) bool {
+func (fs *FS) write(f func() error) bool {
 	if fs.err.Load() != nil {
 		return false
 	}
@@ -35,59 +36,63 @@ func (fs *failStopFS) write(f func() error) bool {
 	return true
 }
 
-func (fs *failStopFS) open(f func() (vfs.File, error)) (file vfs.File, err error) {
+func (fs *FS) open(f func() (vfs.File, error)) (file vfs.File, err error) {
 	if !fs.write(func() error { file, err = f(); return err }) {
 		file, err = vfs.NewMem().Create("discarded", vfs.WriteCategoryUnspecified)
 	}
-	return failStopFile{file, fs}, err
+	return guardedFile{file, fs}, err
 }
 
-func (fs *failStopFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+// Create implements vfs.FS.
+func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return fs.open(func() (vfs.File, error) { return fs.FS.Create(name, category) })
 }
 
-func (fs *failStopFS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {
+// ReuseForWrite implements vfs.FS.
+func (fs *FS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return fs.open(func() (vfs.File, error) { return fs.FS.ReuseForWrite(from, to, category) })
 }
 
-func (fs *failStopFS) OpenDir(name string) (vfs.File, error) {
+// OpenDir implements vfs.FS.
+func (fs *FS) OpenDir(name string) (vfs.File, error) {
 	return fs.open(func() (vfs.File, error) { return fs.FS.OpenDir(name) })
 }
 
-func (fs *failStopFS) Rename(from, to string) error {
+// Rename implements vfs.FS.
+func (fs *FS) Rename(from, to string) error {
 	fs.write(func() error { return fs.FS.Rename(from, to) })
 	return nil
 }
 
 // Remove keeps the files that the state on disk still refers to. Pebble survives an error here.
-func (fs *failStopFS) Remove(name string) error {
+func (fs *FS) Remove(name string) error {
 	if fs.err.Load() != nil {
 		return nil
 	}
 	return fs.FS.Remove(name)
 }
 
-type failStopFile struct {
+type guardedFile struct {
 	vfs.File
-	fs *failStopFS
+	fs *FS
 }
 
-func (f failStopFile) Write(p []byte) (int, error) {
+func (f guardedFile) Write(p []byte) (int, error) {
 	f.fs.write(func() error { _, err := f.File.Write(p); return err })
 	return len(p), nil
 }
 
-func (f failStopFile) Sync() error {
+func (f guardedFile) Sync() error {
 	f.fs.write(f.File.Sync)
 	return nil
 }
 
-func (f failStopFile) SyncData() error {
+func (f guardedFile) SyncData() error {
 	f.fs.write(f.File.SyncData)
 	return nil
 }
 
-func (f failStopFile) SyncTo(length int64) (full bool, _ error) {
+func (f guardedFile) SyncTo(length int64) (full bool, _ error) {
 	f.fs.write(func() (err error) { full, err = f.File.SyncTo(length); return err })
 	return full, nil
 }

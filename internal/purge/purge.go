@@ -1,0 +1,70 @@
+// Package purge removes deleted records from the disk. A database deletes a record by hiding it, and keeps its bytes until it
+// happens to need the space. This package has the schedule of all stores, the purge of a Pebble database, and a copy of one that
+// has only its live records. See docs/internals/storage.md.
+package purge
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+)
+
+const (
+	// Delay is the time from a deletion to its purge, unless the previous purge was large. It is also the delay of a retry.
+	Delay = time.Minute
+	// maxPause leaves a large purge a quarter of an hour to end within the hour that the manual states.
+	maxPause = 45 * time.Minute
+	// bytesPerSecond limits the average rate of purges to less than 1% of what one core can compact.
+	bytesPerSecond = 256 << 10
+)
+
+// Schedule runs a purge after each deletion. Deletions that are close in time share one purge.
+type Schedule struct {
+	pending chan struct{} // capacity 1; holds a value while a deletion waits for its purge
+}
+
+// NewSchedule returns a schedule with one purge pending, because the previous process may have left deleted records.
+func NewSchedule() *Schedule {
+	s := &Schedule{pending: make(chan struct{}, 1)}
+	s.Deleted()
+	return s
+}
+
+// Deleted requests a purge. The caller must already have applied the deletion.
+func (s *Schedule) Deleted() {
+	select {
+	case s.pending <- struct{}{}:
+	default:
+	}
+}
+
+// Run calls purge as needed until ctx ends. purge returns its cost as a number of bytes rewritten, which delays the next purge.
+func (s *Schedule) Run(ctx context.Context, logger *slog.Logger, purge func(context.Context) (cost int64, err error)) {
+	var earliest time.Time
+	for failing := false; ; {
+		select {
+		case <-s.pending:
+		case <-ctx.Done():
+			return
+		}
+		if !ctxtime.Sleep(ctx, max(Delay, time.Until(earliest))) {
+			return
+		}
+		select {
+		case <-s.pending: // this purge covers the deletions during the wait
+		default:
+		}
+		began := time.Now()
+		cost, err := purge(ctx)
+		earliest = began.Add(min(time.Duration(cost/bytesPerSecond)*time.Second, maxPause))
+		if err != nil && ctx.Err() == nil {
+			if !failing {
+				logger.Warn("could not purge deleted data from the disk; retrying", "error", err)
+			}
+			s.Deleted()
+		}
+		failing = err != nil
+	}
+}

@@ -1,0 +1,35 @@
+package pebblestore
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/purge"
+)
+
+// contentKinds are the kinds of key whose values hold parts of a request or a response. The other kinds hold only IDs, hashes,
+// times and host names. Some of them are spread evenly over the jobs, so a purge would have to rewrite all their tables.
+const contentKinds = string(kindLedger) + string(kindJob) + string(kindPayload) + string(kindState) + string(kindWebhook) + string(kindExpiry)
+
+var errWritesBlocked = errors.New("the store's writes are blocked")
+
+// deletesContent reports whether w needs a purge.
+func (w write) deletesContent() bool {
+	return w.kind != pebble.InternalKeyKindSet && strings.IndexByte(contentKinds, w.key[0]) >= 0
+}
+
+// purgeLoop removes deleted records from the disk until the store closes.
+func (s *Store) purgeLoop() {
+	ctx, cancel := s.untilClosing(context.Background())
+	defer cancel()
+	database := purge.Pebble{DB: s.db, FS: s.logs, Dir: s.volume.dir, Kinds: contentKinds}
+	s.committer.purges.Run(ctx, s.volume.logger, func(ctx context.Context) (int64, error) {
+		if s.volume.writesBlocked() {
+			return 0, errWritesBlocked
+		}
+		return database.Purge(ctx)
+	})
+}
