@@ -89,9 +89,9 @@ func (d Dir) count(name string) int {
 		return -1
 	}
 	defer f.Close()
-	index, _, err := scan(f)
+	c, err := scan(f)
 	if err != nil {
 		return -1
 	}
-	return len(index)
+	return len(c.index)
 }

@@ -19,7 +19,8 @@ type Slot struct {
 
 // Log is a file as one run uses it. It is safe for concurrent use.
 type Log struct {
-	file *os.File
+	file   *os.File
+	damage string
 
 	mu    sync.Mutex
 	index map[Slot]extent
@@ -28,19 +29,18 @@ type Log struct {
 	free  map[Key][]uint32 // the released repeats
 }
 
-// Open reads a file that Dir.Lock has returned, and drops a record that a crash has cut off. The Log owns the file unless Open fails.
+// Open reads a file that Dir.Lock has returned. It drops a record that a crash has cut off, and skips damaged ones. Each record names
+// its slot, so the others still answer the calls that they were kept for. The Log owns the file unless Open fails.
 func Open(f *os.File) (*Log, error) {
-	index, end, err := scan(f)
+	c, err := scan(f)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := f.WriteAt([]byte(magic), 0); err != nil {
+	l := &Log{file: f, index: c.index, end: c.end, next: make(map[Key]uint32), free: make(map[Key][]uint32)}
+	if err := l.repair(c.damaged); err != nil {
 		return nil, err
 	}
-	if err := f.Truncate(end); err != nil {
-		return nil, err
-	}
-	return &Log{file: f, index: index, end: end, next: make(map[Key]uint32), free: make(map[Key][]uint32)}, nil
+	return l, nil
 }
 
 // SkipKept counts every kept response as claimed. It is for a run that has lost its count of repeats.
@@ -92,7 +92,8 @@ func (l *Log) Put(slot Slot, resp Response) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, err := l.file.WriteAt(record, l.end); err != nil {
-		return err // the next record overwrites what was written
+		_ = l.file.Truncate(l.end) // or the next Open reports what a shorter record leaves of this one
+		return err
 	}
 	_, l.index[slot], _ = decodeHead(record, l.end)
 	l.end += int64(len(record))

@@ -56,6 +56,9 @@ func (n *sharedNode) serve(c *conn) {
 		_ = c.send(report{Error: err.Error()})
 		return
 	}
+	if s.log != nil && s.log.Damage() != "" {
+		warnings = append(warnings, "--resume: "+s.log.Damage())
+	}
 	var p poll
 	for r := (report{Warnings: warnings}); c.send(r) == nil && c.receive(&p) == nil && !p.Exited; {
 		r = s.report()
