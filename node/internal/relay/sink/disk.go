@@ -9,6 +9,9 @@ import (
 // blockSize is the unit in which spools get space.
 const blockSize = 64 << 10
 
+// emptyBlock is never modified.
+var emptyBlock [blockSize]byte
+
 // The reasons for which a spool stops keeping its response, besides the errors of the file.
 var (
 	ErrTooLarge = errors.New("the response is too large")
@@ -84,7 +87,11 @@ func (d *Disk) tryAllocate() (b block, err error) {
 	return block{d.file, d.size - blockSize}, nil
 }
 
+// release erases blocks and frees them. The file may outlast them for as long as the node runs.
 func (d *Disk) release(blocks []block) {
+	for _, b := range blocks {
+		_, _ = b.file.WriteAt(emptyBlock[:], b.offset) // after a failure, the block's next use overwrites it
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, b := range blocks {
