@@ -3,13 +3,13 @@ package api
 import (
 	"bufio"
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -20,19 +20,17 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
 
-// apiKeyHeader carries the caller's API key to the node that has the job. Nodes do not forward Authorization.
-const apiKeyHeader = aqueductPrefix + "Api-Key"
-
-// statusError is a rejection with a status that no kind of fault has.
-type statusError struct {
-	status int
-	text   string
-}
-
-func (e *statusError) Error() string { return e.text }
+const (
+	// apiKeyHeader carries the caller's API key to the node that has the job. Nodes do not forward Authorization.
+	apiKeyHeader = aqueductPrefix + "Api-Key"
+	// credentialsHeader does the same for the caller's routes.Credentials.
+	credentialsHeader = aqueductPrefix + "Credentials"
+	// queryHeader is where a client repeats the query string of its call, which may hold credentials.
+	queryHeader = aqueductPrefix + "Query"
+)
 
 var (
-	errOtherKey = &statusError{http.StatusForbidden, "the response of a route call requires the call's API key or an admin token"}
+	errOtherKey = &statusError{http.StatusForbidden, "the response of a route call requires the call's API key and other credentials, or an admin token"}
 	errGone     = &statusError{http.StatusGone, "the node no longer has the response: it was not kept, it has expired or exceeded " +
 		"the AQUIFER_SPOOL_* limits, the disk was full, or the node has restarted"}
 	errBrokeOff = &statusError{http.StatusBadGateway, "the target's response broke off or cannot be decoded"}
@@ -50,19 +48,21 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	}
 	r = r.Clone(r.Context())
 	r.Header.Set(apiKeyHeader, cmp.Or(routes.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
+	if _, fromPeer := cluster.HopOf(r); !fromPeer {
+		presented := routes.Presented(r.Header, r.URL.RawQuery+"&"+r.Header.Get(queryHeader))
+		r.Header.Set(credentialsHeader, cmp.Or(string(presented), "none"))
+	}
 	waiter := h.Clients.NewWaiter(nil)
 	defer waiter.Leave()
 	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
 	if err == nil {
 		err = sendFrom(w, r, resp, offset, !waiter.State().InFlight)
 	}
-	switch e, rejected := errors.AsType[*statusError](err); {
+	switch {
 	case err == nil:
 		return http.StatusOK
 	case r.Context().Err() != nil:
 		return statusClientClosed
-	case rejected:
-		return writeJSON(w, e.status, errorBody{Error: e.text})
 	}
 	return h.forwardJobLookup(w, r, id, err)
 }
@@ -120,14 +120,21 @@ func (h *handler) awaitResponse(r *http.Request, waiter *relay.Waiter, id job.ID
 // mayRead returns nil if the job's response is available to the caller.
 func mayRead(r *http.Request, s job.Snapshot) error {
 	q := &s.Job.Request
-	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: r.Header.Get(apiKeyHeader)}}}
 	switch {
-	case q.Route != "" && r.Header.Get(mux.AdminHeader) == "" && job.TenantOf(&caller) != job.TenantOf(q):
+	case q.Route != "" && r.Header.Get(mux.AdminHeader) == "" && !hasCredentialsOf(r.Header, q):
 		return errOtherKey
 	case q.Route == "" && !q.StreamResponse && !s.State.Phase().Ended():
 		return fault.New(fault.Conflict, "the job has not finished, and was submitted without stream_response")
 	}
 	return nil
+}
+
+// hasCredentialsOf reports whether a reader has presented the API key and all other credentials of a route call. A peer of an
+// earlier release forwards only the API key.
+func hasCredentialsOf(h http.Header, q *job.Request) bool {
+	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: h.Get(apiKeyHeader)}}}
+	presented := routes.Credentials(h.Get(credentialsHeader))
+	return job.TenantOf(&caller) == job.TenantOf(q) && (presented == "" || presented.Include(routes.CredentialsOf(q)))
 }
 
 func otherAttempt(asked, latest int) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 	"github.com/aquifer-fleet/aquifer/node/socket"
@@ -25,10 +26,14 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 	var got proxy.Result
 	var err error
 	var notDirect *proxy.NotDirectError
+	var changed *job.Request
 	if status := h.route(w, r, func(ctx context.Context, s intake.Submission) bool {
 		ctx, stop := cluster.PassEarlyHints(ctx, w)
 		defer stop()
 		got, err = h.Proxy.Try(ctx, s)
+		if got.PayloadMismatch {
+			changed = s.Request
+		}
 		notDirect, _ = errors.AsType[*proxy.NotDirectError](err)
 		return notDirect != nil && notDirect.Reroute
 	}); status != 0 {
@@ -45,7 +50,7 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 		setLoad(w.Header(), got.Load)
 		return h.fail(w, r, err)
 	case got.Duplicate:
-		return h.proxyDuplicate(w, r, got.Receipt)
+		return h.proxyDuplicate(w, r, got.Receipt, changed)
 	}
 	setDurability(w.Header(), got.Durability)
 	if got.Relay != nil {
@@ -95,8 +100,8 @@ func (h *handler) notDirect(w http.ResponseWriter, body notDirectBody) int {
 }
 
 // proxyDuplicate responds to a /proxy request whose idempotency key already has a job. It returns the result of a finished
-// job and streams the events of an unfinished one.
-func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got intake.Receipt) int {
+// job and streams the events of an unfinished one. changed is the request if it differs from that job's, and otherwise nil.
+func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got intake.Receipt, changed *job.Request) int {
 	h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "duplicate idempotency key", slog.String("job_id", got.ID.String()))
 	live := h.Hub.Subscribe(got.ID) // subscribe before reading the job, so that no event is missed
 	defer live.Close()
@@ -108,6 +113,8 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 		return writeJSON(w, http.StatusOK, body)
 	case err != nil:
 		return h.fail(w, r, err)
+	case changed != nil && changed.Scope != job.ScopeShared && !routes.SameCaller(&s.Job.Request, changed): // a shared key is for all callers
+		return h.fail(w, r, routes.ErrOtherCaller)
 	case s.State.Phase().Ended():
 		body.Status, body.Result = s.State.Phase(), resultOf(s.State)
 		return writeJSON(w, http.StatusOK, body)

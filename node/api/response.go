@@ -101,6 +101,14 @@ func asFault(err error) *fault.Error {
 	}
 }
 
+// statusError is a rejection with a status that no kind of fault has.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
 // statusClientClosed is the status recorded for a request whose client has disconnected. It is never sent.
 const statusClientClosed = 499
 
@@ -115,6 +123,9 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) int {
 
 // errorResponse sets the headers of the error response for err, and returns the response's status and body.
 func (h *handler) errorResponse(header http.Header, r *http.Request, err error) (int, errorBody) {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.status, errorBody{Error: e.text}
+	}
 	e := asFault(err)
 	code := status(e.Kind)
 	body := errorBody{Error: e.Detail, Warnings: warnings(header)}

@@ -60,6 +60,8 @@ type Call struct {
 	StartBy int64 `cbor:"5,keyasint,omitempty"`
 	// Affinity is a hash of the conversation of a call to a pool, or 0. Calls with the same Affinity prefer the same member.
 	Affinity uint64 `cbor:"6,keyasint,omitempty"`
+	// Credentials holds hashes of the credentials that an attached request has besides its API key. They outlast Withhold.
+	Credentials string `cbor:"7,keyasint,omitempty"`
 }
 
 // UnsetTimeout is the TimeoutMS of a request that leaves the limit to the target's configuration.

@@ -77,19 +77,6 @@ func APIKey(h http.Header) (key string) {
 	return key
 }
 
-// customKeys returns the headers, such as Private-Token, that carry the API key of a request with none of apiKeyHeaders.
-func customKeys(q *job.Request) (keys []job.Header) {
-	for _, h := range q.Headers {
-		if slices.Contains(apiKeyHeaders[:], h.Name) {
-			return nil
-		}
-		if name := strings.ToLower(h.Name); strings.HasSuffix(name, "key") || strings.HasSuffix(name, "token") {
-			keys = append(keys, h)
-		}
-	}
-	return keys
-}
-
 // userOf returns the user that a request names. Without one, the user is a hash of the API key, so that the key is never shown.
 func userOf(h http.Header) string {
 	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {

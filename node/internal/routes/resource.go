@@ -34,6 +34,9 @@ func (r *Route) inspect(q *job.Request) *job.Call {
 		Resource: strings.ToValidUTF8(resource[:min(len(resource), maxResource)], "?") + account(q),
 		Class:    smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput,
 	}
+	if q.Attached { // the store gets the request without its credentials
+		c.Credentials = string(CredentialsOf(q))
+	}
 	switch tokens := e.Input + e.MaxOutput; {
 	case !q.Relayed:
 		c.Class = asyncClass

@@ -21,7 +21,7 @@ func fingerprintOf(q *job.Request) (f fingerprint) {
 	h := sha256.New()
 	fmt.Fprintf(h, "%q %q %q %q", q.Route, q.UserID, q.Method, q.URL)
 	for _, header := range q.Headers {
-		if job.Secret(header.Name) || slices.Contains([]string{"Accept", "Accept-Encoding", "Content-Type", "Range"}, header.Name) {
+		if isCredential(header) || slices.Contains([]string{"Accept", "Accept-Encoding", "Content-Type", "Range"}, header.Name) {
 			fmt.Fprintf(h, " %q %q", header.Name, header.Value)
 		}
 	}
@@ -106,7 +106,7 @@ func (s *Service) expireOrphans() {
 
 // takeOver makes w the client of the oldest orphan with its fingerprint, in that orphan's place. It returns the job's response if
 // the job has ended. ok is false if there is no orphan, or if its call has failed in a way that the SDK would retry.
-func (w *waiter) takeOver(ctx context.Context, q *job.Request) (_ *relay.Response, ok bool) {
+func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
 	s := w.service
 	s.mu.Lock()
 	var old *waiter
@@ -120,7 +120,11 @@ func (w *waiter) takeOver(ctx context.Context, q *job.Request) (_ *relay.Respons
 	}
 	defer old.relay.Leave()
 	defer old.unregister()
-	resp, err := w.join(context.WithoutCancel(ctx), old.id, q)
+	var resp *relay.Response
+	held, err := s.cfg.Store.Get(context.WithoutCancel(ctx), old.id)
+	if err == nil {
+		resp, err = w.join(held)
+	}
 	if err != nil || resp != nil && resp.Status >= http.StatusInternalServerError {
 		w.relay.Leave()
 		return nil, false

@@ -167,7 +167,7 @@ func (s *Service) start(ctx context.Context, route *Route, client Client, sub in
 		sub.Stored = w.register
 	}
 	if res.waiter = w; relayed && client.Retry && w.relay.Resumable {
-		if resp, ok := w.takeOver(ctx, sub.Request); ok {
+		if resp, ok := w.takeOver(ctx); ok {
 			res.ID, res.Response = w.id, resp
 			return res, nil
 		}
@@ -179,8 +179,11 @@ func (s *Service) start(ctx context.Context, route *Route, client Client, sub in
 		w.hangUp(ctx)
 	case res.PayloadMismatch:
 		err = errMismatch(res.ID)
-	case err == nil && relayed && res.Duplicate:
-		res.Response, err = w.join(ctx, res.ID, sub.Request)
+	case err == nil && res.Duplicate:
+		res.Response, err = w.repeat(ctx, res.ID, sub.Request)
+	}
+	if errors.Is(err, ErrOtherCaller) {
+		res.ID = job.ID{}
 	}
 	return res, err
 }

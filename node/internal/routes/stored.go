@@ -3,7 +3,6 @@ package routes
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -13,17 +12,26 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// join makes a repeated request wait for the job that has its idempotency key. It returns the outcome of a finished job.
-func (w *waiter) join(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
+// repeat handles a request whose idempotency key already has a job. It returns the outcome of a finished job whose client waits.
+func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
+	switch elsewhere := errors.Is(err, store.ErrNotFound); {
+	case elsewhere && !q.Relayed:
+		return nil, nil
+	case elsewhere:
 		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
 	case err != nil:
 		return nil, err
-	case !w.attached && !slices.Equal(customKeys(q), customKeys(&s.Job.Request)): // the stored payload hash does not cover them
-		return nil, errMismatch(id)
+	case !SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key
+		return nil, ErrOtherCaller
+	case !q.Relayed:
+		return nil, nil
 	}
+	return w.join(s)
+}
+
+// join makes w wait for a job that an earlier request has submitted. It returns the outcome of a finished job.
+func (w *waiter) join(s job.Snapshot) (*relay.Response, error) {
 	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
 	w.register(s.Job)
 	state := w.relay.State()

@@ -67,11 +67,7 @@ func (s *Service) tallyOf(key tallyKey, q *job.Request) *tally {
 
 // shortKey hashes a request's API key and account. Without an account, the default user ID has the same digits.
 func shortKey(q *job.Request, account string) string {
-	var key string
-	for _, name := range apiKeyHeaders {
-		value, _ := q.Header(name)
-		key = cmp.Or(key, value)
-	}
+	key := apiKeyOf(q)
 	if key+account == "" {
 		return ""
 	}
