@@ -13,14 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
-// AuthConfig holds the tokens that clients must send. Without any token, the node authenticates nobody.
-type AuthConfig struct {
-	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read jobs. If this list or AQUIFER_ADMIN_TOKENS is set, every route that is not open requires a token. See docs/operate/security.md."`
-	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's routes, such as pausing a target and listing the jobs of all users."`
-}
-
-func (a AuthConfig) enabled() bool { return len(a.APITokens)+len(a.AdminTokens) > 0 }
-
 // BrowserConfig lists the web pages that may use the node besides its own.
 type BrowserConfig struct {
 	AllowedOrigins []string `section:"Browsers" env:"AQUIFER_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, whose pages may send requests to the node; * allows all. See docs/operate/security.md."`

@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/drain"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -65,43 +63,6 @@ func (c *Config) checkTimings(r *settings.Report) {
 	}
 	if timeout := c.ShutdownTimeoutSeconds; timeout > 0 && c.ShutdownQuiesce() >= c.ShutdownTimeout() {
 		r.Reject("AQUIFER_SHUTDOWN_QUIESCE_MS", fmt.Sprintf("less than AQUIFER_SHUTDOWN_TIMEOUT_SECONDS (%d)", timeout), c.ShutdownQuiesceMS)
-	}
-}
-
-// checkTokens names an invalid token by its position, never by its value.
-func (c *Config) checkTokens(r *settings.Report) {
-	check := func(name string, tokens []string) {
-		for i, token := range tokens {
-			if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-				r.AddError(name, fmt.Errorf("token %d must consist of visible ASCII characters, without spaces", i+1))
-			}
-		}
-	}
-	check("AQUIFER_API_TOKENS", c.Auth.APITokens)
-	check("AQUIFER_ADMIN_TOKENS", c.Auth.AdminTokens)
-	for i, token := range c.Auth.APITokens {
-		if slices.Contains(c.Auth.AdminTokens, token) {
-			r.AddError("AQUIFER_API_TOKENS", fmt.Errorf("token %d must not also be in AQUIFER_ADMIN_TOKENS", i+1))
-		}
-	}
-	if c.Auth.enabled() && (c.Cluster.Enabled || c.Regions.enabled()) && len(c.Cluster.PeerSecret) == 0 {
-		r.AddError("AQUIFER_PEER_SECRET", errors.New(
-			"required when a node with tokens has a cluster or regions, because nodes authenticate each other with this secret"))
-	}
-}
-
-// warn reports short tokens, and a client's variable that the operator may have mistaken for a setting of the node.
-func (a AuthConfig) warn(vars map[string]string, r *settings.Report) {
-	const minTokenBytes = 16
-	warnIfShort := func(name string, tokens []string) {
-		if i := slices.IndexFunc(tokens, func(token string) bool { return len(token) < minTokenBytes }); i >= 0 {
-			r.Warnf(name, "token %d has fewer than %d characters and may be guessed", i+1, minTokenBytes)
-		}
-	}
-	warnIfShort("AQUIFER_API_TOKENS", a.APITokens)
-	warnIfShort("AQUIFER_ADMIN_TOKENS", a.AdminTokens)
-	if vars[client.TokenVariable] != "" && !a.enabled() {
-		r.Warnf(client.TokenVariable, "only clients read it; the node requires no token until AQUIFER_API_TOKENS is set")
 	}
 }
 

@@ -63,7 +63,7 @@ func servedLabels(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := map[string][]string{}
+	served := map[string][]string{certificateExpiry: {"job", "instance"}} // only a node with TLS serves it
 	for _, f := range families {
 		name, labels := f.GetName(), []string{"job", "instance"}
 		for _, l := range f.GetMetric()[0].GetLabel() {

@@ -2,11 +2,13 @@ package node
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"maps"
 	"net"
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -30,15 +32,28 @@ func (n *Node) secure(l net.Listener) net.Listener {
 	}
 	return tls.NewListener(l, &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return n.certificate.Load(), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &n.certificate.Load().chain, nil },
 	})
 }
 
+// certificate is the certificate chain of the API port. It is immutable.
+type certificate struct {
+	chain tls.Certificate
+	// expires is the earliest expiry in the chain, because clients also reject an expired intermediate certificate.
+	expires time.Time
+}
+
 // load reads the certificate, or reports why it cannot.
-func (c TLSConfig) load(r *settings.Report) *tls.Certificate {
-	certificate, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+func (c TLSConfig) load(r *settings.Report) *certificate {
+	chain, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
 	r.AddError("AQUIFER_TLS_CERT_FILE and AQUIFER_TLS_KEY_FILE", err)
-	return &certificate
+	loaded := &certificate{chain: chain}
+	for _, der := range chain.Certificate {
+		if parsed, err := x509.ParseCertificate(der); err == nil && (loaded.expires.IsZero() || parsed.NotAfter.Before(loaded.expires)) {
+			loaded.expires = parsed.NotAfter
+		}
+	}
+	return loaded
 }
 
 // loadCertificate reads the certificate for new connections. After an error the previous certificate stays in use.
@@ -47,14 +62,12 @@ func (n *Node) loadCertificate() error {
 		return nil
 	}
 	var r settings.Report
-	certificate := n.cfg.TLS.load(&r)
+	loaded := n.cfg.TLS.load(&r)
 	if err := errorOf(r); err != nil {
 		return err
 	}
-	n.certificate.Store(certificate)
-	if leaf := certificate.Leaf; leaf != nil {
-		n.deps.Logger.Info("loaded the TLS certificate", "expires", leaf.NotAfter)
-	}
+	n.certificate.Store(loaded)
+	n.deps.Logger.Info("loaded the TLS certificate", "expires", loaded.expires)
 	return nil
 }
 

@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -23,10 +22,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
-	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -93,11 +92,7 @@ func (d Deps) withDefaults() Deps {
 // ErrStarted is returned by a second call to Run.
 var ErrStarted = errors.New("node: already started")
 
-var (
-	errNoFile            = errors.New("CONFIG_PATH names no file")
-	errStarting          = errors.New("the node is still starting; reload again once it is ready")
-	errRegistryNeedsPort = errors.New("node: AQUIFER_REGISTRY_URL cannot be used with Deps.NoListener, because there is no port to advertise")
-)
+var errRegistryNeedsPort = errors.New("node: AQUIFER_REGISTRY_URL cannot be used with Deps.NoListener, because there is no port to advertise")
 
 // Node is one Aquifer node. Its methods are safe for concurrent use.
 type Node struct {
@@ -114,7 +109,9 @@ type Node struct {
 	routes   []mux.Route   // every route of the API port; set before ready is closed
 
 	viaRequests routes.Requests
-	certificate atomic.Pointer[tls.Certificate] // nil without TLS
+	certificate atomic.Pointer[certificate] // nil without TLS
+	tokens      atomic.Pointer[auth.Tokens] // nil until the API exists
+	reloads     *reloads
 }
 
 // New returns a node that is not running yet. If cfg is invalid, the error is a *ConfigError that lists every problem.
@@ -129,7 +126,7 @@ func New(cfg Config, deps Deps) (*Node, error) {
 		return nil, err
 	}
 	deps.NoListener = deps.NoListener || cfg.stdioOnly()
-	return &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), ready: make(chan struct{})}, nil
+	return &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}, nil
 }
 
 // Ready returns a channel that is closed once the node serves requests. It stays open if Run fails to start the node.
@@ -143,40 +140,4 @@ func (n *Node) Addr() net.Addr {
 	default:
 		return nil
 	}
-}
-
-// Reload reads the YAML file and the TLS certificate again and applies them to the running node. Overrides and the limits
-// learned from targets are kept. An invalid file changes nothing, and is reported as a *ConfigError that lists every problem.
-func (n *Node) Reload() error {
-	switch {
-	case !n.cfg.TLS.enabled():
-		return n.reloadTargets()
-	case n.cfg.ConfigPath == "":
-		return n.loadCertificate()
-	default:
-		return errors.Join(n.loadCertificate(), n.reloadTargets())
-	}
-}
-
-func (n *Node) reloadTargets() error {
-	if n.cfg.ConfigPath == "" {
-		return errNoFile
-	}
-	fresh := n.cfg // a copy, because other goroutines read n.cfg
-	var r settings.Report
-	fresh.readFile(&r)
-	if err := errorOf(r); err != nil {
-		return err
-	}
-	service, routes := n.targets.Load(), n.via.Load()
-	if service == nil || routes == nil {
-		return errStarting
-	}
-	for _, w := range r.Warnings {
-		n.deps.Logger.Warn("configuration warning", "name", w.Name, "why", w.Text)
-	}
-	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
-	routes.SetRoutes(fresh.viaRoutes())
-	fresh.file().LogRoutes(n.deps.Logger)
-	return nil
 }

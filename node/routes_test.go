@@ -23,6 +23,7 @@ func nodeWithAllRoutes(t *testing.T) *Node {
 	t.Helper()
 	n, err := New(mustConfig(t,
 		"AQUIFER_API_TOKENS="+apiToken, "AQUIFER_ADMIN_TOKENS="+adminToken, "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_MEMORY_LIMIT_MB=0",
+		"AQUIFER_USER_TOKENS=ada="+adaToken,
 		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=a", "AQUIFER_CLUSTER_SELF_ADDR=http://a.test",
 		"AQUIFER_CLUSTER_MEMBERS=a=http://a.test", "AQUIFER_PEER_SECRET=a secret of the peers",
 		"CONFIG_PATH="+writeFile(t, `routes: {api: {url: "http://api.test"}}`),

@@ -47,9 +47,10 @@ func (n *Node) addServer(p *parts) error {
 		n.routes = append(n.routes, f.routes...)
 	}
 	p.traceRoutes(n.routes)
-	guard := auth.New(auth.Config{
-		APITokens: n.cfg.Auth.APITokens, AdminTokens: n.cfg.Auth.AdminTokens, FromPeer: membership.FromPeer, Registerer: n.deps.Registry,
-	})
+	guard, err := n.newTokenGuard()
+	if err != nil {
+		return err
+	}
 	handler := mux.New(n.cfg.crossSiteGuard().Protect(guard.Protect(n.routes)))
 	for _, f := range slices.Backward(p.features) {
 		if f.wrap != nil {
@@ -57,7 +58,19 @@ func (n *Node) addServer(p *parts) error {
 		}
 	}
 	p.server = api.NewServer(p.load.Handler(handler), n.deps.Logger)
-	return nil
+	return n.addReloadMetrics()
+}
+
+// newTokenGuard reads the tokens and returns the check that uses them, and later those of each reload.
+func (n *Node) newTokenGuard() (*auth.Guard, error) {
+	c := auth.Config{FromPeer: membership.FromPeer, Registerer: n.deps.Registry}
+	if n.cfg.Auth.enabled() {
+		c.Tokens = n.tokens.Load
+	}
+	n.reloads.mu.Lock()
+	defer n.reloads.mu.Unlock()
+	_, err := n.loadTokens() // FromEnv has returned the warnings
+	return auth.New(c), err
 }
 
 // addInboundPacing registers the meter that advertises a submission rate to clients. It returns nil if the feature is off.

@@ -22,6 +22,26 @@ groups:
         annotations:
           summary: "The store of {{ $labels.instance }} has corrupt records."
           description: The node skips these records and logs them. Check the disk.
+      - alert: AquiferCertificateAboutToExpire
+        expr: aquifer_tls_certificate_expiry_timestamp_seconds - time() < 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within a day, or has expired."
+          description: Clients, other nodes and Prometheus then cannot connect. Replace the certificate's files and send SIGHUP.
+      - alert: AquiferCertificateExpiring
+        expr: aquifer_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: Renew the certificate. The node serves the new files only after SIGHUP.
+      - alert: AquiferReloadFailed
+        expr: aquifer_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its {{ $labels.source }}."
+          description: The node uses the previous contents, and would not start with the current files. The log names the problem.
       - alert: AquiferSlowDisk
         expr: aquifer_wal_sync_lag_seconds > 1
         for: 5m

@@ -63,7 +63,7 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 		serveCall(transport, w, r.WithContext(ctx), body)
 	}}
 	return []adapter.Route{
-		{Pattern: "POST /{$}", Handler: endpoint},
+		{Pattern: "POST /{$}", Handler: endpoint, UserTokens: true},
 		{Pattern: "GET " + a2asrv.WellKnownAgentCardPath, Handler: http.HandlerFunc(a.serveCard), Public: true},
 	}, nil
 }

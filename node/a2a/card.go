@@ -49,13 +49,13 @@ func (a *agent) card(endpoint string) agentCard {
 		DefaultOutputModes:  modes,
 		Skills: []sdk.AgentSkill{{
 			ID: "dispatch-http-request", Name: "Dispatch an HTTP request", Tags: []string{"http", "queue", "rate-limiting", "retries"},
-			Description: "Send a data part with method, url and optionally headers and body. Add user_id unless the request names a tenant. " +
-				"The task's artifact is a data part with response_status and body.",
+			Description: "Send a data part with method, url and optionally headers and body. Add user_id unless the request names a tenant " +
+				"or has a user token. The task's artifact is a data part with response_status and body.",
 			Examples: []string{`{"user_id": "ada", "method": "GET", "url": "https://api.example.com/ping"}`},
 		}},
 	}}
 	if a.host.TokenRequired {
-		card.SecuritySchemes = sdk.NamedSecuritySchemes{"bearer": sdk.HTTPAuthSecurityScheme{Scheme: "Bearer", Description: "An API token of the node."}}
+		card.SecuritySchemes = sdk.NamedSecuritySchemes{"bearer": sdk.HTTPAuthSecurityScheme{Scheme: "Bearer", Description: "An API token or a user token of the node."}}
 		card.SecurityRequirements = json.RawMessage(`[{"schemes":{"bearer":{"list":[]}}}]`)
 	}
 	return card

@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
@@ -51,7 +52,7 @@ func findTask(ctx context.Context, node *client.Client, tenant string, id sdk.Ta
 		if err != nil && !fault.Is(err, fault.NotFound) {
 			return ref, client.Job{}, rpcError(err)
 		}
-		if err == nil && j.UserID == cmp.Or(tenant, ref.user) {
+		if err == nil && j.UserID == cmp.Or(tenant, ref.user, adapter.User(ctx)) {
 			return ref, j, nil
 		}
 	}

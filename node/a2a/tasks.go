@@ -7,6 +7,7 @@ import (
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
+	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -58,6 +59,7 @@ func (a *agent) SubscribeToTask(ctx context.Context, request *sdk.SubscribeToTas
 
 // ListTasks implements a2asrv.RequestHandler. The protocol requires a total, so each call reads all of the tenant's jobs.
 func (a *agent) ListTasks(ctx context.Context, request *sdk.ListTasksRequest) (*sdk.ListTasksResponse, error) {
+	request.Tenant = cmp.Or(request.Tenant, adapter.User(ctx))
 	if err := checkListRequest(request); err != nil {
 		return nil, err
 	}

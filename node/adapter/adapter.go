@@ -11,6 +11,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 )
 
 // Adapter connects one protocol to one node. The node calls Attach once and then Run once.
@@ -28,7 +29,7 @@ type Adapter interface {
 
 // Host is what a node provides to its adapters.
 type Host struct {
-	// Client calls the node in process, with the rights of an API token.
+	// Client calls the node in process, with the rights of an API token. A call whose context has a User has that user's rights.
 	Client *client.Client
 	// Outbound sends the adapter's own HTTP requests through the node's egress guard. Outbound follows no redirects.
 	Outbound http.RoundTripper
@@ -60,4 +61,11 @@ type Route struct {
 	Handler http.Handler
 	// Public exempts the route from the API token.
 	Public bool
+	// UserTokens opens the route to user tokens, which otherwise get 403. Handler must then call Host.Client with the request's
+	// context, which confines each call to the token's user. See User.
+	UserTokens bool
 }
+
+// User returns the user of the user token that a request to an adapter's route has presented, or "" for any other request. ctx is
+// the request's context.
+func User(ctx context.Context) string { return auth.User(ctx) }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -43,7 +45,7 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) int {
 	results := make([]batchResult, len(jobs))
 	var group errgroup.Group
 	group.SetLimit(batchParallelism)
-	for _, indexes := range groupByUser(jobs) {
+	for _, indexes := range groupByUser(jobs, auth.User(r.Context())) {
 		group.Go(func() error {
 			h.submitInOrder(r, jobs, indexes, results)
 			return nil
@@ -58,13 +60,14 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) int {
 	}{results})
 }
 
-// groupByUser returns the indexes of each user's jobs. Jobs that cannot be parsed form one group.
-func groupByUser(jobs [][]byte) map[string][]int {
+// groupByUser returns the indexes of each user's jobs. A job without a user belongs to tokenUser. Jobs that cannot be parsed form
+// one group.
+func groupByUser(jobs [][]byte, tokenUser string) map[string][]int {
 	groups := make(map[string][]int)
 	for i, body := range jobs {
 		user := ""
 		if draft, err := job.Parse(body, job.Hints{}); err == nil {
-			user = draft.UserID()
+			user = cmp.Or(draft.UserID(), tokenUser)
 		}
 		groups[user] = append(groups[user], i)
 	}

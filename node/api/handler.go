@@ -34,39 +34,42 @@ func Routes(c Config) []mux.Route {
 	}
 	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: alarm.New(c.Logger, "request failed")}
 	h.redriving = make(chan struct{}, 1)
-	redrive := h.declare("POST /jobs/redrive", mux.API, h.redriveFailed)
+	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveFailed)
 	redrive.AdminIf = listsAllUsers
-	list := h.declare("GET /jobs", mux.API, h.list)
+	list := h.forUsers("GET /jobs", mux.UserParam, h.list)
 	list.AdminIf = listsAllUsers
-	proxy := h.declare("POST /proxy", mux.API, h.proxy)
+	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
 	proxy.Browser = mux.Relay
 	ready := h.declare("GET /ready", mux.Open, h.ready)
 	ready.Browser = mux.Public
 	all := []mux.Route{
-		h.declare("POST /jobs", mux.API, h.submit),
+		h.forUsers("POST /jobs", mux.UserInHandler, h.submit),
 		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
-		h.declare("POST /jobs/batch", mux.API, h.batch),
+		h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch),
 		redrive,
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
 		proxy,
 		list,
-		h.declare("GET /jobs/{id}", mux.API, h.withSecondLookup(lookup.getJob)),
-		h.declare("GET /jobs/{id}/stream", mux.API, h.withSecondLookup(lookup.stream)),
-		h.declare("POST /jobs/{id}/cancel", mux.API, h.withSecondLookup(lookup.cancel)),
-		h.declare("POST /jobs/{id}/redrive", mux.API, h.withSecondLookup(lookup.redrive)),
-		h.declare("POST /jobs/{id}/webhook/redrive", mux.API, h.withSecondLookup(lookup.redeliver)),
-		h.declare("GET /results", mux.API, h.withSecondLookup(lookup.result)),
+		h.aboutJob("GET /jobs/{id}", lookup.getJob),
+		h.aboutJob("GET /jobs/{id}/stream", lookup.stream),
+		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
+		h.aboutJob("POST /jobs/{id}/redrive", lookup.redrive),
+		h.aboutJob("POST /jobs/{id}/webhook/redrive", lookup.redeliver),
+		h.forUsers("GET /results", mux.UserParam, h.withSecondLookup(lookup.result)),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),
 		h.declare("POST /targets/{host}/pause", mux.Admin, h.pause),
 		h.declare("POST /targets/{host}/resume", mux.Admin, h.resume),
 		h.declare("PUT /targets/{host}/limits", mux.Admin, h.setLimits),
-		h.declare("GET /cluster/owner", mux.API, h.owner),
+		h.forUsers("GET /cluster/owner", mux.UserParam, h.owner),
 		h.declare("POST /cluster/takeover/{node}", mux.Admin, h.takeOver),
 		h.declare("GET /regions", mux.API, h.regions),
 		h.declare("GET /health", mux.Open, h.health),
 		ready,
-		{Pattern: "GET /websocket", Access: mux.API, Browser: mux.WebSocket, BackendAuth: true, Handler: http.HandlerFunc(h.webSocket)},
+		{
+			Pattern: "GET /websocket", Access: mux.API, User: mux.UserSession, Browser: mux.WebSocket, BackendAuth: true,
+			Handler: http.HandlerFunc(h.webSocket),
+		},
 	}
 	return slices.Concat(all, h.optionalRoutes(), h.l8Routes())
 }
@@ -74,14 +77,14 @@ func Routes(c Config) []mux.Route {
 // optionalRoutes returns the routes of the parts that Config may lack.
 func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Via != nil {
-		named := h.declare(routes.Prefix, mux.API, h.via)
+		named := h.forUsers(routes.Prefix, mux.UserHeader, h.via)
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
-		stats := h.declare("GET /routes", mux.API, h.listRoutes)
+		stats := h.forUsers("GET /routes", mux.UserParam, h.listRoutes)
 		stats.AdminIf = listsAllUsers
 		all = append(all, named, stats)
 	}
 	if h.Clients != nil {
-		response := h.declare("GET /jobs/{id}/response", mux.API, h.withSecondLookup(lookup.response))
+		response := h.aboutJob("GET /jobs/{id}/response", lookup.response)
 		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay
 		all = append(all, response)
 	}
@@ -100,9 +103,21 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	return all
 }
 
-// declare returns a route whose requests are counted in the HTTP metrics.
+// declare returns a route whose requests are counted in the HTTP metrics. The route rejects user tokens.
 func (h *handler) declare(pattern string, access mux.Access, serve endpoint) mux.Route {
 	return mux.Route{Pattern: pattern, Access: access, Handler: h.metrics.count(pattern, serve)}
+}
+
+// forUsers returns an API route that also serves user tokens.
+func (h *handler) forUsers(pattern string, scope mux.UserScope, serve endpoint) mux.Route {
+	rt := h.declare(pattern, mux.API, serve)
+	rt.User = scope
+	return rt
+}
+
+// aboutJob returns an API route about the job whose ID is in the path. A user token reaches only the jobs of its user.
+func (h *handler) aboutJob(pattern string, seek func(lookup, http.ResponseWriter, *http.Request) int) mux.Route {
+	return h.forUsers(pattern, mux.UserInHandler, h.onlyOwnJob(h.withSecondLookup(seek)))
 }
 
 // listsAllUsers reports whether a request that selects jobs by a filter is not restricted to one user.

@@ -126,12 +126,16 @@ func (h *handler) draft(w http.ResponseWriter, r *http.Request, body *[]byte) (*
 	if err := h.readBody(w, r, body); err != nil {
 		return nil, err
 	}
-	return job.Parse(*body, job.Hints{
+	draft, err := job.Parse(*body, job.Hints{
 		MaxRetries:        protocolHeader(r.Header, aqueductPrefix+"Max-Retries", aquiferPrefix+"Max-Retries"),
 		WebhookMaxRetries: protocolHeader(r.Header, aqueductPrefix+"Webhook-Max-Retries", aquiferPrefix+"Webhook-Max-Retries"),
 		Priority:          protocolHeader(r.Header, aqueductPrefix+"Priority", aquiferPrefix+"Priority"),
 		IdempotencyKey:    r.Header.Get("Idempotency-Key"),
 	})
+	if err != nil {
+		return nil, err
+	}
+	return draft, h.confineSubmission(r, draft, body)
 }
 
 // durability returns the durability level that the client requests in its headers.

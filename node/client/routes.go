@@ -64,7 +64,8 @@ type routeList struct {
 
 func (l *routeList) valid() bool { return l.Routes != nil }
 
-// Routes returns the node's named routes with the calls of one user. An empty userID selects all users and needs an admin token.
+// Routes returns the node's named routes with the calls of one user. An empty userID selects the user of a user token. With
+// any other token it selects all users, which needs an admin token.
 func (c *Client) Routes(ctx context.Context, userID string) ([]Route, error) {
 	q := request{method: http.MethodGet, path: "/routes"}
 	if userID != "" {

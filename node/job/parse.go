@@ -74,12 +74,29 @@ func (d *Draft) UserID() string { return d.fields.userID }
 // DirectOnly reports whether the draft asks for a direct attempt and must not be queued.
 func (d *Draft) DirectOnly() bool { return d.fields.directOnly }
 
+// SharedScope reports whether the draft's idempotency_scope is "shared".
+func (d *Draft) SharedScope() bool { return d.fields.scope == "shared" }
+
+// SetUserID sets the user_id of the draft, and returns the body from which it was parsed with that user_id. The other values keep
+// their bytes.
+func (d *Draft) SetUserID(body []byte, user string) ([]byte, error) {
+	d.fields.userID = user
+	first, err := jsontext.AppendQuote([]byte(`"user_id":`), user)
+	if err != nil {
+		return nil, err
+	}
+	return replaceMember(body, "user_id", first)
+}
+
 // WithoutDirectOnly removes direct_only from a body that Parse has accepted. The other values keep their bytes, and the result is
 // no longer than body.
-func WithoutDirectOnly(body []byte) ([]byte, error) {
-	rest := append(make([]byte, 0, len(body)), '{')
+func WithoutDirectOnly(body []byte) ([]byte, error) { return replaceMember(body, "direct_only", nil) }
+
+// replaceMember returns the JSON object in body without the member named old. The result starts with the member first, if any.
+func replaceMember(body []byte, old string, first []byte) ([]byte, error) {
+	rest := append(append(make([]byte, 0, len(body)+len(first)+1), '{'), first...)
 	err := eachMember(body, func(name string, value jsontext.Value) (err error) {
-		if name == "direct_only" {
+		if name == old {
 			return nil
 		}
 		if len(rest) > 1 {

@@ -18,7 +18,8 @@ import (
 // may send each request to any node of a cluster.
 func HTTP() adapter.Adapter { return new(httpAdapter) }
 
-type httpAdapter struct{ server *server }
+// httpAdapter has a second server for user tokens, whose tools do not require a user_id.
+type httpAdapter struct{ server, userServer *server }
 
 // requestKey is the context key of the HTTP request's own context.
 type requestKey struct{}
@@ -28,8 +29,8 @@ func (*httpAdapter) Name() string { return "mcp-http" }
 
 // Attach implements adapter.Adapter.
 func (a *httpAdapter) Attach(host adapter.Host) ([]adapter.Route, error) {
-	a.server = newServer(host.Client)
-	transport := sdk.NewStreamableHTTPHandler(func(*http.Request) *sdk.Server { return a.server.sdk }, &sdk.StreamableHTTPOptions{
+	a.server, a.userServer = newServer(host.Client, enqueueSchema("user_id")), newServer(host.Client, enqueueSchema())
+	transport := sdk.NewStreamableHTTPHandler(a.serverFor, &sdk.StreamableHTTPOptions{
 		Stateless:                  true,
 		DisableLocalhostProtection: true, // the node checks the Host on every route
 		MaxRequestBodyBytes:        -1,   // and the size
@@ -38,12 +39,20 @@ func (a *httpAdapter) Attach(host adapter.Host) ([]adapter.Route, error) {
 		// Before protocol version 2026-07-28, the SDK does not cancel a call when its client disconnects.
 		transport.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestKey{}, r.Context())))
 	}}
-	return []adapter.Route{{Pattern: "POST /mcp", Handler: endpoint}}, nil
+	return []adapter.Route{{Pattern: "POST /mcp", Handler: endpoint, UserTokens: true}}, nil
+}
+
+func (a *httpAdapter) serverFor(r *http.Request) *sdk.Server {
+	if adapter.User(r.Context()) != "" {
+		return a.userServer.sdk
+	}
+	return a.server.sdk
 }
 
 // Run implements adapter.Adapter.
 func (a *httpAdapter) Run(ctx context.Context) error {
 	<-ctx.Done()
 	a.server.endWaits()
+	a.userServer.endWaits()
 	return nil
 }

@@ -29,13 +29,14 @@ func object(properties map[string]schema, required ...string) schema {
 func text(description string) schema    { return schema{Type: "string", Description: description} }
 func integer(description string) schema { return schema{Type: "integer", Description: description} }
 
-// enqueueSchema has a property for every field of a job, including a field that jobFields does not describe.
-func enqueueSchema() schema {
+// enqueueSchema has a property for every field of a job, including a field that jobFields does not describe. It requires
+// the given fields besides those that every caller must set.
+func enqueueSchema(required ...string) schema {
 	described, properties := jobFields(), make(map[string]schema)
 	for _, name := range job.FieldNames() {
 		properties[name] = described[name]
 	}
-	return object(properties, "user_id", "idempotent_key", "method")
+	return object(properties, append(required, "idempotent_key", "method")...)
 }
 
 func jobFields() map[string]schema {

@@ -36,7 +36,8 @@ type server struct {
 	endWaits context.CancelFunc
 }
 
-func newServer(node *client.Client) *server {
+// newServer returns a server whose tool aquifer_enqueue_job has the input schema enqueue.
+func newServer(node *client.Client, enqueue schema) *server {
 	s := &server{node: node}
 	s.stopping, s.endWaits = context.WithCancel(context.Background())
 	s.sdk = sdk.NewServer(&sdk.Implementation{Name: "aquifer", Title: "Aquifer", Version: agentrpc.Version()}, &sdk.ServerOptions{
@@ -44,7 +45,7 @@ func newServer(node *client.Client) *server {
 		// The lists never change, so clients need not subscribe to them.
 		Capabilities: &sdk.ServerCapabilities{Tools: &sdk.ToolCapabilities{}, Resources: &sdk.ResourceCapabilities{}},
 	})
-	s.addTools()
+	s.addTools(enqueue)
 	s.sdk.AddResourceTemplate(&sdk.ResourceTemplate{
 		Name: "job", URITemplate: jobURIPrefix + "{job_id}", MIMEType: "application/json",
 		Description: "A job with its status, its attempts and its result.",

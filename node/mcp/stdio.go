@@ -31,7 +31,7 @@ func (*stdioAdapter) Name() string { return "mcp-stdio" }
 
 // Attach implements adapter.Adapter.
 func (a *stdioAdapter) Attach(host adapter.Host) ([]adapter.Route, error) {
-	a.server, a.memory = newServer(host.Client), host.Memory
+	a.server, a.memory = newServer(host.Client, enqueueSchema("user_id")), host.Memory
 	return nil, nil
 }
 

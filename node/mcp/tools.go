@@ -13,10 +13,10 @@ import (
 
 var errNoJobID = fault.New(fault.Invalid, "job_id is required")
 
-func (s *server) addTools() {
+func (s *server) addTools(enqueue schema) {
 	readOnly := &sdk.ToolAnnotations{ReadOnlyHint: true, OpenWorldHint: new(false)}
 	s.sdk.AddTool(&sdk.Tool{
-		Name: "aquifer_enqueue_job", InputSchema: enqueueSchema(),
+		Name: "aquifer_enqueue_job", InputSchema: enqueue,
 		Description: "Queue an HTTP request and return its job_id at once. Aquifer stores the request, sends it within the API's " +
 			"rate limit and retries it on failure. Get the response with aquifer_wait_job. If the error has retry_after_seconds, " +
 			"wait that long and call again with the same idempotent_key.",

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -24,6 +25,9 @@ func Attach(a adapter.Adapter, host adapter.Host) ([]mux.Route, error) {
 	routes := make([]mux.Route, len(declared))
 	for i, r := range declared {
 		routes[i] = mux.Route{Pattern: r.Pattern, Access: mux.API, Handler: r.Handler}
+		if r.UserTokens {
+			routes[i].User = mux.UserInHandler
+		}
 		if r.Public {
 			routes[i].Access = mux.Open
 		}
@@ -45,11 +49,11 @@ func CallbackCheck(rules job.Rules, guard *egress.Client) func(string) error {
 	}
 }
 
-// Isolate hides the values of a request's context from api. An adapter calls the API with the context of its own HTTP request,
-// and the API would otherwise take that request's connection and peer signature for those of the call.
+// Isolate hides the values of a request's context from api, except for the user of a user token. An adapter calls the API with the
+// context of its own HTTP request, and the API would otherwise take that request's connection and peer signature for those of the call.
 func Isolate(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithCancel(context.Background())
+		ctx, cancel := context.WithCancel(auth.WithUser(context.Background(), auth.User(r.Context())))
 		defer cancel()
 		defer context.AfterFunc(r.Context(), cancel)()
 		api.ServeHTTP(w, r.WithContext(ctx)) //nolint:contextcheck // ctx follows the request's cancellation

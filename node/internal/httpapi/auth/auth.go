@@ -1,4 +1,4 @@
-// Package auth checks the optional API and admin tokens of a node. See docs/operate/security.md.
+// Package auth checks the optional API, admin and user tokens of a node. See docs/operate/security.md.
 //
 // A request is authenticated once, by the node that the client calls. That node removes the token, and signs the requests that
 // it sends to other nodes with the peer secret.
@@ -6,8 +6,7 @@ package auth
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
+	"fmt"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,9 +17,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
 
-// Config configures a Guard. Without any token, the Guard admits every request.
+// Config configures a Guard.
 type Config struct {
-	APITokens, AdminTokens []string
+	// Tokens returns the tokens that are valid now. If Tokens is nil, the Guard admits every request.
+	Tokens func() *Tokens
 	// FromPeer reports whether a request carries a verified peer signature.
 	FromPeer func(*http.Request) bool
 	// Registerer registers the metrics. It may be nil.
@@ -29,14 +29,14 @@ type Config struct {
 
 // Guard enforces the access level of routes. A Guard is immutable.
 type Guard struct {
-	api, admin digests
-	fromPeer   func(*http.Request) bool
-	rejected   *prometheus.CounterVec
+	tokens   func() *Tokens
+	fromPeer func(*http.Request) bool
+	rejected *prometheus.CounterVec
 }
 
-// New returns a Guard. The Guard keeps only the hashes of the tokens.
+// New returns a Guard.
 func New(c Config) *Guard {
-	g := &Guard{api: digestsOf(c.APITokens), admin: digestsOf(c.AdminTokens), fromPeer: c.FromPeer}
+	g := &Guard{tokens: c.Tokens, fromPeer: c.FromPeer}
 	if g.enabled() {
 		g.rejected = promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_auth_rejected_total",
@@ -46,7 +46,7 @@ func New(c Config) *Guard {
 	return g
 }
 
-func (g *Guard) enabled() bool { return len(g.api)+len(g.admin) > 0 }
+func (g *Guard) enabled() bool { return g.tokens != nil }
 
 // Protect returns a copy of routes whose handlers check and remove the node's token.
 func (g *Guard) Protect(routes []mux.Route) []mux.Route {
@@ -64,7 +64,8 @@ func (g *Guard) Protect(routes []mux.Route) []mux.Route {
 func (g *Guard) handler(rt mux.Route, closed bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if closed {
-			if e := g.check(rt, r); e != nil {
+			var e *rejection
+			if r, e = g.check(rt, r); e != nil {
 				g.rejected.WithLabelValues(rt.Pattern, e.reason).Inc()
 				if rt.SDKErrors {
 					mux.DiscardBody(w, r)
@@ -76,7 +77,7 @@ func (g *Guard) handler(rt mux.Route, closed bool) http.Handler {
 		if rt.MarkAdmin && !g.fromPeer(r) {
 			r = r.Clone(r.Context())
 			r.Header.Del(mux.AdminHeader)
-			if granted, e := g.grantOf(rt, r); e == nil && granted == mux.Admin {
+			if granted, e := g.grantOf(rt, r); e == nil && granted.Access == mux.Admin {
 				r.Header.Set(mux.AdminHeader, "true")
 			}
 		}
@@ -87,77 +88,57 @@ func (g *Guard) handler(rt mux.Route, closed bool) http.Handler {
 	})
 }
 
-// grantOf returns the access that a client's request has.
-func (g *Guard) grantOf(rt mux.Route, r *http.Request) (mux.Access, *rejection) {
-	if granted, ok := r.Context().Value(grantKey{}).(mux.Access); ok {
-		return granted, nil
+// grantOf returns what a client's request may do.
+func (g *Guard) grantOf(rt mux.Route, r *http.Request) (Role, *rejection) {
+	if access, ok := r.Context().Value(grantKey{}).(mux.Access); ok {
+		return Role{Access: access, User: User(r.Context())}, nil
 	}
 	backendAuth := rt.BackendAuth && !(rt.MarkAdmin && g.isToken(bearer(r.Header.Get(authorization))))
 	token := tokenOf(r.Header, backendAuth)
 	if token == "" {
-		return mux.Open, missingToken(backendAuth)
+		return Role{Access: mux.Open}, missingToken(backendAuth)
 	}
-	if granted, ok := g.accessOf(token); ok {
+	if granted, ok := g.roleOf(token); ok {
 		return granted, nil
 	}
-	return mux.Open, &rejection{reason: reasonInvalid, message: "the token is not valid"}
+	return Role{Access: mux.Open}, &rejection{reason: reasonInvalid, message: "the token is not valid"}
 }
 
-// check returns nil if the request may use the route.
-func (g *Guard) check(rt mux.Route, r *http.Request) *rejection {
+// check returns the request for the route's handler, or r and a rejection.
+func (g *Guard) check(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
 	if g.fromPeer(r) {
-		return nil
+		return r, nil
 	}
 	switch granted, e := g.grantOf(rt, r); {
 	case e != nil:
-		return e
+		return r, e
 	case rt.Access == mux.Peer:
-		return &rejection{reason: reasonForbidden, message: "only other nodes may use this route"}
-	case granted == mux.Admin:
-		return nil
+		return r, forbidden("only other nodes may use this route")
+	case granted.User != "":
+		return confine(rt, r, granted.User)
+	case granted.Access == mux.Admin:
+		return r, nil
 	case rt.Access != mux.API:
-		return &rejection{reason: reasonForbidden, message: "this route requires an admin token, got an API token"}
+		return r, forbidden("this route requires an admin token, got an API token")
 	case rt.AdminIf != nil && rt.AdminIf(r):
-		return &rejection{reason: reasonForbidden, message: "a request that covers all users requires an admin token, got an API token"}
+		return r, forbidden("a request that covers all users requires an admin token, got an API token")
 	default:
-		return nil
+		return r, nil
 	}
 }
 
-// accessOf returns the access that a token grants, or false for an unknown token.
-func (g *Guard) accessOf(token string) (mux.Access, bool) {
-	sum := sha256.Sum256([]byte(token))
-	isAPI, isAdmin := g.api.contains(sum), g.admin.contains(sum)
-	if isAdmin {
-		return mux.Admin, true
+// roleOf returns the role of a token, or false for an unknown token.
+func (g *Guard) roleOf(token string) (Role, bool) {
+	if !g.enabled() {
+		return Role{}, false
 	}
-	return mux.API, isAPI
-}
-
-// digests holds the SHA-256 hashes of tokens. Comparing hashes keeps the length of a token from showing in the response time.
-type digests [][sha256.Size]byte
-
-func digestsOf(tokens []string) digests {
-	d := make(digests, len(tokens))
-	for i, token := range tokens {
-		d[i] = sha256.Sum256([]byte(token))
-	}
-	return d
-}
-
-// contains compares sum with every hash in constant time.
-func (d digests) contains(sum [sha256.Size]byte) bool {
-	found := 0
-	for i := range d {
-		found |= subtle.ConstantTimeCompare(d[i][:], sum[:])
-	}
-	return found == 1
+	return g.tokens().Role(token)
 }
 
 type grantKey struct{}
 
 // Grant returns a handler whose requests have the given access, mux.API or mux.Admin, without a token. Grant is for
-// callers inside the node's process.
+// callers inside the node's process. A request whose context has a User is confined to that user.
 func Grant(next http.Handler, access mux.Access) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), grantKey{}, access)))
@@ -173,6 +154,10 @@ const (
 
 // rejection is a 401 or 403 response. The message never contains a token.
 type rejection struct{ reason, message string }
+
+func forbidden(format string, args ...any) *rejection {
+	return &rejection{reasonForbidden, fmt.Sprintf(format, args...)}
+}
 
 func missingToken(backendAuth bool) *rejection {
 	if backendAuth {

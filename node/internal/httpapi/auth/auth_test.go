@@ -16,7 +16,18 @@ import (
 // echo responds with the request's headers.
 func echo(w http.ResponseWriter, r *http.Request) { _ = r.Header.Write(w) }
 
-func newHandler(c auth.Config) http.Handler {
+// tokenLists holds the tokens of a test's node.
+type tokenLists struct{ APITokens, AdminTokens []string }
+
+func newHandler(lists tokenLists) http.Handler {
+	var c auth.Config
+	var tokens auth.Tokens
+	for access, list := range map[mux.Access][]string{mux.API: lists.APITokens, mux.Admin: lists.AdminTokens} {
+		for _, token := range list {
+			tokens.Add(token, auth.Role{Access: access})
+			c.Tokens = func() *auth.Tokens { return &tokens }
+		}
+	}
 	c.FromPeer = func(r *http.Request) bool { return r.Header.Get("Signed") != "" }
 	routes := []mux.Route{
 		{Pattern: "/undeclared"},
@@ -32,7 +43,7 @@ func newHandler(c auth.Config) http.Handler {
 }
 
 func withTokens() http.Handler {
-	return newHandler(auth.Config{APITokens: []string{"old-secret", "api-secret"}, AdminTokens: []string{"admin-secret"}})
+	return newHandler(tokenLists{APITokens: []string{"old-secret", "api-secret"}, AdminTokens: []string{"admin-secret"}})
 }
 
 // get sends a request whose headers are pairs of a name and a value.
@@ -99,7 +110,7 @@ func TestAccess(t *testing.T) {
 }
 
 func TestBackendKeepsItsHeaders(t *testing.T) {
-	for name, h := range map[string]http.Handler{"tokens": withTokens(), "no tokens": newHandler(auth.Config{})} {
+	for name, h := range map[string]http.Handler{"tokens": withTokens(), "no tokens": newHandler(tokenLists{})} {
 		got := get(t, h, "/backend/", "Authorization", "Bearer sk-1", "X-Aqueduct-Token", "api-secret", "Sec-WebSocket-Protocol", offer("api-secret"))
 		if want := "Authorization: Bearer sk-1\r\nSec-Websocket-Protocol: aqueduct.v1\r\n"; got.Body.String() != want {
 			t.Errorf("%s: the handler got %q, want %q", name, got.Body, want)
@@ -109,12 +120,12 @@ func TestBackendKeepsItsHeaders(t *testing.T) {
 
 func TestEitherListClosesAllRoutes(t *testing.T) {
 	for _, c := range []struct {
-		config auth.Config
+		config tokenLists
 		want   string // without a token, then with the token at an API route and at an admin route
 	}{
-		{auth.Config{}, "200 200 200"},
-		{auth.Config{APITokens: []string{"t"}}, "401 200 403"},
-		{auth.Config{AdminTokens: []string{"t"}}, "401 200 200"},
+		{tokenLists{}, "200 200 200"},
+		{tokenLists{APITokens: []string{"t"}}, "401 200 403"},
+		{tokenLists{AdminTokens: []string{"t"}}, "401 200 200"},
 	} {
 		h := newHandler(c.config)
 		got := fmt.Sprint(get(t, h, "/api").Code, get(t, h, "/api", "X-Aqueduct-Token", "t").Code, get(t, h, "/undeclared", "X-Aqueduct-Token", "t").Code)

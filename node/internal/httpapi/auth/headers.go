@@ -100,9 +100,6 @@ func selectTokenSubprotocol(response, request http.Header) {
 }
 
 func (g *Guard) isToken(text string) bool {
-	if !g.enabled() {
-		return false
-	}
-	_, known := g.accessOf(text)
+	_, known := g.roleOf(text)
 	return known
 }

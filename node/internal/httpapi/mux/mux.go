@@ -26,6 +26,25 @@ const (
 // String returns the name of the access level.
 func (a Access) String() string { return [...]string{"admin", "api", "peer", "open"}[a] }
 
+// UserScope says how a route confines a request with a user token to the data of that user.
+//
+// The node that the client calls does all of it. Other nodes get an ordinary request that concerns only that user, so they need
+// not know user tokens.
+type UserScope uint8
+
+const (
+	// NoUser rejects user tokens. It is the zero value, so a route is closed to them unless it is declared otherwise.
+	NoUser UserScope = iota
+	// UserParam is for a route that shows only what belongs to its parameter user_id. The token check sets that parameter.
+	UserParam
+	// UserHeader is for a route that takes its user from X-Aqueduct-User-ID. The token check sets that header.
+	UserHeader
+	// UserSession is for a route about the session in its parameter session_id. The token check adds the user's prefix to the ID.
+	UserSession
+	// UserInHandler is for a route whose handler confines the request itself, to the result of auth.User.
+	UserInHandler
+)
+
 // Browser says how web browsers use a route. See package crosssite.
 type Browser uint8
 
@@ -48,6 +67,8 @@ type Route struct {
 	// Pattern is an http.ServeMux pattern, such as "GET /jobs/{id}".
 	Pattern string
 	Access  Access
+	// User says whether and how the route serves user tokens, whatever its Access. An open route ignores tokens.
+	User    UserScope
 	Browser Browser
 	// AdminIf reports whether a request to an API route requires an admin token. AdminIf may be nil.
 	AdminIf func(*http.Request) bool

@@ -7,10 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -31,65 +34,80 @@ type sessionPage struct {
 	Unreachable []string `json:"unreachable,omitempty"`
 }
 
+// pageFunc returns the page of sessions that starts after a cursor.
+type pageFunc func(ctx context.Context, cursor string, limit int) (sessionPage, error)
+
 // list serves GET /websocket/sessions.
 func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
-	page, limit, ok := rd.localPage(w, r)
-	if !ok {
-		return
+	read := rd.clusterPage
+	if user := auth.User(r.Context()); user != "" {
+		read = withPrefix(auth.SessionPrefix(user), read)
 	}
-	if rd.Peers != nil {
-		page = merge(append(rd.peerPages(r), page), limit)
-	}
-	httpjson.Write(w, http.StatusOK, page)
+	rd.writePage(w, r, read)
 }
 
 func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {
-	if page, _, ok := rd.localPage(w, r); ok {
-		httpjson.Write(w, http.StatusOK, page)
-	}
+	rd.writePage(w, r, rd.localPage)
 }
 
-// localPage lists this node's catalog. Unless ok, it has responded with an error.
-func (rd *Reader) localPage(w http.ResponseWriter, r *http.Request) (page sessionPage, limit int, ok bool) {
+// writePage responds with the page that the request's parameters select.
+func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, read pageFunc) {
+	var limit int
 	params, err := paramsOf(r, "limit", "cursor")
 	if err == nil {
 		limit, err = limitOf(params, maxSessions)
 	}
 	if err != nil {
 		httpjson.Error(w, http.StatusBadRequest, err.Error())
-		return page, 0, false
+		return
 	}
-	limit = cmp.Or(limit, defaultSessions)
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	defer cancel()
-	found, next, err := rd.Catalog.List(ctx, params.Get("cursor"), limit)
-	if errors.Is(err, transcript.ErrListCursor) {
+	switch page, err := read(r.Context(), params.Get("cursor"), cmp.Or(limit, defaultSessions)); {
+	case errors.Is(err, transcript.ErrListCursor):
 		httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("%v, got %.80q", err, params.Get("cursor")))
-	} else if err != nil {
+	case err != nil:
 		rd.storeFailed(w, r, err)
+	default:
+		httpjson.Write(w, http.StatusOK, page)
 	}
-	page = sessionPage{Sessions: make([]session, len(found)), NextCursor: next}
+}
+
+// localPage lists this node's catalog.
+func (rd *Reader) localPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	found, next, err := rd.Catalog.List(ctx, cursor, limit)
+	page := sessionPage{Sessions: make([]session, len(found)), NextCursor: next}
 	for i, s := range found {
 		page.Sessions[i] = rd.sessionOf(s)
 	}
-	return page, limit, err == nil
+	return page, err
+}
+
+// clusterPage lists the catalogs of all members.
+func (rd *Reader) clusterPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	page, err := rd.localPage(ctx, cursor, limit)
+	if err != nil || rd.Peers == nil {
+		return page, err
+	}
+	params := url.Values{"cursor": {cursor}, "limit": {strconv.Itoa(limit)}}
+	return merge(append(rd.peerPages(ctx, params), page), limit), nil
 }
 
 // peerPages asks all other members at once for their part of the page.
-func (rd *Reader) peerPages(r *http.Request) []sessionPage {
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+func (rd *Reader) peerPages(ctx context.Context, params url.Values) []sessionPage {
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	ids, path := rd.Peers.PeerIDs(), peerListPath+"?"+r.URL.Query().Encode()
+	ids, path := rd.Peers.PeerIDs(), peerListPath+"?"+params.Encode()
 	pages := make([]sessionPage, len(ids))
 	var asking sync.WaitGroup
 	for i, id := range ids {
 		asking.Go(func() {
-			body, err := rd.Peers.Post(ctx, id, path, nil)
+			body, err := rd.Peers.Post(limited, id, path, nil)
 			if err == nil {
 				err = json.Unmarshal(body, &pages[i])
 			}
 			if err != nil {
-				rd.warn(r.Context(), fmt.Errorf("member %s: %w", id, err))
+				rd.warn(ctx, fmt.Errorf("member %s: %w", id, err))
 				pages[i] = sessionPage{Unreachable: []string{id}}
 			}
 		})

@@ -1,4 +1,4 @@
-// Package transcripts serves the routes through which an operator lists WebSocket sessions and exports their transcripts.
+// Package transcripts serves the routes through which an operator or a user lists WebSocket sessions and exports their transcripts.
 package transcripts
 
 import (
@@ -45,17 +45,20 @@ type Reader struct {
 
 // Routes returns the routes.
 func (rd *Reader) Routes() []mux.Route {
-	route := func(pattern string, access mux.Access, serve http.HandlerFunc) mux.Route {
+	route := func(pattern string, access mux.Access, scope mux.UserScope, serve http.HandlerFunc) mux.Route {
 		if rd.Catalog == nil {
 			serve = func(w http.ResponseWriter, _ *http.Request) {
 				httpjson.Error(w, http.StatusNotFound, "WebSockets are disabled on this node")
 			}
 		}
-		return mux.Route{Pattern: pattern, Access: access, Handler: serve}
+		return mux.Route{Pattern: pattern, Access: access, User: scope, Handler: serve}
 	}
-	routes := []mux.Route{route("GET /websocket/sessions", mux.Admin, rd.list), route("GET /websocket/transcript", mux.Admin, rd.export)}
+	routes := []mux.Route{
+		route("GET /websocket/sessions", mux.Admin, mux.UserInHandler, rd.list),
+		route("GET /websocket/transcript", mux.Admin, mux.UserSession, rd.export),
+	}
 	if rd.Peers != nil {
-		routes = append(routes, route("POST "+peerListPath, mux.Peer, rd.listForPeer))
+		routes = append(routes, route("POST "+peerListPath, mux.Peer, mux.NoUser, rd.listForPeer))
 	}
 	return routes
 }

@@ -37,6 +37,7 @@ const element = (id) => document.getElementById(id);
 let shown = null; // { hash, page, data } of the page on the screen
 let latestRefresh = 0;
 let timer;
+let userToken; // the latest token that has turned out to be a user token
 
 /** Updates the screen and schedules the next poll. A slow node therefore never has more than one poll waiting. */
 async function refresh({ force = false } = {}) {
@@ -48,16 +49,29 @@ async function refresh({ force = false } = {}) {
   const polled = !force && shown?.hash === hash ? shown.data : undefined;
   const reuse = polled && (document.hidden || page.isLive?.(shown.data) === false);
   try {
-    const [stats, data] = await Promise.all([get("stats"), reuse ? shown.data : page.load(route, polled)]);
+    const [stats, data] = await Promise.all([loadStats(), reuse ? shown.data : page.load(route, polled)]);
     if (thisRefresh !== latestRefresh) return;
-    addSample(stats);
+    if (stats.started_at) addSample(stats);
     showPage({ hash, page, data }, { ...route, stats });
   } catch (error) {
     if (thisRefresh !== latestRefresh) return;
     if (error.status === 401) return showSignIn(); // polling resumes with a new token
+    if (error.status === 403) return showForbidden(error); // polling resumes on another page
     showError(error, hash);
   }
   timer = setTimeout(refresh, pollMS);
+}
+
+/** A user token cannot read the node's totals, and the pages that it can open need only the time. */
+async function loadStats() {
+  if (userToken && userToken === token.get()) return { time: Date.now() }; // each 403 would count as a rejected request
+  try {
+    return await get("stats");
+  } catch (error) {
+    if (error.status !== 403 || !token.get()) throw error;
+    userToken = token.get();
+    return { time: Date.now() };
+  }
 }
 
 function showPage(next, route) {
@@ -83,6 +97,12 @@ function showSignIn() {
   element("view").replaceChildren(signIn(rejected));
   element("view").querySelector("input").focus();
   showStatus(badge("signed out"));
+}
+
+function showForbidden(error) {
+  shown = null;
+  element("view").replaceChildren(empty("This page is not available", [`The node responded: ${error.message}. `, link(href("jobs"), "Go to the jobs")]));
+  showStatus(badge("connected", "good"));
 }
 
 /** Shows an error above the page. The page's last data stays visible, unless the operator has gone to another page. */

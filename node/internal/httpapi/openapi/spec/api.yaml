@@ -8,7 +8,8 @@ info:
     A job is an HTTP request that a node stores and later sends. The target is the server that the request goes to.
 
     A node without configured tokens ignores the security requirements. The role `api` needs an API token or an admin token, and
-    the role `admin` needs an admin token.
+    the role `admin` needs an admin token. A user token reaches the jobs, calls and WebSocket sessions of its own user, and gets
+    403 from the operations that concern all users.
 
     Times are Unix milliseconds unless a field says otherwise. `X-Aqueduct-…` headers have `X-Aquifer-…` aliases. Later releases
     may add fields to responses.
@@ -29,7 +30,7 @@ components:
     bearerToken:
       type: http
       scheme: bearer
-      description: A token from `AQUIFER_API_TOKENS` or `AQUIFER_ADMIN_TOKENS`.
+      description: A token from `AQUIFER_API_TOKENS`, `AQUIFER_ADMIN_TOKENS` or `AQUIFER_USER_TOKENS`.
     headerToken:
       type: apiKey
       in: header

@@ -22,10 +22,11 @@ paths:
       operationId: getJobResponse
       tags: [jobs]
       summary: Read the target's response as it arrives
-      description: The response of a route call requires the call's API key header or an admin token.
+      description: The response of a route call requires the call's API key header and other credentials, or an admin token.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}
+        - {name: X-Aqueduct-Query, in: header, description: "The query string of the route call, if it holds a credential.", schema: {type: string}}
         - {name: attempt, in: query, description: The attempt to which the bytes before the offset belong., schema: {type: integer, minimum: 0}}
       responses:
         "200":

@@ -31,7 +31,7 @@ paths:
       operationId: listJobs
       tags: [jobs]
       summary: List jobs from newest to oldest
-      description: Without `user_id`, the request needs an admin token.
+      description: Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -86,7 +86,7 @@ paths:
       summary: Get a result by its idempotency key
       parameters:
         - {name: idempotent_key, in: query, required: true, schema: {type: string, minLength: 1}}
-        - {name: user_id, in: query, description: Required unless the scope is `shared`., schema: {type: string}}
+        - {name: user_id, in: query, description: Required unless the scope is `shared` or the request has a user token., schema: {type: string}}
         - {name: idempotency_scope, in: query, schema: {$ref: "#/components/schemas/IdempotencyScope"}}
       responses:
         "200":

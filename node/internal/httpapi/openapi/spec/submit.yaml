@@ -30,7 +30,7 @@ paths:
       operationId: redriveFailedJobs
       tags: [jobs]
       summary: Redrive the failed jobs that match a filter
-      description: Without `user_id`, the request needs an admin token.
+      description: Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -141,9 +141,9 @@ components:
     Submission:
       type: object
       description: A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores unknown fields with a warning.
-      required: [user_id, method]
+      required: [method]
       properties:
-        user_id: {type: [string, integer], description: The user that the job belongs to.}
+        user_id: {type: [string, integer], description: The user that the job belongs to. Required unless the request has a user token.}
         idempotent_key:
           type: [string, integer]
           description: The node keeps one job for each user and key. Required unless the request has `Idempotency-Key`.

@@ -33,6 +33,9 @@ const rowKey = (session) => `${session.key} ${session.epoch}`;
 /** Names a session by its ID, or by its key if the store does not have the ID. */
 export const sessionName = (session) => (session.session_id ? visible(session.session_id) : `Key ${session.key.slice(0, 12)}…`);
 
+/** Links to the messages after a cursor. A user token cannot select a session by its key. */
+export const sessionHref = ({ key, session_id: id }, after) => href(`websockets/${key}`, { session_id: id?.startsWith("user:") && id, after });
+
 export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, parameters, now) {
   if (error?.status === 403) return empty("Sessions are hidden", "Listing sessions and reading their messages needs an admin token.");
   if (error) return empty("The sessions could not be listed", error.message);
@@ -50,7 +53,7 @@ export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, 
 
 const columns = (now) => [
   { label: "Session", kind: "wide",
-    cell: (s) => h("span", { class: "clip" }, link(href(`websockets/${s.key}`, { after: `${s.epoch}-0` }), code(sessionName(s)))) },
+    cell: (s) => h("span", { class: "clip" }, link(sessionHref(s, `${s.epoch}-0`), code(sessionName(s)))) },
   { label: "Node", kind: "short", cell: (s) => s.node },
   { label: "Messages", kind: "number", cell: (s) => [count(s.records), s.trimmed > 0 && note(`${count(s.trimmed)} trimmed`)] },
   { label: "Last active", kind: "number", cell: (s) => h("span", { title: time(s.updated_at) }, ago(now - s.updated_at)) },

@@ -5,7 +5,7 @@ import { actions, badge, card, code, empty, heading, link, note, notice, table }
 import { h } from "../dom.js";
 import { count, plural, time, timeOfDay, visible } from "../format.js";
 import { href, reload } from "../router.js";
-import { sessionName } from "./sessions.js";
+import { sessionHref, sessionName } from "./sessions.js";
 
 const pageSize = 100;
 const maxPayloadCharacters = 2000;
@@ -45,7 +45,7 @@ export function view({ session, end, records, missing, error }) {
   if (error) return empty("No transcript to show", [`The node responded: ${error.message}. `, back]);
   const newest = session.trimmed + session.records;
   const pageLink = (label, after) =>
-    h("a", { class: "button", href: href(`websockets/${session.key}`, { after: `${session.epoch}-${Math.max(after, 0)}` }) }, label);
+    h("a", { class: "button", href: sessionHref(session, `${session.epoch}-${Math.max(after, 0)}`) }, label);
   const first = records.length > 0 ? number(records[0]) : newest + 1;
   const footer = h("div", { class: "heading" }, `${count(records.length)} of ${plural(session.records, "message")}`, actions(
     first > session.trimmed + 1 && [pageLink("Oldest", 0), pageLink("Older", first - 1 - pageSize)],

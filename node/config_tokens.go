@@ -1,0 +1,53 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+// AuthConfig holds the tokens that clients must send. Without any token or file, the node authenticates nobody.
+type AuthConfig struct {
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any setting of this section is set, every route that is not open requires a token. See docs/operate/security.md."`
+	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's routes, such as pausing a target and listing the jobs of all users."`
+	// UserTokens has entries of the form user=token.
+	UserTokens []string `env:"AQUIFER_USER_TOKENS" unit:"user=token" secret:"true" doc:"Comma-separated tokens that each reach only the jobs and sessions of one user, such as ada=TOKEN,bob=TOKEN."`
+
+	APITokensFile   string `env:"AQUIFER_API_TOKENS_FILE" unit:"path" doc:"File with further API tokens, one on each line. SIGHUP reloads it."`
+	AdminTokensFile string `env:"AQUIFER_ADMIN_TOKENS_FILE" unit:"path" doc:"File with further admin tokens, one on each line. SIGHUP reloads it."`
+	UserTokensFile  string `env:"AQUIFER_USER_TOKENS_FILE" unit:"path" doc:"File with further user tokens, one user=token on each line. SIGHUP reloads it."`
+}
+
+// enabled reports whether the node requires tokens. A file counts even while it lists none, so that no reload opens the node.
+func (a AuthConfig) enabled() bool {
+	return len(a.APITokens)+len(a.AdminTokens)+len(a.UserTokens) > 0 || a.hasFiles()
+}
+
+func (a AuthConfig) hasFiles() bool { return a.APITokensFile+a.AdminTokensFile+a.UserTokensFile != "" }
+
+func (a AuthConfig) hasAdmin() bool { return len(a.AdminTokens) > 0 || a.AdminTokensFile != "" }
+
+// load returns the tokens of the variables and the files, and reports those that are invalid or weak.
+func (a AuthConfig) load(r *settings.Report) *auth.Tokens {
+	return settings.ReadTokens(r,
+		settings.TokenSetting{Name: "AQUIFER_ADMIN_TOKENS", Entries: a.AdminTokens, File: a.AdminTokensFile, Admin: true},
+		settings.TokenSetting{Name: "AQUIFER_API_TOKENS", Entries: a.APITokens, File: a.APITokensFile},
+		settings.TokenSetting{Name: "AQUIFER_USER_TOKENS", Entries: a.UserTokens, File: a.UserTokensFile, PerUser: true})
+}
+
+func (c *Config) checkTokens(r *settings.Report) {
+	c.Auth.load(r)
+	if c.Auth.enabled() && (c.Cluster.Enabled || c.Regions.enabled()) && len(c.Cluster.PeerSecret) == 0 {
+		r.AddError("AQUIFER_PEER_SECRET", errors.New(
+			"required when a node with tokens has a cluster or regions, because nodes authenticate each other with this secret"))
+	}
+}
+
+// warn reports a client's variable that the operator may have mistaken for a setting of the node.
+func (a AuthConfig) warn(vars map[string]string, r *settings.Report) {
+	if vars[client.TokenVariable] != "" && !a.enabled() {
+		r.Warnf(client.TokenVariable, "only clients read it; the node requires no token until AQUIFER_API_TOKENS is set")
+	}
+}

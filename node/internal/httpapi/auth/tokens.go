@@ -1,0 +1,39 @@
+package auth
+
+import (
+	"crypto/sha256"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+)
+
+// Role is what a token allows.
+type Role struct {
+	// Access is mux.API or mux.Admin.
+	Access mux.Access
+	// User is set for a user token, whose Access is mux.API.
+	User string
+}
+
+// Tokens is a set of tokens with their roles. The zero value is empty. A set must not change once a Guard uses it.
+//
+// It keeps only the hashes of the tokens, so the time of a lookup reveals nothing about a token.
+type Tokens struct {
+	roles map[[sha256.Size]byte]Role
+}
+
+// Add adds a token.
+func (t *Tokens) Add(token string, r Role) {
+	if t.roles == nil {
+		t.roles = make(map[[sha256.Size]byte]Role)
+	}
+	t.roles[sha256.Sum256([]byte(token))] = r
+}
+
+// Role returns the role of a token, or false for an unknown token.
+func (t *Tokens) Role(token string) (Role, bool) {
+	r, ok := t.roles[sha256.Sum256([]byte(token))]
+	return r, ok
+}
+
+// Len returns the number of tokens.
+func (t *Tokens) Len() int { return len(t.roles) }

@@ -1,0 +1,143 @@
+package node
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+var (
+	errNoFile   = errors.New("CONFIG_PATH names no file")
+	errStarting = errors.New("the node is still starting; reload again once it is ready")
+)
+
+// reloads serializes the reloads of a node and records their outcomes.
+type reloads struct {
+	mu       sync.Mutex // keeps an earlier version of a file from replacing a later one
+	failures *prometheus.CounterVec
+	failed   *prometheus.GaugeVec
+}
+
+// The values of the metric label source.
+const sourceConfig, sourceCertificate, sourceTokens = "config", "certificate", "tokens"
+
+func newReloads() *reloads {
+	r := &reloads{
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "aquifer_reload_failures_total", Help: "Reloads that kept the previous contents of a file, by source: config, certificate, tokens.",
+		}, []string{"source"}),
+		failed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "aquifer_reload_failed", Help: "1 if the latest reload of the source has failed, and otherwise 0.",
+		}, []string{"source"}),
+	}
+	for _, source := range []string{sourceConfig, sourceCertificate, sourceTokens} {
+		r.failures.WithLabelValues(source)
+		r.record(source, nil)
+	}
+	return r
+}
+
+// reloadSource is a part of the configuration that is read from files.
+type reloadSource struct {
+	name       string // the metric label
+	configured bool
+	load       func() error
+}
+
+func (n *Node) reloadSources() []reloadSource {
+	return []reloadSource{
+		{sourceCertificate, n.cfg.TLS.enabled(), n.loadCertificate},
+		{sourceTokens, n.cfg.Auth.hasFiles(), n.reloadTokens},
+		{sourceConfig, n.cfg.ConfigPath != "", n.reloadTargets},
+	}
+}
+
+// Reload reads the YAML file, the TLS certificate and the token files again and applies them to the running node. Overrides and
+// the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported as a *ConfigError
+// that lists every problem.
+func (n *Node) Reload() error {
+	n.reloads.mu.Lock()
+	defer n.reloads.mu.Unlock()
+	var results []error
+	for _, s := range n.reloadSources() {
+		if s.configured {
+			err := s.load()
+			n.reloads.record(s.name, err)
+			results = append(results, err)
+		}
+	}
+	switch len(results) {
+	case 0:
+		return errNoFile
+	case 1:
+		return results[0]
+	}
+	return errors.Join(results...)
+}
+
+func (r *reloads) record(source string, err error) {
+	if err != nil {
+		r.failures.WithLabelValues(source).Inc()
+		r.failed.WithLabelValues(source).Set(1)
+		return
+	}
+	r.failed.WithLabelValues(source).Set(0)
+}
+
+// addReloadMetrics registers the outcomes of reloads, and the expiry of the certificate if the node serves one.
+func (n *Node) addReloadMetrics() error {
+	if n.certificate.Load() != nil {
+		promauto.With(n.deps.Registry).NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "aquifer_tls_certificate_expiry_timestamp_seconds", Help: "Unix time at which the served certificate chain expires.",
+		}, func() float64 { return float64(n.certificate.Load().expires.Unix()) })
+	}
+	return errors.Join(n.deps.Registry.Register(n.reloads.failures), n.deps.Registry.Register(n.reloads.failed))
+}
+
+// loadTokens reads the tokens for new requests, and returns the warnings about them. After an error the previous tokens stay valid.
+func (n *Node) loadTokens() ([]settings.Warning, error) {
+	var r settings.Report
+	tokens := n.cfg.Auth.load(&r)
+	if err := errorOf(r); err != nil {
+		return nil, err
+	}
+	n.tokens.Store(tokens)
+	return r.Warnings, nil
+}
+
+func (n *Node) reloadTokens() error {
+	warnings, err := n.loadTokens()
+	if err == nil {
+		n.logWarnings(warnings)
+		n.deps.Logger.Info("reloaded the tokens", "tokens", n.tokens.Load().Len())
+	}
+	return err
+}
+
+func (n *Node) reloadTargets() error {
+	fresh := n.cfg // a copy, because other goroutines read n.cfg
+	var r settings.Report
+	fresh.readFile(&r)
+	if err := errorOf(r); err != nil {
+		return err
+	}
+	service, routes := n.targets.Load(), n.via.Load()
+	if service == nil || routes == nil {
+		return errStarting
+	}
+	n.logWarnings(r.Warnings)
+	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
+	routes.SetRoutes(fresh.viaRoutes())
+	fresh.file().LogRoutes(n.deps.Logger)
+	return nil
+}
+
+func (n *Node) logWarnings(warnings []settings.Warning) {
+	for _, w := range warnings {
+		n.deps.Logger.Warn("configuration warning", "name", w.Name, "why", w.Text)
+	}
+}
