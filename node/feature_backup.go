@@ -43,7 +43,7 @@ func (n *Node) addBackup(p *parts) {
 	guarded := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		// All other routes redact credentials, so this one is closed even on a node without tokens, and to peers.
-		case len(n.cfg.Auth.AdminTokens) == 0 || membership.FromPeer(r):
+		case !n.cfg.Auth.hasAdmin() || membership.FromPeer(r):
 			httpjson.Error(w, http.StatusForbidden, "a backup holds credentials, so it requires a token from the node's AQUIFER_ADMIN_TOKENS")
 		case !supported:
 			httpjson.Error(w, http.StatusNotFound, "the node's store does not support backups")
