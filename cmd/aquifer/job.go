@@ -84,6 +84,12 @@ func needsToken(status int) bool {
 	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
+// isForbidden reports whether err is a 403, with which a node rejects a valid token that does not allow the request.
+func isForbidden(err error) bool {
+	response, ok := errors.AsType[*client.Error](err)
+	return ok && response.Status == http.StatusForbidden
+}
+
 // explainToken returns the error for a request that failed the node's token check.
 func explainToken(detail string) error {
 	return fail(exitUsage, "the node rejected the request: %s\nSet %s to a token that allows the command.", printable(detail), client.TokenVariable)

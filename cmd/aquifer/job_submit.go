@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -33,7 +32,7 @@ type jobFlags struct {
 	URL               nonEmpty       `name:"url" help:"Address to call. Required unless --pool is given." placeholder:"URL"`
 	Pool              nonEmpty       `help:"Pool whose members receive the job, instead of --url." placeholder:"ID"`
 	Method            nonEmpty       `help:"HTTP method (default: POST with a body, else GET)." placeholder:"METHOD"`
-	User              nonEmpty       `help:"Tenant that the job belongs to (default: cli)." placeholder:"NAME"`
+	User              nonEmpty       `help:"Tenant that the job belongs to (default: the user of a user token, else cli)." placeholder:"NAME"`
 	Key               nonEmpty       `help:"Idempotency key: the node accepts one job for each user and key (default: random)." placeholder:"TEXT"`
 	Webhook           nonEmpty       `help:"URL that receives the result, unless a stream delivered it; a job that finishes before the stream opens may still send it (default: none)." placeholder:"URL"`
 	Header            []string       `sep:"none" help:"Header of the request, such as 'Accept: text/plain'. May be repeated." placeholder:"'NAME: VALUE'"`
@@ -67,7 +66,7 @@ func (c *submitCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
-	receipt, err := node.Submit(context.Background(), s)
+	receipt, err := c.submit(node, s)
 	if err != nil {
 		return c.Target.explain(err)
 	}
@@ -81,6 +80,18 @@ func (c *submitCommand) Run(p *process) error {
 		return nil
 	}
 	return follow(p.stdout, node.Watch(context.Background(), receipt.JobID, fromStart), c.JSON, c.Target)
+}
+
+// submit sends the job. A job from flags without --user belongs to the user cli, unless the token has a user of its own.
+func (c *submitCommand) submit(node *client.Client, s client.Submission) (client.Receipt, error) {
+	if s.UserID == "" && c.From == "" {
+		named := s
+		named.UserID = "cli"
+		if receipt, err := node.Submit(context.Background(), named); !isForbidden(err) {
+			return receipt, err
+		}
+	}
+	return node.Submit(context.Background(), s)
 }
 
 // printReceipt prints only the job ID on standard output, for scripts, and the explanation on standard error.
@@ -138,7 +149,6 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 		Headers: headers, Body: body, WebhookURL: string(f.Webhook), MaxRetries: f.MaxRetries, WebhookMaxRetries: f.WebhookMaxRetries,
 		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority),
 	}
-	s.UserID = cmp.Or(s.UserID, "cli")
 	if s.IdempotentKey == "" {
 		s.IdempotentKey = rand.Text()
 	}

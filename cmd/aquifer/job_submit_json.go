@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -39,7 +40,19 @@ func readRequest(stdin io.Reader, stderr io.Writer) (*job.Request, error) {
 	for _, warning := range draft.Warnings() {
 		_, _ = fmt.Fprintln(stderr, "warning:", warning)
 	}
-	return draft.Request(job.Rules{SharedScope: true, Pools: true}) // the node applies its own rules
+	rules := job.Rules{SharedScope: true, Pools: true}                 // the node applies its own rules
+	if draft.UserID() != "" || os.Getenv(client.TokenVariable) == "" { //nolint:forbidigo // as client.New does
+		return draft.Request(rules)
+	}
+	// The node sets the user if the token is a user token.
+	if _, err := draft.SetUserID(raw, "unknown"); err != nil {
+		return nil, err
+	}
+	r, err := draft.Request(rules)
+	if err == nil {
+		r.UserID = ""
+	}
+	return r, err
 }
 
 func submissionOf(r *job.Request) client.Submission {

@@ -63,7 +63,7 @@ func (c serveCommand) Run(p *process) error {
 	return n.Run(ctx)
 }
 
-// reload makes the node read its YAML file and its certificate again.
+// reload makes the node read its YAML file, its certificate and its token files again.
 func reload(n *node.Node, logger *slog.Logger) {
 	if err := n.Reload(); err != nil {
 		logger.Error("reload failed; keeping the previous contents of each invalid file", "error", err)
@@ -107,8 +107,8 @@ them. Often used:
 
 The first SIGINT or SIGTERM starts a graceful shutdown: the node rejects new jobs, finishes running and
 due work, and leaves the rest on disk for the next start. A second signal exits immediately. No job is
-lost, but requests in flight are sent again. SIGHUP reloads the YAML file. If the file is invalid, the
-node logs the reason and keeps its current limits.
+lost, but requests in flight are sent again. SIGHUP reloads the YAML file, the TLS certificate and the
+token files. If a file is invalid, the node logs the reason and keeps the file's previous contents.
 
 Try next: aquifer status, or the console at http://localhost:8080
 `

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -30,8 +29,8 @@ type statusCommand struct {
 // nodeStatus holds the responses that the status is made of.
 type nodeStatus struct {
 	Health  client.Health   `json:"health"`
-	Stats   client.Stats    `json:"stats"`
-	Targets []client.Target `json:"targets"`
+	Stats   client.Stats    `json:"stats,omitzero"` // zero with a user token, as is Targets
+	Targets []client.Target `json:"targets,omitzero"`
 	Routes  []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 }
 
@@ -55,16 +54,17 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 	if s.Health, err = node.Health(ctx); err != nil {
 		return s, err
 	}
-	if s.Stats, err = node.Stats(ctx); err != nil {
-		return s, err
+	if s.Stats, err = node.Stats(ctx); err == nil {
+		s.Targets, err = node.Targets(ctx)
 	}
-	if s.Targets, err = node.Targets(ctx); err != nil {
+	if isForbidden(err) {
+		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
+	} else if err != nil {
 		return s, err
 	}
 	s.Routes, err = node.Routes(ctx, string(c.User))
-	var response *client.Error
 	switch {
-	case errors.As(err, &response) && response.Status == http.StatusForbidden:
+	case isForbidden(err):
 		_, _ = fmt.Fprintln(stderr, "routes are not shown: they need an admin token or --user")
 	case errors.Is(err, client.ErrForeign):
 		_, _ = fmt.Fprintln(stderr, "routes are not shown: the node's release does not report them")
@@ -81,10 +81,15 @@ func (s nodeStatus) format(base string) string {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
 	}
 	stats, used := s.Stats, s.Health.Admission
-	row("node", "%s, up %s", printable(s.Health.Status), (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
-	row("console", "%s/console/", base)
-	row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
-	row("webhooks", "%d pending", stats.PendingWebhooks)
+	if stats.Time == 0 { // a user token cannot read the totals
+		row("node", "%s", printable(s.Health.Status))
+		row("console", "%s/console/", base)
+	} else {
+		row("node", "%s, up %s", printable(s.Health.Status), (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
+		row("console", "%s/console/", base)
+		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
+		row("webhooks", "%d pending", stats.PendingWebhooks)
+	}
 	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
 	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
 	if c := s.Health.Cluster; c != nil {

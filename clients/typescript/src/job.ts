@@ -4,7 +4,8 @@ export type JobStatus = "queued" | "completed" | "failed";
 
 /** A job to submit. It needs exactly one of `url` and `pool_id`. */
 export interface Submission {
-  user_id: string | number;
+  /** Required unless the client has a user token. */
+  user_id?: string | number;
   /** The node keeps one job for each user and key, so a submission is safe to repeat. */
   idempotent_key: string | number;
   idempotency_scope?: "user" | "shared";

@@ -10,7 +10,7 @@ Durability = Literal["flush", "sync", "replicated"]
 class Submission(TypedDict, total=False):
     """A job to submit. It needs either url or pool_id."""
 
-    user_id: Required[str | int]
+    user_id: str | int  # required unless the client has a user token
     idempotent_key: Required[str | int]
     method: Required[str]
     url: str
