@@ -61,6 +61,14 @@ def test_body_is_unbroken_after_cuts(http: httpx2.Client, target: Target, proxy:
     assert b"/cancel" not in proxy.sent
 
 
+def test_resuming_presents_every_credential(http: httpx2.Client, target: Target, proxy: Proxy) -> None:
+    body = random.randbytes(100_000)
+    target.replies.append(Reply([body]))
+    proxy.budgets.append(70_000)
+    assert http.post(CALL + "?key=a%2Fb", headers={"Cookie": "id=ada"}).content == body
+    assert b"/response" in proxy.sent
+
+
 def test_upload_is_sent_again(http: httpx2.Client, target: Target, proxy: Proxy) -> None:
     proxy.budgets.append(0)
     assert http.post(CALL, files={"file": b"contents"}).json() == {"ok": True}

@@ -83,6 +83,19 @@ test("a body continues after each cut, and the target is called once", async (t)
   assert.equal(target.count, 1);
 });
 
+test("a call resumes with a credential in its query and a cookie", async (t) => {
+  const { target, link } = await setUp(t);
+  const headers = { ...credentials, Cookie: "id=ada" };
+  const pending = resumingFetch()(`${link.url}/via/mock${target.path}?key=a%2Fb`, { headers });
+  const served = await target.next();
+  served.response.write("one");
+  const body = new BodyReader(await pending);
+  await body.read(3);
+  link.cut();
+  served.response.end("two");
+  assert.equal(await body.read(), "onetwo");
+});
+
 test("a slow reader loses none of the chunks that were queued at a cut", async (t) => {
   const { link, open } = await setUp(t);
   const { served, body } = await open();
