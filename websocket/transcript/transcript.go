@@ -19,6 +19,7 @@ package transcript
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -40,6 +41,10 @@ type Store interface {
 	Watch(session, writer string, wake func()) (stop func())
 }
 
+// ErrFull, wrapped in an error of Append, means that the store has no room for the entries now. Nothing of the batch is applied.
+// A batch without entries may still succeed.
+var ErrFull = errors.New("no room for the transcript")
+
 // PageBytes is the payload size at which a Read stops, so that large messages do not multiply by the limit.
 const PageBytes = 1 << 20
 
@@ -47,6 +52,9 @@ const PageBytes = 1 << 20
 type Retention struct {
 	// MaxEntries is how many entries are kept at least. A store trims in steps, so it may keep some more.
 	MaxEntries int
+	// MaxBytes, if not 0, is the size above which older entries are trimmed, even if fewer than MaxEntries are left. This spares the
+	// last batch, and the commands that are queued or that a writer has just claimed. A store that is short of space may keep less.
+	MaxBytes int64
 	// TTL is how long a transcript is kept after its last entry.
 	TTL time.Duration
 }
@@ -180,6 +188,8 @@ type Receipt struct {
 	Conflict bool
 	// Connections is the value after the batch.
 	Connections string
+	// MaxBytes, if not 0, is the size to which the store trims this transcript now.
+	MaxBytes int64
 }
 
 // Outcome says what became of one entry.

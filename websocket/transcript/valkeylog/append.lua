@@ -1,38 +1,67 @@
--- KEYS[4] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
--- ARGV: the twelve values below, the reported IDs, and seven fields for each entry.
--- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state}.
--- State is 0, 1 if earlier commands are still queued, or 2 after a conflict.
+-- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
+-- ARGV: the fifteen values below, the reported IDs, and seven fields for each entry.
+-- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short}.
+-- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
 -- Kind is 0 for a recorded entry, 1 for a duplicate, and 2 for a duplicate of a claimed and unsettled command.
-local number, now, ttl, receipt_ttl, max_entries = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3], ARGV[4], ARGV[5]
-local seen_epoch, seen_seq, flags = tonumber(ARGV[6]), tonumber(ARGV[7]), ARGV[8]
-local channel, swap_old, swap_new, first_entry = ARGV[9], ARGV[10], ARGV[11], 13 + tonumber(ARGV[12])
+local number, now, ttl, receipt_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3], tonumber(ARGV[4])
+local max_entries, max_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
+local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9], ARGV[10], ARGV[11]
+local swap_salt, swap_old, swap_new = ARGV[12], ARGV[13], ARGV[14]
+local first_reported, first_entry = 16, 16 + tonumber(ARGV[15])
 -- The flags: c claim, u unique, m mark a loss, w swap, s signal.
 local function flag(letter)
   return string.find(flags, letter, 1, true) ~= nil
 end
 local claim, unique, swap = flag('c'), flag('u'), flag('w')
+-- pin_ms is how long a writer has to read the commands that it has claimed.
+local pin_ms = 30000
 
-local previous = redis.call('GET', KEYS[4])
+local previous = redis.call('GET', KEYS[6])
 if previous then
   local previous_number, reply = cmsgpack.unpack(previous)
   if previous_number >= number then -- if it is higher, this is a delayed copy whose reply nobody reads
     return reply
   end
 end
+local missing_key = check_keys(key_ids)
+if missing_key then
+  return missing_key
+end
 
-local head, used = load()
+local head, last_epoch = load()
 local lost = head and (seen_epoch > head.epoch or seen_epoch == head.epoch and seen_seq > head.newest)
 if lost then
-  head, used = nil, head.epoch
+  head, last_epoch = nil, head.epoch
 end
-head = head or start(math.max(now, used + 1, seen_epoch + 1), ttl)
+head = head or start(math.max(now, last_epoch + 1, seen_epoch + 1), ttl)
+encrypt(head, key_ids)
+weigh(head)
+
+local function add(direction, kind, id, caused_by, payload, generation, recorded_at)
+  head.newest, head.bytes = head.newest + 1, head.bytes + entry_size(id, caused_by, payload)
+  redis.call('XADD', stream, cursor(head.epoch, head.newest), 'direction', direction, 'type', kind, 'message_id', id,
+    'caused_by', caused_by, 'payload', payload, 'generation', generation, 'recorded_at', recorded_at)
+end
+
 if lost and flag('m') then
-  head.newest, head.claimed = 1, 1
-  redis.call('XADD', stream, cursor(head.epoch, 1), 'direction', 'backend', 'type', 'loss', 'message_id', '', 'caused_by', '',
-    'payload', '{"reason":"transcript_lost"}', 'generation', 0, 'recorded_at', ARGV[2])
-  redis.call('PEXPIRE', stream, ttl)
+  add('backend', 'loss', '', '', '{"reason":"transcript_lost"}', 0, ARGV[2])
+  head.claimed = 1
   save(head)
+  extend(ttl)
 end
+
+local incoming, queues = 0, false
+for i = first_entry, #ARGV, 7 do
+  if ARGV[i + 1] ~= 'loss' then
+    incoming, queues = incoming + entry_size(ARGV[i + 2], ARGV[i + 3], ARGV[i + 4]), queues or ARGV[i] == 'client' and not claim
+  end
+end
+
+-- One transcript gets an eighth of maxmemory. In the last quarter it gets a small share of what is left before the last eighth.
+local used, max = memory()
+local tight = used > max * 3 / 4
+local limit = max > 0 and math.min(max_bytes, max / 8) or max_bytes
+limit = math.max(1, math.floor(tight and math.min(limit, (max * 7 / 8 - used) / 256) or limit))
 
 -- The writer expects a notification for each batch that signals, whatever becomes of the batch.
 local function finish(reply)
@@ -42,25 +71,33 @@ local function finish(reply)
   return reply
 end
 
-if swap and swap_old ~= head.connections then
-  return finish({bounds(head), {}, {}, head.connections, 2})
-end
-local swapped = swap and swap_new ~= swap_old
-
-local function is_command(seq)
-  local id = redis.call('ZRANGEBYSCORE', commands, seq, seq)[1] or redis.call('ZRANGEBYSCORE', commands, -seq, -seq)[1]
-  return id and string.byte(id) ~= 255
+local function reply_with(state, outcomes, claimed)
+  return {bounds(head), outcomes, claimed, head.connections, state, limit, used > max / 2 and 1 or 0}
 end
 
--- extend_run finds the commands directly before the oldest entry, while the index still has them.
-local function extend_run(oldest)
-  local first = oldest
-  while first > head.run_end and is_command(first - 1) do
-    first = first - 1
+-- Encrypted connections end with the digest of their plain form, because the same value encrypts differently each time.
+local function digest(connections)
+  return string.byte(connections) == 1 and string.sub(connections, -40) or redis.sha1hex(swap_salt .. connections)
+end
+if swap and swap_old ~= digest(head.connections) then
+  return finish(reply_with(2, {}, {}))
+end
+local swapped = swap and digest(swap_new) ~= swap_old
+
+local function make_room(bytes, keep, before)
+  trim(head, {
+    entries = max_entries, bytes = bytes, keep = math.min(keep, first_needed(head, now)), before = before, work = 2^20 + 2 * incoming,
+  })
+end
+
+local waiting = not claim and redis.call('ZCOUNT', commands, -head.newest, -head.claimed - 1) > 0
+if incoming > 0 and (tight or waiting and queues) then
+  if incoming <= limit then
+    make_room(limit - incoming, math.huge, tight and now - fresh_ms or math.huge)
   end
-  head.run_first, head.run_end = first == head.run_end and head.run_first or first, oldest
-  redis.call('HSET', meta, 'run_epoch', head.epoch, 'run_first', head.run_first, 'run_end', oldest)
-  return oldest - head.run_first
+  if head.bytes + incoming > limit then
+    return finish(reply_with(3, {}, {}))
+  end
 end
 
 local function settle(id)
@@ -71,7 +108,6 @@ local function settle(id)
 end
 
 local claimed = claim and unsettled(head.claimed, head.newest) or {}
-local waiting = not claim and redis.call('ZCOUNT', commands, -head.newest, -head.claimed - 1) > 0
 local outcomes, newest_before = {}, head.newest
 for i = first_entry, #ARGV, 7 do
   local direction, kind, id, caused_by = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
@@ -80,10 +116,7 @@ for i = first_entry, #ARGV, 7 do
   if known then
     outcomes[#outcomes + 1] = {math.abs(known), (known < 0 and -known <= head.claimed) and 2 or 1}
   else
-    head.newest = head.newest + 1
-    redis.call('XADD', stream, 'MAXLEN', '~', max_entries, cursor(head.epoch, head.newest),
-      'direction', direction, 'type', kind, 'message_id', id, 'caused_by', caused_by,
-      'payload', ARGV[i + 4], 'generation', ARGV[i + 5], 'recorded_at', ARGV[i + 6])
+    add(unpack(ARGV, i, i + 6))
     outcomes[#outcomes + 1] = {head.newest, 0}
     if direction == 'client' then
       redis.call('ZADD', commands, -head.newest, id)
@@ -96,33 +129,45 @@ for i = first_entry, #ARGV, 7 do
     end
   end
 end
-for i = 13, first_entry - 1 do
+for i = first_reported, first_entry - 1 do
   settle(ARGV[i])
 end
 
-local reply = {bounds(head), outcomes, claimed, swapped and swap_new or head.connections, waiting and 1 or 0}
-if head.newest == newest_before and #claimed == 0 and not swapped then
-  return finish(reply)
+-- A writer reads the commands that it has claimed before it appends again.
+if head.pin and (head.pin_writer == KEYS[6] or now >= head.pin_until) then
+  head.pin = nil
+  redis.call('HDEL', meta, 'pin')
 end
-if swapped then
+if head.newest == newest_before and #claimed == 0 and not swapped then
+  return finish(reply_with(waiting and 1 or 0, outcomes, claimed))
+end
+if #claimed > 0 then
+  head.pin, head.pin_until = head.pin or claimed[1][1], now + pin_ms
+  redis.call('HSET', meta, 'pin', head.pin, 'pin_writer', KEYS[6], 'pin_until', head.pin_until)
+end
+if swap and swap_new ~= head.connections then
+  head.connections = swap_new
   redis.call('HSET', meta, 'connections', swap_new)
 end
-if reply[1][2] > head.run_end then
-  reply[1][4] = extend_run(reply[1][2])
+local key_id = string.match(key_ids, '%x+')
+if encrypted and head.keys ~= key_id and not (waiting and string.find(head.keys, key_id, 1, true)) then
+  redis.call('HSET', meta, 'keys', waiting and head.keys .. ' ' .. key_id or key_id) -- queued commands need their keys
 end
 if claim then
   head.claimed = head.newest
 end
 save(head)
 if head.newest > newest_before then
-  -- A queued command stays known even if its entry is trimmed, so that it is reported and not forgotten.
-  local forget = math.min(reply[1][2] - 1, head.claimed)
-  if forget > 0 then
-    redis.call('ZREMRANGEBYSCORE', commands, -forget, forget)
+  local oldest = bounds(head)[2]
+  if oldest > head.run_end then -- an earlier release has trimmed
+    extend_run(head, oldest)
   end
-  redis.call('PEXPIRE', stream, ttl)
-  redis.call('PEXPIRE', meta, ttl)
-  redis.call('PEXPIRE', commands, ttl)
+  -- Trimming in steps spares most appends the work.
+  if head.bytes > limit or head.newest + 1 - oldest > max_entries + math.min(max_entries / 8, 100) then
+    make_room(limit - math.min(limit / 8, 2^16), newest_before + 1, math.huge)
+  end
+  extend(ttl)
 end
-redis.call('SET', KEYS[4], cmsgpack.pack(number, reply), 'PX', receipt_ttl)
+local reply = reply_with(waiting and 1 or 0, outcomes, claimed)
+redis.call('SET', KEYS[6], cmsgpack.pack(number, reply), 'PX', math.max(1, math.min(receipt_ttl, redis.call('PTTL', meta))))
 return finish(reply)

@@ -38,10 +38,14 @@ func (s *Store) Stat(ctx context.Context, key transcript.Key) (transcript.Summar
 		return transcript.Summary{}, nil
 	}
 	var d decoder
-	reply = d.exactly(3, reply)
-	expires := time.Now().Add(time.Duration(d.number(reply[2])) * time.Millisecond)
+	reply = d.exactly(4, reply)
+	expires := time.Now().Add(time.Duration(d.number(reply[3])) * time.Millisecond)
 	summary := transcript.Summary{
 		Bounds: d.bounds(reply[0]), Key: key, Session: d.text(reply[1]), Updated: expires.Add(-s.cfg.Retention.TTL), Expires: expires,
+	}
+	if sealed := d.text(reply[2]); sealed != "" {
+		id, _ := cipher{s.ring, key}.open(fieldSession, sealed) // without its key, the transcript is still listed
+		summary.Session = string(id)
 	}
 	return summary, d.err
 }
@@ -53,7 +57,7 @@ func (s *Store) ReadKey(ctx context.Context, key transcript.Key, after protocol.
 	if err != nil {
 		return transcript.Page{}, fmt.Errorf("read transcript: %w", err)
 	}
-	return decodePage(reply)
+	return decodePage(reply, cipher{s.ring, key})
 }
 
 // List implements transcript.Catalog with SCAN, which needs no index. A Valkey Cluster is scanned one primary after another.
@@ -132,27 +136,34 @@ func (s *Store) scan(ctx context.Context, client valkey.Client, at position, cou
 		at.cursor = 0 // the listing starts, or the cursor's server was replaced
 	}
 	server := servers[names[i]]
-	before, after := s.cfg.Prefix+"{"+s.cfg.Prefix, "}:head"
-	var found valkey.ScanEntry
 	replica := false
 	if len(names) > 1 {
 		replica, err = isReplica(ctx, server)
 	}
 	if err == nil && !replica {
-		command := server.B().Scan().Cursor(at.cursor).Match(globEscaper.Replace(before) + "*" + after).Count(count).Build()
-		found, err = server.Do(ctx, command).AsScanEntry()
+		step, err = s.scanServer(ctx, server, at.cursor, count)
 	}
-	for _, name := range found.Elements {
-		if key, err := transcript.ParseKey(strings.TrimSuffix(strings.TrimPrefix(name, before), after)); err == nil {
-			step.keys = append(step.keys, key)
-		}
-	}
-	if found.Cursor == 0 {
+	if step.next.cursor == 0 {
 		i++
 	}
 	if step.done = i == len(names); !step.done {
-		step.next = position{names[i], found.Cursor}
+		step.next.server = names[i]
 	}
+	return step, err
+}
+
+// scanServer sends one SCAN to a server. It sets only the keys and the next cursor.
+func (s *Store) scanServer(ctx context.Context, server valkey.Client, cursor uint64, count int64) (step scanned, err error) {
+	before := s.cfg.Prefix + "{" + s.cfg.Prefix
+	command := server.B().Scan().Cursor(cursor).Match(globEscaper.Replace(before) + "*}:*head").Count(count).Build()
+	found, err := server.Do(ctx, command).AsScanEntry()
+	for _, name := range found.Elements {
+		text, _, _ := strings.Cut(strings.TrimPrefix(name, before), "}")
+		if key, err := transcript.ParseKey(text); err == nil {
+			step.keys = append(step.keys, key)
+		}
+	}
+	step.next.cursor = found.Cursor
 	return step, err
 }
 

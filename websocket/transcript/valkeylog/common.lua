@@ -1,11 +1,28 @@
--- Shared by the scripts of this package, each of which is appended to it.
+-- Shared by the scripts of this package, each of which is appended to it. They declare every key that they use, so a Valkey Cluster
+-- rejects them with TRYAGAIN while it moves the transcript's slot.
 --
 -- KEYS[1]  the stream
--- KEYS[2]  a hash: session (the ID), epoch, newest (sequence number) and claimed (commands up to this number are not queued);
---          connections; run_epoch, run_first and run_end (the trimmed entries from run_first to before run_end were commands)
+-- KEYS[2]  the head, a hash:
+--            session                      the ID; encrypted_session in an encrypted transcript
+--            epoch, newest                the cursor of the last entry
+--            claimed                      commands up to this number are not queued
+--            connections                  see Batch.Swap
+--            run_epoch, run_first, run_end  the trimmed entries from run_first to before run_end were commands
+--            bytes, weighed               the size of the entries, and the cursor at which it was right. Earlier releases omit both
+--            pin, pin_writer, pin_until   the first command that a writer has claimed and is about to read
+--            keys                         the IDs of the encryption keys that a writer must have
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
+-- KEYS[4]  the stream of an encrypted transcript
+-- KEYS[5]  its head
+--
+-- An encrypted transcript has a string at KEYS[1]. The scripts of earlier releases fail on it before they change anything.
 local stream, meta, commands = KEYS[1], KEYS[2], KEYS[3]
+local placeholder = 'encrypted'
+local encrypted = redis.call('TYPE', stream).ok == 'string' and redis.call('GET', stream) == placeholder
+if encrypted then
+  stream, meta = KEYS[4], KEYS[5]
+end
 
 local function cursor(epoch, seq)
   return string.format('%d-%d', epoch, seq)
@@ -14,12 +31,20 @@ end
 -- load returns the transcript's head, or nil and the highest epoch in use if there is no intact transcript.
 local function load()
   local last = redis.call('XREVRANGE', stream, '+', '-', 'COUNT', 1)[1]
-  local fields = redis.call('HMGET', meta, 'epoch', 'newest', 'claimed', 'connections', 'run_epoch', 'run_first', 'run_end')
-  local head = {epoch = tonumber(fields[1]), newest = tonumber(fields[2]), claimed = tonumber(fields[3]), connections = fields[4] or ''}
+  local fields = redis.call('HMGET', meta, 'epoch', 'newest', 'claimed', 'connections', 'run_epoch', 'run_first', 'run_end',
+    'bytes', 'weighed', 'pin', 'pin_writer', 'pin_until', 'keys')
+  local head = {
+    epoch = tonumber(fields[1]), newest = tonumber(fields[2]), claimed = tonumber(fields[3]), connections = fields[4] or '',
+    pin = tonumber(fields[10]), pin_writer = fields[11], pin_until = tonumber(fields[12]), keys = fields[13] or '',
+  }
   local has_run = tonumber(fields[5]) == head.epoch
   head.run_first, head.run_end = has_run and tonumber(fields[6]) or 1, has_run and tonumber(fields[7]) or 1
-  if head.epoch and last and last[1] == cursor(head.epoch, head.newest) then
-    return head
+  if head.epoch then
+    local newest = cursor(head.epoch, head.newest)
+    head.bytes = fields[9] == newest and tonumber(fields[8]) or nil
+    if last and last[1] == newest or not last and head.bytes == 0 then
+      return head
+    end
   end
   local last_epoch = last and tonumber(string.match(last[1], '^%d+')) or 0
   if head.newest == 0 and last_epoch < head.epoch then
@@ -29,17 +54,56 @@ local function load()
 end
 
 local function save(head)
-  redis.call('HSET', meta, 'epoch', head.epoch, 'newest', head.newest, 'claimed', head.claimed)
+  redis.call('HSET', meta, 'epoch', head.epoch, 'newest', head.newest, 'claimed', head.claimed,
+    'bytes', head.bytes, 'weighed', cursor(head.epoch, head.newest))
 end
 
--- start begins a transcript. Entries of earlier epochs stay in the stream until they are trimmed, and are never read.
+-- extend makes all keys of the transcript expire together.
+local function extend(ttl)
+  for _, key in ipairs({stream, meta, commands, encrypted and KEYS[1] or nil}) do
+    redis.call('PEXPIRE', key, ttl)
+  end
+end
+
+-- start begins a transcript.
 local function start(epoch, ttl)
-  local head = {epoch = epoch, newest = 0, claimed = 0, run_first = 1, run_end = 1}
-  head.connections = redis.call('HGET', meta, 'connections') or ''
+  local fields = redis.call('HMGET', meta, 'connections', 'keys')
+  local head = {
+    epoch = epoch, newest = 0, claimed = 0, run_first = 1, run_end = 1, bytes = 0, connections = fields[1] or '', keys = fields[2] or '',
+  }
   save(head)
-  redis.call('PEXPIRE', meta, ttl)
-  redis.call('DEL', commands)
+  redis.call('HDEL', meta, 'pin')
+  redis.call('UNLINK', stream, commands)
+  extend(ttl)
   return head
+end
+
+-- check_keys returns an error if the caller lacks a key that the transcript needs. It would claim commands that it cannot read.
+local function check_keys(key_ids)
+  if not encrypted then
+    return nil
+  end
+  for id in string.gmatch(redis.call('HGET', meta, 'keys') or '', '%x+') do
+    if not string.find(key_ids, id, 1, true) then
+      return redis.error_reply('NOKEY the transcript is encrypted, and AQUIFER_REPLICATION_KEYS lacks the key with the ID ' .. id)
+    end
+  end
+  return key_ids == '' and redis.error_reply('NOKEY the transcript is encrypted, and AQUIFER_REPLICATION_KEYS is not set') or nil
+end
+
+-- encrypt moves a plain transcript to the keys of an encrypted one, if the caller has a key. Its entries stay as they are.
+local function encrypt(head, key_ids)
+  if encrypted or key_ids == '' then
+    return
+  end
+  redis.call('UNLINK', KEYS[4])
+  if redis.call('EXISTS', stream) == 1 then
+    redis.call('RENAME', stream, KEYS[4])
+  end
+  redis.call('RENAME', meta, KEYS[5])
+  encrypted, stream, meta, head.keys = true, KEYS[4], KEYS[5], string.match(key_ids, '%x+')
+  redis.call('HSET', meta, 'keys', head.keys)
+  redis.call('SET', KEYS[1], placeholder, 'PX', math.max(1, redis.call('PTTL', meta)))
 end
 
 -- bounds relies on the numbers having no holes.

@@ -1,8 +1,23 @@
--- ARGV: the time in milliseconds, the TTL in milliseconds, the session ID.
+-- ARGV: the time in milliseconds, the TTL in milliseconds, the IDs of the caller's encryption keys, the session ID.
 -- Returns {bounds, the number of queued commands, the claimed and unsettled commands, connections}.
-local head, used = load()
-head = head or start(math.max(tonumber(ARGV[1]), used + 1), ARGV[2])
-if redis.call('HEXISTS', meta, 'session') == 0 then
-  redis.pcall('HSET', meta, 'session', ARGV[3]) -- a full Valkey must still replay
+local key_ids, session = ARGV[3], ARGV[4]
+local missing_key = check_keys(key_ids)
+if missing_key then
+  return missing_key
+end
+local head, last_epoch = load()
+if not head then
+  local used, max = memory()
+  if used > max * 7 / 8 then
+    return redis.error_reply('OOM the last eighth of maxmemory is left for jobs')
+  end
+  head = start(math.max(tonumber(ARGV[1]), last_epoch + 1), ARGV[2])
+end
+encrypt(head, key_ids)
+if encrypted then -- each time, so that the ID follows a change of keys
+  redis.call('HDEL', meta, 'session')
+  redis.pcall('HSET', meta, 'encrypted_session', session)
+elseif redis.call('HEXISTS', meta, 'session') == 0 then
+  redis.pcall('HSET', meta, 'session', session) -- a full Valkey must still replay
 end
 return {bounds(head), #unsettled(head.claimed, head.newest), unsettled(0, head.claimed), head.connections}

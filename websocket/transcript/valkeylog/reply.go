@@ -19,12 +19,16 @@ const (
 
 	stateWaiting  = 1
 	stateConflict = 2
+	stateFull     = 3
 )
 
 var errShape = errors.New("unexpected reply from Valkey")
 
 // decoder reads the nested arrays of a script's reply and keeps the first error.
-type decoder struct{ err error }
+type decoder struct {
+	cipher cipher
+	err    error
+}
 
 func (d *decoder) note(err error) { d.err = cmp.Or(d.err, err) }
 
@@ -85,26 +89,41 @@ func (d *decoder) entry(m valkey.ValkeyMessage) transcript.Entry {
 		Generation: d.integer(value(5)), RecordedAt: d.integer(value(6)),
 	}
 	if payload := value(4); payload != "" {
-		e.Payload = []byte(payload)
+		e.Payload, err = d.cipher.open(payloadField(&e), payload)
+		d.note(err)
 	}
 	return e
 }
 
-func decodeState(reply []valkey.ValkeyMessage) (transcript.State, error) {
-	var d decoder
+func (d *decoder) connections(m valkey.ValkeyMessage) string {
+	plain, err := d.cipher.openConnections(d.text(m))
+	d.note(err)
+	return plain
+}
+
+func decodeState(reply []valkey.ValkeyMessage, c cipher) (transcript.State, error) {
+	d := decoder{cipher: c}
 	reply = d.exactly(4, reply)
-	state := transcript.State{Bounds: d.bounds(reply[0]), Queued: int(d.number(reply[1])), Connections: d.text(reply[3])}
+	state := transcript.State{Bounds: d.bounds(reply[0]), Queued: int(d.number(reply[1])), Connections: d.connections(reply[3])}
 	state.Unanswered = d.commands(reply[2], state.Bounds)
 	return state, d.err
 }
 
-func decodeReceipt(reply []valkey.ValkeyMessage, entries int) (transcript.Receipt, error) {
-	var d decoder
-	reply = d.exactly(5, reply)
-	state := d.number(reply[4])
-	r := transcript.Receipt{Bounds: d.bounds(reply[0]), Connections: d.text(reply[3]), Waiting: state == stateWaiting, Conflict: state == stateConflict}
+// decodeReceipt also reports whether Valkey is short of memory.
+func decodeReceipt(reply []valkey.ValkeyMessage, entries int, c cipher) (r transcript.Receipt, short bool, err error) {
+	d := decoder{cipher: c}
+	reply = d.exactly(7, reply)
+	state, short := d.number(reply[4]), d.number(reply[6]) == 1
+	if state == stateFull {
+		return r, short, fmt.Errorf("%w: Valkey is close to its maxmemory, or the session's queued commands fill its transcript", transcript.ErrFull)
+	}
+	r = transcript.Receipt{Bounds: d.bounds(reply[0]), Connections: d.connections(reply[3]), Conflict: state == stateConflict}
 	if r.Conflict {
-		return r, d.err
+		return r, short, d.err
+	}
+	r.Waiting = state == stateWaiting
+	if limit := d.number(reply[5]); limit < unlimited {
+		r.MaxBytes = int64(limit)
 	}
 	r.Outcomes = make([]transcript.Outcome, entries)
 	for i, element := range d.exactly(entries, d.list(reply[1])) {
@@ -113,15 +132,18 @@ func decodeReceipt(reply []valkey.ValkeyMessage, entries int) (transcript.Receip
 		r.Outcomes[i] = transcript.Outcome{Seq: d.number(pair[0]), Duplicate: kind != outcomeRecorded, Unanswered: kind == outcomeUnanswered}
 	}
 	r.Claimed = d.commands(reply[2], r.Bounds)
-	return r, d.err
+	return r, short, d.err
 }
 
-func decodePage(reply []valkey.ValkeyMessage) (transcript.Page, error) {
-	var d decoder
+func decodePage(reply []valkey.ValkeyMessage, c cipher) (transcript.Page, error) {
+	d := decoder{cipher: c}
 	reply = d.exactly(3, reply)
-	page := transcript.Page{Bounds: d.bounds(reply[0]), Connections: d.text(reply[2])}
+	page := transcript.Page{Bounds: d.bounds(reply[0]), Connections: d.connections(reply[2])}
 	for _, element := range d.list(reply[1]) {
 		page.Entries = append(page.Entries, d.entry(element))
 	}
-	return page, d.err
+	if d.err != nil {
+		return transcript.Page{}, d.err
+	}
+	return page, nil
 }

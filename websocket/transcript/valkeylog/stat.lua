@@ -1,6 +1,7 @@
--- Returns {bounds, the session ID, the milliseconds until the transcript expires}, or {} if there is none.
+-- Returns {bounds, the session ID, its encrypted form, the milliseconds until the transcript expires}, or {} if there is none.
 local head = load()
 if not head then
   return {}
 end
-return {bounds(head), redis.call('HGET', meta, 'session') or '', math.max(0, redis.call('PTTL', meta))}
+local session = redis.call('HMGET', meta, 'session', 'encrypted_session')
+return {bounds(head), session[1] or '', session[2] or '', math.max(0, redis.call('PTTL', meta))}

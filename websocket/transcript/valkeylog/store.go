@@ -2,14 +2,21 @@
 //
 // Each operation is one Lua script. The calls of all sessions share one pipelined connection, and a call that fails is
 // repeated until its context ends. An append leaves a receipt, so that its repetition records nothing twice.
+//
+// Transcripts leave room for other data in a Valkey that has a maxmemory and evicts nothing. One transcript keeps an eighth of it.
+// Once half is in use, the store trims the transcripts that were written longest ago. In the last quarter it records only small
+// transcripts, and in the last eighth none.
 package valkeylog
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +24,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/keyring"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -30,6 +39,12 @@ var (
 	appendLua string
 	//go:embed read.lua
 	readLua string
+	//go:embed memory.lua
+	memoryLua string
+	//go:embed trim.lua
+	trimLua string
+	//go:embed reclaim.lua
+	reclaimLua string
 )
 
 const (
@@ -39,9 +54,11 @@ const (
 	openAttempts = 3
 	// receiptMargin is how long a receipt outlives the deadline of its append, for attempts that are delayed in the network.
 	receiptMargin = time.Minute
+	// unlimited stands for no limit on a transcript's bytes. Lua's numbers hold it exactly.
+	unlimited = 1 << 50
 )
 
-// Config configures a Store. All fields are required.
+// Config configures a Store. Only Keys and Logger are optional.
 type Config struct {
 	// Link stays the caller's to close, after Run has returned.
 	Link *link.Link
@@ -50,22 +67,32 @@ type Config struct {
 	Retention transcript.Retention
 	// Shards is the number of pub/sub connections. Each is opened when a session first needs it.
 	Shards int
+	// Keys are random secrets. The first encrypts payloads, session IDs and connections, and any decrypts. The IDs, types and times
+	// of messages stay readable. A store without the key of a transcript returns an error.
+	Keys   []string
+	Logger *slog.Logger
 }
 
 // Store is a transcript.Store and a transcript.Catalog. Watch signals nothing unless Run is running.
 type Store struct {
-	cfg                      Config
-	open, append, read, stat *valkey.Lua
-	shards                   []*shard
-	appends                  atomic.Uint64 // numbers the appends
+	cfg                                    Config
+	ring                                   keyring.Ring
+	keyIDs                                 string
+	open, append, read, stat, trim, memory *valkey.Lua
+	shards                                 []*shard
+	appends                                atomic.Uint64 // numbers the appends
+	short                                  chan struct{} // signals that Valkey is short of memory
+	warnings                               ratelog.Limiter
 }
 
 // New returns a store. It connects to nothing.
 func New(cfg Config) *Store {
+	ring := keyring.New(cfg.Keys)
 	s := &Store{
-		cfg:  cfg,
-		open: valkey.NewLuaScript(commonLua + openLua), append: valkey.NewLuaScript(commonLua + appendLua),
+		cfg: cfg, ring: ring, keyIDs: keyIDs(ring), short: make(chan struct{}, 1),
+		open: valkey.NewLuaScript(commonLua + memoryLua + openLua), append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua),
 		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua),
+		trim: valkey.NewLuaScript(commonLua + trimLua + reclaimLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
 	}
 	for range cfg.Shards {
 		s.shards = append(s.shards, newShard(cfg.Link))
@@ -79,13 +106,11 @@ func (s *Store) stream(session string) string {
 
 func channelOf(stream string) string { return stream + ":notify" }
 
-// keys returns the stream, its head and its command index. The hash tag puts them in one slot of a Valkey Cluster.
-func (s *Store) keys(session string) []string { return s.keysOf(transcript.KeyOf(session)) }
-
+// keysOf returns the keys that common.lua describes. The hash tag puts them in one slot of a Valkey Cluster.
 func (s *Store) keysOf(key transcript.Key) []string {
 	stream := s.cfg.Prefix + key.String()
 	tagged := s.cfg.Prefix + "{" + stream + "}"
-	return append(make([]string, 0, 4), stream, tagged+":head", tagged+":commands")
+	return append(make([]string, 0, 6), stream, tagged+":head", tagged+":commands", tagged+":encrypted", tagged+":encrypted-head")
 }
 
 // call is one script invocation.
@@ -95,14 +120,19 @@ type call struct {
 	attempts   int // 0: until the context ends
 }
 
-// do returns the elements of the script's reply, and whether an earlier attempt has failed.
+// do returns the elements of the script's reply, and whether an earlier attempt has failed. It waits for a moving slot until the
+// context ends.
 func (s *Store) do(ctx context.Context, c call) (reply []valkey.ValkeyMessage, retried bool, err error) {
-	for attempt := 1; ; attempt++ {
-		reply, err = link.Do(ctx, s.cfg.Link, func(ctx context.Context, client valkey.Client) ([]valkey.ValkeyMessage, error) {
-			return c.script.Exec(ctx, client, c.keys, c.args).ToArray()
-		})
-		if err == nil || attempt == c.attempts || errors.Is(err, link.ErrClosed) {
-			return reply, attempt > 1, err
+	for failures := 0; ; retried = true {
+		reply, err = s.attempt(ctx, c)
+		if !hasCode(err, "TRYAGAIN") {
+			failures++
+		}
+		if hasCode(err, "OOM") {
+			s.requestReclaim()
+		}
+		if err == nil || c.attempts > 0 && failures == c.attempts || errors.Is(err, link.ErrClosed) || hasCode(err, "NOKEY") {
+			return reply, retried, err
 		}
 		if !ctxtime.Sleep(ctx, retryPause) {
 			return nil, true, fmt.Errorf("%w; last attempt: %w", ctx.Err(), err)
@@ -110,35 +140,71 @@ func (s *Store) do(ctx context.Context, c call) (reply []valkey.ValkeyMessage, r
 	}
 }
 
+// attempt runs a script once. It hides a moving slot from the link's circuit breaker, which would fail the other sessions too.
+func (s *Store) attempt(ctx context.Context, c call) ([]valkey.ValkeyMessage, error) {
+	result, err := link.Do(ctx, s.cfg.Link, func(ctx context.Context, client valkey.Client) (valkey.ValkeyResult, error) {
+		result := c.script.Exec(ctx, client, c.keys, c.args)
+		if hasCode(result.Error(), "TRYAGAIN") {
+			return result, nil
+		}
+		return result, result.Error()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return result.ToArray()
+}
+
+// hasCode reports whether err is an error reply that starts with code.
+func hasCode(err error, code string) bool {
+	reply, ok := errors.AsType[*valkey.ValkeyError](err)
+	return ok && strings.HasPrefix(reply.Error(), code)
+}
+
 // Open implements transcript.Store.
 func (s *Store) Open(ctx context.Context, session string) (transcript.State, error) {
-	args := []string{decimal(time.Now().UnixMilli()), decimal(s.cfg.Retention.TTL.Milliseconds()), session}
-	reply, _, err := s.do(ctx, call{s.open, s.keys(session), args, openAttempts})
+	c := cipher{s.ring, transcript.KeyOf(session)}
+	id, err := c.seal(fieldSession, []byte(session))
+	if err != nil {
+		return transcript.State{}, err
+	}
+	args := []string{decimal(time.Now().UnixMilli()), decimal(s.cfg.Retention.TTL.Milliseconds()), s.keyIDs, id}
+	reply, _, err := s.do(ctx, call{s.open, s.keysOf(c.key), args, openAttempts})
 	if err != nil {
 		return transcript.State{}, fmt.Errorf("open transcript: %w", err)
 	}
-	return decodeState(reply)
+	return decodeState(reply, c)
 }
 
 // Append implements transcript.Store. ctx should have a deadline, because the retries end only with it.
 func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
-	keys := s.keys(session)
+	c := cipher{s.ring, transcript.KeyOf(session)}
+	keys := s.keysOf(c.key)
 	keys = append(keys, keys[1]+":"+b.Writer)
 	channel := channelOf(keys[0])
+	args, err := s.appendArgs(ctx, session, channel, c, b)
+	if err != nil {
+		return transcript.Receipt{}, err
+	}
 	shard := s.shardOf(channel)
 	shard.expectEcho(channel, b)
-	reply, retried, err := s.do(ctx, call{script: s.append, keys: keys, args: s.appendArgs(ctx, channel, b)})
+	reply, retried, err := s.do(ctx, call{script: s.append, keys: keys, args: args})
 	if retried || err != nil {
 		shard.wakeAll(channel) // the echo may never come
 	}
 	if err != nil {
 		return transcript.Receipt{}, fmt.Errorf("append to transcript: %w", err)
 	}
-	return decodeReceipt(reply, len(b.Entries))
+	r, short, err := decodeReceipt(reply, len(b.Entries), c)
+	if short {
+		s.requestReclaim()
+	}
+	return r, err
 }
 
-func (s *Store) appendArgs(ctx context.Context, channel string, b transcript.Batch) []string {
-	keepReceipt := s.cfg.Retention.TTL
+func (s *Store) appendArgs(ctx context.Context, session, channel string, c cipher, b transcript.Batch) ([]string, error) {
+	r := s.cfg.Retention
+	keepReceipt := r.TTL
 	if deadline, ok := ctx.Deadline(); ok {
 		keepReceipt = max(time.Until(deadline), 0) + receiptMargin
 	}
@@ -148,21 +214,24 @@ func (s *Store) appendArgs(ctx context.Context, channel string, b transcript.Bat
 			flags = append(flags, "cumws"[i])
 		}
 	}
-	var swap transcript.Swap
-	if b.Swap != nil {
-		swap = *b.Swap
+	swap, err := c.swapArgs(session, b.Swap)
+	if err != nil {
+		return nil, err
 	}
-	args := append(make([]string, 0, 12+len(b.Reported)+7*len(b.Entries)),
-		unsigned(s.appends.Add(1)), decimal(time.Now().UnixMilli()), decimal(s.cfg.Retention.TTL.Milliseconds()),
-		decimal(keepReceipt.Milliseconds()), strconv.Itoa(s.cfg.Retention.MaxEntries),
-		unsigned(b.Seen.Epoch), unsigned(b.Seen.Seq), string(flags), channel, swap.Old, swap.New, strconv.Itoa(len(b.Reported)))
+	args := append(make([]string, 0, 15+len(b.Reported)+7*len(b.Entries)),
+		unsigned(s.appends.Add(1)), decimal(time.Now().UnixMilli()), decimal(r.TTL.Milliseconds()), decimal(keepReceipt.Milliseconds()),
+		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(b.Seen.Epoch), unsigned(b.Seen.Seq), string(flags),
+		channel, s.keyIDs, swap[0], swap[1], swap[2], strconv.Itoa(len(b.Reported)))
 	args = append(args, b.Reported...)
 	for i := range b.Entries {
 		e := &b.Entries[i]
-		args = append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, valkey.BinaryString(e.Payload),
-			decimal(e.Generation), decimal(e.RecordedAt))
+		payload, err := c.seal(payloadField(e), e.Payload)
+		if err != nil {
+			return nil, err
+		}
+		args = append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, payload, decimal(e.Generation), decimal(e.RecordedAt))
 	}
-	return args
+	return args, nil
 }
 
 // Read implements transcript.Store.

@@ -160,7 +160,7 @@ func TestDamagedStreamsStartANewEpoch(t *testing.T) {
 	last := mustAdd(t, s, "s")
 	for _, damage := range [][]string{
 		{"DEL", streamOfS},
-		{"DEL", s.keys("s")[1]},
+		{"DEL", s.keysOf(transcript.KeyOf("s"))[1]},
 		{"XADD", streamOfS, "999999999999999-0", "from", "a clock far in the future"},
 	} {
 		server.Do(damage...)
