@@ -59,6 +59,9 @@ func (n *Node) addWebSockets(p *parts) error {
 	if p.cluster != nil && transcripts.disk != nil {
 		cfg.Cluster = p.cluster.WebSocketRouting()
 	}
+	if n.MemoryLimit() > 0 {
+		cfg.Memory = p.gate
+	}
 	server := websocket.New(cfg)
 	p.register(feature{
 		name:      "websocket",
@@ -92,7 +95,7 @@ type transcriptStore struct {
 
 func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 	c := n.cfg.WebSocket
-	retention := transcript.Retention{MaxEntries: c.StreamMaxEvents, TTL: seconds(c.StreamTTLSeconds)}
+	retention := transcript.Retention{MaxEntries: c.StreamMaxEvents, MaxBytes: c.StreamMaxBytes, TTL: seconds(c.StreamTTLSeconds)}
 	if !n.cfg.transcriptsInValkey() {
 		var s *pebblelog.Store
 		s = pebblelog.New(pebblelog.Config{
@@ -110,7 +113,9 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 	if err != nil {
 		return transcriptStore{}, fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
 	}
-	s := valkeylog.New(valkeylog.Config{Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards})
+	s := valkeylog.New(valkeylog.Config{
+		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Keys: n.cfg.Replication.Keys, Logger: n.deps.Logger,
+	})
 	return transcriptStore{store: s, run: func(ctx context.Context) error {
 		defer conn.Close()
 		return s.Run(ctx)

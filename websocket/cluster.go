@@ -101,7 +101,7 @@ func (s *Server) bridge(w http.ResponseWriter, r *http.Request, peer *socket.Con
 func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool) (*socket.Conn, *http.Response, error) {
 	header, query, timeout := forwardedHeader(r.Header), r.URL.RawQuery, s.cfg.HandshakeTimeout
 	header.Set(protocol.HeaderUpstreamURL, q.upstream.String())
-	dialer := socket.Dialer{Options: s.options, DialContext: s.cfg.Cluster.Dial, Prepare: peer.Sign, Subprotocols: q.subprotocols}
+	dialer := socket.Dialer{Options: s.shared.Dialer.Options, DialContext: s.cfg.Cluster.Dial, Prepare: peer.Sign, Subprotocols: q.subprotocols}
 	if q.raw {
 		header.Set(protocol.HeaderUpstreamProtocol, protocol.UpstreamRaw)
 		dialer.MaxMessageBytes *= rawExpansion

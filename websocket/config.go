@@ -35,6 +35,8 @@ type Config struct {
 	AllowHost func(host string) bool
 	// Admit returns nil if the process has room for another socket. Nil admits all.
 	Admit func() *Overload
+	// Memory is the budget for messages of 32 KiB and more, which wait for it. They aim to take at most half. Nil means no limit.
+	Memory MemoryBudget
 	// Cluster routes each session to one node. It is nil for a single node and for nodes that share their Store.
 	Cluster *Cluster
 
@@ -82,6 +84,14 @@ func (c Config) withDefaults() Config {
 	c.HoldBytes, c.HoldEntries = cmp.Or(c.HoldBytes, 8<<20), cmp.Or(c.HoldEntries, 5000)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
+}
+
+// MemoryBudget is memory that a Server shares with the rest of its process. It is safe for concurrent use.
+type MemoryBudget interface {
+	// Available returns the bytes that nobody has taken. It may be negative.
+	Available() int64
+	// Charge takes bytes, even if they are not available, or returns them if negative.
+	Charge(bytes int64)
 }
 
 // Overload is the limit because of which a handshake is rejected with status 429.

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
@@ -23,7 +24,7 @@ import (
 type Server struct {
 	cfg        Config
 	shared     *session.Shared
-	options    socket.Options
+	options    socket.Options // of client sockets
 	handshakes *prometheus.CounterVec
 
 	mu      sync.Mutex // guards the fields below
@@ -62,13 +63,16 @@ type relay interface {
 func New(cfg Config) *Server {
 	cfg = cfg.withDefaults()
 	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}, stopped: make(chan struct{})}
-	s.options = socket.Options{MaxMessageBytes: cfg.MaxMessageBytes, PingInterval: cfg.PingInterval}
+	// Each direction has its own pool, because a backend may read no command until the node has read its events.
+	s.options = socket.Options{MaxMessageBytes: cfg.MaxMessageBytes, PingInterval: cfg.PingInterval, Memory: budget.New(cfg.Memory)}
+	upstream := s.options
+	upstream.Memory = budget.New(cfg.Memory)
 	s.shared = &session.Shared{
-		Store: cfg.Store,
+		Store: cfg.Store, CommandMemory: s.options.Memory, EventMemory: upstream.Memory,
 		Scheduler: scheduler.New(scheduler.Limits{
 			MaxActive: cfg.MaxUpstreams, MaxWaiting: cfg.MaxWaiting, ConnectRPS: cfg.ConnectRPS, SlowStartRPS: cfg.SlowStartRPS,
 		}),
-		Dialer:           socket.Dialer{Options: s.options, DialContext: cfg.Dial, TLS: cfg.TLS},
+		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS},
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,

@@ -9,11 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
-const (
-	awaitInterval = 50 * time.Millisecond
-	// bodyCopies is how often a body is in memory while its job is stored.
-	bodyCopies = 4
-)
+const awaitInterval = 50 * time.Millisecond
 
 // BodyQueue lets request bodies wait for memory instead of being rejected. It is safe for concurrent use.
 type BodyQueue struct {
@@ -67,7 +63,7 @@ func (q *BodyQueue) tryReserve(bytes int64) bool {
 	if total := q.asked.Add(bytes); total/MB != (total-bytes)/MB {
 		g.config.Sampler.Expire() // once for each MB, because bodies can fill the memory within one sample's age
 	}
-	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+bodyCopies*reserved <= limits.Memory {
+	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+BodyCopies*reserved <= limits.Memory {
 		return true
 	}
 	g.Release(bytes)

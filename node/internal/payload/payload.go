@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/tempfile"
@@ -22,12 +23,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-const (
-	// smallBody is the size up to which a body always stays in memory. Its client's connection uses more.
-	smallBody = 16 << 10
-	// storeCopies is how often a body is in memory while it is stored.
-	storeCopies = 10
-)
+// smallBody is the size up to which a body always stays in memory. Its client's connection uses more.
+const smallBody = 16 << 10
 
 // Holder holds payloads until their jobs finish: in memory within a budget, and beyond it in temporary files. It wraps the store
 // in which the jobs finish. It is safe for concurrent use.
@@ -142,7 +139,7 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 		return h.Store.Finish(ctx, f)
 	}
 	if p := h.get(r); p.held && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {
-		if weight := min(storeCopies*p.size, h.budget); p.size > smallBody {
+		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {
 				return job.Entry{}, err
 			}

@@ -44,7 +44,7 @@ func relay(from, to *socket.Conn, fallback websocket.CloseError) {
 	}
 	var err error
 	for err == nil {
-		err = from.Read(write)
+		err = from.Read(nil, write)
 	}
 	if closed, ok := errors.AsType[websocket.CloseError](err); ok {
 		fallback = closed

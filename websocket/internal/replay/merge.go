@@ -65,6 +65,12 @@ func epochStatus(state protocol.State, b transcript.Bounds) protocol.Envelope {
 // Newest returns the newest position known.
 func (m *Merge) Newest() protocol.Cursor { return protocol.Cursor{Epoch: m.tail.Epoch, Seq: m.newest} }
 
+// Bytes returns the size of the buffered entries.
+func (m *Merge) Bytes() int { return m.bytes }
+
+// Discard frees the buffered entries of a client that has left. The caller must not call Next afterwards.
+func (m *Merge) Discard() { m.entries, m.bytes = nil, 0 }
+
 // Notices returns how many notices are waiting.
 func (m *Merge) Notices() int { return len(m.notices) }
 

@@ -23,8 +23,13 @@ func (s *Session) readBackend(conn *socket.Conn, generation int64) error {
 	use := func(kind websocket.MessageType, data []byte) {
 		invalid = s.onBackendMessage(conn, kind, data, generation)
 	}
+	awaitRoom := func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.pause(conn, s.backendMustWait)
+	}
 	for invalid == nil {
-		if err := conn.Read(use); errors.Is(err, websocket.ErrMessageTooBig) {
+		if err := conn.Read(awaitRoom, use); errors.Is(err, websocket.ErrMessageTooBig) {
 			invalid = fmt.Errorf("a message must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES)", s.Dialer.MaxMessageBytes)
 		} else if err != nil {
 			return err
@@ -51,18 +56,23 @@ func (s *Session) onBackendMessage(conn *socket.Conn, kind websocket.MessageType
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.enqueue(entryOf(transcript.FromBackend, &e, generation), &s.events)
-	s.pause(conn, s.eventsFull)
+	if !socket.IsLarge(data) { // otherwise the session would keep the buffer's memory while it waits
+		s.pause(conn, s.backendMustWait)
+	}
 	return nil
 }
 
-func (s *Session) eventsFull() bool {
-	return !s.storeFailed && (s.events.count >= maxQueueLength || s.events.bytes >= maxQueueBytes)
+// backendMustWait reports whether the store or the client is too far behind to read another message. s.mu is held.
+func (s *Session) backendMustWait() bool {
+	full := s.events.count >= maxQueueLength || s.events.bytes >= maxQueueBytes || s.events.crowds(s.EventMemory)
+	return full && !s.storeFailed || s.ending == nil && (s.nearTrimming() || s.target.Raw && s.backlogged())
 }
 
 // detach records the last messages of a connection that has ended with err. Then it ends the session or reconnects.
 func (s *Session) detach(err error) {
 	s.mu.Lock()
 	s.backend, s.dialing = nil, true
+	s.account()
 	s.await(func() bool { return !s.forwarding && (s.events.count == 0 || s.storeFailed) })
 	s.recordEnd(err)
 	s.reportUnanswered()

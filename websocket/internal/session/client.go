@@ -7,14 +7,21 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 func (s *Session) readClient() {
+	awaitRoom := func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.pause(s.client, s.clientMustWait)
+	}
 	for {
-		if err := s.client.Read(s.onClientMessage); err != nil {
+		if err := s.client.Read(awaitRoom, s.onClientMessage); err != nil {
 			s.endClient(clientEnded(err))
 			return
 		}
@@ -47,10 +54,9 @@ func (s *Session) onClientMessage(kind websocket.MessageType, data []byte) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pause(s.client, func() bool {
-		full := s.commands.count+s.queued >= maxQueueLength || s.commands.bytes+s.queuedBytes >= maxQueueBytes
-		return s.ending == nil && !s.clientLeft && (full || s.merge.Notices() >= maxQueueLength)
-	})
+	if !socket.IsLarge(data) { // a large message has waited before it took its memory
+		s.pause(s.client, s.clientMustWait)
+	}
 	switch {
 	case s.ending != nil || s.clientLeft: // the client gets no command_recorded, so it sends the command again on its next socket
 	case err != nil:
@@ -60,6 +66,13 @@ func (s *Session) onClientMessage(kind websocket.MessageType, data []byte) {
 	default:
 		s.enqueue(entryOf(transcript.FromClient, &e, 0), &s.commands)
 	}
+}
+
+// clientMustWait reports whether too much is waiting to take another command. s.mu is held.
+func (s *Session) clientMustWait() bool {
+	full := s.commands.count+s.queued >= maxQueueLength || s.commands.bytes+s.queuedBytes >= maxQueueBytes ||
+		s.merge.Notices() >= maxQueueLength || s.commands.crowds(s.CommandMemory)
+	return full && s.ending == nil && !s.clientLeft
 }
 
 // reject answers a message that is not recorded. s.mu is held.
@@ -115,6 +128,8 @@ func (s *Session) deliver() bool {
 		return s.catchUp()
 	}
 	var err error
+	s.writing = len(e.Payload)
+	defer func() { s.writing = 0 }()
 	if s.merge.Ready() {
 		s.unlocked(func() { err = s.client.SendMore(&e) })
 	} else {
@@ -136,12 +151,18 @@ func (s *Session) catchUp() bool {
 	if !needed || s.storeFailed {
 		return false
 	}
+	if s.largePages {
+		defer s.reservePage(s.EventMemory)()
+	}
 	page, err := s.read(request.After, s.ReadBatch)
 	if err != nil {
 		s.failStore(err)
 		return false
 	}
-	s.checkMerge(s.merge.Page(request, page))
+	s.largePages = sizeOf(page.Entries) > budget.FreeBytes
+	if !s.clientLeft {
+		s.checkMerge(s.merge.Page(request, page))
+	}
 	if page.Connections != s.stored && !s.storeIgnoresSwap {
 		s.sync() // a page may be older than the last receipt, so it is only a hint
 	}

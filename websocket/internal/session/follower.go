@@ -76,7 +76,8 @@ func (s *Session) beat() bool {
 		if c.Generation != 0 && c.Generation != s.announced {
 			s.announce(c.Generation, c.Subprotocol)
 		}
-		return 4*distance(delivered, s.delivered) > s.HoldEntries || 4*s.deliveredBytes > s.HoldBytes
+		return 4*distance(delivered, s.delivered) > s.HoldEntries || 4*s.deliveredBytes > s.HoldBytes ||
+			s.maxBytes > 0 && 8*s.deliveredBytes > s.maxBytes
 	})
 	return early || s.shared.Answered >= asked
 }

@@ -70,6 +70,8 @@ func (s *Session) dropClient(e ending) {
 		s.endLocked(e)
 	default:
 		s.clientLeft, s.leftAt = true, time.Now()
+		s.merge.Discard()
+		s.account()
 		s.spawn(func() {
 			defer time.AfterFunc(lingerTimeout, s.client.Abort).Stop()
 			s.mu.Lock()
@@ -124,7 +126,7 @@ func (s *Session) setAway(away bool) {
 
 // backlogged reports whether so much is undelivered that the holder must stop reading. s.mu is held.
 func (s *Session) backlogged() bool {
-	return s.unseen >= s.HoldBytes || distance(later(s.delivered, s.followed), s.lastEvent)+s.events.count >= s.HoldEntries
+	return s.nearTrimming() || s.unseen >= s.HoldBytes || distance(later(s.delivered, s.followed), s.lastEvent)+s.events.count >= s.HoldEntries
 }
 
 // onRawMessage records a raw backend's message as an event.
@@ -132,7 +134,7 @@ func (s *Session) onRawMessage(conn *socket.Conn, kind websocket.MessageType, da
 	e := protocol.Envelope{Type: protocol.TypeEvent, Payload: protocol.RawPayload(data, kind == websocket.MessageBinary)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pause(conn, func() bool { return s.eventsFull() || s.ending == nil && s.backlogged() })
+	s.pause(conn, s.backendMustWait)
 	if s.dropping = s.dropping || s.backlogged(); s.dropping {
 		return // the session is ending, and its marker stands for these messages
 	}

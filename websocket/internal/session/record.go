@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -18,6 +19,7 @@ func (s *Session) enqueue(e transcript.Entry, l *load) {
 	}
 	l.add(&e)
 	s.inbox = append(s.inbox, e)
+	s.account()
 	s.startRecording()
 }
 
@@ -32,9 +34,21 @@ func (s *Session) record() bool {
 	if s.storeFailed || len(s.inbox) == 0 && len(s.edits) == 0 && (len(s.reported) == 0 || s.target.Raw) && !s.claim {
 		return false
 	}
-	inbox, reported, edits := s.inbox, s.reported, len(s.edits)
-	b := s.nextBatch()
+	if s.mayFetchMuch() {
+		defer s.reservePage(s.CommandMemory)()
+	}
+	inbox := s.takeInbox()
+	if s.storeFailed { // while the session waited
+		return false
+	}
+	reported, edits := s.reported, len(s.edits)
+	b := s.nextBatch(inbox)
 	r, err := s.append(b)
+	if s.retryLater(err) {
+		s.putBack(inbox, reported)
+		s.claim, s.claiming = s.claim || b.Claim, false
+		return true
+	}
 	var claimed []transcript.Entry
 	if err == nil {
 		claimed, err = s.fetch(r.Claimed)
@@ -49,10 +63,15 @@ func (s *Session) record() bool {
 	}
 	s.newest = r.At(r.Newest)
 	if r.Conflict {
-		s.inbox, s.reported, s.claim = slices.Concat(inbox, s.inbox), slices.Concat(reported, s.reported), true
+		s.putBack(inbox, reported)
+		s.claim = true
 		s.publish(transcript.Batch{}, r, nil)
 		s.observeReceipt(b, r)
 		return true
+	}
+	s.maxBytes = int(r.MaxBytes)
+	if len(inbox) > 0 {
+		s.fullSince, s.retryAt = time.Time{}, time.Time{}
 	}
 	s.edits, s.edited = slices.Delete(s.edits, 0, edits), s.edited+edits
 	if s.queued > 0 && s.queuedIn != r.Epoch { // the commands were lost with their transcript
@@ -66,15 +85,20 @@ func (s *Session) record() bool {
 	return true
 }
 
-// nextBatch takes everything that waits to be recorded. s.mu is held.
-func (s *Session) nextBatch() transcript.Batch {
+// putBack returns the parts of a batch that was not applied. s.mu is held.
+func (s *Session) putBack(inbox []transcript.Entry, reported []string) {
+	s.inbox, s.reported = slices.Concat(inbox, s.inbox), slices.Concat(reported, s.reported)
+}
+
+// nextBatch adds to entries everything else that waits to be recorded. s.mu is held.
+func (s *Session) nextBatch(entries []transcript.Entry) transcript.Batch {
 	// Other sockets' commands stay in the store while the backend is slow to take them.
 	s.deferred = len(s.outbox) > 0 && (s.commands.count > maxQueueLength || s.commands.bytes > 2*maxQueueBytes)
 	b := transcript.Batch{
-		Writer: s.writer, Seen: later(s.merge.Newest(), s.newest), Entries: s.inbox, Reported: s.reported,
+		Writer: s.writer, Seen: later(s.merge.Newest(), s.newest), Entries: entries, Reported: s.reported,
 		Claim: s.backend != nil && !s.backendClosing && !s.deferred, Unique: s.unique, MarkLoss: true,
 	}
-	s.inbox, s.reported, s.claim, s.claiming = nil, nil, false, b.Claim
+	s.reported, s.claim, s.claiming = nil, false, b.Claim
 	if s.target.Raw && b.Claim { // A raw backend answers no command, so the claim settles it.
 		for i := range b.Entries {
 			if e := &b.Entries[i]; e.Direction == transcript.FromClient {
@@ -173,6 +197,8 @@ func (s *Session) publish(b transcript.Batch, r transcript.Receipt, claimed []tr
 		if !r.Outcomes[i].Duplicate {
 			s.Metrics.fromBackend.Inc()
 			s.lastID, s.lastEvent = e.MessageID, e.Cursor
+			s.noteUndelivered(e.Cursor, replay.Size(e))
+			s.largePages = s.largePages || len(e.Payload) > budget.FreeBytes
 		}
 		s.events.remove(e)
 		for _, id := range e.Answers() {

@@ -6,7 +6,7 @@
 //
 // An idle session has two goroutines, the readers. record, forward and deliver run only while they have work, and each takes
 // all the work that is waiting. Every queue is bounded: a full one pauses its reader, except the merge, which drops entries and
-// reads them from the store later.
+// reads them from the store later. Large messages and queues also wait for the memory budget, which all sessions share.
 //
 // Each socket of an aqueduct.v1 backend has its own backend connection. The sockets of a raw backend share one. The first is
 // the holder, which dials and may outlive its client. A later one, on any node that has the store, is a follower: it reads
@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
@@ -41,6 +42,8 @@ type Shared struct {
 	Store     transcript.Store
 	Scheduler *scheduler.Scheduler
 	Dialer    socket.Dialer
+	// CommandMemory and EventMemory are the memory for large messages from clients and from backends. They may be nil.
+	CommandMemory, EventMemory *budget.Pool
 	// Blocked reports whether a dial error is permanent.
 	Blocked func(error) bool
 
@@ -144,6 +147,8 @@ type Session struct {
 	open             bool // the session belongs in connections.Open
 	unique, resumes  bool // what the backend's HeaderResume says
 	hold
+	memory
+	room
 
 	recording, forwarding, delivering, dialing bool // which goroutines run
 	goroutines                                 int
@@ -169,6 +174,7 @@ func (l *load) remove(e *transcript.Entry) { l.count, l.bytes = l.count-1, l.byt
 func New(shared *Shared, id string, target Target) *Session {
 	s := &Session{Shared: shared, id: id, writer: rand.Text(), target: target}
 	s.changed.L = &s.mu
+	s.commandLease, s.eventLease = shared.CommandMemory.Lease(), shared.EventMemory.Lease()
 	s.life, s.abandon = context.WithCancel(context.Background())
 	s.connecting, s.stopConnecting = context.WithCancel(context.Background())
 	s.writers.Store(s.writer, nil)
@@ -179,6 +185,8 @@ func New(shared *Shared, id string, target Target) *Session {
 // Discard releases a session that was not started.
 func (s *Session) Discard() {
 	s.unwatch()
+	s.commandLease.Set(0)
+	s.eventLease.Set(0)
 	s.writers.Delete(s.writer)
 	s.holders.CompareAndDelete(s.id, s)
 	s.stopConnecting()
@@ -192,6 +200,7 @@ func (s *Session) Start(client *socket.Conn, after protocol.Cursor, state transc
 	defer s.mu.Unlock()
 	s.client, s.delivered, s.done = client, after, done
 	s.merge = replay.New(after, state.Bounds, maxQueueBytes)
+	s.largePages = state.Newest > after.Seq
 	if s.stale {
 		s.merge.Wake()
 	}
@@ -253,6 +262,7 @@ func (s *Session) kick(running *bool, step func() bool) {
 		defer s.mu.Unlock()
 		for more := true; more; s.changed.Broadcast() {
 			more = step()
+			s.account()
 		}
 		*running = false
 	})

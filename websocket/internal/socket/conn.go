@@ -12,6 +12,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -40,6 +41,8 @@ type Options struct {
 	// MaxMessageBytes limits a received message after decompression.
 	MaxMessageBytes int64
 	PingInterval    time.Duration
+	// Memory is where large received messages wait for memory. It may be nil.
+	Memory *budget.Pool
 }
 
 // Conn is a WebSocket connection with one reader and one writer at a time. Its owner must call Abort or Close.
@@ -47,6 +50,10 @@ type Conn struct {
 	ws       *websocket.Conn
 	stream   *stream
 	interval time.Duration
+	maxBytes int64
+	memory   *budget.Pool
+	lease    budget.Lease  // of the message that is being read
+	closed   chan struct{} // closed by Abort
 
 	// Set by Monitor.
 	onDead        func()
@@ -59,7 +66,9 @@ type Conn struct {
 
 func newConn(ws *websocket.Conn, s *stream, o Options) *Conn {
 	ws.SetReadLimit(o.MaxMessageBytes)
-	return &Conn{ws: ws, stream: s, interval: o.PingInterval}
+	return &Conn{
+		ws: ws, stream: s, interval: o.PingInterval, maxBytes: o.MaxMessageBytes, memory: o.Memory, lease: o.Memory.Lease(), closed: make(chan struct{}),
+	}
 }
 
 // Monitor starts the pings and must precede any write. onDead is called after the connection was aborted because the peer
@@ -101,30 +110,6 @@ func (c *Conn) Ping() error {
 // SetPaused notes whether the reader is applying backpressure. Pongs are not read meanwhile, so they cannot be missed.
 func (c *Conn) SetPaused(paused bool) { c.paused.Store(paused) }
 
-// Read waits for a message and passes it to use, which must not retain the data.
-func (c *Conn) Read(use func(kind websocket.MessageType, data []byte)) error {
-	kind, r, err := c.ws.Reader(context.Background())
-	if err != nil {
-		return err
-	}
-	b := buffers.Get().(*bytes.Buffer)
-	defer recycle(b)
-	if _, err := b.ReadFrom(r); err != nil {
-		return err
-	}
-	c.missed.Store(0)
-	if c.received.Add(1) > quietMessages {
-		use(kind, b.Bytes())
-		return nil
-	}
-	// Parsing would double the reader's stack for good, which is a quarter of an idle session's memory.
-	// A quiet connection can afford a goroutine for each message instead.
-	var parser sync.WaitGroup
-	parser.Go(func() { use(kind, b.Bytes()) })
-	parser.Wait()
-	return nil
-}
-
 // Send writes one envelope.
 func (c *Conn) Send(e *protocol.Envelope) error {
 	b := buffers.Get().(*bytes.Buffer)
@@ -155,7 +140,9 @@ func (c *Conn) Close(code websocket.StatusCode, reason string) {
 
 // Abort closes the connection without a handshake and interrupts all other calls.
 func (c *Conn) Abort() {
-	c.aborted.Store(true)
+	if !c.aborted.Swap(true) {
+		close(c.closed)
+	}
 	_ = c.stream.Close() // first, because CloseNow waits for a closing handshake that is under way
 	_ = c.ws.CloseNow()
 	if c.pinger != nil {

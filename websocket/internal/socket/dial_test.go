@@ -46,7 +46,7 @@ func TestServerCertificateIsVerified(t *testing.T) {
 	defer conn.Abort()
 	var got string
 	for err == nil {
-		err = conn.Read(func(_ websocket.MessageType, data []byte) { got += string(data) })
+		err = conn.Read(nil, func(_ websocket.MessageType, data []byte) { got += string(data) })
 	}
 	if got != `{"message_id":"held"}` || websocket.CloseStatus(err) != 4000 {
 		t.Errorf("read %s and then %v", got, err)
