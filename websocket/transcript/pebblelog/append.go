@@ -31,13 +31,14 @@ func (t *txn) append(s sessionKey, b transcript.Batch) (r transcript.Receipt, er
 			return r, err
 		}
 	}
+	h.Pin = h.Pin.after(b.Writer, r.Claimed, t.now)
 	if b.Claim {
 		h.Queued = 0
 	}
-	if err := errors.Join(t.settle(s, &h, b.Reported), t.trim(s, &h)); err != nil {
+	if err := errors.Join(t.settle(s, &h, b.Reported), t.trim(s, &h, before.Newest+1)); err != nil {
 		return r, err
 	}
-	r.Bounds = h.bounds()
+	r.Bounds, r.MaxBytes = h.bounds(), t.retention.MaxBytes
 	if h == before {
 		return r, nil
 	}
@@ -70,7 +71,9 @@ func (t *txn) record(s sessionKey, h *head, e *transcript.Entry, unique bool) (t
 		err = errors.Join(err, t.settle(s, h, answered[:]))
 	}
 	h.Newest, h.Expires = seq, t.expires()
-	return transcript.Outcome{Seq: seq}, errors.Join(err, t.set(s.entry(seq), (*entry)(e)))
+	err = errors.Join(err, t.set(s.entry(seq), (*entry)(e)))
+	h.Bytes += int64(t.encoded.Len())
+	return transcript.Outcome{Seq: seq}, err
 }
 
 func (t *txn) settle(s sessionKey, h *head, ids []string) error {
@@ -92,17 +95,17 @@ func (t *txn) settle(s sessionKey, h *head, ids []string) error {
 	return nil
 }
 
-// trim drops the oldest entries once there are an eighth too many, which keeps range tombstones and scans rare.
+// trim drops the oldest entries. first is the number of the batch's first entry.
 // A queued command stays known even if its entry is dropped, so that it is reported and not forgotten.
-func (t *txn) trim(s sessionKey, h *head) error {
-	keep := uint64(t.retention.MaxEntries)
-	if h.Newest+1-h.Oldest <= keep+keep/8 {
-		return nil
+func (t *txn) trim(s sessionKey, h *head, first uint64) error {
+	keep, failure := t.entriesToKeep(s, h, first)
+	if failure != nil || keep == h.Newest+1-h.Oldest {
+		return failure
 	}
 	from := h.Oldest
 	h.Oldest, t.deleted = h.Newest+1-keep, true
 	err := t.commands(s, func(id []byte, c command) error {
-		if c.Seq >= h.Oldest || h.isQueued(c.Seq) {
+		if c.Seq >= h.Oldest || h.isQueued(c.Seq) || h.Newest-c.Seq < uint64(min(t.retention.MaxEntries, knownIDs)) {
 			return nil
 		}
 		if !c.Settled {

@@ -52,6 +52,9 @@ type head struct {
 	Unsettled       int    `cbor:"6,keyasint,omitempty"`
 	TrimmedCommands uint64 `cbor:"7,keyasint,omitempty"`
 	Connections     string `cbor:"8,keyasint,omitempty"`
+	// Bytes is the stored size of the entries, except those of earlier releases.
+	Bytes int64 `cbor:"9,keyasint,omitempty"`
+	Pin   pin   `cbor:"10,keyasint,omitzero"`
 }
 
 func (h head) bounds() transcript.Bounds {

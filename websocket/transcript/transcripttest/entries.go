@@ -137,6 +137,30 @@ func trimming(s *session) {
 	s.equal("claimed", ids(r.Claimed), "queued")
 }
 
+func trimmingByBytes(s *session) {
+	large := event("e", "")
+	large.Payload = bytes.Repeat([]byte("1"), 30<<10)
+	other := func() transcript.Receipt {
+		r, err := s.store.Append(s.ctx, s.id, transcript.Batch{Writer: "other", Entries: []transcript.Entry{large}})
+		s.equal("error", err, nil)
+		return r
+	}
+	s.claim(command("forwarded"), large)
+	s.append(command("queued"))
+	s.equal("oldest entry while a command is queued", s.append(large, large, large, large).Oldest, uint64(3))
+	s.equal("claimed", ids(s.claim().Claimed), "queued")
+	s.equal("oldest entry before the writer has read its claim", other().Oldest, uint64(3))
+	r := s.append(large)
+	if kept := r.Newest + 1 - r.Oldest; kept < 2 || kept > 3 || r.MaxBytes != 100<<10 {
+		s.Fatalf("the receipt is %+v, want the last 2 or 3 entries", r)
+	}
+	s.equal("a cursor before a trimmed event is covered", r.Covers(r.At(3)), false)
+	s.equal("a trimmed command's ID", s.claim(command("forwarded")).Outcomes, []transcript.Outcome{{Seq: 1, Duplicate: true, Unanswered: true}})
+	large.Payload = bytes.Repeat([]byte("1"), 200<<10)
+	r = s.append(large)
+	s.equal("entries after one above the limit", len(s.read(r.At(0), 10).Entries), 1)
+}
+
 func expiry(s *session) {
 	old := s.claim(command("a"))
 	tick := time.NewTicker(20 * time.Millisecond)

@@ -52,6 +52,12 @@ func Run(t *testing.T, open Open) {
 	}
 }
 
+// RunMaxBytes checks a store that also implements Retention.MaxBytes.
+func RunMaxBytes(t *testing.T, open Open) {
+	store := open(t, transcript.Retention{MaxEntries: 1000, MaxBytes: 100 << 10, TTL: time.Hour})
+	trimmingByBytes(&session{T: t, ctx: t.Context(), store: store, id: rand.Text()})
+}
+
 // session is one session of the store under test. Its methods fail the test on an error.
 type session struct {
 	*testing.T
