@@ -36,6 +36,11 @@ end
 head = head or start(math.max(now, last_epoch + 1, seen_epoch + 1), ttl)
 encrypt(head, key_ids)
 weigh(head)
+-- A writer reads the commands that it has claimed before it appends again.
+if head.pin and (head.pin_writer == KEYS[6] or now >= head.pin_until) then
+  head.pin = nil
+  redis.call('HDEL', meta, 'pin')
+end
 
 local function add(direction, kind, id, caused_by, payload, generation, recorded_at)
   head.newest, head.bytes = head.newest + 1, head.bytes + entry_size(id, caused_by, payload)
@@ -133,11 +138,6 @@ for i = first_reported, first_entry - 1 do
   settle(ARGV[i])
 end
 
--- A writer reads the commands that it has claimed before it appends again.
-if head.pin and (head.pin_writer == KEYS[6] or now >= head.pin_until) then
-  head.pin = nil
-  redis.call('HDEL', meta, 'pin')
-end
 if head.newest == newest_before and #claimed == 0 and not swapped then
   return finish(reply_with(waiting and 1 or 0, outcomes, claimed))
 end

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcripttest"
 )
 
 const maxMemory = 16 << 20
@@ -31,6 +32,11 @@ func appendWhenRoom(t *testing.T, s *Store, session string, b transcript.Batch) 
 func usedMemory(server *valkeytest.Server) int64 {
 	used, _ := server.Do("EVAL", memoryLua+"return (memory())", "0").AsInt64()
 	return used
+}
+
+func TestMaxBytes(t *testing.T) {
+	server := startSmall(t)
+	transcripttest.RunMaxBytes(t, func(t *testing.T, r transcript.Retention) transcript.Store { return startWith(t, server.URL(), r) })
 }
 
 func TestOneTranscriptKeepsAnEighthOfMaxmemory(t *testing.T) {
