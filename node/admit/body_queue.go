@@ -63,7 +63,12 @@ func (q *BodyQueue) tryReserve(bytes int64) bool {
 	if total := q.asked.Add(bytes); total/MB != (total-bytes)/MB {
 		g.config.Sampler.Expire() // once for each MB, because bodies can fill the memory within one sample's age
 	}
-	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+BodyCopies*reserved <= limits.Memory {
+	bodies := reserved - g.charged.Load()
+	need := BodyCopies * bodies
+	if bodies <= bytes { // A lone body would wait in vain, so it needs only the copies that the store holds at once.
+		need /= 3
+	}
+	if limits.Memory == 0 || DecideBody(limits, reserved) == nil && g.read().Memory+need <= limits.Memory {
 		return true
 	}
 	g.Release(bytes)

@@ -36,6 +36,7 @@ const (
 type Gate struct {
 	config     Config
 	reserved   atomic.Int64              // bytes of request bodies that are being read
+	charged    atomic.Int64              // the part of reserved that Charge has added
 	rejections [2]*prometheus.CounterVec // one count under two metric names
 	streak     atomic.Int64              // rejections since the last admission
 }
