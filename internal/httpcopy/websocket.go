@@ -15,6 +15,8 @@ const (
 	halfCloseTimeout = 30 * time.Second
 	// A direction's buffer doubles whenever a read fills it, so that a socket with small messages needs little memory.
 	minSocketBuffer, maxSocketBuffer = 512, 32 << 10
+	// freeSocketBuffer is the size up to which a buffer does not count against SocketMemory.
+	freeSocketBuffer = 4 << 10
 )
 
 // IsWebSocket reports whether the headers of a request ask for an upgrade to WebSocket.
@@ -44,8 +46,9 @@ func WebSocket(ctx context.Context, w http.ResponseWriter, upstream io.ReadWrite
 	defer cancel()
 	context.AfterFunc(ctx, func() { _, _ = client.Close(), upstream.Close() })
 	halfClosed := sync.OnceValue(func() *time.Timer { return time.AfterFunc(halfCloseTimeout, cancel) })
+	memory, _ := ctx.Value(socketMemoryKey{}).(*SocketMemory)
 	forward := func(to io.Writer, from io.Reader) {
-		pump(to, from)
+		pump(to, from, memory)
 		halfClosed()
 		if c, ok := to.(interface{ CloseWrite() error }); !ok || errors.Is(c.CloseWrite(), errors.ErrUnsupported) {
 			cancel() // the peer can learn of the end in no other way
@@ -63,8 +66,10 @@ func WebSocket(ctx context.Context, w http.ResponseWriter, upstream io.ReadWrite
 }
 
 // pump copies until a read or a write fails.
-func pump(to io.Writer, from io.Reader) {
-	for buf := make([]byte, minSocketBuffer); ; {
+func pump(to io.Writer, from io.Reader, memory *SocketMemory) {
+	buf := make([]byte, minSocketBuffer)
+	defer func() { memory.resize(len(buf), 0) }()
+	for {
 		n, err := from.Read(buf)
 		if n > 0 {
 			if _, err := to.Write(buf[:n]); err != nil {
@@ -74,7 +79,10 @@ func pump(to io.Writer, from io.Reader) {
 		if err != nil {
 			return
 		}
-		if n == len(buf) && n < maxSocketBuffer {
+		if n < len(buf) || n == maxSocketBuffer {
+			continue
+		}
+		if granted := memory.resize(n, 2*n); granted {
 			buf = make([]byte, 2*n)
 		}
 	}
