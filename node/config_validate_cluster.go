@@ -55,6 +55,7 @@ func (c *Config) checkCluster(r *settings.Report) {
 // does, and for all other settings.
 func (c *Config) unmetCondition(s settings.Setting) string {
 	switch needed := s.Tag.Get("provider"); {
+	case s.Name == "AQUIFER_REPLICATION_KEYS" && c.transcriptsInValkey():
 	case s.Section == "Replication" && s.Name != "AQUIFER_REPLICATION" && !c.Replication.enabled():
 		return "AQUIFER_REPLICATION is valkey"
 	case s.Section != "Cluster", s.Name == "AQUIFER_CLUSTER_ENABLED", s.Name == "FLY_REGION":

@@ -22,7 +22,7 @@ import (
 // ReplicationConfig configures the copies of jobs in Valkey.
 type ReplicationConfig struct {
 	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"off" oneof:"off,valkey" doc:"valkey keeps a copy of each job at AQUIFER_VALKEY_URL, so that the job outlives this node's disk. See docs/operate/replication.md."`
-	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies, and any decrypts. Without a key, Valkey's users can read the API keys in jobs."`
+	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Without a key, Valkey's users can read the API keys in jobs."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
 	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached neither Valkey nor a peer before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
@@ -32,6 +32,11 @@ func (c ReplicationConfig) enabled() bool { return c.Mode == "valkey" }
 
 // checkReplication names an invalid key by its position, never by its value.
 func (c *Config) checkReplication(r *settings.Report) {
+	for i, key := range c.Replication.Keys {
+		if len(key) < replication.MinKeyLength && (c.Replication.enabled() || c.transcriptsInValkey()) {
+			r.AddError("AQUIFER_REPLICATION_KEYS", fmt.Errorf("key %d must have at least %d characters, got %d", i+1, replication.MinKeyLength, len(key)))
+		}
+	}
 	if !c.Replication.enabled() {
 		return
 	}
@@ -43,11 +48,6 @@ func (c *Config) checkReplication(r *settings.Report) {
 	group := c.Replication.Group
 	r.Check(cluster.CheckID(group) == nil && !strings.ContainsAny(group, "{}"), "AQUIFER_REPLICATION_GROUP",
 		"visible ASCII without commas, equals signs or braces", group)
-	for i, key := range c.Replication.Keys {
-		if len(key) < replication.MinKeyLength {
-			r.AddError("AQUIFER_REPLICATION_KEYS", fmt.Errorf("key %d must have at least %d characters, got %d", i+1, replication.MinKeyLength, len(key)))
-		}
-	}
 }
 
 // addReplication replaces the node's store with one that copies its jobs to Valkey. It must come before any part that writes jobs.

@@ -40,7 +40,7 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	service := routes.New(routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
 		Queue: p.jobs, Clients: p.clients, Pools: p.pools, MaxSockets: n.cfg.WebSocket.MaxClientConnections,
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		SocketMemory: n.routeSocketMemory(p.gate), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	n.via.Store(service)
 	p.register(feature{

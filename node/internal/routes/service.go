@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
@@ -58,7 +59,9 @@ type Config struct {
 	Clients *relay.Clients
 	// MaxSockets limits the WebSockets of all routes, including those whose handshakes wait.
 	MaxSockets int
-	Logger     *slog.Logger
+	// SocketMemory bounds the buffers of WebSockets. It may be nil.
+	SocketMemory *httpcopy.SocketMemory
+	Logger       *slog.Logger
 	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }

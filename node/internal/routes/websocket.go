@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -29,7 +30,7 @@ func (s *Service) AdmitSocket(ctx context.Context) (_ context.Context, done func
 			Detail: fmt.Sprintf("routes have %d open or waiting WebSockets, which is the limit of AQUIFER_WS_MAX_CLIENT_CONNECTIONS", limit),
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(httpcopy.WithSocketMemory(ctx, s.cfg.SocketMemory))
 	stop := context.AfterFunc(s.sockets.closing, cancel)
 	return ctx, func() { stop(); cancel(); s.sockets.count.Add(-1) }, nil
 }
