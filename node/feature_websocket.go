@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/backup"
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
@@ -27,6 +28,8 @@ const (
 	transcriptDir = "websocket"
 	// transcriptTimeout limits one call to Valkey. A session repeats the call until AQUIFER_WS_STORE_RETRY_SECONDS have passed.
 	transcriptTimeout = 2 * time.Second
+	// transcriptDiskDivisor limits one transcript to an eighth of the half of AQUIFER_DB_MAX_BYTES that all may take.
+	transcriptDiskDivisor = 16
 	// socketCloseTimeout is how long sockets have for their closing handshakes at shutdown.
 	socketCloseTimeout = 3 * time.Second
 )
@@ -84,6 +87,14 @@ func (n *Node) addWebSockets(p *parts) error {
 	return nil
 }
 
+// routeSocketMemory charges the buffers of routes' WebSockets to the budget for bodies. It is nil without a memory limit.
+func (n *Node) routeSocketMemory(gate *admit.Gate) *httpcopy.SocketMemory {
+	if n.MemoryLimit() == 0 {
+		return nil
+	}
+	return &httpcopy.SocketMemory{Budget: gate}
+}
+
 // transcriptStore is a transcript store with its feature hooks.
 type transcriptStore struct {
 	store  transcript.Store
@@ -97,6 +108,9 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 	c := n.cfg.WebSocket
 	retention := transcript.Retention{MaxEntries: c.StreamMaxEvents, MaxBytes: c.StreamMaxBytes, TTL: seconds(c.StreamTTLSeconds)}
 	if !n.cfg.transcriptsInValkey() {
+		if share := n.dbLimit() / transcriptDiskDivisor; share > 0 {
+			retention.MaxBytes = min(cmp.Or(retention.MaxBytes, share), share)
+		}
 		var s *pebblelog.Store
 		s = pebblelog.New(pebblelog.Config{
 			Dir: n.dataPath(transcriptDir), FS: n.deps.FS, Retention: retention, Logger: n.deps.Logger,

@@ -27,9 +27,11 @@ func TestWebSocketWaitingCommandsAreBoundedInBytes(t *testing.T) {
 		s.refuse(http.Header{"Retry-After": {"60"}})
 		client := s.dial(n.URL(), "session_id=s")
 		client.until("reconnecting")
-		for i := range 2 {
-			client.send(wsMessage("command", strconv.Itoa(i), `"`+strings.Repeat("x", 300<<10)+`"`))
-		}
+		go func() { // the node does not read the second command yet
+			for i := range 2 {
+				_ = client.write(wsMessage("command", strconv.Itoa(i), `"`+strings.Repeat("x", 300<<10)+`"`))
+			}
+		}()
 		client.expect("command_recorded 0")
 		if <-time.After(10 * time.Second); len(client.inbox) > 0 {
 			t.Fatal("a second large command was recorded while the first one waited")
