@@ -112,7 +112,7 @@ func fill(r io.Reader, data []byte) (_ []byte, complete bool, err error) {
 		n, err = r.Read(data[len(data):cap(data)])
 		data = data[:len(data)+n]
 	}
-	if err == io.EOF { //nolint:errorlint // a wrapped EOF is a broken connection
+	if err == io.EOF { // a wrapped EOF is a broken connection
 		return data, true, nil
 	}
 	return data, false, err
