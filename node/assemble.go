@@ -29,6 +29,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -105,6 +106,7 @@ type parts struct {
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
 	cluster      *membership.Cluster // nil without a cluster
+	keys         *keylookup.Service  // nil without a cluster
 	handoff      *membership.Handoff // nil without handoff
 	load         *load.Reporter
 	registration *registry.Registration // nil without a control plane
