@@ -17,14 +17,14 @@ func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job) (
 	if err := in.Admission.AdmitUser(s.Request); err != nil {
 		return Receipt{}, false, err
 	}
-	if r, err := in.claim(ctx, j); err != nil {
+	if r, err := in.claim(ctx, s, j); err != nil {
 		return Receipt{}, false, err
 	} else if r != nil {
 		got, err := in.remoteDuplicate(s.Request, r)
 		return got, false, err
 	}
 	in.Delayed.Add(1) // before the write, because the scheduler may uncount the job as soon as it is stored
-	done, stored, err := in.insert(ctx, &job.Snapshot{Job: j, State: job.State{DueAt: j.Request.ExecuteAfter}}, s.Durability)
+	done, stored, err := in.insertUnique(ctx, &job.Snapshot{Job: j, State: job.State{DueAt: j.Request.ExecuteAfter}}, s)
 	in.resolveClaim(ctx, j, stored, err)
 	if stored {
 		in.Wake(time.UnixMilli(j.Request.ExecuteAfter))

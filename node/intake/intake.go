@@ -96,8 +96,8 @@ type Config struct {
 	Region Region
 	// Copies is nil unless Store replicates its jobs.
 	Copies Copies
-	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults. The Intake
-	// calls done once the job is stored or rejected. FindOnPeers may be nil.
+	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults, which may
+	// wrap ErrKeyUnknown. The Intake calls done once the job is stored or rejected. FindOnPeers may be nil.
 	FindOnPeers func(ctx context.Context, r *job.Request) (found *Remote, done func(), err error)
 	// Shared reports whether a job goes into the target's shared queue instead of a queue for its tenant. isolate is
 	// Submission.Isolate. If Shared is nil, every tenant has its own queue.
@@ -152,6 +152,9 @@ type Submission struct {
 	Reroutable bool
 	// Stored is called right after the job is stored, before it can start. It may be nil.
 	Stored func(j *job.Job)
+
+	// peerSilent is the fault of FindOnPeers if a peer may have the key. Valkey must then show that the key is free.
+	peerSilent error
 }
 
 // Receipt is the result of a submission.
@@ -178,7 +181,8 @@ type Receipt struct {
 }
 
 // Submit accepts a request as a new job, or returns the job that already has its idempotency key. Its errors are faults of kind
-// Draining, Overloaded, Mismatch (strict mode and a different payload, or Check) or Unavailable (the store cannot write now).
+// Draining, Overloaded, Mismatch (strict mode and a different payload, or Check) or Unavailable (the store cannot write now, or
+// it is unknown whether another node has the key).
 func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 	if s.Durability == store.Replicated {
 		return in.submitReplicated(ctx, s)
@@ -200,11 +204,13 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	if in.FindOnPeers != nil && !s.Request.Attached { // an attached job has a random key
 		found, done, err := in.FindOnPeers(ctx, s.Request)
 		defer done()
-		if err != nil {
+		switch {
+		case errors.Is(err, ErrKeyUnknown) && in.canAskValkey(s):
+			s.peerSilent = err
+		case err != nil:
 			return Receipt{}, err
-		}
-		if found != nil {
-			return in.remoteDuplicate(s.Request, found)
+		case found != nil:
+			return in.peerDuplicate(ctx, s.Request, found)
 		}
 	}
 	if in.Check != nil {
@@ -213,7 +219,11 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 		}
 	}
 	got, err := in.accept(ctx, s, job.ID{})
-	if notAdmitted(err) || s.Reroutable && errors.Is(err, ErrNotDirect) {
+	rerouted := s.Reroutable && errors.Is(err, ErrNotDirect)
+	if rerouted && s.peerSilent != nil { // another region would run the peer's job again
+		err = s.peerSilent
+	}
+	if rerouted || notAdmitted(err) {
 		return in.findAfterRejection(ctx, s.Request, got, err)
 	}
 	return got, err
@@ -254,7 +264,7 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 	if err != nil {
 		return Receipt{Load: load}, err
 	}
-	if r, err := in.claim(ctx, j); err != nil {
+	if r, err := in.claim(ctx, s, j); err != nil {
 		return Receipt{}, err
 	} else if r != nil {
 		return in.remoteDuplicate(s.Request, r)
@@ -264,7 +274,7 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 		held.State = j.Begun()
 	}
 	var done store.Inserted
-	done, stored, err = in.insert(ctx, held, s.Durability)
+	done, stored, err = in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)
 	direct := stored && in.startOrEnqueue(ctx, s, held, place, done.Entry)
 	if stored && !direct && !j.DirectOnly {

@@ -15,7 +15,7 @@ type Region interface {
 	// Find returns the job that has the request's idempotency key, or nil if there is none.
 	Find(ctx context.Context, q *job.Request) *Remote
 	// Claim claims the key of a job that is about to be stored. It returns nil on success, or the job that already has the key.
-	// Errors are faults. After a successful claim the caller must call Stored or Abandon.
+	// Errors are faults. After a successful claim, or an error that wraps ErrKeyUnknown, the caller must call Stored or Abandon.
 	Claim(ctx context.Context, j *job.Job) (*Remote, error)
 	// Stored confirms the claim after the job was stored. It does not block.
 	Stored(j *job.Job)
@@ -35,12 +35,21 @@ type Remote struct {
 	Cancelled bool
 }
 
-// claim claims a new job's key in the shared idempotency store. A redriven job claims nothing.
-func (in *Intake) claim(ctx context.Context, j *job.Job) (*Remote, error) {
+// claim claims a new job's key in the shared idempotency store. A redriven job claims nothing. If the store cannot decide,
+// the job is accepted only if the peers have shown that the key is free.
+func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote, error) {
 	if in.Region == nil || !j.RedriveOf.IsZero() {
 		return nil, nil //nolint:nilnil // no other job has the key
 	}
-	return in.Region.Claim(ctx, j)
+	found, err := in.Region.Claim(ctx, j)
+	if !errors.Is(err, ErrKeyUnknown) {
+		return found, err
+	}
+	if in.FindOnPeers != nil && s.peerSilent == nil {
+		return nil, nil //nolint:nilnil // no peer has the key
+	}
+	in.Region.Abandon(ctx, j) // the claim may have arrived
+	return nil, err
 }
 
 // resolveClaim confirms or releases a claim according to the result of the insert. If the store has failed or closed, the job

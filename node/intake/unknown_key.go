@@ -1,0 +1,43 @@
+package intake
+
+import (
+	"context"
+	"errors"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// ErrKeyUnknown is wrapped by a fault of Config.FindOnPeers or Region.Claim that cannot determine whether another node has an
+// idempotency key. The Intake then relies on its other sources, and returns the fault if none of them can decide.
+var ErrKeyUnknown = errors.New("intake: another node may have the key")
+
+// canAskValkey reports whether accepting a job checks its key against those of all nodes. The copies can do that only for an
+// insert at the durability Replicated, which does not include Sync.
+func (in *Intake) canAskValkey(s Submission) bool {
+	return in.Region != nil || in.Copies != nil && s.Durability != store.Sync
+}
+
+// insertUnique is insert for a submission. If only the copies can show that its key is free, it demands a copy, because the
+// store then accepts no job without Valkey's reply.
+func (in *Intake) insertUnique(ctx context.Context, held *job.Snapshot, s Submission) (_ store.Inserted, stored bool, _ error) {
+	if s.peerSilent == nil || in.Region != nil || s.Durability == store.Replicated {
+		return in.insert(ctx, held, s.Durability)
+	}
+	done, stored, err := in.insert(ctx, held, store.Replicated)
+	if fault.Is(err, fault.Unavailable) || fault.Is(err, fault.Invalid) { // the client has not asked for a copy
+		err = s.peerSilent
+	}
+	return done, stored, err
+}
+
+// peerDuplicate returns the receipt of a peer's job. Only the shared idempotency store has the key of the job's result.
+func (in *Intake) peerDuplicate(ctx context.Context, r *job.Request, found *Remote) (Receipt, error) {
+	if in.Region != nil && found.Status.Ended() {
+		if shared := in.Region.Find(ctx, r); shared != nil && shared.ID == found.ID {
+			found.ResultKey = shared.ResultKey
+		}
+	}
+	return in.remoteDuplicate(r, found)
+}
