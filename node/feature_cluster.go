@@ -43,6 +43,7 @@ func (n *Node) addCluster(p *parts) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	p.targets.SetNodes(p.cluster.Nodes())
+	p.keys = keylookup.New(keylookup.Config{SelfID: c.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger})
 	p.register(feature{
 		name:      "cluster",
 		configure: func(c *api.Config) { c.Cluster = p.cluster },
@@ -62,21 +63,15 @@ func (n *Node) addCluster(p *parts) error {
 }
 
 // addKeyLookup registers the lookup of idempotency keys between cluster members, and returns the intake's hook. The hook is nil
-// without a cluster, and if the shared idempotency store already knows the keys of all nodes.
+// without a cluster. Nodes with shared idempotency use it too, because Valkey may have lost a key.
 func (n *Node) addKeyLookup(p *parts) func(context.Context, *job.Request) (*intake.Remote, func(), error) {
-	if p.cluster == nil {
+	if p.keys == nil {
 		return nil
 	}
-	keys := keylookup.New(keylookup.Config{
-		SelfID: n.cfg.Cluster.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger,
-	})
 	p.register(feature{
-		name: "key lookup", routes: []mux.Route{{Pattern: "POST " + keylookup.Path, Access: mux.Peer, Handler: keys}}, run: keys.Run,
+		name: "key lookup", routes: []mux.Route{{Pattern: "POST " + keylookup.Path, Access: mux.Peer, Handler: p.keys}}, run: p.keys.Run,
 	})
-	if n.cfg.claimsKeys() {
-		return nil
-	}
-	return keys.Find
+	return p.keys.Find
 }
 
 func (n *Node) newMemberProvider(tenants *membership.ActiveTenants) (membership.Provider, error) {
@@ -107,7 +102,7 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	}
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
 		Store: p.store, Queues: p.lines(), Holds: p.holds,
-		Backlog: p.backlog, Draining: n.draining.Load, Admit: p.gate.Admit,
+		Backlog: p.backlog, Draining: n.draining.Load, Admit: p.gate.Admit, Announce: p.keys.Announce,
 	})
 	if err != nil {
 		return err

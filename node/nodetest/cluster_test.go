@@ -330,8 +330,7 @@ func TestClusterTrustsOnlyAuthenticatedPeers(t *testing.T) {
 	})
 }
 
-// An unresponsive node delays a client by 5 s if connecting to it fails, and by 10 s if it may have accepted the job. The
-// key lookup of the next owner may add 3 s to the former.
+// An unresponsive node delays a client by 5 s if connecting to it fails, and by 10 s if it may have accepted the job.
 func TestUnresponsiveNodeDelaysClientsForABoundedTime(t *testing.T) {
 	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
 		first, second := r.nodes[0], r.nodes[1]
@@ -342,7 +341,8 @@ func TestUnresponsiveNodeDelaysClientsForABoundedTime(t *testing.T) {
 			return time.Since(begin), err
 		}
 		r.Net.Cut(first.Machine, second.Machine)
-		if took, err := submit(); err != nil || took < 5*time.Second || took > 9*time.Second {
+		<-time.After(15 * time.Second) // the probes use up the open connections
+		if took, err := submit(); err != nil || took < 5*time.Second || took > 6*time.Second {
 			t.Errorf("without a connection: %v after %s", err, took)
 		}
 		r.Net.Heal(first.Machine, second.Machine)

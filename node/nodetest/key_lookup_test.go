@@ -189,26 +189,3 @@ func TestSettledTenantCostsNoKeyLookups(t *testing.T) {
 		}
 	})
 }
-
-func TestSilentPeerDelaysOneSubmissionAndIsAskedAgainLater(t *testing.T) {
-	pair(t, func(t *testing.T, r *testCluster, tenant string) {
-		owner, sub := r.nodes[0], r.submission(user(tenant), func(s *client.Submission) { s.DelayMS = time.Minute.Milliseconds() })
-		id := r.submitAt(owner, sub)
-		r.restart(owner)
-		r.Net.Cut(owner.Machine, r.nodes[1].Machine)
-		var waited time.Duration
-		for range 10 {
-			start := time.Now()
-			r.submitAt(owner, r.submission(user(tenant)))
-			waited += time.Since(start)
-			<-time.After(time.Second)
-		}
-		if waited > 3100*time.Millisecond {
-			t.Errorf("the submissions waited for %v", waited)
-		}
-		r.Net.Heal(owner.Machine, r.nodes[1].Machine)
-		<-time.After(5 * time.Second)
-		wantDuplicate(t, owner, sub, id, "queued")
-		<-time.After(time.Minute)
-	})
-}

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as silent.
+// Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as down.
 const Path = "/internal/cluster/keys"
 
 // maxRequestBytes is far more than the longest user ID and key need.
@@ -23,6 +23,12 @@ type request struct {
 	Scope  job.Scope `json:"scope"`
 	UserID []byte    `json:"user_id"`
 	Name   []byte    `json:"key"`
+	// Tenants announces jobs that the sender is about to store. A lookup of a key that is not empty announces its tenant.
+	Tenants []tenant `json:"tenants,omitempty"`
+	// Summary asks for the changes to the receiver's summary since the given version.
+	Summary *cursor `json:"summary,omitempty"`
+	// CopyOf asks for the receiver's copy of the summary of the member with this ID.
+	CopyOf string `json:"copy_of,omitempty"`
 }
 
 // response is the JSON body of the response to a lookup.
@@ -34,6 +40,12 @@ type response struct {
 	// Holder is the start time of the node's process if the node has jobs of the user, and 0 otherwise.
 	Holder   int64 `json:"holder,omitempty"`
 	Draining bool  `json:"draining,omitempty"`
+	// Unreadable means that the node cannot read its store. Busy is set too, for a release that lacks this field.
+	Unreadable bool `json:"unreadable,omitempty"`
+	// Summary is the response to request.Summary. A release without summaries omits it.
+	Summary *update `json:"summary,omitempty"`
+	// Copy is the response to request.CopyOf, if the node has one.
+	Copy filter `json:"copy,omitempty"`
 }
 
 type foundJob struct {
@@ -50,18 +62,30 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the lookup cannot be read: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	s.silent.CompareAndDelete(q.From, false) // after a timeout, the link may work in one direction only
-	resp, err := s.lookUp(r.Context(), job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)})
+	key := job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)}
+	if key.Name != "" {
+		q.Tenants = append(q.Tenants, tenantOf(key))
+	}
+	// The tenants are recorded first, so a concurrent submission either is seen by this lookup or asks the sender.
+	if p := s.knownPeer(q.From); p != nil {
+		p.addTenants(q.Tenants...)
+		p.markSeen()
+	}
+	resp, err := s.lookUp(r.Context(), key)
 	if err != nil {
-		http.Error(w, "the store cannot be read: "+err.Error(), http.StatusServiceUnavailable)
-		return
+		resp = response{Unreadable: true, Busy: true}
+	} else if q.Summary != nil {
+		resp.Summary = s.summary.since(*q.Summary)
+	}
+	if p := s.knownPeer(q.CopyOf); p != nil {
+		resp.Copy = p.cloneTenants()
 	}
 	httpjson.Write(w, http.StatusOK, resp) // the peer retries if the write fails
 }
 
 // lookUp reads the submissions in progress before the store, so it cannot miss a job that is stored meanwhile.
 func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err error) {
-	hasUser, hasKey := s.users.peerAccepts(key)
+	hasUser, hasKey := s.submissions.has(key)
 	resp.Busy = hasKey
 	holder, err := store.FindKey(ctx, s.Store, key)
 	var found job.Snapshot

@@ -4,15 +4,18 @@
 // have accepted jobs in its absence, or it may have just joined. Before a node accepts a key that its own store lacks, it
 // therefore asks the peers that have jobs of the same user. The key stays with its job and expires with it, so nothing is stored.
 //
-// A peer that does not respond is skipped, because a cluster prefers a duplicate job to a rejected client. See
+// Each node keeps a summary of the tenants whose jobs it can hold, and a copy of each peer's summary. A peer that hangs therefore
+// affects only the tenants in its summary. Their new keys are unknown until it responds, dies or is given up. See
 // docs/internals/cluster.md.
 package keylookup
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
-	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -47,26 +50,34 @@ type Config struct {
 // Service sends a node's lookups and serves those of its peers at Path. It is safe for concurrent use.
 type Service struct {
 	Config
-	started int64 // in Unix ms; identifies the process
-	users   *userTable
-	silent  sync.Map // IDs of the peers whose last lookup failed, and whether it timed out
+	started     int64 // in Unix ms; identifies the process
+	submissions *submissions
+	summary     *summary
+
+	mu    sync.Mutex // guards peers
+	peers map[string]*peer
 }
 
 // New returns a Service.
 func New(c Config) *Service {
-	return &Service{Config: c, started: time.Now().UnixMilli(), users: newUserTable()}
+	return &Service{
+		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), peers: make(map[string]*peer),
+	}
 }
 
 // Find returns the job that has the request's key on a peer, or nil. Peers that look up the key are asked to retry until the
-// caller calls done, so two nodes cannot both accept it. Find returns a fault if a peer is accepting the key right now.
+// caller calls done, so two nodes cannot both accept it. Find returns a fault if a peer is accepting the key right now. It returns
+// one that wraps intake.ErrKeyUnknown if a peer that can hold the key does not respond.
 func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, done func(), _ error) {
 	key := r.Key()
-	cached, done := s.users.begin(key)
-	known := cached.load()
-	got := s.ask(ctx, key, known)
-	// Jobs move only while a node drains. They may have moved to a peer that was not asked, or that had already responded.
-	if got.job == nil && (got.draining || known != nil && got.differs(known)) {
-		got = s.ask(ctx, key, nil)
+	done = s.submissions.begin(key)
+	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+	l.announce = s.summary.add(l.tenant)
+	got := s.ask(ctx, l)
+	// Jobs move while a node drains. They may have moved to a peer that was not asked, or that had already responded.
+	if got.job == nil && got.leaving && got.silent == "" {
+		l.announce = true
+		got = s.ask(ctx, l)
 	}
 	switch {
 	case got.job != nil:
@@ -75,49 +86,120 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 		return nil, done, &fault.Error{
 			Kind: fault.Unavailable, Detail: "another node is accepting a job with this idempotent_key", RetryAfter: time.Second,
 		}
-	}
-	if key.Scope == job.ScopeUser && got.differs(known) {
-		cached.store(got.holders)
+	case got.silent != "":
+		return nil, done, fmt.Errorf("%w: %w", intake.ErrKeyUnknown, &fault.Error{
+			Kind: fault.Unavailable, Detail: got.silent + " may have a job with this idempotent_key, and does not respond", RetryAfter: time.Second,
+		})
 	}
 	return nil, done, nil
 }
 
-// holders maps a peer's ID to response.Holder, or to unknownHolder. It is not modified once it is cached.
-type holders map[string]int64
-
-// unknownHolder stands for a peer that did not respond.
-const unknownHolder = -1
+// lookup is the search for one key.
+type lookup struct {
+	key      job.Key
+	tenant   tenant
+	deadline time.Time
+	announce bool // also ask the peers that cannot hold the key
+}
 
 // round is the combined response of the peers.
 type round struct {
-	job            *foundJob
-	busy, draining bool
-	holders        holders
+	job       *foundJob
+	busy      bool
+	leaving   bool   // a peer is draining, or has just closed its port
+	silent    string // the ID of a peer that can hold the key and has not responded
+	responses int
 }
 
-// differs reports whether a peer has joined, left, restarted, or gained or lost the user's jobs.
-func (r round) differs(known holders) bool { return !maps.Equal(r.holders, known) }
+func (r *round) merge(other round) {
+	if other.job != nil && (r.job == nil || other.job.Status.Ended()) { // a job that is being handed off has two copies
+		r.job = other.job
+	}
+	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving
+	r.silent, r.responses = max(r.silent, other.silent), r.responses+other.responses
+}
 
-// ask looks up a key at all peers in parallel, except those that are known to have no job of the user.
-func (s *Service) ask(ctx context.Context, key job.Key, known holders) round {
-	got := round{holders: make(holders)}
-	var mu sync.Mutex // guards got
-	var asking sync.WaitGroup
-	for _, id := range s.Peers.PeerIDs() {
-		record := func(resp response) {
-			mu.Lock()
-			defer mu.Unlock()
-			got.holders[id], got.busy, got.draining = resp.Holder, got.busy || resp.Busy, got.draining || resp.Draining
-			if resp.Job != nil && (got.job == nil || resp.Job.Status.Ended()) { // a job that is being handed off has two copies
-				got.job = resp.Job
-			}
+// ask looks up a key at the peers in parallel.
+func (s *Service) ask(ctx context.Context, l lookup) (got round) {
+	ids, now := s.Peers.PeerIDs(), time.Now()
+	var rounds chan round
+	pending := 0
+	for _, id := range ids {
+		p, timeout := s.peer(id), announceTimeout
+		switch p.stepFor(l.tenant, l.announce, now) {
+		case skip:
+			continue
+		case unknown:
+			got.silent = id
+			continue
+		case require:
+			timeout = max(timeout, l.deadline.Sub(now))
+		case inform:
 		}
-		if holder, ok := known[id]; ok && holder == 0 {
-			record(response{})
-		} else {
-			asking.Go(func() { record(s.askPeer(ctx, id, key)) })
+		if rounds == nil {
+			rounds = make(chan round, len(ids))
+		}
+		pending++
+		go func(result chan<- round, timeout time.Duration) { result <- s.askPeer(ctx, p, l, timeout) }(rounds, timeout)
+	}
+	for range pending {
+		got.merge(<-rounds)
+	}
+	if l.announce && got.responses == len(ids) {
+		s.summary.markAnnounced(l.tenant)
+	}
+	return got
+}
+
+func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.Duration) round {
+	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name)}
+	resp, o := s.post(context.Background(), p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
+	s.record(ctx, p, o, false)
+	switch {
+	case o.health == down:
+		return round{leaving: true}
+	case o.health != responsive && p.canHold(l.tenant):
+		return round{silent: p.id}
+	case o.health != responsive:
+		return round{}
+	}
+	if resp.Holder != 0 || resp.Job != nil { // this node may have missed the peer's announcement
+		p.addTenants(l.tenant)
+	}
+	return round{job: resp.Job, busy: resp.Busy, leaving: resp.Draining, responses: 1}
+}
+
+// Announce adds the tenants of the given jobs to the node's summary, and sends the new ones to the peers. The node must call it
+// before it stores jobs from a handoff or from their copies. A peer that misses the announcement catches up with its next probe.
+func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
+	var tenants []tenant
+	for _, h := range jobs {
+		t := tenantOf(h.Job.Request.Key())
+		if unannounced := s.summary.add(t); unannounced {
+			tenants = append(tenants, t)
 		}
 	}
-	asking.Wait()
-	return got
+	if len(tenants) == 0 {
+		return
+	}
+	slices.Sort(tenants)
+	tenants = slices.Compact(tenants)
+	ids := s.Peers.PeerIDs()
+	var responses atomic.Int64
+	var sending sync.WaitGroup
+	for _, id := range ids {
+		if p := s.peer(id); p.worthInforming(time.Now()) {
+			sending.Go(func() {
+				_, o := s.post(context.WithoutCancel(ctx), p, request{Scope: job.ScopeShared, Tenants: tenants}, announceTimeout)
+				s.record(ctx, p, o, false)
+				if o.health == responsive {
+					responses.Add(1)
+				}
+			})
+		}
+	}
+	sending.Wait()
+	if int(responses.Load()) == len(ids) {
+		s.summary.markAnnounced(tenants...)
+	}
 }

@@ -26,6 +26,8 @@ type HandoffConfig struct {
 	Draining func() bool
 	// Admit returns an error if the node lacks the memory or disk space for so many bytes of new work.
 	Admit func(bytes int64) error
+	// Announce is called with a peer's jobs before they are stored.
+	Announce func(ctx context.Context, jobs []store.Handed)
 }
 
 // finishedJobStore is a store that can export and import finished jobs. With other stores, only unfinished work is handed off.
@@ -53,11 +55,11 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 		Sign: c.signer.Sign, Metrics: metrics, Logger: c.cfg.Logger,
 	}
 	receive := handoff.TakerConfig{
-		Store: cfg.Store, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes, Metrics: metrics, Logger: c.cfg.Logger,
-		Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) },
+		Store: announcingAdopter{cfg.Store, cfg.Announce}, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes,
+		Metrics: metrics, Logger: c.cfg.Logger, Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) },
 	}
 	if s, ok := cfg.Store.(finishedJobStore); ok {
-		send.Finished, receive.Copies = s.Finished, s
+		send.Finished, receive.Copies = s.Finished, announcingImporter{s, cfg.Announce}
 	}
 	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}), resumed: make(chan struct{})}
 	var err error

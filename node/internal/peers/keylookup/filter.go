@@ -1,0 +1,61 @@
+package keylookup
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// tenant is the hash of a user ID, or of an idempotency key with shared scope. All nodes compute the same value.
+type tenant uint64
+
+func tenantOf(key job.Key) tenant {
+	name := key.UserID
+	if key.Scope == job.ScopeShared {
+		name = key.WireHash()
+	}
+	sum := sha256.Sum256([]byte(name))
+	return tenant(binary.BigEndian.Uint64(sum[:]))
+}
+
+// A filter of this size has 0.1% false positives with 100,000 tenants, and 8% with 400,000. Both constants are part of the protocol.
+const (
+	filterBytes  = 256 << 10
+	filterHashes = 4
+)
+
+// filter is a Bloom filter of tenants. Its size is fixed, so that any two can be merged.
+type filter []byte
+
+func newFilter() filter { return make(filter, filterBytes) }
+
+// bit returns the position of a tenant's i-th bit.
+func (t tenant) bit(i int) (index int, mask byte) {
+	n := (uint64(t) + uint64(i)*(uint64(t)>>32|1)) % (8 * filterBytes)
+	return int(n / 8), 1 << (n % 8)
+}
+
+func (f filter) add(tenants ...tenant) {
+	for _, t := range tenants {
+		for i := range filterHashes {
+			index, mask := t.bit(i)
+			f[index] |= mask
+		}
+	}
+}
+
+func (f filter) has(t tenant) bool {
+	for i := range filterHashes {
+		if index, mask := t.bit(i); f[index]&mask == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+func (f filter) merge(other filter) {
+	for i, b := range other {
+		f[i] |= b
+	}
+}

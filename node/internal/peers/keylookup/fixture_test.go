@@ -1,0 +1,158 @@
+package keylookup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// testNode is a Service with a store and a network of its own. It implements Store and Peers.
+type testNode struct {
+	t       *testing.T
+	id      string
+	other   *testNode
+	service atomic.Pointer[Service] // nil while the node is stopped
+	stop    func()
+
+	delay      atomic.Int64 // of each request to the node, as a time.Duration; a request that times out is lost
+	unreadable atomic.Bool  // the store fails
+	old        atomic.Bool  // the node behaves like a release without summaries
+	lookups    atomic.Int64 // requests for a key that the node has received
+
+	mu   sync.Mutex // guards jobs
+	jobs []*job.Job // oldest first
+}
+
+// pair runs a test on two nodes that have exchanged their summaries.
+func pair(t *testing.T, test func(t *testing.T, a, b *testNode)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		a, b := &testNode{t: t, id: "a"}, &testNode{t: t, id: "b"}
+		a.other, b.other = b, a
+		a.start()
+		b.start()
+		defer func() { a.stop(); b.stop() }()
+		time.Sleep(time.Second + time.Millisecond)
+		test(t, a, b)
+	})
+}
+
+func (n *testNode) start() {
+	s := New(Config{SelfID: n.id, Store: n, Peers: n, Draining: func() bool { return false }, Logger: slog.New(slog.DiscardHandler)})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	n.service.Store(s)
+	running.Go(func() { _ = s.Run(ctx) })
+	n.stop = func() { n.service.Store(nil); cancel(); running.Wait() }
+}
+
+func (n *testNode) restart() {
+	n.stop()
+	n.start()
+	time.Sleep(probeInterval)
+}
+
+func (n *testNode) hang()   { n.delay.Store(int64(time.Hour)) }
+func (n *testNode) resume() { n.delay.Store(0) }
+
+func (n *testNode) PeerIDs() []string { return []string{n.other.id} }
+
+func (n *testNode) Post(ctx context.Context, _, path string, body []byte) ([]byte, error) {
+	to := n.other
+	deadline, _ := ctx.Deadline()
+	delay, limit := time.Duration(to.delay.Load()), time.Until(deadline)-time.Microsecond // like a connection, it times out before ctx
+	if ctxtime.Sleep(ctx, min(delay, limit)); delay >= limit || ctx.Err() != nil {
+		return nil, context.DeadlineExceeded
+	}
+	s := to.service.Load()
+	if s == nil {
+		return nil, syscall.ECONNREFUSED
+	}
+	var q request
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, err
+	}
+	if len(q.Name) > 0 {
+		to.lookups.Add(1)
+	}
+	if to.old.Load() {
+		q.Summary, q.Tenants = nil, nil
+		body, _ = json.Marshal(q)
+	}
+	w := httptest.NewRecorder()
+	s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(body)))
+	return w.Body.Bytes(), nil
+}
+
+// add stores a job without the Service.
+func (n *testNode) add(r job.Request) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	number := len(n.jobs) + 1
+	n.jobs = append(n.jobs, &job.Job{ID: job.ID{byte(number >> 16), byte(number >> 8), byte(number)}, Request: r})
+}
+
+func position(id job.ID) int { return (int(id[0])<<16 | int(id[1])<<8 | int(id[2])) - 1 }
+
+func (n *testNode) expireAll() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.jobs = nil
+}
+
+func (n *testNode) Find(_ context.Context, key job.KeyHash) (store.Holder, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.unreadable.Load() {
+		return store.Holder{}, syscall.EIO
+	}
+	for _, j := range n.jobs[:min(len(n.jobs), 100)] { // no test looks up a later job
+		if j.Request.Key().Hash() == key {
+			return store.Holder{ID: j.ID}, nil
+		}
+	}
+	return store.Holder{}, store.ErrNotFound
+}
+
+func (n *testNode) Get(_ context.Context, id job.ID) (job.Snapshot, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return job.Snapshot{Job: n.jobs[position(id)]}, nil
+}
+
+func (n *testNode) List(_ context.Context, q store.Query) (page store.Page, _ error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	jobs := n.jobs
+	if !q.Before.IsZero() {
+		jobs = jobs[:position(q.Before)]
+	}
+	for _, j := range slices.Backward(jobs) {
+		if q.UserID == "" || q.UserID == j.Request.UserID {
+			page.Jobs = append(page.Jobs, job.Snapshot{Job: j})
+		}
+		if len(page.Jobs) == q.Limit {
+			page.Next = j.ID
+			break
+		}
+	}
+	return page, nil
+}
+
+func keyOf(user, name string) job.Request {
+	return job.Request{UserID: user, KeyName: name, Scope: job.ScopeUser}
+}

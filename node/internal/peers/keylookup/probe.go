@@ -1,0 +1,174 @@
+package keylookup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// probeInterval is the time between two probes of a peer. It is retryInterval while the peer's summary is missing.
+	probeInterval = 2 * time.Second
+	retryInterval = 500 * time.Millisecond
+	// lookupTries allows for pooled connections that the peer has just closed, as it does when it drains.
+	lookupTries = 3
+)
+
+// Run maintains the node's summary and probes its peers until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { s.scan(ctx) })
+	for watched := make(map[string]context.CancelFunc); ctx.Err() == nil; ctxtime.Sleep(ctx, retryInterval) {
+		s.summary.expireUnannounced(time.Now())
+		ids := s.Peers.PeerIDs()
+		for _, id := range ids {
+			if watched[id] == nil {
+				watch, stop := context.WithCancel(ctx)
+				watched[id] = stop
+				p := s.peer(id)
+				running.Go(func() { s.watch(watch, p) })
+			}
+		}
+		for _, id := range s.forgetAllBut(ids) {
+			if stop := watched[id]; stop != nil {
+				stop()
+				delete(watched, id)
+			}
+		}
+	}
+	return nil
+}
+
+// peer returns the state of a member.
+func (s *Service) peer(id string) *peer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.peers[id] == nil {
+		s.peers[id] = newPeer(id)
+	}
+	return s.peers[id]
+}
+
+// knownPeer returns the state of a member, or nil if it has none.
+func (s *Service) knownPeer(id string) *peer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.peers[id]
+}
+
+// forgetAllBut deletes the state of former members, and returns their IDs.
+func (s *Service) forgetAllBut(members []string) (former []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id := range s.peers {
+		if !slices.Contains(members, id) {
+			delete(s.peers, id)
+			former = append(former, id)
+		}
+	}
+	return former
+}
+
+// watch probes a peer until ctx ends.
+func (s *Service) watch(ctx context.Context, p *peer) {
+	for ctx.Err() == nil {
+		began, interval := time.Now(), retryInterval
+		if valid := s.probe(ctx, p); valid {
+			interval = probeInterval
+		}
+		select {
+		case <-time.After(interval - time.Since(began)):
+		case <-p.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// probe checks a peer's health and updates the copy of its summary. It reports whether the copy is now valid. A probe is a lookup
+// of the empty key, which every release with lookups serves.
+func (s *Service) probe(ctx context.Context, p *peer) bool {
+	began, at := time.Now(), p.beginProbe()
+	if !p.hasCopy() {
+		var borrowing sync.WaitGroup
+		defer borrowing.Wait()
+		untilResponse, cancel := context.WithCancel(ctx)
+		defer cancel()
+		borrowing.Go(func() { s.borrowCopy(untilResponse, p) })
+	}
+	resp, o := s.post(ctx, p, request{Scope: job.ScopeShared, Summary: &at}, lookupTimeout)
+	if ctx.Err() != nil {
+		return false
+	}
+	valid := o.health == responsive && p.apply(resp.Summary, began)
+	s.record(ctx, p, o, true)
+	return valid
+}
+
+// borrowCopy gets the summary of a peer that is slow to respond from the other members. Without it, a node that starts while a peer
+// hangs would reject the new keys of all tenants.
+func (s *Service) borrowCopy(ctx context.Context, of *peer) {
+	ctxtime.Sleep(ctx, announceTimeout)
+	for _, id := range s.Peers.PeerIDs() {
+		if p := s.peer(id); p != of && ctx.Err() == nil && !of.hasCopy() {
+			resp, _ := s.post(ctx, p, request{Scope: job.ScopeShared, CopyOf: of.id}, time.Second)
+			of.setBorrowed(resp.Copy)
+		}
+	}
+}
+
+// outcome is what one request says about a peer.
+type outcome struct {
+	health health
+	unsent bool // the request got no connection
+	err    error
+}
+
+var errUnreadable = errors.New("the member cannot read its store")
+
+// post sends a request to a peer.
+func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Duration) (resp response, _ outcome) {
+	deadline := time.Now().Add(timeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	q.From = s.SelfID
+	body, _ := json.Marshal(q) // every field can be encoded
+	for try := 1; ; try++ {
+		text, err := s.Peers.Post(ctx, p.id, Path, body)
+		if err == nil {
+			err = json.Unmarshal(text, &resp)
+		}
+		// A connection's deadline can fire before that of ctx.
+		timedOut := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || !time.Now().Before(deadline)
+		switch {
+		case err == nil && resp.Unreadable:
+			return response{}, outcome{health: silent, err: errUnreadable}
+		case err == nil:
+			return resp, outcome{health: responsive}
+		case timedOut && timeout <= announceTimeout:
+			return response{}, outcome{health: slow, unsent: outbound.Unsent(err), err: err}
+		case timedOut:
+			return response{}, outcome{health: silent, unsent: outbound.Unsent(err), err: err}
+		case try == lookupTries:
+			return response{}, outcome{health: down, err: err}
+		}
+	}
+}
+
+// record updates a peer's health, and logs the changes that affect clients.
+func (s *Service) record(ctx context.Context, p *peer, o outcome, probe bool) {
+	switch before, after := p.record(o, probe, time.Now()); {
+	case before == after:
+	case after == silent:
+		s.Logger.InfoContext(ctx, "member does not respond to key lookups", "member", p.id, "error", o.err)
+	case after >= abandoned:
+		s.Logger.InfoContext(ctx, "accepting new keys without asking a member", "member", p.id, "error", o.err)
+	}
+}

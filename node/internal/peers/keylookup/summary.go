@@ -1,0 +1,175 @@
+package keylookup
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+const (
+	// maxAdded is how many tenants a summary lists as changes. A peer that is further behind gets the whole filter.
+	maxAdded = 1 << 14
+	// The pause between two scans of the store is scanPauseFactor times as long as a scan, and at least minScanPause.
+	scanPauseFactor = 200
+	minScanPause    = time.Minute
+	scanPage        = 256
+)
+
+// cursor identifies a version of a node's summary.
+type cursor struct {
+	Generation uint64 `json:"generation"`
+	Added      int    `json:"added"`
+}
+
+// update brings a copy of a summary to the version At. It is zero until the node has scanned its store.
+type update struct {
+	At cursor `json:"at"`
+	// Filter replaces the copy. Without it, Added extends the copy.
+	Filter filter   `json:"filter,omitempty"`
+	Added  []tenant `json:"added,omitempty"`
+}
+
+// summary is the set of tenants whose jobs this node can hold. A tenant enters it before its job is stored, and leaves it when a
+// scan finds no job.
+type summary struct {
+	scanned chan struct{} // closed when the first scan ends
+
+	mu      sync.Mutex // guards the fields below
+	tenants filter
+	// generation is random, and changes whenever added starts over. It is 0 until the first scan ends.
+	generation uint64
+	added      []tenant
+	// used holds the tenants that were passed to add since the last scan began.
+	used filter
+	// unannounced holds the new tenants that a peer's valid copy may lack, and the time at which all such copies have expired.
+	unannounced map[tenant]time.Time
+}
+
+func newSummary() *summary {
+	return &summary{scanned: make(chan struct{}), tenants: newFilter(), used: newFilter(), unannounced: make(map[tenant]time.Time)}
+}
+
+// add adds a tenant, and reports whether the peers have yet to learn of it.
+func (s *summary) add(t tenant) (unannounced bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.used.add(t)
+	if !s.tenants.has(t) {
+		s.tenants.add(t)
+		s.unannounced[t] = time.Now().Add(copyTTL)
+		s.logAdded(t)
+	}
+	_, unannounced = s.unannounced[t]
+	return unannounced
+}
+
+func (s *summary) logAdded(t tenant) {
+	switch {
+	case s.generation == 0:
+	case len(s.added) < maxAdded:
+		s.added = append(s.added, t)
+	default:
+		s.nextGeneration()
+	}
+}
+
+func (s *summary) nextGeneration() { s.generation, s.added = rand.Uint64()|1, nil }
+
+// markAnnounced records that every peer has learned of the tenants.
+func (s *summary) markAnnounced(tenants ...tenant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range tenants {
+		delete(s.unannounced, t)
+	}
+}
+
+// expireUnannounced forgets the new tenants that every valid copy has by now.
+func (s *summary) expireUnannounced(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.unannounced, func(_ tenant, until time.Time) bool { return now.After(until) })
+}
+
+// since returns the update for a copy at the given version. It waits briefly for the first scan, so that peers get a small
+// store's summary with their first probe.
+func (s *summary) since(c cursor) *update {
+	select {
+	case <-s.scanned:
+	case <-time.After(announceTimeout):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := &update{At: cursor{s.generation, len(s.added)}}
+	switch {
+	case s.generation == 0:
+	case c.Generation == s.generation && c.Added >= 0 && c.Added <= len(s.added):
+		u.Added = slices.Clone(s.added[c.Added:])
+	default:
+		u.Filter = slices.Clone(s.tenants)
+	}
+	return u
+}
+
+// rebuild replaces the summary with the tenants in the store. It keeps those that were used since the previous scan began, because
+// their jobs may be stored too late for this one.
+func (s *summary) rebuild(ctx context.Context, jobs Store) error {
+	s.mu.Lock()
+	next := s.used
+	s.used = newFilter()
+	s.mu.Unlock()
+
+	err := addStored(ctx, jobs, next)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		s.used.merge(next)
+		return err
+	}
+	next.merge(s.used)
+	if s.generation == 0 {
+		close(s.scanned)
+	}
+	if s.generation == 0 || !bytes.Equal(next, s.tenants) {
+		s.tenants = next
+		s.nextGeneration()
+	}
+	return nil
+}
+
+// addStored adds the tenants of all stored jobs to f.
+func addStored(ctx context.Context, jobs Store, f filter) error {
+	for q := (store.Query{Limit: scanPage}); ; {
+		page, err := jobs.List(ctx, q)
+		if err != nil {
+			return err
+		}
+		for _, found := range page.Jobs {
+			if r := &found.Job.Request; !r.Attached {
+				f.add(tenantOf(r.Key()))
+			}
+		}
+		if q.Before = page.Next; q.Before.IsZero() {
+			return nil
+		}
+	}
+}
+
+// scan rebuilds the node's summary at the start, and then from time to time, until ctx ends.
+func (s *Service) scan(ctx context.Context) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		if err := s.summary.rebuild(ctx, s.Store); err != nil && ctx.Err() == nil {
+			s.Logger.WarnContext(ctx, "failed to list the tenants in the store", "error", err)
+		}
+		ctxtime.Sleep(ctx, max(minScanPause, scanPauseFactor*time.Since(began)))
+	}
+}
