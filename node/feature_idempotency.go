@@ -22,7 +22,7 @@ func (n *Node) addSharedIdempotency(ctx context.Context, p *parts) error {
 	c := n.cfg.Remote
 	p.shared, err = idempotency.New(results.Config{
 		Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Node: n.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
-		Timeout: c.Timeout(), TTL: c.TTL(), Claims: n.cfg.claimsKeys(), Prefix: c.IdempotencyPrefix,
+		Timeout: c.Timeout(), TTL: c.TTL(), Claims: n.cfg.claimsKeys(), Clustered: n.cfg.Cluster.Enabled, Prefix: c.IdempotencyPrefix,
 		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	}, p.store)

@@ -266,11 +266,12 @@ func TestValkeySinkDeduplicatesAcrossNodes(t *testing.T) {
 	}
 }
 
-// Without Valkey, each node keeps accepting jobs and responds with 503 for results that it cannot look up.
+// Without Valkey, a node that shares its keys with no other keeps accepting jobs. It responds with 503 for results that it cannot look up.
 func TestNodesAcceptJobsWhileValkeyIsDown(t *testing.T) {
 	t.Parallel()
 	w := newValkeyFixture(t)
-	a, b := w.node("a"), w.node("b", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=100") // b times out quickly
+	a := w.node("a")
+	b := w.node("b", "AQUIFER_REMOTE_IDEMPOTENCY_PREFIX=other:", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=100") // b times out quickly
 	w.submit(a, "before", "/")
 	w.awaitValue(entryKey("before"), `"completed"`)
 	w.Kill()
@@ -437,8 +438,7 @@ func TestResyncAfterValkeyLosesItsData(t *testing.T) {
 	}
 }
 
-// A failed direct_only request leaves no key in Valkey, even if a resync ran during its attempt. Any node can reuse the key
-// at once.
+// A failed direct_only request leaves no key in Valkey, even if a resync ran during its attempt. Any node can reuse the key.
 func TestResyncDuringADirectOnlyAttemptLeavesNoKey(t *testing.T) {
 	t.Parallel()
 	w := newValkeyFixture(t)
@@ -469,7 +469,11 @@ func TestResyncDuringADirectOnlyAttemptLeavesNoKey(t *testing.T) {
 	if got := <-call; got.code != http.StatusServiceUnavailable {
 		t.Errorf("got %d %s", got.code, got.body)
 	}
-	first := w.submit(b, "k", "/")
+	if left := w.Get(entryKey("k")); left != "" {
+		t.Errorf("the key has the entry %s", left)
+	}
+	var first response
+	until(t, "job_id", func() string { first = w.submit(b, "k", "/"); return first.body }) // 503 until b has recovered from the loss
 	if first.code != 201 {
 		t.Errorf("another node responded with %d %s", first.code, first.body)
 	}

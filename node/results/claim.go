@@ -49,22 +49,54 @@ func (h *Holder) Mismatch(p job.PayloadHash) bool {
 // After a successful claim the caller must call Stored or Abandon, or, after a direct attempt, Ended or Void. Concurrent claims by
 // the same node all succeed, and that node's own store decides between them.
 func (r *Region) Claim(ctx context.Context, key job.Key, id job.ID, attempt time.Duration) (*Holder, error) {
+	holder, err := r.claim(ctx, key, id, attempt, false)
+	if errors.Is(err, ErrUndecided) {
+		return nil, nil // the node falls back to its own store
+	}
+	return holder, err
+}
+
+// ClaimOrFail is like Claim, but does not grant a key that another node may have while Valkey does not respond or has just lost
+// its data. It waits up to half a second longer, and then returns ErrUndecided. The caller must call Stored or Abandon after that
+// error too.
+//
+// Unless Config.Clustered is set, the claim still counts as successful if no other node uses the store, or once the outage has
+// lasted 10 seconds. KeepConnected must be running to find the other nodes, and Lost must be called about once a second.
+func (r *Region) ClaimOrFail(ctx context.Context, key job.Key, id job.ID, attempt time.Duration) (*Holder, error) {
+	if r == nil {
+		return nil, nil
+	}
+	careful := r.health.careful(time.Now())
+	holder, err := r.claim(ctx, key, id, attempt, careful)
+	if !errors.Is(err, ErrUndecided) || ctx.Err() != nil {
+		return holder, err
+	}
+	r.health.claimFailed(time.Now())
+	if careful || r.cfg.Clustered {
+		return nil, err
+	}
+	return nil, nil
+}
+
+// ErrUndecided means that Valkey cannot determine whether a key is free.
+var ErrUndecided = errors.New("valkey does not respond or has just lost its data")
+
+func (r *Region) claim(ctx context.Context, key job.Key, id job.ID, attempt time.Duration, careful bool) (*Holder, error) {
 	if r == nil || !r.cfg.Claims {
 		return nil, nil
 	}
 	mine := marshal(entry{Claim: id.String(), Instance: r.cfg.Instance, RecordedAt: time.Now().UnixMilli(), Source: source, User: userOf(key)})
+	c := claimCommand{key: r.key(key), value: mine, ttl: attempt + claimTTL}
 	for limit := time.Now().Add(contentionWait); ; {
-		text, err := link.Do(ctx, r.foreground, func(ctx context.Context, c valkey.Client) (string, error) {
-			return stringOrEmpty(c.Do(ctx, c.B().Set().Key(r.key(key)).Value(mine).Nx().Get().Px(attempt+claimTTL).Build().ToRetryable()))
-		})
+		text, err := r.sendClaim(ctx, c, careful)
 		holder, wait := r.holderOf(text, key)
 		switch {
-		case err != nil:
-			r.metrics.claims.WithLabelValues(failed).Inc()
-			return nil, nil //nolint:nilerr // the node falls back to its own store
 		case holder != nil:
 			r.metrics.claims.WithLabelValues(duplicate).Inc()
 			return holder, nil
+		case err != nil:
+			r.metrics.claims.WithLabelValues(failed).Inc()
+			return nil, ErrUndecided
 		case !wait:
 			r.metrics.claims.WithLabelValues(claimed).Inc()
 			return nil, nil
@@ -112,10 +144,13 @@ func (r *Region) Abandon(ctx context.Context, key job.Key, id job.ID) {
 	if r == nil || !r.cfg.Claims {
 		return
 	}
-	// Release the claim even if the client has disconnected. If this fails, the claim expires.
-	_, _ = link.Do(context.WithoutCancel(ctx), r.foreground, func(ctx context.Context, c valkey.Client) (int64, error) {
+	// Release the claim even if the client has disconnected.
+	_, err := link.Do(context.WithoutCancel(ctx), r.foreground, func(ctx context.Context, c valkey.Client) (int64, error) {
 		return r.abandon.Exec(ctx, c, []string{r.key(key)}, []string{id.String()}).AsInt64()
 	})
+	if err != nil {
+		r.waiting.add(record{key: r.key(key), void: id}) // if the buffer is full, the claim expires
+	}
 }
 
 // abandonScript deletes a job's claim, or its entry unless the job has completed. It ignores a value that is not a string, which

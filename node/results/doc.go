@@ -6,8 +6,10 @@
 // entries and results are buffered and written in the background, with retries, as long as the buffer has space. The node must
 // resync (Region.Remind) after a restart, after Valkey has lost data, and after records were dropped from a full buffer.
 //
-// A node does not need Valkey to accept or run a job. If Valkey does not respond in time, the node decides from its own store and
-// counts the failure. A key that is sent to two nodes during that time may run twice.
+// A node does not need Valkey to accept or run a job. If Valkey does not respond in time, Region.Claim grants the claim and
+// counts the failure, so a key that is sent to two nodes may run twice. Region.ClaimOrFail prevents that during a short outage.
+//
+// Every command and script uses one key, which it declares. All are therefore safe while a Valkey Cluster moves slots.
 //
 // A nil *Region stores nothing and grants every claim.
 package results

@@ -23,12 +23,15 @@ type Config struct {
 	// Instance distinguishes nodes that have the same tag, such as two processes on one host. It should survive a restart, so that
 	// a node can take over the claims of its previous process at once.
 	Instance string
-	// Timeout is the longest that a job submission or a result lookup waits for a Valkey command. The default is 25 ms.
+	// Timeout is the longest that a job submission or a result lookup waits for a Valkey command, except in
+	// ClaimOrFail. The default is 25 ms.
 	Timeout time.Duration
 	// TTL is how long the key and result of a finished job are retained. The default is 2 h. An unfinished job keeps its key.
 	TTL time.Duration
 	// Claims enables deduplication of idempotency keys across nodes.
 	Claims bool
+	// Clustered is true if the node can also ask its peers for a key. ClaimOrFail then reports every failure.
+	Clustered bool
 	// Prefix is the prefix of the Valkey keys for idempotency entries. Empty means "aqueduct:idempotency:".
 	Prefix string
 	// Results enables storing job results in Valkey.
@@ -61,6 +64,8 @@ type Region struct {
 	waiting                *backlog
 	needsResync            atomic.Bool // a record was dropped and Lost has not reported it yet
 	marker                 marker
+	losses                 atomic.Int64
+	health                 health
 	metrics                *metrics
 }
 

@@ -2,8 +2,11 @@ package idempotency
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/results"
@@ -28,7 +31,16 @@ func (c Claims) Claim(ctx context.Context, j *job.Job) (*intake.Remote, error) {
 		// Such a job may be discarded after its direct attempt, so its claim stays unconfirmed and must outlast the attempt.
 		attempt = c.DirectTimeout
 	}
-	h, err := c.Shared.Claim(ctx, j.Request.Key(), j.ID, attempt)
+	claim := c.Shared.ClaimOrFail
+	if j.Request.Attached { // no other node can have its random key
+		claim = c.Shared.Claim
+	}
+	h, err := claim(ctx, j.Request.Key(), j.ID, attempt)
+	if errors.Is(err, results.ErrUndecided) {
+		return nil, fmt.Errorf("%w: %w", intake.ErrKeyUnknown, &fault.Error{
+			Kind: fault.Unavailable, Detail: "the shared idempotency store cannot check this idempotent_key now", RetryAfter: time.Second,
+		})
+	}
 	return remoteJob(h, &j.Request), err
 }
 

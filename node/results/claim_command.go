@@ -1,0 +1,60 @@
+package results
+
+import (
+	"context"
+	"time"
+
+	"github.com/valkey-io/valkey-go"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+)
+
+// pauseWait is how long a careful claim waits after Config.Timeout. It outlasts a pause such as the fork for a snapshot.
+const pauseWait = 500 * time.Millisecond
+
+// claimCommand writes a claim to a free key.
+type claimCommand struct {
+	key, value string
+	ttl        time.Duration
+	// marker is the name of a key that must exist, or empty.
+	marker string
+}
+
+// sendClaim writes a claim, and returns the key's previous value. With an error, an empty value does not show that the key is free.
+func (r *Region) sendClaim(ctx context.Context, c claimCommand, careful bool) (string, error) {
+	if careful && r.health.recovering(time.Now()) { // a claim would keep the key's holder from writing its entry again
+		text, _ := r.get(ctx, c.key)
+		return text, ErrUndecided
+	}
+	if careful && !r.cfg.Clustered && r.marker.written.Load() { // without peers, nothing else covers the time until Lost notices a loss
+		c.marker = r.marker.name
+	}
+	reply, err := link.Do(ctx, r.foreground, c.send)
+	if err != nil && careful {
+		ctx, cancel := context.WithTimeout(ctx, pauseWait)
+		defer cancel()
+		reply, err = link.Do(ctx, r.background, c.send)
+	}
+	if reply.markerGone {
+		r.health.dataLost(time.Now())
+		return reply.previous, ErrUndecided
+	}
+	return reply.previous, err
+}
+
+type claimReply struct {
+	previous   string
+	markerGone bool
+}
+
+func (c claimCommand) send(ctx context.Context, client valkey.Client) (reply claimReply, err error) {
+	set := client.B().Set().Key(c.key).Value(c.value).Nx().Get().Px(c.ttl).Build().ToRetryable()
+	if c.marker == "" {
+		reply.previous, err = stringOrEmpty(client.Do(ctx, set))
+		return reply, err
+	}
+	replies := client.DoMulti(ctx, set, client.B().Get().Key(c.marker).Build())
+	reply.previous, err = stringOrEmpty(replies[0])
+	reply.markerGone = valkey.IsValkeyNil(replies[1].Error())
+	return reply, err
+}
