@@ -97,7 +97,7 @@ func (n *Node) startReplication(ctx context.Context, p *parts) (err error) {
 	}
 	node := replication.Node{Withdraw: p.withdraw, Scheduler: p.scheduler, Draining: n.draining.Load}
 	if p.cluster != nil {
-		node.Owner, node.Peers = p.cluster.OwnerOfJob, p.cluster
+		node.Owner, node.Peers, node.Announce = p.cluster.OwnerOfJob, p.cluster, p.keys.Announce
 	}
 	if p.handoff != nil {
 		node.Taker = p.handoff.Taker()

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -107,6 +108,9 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy) (err error) 
 				work, workBytes = append(work, h), workBytes+int64(c.size)
 			}
 		}
+	}
+	if r.node.Announce != nil {
+		r.node.Announce(ctx, slices.Concat(finished, work))
 	}
 	if len(finished) > 0 {
 		if err = r.node.Taker.Room(finishedBytes); err == nil {

@@ -75,6 +75,8 @@ type Node struct {
 	Draining func() bool
 	// Peers is nil without a cluster.
 	Peers Peers
+	// Announce is called with adopted jobs before they are stored. It is nil without a cluster.
+	Announce func(ctx context.Context, jobs []store.Handed)
 }
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.
