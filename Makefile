@@ -156,9 +156,11 @@ e2e-chaos: build ## Inject faults into real clusters under load; no job may be l
 	$(if $(LONG),bin/aquifer-scenario chaos --durability sync)
 	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 36 --users 2)
 
-e2e-replication: build ## Delete disks and break Valkey under load, in 10 seeded runs or 50 with LONG=1; no replicated job may be lost.
+e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valkey under load; no replicated job may be lost.
 	.ci/valkey
 	bin/aquifer-scenario replication $(if $(LONG),--runs 50)
+	bin/aquifer-scenario maintenance
+	$(if $(LONG),bin/aquifer-scenario maintenance --store sqlite)
 	bin/aquifer-scenario disk-loss $(if $(LONG),,--jobs=2000 --jobs=20000)
 
 e2e-regions: build ## Fail over between three regions of real nodes; no request may be lost, and no POST executed twice.

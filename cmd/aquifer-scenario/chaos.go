@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,8 +44,19 @@ func (c *chaosCmd) Validate() error {
 	if c.Seconds < 0 || c.SharedRPS < 0 || c.Rate <= 0 || c.Users < 1 || c.Parallel < 1 {
 		return errors.New("--seconds and --shared-rps must not be negative; --rate, --users and --parallel must be positive")
 	}
-	for _, name := range c.Only {
-		if !slices.ContainsFunc(scenarios(), func(s scenario) bool { return s.name == name }) {
+	return checkNames(c.Only, scenarios())
+}
+
+func listScenarios(to io.Writer, all []scenario) {
+	for _, s := range all {
+		fmt.Fprintf(to, "%-18s %s\n", s.name, s.about)
+	}
+}
+
+// checkNames checks the value of --only.
+func checkNames(names []string, all []scenario) error {
+	for _, name := range names {
+		if !slices.ContainsFunc(all, func(s scenario) bool { return s.name == name }) {
 			return fmt.Errorf("--only %s: there is no such scenario; --list shows all", name)
 		}
 	}
@@ -57,9 +70,7 @@ var errScenariosFailed = errors.New("some scenarios failed")
 // end.
 func (c *chaosCmd) Run(ctx context.Context, s commandline.Streams) error {
 	if c.List {
-		for _, it := range scenarios() {
-			fmt.Fprintf(s.Out, "%-18s %s\n", it.name, it.about)
-		}
+		listScenarios(s.Out, scenarios())
 		return nil
 	}
 	return c.runRounds(ctx, c.rounds(), s)
@@ -163,13 +174,17 @@ func (c *chaosCmd) inTestbed(ctx context.Context, dir string, r round) (a accoun
 	}
 	w, err := newTestbed(setup{
 		node: c.Node, dir: dir, provider: r.provider, durability: c.Durability,
-		size: max(r.nodes, initialNodes), env: c.Env, times: defaultTimes(), sharedRPS: c.SharedRPS, replication: r.replication,
+		size: cmp.Or(r.nodes, initialNodes), env: c.Env, times: defaultTimes(), sharedRPS: c.SharedRPS, replication: r.replication,
 	})
 	if err != nil {
 		return a, 0, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	w.load.rate, w.load.users = c.Rate, c.Users
+	if r.script != nil {
+		a, err = w.runScript(ctx, r.script(w))
+		return a, 0, err
+	}
 	if err := w.start(ctx, initialNodes); err != nil {
 		return a, 0, err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -79,17 +78,16 @@ func (c *diskLossCmd) measure(ctx context.Context, jobs int) (r refill, err erro
 		return r, fmt.Errorf("temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	w, err := newTestbed(setup{node: c.Node, dir: dir, provider: "static", size: 1, replication: &replicationSetup{store: c.Store}})
+	w, err := newTestbed(setup{node: c.Node, dir: dir, provider: standalone, size: 1, replication: &replicationSetup{store: c.Store}})
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	m := w.members[0]
-	m.env["AQUIFER_CLUSTER_ENABLED"], m.env["AQUIFER_NODE_ID"], m.env["AQUIFER_MAX_PENDING_PER_UPSTREAM"] = "false", string(m.id), "0"
+	m.env["AQUIFER_MAX_PENDING_PER_UPSTREAM"] = "0"
 	// The proxies would add to the time, and the low rate keeps the jobs queued.
 	m.env["AQUIFER_VALKEY_URL"], w.balancer.all[0].url = "valkey://"+w.valkey.listen, "http://"+m.listen
-	delete(m.env, "AQUIFER_TAKEOVER_SECONDS")
-	if err := os.WriteFile(filepath.Join(m.dir, "config.yaml"), []byte("defaults:\n  rps: 0.01\n"), 0o600); err != nil {
+	if err := m.writeConfig("defaults:\n  rps: 0.01\n"); err != nil {
 		return r, err
 	}
 	if err := w.start(ctx, 1); err != nil {

@@ -13,6 +13,7 @@ type call struct {
 	Job      string
 	Attempt  string
 	Executed bool // the target did the work and responded with 200
+	Damaged  bool // the body differed from the submitted one
 }
 
 // hook is one webhook that reached the receiver.
@@ -43,6 +44,7 @@ type entry struct {
 	Hooks []hook
 
 	Receipts []receipt
+	Deferred int // the submissions that got 503 with Retry-After
 	// Cancelling is set once the client has tried to cancel the job, and Cancelled is when a node confirmed that.
 	Cancelling bool
 	Cancelled  time.Time
@@ -109,6 +111,17 @@ func (l *ledger) on(key string, do func(*entry)) {
 		return
 	}
 	l.strays++
+}
+
+// snapshot returns a copy of each entry, in send order.
+func (l *ledger) snapshot() []entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := make([]entry, len(l.order))
+	for i, e := range l.order {
+		list[i] = *e
+	}
+	return list
 }
 
 // ended reports whether a webhook has arrived for the job.

@@ -88,7 +88,7 @@ func (l *load) repeat(ctx context.Context, enough <-chan struct{}, key, user str
 // submitUntilAcked sends a job until it is acknowledged or ctx ends.
 func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 	fields := map[string]any{
-		"user_id": user, "idempotent_key": key, "method": http.MethodPost, "body": "work",
+		"user_id": user, "idempotent_key": key, "method": http.MethodPost, "body": bodyOf(key),
 		"url": l.target + "/?key=" + key, "webhook_url": l.receiver + "/?key=" + key, "max_retries": 10,
 	}
 	if has(key, delayedSuffix) {
@@ -134,6 +134,9 @@ func (l *load) call(ctx context.Context, at backend, key string, body []byte) (a
 	}
 	if err == nil {
 		err = json.Unmarshal(raw, &answer)
+	}
+	if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
+		l.ledger.on(key, func(e *entry) { e.Deferred++ })
 	}
 	switch {
 	case resp.StatusCode/100 != 2:

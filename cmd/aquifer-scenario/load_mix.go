@@ -19,6 +19,8 @@ const (
 	flakySuffix   = "-flaky"   // the receiver fails the first webhook
 	repeatSuffix  = "-repeat"  // submitted again after its acknowledgement
 	demandSuffix  = "-demand"  // the client demands a copy
+	bulkySuffix   = "-bulky"   // the body has 40 KB
+	hugeSuffix    = "-huge"    // the body has 12 MB
 )
 
 const (
@@ -33,6 +35,18 @@ const (
 )
 
 func has(key, suffix string) bool { return strings.Contains(key, suffix) }
+
+// bodyOf returns the body of a key's job.
+func bodyOf(key string) string {
+	const word = "work"
+	switch {
+	case has(key, bulkySuffix):
+		return strings.Repeat(word, 40<<10/len(word))
+	case has(key, hugeSuffix):
+		return strings.Repeat(word, 12<<20/len(word))
+	}
+	return word
+}
 
 // jobMix chooses the traits of jobs.
 type jobMix struct {

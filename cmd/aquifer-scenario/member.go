@@ -44,6 +44,8 @@ const (
 
 func (m *member) data() string { return filepath.Join(m.dir, "db") }
 
+func (m *member) config() string { return filepath.Join(m.dir, "config.yaml") }
+
 // running returns the process; nil while there is none.
 func (m *member) running() *child.Process {
 	m.mu.Lock()
@@ -124,7 +126,7 @@ func (m *member) settings(durability string) map[string]string {
 	env := map[string]string{
 		"AQUIFER_LISTEN":                   m.listen,
 		"DB_PATH":                          m.data(),
-		"CONFIG_PATH":                      filepath.Join(m.dir, "config.yaml"),
+		"CONFIG_PATH":                      m.config(),
 		"AQUIFER_LOG":                      "json",
 		"AQUIFER_ATTEMPT_TIMEOUT_SECONDS":  "30",
 		"AQUIFER_SHUTDOWN_QUIESCE_MS":      "1000",
@@ -147,11 +149,18 @@ func (m *member) prepare() error {
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return fmt.Errorf("directory of %s: %w", m.id, err)
 	}
-	if err := os.WriteFile(filepath.Join(m.dir, "config.yaml"), []byte(rates), 0o600); err != nil {
+	return m.writeConfig(rates)
+}
+
+func (m *member) writeConfig(yaml string) error {
+	if err := os.WriteFile(m.config(), []byte(yaml), 0o600); err != nil {
 		return fmt.Errorf("configuration of %s: %w", m.id, err)
 	}
 	return nil
 }
+
+// standalone takes the place of a provider's name for nodes that form no cluster.
+const standalone = "none"
 
 // provider adds one membership provider's settings to a node's environment.
 type provider func(m *member, all []*member, valkeyURL string)

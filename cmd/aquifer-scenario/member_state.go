@@ -34,6 +34,22 @@ func (m *member) sees(ctx context.Context) (map[endpoint]bool, error) {
 	return seen, nil
 }
 
+// replicationHealth is the replication section of GET /health.
+type replicationHealth struct {
+	State       string `json:"state"`
+	WithoutCopy int    `json:"jobs_without_copy"`
+	ToAdopt     int    `json:"jobs_to_adopt"`
+}
+
+// replication returns nil for a node without replication.
+func (m *member) replication(ctx context.Context) (*replicationHealth, error) {
+	var health struct {
+		Replication *replicationHealth `json:"replication"`
+	}
+	err := m.read(ctx, "/health", &health)
+	return health.Replication, err
+}
+
 // unfinished returns the number of the node's unfinished jobs, up to 100.
 func (m *member) unfinished(ctx context.Context) (int, error) {
 	var page struct {

@@ -15,11 +15,16 @@ import (
 
 // replicationCmd runs seeded fault scenarios against a cluster with replication.
 type replicationCmd struct {
+	roundFlags
+	Runs uint64   `help:"Run the seeds from 1 to this number." default:"10"`
+	Seed []uint64 `help:"Run these seeds instead." placeholder:"N,..."`
+	Rate float64  `help:"Jobs a second." default:"15"`
+}
+
+// roundFlags are the flags that the replication and maintenance commands share.
+type roundFlags struct {
 	Node     string            `help:"The aquifer binary under test." default:"./bin/aquifer" type:"path"`
-	Runs     uint64            `help:"Run the seeds from 1 to this number." default:"10"`
-	Seed     []uint64          `help:"Run these seeds instead." placeholder:"N,..."`
-	Rate     float64           `help:"Jobs a second." default:"15"`
-	Parallel int               `help:"Number of seeds to run concurrently." default:"4"`
+	Parallel int               `help:"Number of concurrent runs." default:"4"`
 	Env      map[string]string `help:"Extra environment for the nodes, as NAME=VALUE." mapsep:"none"`
 	Dir      string            `help:"Directory for the temporary databases (default: the system's temporary directory)." type:"path"`
 	Keep     bool              `help:"Keep the files of runs that failed, and print their location."`
@@ -42,10 +47,15 @@ func (c *replicationCmd) Run(ctx context.Context, s commandline.Streams) error {
 	for seed := uint64(1); len(c.Seed) == 0 && seed <= c.Runs; seed++ {
 		rounds = append(rounds, seededRound(seed))
 	}
+	return c.run(ctx, rounds, c.Rate, s)
+}
+
+// run runs the rounds with a load of the given rate.
+func (c *roundFlags) run(ctx context.Context, rounds []round, rate float64, s commandline.Streams) error {
 	// All connections pass through this process. On a busy machine, it needs more threads than cores to keep up with the nodes.
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 2*c.Parallel))
 	debug.SetGCPercent(1000) // the proxies allocate a buffer for each read, and the heap is small
-	chaos := chaosCmd{Node: c.Node, Durability: "flush", Rate: c.Rate, Users: 60, Parallel: c.Parallel, Env: c.Env, Dir: c.Dir, Keep: c.Keep}
+	chaos := chaosCmd{Node: c.Node, Durability: "flush", Rate: rate, Users: 60, Parallel: c.Parallel, Env: c.Env, Dir: c.Dir, Keep: c.Keep}
 	return chaos.runRounds(ctx, rounds, s)
 }
 
@@ -115,17 +125,11 @@ func seededRound(seed uint64) round {
 // replicated returns an error unless every running node has copied all its jobs and adopted all its copies.
 func (w *testbed) replicated(ctx context.Context) error {
 	for _, m := range w.up() {
-		var health struct {
-			Replication *struct {
-				State       string `json:"state"`
-				WithoutCopy int    `json:"jobs_without_copy"`
-				ToAdopt     int    `json:"jobs_to_adopt"`
-			} `json:"replication"`
-		}
-		if err := m.read(ctx, "/health", &health); err != nil {
+		r, err := m.replication(ctx)
+		if err != nil {
 			return err
 		}
-		if r := health.Replication; r != nil && (r.State != "ok" || r.WithoutCopy > 0 || r.ToAdopt > 0) {
+		if r != nil && (r.State != "ok" || r.WithoutCopy > 0 || r.ToAdopt > 0) {
 			return fmt.Errorf("the replication of %s is %+v", m.id, *r)
 		}
 	}

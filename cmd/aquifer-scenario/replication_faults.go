@@ -48,10 +48,10 @@ func (in injection) upTo(limit time.Duration) time.Duration {
 }
 
 // kill kills nodes with SIGKILL, all at the same time.
-func (in injection) kill(list ...*member) {
+func (w *testbed) kill(list ...*member) {
 	var ends []func()
 	for _, m := range list {
-		ends = append(ends, in.disturb(caseDied, m.id))
+		ends = append(ends, w.disturb(caseDied, m.id))
 		_ = m.signal(syscall.SIGKILL) // fails only if the node is down
 	}
 	for _, m := range list {
@@ -63,8 +63,8 @@ func (in injection) kill(list ...*member) {
 }
 
 // wipe kills nodes and deletes their disks.
-func (in injection) wipe(list ...*member) (err error) {
-	in.kill(list...)
+func (w *testbed) wipe(list ...*member) (err error) {
+	w.kill(list...)
 	for _, m := range list {
 		err = errors.Join(err, m.destroy())
 	}
@@ -145,10 +145,8 @@ func (in injection) returnWithDisk(ctx context.Context) error {
 	return m.start(ctx)
 }
 
-// withoutValkey cuts a node from Valkey while do runs, and waits until the node is back. The node may repeat jobs meanwhile, for
-// the given cause.
-func (in injection) withoutValkey(ctx context.Context, m *member, cause string, do func() error) error {
-	defer in.disturb(cause, m.id)()
+// withoutValkey cuts a node from Valkey while do runs, and waits until the node is back.
+func (in injection) withoutValkey(ctx context.Context, m *member, do func() error) error {
 	defer in.disturb(caseKeyAgain, m.id)()
 	err := in.during(ctx, 0, func() error {
 		if err := in.net.drop(m.id, valkey); err != nil {
@@ -159,16 +157,25 @@ func (in injection) withoutValkey(ctx context.Context, m *member, cause string, 
 	return errors.Join(err, await(ctx, startTimeout, in.replicated))
 }
 
+// cut disconnects a running node from Valkey and from its peers, which then take over its jobs.
 func (in injection) cut(ctx context.Context) error {
-	return in.withoutValkey(ctx, in.victims[0], caseCutOff, func() error { return pause(ctx, takeoverAfter+in.upTo(3*time.Second)) })
+	m := in.victims[0]
+	defer in.disturb(caseCutOff, m.id)()
+	return in.withoutValkey(ctx, m, func() (err error) {
+		for _, peer := range in.others(m.id) {
+			err = errors.Join(err, in.net.drop(m.id, peer), in.net.drop(peer, m.id))
+		}
+		return errors.Join(err, pause(ctx, pastTakeover+in.upTo(3*time.Second)))
+	})
 }
 
-// cutAndWipe wipes a node that is cut off, and so has jobs without a copy.
+// cutAndWipe wipes a node that is cut from Valkey, and so has jobs without a copy. Its peers reach it, so they must not take it
+// over before then.
 func (in injection) cutAndWipe(ctx context.Context) error {
 	m := in.victims[0]
-	err := in.withoutValkey(ctx, m, caseCutOff, func() error {
+	err := in.withoutValkey(ctx, m, func() error {
 		defer in.record(disturbance{What: caseNotCopied, Place: m.id, From: time.Now(), Volume: true})()
-		return errors.Join(pause(ctx, time.Second+in.upTo(3*time.Second)), in.wipe(m))
+		return errors.Join(pause(ctx, time.Second+in.upTo(4*time.Second)), in.wipe(m))
 	})
 	if err != nil {
 		return err
@@ -185,7 +192,8 @@ func (in injection) returnCutOff(ctx context.Context) error {
 	}
 	var started error
 	var starting sync.WaitGroup // with the valkey provider, the node is not ready before the cut ends
-	err := in.withoutValkey(ctx, m, caseReturned, func() error {
+	defer in.disturb(caseReturned, m.id)()
+	err := in.withoutValkey(ctx, m, func() error {
 		starting.Go(func() { started = m.start(ctx) })
 		return pause(ctx, 4*time.Second)
 	})

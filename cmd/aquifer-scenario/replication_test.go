@@ -34,10 +34,12 @@ func TestReplicationVerdict(t *testing.T) {
 		"long before the death":    {entry{Receipts: copied, Hooks: once, Calls: []call{run("n1", 2), run("n2", 8)}}, during(caseDied, 4, 4), "executed twice"},
 		"repeated before a death":  {entry{Receipts: copied, Hooks: once, Calls: []call{run("n2", 2), run("n1", 8)}}, during(caseDied, 8, 8), "executed twice"},
 		"cut off":                  {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 8), ""},
+		"taken over while running": {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 3)}}, during(caseNotCopied, 1, 8), "webhook twice"},
 		"long after the cut":       {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 6), "webhook twice"},
 		"key again without Valkey": {twoJobs, during(caseKeyAgain, 4, 6), ""},
 		"key again after a death":  {twoJobs, during(caseDied, 5, 5), "two jobs"},
 		"early":                    {entry{Key: delayedSuffix, Receipts: copied, Hooks: once, Calls: []call{run("n1", 2)}}, nil, "sent before"},
+		"another body":             {entry{Receipts: copied, Hooks: once, Calls: []call{{Job: id, Damaged: true}}}, nil, "sent with another body"},
 		"cancellation not copied":  {cancelled, during(caseDied, 1, 1), ""},
 		"cancellation forgotten":   {cancelled, during(caseDied, 4, 4), "sent after"},
 	} {

@@ -52,6 +52,9 @@ func (a *account) judgeReplicated(e *entry, disturbed []disturbance) {
 		a.fault("not found after %d ms: %s", e.NotFound.Sub(e.Sent).Milliseconds(), describe(e, disturbed))
 	}
 	for _, c := range e.Calls {
+		if c.Damaged {
+			a.fault("sent with another body: %s", describe(e, disturbed))
+		}
 		if has(e.Key, delayedSuffix) && c.At.Before(e.Sent.Add(jobDelay)) {
 			a.fault("sent before it was due: %s", describe(e, disturbed))
 		}

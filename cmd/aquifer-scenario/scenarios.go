@@ -13,8 +13,10 @@ type scenario struct {
 	about string
 	short bool     // part of the short run
 	with  []string // providers; nil: all
-	nodes int      // total nodes, if more than the three that start first
+	nodes int      // total nodes, if not three
 	run   func(ctx context.Context, w *testbed) error
+	// script replaces run and the steady load. It returns the steps for a testbed that has not started.
+	script func(w *testbed) []step
 	// calm requires that every client request gets a 2xx response.
 	calm bool
 	// resubmit makes clients repeat each acknowledged key.

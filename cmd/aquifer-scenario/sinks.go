@@ -44,12 +44,13 @@ func newSinks(l *ledger, targetAddr, receiverAddr string) (*sinks, error) {
 func nodeOf(r *http.Request) endpoint { return endpoint(r.Header.Get("X-Aqueduct-Node-Id")) }
 
 func (s *sinks) target(w http.ResponseWriter, r *http.Request) {
-	_, _ = io.Copy(io.Discard, r.Body) // the request counts even if the node disconnects
+	body, err := io.ReadAll(r.Body) // the request counts even if the node disconnects
 	key := r.URL.Query().Get("key")
 	c := call{
 		At: time.Now(), Node: nodeOf(r), Job: r.Header.Get("X-Aqueduct-Job-Id"), Attempt: r.Header.Get("X-Aqueduct-Attempt"),
 	}
 	c.Executed = !has(key, busySuffix) || c.Attempt != "1"
+	c.Damaged = err == nil && string(body) != bodyOf(key)
 	s.ledger.called(key, c)
 	h := w.Header()
 	h.Set("X-Aqueduct-Rps", "100000")

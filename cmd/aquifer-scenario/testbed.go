@@ -39,7 +39,8 @@ type testbed struct {
 	ledger         *ledger
 	sinks          *sinks
 	valkey         *valkeyServer
-	replica        *valkeyServer // Valkey's own replica; nil unless the scenario fails over
+	replica        *valkeyServer   // Valkey's own replica; nil unless the scenario fails over
+	shards         []*valkeyServer // of a Valkey Cluster; nil unless the scenario reshards
 	members        []*member
 	balancer       *balancer
 	http           *http.Client
@@ -47,6 +48,7 @@ type testbed struct {
 	load           load
 
 	noticed time.Duration // the longest time that the cluster took to detect a dead node
+	unmet   []string      // the expectations of a scripted scenario that failed
 
 	// mu guards disturbed, which is read while the scenario runs.
 	mu        sync.Mutex
@@ -137,10 +139,15 @@ func (w *testbed) startUDPProxy(m *member) error {
 func (w *testbed) configure(m *member, valkeyURL string) {
 	m.env = m.settings(w.durability)
 	m.env["AQUIFER_VALKEY_URL"] = valkeyURL
-	m.env["AQUIFER_CLUSTER_PROVIDER"] = w.provider
-	providers()[w.provider](m, w.members, valkeyURL)
 	if w.replication != nil {
 		maps.Copy(m.env, w.replication.settings())
+	}
+	if w.provider == standalone {
+		m.env["AQUIFER_CLUSTER_ENABLED"], m.env["AQUIFER_NODE_ID"] = "false", string(m.id)
+		delete(m.env, "AQUIFER_TAKEOVER_SECONDS")
+	} else {
+		m.env["AQUIFER_CLUSTER_PROVIDER"] = w.provider
+		providers()[w.provider](m, w.members, valkeyURL)
 	}
 	maps.Copy(m.env, w.env)
 }

@@ -17,27 +17,30 @@ import (
 type valkeyServer struct {
 	dir    string
 	listen string
-	proxy  *tcpProxy
+	args   []string
+	proxy  *tcpProxy      // nil if the nodes connect directly
 	proc   *child.Process // nil while it is down
 }
 
 func (s *valkeyServer) start(ctx context.Context) (err error) {
-	if s.proc, err = harness.StartValkey(s.dir, s.listen); err != nil {
+	if s.proc, err = harness.StartValkey(s.dir, s.listen, s.args...); err != nil {
 		return err
 	}
-	if err := s.proc.Await(ctx, startTimeout, func(ctx context.Context) bool { return harness.Listens(ctx, s.listen) }); err != nil {
+	if err := s.proc.Await(ctx, startTimeout, func(ctx context.Context) bool { return harness.Listens(ctx, s.listen) }); err != nil || s.proxy == nil {
 		return err
 	}
 	return s.proxy.open()
 }
 
-// kill kills the server, which loses all its data.
+// kill kills the server, which loses all data since its last SAVE.
 func (s *valkeyServer) kill() {
 	if s.proc != nil {
 		s.proc.Kill()
 		s.proc = nil
 	}
-	s.proxy.close()
+	if s.proxy != nil {
+		s.proxy.close()
+	}
 }
 
 func (s *valkeyServer) freeze() error { return s.proc.Signal(syscall.SIGSTOP) }

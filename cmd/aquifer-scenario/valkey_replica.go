@@ -42,10 +42,13 @@ func (w *testbed) promoteReplica(ctx context.Context) error {
 	return w.startReplica(ctx)
 }
 
-// killValkeys kills Valkey and its replica.
+// killValkeys kills Valkey, its replica and the shards.
 func (w *testbed) killValkeys() {
 	w.valkey.kill()
 	if w.replica != nil {
 		w.replica.kill()
+	}
+	for _, s := range w.shards {
+		s.kill()
 	}
 }

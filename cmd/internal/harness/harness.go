@@ -16,18 +16,18 @@ import (
 // ErrNoValkey means that neither valkey-server nor redis-server is installed.
 var ErrNoValkey = errors.New("no valkey-server: make deps installs it")
 
-// StartValkey starts a server without persistence at addr. It does not wait until the server listens.
-func StartValkey(dir, addr string) (*child.Process, error) {
+// StartValkey starts a server without persistence at addr, with further arguments. It does not wait until the server listens.
+func StartValkey(dir, addr string, args ...string) (*child.Process, error) {
 	host, number, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range []string{"valkey-server", "redis-server"} {
 		if path, err := exec.LookPath(name); err == nil {
-			return child.Start(child.Program{Name: "valkey", Path: path, Dir: dir, Args: []string{
+			return child.Start(child.Program{Name: "valkey", Path: path, Dir: dir, Args: append([]string{
 				"--bind", host, "--port", number, "--dir", dir, "--save", "", "--loglevel", "warning",
 				"--repl-diskless-sync-delay", "0",
-			}})
+			}, args...)})
 		}
 	}
 	return nil, ErrNoValkey
