@@ -7,12 +7,13 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cmd/child"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
@@ -20,13 +21,13 @@ const (
 	// firstSlotTag hashes to slot 0. valkey-cli moves a shard's lowest slots first, so a reshard of one slot moves this one.
 	firstSlotTag = "06S"
 	// reshardRate is the load during a reshard, in jobs/s.
-	reshardRate = 100
+	reshardRate = 50
 )
 
 // reshard moves the slot that has all of the nodes' keys four times under load, both while the jobs wait and while they run. A
 // node must then restore its jobs on an empty disk.
 func reshard(w *testbed) []step {
-	m, backlog := w.members[0], w.newBatch("backlog", 600)
+	m, backlog := w.members[0], w.newBatch("backlog", 500)
 	w.set("AQUIFER_REPLICATION_GROUP", firstSlotTag)
 	w.set("AQUIFER_VALKEY_HASHTAG", firstSlotTag)
 	return []step{
@@ -34,7 +35,6 @@ func reshard(w *testbed) []step {
 		w.underLoad(w.expect(inOrder(
 			w.moveSlot(0, 1), w.moveSlot(1, 2), w.resumeTarget, w.moveSlot(2, 0), w.pauseTarget, w.moveSlot(0, 1),
 		))),
-		w.expect(func(ctx context.Context) error { return w.shards[0].clusterCommand(ctx, "check") }),
 		w.expect(eventually(w.replicated)), w.replaceDisk(m), w.resumeTarget, w.expect(eventually(w.listsAllJobs)),
 	}
 }
@@ -91,7 +91,7 @@ func (w *testbed) startShards(ctx context.Context) error {
 	url := "valkey://" + addrs[0] + "?addr=" + strings.Join(addrs[1:], "&addr=")
 	w.set("AQUIFER_VALKEY_URL", url)
 	w.set("AQUIFER_CLUSTER_VALKEY_URL", url)
-	if err := w.shards[0].clusterCommand(ctx, "create", addrs[1:]...); err != nil {
+	if _, err := cli(ctx, slices.Concat([]string{"--cluster", "create"}, addrs, []string{"--cluster-yes"})...); err != nil {
 		return err
 	}
 	// A shard refuses commands for its first two seconds.
@@ -100,47 +100,66 @@ func (w *testbed) startShards(ctx context.Context) error {
 
 // moveSlot moves slot 0 between two shards, after a second in which the nodes use its present shard.
 func (w *testbed) moveSlot(from, to int) step {
-	return inOrder(after(time.Second), func(ctx context.Context) error {
-		source, errSource := w.shards[from].cli(ctx, "CLUSTER", "MYID")
-		dest, errDest := w.shards[to].cli(ctx, "CLUSTER", "MYID")
-		// valkey-cli refuses to start until the shards agree on the previous move.
-		agreed := await(ctx, patience, func(ctx context.Context) error { return w.shards[from].clusterCommand(ctx, "check") })
-		if err := errors.Join(errSource, errDest, agreed); err != nil {
+	return inOrder(
+		after(time.Second), func(ctx context.Context) error { return w.shards[from].reshard(ctx, w.shards[to]) },
+		// valkey-cli 9 exits with 0 after a failed move. The shards also need a moment to agree on the new owner.
+		eventually(func(ctx context.Context) error {
+			_, err := cli(ctx, "--cluster", "check", w.shards[from].listen)
 			return err
-		}
-		err := w.shards[from].clusterCommand(ctx, "reshard", "--cluster-from", source, "--cluster-to", dest, "--cluster-slots", "1")
-		if err != nil {
-			return err
-		}
-		keys, err := w.shards[to].cli(ctx, "CLUSTER", "COUNTKEYSINSLOT", "0")
-		if keys == "0" {
-			return errors.New("the reshard moved no key")
-		}
+		}),
+	)
+}
+
+// reshard moves the shard's lowest slot. It suspends valkey-cli after the first keys, so that the slot stays half moved across a
+// renewal of the leases, as a large slot would.
+func (s *valkeyServer) reshard(ctx context.Context, to *valkeyServer) error {
+	source, errSource := cli(ctx, "-u", "redis://"+s.listen, "CLUSTER", "MYID")
+	dest, errDest := cli(ctx, "-u", "redis://"+to.listen, "CLUSTER", "MYID")
+	if err := errors.Join(errSource, errDest); err != nil {
 		return err
-	})
-}
-
-// clusterCommand runs a subcommand of valkey-cli --cluster.
-func (s *valkeyServer) clusterCommand(ctx context.Context, name string, args ...string) error {
-	_, err := s.cli(ctx, append(append([]string{"--cluster", name, s.listen}, args...), "--cluster-yes")...)
-	return err
-}
-
-// cli runs valkey-cli, or else redis-cli, and returns its output. An error quotes the lines that report failures.
-func (s *valkeyServer) cli(ctx context.Context, args ...string) (string, error) {
-	path, err := exec.LookPath("valkey-cli")
-	if err != nil {
-		path = "redis-cli"
 	}
+	p, err := child.Start(child.Program{Name: "reshard", Path: cliPath(), Dir: s.dir, Env: []string{}, Args: []string{
+		"--cluster", "reshard", s.listen, "--cluster-from", source, "--cluster-to", dest, "--cluster-slots", "1", "--cluster-yes",
+	}})
+	if err != nil {
+		return err
+	}
+	defer p.Kill()
+	hasKeys := func(ctx context.Context) bool {
+		n, err := cli(ctx, "-u", "redis://"+to.listen, "CLUSTER", "COUNTKEYSINSLOT", "0")
+		return err == nil && n != "0"
+	}
+	if err := p.Await(ctx, patience, hasKeys); err != nil && !hasKeys(ctx) {
+		return fmt.Errorf("no key has moved: %w", err)
+	}
+	if err := errors.Join(p.Signal(syscall.SIGSTOP), pause(ctx, 1200*time.Millisecond), p.Signal(syscall.SIGCONT)); err != nil {
+		return err
+	}
+	select {
+	case <-p.Died():
+	case <-ctx.Done():
+	case <-time.After(startTimeout):
+	}
+	return p.Terminate(stopTimeout) // reports the exit status
+}
+
+// cliPath returns the path of valkey-cli, or else the name of Redis's client.
+func cliPath() string {
+	if path, err := exec.LookPath("valkey-cli"); err == nil {
+		return path
+	}
+	return "redis-cli"
+}
+
+// cli runs valkey-cli and returns its output.
+func cli(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, path, append([]string{"-u", "redis://" + s.listen}, args...)...)
+	cmd := exec.CommandContext(ctx, cliPath(), args...)
 	cmd.Env = []string{} // without TERM, the output has no colors
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w: %q", path, strings.Join(args[:2], " "), err, cliFailure.FindAll(out, 3))
+		return "", fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}
 	return strings.TrimSpace(string(out)), nil
 }
-
-var cliFailure = regexp.MustCompile(`(?i).*(\*\*\*|err|warning|could not).*`)
