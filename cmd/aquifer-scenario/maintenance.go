@@ -36,7 +36,7 @@ func (c *maintenanceCmd) Run(ctx context.Context, s commandline.Streams) error {
 		if len(c.Only) > 0 && !slices.Contains(c.Only, it.name) {
 			continue
 		}
-		it.maxAckWait = 20 * time.Second
+		it.maxAckWait = 30 * time.Second
 		for _, p := range it.with {
 			rounds = append(rounds, round{scenario: it, provider: p, replication: &replicationSetup{store: c.Store}})
 		}
@@ -49,7 +49,7 @@ func maintenanceScenarios() []scenario {
 	return []scenario{
 		{
 			name: "superseded", about: "a second process starts under a node's ID while the first runs a backlog",
-			with: []string{standalone, "static", "valkey"}, nodes: 2, script: superseded,
+			with: []string{standalone, "static", "gossip", "valkey"}, nodes: 2, script: superseded,
 		},
 		{
 			name: "peer-stalled", about: "a peer with a tenant's finished jobs is suspended for 4 s while their keys are repeated",

@@ -9,23 +9,25 @@ import (
 	"time"
 )
 
-// paced is a configuration in which a backlog of 80 jobs lasts 8 s.
-const paced = "defaults:\n  rps: 10\n  max_concurrent: 1\nwebhooks:\n  rps: 5000\n  max_concurrent: 256\n"
+// paced is a configuration in which a node starts 10 jobs a second.
+const paced = "defaults:\n  rps: 10\n  max_concurrent: 4\nwebhooks:\n  rps: 5000\n  max_concurrent: 256\n"
 
-// superseded starts a second process under a node's ID, on an empty disk, as a rolling deployment without volumes does.
+// superseded starts a second process under a node's ID, on an empty disk, as a rolling deployment without volumes does. The first
+// has slow attempts in flight. It must let them end, so that no job runs twice.
 func superseded(w *testbed) []step {
-	// The first process may have one attempt in flight, and start another before Valkey rejects its next write.
-	const inFlight = 2
-	first, nodes, jobs := w.members[0], len(w.members), w.newBatch("backlog", 100)
+	first, nodes, jobs := w.members[0], len(w.members), w.newBatch("backlog"+slowSuffix, 100)
 	second, err := w.newSuccessor(first)
-	if err = errors.Join(err, first.writeConfig(paced), second.writeConfig(paced)); err != nil {
+	if err != nil {
 		return []step{do(func() error { return err })}
 	}
 	return []step{
+		do(func() error { return errors.Join(first.writeConfig(paced), second.writeConfig(paced)) }),
 		w.launch(nodes), w.converged, jobs.ownedBy(first), jobs.submit(first, time.Second), jobs.allReplicated(), jobs.finished(90),
 		func(ctx context.Context) error {
-			defer w.disturb(caseCutOff, first.id)()
-			first.proxies[0].close() // peers that connect from now on reach the second process
+			if w.provider == "static" { // the member list has one address for both, which now leads to the second
+				first.proxies[0].close()
+				second.proxies[0].addr, second.env["AQUIFER_CLUSTER_SELF_ADDR"] = first.peers, "http://"+first.peers
+			}
 			return second.start(ctx)
 		},
 		w.expect(eventually(first.hasState("superseded"))),
@@ -35,19 +37,18 @@ func superseded(w *testbed) []step {
 			}
 			return nil
 		}),
-		jobs.finished(30), do(first.terminate), w.finish,
-		w.expect(jobs.atMost(inFlight, "ran twice", func(e entry) bool { return len(e.Calls) > 1 })),
+		jobs.finished(30), do(first.terminate),
 	}
 }
 
-// newSuccessor adds a member that has m's node ID and peer address, but its own disk. The testbed must not have started.
+// newSuccessor adds a member that has m's node ID, but its own disk and addresses. The testbed must not have started.
 func (w *testbed) newSuccessor(m *member) (*member, error) {
 	next, err := w.newMember(m.id + "-next")
 	if err != nil {
-		return m, err
+		return nil, err
 	}
-	next.env, next.proxies[0].addr = maps.Clone(m.env), m.peers
-	next.env["AQUIFER_LISTEN"], next.env["DB_PATH"], next.env["CONFIG_PATH"] = next.listen, next.data(), next.config()
+	w.configure(next, m.env["AQUIFER_VALKEY_URL"])
+	next.env["AQUIFER_NODE_ID"], next.env["AQUIFER_CLUSTER_SELF_ID"] = string(m.id), string(m.id)
 	w.members = append(w.members, next)
 	return next, nil
 }

@@ -81,7 +81,9 @@ func infoDenied(w *testbed) []step {
 	w.valkey.args = evictionArgs()
 	w.set("AQUIFER_VALKEY_URL", "valkey://aquifer:secret@"+w.valkey.proxy.addr)
 	return []step{
-		w.launch(0), w.valkey.command("ACL SETUSER aquifer on >secret ~* &* +@all -info -config"), w.members[0].start, w.pauseTarget,
+		// Once it has +info, this is the ACL that docs/operate/replication.md recommends.
+		w.launch(0), w.valkey.command("ACL SETUSER aquifer on >secret ~aquifer:* +@read +@write +@scripting +@connection +time"),
+		w.members[0].start, w.pauseTarget,
 		w.untrusted("unverified"), w.valkey.command("ACL SETUSER aquifer +info"), w.stopEvicting(),
 	}
 }

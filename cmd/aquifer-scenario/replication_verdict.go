@@ -8,13 +8,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// The causes of a repeat, numbered as in "When a job runs twice" in docs/operate/replication.md. No fault here may cause 5 or 6.
+// The causes of a repeat, numbered as in "When a job runs twice" in docs/operate/replication.md.
 const (
-	caseDied      = "1, 2: in flight, or outcome not copied"
-	caseNotCopied = "2: outcome not copied without Valkey"
+	caseDied      = "1, 2: in flight, or change not copied"
+	caseNotCopied = "2: change not copied without Valkey"
 	caseCutOff    = "3: cut off"
-	caseReturned  = "4: returned without Valkey"
-	caseKeyAgain  = "7: key accepted again"
+	caseReturned  = "4: old disk without Valkey"
+	caseKeyAgain  = "5: key accepted again"
 )
 
 // judgeReplicated counts a key's final state and its repeats by the promise of replication.
