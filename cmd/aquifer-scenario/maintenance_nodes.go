@@ -22,7 +22,7 @@ func superseded(w *testbed) []step {
 	}
 	return []step{
 		do(func() error { return errors.Join(first.writeConfig(paced), second.writeConfig(paced)) }),
-		w.launch(nodes), w.converged, jobs.ownedBy(first), jobs.submit(first, time.Second), jobs.allReplicated(), jobs.finished(90),
+		w.launch(nodes), jobs.ownedBy(first), jobs.submit(first, time.Second), jobs.allReplicated(), jobs.finished(90),
 		func(ctx context.Context) error {
 			if w.provider == "static" { // the member list has one address for both, which now leads to the second
 				first.proxies[0].close()
@@ -77,9 +77,7 @@ func (w *testbed) finishedElsewhere(batches ...*batch) step {
 	for _, b := range batches {
 		choose, run = append(choose, b.ownedBy(owner)), append(run, b.submit(peer, time.Second), b.finished(0))
 	}
-	return inOrder(
-		w.launch(len(w.members)), w.converged, inOrder(choose...), do(owner.terminate), inOrder(run...), owner.start, w.converged,
-	)
+	return inOrder(w.launch(len(w.members)), inOrder(choose...), do(owner.terminate), inOrder(run...), owner.start, w.converged)
 }
 
 // suspendable is a node or Valkey.
@@ -133,7 +131,7 @@ func valkeyOnlyCut(w *testbed) []step {
 	m, jobs := w.members[0], w.newBatch("backlog", 200)
 	return []step{
 		do(func() error { return m.writeConfig(paced) }),
-		w.launch(len(w.members)), w.converged, jobs.ownedBy(m), jobs.submit(m, time.Second), jobs.allReplicated(),
+		w.launch(len(w.members)), jobs.ownedBy(m), jobs.submit(m, time.Second), jobs.allReplicated(),
 		do(func() error { return w.net.drop(m.id, valkey) }), after(4 * takeoverAfter), // also longer than instanceTTL
 		w.expect(jobs.atMost(0, "were taken over from the running member", func(e entry) bool {
 			return slices.ContainsFunc(e.Calls, func(c call) bool { return c.Node != m.id })

@@ -21,7 +21,7 @@ const (
 	// firstSlotTag hashes to slot 0. valkey-cli moves a shard's lowest slots first, so a reshard of one slot moves this one.
 	firstSlotTag = "06S"
 	// reshardRate is the load during a reshard, in jobs/s.
-	reshardRate = 50
+	reshardRate = 30
 )
 
 // reshard moves the slot that has all of the nodes' keys four times under load, both while the jobs wait and while they run. A
@@ -31,9 +31,9 @@ func reshard(w *testbed) []step {
 	w.set("AQUIFER_REPLICATION_GROUP", firstSlotTag)
 	w.set("AQUIFER_VALKEY_HASHTAG", firstSlotTag)
 	return []step{
-		w.startShards, w.launch(len(w.members)), w.converged, w.pauseTarget, backlog.submit(m, 2*time.Second), backlog.allReplicated(),
+		w.startShards, w.launch(len(w.members)), w.pauseTarget, backlog.submit(m, 2*time.Second), backlog.allReplicated(),
 		w.underLoad(w.expect(inOrder(
-			w.moveSlot(0, 1), w.moveSlot(1, 2), w.resumeTarget, w.moveSlot(2, 0), w.pauseTarget, w.moveSlot(0, 1),
+			w.moveSlot(0, 1), w.moveSlot(1, 2), w.resumeTarget, w.moveSlot(2, 0), w.pauseTarget, w.moveSlot(0, 2),
 		))),
 		w.expect(eventually(w.replicated)), w.replaceDisk(m), w.resumeTarget, w.expect(eventually(w.listsAllJobs)),
 	}

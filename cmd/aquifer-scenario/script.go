@@ -72,9 +72,9 @@ func (w *testbed) expect(check step) step {
 	}
 }
 
-// launch starts Valkey and the first nodes.
+// launch starts Valkey and the first nodes, and waits until they have formed their cluster.
 func (w *testbed) launch(nodes int) step {
-	return func(ctx context.Context) error { return w.start(ctx, nodes) }
+	return inOrder(func(ctx context.Context) error { return w.start(ctx, nodes) }, w.converged)
 }
 
 // set sets a variable for the next start of every node.
