@@ -52,7 +52,7 @@ func maintenanceScenarios() []scenario {
 			with: []string{standalone, "static", "gossip", "valkey"}, nodes: 2, script: superseded,
 		},
 		{
-			name: "peer-stalled", about: "a peer with a tenant's finished jobs is suspended for 4 s while their keys are repeated",
+			name: "peer-stalled", about: "a peer with a tenant's finished jobs is suspended for 4 s and for 7 s while their keys are repeated",
 			with: []string{"static", "gossip"}, script: peerStalled,
 		},
 		{

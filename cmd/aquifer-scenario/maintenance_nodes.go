@@ -103,14 +103,16 @@ func (w *testbed) onlyDeferred(context.Context) error {
 	return nil
 }
 
-// peerStalled suspends a peer that has some of a tenant's finished jobs. Only that tenant may have to wait for it.
+// peerStalled suspends a peer that has some of a tenant's finished jobs. Only that tenant may have to wait for it. The second
+// stall outlasts the time for which the owner holds a request.
 func peerStalled(w *testbed) []step {
-	const lasting, delayAtMost = 4 * time.Second, 1500 * time.Millisecond
+	const brief, long, delayAtMost = 4 * time.Second, 7 * time.Second, 2500 * time.Millisecond
 	owner, peer, jobs, others := w.members[0], w.members[1], w.newBatch("repeated", 80), w.newBatch("unrelated", 60)
 	return []step{
 		w.finishedElsewhere(jobs), others.ownedBy(owner),
 		w.expect(jobs.atMost(jobs.size-1, "missed the peer", func(e entry) bool { return e.Owner != peer.id })),
-		stall(peer, lasting, jobs.submit(owner, 0), others.submit(owner, lasting)), w.expect(w.onlyDeferred),
+		stall(peer, brief, jobs.submit(owner, 0), others.submit(owner, brief)),
+		stall(peer, long, jobs.submit(owner, 0)), w.expect(w.onlyDeferred),
 		w.expect(others.atMost(0, "waited for the peer", func(e entry) bool { return e.Acked.Sub(e.Sent) > delayAtMost })),
 	}
 }
