@@ -203,10 +203,6 @@ func (in injection) returnCutOff(ctx context.Context) error {
 
 // valkeyEmpty restarts Valkey without its data, and wipes a node as soon as all report that they have copied their jobs again.
 func (in injection) valkeyEmpty(ctx context.Context) error {
-	keysBack := func() {}
-	if in.provider == "valkey" { // these nodes share idempotency, and so ask only Valkey for each other's keys
-		keysBack = in.loseKeys()
-	}
 	in.killValkeys()
 	killed := time.Now()
 	if err := errors.Join(pause(ctx, in.upTo(pastTakeover)), in.valkey.start(ctx), in.startReplica(ctx)); err != nil {
@@ -218,7 +214,6 @@ func (in injection) valkeyEmpty(ctx context.Context) error {
 			return err
 		}
 	}
-	keysBack()
 	if err := await(ctx, startTimeout, in.replicated); err != nil {
 		return err
 	}
