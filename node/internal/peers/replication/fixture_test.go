@@ -75,6 +75,17 @@ func newWorld(t *testing.T, valkeyArgs ...string) *world {
 	return w
 }
 
+// dial connects the addresses in the released fixtures to the test's servers.
+func (w *world) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	switch address {
+	case releasedTarget:
+		address = w.target.Listener.Addr().String()
+	case releasedReceiver:
+		address = w.receiver.Listener.Addr().String()
+	}
+	return new(net.Dialer).DialContext(ctx, network, address)
+}
+
 func (w *world) until(what string, ok func() bool) {
 	w.t.Helper()
 	valkeytest.Until(w.t, func() error {
@@ -189,7 +200,7 @@ func (m *member) build(env ...string) *node.Node {
 	for _, d := range []*node.Target{&cfg.Targets.Default, &cfg.Webhooks.Default} {
 		d.RPS, d.MaxConcurrent = 10000, 10
 	}
-	n, err := node.New(cfg, node.Deps{Logger: slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &m.log), nil)).With("node", m.id)})
+	n, err := node.New(cfg, node.Deps{Dial: m.w.dial, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &m.log), nil)).With("node", m.id)})
 	if err != nil {
 		t.Fatal(err)
 	}

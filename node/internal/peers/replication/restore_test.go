@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,6 +21,12 @@ func (m *member) backUp() string {
 		t.Fatal(err)
 	}
 	defer func() { _ = archive.Close() }()
+	return restore(t, archive)
+}
+
+// restore restores a backup into a new directory, which it returns.
+func restore(t *testing.T, archive io.Reader) string {
+	t.Helper()
 	dir := t.TempDir()
 	r, err := backup.NewReader(archive)
 	if err == nil {

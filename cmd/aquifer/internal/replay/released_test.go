@@ -1,0 +1,19 @@
+package replay
+
+import (
+	"os"
+	"testing"
+)
+
+// The script node/internal/peers/replication/testdata/v0.3.0/write.sh made the file with a real run. It must never change.
+func TestFileOfV030IsReplayed(t *testing.T) {
+	data, err := os.ReadFile("testdata/v0.3.0.responses")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, _ := open(t, data)
+	key := KeyOf("POST", "http://127.0.0.1:9000/v1/chat/completions?key=rotated&version=1", "application/json", []byte(`{"model":"large"}`))
+	if got, ok := l.Get(l.Claim(key)); !ok || got.Status != 200 || string(got.Body) != "the whole response of the target" {
+		t.Errorf("got %+v, %t", got, ok)
+	}
+}
