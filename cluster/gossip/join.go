@@ -34,6 +34,9 @@ const (
 // ErrRefused is the Roster.Unsettled error of a node that reached a member and was rejected.
 var ErrRefused = errors.New("a member rejected the join")
 
+// errStalled means that a seed accepted the connection and did not respond in time.
+var errStalled = errors.New("a seed is slow")
+
 // joinLoop repeats join attempts until ctx is canceled.
 func (s *session) joinLoop(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -59,7 +62,9 @@ func (s *session) hasSettled() bool {
 func (s *session) tryJoin(ctx context.Context) {
 	found, unreachable := s.lookUpAll(ctx)
 	var refused error
+	stalled := false
 	for _, err := range s.syncWithAll(s.choose(found)) {
+		stalled = stalled || errors.Is(err, errStalled)
 		if errors.Is(err, ErrRefused) {
 			refused = err
 		} else if err != nil {
@@ -71,7 +76,7 @@ func (s *session) tryJoin(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	s.rejected, s.unreachable = refused, unreachable
+	s.rejected, s.unreachable, s.stalled = refused, unreachable, stalled
 	s.logRejection(time.Now())
 }
 
@@ -146,6 +151,9 @@ func (s *session) syncWith(a netip.AddrPort) error {
 		if strings.Contains(text, words) {
 			return fmt.Errorf("%w: the node at %s has a different gossip key", ErrRefused, a)
 		}
+	}
+	if strings.Contains(text, "i/o timeout") && !strings.Contains(text, "dial") {
+		return fmt.Errorf("%w: %s", errStalled, text)
 	}
 	return errors.New(text)
 }

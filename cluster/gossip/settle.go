@@ -21,6 +21,8 @@ const (
 	acceptedConflictTTL = 5 * time.Second
 	// conflictPings is how many pings the conflicting node must miss before the conflict counts as outdated.
 	conflictPings = 3
+	// stalledPatience replaces Tuning.Patience while a seed is slow. That seed is alive, so serving alone would split the cluster.
+	stalledPatience = time.Minute
 )
 
 var (
@@ -39,6 +41,7 @@ type settleState struct {
 	// rejected is the error from a member that rejected the last join attempt. unreachable is the error from an address that the
 	// attempt could not resolve or reach.
 	rejected, unreachable error
+	stalled               bool // the last join attempt met an errStalled
 	// rejectedAt is when a member last rejected this node. It is zero if no rejection is recent.
 	rejectedAt time.Time
 	// settled never goes back to false: a settled node keeps serving alone if necessary.
@@ -83,7 +86,7 @@ func (s settleState) check(now time.Time, self string, others int, joins bool, p
 		return errJoining
 	case others > 0 && now.Sub(s.changed) < settleQuietPeriod && now.Sub(s.began) < patience:
 		return errChurning
-	case others == 0 && joins && now.Sub(s.began) < patience:
+	case others == 0 && joins && (now.Sub(s.began) < patience || s.stalled && now.Sub(s.began) < stalledPatience):
 		if s.unreachable != nil {
 			return fmt.Errorf("no other member was found yet: %w", s.unreachable)
 		}
