@@ -57,17 +57,19 @@ func (c Credentials) Include(wanted Credentials) bool {
 
 // SameCaller reports whether a request that repeats an idempotency key has the API key and the credentials of the first request.
 //
-// A repeat with an API key may have further cookies, because an SDK's cookie jar can gain some between two tries.
+// A repeat with an API key, in any header, may have further cookies, because an SDK's cookie jar can gain some between two tries.
 func SameCaller(first, repeat *job.Request) bool {
 	key := apiKeyOf(first)
 	if key != apiKeyOf(repeat) || !CredentialsOf(repeat).Include(CredentialsOf(first)) {
 		return false
 	}
-	compared := *repeat
-	if key != "" {
-		compared.Headers = slices.DeleteFunc(slices.Clone(repeat.Headers), isCookie)
+	withoutCookies := *repeat
+	withoutCookies.Headers = slices.DeleteFunc(slices.Clone(repeat.Headers), isCookie)
+	compared := CredentialsOf(&withoutCookies)
+	if key == "" && compared == "" { // only the cookies identify the caller
+		compared = CredentialsOf(repeat)
 	}
-	return CredentialsOf(first).Include(CredentialsOf(&compared))
+	return CredentialsOf(first).Include(compared)
 }
 
 // credentialsIn returns the credentials in headers and a query string, other than the API key apiKey.
