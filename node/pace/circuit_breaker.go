@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // Breaker is a target's circuit breaker for direct attempts, which bypass the queue. It opens when three consecutive attempts
 // fail to connect, or when the response to a direct attempt signals overload. It closes when its cooldown ends. There is no
@@ -99,7 +103,7 @@ func (b *Breaker) trip(o Overload, c Cooldown, now time.Time) (opened BreakerKin
 		b.since, opened = now, o.Kind
 	}
 	b.kind, b.reason = o.Kind, o.Reason
-	b.until = laterOf(b.until, now.Add(c.duration(o.RetryAfter)))
+	b.until = ratemath.Later(b.until, now.Add(c.duration(o.RetryAfter)))
 	return opened
 }
 
@@ -115,7 +119,7 @@ func (c Cooldown) duration(retryAfter time.Duration) time.Duration {
 	if retryAfter <= 0 {
 		return c.Default
 	}
-	return saturatingMul(int64(c.Multiplier), min(retryAfter, c.RetryAfterMax))
+	return ratemath.Mul(int64(c.Multiplier), min(retryAfter, c.RetryAfterMax))
 }
 
 func (c Cooldown) withDefaults() Cooldown {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // unreachable is the signal of an attempt that failed to connect.
@@ -252,7 +254,7 @@ func TestBreakerInvariants(t *testing.T) {
 				}
 			}
 			opened := b.Done(s, now)
-			longest, ends = max(longest, asked), laterOf(ends, now.Add(asked))
+			longest, ends = max(longest, asked), ratemath.Later(ends, now.Add(asked))
 			kind, until := b.Breaker().Open(now)
 			switch {
 			case until.Sub(now) > longest:

@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 const (
 	// maxCostDebt is the longest that a cost budget delays the next dispatch. Without it, one mistaken cost could stop a target
@@ -32,10 +36,10 @@ func (b *costBucket) wait(rate float64, slack time.Duration, now time.Time) time
 		return 0
 	}
 	over := b.levelAt(rate, now)/rate - slack.Seconds()
-	if over <= epsilon {
+	if over <= ratemath.Epsilon {
 		return 0
 	}
-	return seconds(over)
+	return ratemath.Seconds(over)
 }
 
 // add charges a cost, but not beyond a wait of most. It returns the amount charged.

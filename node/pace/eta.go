@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // ETA estimates the time until a waiting job of flow f starts, and the main reason for the wait. ahead is the number of jobs
 // before it in f, and others is the number waiting in all other flows.
@@ -28,10 +32,10 @@ func (t *Target[T]) PricedETA(f *Flow[T], p *Price, ahead, others int, now time.
 	}
 	own := f.throttle.wait(now)
 	if own.Reason == WaitRetryAfter {
-		return Wait{saturatingAdd(own.For, w.For), WaitRetryAfter}
+		return Wait{ratemath.Add(own.For, w.For), WaitRetryAfter}
 	}
 	if rate := f.OwnRate(); rate > 0 {
-		own.For = saturatingAdd(own.For, seconds(mine/rate))
+		own.For = ratemath.Add(own.For, ratemath.Seconds(mine/rate))
 	}
 	if own.For > w.For {
 		return Wait{own.For, WaitRate}
@@ -45,9 +49,9 @@ const minLatencySamples = 16
 // LeastWait returns a lower bound of PricedETA. It ignores other flows, and the hints and failures that lower a rate for a while.
 func (t *Target[T]) LeastWait(f *Flow[T], p *Price, ahead int, now time.Time) time.Duration {
 	s, turns := &t.budget.settings, float64(max(ahead, 0))
-	wait := saturatingAdd(max(f.throttle.until.Sub(now), 0), seconds(turns/s.RPS))
+	wait := ratemath.Add(max(f.throttle.until.Sub(now), 0), ratemath.Seconds(turns/s.RPS))
 	if t.done >= minLatencySamples {
-		wait = max(wait, seconds(float64(ahead/s.MaxConcurrent)*time.Duration(t.latency).Seconds()/2))
+		wait = max(wait, ratemath.Seconds(float64(ahead/s.MaxConcurrent)*time.Duration(t.latency).Seconds()/2))
 	}
 	if t.metering().Enabled() {
 		wait = max(wait, t.meteredETA(f, p, turns, 0, now).For)
@@ -58,11 +62,11 @@ func (t *Target[T]) LeastWait(f *Flow[T], p *Price, ahead int, now time.Time) ti
 // drainTime estimates the time until a dispatch starts that has the given number of dispatches ahead of it.
 func (t *Target[T]) drainTime(turns float64, now time.Time) Wait {
 	b := &t.budget
-	rate := saturatingAdd(b.starts.wait(b.Rate(), now), seconds(turns/b.Rate()))
+	rate := ratemath.Add(b.starts.Wait(b.Rate(), now), ratemath.Seconds(turns/b.Rate()))
 	var slots Wait
 	if most := b.MaxConcurrent(); turns >= float64(most-b.inFlight) {
 		rounds := (turns - float64(most-b.inFlight) + 1) / float64(most)
-		slots = Wait{seconds(rounds * time.Duration(t.latency).Seconds()), WaitConcurrency}
+		slots = Wait{ratemath.Seconds(rounds * time.Duration(t.latency).Seconds()), WaitConcurrency}
 	}
 	switch {
 	case slots.Reason != NoWait && (slots.For >= rate || t.latency == 0):
@@ -101,12 +105,4 @@ func (t *Target[T]) flowsAhead(f *Flow[T]) float64 {
 		}
 	}
 	return before * float64(len(all)) / max(seen, 1)
-}
-
-// saturatingAdd adds two non-negative durations. It returns the longest Duration on overflow.
-func saturatingAdd(a, b time.Duration) time.Duration {
-	if s := a + b; s >= 0 {
-		return s
-	}
-	return 1<<63 - 1
 }

@@ -2,10 +2,10 @@ package pace
 
 import (
 	"iter"
-	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // Bottleneck is the limit that delays a backlog the longest. The zero Bottleneck means that no job waits.
@@ -47,21 +47,11 @@ type QuotaView struct {
 	ResetAt          time.Time // when the whole limit is available again
 }
 
-var unitNames = [ratelimit.Units]string{
-	ratelimit.Requests: "requests", ratelimit.ReservedTokens: "tokens", ratelimit.Tokens: "tokens",
-	ratelimit.InputTokens: "input_tokens", ratelimit.OutputTokens: "output_tokens",
-}
-
-func (q quota) view(now time.Time) QuotaView {
-	q = q.at(now)
-	return QuotaView{unitNames[q.unit], q.name, q.limit, math.Floor(max(q.left+epsilon, 0)), q.resetAt}
-}
-
 // Quotas returns the limits that the target has reported for a Price.Key.
 func (t *Target[T]) Quotas(key [16]byte, now time.Time) (views []QuotaView) {
-	if t.meter != nil && t.meter.keys[key] != nil {
-		for _, q := range t.meter.keys[key].quotas {
-			views = append(views, q.view(now))
+	if k := t.findKey(key); k != nil {
+		for _, v := range k.Views(now) {
+			views = append(views, QuotaView(v))
 		}
 	}
 	return views
@@ -77,7 +67,7 @@ type Forecast struct {
 
 // keyBacklog is the total demand of the jobs that wait for one API key.
 type keyBacklog struct {
-	demand
+	quota.Demand
 	slowdown Bottleneck // of the key's slowest flow
 }
 
@@ -93,7 +83,8 @@ func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now ti
 	backlogs := map[[16]byte]*keyBacklog{}
 	for f, jobs := range flows {
 		own := f.slowdown(float64(jobs), now)
-		if slowdown.consider(own); !m.Enabled() {
+		slowdown.consider(own)
+		if !m.Enabled() {
 			continue
 		}
 		typical := &t.meter.typical
@@ -108,22 +99,23 @@ func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now ti
 			history = &k.history
 		}
 		for unit, amount := range history.amounts(typical.price()) {
-			b.amounts[unit] += amount * float64(jobs)
+			b.Amounts[unit] += amount * float64(jobs)
 		}
-		b.client = b.client || typical.client
+		b.ClientWaits = b.ClientWaits || typical.client
 		b.slowdown.consider(own)
 		cost += history.cost(typical.price(), m) * float64(jobs)
 	}
 	if rate := t.costRate(); rate > 0 && cost > 0 {
 		rps := rate * float64(waiting) / cost
-		common.consider(Bottleneck{Limit: LimitCost, RPS: rps, Drain: after(t.meter.starts.wait(rate, Slack, now), float64(waiting-1), rps)})
+		common.consider(Bottleneck{Limit: LimitCost, RPS: rps, Drain: ratemath.After(t.meter.starts.wait(rate, Slack, now), float64(waiting-1), rps)})
 	}
 	forecast := Forecast{Bottleneck: common, Keys: make(map[[16]byte]Bottleneck, len(backlogs))}
 	forecast.Bottleneck.consider(slowdown)
 	for key, b := range backlogs {
 		own := common
-		if own.consider(b.slowdown); t.meter.keys[key] != nil {
-			own.consider(t.meter.keys[key].bottleneck(&b.demand, m, now))
+		own.consider(b.slowdown)
+		if k := t.meter.keys[key]; k != nil {
+			own.consider(keyBottleneck(k.Bottleneck(&b.Demand, t.ramp(), now)))
 		}
 		forecast.Keys[key] = own
 		forecast.Bottleneck.consider(own)
@@ -131,20 +123,13 @@ func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now ti
 	return forecast
 }
 
-// after returns wait plus the time that the given number of jobs need at a rate. A rate of 0 adds nothing.
-func after(wait time.Duration, jobs, rps float64) time.Duration {
-	if rps <= 0 {
-		return wait
-	}
-	return saturatingAdd(wait, seconds(jobs/rps))
-}
-
 // budgetBottleneck returns the target's rate or its concurrency, whichever delays the given number of jobs longer.
 func (t *Target[T]) budgetBottleneck(jobs float64, now time.Time) Bottleneck {
 	w := t.drainTime(jobs-1, now)
 	b := Bottleneck{Limit: LimitRate, RPS: t.budget.Rate(), Drain: w.For}
 	if w.Reason == WaitConcurrency {
-		if b.Limit, b.RPS = LimitConcurrency, 0; t.latency > 0 {
+		b.Limit, b.RPS = LimitConcurrency, 0
+		if t.latency > 0 {
 			b.RPS = float64(t.budget.MaxConcurrent()) / time.Duration(t.latency).Seconds()
 		}
 	}
@@ -153,48 +138,11 @@ func (t *Target[T]) budgetBottleneck(jobs float64, now time.Time) Bottleneck {
 
 // slowdown returns how the flow's own failures delay the given number of its jobs.
 func (f *Flow[T]) slowdown(jobs float64, now time.Time) Bottleneck {
-	return Bottleneck{Limit: LimitSlowdown, RPS: f.OwnRate(), Drain: after(f.throttle.wait(now).For, jobs-1, f.OwnRate())}
+	return Bottleneck{Limit: LimitSlowdown, RPS: f.OwnRate(), Drain: ratemath.After(f.throttle.wait(now).For, jobs-1, f.OwnRate())}
 }
 
-// bottleneck returns the limit of the key that delays a backlog the longest. total is the sum of the jobs' demands.
-func (k *keyLimiter) bottleneck(total *demand, m *Metering, now time.Time) (b Bottleneck) {
-	jobs := total.amounts[ratelimit.Requests]
-	for i := range k.quotas {
-		q := &k.quotas[i]
-		need := min(total.amounts[q.unit], jobs*q.limit)
-		if need == 0 || !k.enforces(q, total, now) {
-			continue
-		}
-		perSecond := q.refill
-		if perSecond == 0 {
-			perSecond = q.limit / max(q.window, resetPrecision).Seconds()
-		}
-		b.consider(Bottleneck{LimitQuota, perSecond * jobs / need, q.drainTime(need, now), q.view(now)})
-	}
-	slowdown := k.throttle.bottleneck(jobs, now)
-	if b.Drain > 0 { // the rejections are probably the quota's, whose numbers are more exact than a measured rate
-		slowdown.Drain = k.throttle.drainTime(k.throttle.size, 0, now)
-	}
-	b.consider(slowdown)
-	if rate := k.rampRate(m); rate > 0 && !total.client {
-		b.consider(Bottleneck{Limit: LimitRamp, RPS: rate, Drain: k.rampTime(rate, jobs-1, now)})
-	}
-	return b
-}
-
-// bottleneck extrapolates from the calls that the target has accepted since the key's first pause.
-func (o *keyThrottle) bottleneck(jobs float64, now time.Time) Bottleneck {
-	if !o.active(now) {
-		return Bottleneck{}
-	}
-	b := Bottleneck{Limit: LimitSlowdown, Drain: max(o.until.Sub(now), 0)}
-	switch window, measured := o.until.Sub(o.resumedAt), laterOf(o.until, now).Sub(o.firstUntil); {
-	case o.whole && o.stated && window >= minWindow && o.accepted >= 1:
-		b.RPS = o.accepted / window.Seconds()
-		b.Drain = after(b.Drain, math.Floor((jobs-1)/o.accepted)*o.accepted, b.RPS)
-	case o.passed > 0 && measured >= time.Second:
-		b.RPS = o.passed / measured.Seconds()
-		b.Drain = after(b.Drain, jobs-1, b.RPS)
-	}
-	return b
+// keyBottleneck converts the bottleneck of an API key.
+func keyBottleneck(b quota.Bottleneck) Bottleneck {
+	limits := [...]string{quota.ByReportedLimit: LimitQuota, quota.ByThrottle: LimitSlowdown, quota.ByRamp: LimitRamp}
+	return Bottleneck{Limit: limits[b.Cause], RPS: b.RPS, Drain: b.Drain, Quota: QuotaView(b.Limit)}
 }

@@ -5,15 +5,17 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 )
 
-// apiKey is the state of one API key at a metered target.
+// apiKey is a quota's owner at a metered target, with the flows that wait for it. Its quota.State decides when they may start.
 //
 // Several tenants may use one key. While the key's limits delay them, only one of their flows, the head, is in the Target's fair
 // queue or among its timers. The others are parked in a fair queue of the key's own. Tenants thus share a key as fairly as they
 // share a target, and a key that must wait delays no other key.
 type apiKey[T any] struct {
-	keyLimiter
+	quota.State
 	history tokenHistory
 	usedAt  time.Time
 
@@ -26,11 +28,11 @@ type apiKey[T any] struct {
 
 // demand returns what a job asks of the key. jobs is the number of jobs that wait in its flow. A queued job is not spread while a
 // client waits behind it.
-func (k *apiKey[T]) demand(p *Price, jobs float64) demand {
+func (k *apiKey[T]) demand(p *Price, jobs float64) quota.Demand {
 	if p.ClientWaits || k.clients > 0 {
 		jobs = 0
 	}
-	return demand{amounts: k.history.amounts(p), client: p.ClientWaits, startBy: p.StartBy, jobs: jobs}
+	return quota.Demand{Amounts: k.history.amounts(p), ClientWaits: p.ClientWaits, StartBy: p.StartBy, Jobs: jobs}
 }
 
 // admits reports whether a job that its key's limits allow may start although its flow is not the key's head. A waiting client
@@ -46,10 +48,7 @@ func (k *apiKey[T]) admits(p *Price, now time.Time) bool {
 
 // expired reports whether the key has been unused for so long that its state no longer says anything.
 func (k *apiKey[T]) expired(idle time.Duration, now time.Time) bool {
-	for _, q := range k.quotas {
-		idle = max(idle, q.window)
-	}
-	return k.inFlight == 0 && k.head == nil && now.Sub(laterOf(k.usedAt, k.throttle.until)) > idle
+	return k.head == nil && k.Expired(k.usedAt, idle, now)
 }
 
 // flowMeter is a flow's state at a metered target.
@@ -126,7 +125,8 @@ func (t *Target[T]) park(f *Flow[T]) {
 // unpark returns the parked flow at an index to the Target's fair queue.
 func (t *Target[T]) unpark(k *apiKey[T], at int) *Flow[T] {
 	f := heap.Remove(&k.parked, at).(shareEntry[T]).flow
-	if f.meter.parked = false; f.meter.client {
+	f.meter.parked = false
+	if f.meter.client {
 		k.clients--
 	}
 	t.meter.parked--

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // successSignal returns the signal of a successful response with the given headers.
@@ -23,7 +25,7 @@ func at(d time.Duration) time.Time { return start.Add(d) }
 func near(a, b float64) bool { return a-b < 1e-6 && b-a < 1e-6 }
 
 // interval is the longest time from one dispatch to the next.
-func interval(rps float64) time.Duration { return seconds((1 + 2*epsilon) / rps) }
+func interval(rps float64) time.Duration { return ratemath.Seconds((1 + 2*ratemath.Epsilon) / rps) }
 
 func budgetOf(rps float64, slots int) *Budget {
 	return NewBudget(Settings{RPS: rps, MaxConcurrent: slots})
@@ -356,7 +358,7 @@ func TestLearnedLimitInvariants(t *testing.T) {
 				continue
 			}
 			b.Take(now)
-			if starts++; starts > allowed+epsilon*starts+1e-9 {
+			if starts++; starts > allowed+ratemath.Epsilon*starts+1e-9 {
 				t.Fatalf("%v dispatches where %v are allowed", starts, allowed)
 			}
 		}

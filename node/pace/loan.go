@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // Loan is what this node has borrowed from other nodes or, if negative, lent to them. It changes only limits that are divided.
 //
@@ -70,12 +74,12 @@ func (b *Budget) LastUsed() time.Time { return b.lastUsed }
 // time before now.
 func (t *Target[T]) Advance(now time.Time) {
 	b := &t.budget
-	b.starts.advance(b.usableRate(), now)
-	b.sends.advance(b.usableRate(), now)
+	b.starts.Advance(b.usableRate(), now)
+	b.sends.Advance(b.usableRate(), now)
 	if t.meter == nil {
 		return
 	}
 	for _, c := range [...]*costBucket{&t.meter.starts, &t.meter.sends} {
-		c.level, c.updated = c.levelAt(t.costRate(), now), laterOf(c.updated, now)
+		c.level, c.updated = c.levelAt(t.costRate(), now), ratemath.Later(c.updated, now)
 	}
 }

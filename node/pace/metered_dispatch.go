@@ -1,11 +1,12 @@
 package pace
 
 import (
-	"maps"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 )
 
-// meter is the state that Settings.Metering needs. A Target that was never metered has none.
+// meter is the state that Settings.Metering needs. A Target has none until it is metered or Observe is called.
 type meter[T any] struct {
 	weights map[string]float64
 	starts  costBucket
@@ -22,27 +23,26 @@ type meter[T any] struct {
 type charge[T any] struct {
 	price       *Price
 	key         *apiKey[T]
-	ticket      keyTicket
+	ticket      quota.Ticket
 	cost        float64 // the estimate; Settle corrects it
 	start, send booking // send is zero until the request is sent
 }
-
-// minPruneKeys is the number of API keys below which expired ones are kept.
-const minPruneKeys = 64
 
 // configureMeter applies a change of Settings.Metering. The cost budget is not part of it: its rate is read at each use.
 func (t *Target[T]) configureMeter(before Metering) {
 	m := t.metering()
 	if t.meter == nil && m.Enabled() {
-		t.meter = &meter[T]{keys: map[[16]byte]*apiKey[T]{}, weights: m.Weights.Map()}
+		t.addMeter()
 	}
-	if before.CostPerMinute = m.CostPerMinute; before == *m && m.Enabled() || t.meter == nil {
+	before.CostPerMinute = m.CostPerMinute
+	unchanged := before == *m && m.Enabled()
+	if unchanged || t.meter == nil {
 		return
 	}
 	t.meter.weights = m.Weights.Map()
 	for _, k := range t.meter.keys {
 		if !m.LearnLimits {
-			k.quotas = nil
+			k.ForgetLimits()
 		}
 		t.releaseKey(k)
 	}
@@ -51,27 +51,15 @@ func (t *Target[T]) configureMeter(before Metering) {
 	}
 }
 
+func (t *Target[T]) addMeter() {
+	t.meter = &meter[T]{keys: map[[16]byte]*apiKey[T]{}, weights: t.metering().Weights.Map()}
+}
+
 func (t *Target[T]) metering() *Metering { return &t.budget.settings.Metering }
 
 // costRate returns the cost budget per second without the lent part, or 0 if there is no budget.
 func (t *Target[T]) costRate() float64 {
 	return t.metering().CostPerMinute / 60 * (1 - t.budget.lent.cost)
-}
-
-// keyOf returns the state of a job's API key, and creates it if needed.
-func (t *Target[T]) keyOf(p *Price, now time.Time) *apiKey[T] {
-	m, idle := t.meter, t.budget.settings.Idle
-	k := m.keys[p.Key]
-	if k == nil || k.expired(idle, now) {
-		if len(m.keys) >= m.pruneAt {
-			maps.DeleteFunc(m.keys, func(_ [16]byte, k *apiKey[T]) bool { return k.expired(idle, now) })
-			m.pruneAt = max(minPruneKeys, 2*len(m.keys))
-		}
-		k = &apiKey[T]{}
-		m.keys[p.Key] = k
-	}
-	k.usedAt = now
-	return k
 }
 
 // meterIsBusy reports whether a new job of any flow may have to wait for the cost budget or for its API key.
@@ -84,14 +72,14 @@ func (t *Target[T]) meterIsBusy(now time.Time) bool {
 // StartMetered returns false if the job has to wait. If wait is positive, the cost budget delays every flow for that long.
 // Otherwise the job waits for its API key, and Next returns another flow.
 func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T], wait time.Duration, ok bool) {
-	f, k := t.share.Next(), t.keyOf(p, now)
+	f, k := t.share.Next(), t.keyOf(p.Key, now)
 	t.useKey(f, k)
 	if t.share.Next() != f { // another flow now comes first, such as the next one of the key whose head f was
 		return s, 0, false
 	}
 	d := k.demand(p, f.meter.jobs(more))
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
-	if wait := k.wait(&d, t.metering(), now); wait > 0 || k.head != f && !k.admits(p, now) {
+	if wait := k.Wait(&d, t.ramp(), now); wait > 0 || k.head != f && !k.admits(p, now) {
 		t.holdForKey(f, wait, now)
 		return s, 0, false
 	}
@@ -130,25 +118,25 @@ func (t *Target[T]) KeyAllows(p *Price, now time.Time) bool { return t.keyAllows
 func (t *Target[T]) KeyAllowsDirect(p *Price, now time.Time) bool { return t.keyAllows(p, 0, now) }
 
 func (t *Target[T]) keyAllows(p *Price, jobs float64, now time.Time) bool {
-	k := t.keyOf(p, now)
+	k := t.keyOf(p.Key, now)
 	d := k.demand(p, jobs)
-	return k.head == nil && k.wait(&d, t.metering(), now) == 0
+	return k.head == nil && k.Wait(&d, t.ramp(), now) == 0
 }
 
 // ChargeDirect counts a direct attempt against the cost budget and the limits of its API key. The Slot is only for Learn and
 // Settle. The target must have Settings.Metering.
 func (t *Target[T]) ChargeDirect(p *Price, now time.Time) Slot[T] {
-	return Slot[T]{charge: t.charge(p, t.keyOf(p, now), false, maxDirectDebt, now)}
+	return Slot[T]{charge: t.charge(p, t.keyOf(p.Key, now), false, maxDirectDebt, now)}
 }
 
 // charge counts a dispatch against its key and the cost budget. waited says whether the key's limits delayed it.
 func (t *Target[T]) charge(p *Price, k *apiKey[T], waited bool, maxDebt time.Duration, now time.Time) *charge[T] {
 	cost := k.history.cost(p, t.metering())
 	c := &charge[T]{
-		price: p, key: k, ticket: keyTicket{demand: k.demand(p, 0), waited: waited},
+		price: p, key: k, ticket: quota.Ticket{Demand: k.demand(p, 0), Waited: waited},
 		cost: cost, start: t.meter.starts.book(cost, t.costRate(), t.debtLimit(maxDebt), now),
 	}
-	k.take(&c.ticket, t.metering(), now)
+	k.Take(&c.ticket, t.ramp(), now)
 	return c
 }
 
@@ -173,7 +161,7 @@ func (t *Target[T]) DepartCost(s Slot[T], now time.Time) bool {
 // undoCharge refunds a dispatch whose request was never sent. The next dispatch waits until its request could be sent.
 func (t *Target[T]) undoCharge(s Slot[T], now time.Time) {
 	m, c, rate := t.meter, s.charge, t.costRate()
-	c.key.giveBack(&c.ticket)
+	c.key.GiveBack(&c.ticket)
 	t.endCharge(s, 0, now)
 	if m.sends.levelAt(rate, now) > m.starts.levelAt(rate, now) {
 		m.starts = m.sends
@@ -191,19 +179,9 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 		f.meter.finish += (cost - c.cost) / f.weight()
 	}
 	c.cost = cost
-	c.key.close(&c.ticket)
-	c.key.inFlight--
+	c.key.End(&c.ticket)
 	c.key.usedAt = now
 	t.wakeKey(c.key)
-}
-
-// Unthrottle ends the pause and the ramp that rejections have caused for an API key.
-func (t *Target[T]) Unthrottle(key [16]byte) {
-	if t.meter != nil && t.meter.keys[key] != nil {
-		k := t.meter.keys[key]
-		k.throttle = keyThrottle{}
-		t.wakeKey(k)
-	}
 }
 
 // resetMeter forgets the cost budget's debt and the rates to which API keys were throttled.
@@ -213,6 +191,6 @@ func (t *Target[T]) resetMeter() {
 	}
 	t.meter.starts, t.meter.sends = costBucket{}, costBucket{}
 	for _, k := range t.meter.keys {
-		k.rate, k.cutAt, k.throttle = 0, time.Time{}, keyThrottle{}
+		k.ClearSlowdowns()
 	}
 }

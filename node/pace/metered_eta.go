@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // typicalPrice is the average of the prices that were quoted recently.
 type typicalPrice struct {
@@ -59,7 +63,8 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 	var w Wait
 	consider := func(wait time.Duration, foreignJobs float64) {
 		if wait > w.For {
-			if w = (Wait{wait, WaitRate}); foreignJobs > ahead {
+			w = Wait{wait, WaitRate}
+			if foreignJobs > ahead {
 				w.Reason = WaitFairShare
 			}
 		}
@@ -70,14 +75,14 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 			flows--
 		}
 		n := foreign(flows)
-		consider(saturatingAdd(m.starts.wait(rate, Slack, now), seconds((ahead*ownCost+n*otherCost)/rate)), n)
+		consider(ratemath.Add(m.starts.wait(rate, Slack, now), ratemath.Seconds((ahead*ownCost+n*otherCost)/rate)), n)
 	}
 	n, d := foreign(k.otherFlows(f)), k.demand(own.price(), 0)
 	if p != nil {
-		d.startBy = p.StartBy
+		d.StartBy = p.StartBy
 	}
-	consider(k.drainTime(&d, ahead+n, settings, now), n)
-	if k.paused(&d, now) {
+	consider(k.DrainTime(&d, ahead+n, t.ramp(), now), n)
+	if k.Paused(&d, now) {
 		w.Reason = WaitRetryAfter
 	}
 	return w

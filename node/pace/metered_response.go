@@ -12,14 +12,14 @@ import (
 func (t *Target[T]) Learn(s Slot[T], status int, h http.Header, now time.Time) (needsUsage bool) {
 	c, m := s.charge, t.metering()
 	if m.LearnLimits {
-		c.key.learn(&c.ticket, ratelimit.Quotas(h, now), now)
+		c.key.Learn(&c.ticket, ratelimit.Quotas(h, now), now)
 	}
 	if status >= http.StatusBadRequest { // Settle wakes the key, once the rejection is known
 		return false
 	}
-	c.key.speedUp(&c.ticket, m, t.budget.settings.RPS, now)
+	c.key.SpeedUp(&c.ticket, t.ramp(), now)
 	t.wakeKey(c.key)
-	return c.price.InputTokens > 0 && (m.LLMTokens || c.key.countsTokens())
+	return c.price.InputTokens > 0 && (m.LLMTokens || c.key.CountsTokens())
 }
 
 // Settle corrects the cost of a metered dispatch that has ended. Call it once, before Done or Budget.Done. It does nothing for a
@@ -35,9 +35,14 @@ func (t *Target[T]) Settle(s Slot[T], sig Signal, now time.Time) {
 	}
 	rejected := sig.Status >= http.StatusBadRequest || sig.Unreachable
 	if rejected {
-		c.key.giveBack(&c.ticket)
+		c.key.GiveBack(&c.ticket)
 	}
-	c.key.adapt(&c.ticket, &sig, m, now)
+	switch {
+	case sig.succeeded():
+		c.key.Succeeded(&c.ticket, now)
+	case sig.Throttled:
+		c.key.Throttled(&c.ticket, sig.Status, ratelimit.Wait(sig.RetryAfter), t.ramp(), now)
+	}
 	if u.Reported && !u.Partial && c.price.InputTokens > 0 {
 		c.key.history.add(c.price, u)
 	}

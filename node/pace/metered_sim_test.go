@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // meteredSim simulates a metered target and its tenants in virtual time. A throttled job rejoins its tenant's queue.
@@ -172,16 +174,16 @@ func (p *provider) serve(price *Price, now time.Duration) (status int, h http.He
 	p.updated = now
 	status, h = 200, http.Header{}
 	missing := p.used + p.amount(price) - p.limit
-	if missing <= epsilon {
+	if missing <= ratemath.Epsilon {
 		p.used += p.amount(price)
 	}
-	wait, reset := seconds(max(missing, 0)/p.limit*60), seconds(p.used/p.limit*60)
+	wait, reset := ratemath.Seconds(max(missing, 0)/p.limit*60), ratemath.Seconds(p.used/p.limit*60)
 	if p.fixed {
 		reset = time.Minute - now%time.Minute
 		wait = reset
 	}
 	switch {
-	case missing <= epsilon:
+	case missing <= ratemath.Epsilon:
 	case p.silent:
 		return 429, h
 	case p.candid:

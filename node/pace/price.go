@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
@@ -64,9 +65,9 @@ func (h *tokenHistory) expect(p *Price) (input, output float64) {
 }
 
 // amounts returns what a request is likely to use of each kind of quota.
-func (h *tokenHistory) amounts(p *Price) amounts {
+func (h *tokenHistory) amounts(p *Price) quota.Amounts {
 	input, output := h.expect(p)
-	return amounts{
+	return quota.Amounts{
 		ratelimit.Requests:       1,
 		ratelimit.ReservedTokens: p.InputTokens + cmp.Or(p.MaxOutputTokens, output),
 		ratelimit.Tokens:         input + output,

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // Budget is the rate and concurrency limiter of one target, shared by all its tenants. In any interval t it grants at most
@@ -17,8 +18,8 @@ type Budget struct {
 	lent     lentPart
 	learned  learnedLimits
 	adaptive *adaptive.Limit // nil without Settings.Adaptive
-	starts   bucket
-	sends    bucket // counts the requests that were actually sent
+	starts   ratemath.Bucket
+	sends    ratemath.Bucket // counts the requests that were actually sent
 	inFlight int
 	lastUsed time.Time // when a dispatch last started or ended; zero if none has
 
@@ -36,7 +37,7 @@ func NewBudget(s Settings) *Budget {
 // positive is replaced by the minimum.
 func (b *Budget) Configure(s Settings) {
 	b.settings, b.lent = s.Own().withDefaults(), s.lent()
-	b.sends.extraSlack = Slack // a request that is sent slightly late must not delay the next one
+	b.sends.ExtraSlack = Slack // a request that is sent slightly late must not delay the next one
 	if !s.Adaptive {
 		b.adaptive = nil
 	} else if b.adaptive == nil {
@@ -50,41 +51,41 @@ func (b *Budget) Wait(now time.Time) (wait time.Duration, ok bool) {
 	if b.inFlight >= b.usableSlots() {
 		return 0, false
 	}
-	return b.starts.wait(b.usableRate(), now), true
+	return b.starts.Wait(b.usableRate(), now), true
 }
 
 // Room returns the number of dispatches that may start now.
 func (b *Budget) Room(now time.Time) int {
-	return max(0, min(b.usableSlots()-b.inFlight, b.starts.available(b.usableRate(), now)))
+	return max(0, min(b.usableSlots()-b.inFlight, b.starts.Available(b.usableRate(), now)))
 }
 
 // Take records the start of a dispatch that Wait allowed, or of a direct attempt. Any number of direct attempts delays the next
 // dispatch by at most one interval plus Slack.
 func (b *Budget) Take(now time.Time) {
 	b.begin(now)
-	b.starts.take(b.usableRate(), now)
+	b.starts.Take(b.usableRate(), now)
 }
 
 // Depart reports whether a started dispatch may send its request now, and if so counts the request. Dispatches start at the
 // rate limit, but without this second check, requests that stalled after starting would all be sent in one burst.
 func (b *Budget) Depart(now time.Time) bool {
-	if b.sends.wait(b.usableRate(), now) > 0 {
+	if b.sends.Wait(b.usableRate(), now) > 0 {
 		return false
 	}
-	b.sends.take(b.usableRate(), now)
+	b.sends.Take(b.usableRate(), now)
 	return true
 }
 
 // DepartWait returns the time until a request may be sent. others is the number of requests ahead of it.
 func (b *Budget) DepartWait(others int, now time.Time) time.Duration {
-	return saturatingAdd(b.sends.wait(b.usableRate(), now), seconds(float64(others)/b.usableRate()))
+	return ratemath.Add(b.sends.Wait(b.usableRate(), now), ratemath.Seconds(float64(others)/b.usableRate()))
 }
 
 // Follow delays the next dispatch until its request could be sent without waiting. others is the number of requests ahead of
 // it.
 func (b *Budget) Follow(others int, now time.Time) {
-	next := bucket{level: b.sends.level, updated: b.sends.updated.Add(seconds(float64(others) / b.usableRate()))}
-	if next.wait(b.usableRate(), now) > b.starts.wait(b.usableRate(), now) {
+	next := ratemath.Bucket{Level: b.sends.Level, Updated: b.sends.Updated.Add(ratemath.Seconds(float64(others) / b.usableRate()))}
+	if next.Wait(b.usableRate(), now) > b.starts.Wait(b.usableRate(), now) {
 		b.starts = next
 	}
 }
@@ -105,24 +106,24 @@ func (b *Budget) DepartDirect(now time.Time) bool {
 	if b.requestedRateWait(&b.sends, now) > 0 {
 		return false
 	}
-	b.sends.take(b.usableRate(), now)
+	b.sends.Take(b.usableRate(), now)
 	return true
 }
 
 // requestedRateWait returns a bucket's wait at the rate that the target asked for, or 0 if the target asked for no rate.
-func (b *Budget) requestedRateWait(of *bucket, now time.Time) time.Duration {
+func (b *Budget) requestedRateWait(of *ratemath.Bucket, now time.Time) time.Duration {
 	rate := b.learned.load.apply(b.learned.rate.apply(math.Inf(1)))
 	if math.IsInf(rate, 1) {
 		return 0
 	}
-	return of.wait(rate, now)
+	return of.Wait(rate, now)
 }
 
 // begin counts a dispatch as in flight. If the target was idle, begin first starts a slow start, where that is enabled.
 func (b *Budget) begin(now time.Time) {
 	if b.inFlight == 0 && (b.lastUsed.IsZero() || now.Sub(b.lastUsed) >= b.settings.idle(b.Rate())) {
-		b.starts.advance(b.usableRate(), now)
-		b.sends.advance(b.usableRate(), now)
+		b.starts.Advance(b.usableRate(), now)
+		b.sends.Advance(b.usableRate(), now)
 		b.learned.beginSlowStart(b.settings, now)
 	}
 	b.touch(now)
@@ -134,8 +135,8 @@ func (b *Budget) begin(now time.Time) {
 func (b *Budget) Done(s Signal, now time.Time) (opened BreakerKind) {
 	b.touch(now)
 	b.inFlight = max(b.inFlight-1, 0)
-	b.starts.advance(b.usableRate(), now)
-	b.sends.advance(b.usableRate(), now)
+	b.starts.Advance(b.usableRate(), now)
+	b.sends.Advance(b.usableRate(), now)
 	b.learned.observe(&s, now, b.settings.HintTTL)
 	if s.succeeded() {
 		b.learned.raiseAfterSuccess(b.settings, now)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // drive dispatches as often as the budget allows during a span and returns the start times. late supplies each dispatch's
@@ -156,21 +158,21 @@ func TestBudgetInvariants(t *testing.T) {
 				b.Done(Signal{}, now)
 			}
 			wait, ok := b.Wait(now)
-			if again, _ := b.Wait(laterOf(now, b.starts.updated).Add(wait)); ok && again != 0 {
+			if again, _ := b.Wait(ratemath.Later(now, b.starts.Updated).Add(wait)); ok && again != 0 {
 				t.Fatalf("after waiting %v there is another wait of %v", wait, again)
 			}
 			if !ok || wait > 0 {
 				continue
 			}
 			b.Take(now)
-			starts = append(starts, b.starts.updated)
+			starts = append(starts, b.starts.Updated)
 			if b.InFlight() > set.MaxConcurrent {
 				t.Fatalf("%d open", b.InFlight())
 			}
 			for i, first := range starts {
-				span := b.starts.updated.Sub(first)
+				span := b.starts.Updated.Sub(first)
 				bound := set.RPS*(span+Slack).Seconds() + 1
-				if n := float64(len(starts) - i); n > bound+epsilon+1e-9 {
+				if n := float64(len(starts) - i); n > bound+ratemath.Epsilon+1e-9 {
 					t.Fatalf("%v dispatches in %v at %v rps", n, span, set.RPS)
 				}
 			}

@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // Settings configures the limits of a target. RPS and MaxConcurrent must be positive. For the other fields the zero value
 // selects the default.
@@ -56,7 +60,7 @@ const (
 )
 
 // idle returns the effective idle period at the given rate.
-func (s *Settings) idle(rps float64) time.Duration { return max(s.Idle, seconds(2/rps)) }
+func (s *Settings) idle(rps float64) time.Duration { return max(s.Idle, ratemath.Seconds(2/rps)) }
 
 // withDefaults replaces values that are not positive: limits with their minimums and durations with their defaults.
 func (s Settings) withDefaults() Settings {
@@ -73,3 +77,7 @@ func (s Settings) withDefaults() Settings {
 	s.Breaker = s.Breaker.withDefaults()
 	return s
 }
+
+// Slack is how late a dispatch may start without lowering the achieved rate, 10 ms: the next dispatches make up for a late timer or
+// a busy machine. Slack also sets the burst size. One second can contain 1 % more dispatches than the rate, plus one.
+const Slack = ratemath.Slack

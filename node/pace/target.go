@@ -3,6 +3,8 @@ package pace
 import (
 	"cmp"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // Target decides when a target gets its next dispatch and which flow gets it. It combines a Budget with a fair queue. A flow
@@ -185,7 +187,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 // flight, or a Retry-After has paused the flow, or a rejection its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
 	return t.budget.inFlight > t.budget.usableSlots() || s.flow.throttle.until.After(now) ||
-		s.charge != nil && s.charge.key.paused(&s.charge.ticket.demand, now)
+		s.charge != nil && s.charge.key.Paused(&s.charge.ticket.Demand, now)
 }
 
 // Undo is called instead of Done for a dispatch whose request was never sent. The flow's cost is refunded.
@@ -219,7 +221,7 @@ func (t *Target[T]) reschedule(f *Flow[T], now time.Time) {
 	case f.throttle.slowed(now), f.limits != nil:
 		t.share.removeIdle(f)
 		idle := t.budget.settings.idle(cmp.Or(f.OwnRate(), t.budget.Rate()))
-		t.timers.schedule(f, laterOf(f.throttle.until, now.Add(idle)))
+		t.timers.schedule(f, ratemath.Later(f.throttle.until, now.Add(idle)))
 	default:
 		t.timers.remove(f)
 		t.share.removeIdle(f)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // two returns a target with two busy tenants.
@@ -334,7 +336,7 @@ func (s *sim) check(t *rapid.T, virtual float64) {
 	}
 	if all := s.starts(); len(all) > 0 {
 		span := all[len(all)-1].Sub(all[0])
-		if n := float64(len(all)); n > set.RPS*(span+Slack).Seconds()+1+n*epsilon {
+		if n := float64(len(all)); n > set.RPS*(span+Slack).Seconds()+1+n*ratemath.Epsilon {
 			t.Fatalf("%v dispatches in %v at %v rps", n, span, set.RPS)
 		}
 	}

@@ -69,7 +69,7 @@ func (f *Flow[T]) TakeDirect(inFlight int, now time.Time) bool {
 	if f.limits == nil {
 		return true
 	}
-	if rate := f.limits.rate.value; f.full(inFlight) || rate > 0 && f.throttle.starts.wait(rate, now) > 0 {
+	if rate := f.limits.rate.value; f.full(inFlight) || rate > 0 && f.throttle.starts.Wait(rate, now) > 0 {
 		return false
 	}
 	f.throttle.take(now)

@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
 
 // Flow is one tenant's fair-queueing state at a target. It belongs to at most one Share or Target, and must not be copied while
 // it does.
@@ -45,10 +49,10 @@ func (f *Flow[T]) CoolsUntil() time.Time { return f.throttle.until }
 
 // flowThrottle slows down one flow after its own failures, without affecting other flows.
 type flowThrottle struct {
-	rps     float64   // 0 if the flow is not throttled
-	ceiling float64   // the rate of Flow.limits, or 0
-	starts  bucket    // records only the latest dispatch while there is no rate
-	until   time.Time // end of the Retry-After pause
+	rps     float64         // 0 if the flow is not throttled
+	ceiling float64         // the rate of Flow.limits, or 0
+	starts  ratemath.Bucket // records only the latest dispatch while there is no rate
+	until   time.Time       // end of the Retry-After pause
 
 	failing float64   // moving average of the fraction of attempts with an isolated failure
 	cutAt   time.Time // when rps was last halved
@@ -69,7 +73,7 @@ func (o *flowThrottle) rate() float64 {
 // advance must be called before the rate changes.
 func (o *flowThrottle) advance(now time.Time) {
 	if rate := o.rate(); rate > 0 {
-		o.starts.advance(rate, now)
+		o.starts.Advance(rate, now)
 	}
 }
 
@@ -82,7 +86,7 @@ func (o *flowThrottle) wait(now time.Time) Wait {
 		return Wait{cools, WaitRetryAfter}
 	}
 	if rate := o.rate(); rate > 0 {
-		if d := o.starts.wait(rate, now); d > 0 {
+		if d := o.starts.Wait(rate, now); d > 0 {
 			return Wait{d, WaitRate}
 		}
 	}
@@ -93,14 +97,14 @@ func (o *flowThrottle) wait(now time.Time) Wait {
 // measured.
 func (o *flowThrottle) take(now time.Time) {
 	if o.rate() == 0 {
-		o.starts = bucket{level: 1, updated: now}
+		o.starts = ratemath.Bucket{Level: 1, Updated: now}
 		return
 	}
-	o.starts.take(o.rate(), now)
+	o.starts.Take(o.rate(), now)
 }
 
 // undo reverts the latest take.
-func (o *flowThrottle) undo() { o.starts.level = max(o.starts.level-1, 0) }
+func (o *flowThrottle) undo() { o.starts.Level = max(o.starts.Level-1, 0) }
 
 // failingWindow is roughly the number of attempts that flowThrottle.failing averages over. It takes 11 consecutive isolated
 // failures to push the average above one half.
@@ -128,7 +132,7 @@ func (o *flowThrottle) learn(s *Signal, rate, configured float64, started, now t
 		o.rps = 0
 	}
 	if s.Failed && s.RetryAfter.OK {
-		o.until = laterOf(o.until, now.Add(s.RetryAfter.Wait))
+		o.until = ratemath.Later(o.until, now.Add(s.RetryAfter.Wait))
 	}
 }
 

@@ -3,7 +3,6 @@ package queue
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -47,15 +46,4 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 		f.Keys[key] = correct(b)
 	}
 	return f
-}
-
-// Quotas returns the limits that a target has reported for a job.Request.LimitKey.
-func (q *Queue) Quotas(target string, key job.Tenant) []pace.QuotaView {
-	t := q.find(target)
-	if t == nil {
-		return nil
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.pace.Quotas(key, time.Now())
 }

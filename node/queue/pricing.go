@@ -180,13 +180,3 @@ func (t *Turn) Learn(status int, h http.Header) (needsUsage bool) {
 	target.schedule(now)
 	return needsUsage
 }
-
-// Unthrottle lets the calls of an API key start although the target keeps rejecting them.
-func (q *Queue) Unthrottle(target string, key job.Tenant) {
-	if t := q.find(target); t != nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.pace.Unthrottle(key)
-		t.schedule(time.Now())
-	}
-}

@@ -4,12 +4,14 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // Began implements relay.Observer.
 func (w *waiter) Began() {
+	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Sent})
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
 	w.began = time.Now()
@@ -22,54 +24,68 @@ func (w *waiter) Began() {
 
 // Committed implements relay.Observer.
 func (w *waiter) Committed(state sink.State, head *sink.Head) {
+	w.streamed = state == sink.Streaming
+	if !w.streamed || w.began.IsZero() {
+		return
+	}
+	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Streaming, SentAt: w.began})
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
-	if w.streamed = state == sink.Streaming; w.streamed && !w.began.IsZero() {
-		w.history.accepted(head.Status, w.began, time.Now())
-	}
+	w.history.responded(head.Status, time.Since(w.began))
 }
 
 // Ended implements relay.Observer.
 func (w *waiter) Ended(a worker.Answer) {
 	now := time.Now()
 	r := rejectionOf(a, now)
+	if !w.began.IsZero() { // a waiter that joined during the attempt has not counted it
+		w.record(a, r, now)
+	}
 	w.service.mu.Lock()
-	stalled := !w.began.IsZero() && w.record(a, r, now) // a waiter that joined during the attempt has not counted it
+	defer w.service.mu.Unlock()
 	p := &w.progress
-	w.began, p.retryAt, p.failure, p.rejection = time.Time{}, a.RetryAt, failureOf(a), r
-	if !a.RetryAt.IsZero() { // a retry joins the end of its tenant queue
+	w.began = time.Time{}
+	p.retryAt, p.failure, p.rejection = a.RetryAt, failureOf(a), r
+	p.ended = a.RetryAt.IsZero()
+	switch {
+	case !p.ended: // a retry joins the end of its tenant queue
 		w.history.waiters.MoveToBack(w.position)
 		w.ahead, w.sentAt = w.history.waiters.Len(), time.Time{}
-	}
-	if p.ended = a.RetryAt.IsZero(); p.ended && w.expiry != nil { // an orphan no longer waits before other calls
+	case w.expiry != nil: // an orphan no longer waits before other calls
 		w.history.waiters.Remove(w.position)
-	}
-	w.service.mu.Unlock()
-	if stalled {
-		w.service.cfg.Queue.Unthrottle(w.lane.Target, w.key.limit)
 	}
 }
 
-// record adds an attempt to the history, and reports whether the target is stalled. r is the attempt's rejection, or nil. The
-// caller holds Service.mu.
-func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) (stalled bool) {
-	h := w.history
-	h.inFlight--
-	w.countAttempt(a)
+// record passes the end of an attempt to the quota's state, the history and the statistics. r is its rejection, or nil.
+func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) {
+	responded := a.RetryAt.IsZero() && a.Tried && a.Class == ""
+	e := quota.Event{Kind: quota.Ended, SentAt: w.began}
 	switch {
 	case !a.RetryAt.IsZero():
-		if before := w.progress.rejection; before != nil && h.acceptedAt.After(before.at) {
-			w.progress.overtaken++
+		e.Kind, e.RetryAt = quota.Rejected, a.RetryAt
+		if r != nil {
+			e.AboutRate, e.HasLimits = r.aboutRate, r.hasLimits
 		}
-		h.rejected(r, w.began, a.RetryAt, now)
-	case !a.Tried || a.Class != "":
-	default:
-		if !w.streamed { // a stream was recorded when it started
-			h.accepted(a.Status, w.began, now)
-		}
-		if a.Status < http.StatusBadRequest {
-			h.untilEnd.add(now.Sub(w.began))
-		}
+	case responded && !w.streamed: // a stream was recorded when it started
+		e.Kind = quota.Accepted
 	}
-	return h.stalled
+	w.service.cfg.Queue.Observe(w.owner(), e)
+	overtaken := e.Kind == quota.Rejected && w.wasOvertaken()
+
+	w.service.mu.Lock()
+	defer w.service.mu.Unlock()
+	w.countAttempt(a)
+	w.history.inFlight--
+	if overtaken {
+		w.progress.overtaken++
+	}
+	if e.Kind == quota.Accepted {
+		w.history.responded(a.Status, now.Sub(w.began))
+	}
+	if responded && a.Status < http.StatusBadRequest {
+		w.history.untilEnd.add(now.Sub(w.began))
+	}
 }
+
+// owner returns the owner of the call's quota.
+func (w *waiter) owner() quota.Owner { return quota.Owner{Backend: w.lane.Target, Key: w.key.limit} }

@@ -24,7 +24,6 @@ const maxOvertaken, maxOvertakenAtRateLimit = 3, 12
 type outlook struct {
 	relay.State
 	progress
-	stalled bool // history.stalled
 	startBy time.Time
 }
 
@@ -32,9 +31,8 @@ type outlook struct {
 // until the job could start.
 func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.Response, error) {
 	wait = max(wait, o.retryAt.Sub(now))
-	tried := o.rejection != nil || o.failure != nil
 	switch limit := w.arrived.Add(w.route.MaxWait); {
-	case wait < w.allowedWait(o, now) && !(tried && o.stalled) && !o.hopeless():
+	case wait < w.allowedWait(o, now) && !w.stalled(o) && !o.hopeless():
 		return nil, nil
 	case o.failure != nil:
 		return nil, o.failure
@@ -45,6 +43,12 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.R
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
 	}
 	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
+}
+
+// stalled reports whether the call has had an attempt, and the target has stopped accepting calls like it.
+func (w *waiter) stalled(o *outlook) bool {
+	tried := o.rejection != nil || o.failure != nil
+	return tried && w.service.cfg.Queue.Prospect(w.owner()).Stalled
 }
 
 // allowedWait returns the longest estimate with which the call keeps waiting. Rounded rate-limit headers move an estimate by a
@@ -65,6 +69,12 @@ func notSent(reason string, wait time.Duration, detail string) error {
 // hopeless reports whether the target rejects this call although it accepts others.
 func (p *progress) hopeless() bool {
 	return p.overtaken >= maxOvertakenAtRateLimit || p.overtaken >= maxOvertaken && p.rejection != nil && !p.rejection.aboutRate
+}
+
+// wasOvertaken reports whether the target has accepted another call since it last rejected this one.
+func (w *waiter) wasOvertaken() bool {
+	last := w.progress.rejection
+	return last != nil && w.service.cfg.Queue.Prospect(w.owner()).AcceptedAt.After(last.at)
 }
 
 // startBy returns the latest start of an attempt. A job with an idempotency key or ResumeFor outlives its client, whose retry

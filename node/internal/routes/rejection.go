@@ -17,8 +17,8 @@ type rejection struct {
 	header http.Header
 	body   []byte
 	at     time.Time
-	// aboutRate and hasQuotas report whether the message and the headers are those of a rate limit.
-	aboutRate, hasQuotas bool
+	// aboutRate and hasLimits report whether the message and the headers are those of a rate limit.
+	aboutRate, hasLimits bool
 }
 
 // rejectionOf returns the rejection that an attempt got, or nil if it got none that the node will retry.
@@ -30,7 +30,7 @@ func rejectionOf(a worker.Answer, now time.Time) *rejection {
 	outage := a.Status >= http.StatusInternalServerError && !ratelimit.RetryAfter(a.Header, now).OK
 	return &rejection{
 		status: a.Status, header: a.Header, body: bytes.Clone(a.Body), at: now,
-		aboutRate: !outage && ratelimit.AboutRate(a.Header, a.Body), hasQuotas: len(ratelimit.Quotas(a.Header, now)) > 0,
+		aboutRate: !outage && ratelimit.AboutRate(a.Header, a.Body), hasLimits: len(ratelimit.Quotas(a.Header, now)) > 0,
 	}
 }
 

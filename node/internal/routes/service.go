@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -33,7 +34,8 @@ type Store interface {
 type Queue interface {
 	ExpectedWait(l job.Lane, id job.ID, ahead int) time.Duration
 	LeastWait(l job.Lane, id job.ID, ahead int) time.Duration
-	Unthrottle(target string, key job.Tenant)
+	Observe(owner quota.Owner, e quota.Event)
+	Prospect(owner quota.Owner) quota.Prospect
 	HintsPerTenant(target string) bool
 	Forecast(target string) pace.Forecast
 	Quotas(target string, key job.Tenant) []pace.QuotaView

@@ -29,7 +29,6 @@ func TestCountingACallAllocatesNothing(t *testing.T) {
 	w := &waiter{service: s, history: new(history), arrived: time.Now()}
 	if n := testing.AllocsPerRun(100, func() {
 		w.tallies = [2]*tally{s.tallyOf(tallyKey{}, q), s.tallyOf(tallyKey{user: job.TenantOfUser("ada")}, q)}
-		w.Began()
 		w.countAttempt(worker.Answer{})
 		w.countCall(Result{}, nil)
 	}); n != 0 {

@@ -190,7 +190,7 @@ func (w *waiter) outlook() outlook {
 	state := w.relay.State() // first, because an attempt updates the progress before the state
 	w.service.mu.Lock()
 	defer w.service.mu.Unlock()
-	return outlook{state, w.progress, w.history.stalled, w.startBy()}
+	return outlook{state, w.progress, w.startBy()}
 }
 
 // check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to

@@ -1,24 +1,27 @@
-package pace
+package quota
 
 import (
 	"math"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 const (
-	// maxReset caps the wait for a quota, so that a wrong header cannot stop an API key for long.
+	// maxReset caps the wait for a quota, so that a wrong header cannot stop an API key for long. It is GitHub's window, and
+	// the longest max_wait of a route.
 	maxReset = time.Hour
 	// resetPrecision is how far a reported reset may be from the truth. Most targets round it to seconds.
 	resetPrecision = time.Second
-	// tokenMargin is how far the estimates of the requests in flight may be too low without overdrawing a bucket of tokens.
+	// tokenMargin is how far the estimates of the requests in flight may be too low without overdrawing a bucket of tokens. It
+	// just covers the simulated provider "estimate too low", which counts a third more than the estimate.
 	tokenMargin = 0.35
 )
 
-// quota tracks one rate limit that the target reports for an API key. The limit is either a fixed window, which is restored at
+// reportedLimit tracks one rate limit that the target reports in its headers. The limit is either a fixed window, which is restored at
 // once at its reset, or a token bucket, which refills evenly and whose reset is the time until it is full.
-type quota struct {
+type reportedLimit struct {
 	name       string
 	unit       ratelimit.Unit
 	limit      float64
@@ -30,11 +33,11 @@ type quota struct {
 	reportedAt time.Time
 
 	refill float64 // per second; 0 for a fixed window
-	sample quotaSample
+	sample sample
 }
 
-// quotaSample is an earlier report, with which a quota compares later ones to tell a bucket from a window.
-type quotaSample struct {
+// sample is an earlier report, with which a reportedLimit compares later ones to tell a bucket from a window.
+type sample struct {
 	remaining float64
 	resetAt   time.Time
 	latency   time.Duration
@@ -42,7 +45,7 @@ type quotaSample struct {
 
 // report replaces the state with a report from the target. The reporting request was sent latency ago, and since is the amount
 // dispatched after it.
-func (q *quota) report(r ratelimit.Quota, since float64, latency time.Duration, now time.Time) {
+func (q *reportedLimit) report(r ratelimit.Quota, since float64, latency time.Duration, now time.Time) {
 	if r.Limit > 0 {
 		q.limit = r.Limit
 	} else {
@@ -63,19 +66,19 @@ func (q *quota) report(r ratelimit.Quota, since float64, latency time.Duration, 
 
 // isBucket reports whether r describes a token bucket. As a bucket is used, its reset moves back by the time that it needs to
 // refill the amount, while the reset of a window stays. Until reports show the difference, the names of the headers decide.
-func (q *quota) isBucket(r ratelimit.Quota, latency time.Duration, now time.Time) bool {
+func (q *reportedLimit) isBucket(r ratelimit.Quota, latency time.Duration, now time.Time) bool {
 	bucket, before := q.refill > 0, q.sample
 	if q.name == "" {
 		bucket = r.Window >= time.Minute // the headers of OpenAI and Anthropic
 	}
 	if now.Before(before.resetAt.Add(-resetPrecision-before.latency)) && r.Remaining <= before.remaining {
-		expected := seconds((before.remaining - r.Remaining) / refillRate(r, latency))
+		expected := ratemath.Seconds((before.remaining - r.Remaining) / refillRate(r, latency))
 		if expected < 2*(resetPrecision+latency+before.latency) {
 			return bucket
 		}
 		bucket = now.Add(r.Reset).Sub(before.resetAt) > expected/2
 	}
-	q.sample = quotaSample{r.Remaining, now.Add(r.Reset), latency}
+	q.sample = sample{r.Remaining, now.Add(r.Reset), latency}
 	return bucket
 }
 
@@ -91,7 +94,7 @@ func refillRate(r ratelimit.Quota, latency time.Duration) float64 {
 }
 
 // at returns the quota after the refill or the resets up to now.
-func (q quota) at(now time.Time) quota {
+func (q reportedLimit) at(now time.Time) reportedLimit {
 	switch next := q.resetAt.Add(q.window); {
 	case q.refill > 0:
 		q.left, q.updatedAt = min(q.left+q.refill*now.Sub(q.updatedAt).Seconds(), q.limit), now
@@ -105,18 +108,18 @@ func (q quota) at(now time.Time) quota {
 	return q
 }
 
-func (q quota) timeToRefill(amount float64) time.Duration {
-	return min(seconds((amount-q.left)/q.refill), maxReset)
+func (q reportedLimit) timeToRefill(amount float64) time.Duration {
+	return min(ratemath.Seconds((amount-q.left)/q.refill), maxReset)
 }
 
 // wait returns the time until the given amount remains. A request that needs more than the limit runs when the quota is full.
-func (q quota) wait(need float64, now time.Time) time.Duration {
+func (q reportedLimit) wait(need float64, now time.Time) time.Duration {
 	q = q.at(now)
 	if q.refill > 0 && q.unit != ratelimit.Requests && need > 0 {
 		need += tokenMargin * (need + q.unreported)
 	}
 	switch need = min(need, q.limit); {
-	case need == 0, q.left+epsilon >= need:
+	case need == 0, q.left+ratemath.Epsilon >= need:
 		return 0
 	case q.refill > 0:
 		return q.timeToRefill(need)
@@ -131,37 +134,37 @@ func (q quota) wait(need float64, now time.Time) time.Duration {
 // Jobs that all fit in what remains are not delayed. Otherwise they use half of the limit at once, and the rest evenly until the
 // reset, which leaves room for waiting clients and other programs. A window is then used up at its end, and a bucket settles at
 // about half full, where the rule yields its refill rate.
-func (q quota) spread(need, jobs float64, last, now time.Time) time.Duration {
+func (q reportedLimit) spread(need, jobs float64, last, now time.Time) time.Duration {
 	q = q.at(now)
 	if need == 0 || q.left < need || q.left >= min(jobs*need, q.limit/2+need, q.limit) {
 		return 0
 	}
-	gap := seconds(q.resetAt.Sub(last).Seconds() * need / (q.left + need))
+	gap := ratemath.Seconds(q.resetAt.Sub(last).Seconds() * need / (q.left + need))
 	return max(last.Add(gap).Sub(now), 0)
 }
 
 // take counts a dispatch.
-func (q *quota) take(amount float64, now time.Time) {
+func (q *reportedLimit) take(amount float64, now time.Time) {
 	*q = q.at(now)
 	q.left -= amount
 	q.unreported += amount
 }
 
 // giveBack reverts the take of a request that the target did not count.
-func (q *quota) giveBack(amount float64) {
+func (q *reportedLimit) giveBack(amount float64) {
 	q.left, q.unreported = min(q.left+amount, q.limit), max(q.unreported-amount, 0)
 }
 
 // drainTime returns the least time in which the quota admits the given total amount.
-func (q quota) drainTime(total float64, now time.Time) time.Duration {
+func (q reportedLimit) drainTime(total float64, now time.Time) time.Duration {
 	q = q.at(now)
 	if q.refill > 0 {
-		return seconds(max(total-max(q.left, 0), 0) / q.refill)
+		return ratemath.Seconds(max(total-max(q.left, 0), 0) / q.refill)
 	}
 	// Requests overtake each other, so the report may include some of the dispatches since.
 	missing := total - min(max(q.left+q.unreported, 0), q.limit)
 	if missing <= 0 {
 		return 0
 	}
-	return saturatingAdd(q.resetAt.Sub(now), seconds((math.Ceil(missing/q.limit)-1)*q.window.Seconds()))
+	return ratemath.Add(q.resetAt.Sub(now), ratemath.Seconds((math.Ceil(missing/q.limit)-1)*q.window.Seconds()))
 }

@@ -1,0 +1,66 @@
+package quota
+
+import (
+	"math"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
+
+// Each success adds rampStep to the ramp's rate, or carefulStep once the target has throttled a job. A factor per success would
+// outgrow the halving, which happens only once per round trip. The steps raise the rate by about 65 % and 5 % a second, which
+// TestRampFindsALimitThatNoHeaderStates in package pace measures against a simulated limit.
+const rampStep, carefulStep = 0.5, 0.05
+
+// Ramp bounds the rate of an owner's queued jobs, in jobs per second. If Start is 0, there is no ramp.
+type Ramp struct{ Start, Min, Max float64 }
+
+// ramp finds a limit that the target does not report. Its rate rises while jobs succeed, and halves when one is throttled.
+type ramp struct {
+	reached float64 // 0 means Ramp.Start
+	starts  ratemath.Bucket
+	cutAt   time.Time // when the rate was last halved
+}
+
+// rate returns the rate that the ramp allows, or 0 if there is no ramp.
+func (p *ramp) rate(r Ramp) float64 {
+	if r.Start == 0 || p.reached == 0 {
+		return r.Start
+	}
+	return p.reached
+}
+
+func (p *ramp) step() float64 {
+	if p.cutAt.IsZero() {
+		return rampStep
+	}
+	return carefulStep
+}
+
+// SpeedUp raises the ramp's rate when a successful response starts. An owner that did not use its rate keeps it.
+func (s *State) SpeedUp(t *Ticket, r Ramp, now time.Time) {
+	p := &s.ramp
+	rate := p.rate(r)
+	unused := !t.Waited && rate >= r.Start
+	if rate == 0 || unused || t.at.Before(p.cutAt) {
+		return
+	}
+	p.starts.Advance(rate, now)
+	p.reached = min(rate+p.step(), max(r.Max, r.Start))
+}
+
+// halve lowers the rate after a rejection. Attempts that were in flight together halve it once.
+func (p *ramp) halve(t *Ticket, r Ramp, now time.Time) {
+	rate := p.rate(r)
+	if rate == 0 || t.at.Before(p.cutAt) {
+		return
+	}
+	p.starts.Advance(rate, now)
+	p.reached, p.cutAt = max(rate/2, r.Min), now
+}
+
+// drainTime returns how long the ramp delays a job that has the given number of jobs ahead of it.
+func (p *ramp) drainTime(rate, ahead float64, now time.Time) time.Duration {
+	intervals := ratemath.Seconds(math.Log1p(ahead*p.step()/rate) / p.step()) // the sum of the shrinking intervals
+	return ratemath.Add(intervals, p.starts.Wait(rate, now))
+}
