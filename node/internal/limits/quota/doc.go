@@ -16,7 +16,7 @@
 //
 // # Constants
 //
-// No constant was fitted to a real provider. Each says what it is derived from, or that it is a judgement. Together they are
+// No constant was fitted to a real provider. Each says what it must satisfy, or that it is a judgement. Together they are
 // measured against simulated providers: by TestCallsThatExceedTheQuotaTakeTheLeastTime in package pace, which allows 1.15 times
 // the least possible time, and by the SDK workloads in docs/internals/load-tests.md.
 package quota

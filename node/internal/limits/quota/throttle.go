@@ -21,7 +21,7 @@ const (
 	// bucket of 30 calls a minute or more has room again within that time. minProbeGap is a judgement.
 	minProbeGap, maxProbeGap = 100 * time.Millisecond, 2 * time.Second
 	// After a pause, a key sends one call per interval, and one more for each rampCalls that it has sent. The calls that are on
-	// their way when the next rejection arrives are then about a quarter of the accepted ones. minInterval is ratemath.Slack, the
+	// their way when the next rejection arrives are then at most a quarter of the accepted ones. minInterval is ratemath.Slack, the
 	// lateness that the node expects of a timer.
 	rampCalls, minInterval = 4, 10 * time.Millisecond
 	// A window predicts the next ones only if it has this length and this many accepted calls. Both are judgements, set well below
