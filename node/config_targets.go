@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -79,13 +79,13 @@ func (c *Config) routeBodyBytes() int64 {
 }
 
 // viaRoutes returns the routes with their defaults applied.
-func (c *Config) viaRoutes() routes.Table { return c.file().RouteTable() }
+func (c *Config) viaRoutes() routing.Table { return c.file().RouteTable() }
 
 // file returns the part of c that the YAML file configures.
 func (c *Config) file() settings.File {
 	return settings.File{
 		Targets: c.Targets.forPolicy(), Webhooks: c.Webhooks.forPolicy(),
-		Routes:         convertValues(c.Routes, func(r Route) settings.Route { return settings.Route(r) }),
+		Routes:         convertValues(c.Routes, func(r Route) routing.Config { return routing.Config(r) }),
 		AttemptTimeout: c.AttemptTimeout(), RouteBodyBytes: c.routeBodyBytes(), Rules: c.jobRules(),
 	}
 }
@@ -95,7 +95,7 @@ func (c *Config) readFile(r *settings.Report) {
 	f := c.file()
 	f.Read(c.ConfigPath, r)
 	c.Targets, c.Webhooks = targetsOf(f.Targets), targetsOf(f.Webhooks)
-	c.Routes = convertValues(f.Routes, func(r settings.Route) Route { return Route(r) })
+	c.Routes = convertValues(f.Routes, func(r routing.Config) Route { return Route(r) })
 }
 
 // forPolicy converts t to the type that a targets.Policy uses. targetsOf converts it back.

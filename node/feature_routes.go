@@ -30,15 +30,9 @@ func (n *Node) newRelay() *relay.Clients {
 // off their jobs.
 func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	bodies := admit.NewBodyQueue(p.gate)
-	submit := func(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
-		defer bodies.Hold(int64(len(s.Request.Body)))()
-		if !s.Request.Attached {
-			return in.Submit(ctx, s)
-		}
-		return p.submitAttached(ctx, in, s)
-	}
 	service := routes.New(routes.Config{
-		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Submit: submit, Cancel: p.canceller.CancelWithReason,
+		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Cancel: p.canceller.CancelWithReason,
+		Submit: in.Submit, Bodies: bodies, Payloads: p.payloads,
 		Queue: p.jobs, Clients: p.clients, Pools: p.pools, MaxSockets: n.cfg.WebSocket.MaxClientConnections,
 		SocketMemory: n.routeSocketMemory(p.gate), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
@@ -47,7 +41,8 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 		name: "routes",
 		configure: func(c *api.Config) {
 			c.Clients, c.ViaRequests, c.AwaitMemory = p.clients, &n.viaRequests, bodies.Reserve
-			if c.Via = service; p.cluster != nil {
+			c.Via = service
+			if p.cluster != nil {
 				c.ViaOwner = p.viaOwner
 			}
 		},
@@ -61,20 +56,6 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 			return nil
 		},
 	})
-}
-
-// submitAttached submits a job without its payload, which the node holds until the job finishes.
-func (p *parts) submitAttached(ctx context.Context, in *intake.Intake, s intake.Submission) (intake.Receipt, error) {
-	if err := p.payloads.Hold(s.Request); err != nil {
-		return intake.Receipt{}, err
-	}
-	stored, next := false, s.Stored
-	s.Stored = func(j *job.Job) { stored = true; next(j) }
-	got, err := in.Submit(ctx, s)
-	if !stored {
-		p.payloads.Release(s.Request)
-	}
-	return got, err
 }
 
 // viaOwner forwards a request to its owner, which may keep the request waiting for maxWait and then for one attempt.

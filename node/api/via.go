@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
@@ -82,16 +83,18 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 }
 
 // viaSubmission reads and validates a request to a named route. Errors are faults.
-func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *routes.Route, s intake.Submission, err error) {
-	r.URL.RawPath = routes.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
+func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *routing.Route, s intake.Submission, err error) {
+	r.URL.RawPath = routing.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
 	route, url, err := h.Via.Routes().Resolve(r.URL.EscapedPath(), r.URL.RawQuery)
 	if err != nil {
 		return nil, s, err
 	}
-	if s.Durability, err = durability(r.Header); err != nil {
+	s.Durability, err = durability(r.Header)
+	if err != nil {
 		return nil, s, err
 	}
-	if s.Request, err = routes.NewRequest(r, route, url); err != nil {
+	s.Request, err = routing.NewRequest(r, route, url)
+	if err != nil {
 		return nil, s, err
 	}
 	s.Request.Body, err = h.readViaBody(w, r, route)

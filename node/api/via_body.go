@@ -6,13 +6,13 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // readViaBody returns the body of a request to a named route. Errors are faults.
 //
 // A large body of known length stays unread until the node has memory for it. An SDK would give up after a few rejections.
-func (h *handler) readViaBody(w http.ResponseWriter, r *http.Request, route *routes.Route) ([]byte, error) {
+func (h *handler) readViaBody(w http.ResponseWriter, r *http.Request, route *routing.Route) ([]byte, error) {
 	var body *[]byte
 	size, limit := r.ContentLength, route.MaxBodyBytes
 	if h.AwaitMemory != nil && size > maxPooledBufferBytes && (limit == 0 || size <= limit) {

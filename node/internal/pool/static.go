@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // staticRPS is the capacity of a member of a fixed list. It stands for no rate limit.
@@ -12,16 +12,16 @@ const staticRPS = 1e12
 
 // SetRoutes makes the fixed list of each route the static members of its pool, and removes all other static members. The ID of a
 // static member is its URL. A member that stays keeps its state.
-func (r *Registry) SetRoutes(table routes.Table) {
+func (r *Registry) SetRoutes(table routing.Table) {
 	for _, id := range r.ids() {
 		r.update(id, func(p *pool, _ time.Time) {
 			p.members = slices.DeleteFunc(p.members, func(m *member) bool {
-				return m.static && (table[id] == nil || !slices.Contains(table[id].URLs, m.id))
+				return m.static && (table[id] == nil || !slices.Contains(table[id].Backends, m.id))
 			})
 		})
 	}
 	for _, route := range table {
-		for _, url := range route.URLs {
+		for _, url := range route.Backends {
 			r.markInUse()
 			r.update(route.Pool, func(p *pool, _ time.Time) {
 				m := p.find(url)

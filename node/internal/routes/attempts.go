@@ -12,14 +12,12 @@ import (
 // Began implements relay.Observer.
 func (w *waiter) Began() {
 	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Sent})
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
+	w.stats.AttemptBegan()
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
 	w.began = time.Now()
 	w.sentAt = w.began
 	w.history.inFlight++
-	for _, t := range w.tallies {
-		t.InFlight++
-	}
 }
 
 // Committed implements relay.Observer.
@@ -29,9 +27,9 @@ func (w *waiter) Committed(state sink.State, head *sink.Head) {
 		return
 	}
 	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Streaming, SentAt: w.began})
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
-	w.history.responded(head.Status, time.Since(w.began))
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
+	w.history.timing.responded(head.Status, time.Since(w.began))
 }
 
 // Ended implements relay.Observer.
@@ -41,8 +39,8 @@ func (w *waiter) Ended(a worker.Answer) {
 	if !w.began.IsZero() { // a waiter that joined during the attempt has not counted it
 		w.record(a, r, now)
 	}
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
 	p := &w.progress
 	w.began = time.Time{}
 	p.retryAt, p.failure, p.rejection = a.RetryAt, failureOf(a), r
@@ -70,22 +68,22 @@ func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) {
 		e.Kind = quota.Accepted
 	}
 	w.service.cfg.Queue.Observe(w.owner(), e)
+	w.stats.AttemptEnded(w.id, a)
 	overtaken := e.Kind == quota.Rejected && w.wasOvertaken()
 
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
-	w.countAttempt(a)
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
 	w.history.inFlight--
 	if overtaken {
 		w.progress.overtaken++
 	}
 	if e.Kind == quota.Accepted {
-		w.history.responded(a.Status, now.Sub(w.began))
+		w.history.timing.responded(a.Status, now.Sub(w.began))
 	}
 	if responded && a.Status < http.StatusBadRequest {
-		w.history.untilEnd.add(now.Sub(w.began))
+		w.history.timing.untilEnd.add(now.Sub(w.began))
 	}
 }
 
 // owner returns the owner of the call's quota.
-func (w *waiter) owner() quota.Owner { return quota.Owner{Backend: w.lane.Target, Key: w.key.limit} }
+func (w *waiter) owner() quota.Owner { return quota.Owner{Backend: w.lane.Target, Key: w.limitKey} }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // Client is what a request says about its sender, above all how long that waits.
@@ -40,12 +41,13 @@ var timeoutHeaders = [...]string{"X-Stainless-Read-Timeout", "X-Stainless-Timeou
 
 // ClientOf inspects the request that w responds to.
 func ClientOf(w http.ResponseWriter, r *http.Request) Client {
-	c := Client{Timeout: statedTimeout(r.Header), TimeoutCoversBody: r.Header.Get("X-Stainless-Lang") == "go", Session: sessionOf(r.Header)}
+	c := Client{Timeout: statedTimeout(r.Header), TimeoutCoversBody: r.Header.Get("X-Stainless-Lang") == "go", Session: routing.SessionOf(r.Header)}
 	if count := r.Header.Get("X-Stainless-Retry-Count"); count != "" && count != "0" {
 		n, _ := strconv.Atoi(count)
 		c.Retry = n > 0
 	}
-	switch c.WebSocket = httpcopy.IsWebSocket(r.Header); {
+	c.WebSocket = httpcopy.IsWebSocket(r.Header)
+	switch {
 	case c.WebSocket: // a handshake must get no interim response
 	case c.Timeout == 0 && strings.HasPrefix(r.UserAgent(), "PyGithub/"):
 		c.Timeout = pyGithubTimeout
@@ -75,27 +77,4 @@ func statedTimeout(h http.Header) time.Duration {
 func isDirect(r *http.Request) bool {
 	return r.Proto == "HTTP/1.1" && r.Header.Get("Connection") == "keep-alive" &&
 		!slices.ContainsFunc([]string{"Via", "Forwarded", "X-Forwarded-For", "X-Real-Ip"}, func(name string) bool { return r.Header[name] != nil })
-}
-
-// durations holds how long the latest calls took.
-type durations struct {
-	latest [8]time.Duration
-	count  int
-}
-
-func (d *durations) add(took time.Duration) {
-	d.latest[d.count%len(d.latest)] = took
-	d.count++
-}
-
-// reserve returns the part of a client's timeout that its call is likely to need: the upper quartile of the recent durations,
-// with a margin. Calls that took longer than the timeout are of another kind than this client's, and do not count.
-func (d durations) reserve(timeout time.Duration) time.Duration {
-	sorted := d.latest[:min(d.count, len(d.latest))]
-	slices.Sort(sorted)
-	shorter, _ := slices.BinarySearch(sorted, timeout)
-	if shorter == 0 {
-		return timeout / 5
-	}
-	return min(sorted[(shorter-1)-(shorter-1)/4]*11/10+50*time.Millisecond, timeout*9/10)
 }

@@ -25,9 +25,6 @@ func errMismatch(id job.ID) error {
 	return fault.New(fault.Mismatch, "the Idempotency-Key belongs to job %s, which has a different request", id)
 }
 
-// ErrOtherCaller is the fault for a repeat that fails SameCaller. It does not name the job, whose ID would lead to the response.
-var ErrOtherCaller = fault.New(fault.Mismatch, "the idempotency key belongs to a different request, which has other credentials")
-
 func errCancelled() error { return fault.New(fault.Conflict, "the job was cancelled") }
 
 // failureOf returns the client's error for an attempt that has left no response to relay, and nil for any other.

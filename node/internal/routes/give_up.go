@@ -1,12 +1,25 @@
 package routes
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+// A call gives up only between attempts, and for one of four reasons:
+//
+//   - The node is draining (check).
+//   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves.
+//   - The target has rejected every call with its API key and model for seconds (stalled, and limits/quota/stall.go).
+//   - The target keeps rejecting this call while it accepts others (hopeless).
+//
+// The client then gets the outcome of the last attempt, or a 429 if there was none.
 
 // The values of fault.Limit.Reason for a call that the node has not sent.
 const (
@@ -27,13 +40,46 @@ type outlook struct {
 	startBy time.Time
 }
 
-// giveUp returns what the client gets instead of waiting any longer, or neither value if it must keep waiting. wait is the time
-// until the job could start.
+func (w *waiter) outlook() outlook {
+	state := w.relay.State() // first, because an attempt updates the progress before the state
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
+	return outlook{state, w.progress, w.startBy()}
+}
+
+// check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to
+// start, and returns its wait: the likely one for a new call, and leastWait from then on.
+func (w *waiter) check(
+	ctx context.Context, estimate func(left time.Duration) time.Duration, draining bool,
+) (resp *relay.Response, next time.Duration, err error) {
+	o := w.outlook()
+	switch now := time.Now(); {
+	case o.Response != nil:
+		return o.Response, 0, nil
+	case o.InFlight || o.State != w.relay.State():
+		return nil, pollInterval, nil
+	case o.ended:
+		return nil, 0, o.failure
+	case draining:
+		err = fault.New(fault.Draining, "the node is draining")
+	default:
+		left := w.allowedWait(&o, now)
+		wait := max(estimate(left), o.retryAt.Sub(now))
+		if wait < left && !w.stalled(&o) && !o.hopeless() {
+			return nil, min(pollInterval, left), nil
+		}
+		resp, err = w.giveUp(&o, wait, now)
+	}
+	w.gaveUp = w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) })
+	if !w.gaveUp { // an attempt has begun meanwhile
+		return nil, pollInterval, nil
+	}
+	return resp, 0, err
+}
+
+// giveUp returns what the client gets instead of waiting any longer. wait is the time until the job could start.
 func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.Response, error) {
-	wait = max(wait, o.retryAt.Sub(now))
 	switch limit := w.arrived.Add(w.route.MaxWait); {
-	case wait < w.allowedWait(o, now) && !w.stalled(o) && !o.hopeless():
-		return nil, nil
 	case o.failure != nil:
 		return nil, o.failure
 	case o.rejection != nil:
@@ -43,12 +89,6 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.R
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
 	}
 	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
-}
-
-// stalled reports whether the call has had an attempt, and the target has stopped accepting calls like it.
-func (w *waiter) stalled(o *outlook) bool {
-	tried := o.rejection != nil || o.failure != nil
-	return tried && w.service.cfg.Queue.Prospect(w.owner()).Stalled
 }
 
 // allowedWait returns the longest estimate with which the call keeps waiting. Rounded rate-limit headers move an estimate by a
@@ -66,9 +106,35 @@ func notSent(reason string, wait time.Duration, detail string) error {
 	return &fault.Error{Kind: fault.Overloaded, RetryAfter: max(wait, time.Second), Limit: &fault.Limit{Reason: reason}, Detail: detail}
 }
 
+// leastWait returns the least time until the job starts, because a brief drop of the target's rate must not evict a call that
+// would still be served in time. It counts the calls ahead only if that time might exceed left.
+func (w *waiter) leastWait(left time.Duration) time.Duration {
+	queue := w.service.cfg.Queue
+	w.list.mu.Lock()
+	ahead := w.ahead
+	w.list.mu.Unlock()
+	if wait := queue.LeastWait(w.lane, w.id, ahead); wait < left {
+		return wait
+	}
+	w.list.mu.Lock()
+	ahead = w.history.ahead(w)
+	w.ahead = ahead
+	w.list.mu.Unlock()
+	return queue.LeastWait(w.lane, w.id, ahead)
+}
+
+// stalled reports whether the call has had an attempt, and the target has stopped accepting its API key and model.
+func (w *waiter) stalled(o *outlook) bool {
+	tried := o.rejection != nil || o.failure != nil
+	return tried && w.service.cfg.Queue.Prospect(w.owner()).Stalled
+}
+
 // hopeless reports whether the target rejects this call although it accepts others.
 func (p *progress) hopeless() bool {
-	return p.overtaken >= maxOvertakenAtRateLimit || p.overtaken >= maxOvertaken && p.rejection != nil && !p.rejection.aboutRate
+	if p.rejection != nil && !p.rejection.aboutRate {
+		return p.overtaken >= maxOvertaken
+	}
+	return p.overtaken >= maxOvertakenAtRateLimit
 }
 
 // wasOvertaken reports whether the target has accepted another call since it last rejected this one.
@@ -78,24 +144,74 @@ func (w *waiter) wasOvertaken() bool {
 }
 
 // startBy returns the latest start of an attempt. A job with an idempotency key or ResumeFor outlives its client, whose retry
-// joins it. The caller holds Service.mu.
+// joins it. The caller holds waitlist.mu.
 func (w *waiter) startBy() time.Time {
-	wait, took := w.route.MaxWait, &w.history.untilHead
-	if w.client.TimeoutCoversBody {
-		took = &w.history.untilEnd
-	}
-	if w.client.Timeout > 0 && w.attached && !w.relay.Resumable {
-		wait = min(wait, w.client.Timeout-max(took.reserve(w.client.Timeout), min(w.history.overrun, w.client.Timeout/2)))
+	wait := w.route.MaxWait
+	if w.client.Timeout > 0 && w.attached && !w.resumable() {
+		wait = min(wait, w.client.Timeout-w.history.timing.reserve(&w.client))
 	}
 	return w.arrived.Add(wait)
 }
 
+// overrunDecay is the number of accepted calls in which timing.overrun falls to about a third.
+const overrunDecay = 128
+
+// timing predicts how much of a client's timeout its call needs once it has started.
+type timing struct {
+	untilHead, untilEnd durations
+	// overrun is the time to reserve since a call that had waited was still running at its client's timeout. Under lasting overload
+	// every call starts as late as it may, and the longest calls would be executed for nobody. Each accepted call lowers it.
+	overrun time.Duration
+}
+
+// reserve returns the part of a client's timeout that its call must not spend waiting.
+func (t *timing) reserve(c *Client) time.Duration {
+	took := &t.untilHead
+	if c.TimeoutCoversBody {
+		took = &t.untilEnd
+	}
+	return max(took.reserve(c.Timeout), min(t.overrun, c.Timeout/2))
+}
+
+// responded records the start of a response that is no rejection.
+func (t *timing) responded(status int, took time.Duration) {
+	if status < http.StatusBadRequest {
+		t.untilHead.add(took)
+		t.overrun -= t.overrun / overrunDecay
+	}
+}
+
 // noteOverrun records a hang-up at the client's timeout, if the call was running and had spent most of that time in the queue.
 func (w *waiter) noteOverrun(now time.Time) {
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
 	timeout, ran := w.client.Timeout, now.Sub(w.began)
 	if !w.began.IsZero() && ran < timeout/2 && now.Sub(w.arrived) >= timeout*9/10 {
-		w.history.overrun = max(w.history.overrun, 2*ran)
+		w.history.timing.overrun = max(w.history.timing.overrun, 2*ran)
 	}
+}
+
+// durations holds how long the latest calls took.
+type durations struct {
+	latest [8]time.Duration
+	count  int
+}
+
+func (d *durations) add(took time.Duration) {
+	d.latest[d.count%len(d.latest)] = took
+	d.count++
+}
+
+// reserve returns the part of a client's timeout that its call is likely to need: the upper quartile of the recent durations,
+// with a margin. Calls that took longer than the timeout are of another kind than this client's, and do not count.
+func (d durations) reserve(timeout time.Duration) time.Duration {
+	sorted := d.latest[:min(d.count, len(d.latest))]
+	slices.Sort(sorted)
+	shorter, _ := slices.BinarySearch(sorted, timeout)
+	if shorter == 0 {
+		return timeout / 5
+	}
+	longest := shorter - 1
+	quartile := sorted[longest-longest/4]
+	return min(quartile*11/10+50*time.Millisecond, timeout*9/10)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 type metrics struct {
@@ -42,10 +42,10 @@ func (m metrics) declare(route string) {
 	}
 }
 
-func (m metrics) count(route *Route, res Result, err error) {
+func (m metrics) count(route *routing.Route, res Result, err error) {
 	outcome := "failed"
 	switch {
-	case res.Response != nil && res.waiter.gaveUp:
+	case res.rejected(err):
 		outcome = "rejected"
 	case res.Response != nil:
 		outcome = "relayed"
@@ -53,8 +53,6 @@ func (m metrics) count(route *Route, res Result, err error) {
 		outcome = "async"
 	case errors.Is(err, context.Canceled):
 		outcome = "disconnected"
-	case fault.Is(err, fault.Overloaded), fault.Is(err, fault.Draining):
-		outcome = "rejected"
 	}
 	m.requests.WithLabelValues(route.Name, outcome).Inc()
 }

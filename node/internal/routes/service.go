@@ -1,23 +1,26 @@
 package routes
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"iter"
 	"log/slog"
-	"sync"
+	"net/http"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -43,17 +46,21 @@ type Queue interface {
 
 // Pools is the part of the pool registry that a Service uses.
 type Pools interface {
-	SetRoutes(routes Table)
-	Addresses(pool string) []string
+	routing.Pools
+	SetRoutes(routes routing.Table)
 }
 
 // Config holds the dependencies and settings of a Service.
 type Config struct {
-	Routes Table
+	Routes routing.Table
 	Store  Store
 	Hub    *events.Hub
 	// Submit is intake.Intake.Submit.
 	Submit func(ctx context.Context, s intake.Submission) (intake.Receipt, error)
+	// Bodies counts a request's body against the memory budget while it is submitted.
+	Bodies *admit.BodyQueue
+	// Payloads holds the body and the credentials of an attached job.
+	Payloads *payload.Holder
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
 	Cancel  func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
 	Queue   Queue
@@ -72,36 +79,28 @@ type Config struct {
 type Service struct {
 	cfg      Config
 	metrics  metrics
-	routes   atomic.Pointer[Table]
+	routes   atomic.Pointer[routing.Table]
 	created  time.Time
 	draining chan struct{} // closed by Drain
 	sockets  sockets
 
-	mu        sync.Mutex // guards the fields below, what they point to, and the marked fields of every waiter
-	histories map[historyKey]*history
-	orphans   map[fingerprint][]*waiter // oldest first; nil after Drain
-	pruneAt   int                       // number of histories at which expired ones are next dropped
-	tallies   map[tallyKey]*tally
-	recent    list.List // of *tally, least recently used first
-	counted   attemptID // the latest attempt that was added to tallies
+	waitlists registry[waitlist]       // by a route's URL or pool
+	recorders registry[stats.Recorder] // by a route's name
 }
 
 // New returns a Service.
 func New(c Config) *Service {
-	s := &Service{
-		cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{}),
-		histories: make(map[historyKey]*history), orphans: make(map[fingerprint][]*waiter), tallies: make(map[tallyKey]*tally),
-	}
+	s := &Service{cfg: c, metrics: newMetrics(c.Registerer), created: time.Now(), draining: make(chan struct{})}
 	s.sockets.closing, s.sockets.closeAll = context.WithCancel(context.Background()) //nolint:fatcontext // derived once
 	s.SetRoutes(c.Routes)
 	return s
 }
 
 // Routes returns the current routes.
-func (s *Service) Routes() Table { return *s.routes.Load() }
+func (s *Service) Routes() routing.Table { return *s.routes.Load() }
 
 // SetRoutes replaces the routes. Requests in progress keep the route with which they arrived.
-func (s *Service) SetRoutes(routes Table) {
+func (s *Service) SetRoutes(routes routing.Table) {
 	for name := range routes {
 		s.metrics.declare(name)
 	}
@@ -114,7 +113,23 @@ func (s *Service) SetRoutes(routes Table) {
 // Drain rejects the requests that wait for an attempt, now and from now on. Attempts in flight continue. Call Drain at most once.
 func (s *Service) Drain() {
 	close(s.draining)
-	s.expireOrphans()
+	for l := range s.waitlists.all {
+		l.expireOrphans()
+	}
+}
+
+func (s *Service) isDraining() bool {
+	select {
+	case <-s.draining:
+		return true
+	default:
+		return false
+	}
+}
+
+// RewriteLinks is routing.RewriteLinks with the node's pools.
+func (s *Service) RewriteLinks(w http.ResponseWriter, r *http.Request, route *routing.Route, target string) http.ResponseWriter {
+	return routing.RewriteLinks(w, r, route, target, s.cfg.Pools)
 }
 
 // Result is the outcome of Do. Its ID is zero if the node has kept no job.
@@ -136,61 +151,35 @@ func (r Result) Close(ctx context.Context, delivered bool) {
 	r.waiter.close(ctx, r.Response, delivered)
 }
 
-// Do submits a job that NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
+// Do submits a job that routing.NewRequest has built. Unless the request is asynchronous, Do waits for the target's response.
 //
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
-func (s *Service) Do(ctx context.Context, route *Route, client Client, sub intake.Submission) (Result, error) {
-	sub.Request.Call = route.inspect(sub.Request)
-	if route.Pool != "" {
-		sub.Request.Call.Affinity = affinityOf(sub.Request, client.Session)
-	}
-	if s.cfg.Queue.HintsPerTenant(sub.Request.Target()) {
-		sub.Request.Call.Class = tenantClass
-	}
+func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, sub intake.Submission) (Result, error) {
+	q := sub.Request
+	q.Call = route.Inspect(q, client.Session, s.cfg.Queue.HintsPerTenant(q.Target()))
 	res, err := s.start(ctx, route, client, sub)
 	w := res.waiter
-	if err == nil && res.Response == nil && sub.Request.Relayed {
+	if err == nil && res.Response == nil && q.Relayed {
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
 	}
-	if res.Replayed = w.replayed; fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || res.Response != nil && w.gaveUp {
+	res.Replayed = w.replayed
+	if res.rejected(err) {
 		res.ID = job.ID{}
 	}
 	s.metrics.count(route, res, err)
-	w.countCall(res, err)
+	if q.Relayed {
+		w.countCall(res.Response, err)
+	}
 	if res.Response != nil && res.Response.Socket != nil {
 		w.countSocket(1)
 	}
 	return res, err
 }
 
-// start finds or submits the job of a request. The result has a response if that job has already ended.
-func (s *Service) start(ctx context.Context, route *Route, client Client, sub intake.Submission) (res Result, err error) {
-	w := &waiter{service: s, route: route, client: client, attached: sub.Request.Attached, arrived: time.Now()}
-	relayed := sub.Request.Relayed
-	if sub.Isolate = true; relayed {
-		w.prepare(sub.Request)
-		sub.Stored = w.register
-	}
-	if res.waiter = w; relayed && client.Retry && w.relay.Resumable {
-		if resp, ok := w.takeOver(ctx); ok {
-			res.ID, res.Response = w.id, resp
-			return res, nil
-		}
-		client.Retry = false
-		return s.start(ctx, route, client, sub)
-	}
-	switch res.Receipt, err = s.cfg.Submit(ctx, sub); {
-	case err != nil && !w.id.IsZero(): // the job is stored, but less durably than requested
-		w.hangUp(ctx)
-	case res.PayloadMismatch:
-		err = errMismatch(res.ID)
-	case err == nil && res.Duplicate:
-		res.Response, err = w.repeat(ctx, res.ID, sub.Request)
-	}
-	if errors.Is(err, ErrOtherCaller) {
-		res.ID = job.ID{}
-	}
-	return res, err
+// rejected reports whether the node has turned the call away, and so keeps no job for it. err is the error of Do.
+func (r Result) rejected(err error) bool {
+	gotRejection := r.Response != nil && r.waiter.gaveUp
+	return gotRejection || fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining)
 }
 
 // cancel ends a job whose client no longer waits. If the store fails, the worker cancels an attached job when the job gets a permit.

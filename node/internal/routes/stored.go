@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -22,8 +23,8 @@ func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.
 		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
 	case err != nil:
 		return nil, err
-	case !SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key
-		return nil, ErrOtherCaller
+	case !routing.SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key
+		return nil, routing.ErrOtherCaller
 	case !q.Relayed:
 		return nil, nil
 	}
@@ -39,7 +40,8 @@ func (w *waiter) join(s job.Snapshot) (*relay.Response, error) {
 		return nil, nil
 	}
 	w.unregister()
-	if w.replayed = true; state.Response != nil {
+	w.replayed = true
+	if state.Response != nil {
 		return state.Response, nil
 	}
 	resp, err := w.storedResponse(s)

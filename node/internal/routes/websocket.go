@@ -23,7 +23,9 @@ type sockets struct {
 // AdmitSocket counts a handshake against the limit on sockets. The returned context also ends with CloseSockets. Unless the error
 // is a fault, the caller must call done when the handshake has failed or the socket has ended.
 func (s *Service) AdmitSocket(ctx context.Context) (_ context.Context, done func(), err error) {
-	if limit := int64(s.cfg.MaxSockets); s.sockets.count.Add(1) > limit {
+	limit := int64(s.cfg.MaxSockets)
+	count := s.sockets.count.Add(1)
+	if count > limit {
 		s.sockets.count.Add(-1)
 		return nil, nil, &fault.Error{
 			Kind: fault.Overloaded, RetryAfter: 5 * time.Second, Limit: &fault.Limit{Reason: reasonSockets, Limit: limit, Current: limit},
@@ -38,12 +40,8 @@ func (s *Service) AdmitSocket(ctx context.Context) (_ context.Context, done func
 // CloseSockets closes the connections of all WebSockets, now and from now on.
 func (s *Service) CloseSockets() { s.sockets.closeAll() }
 
-// countSocket adds to the open sockets in the metric and in w's tallies.
+// countSocket adds to the open sockets in the metric and in the route's statistics.
 func (w *waiter) countSocket(delta int) {
 	w.service.metrics.sockets.WithLabelValues(w.route.Name).Add(float64(delta))
-	w.service.mu.Lock()
-	defer w.service.mu.Unlock()
-	for _, t := range w.tallies {
-		t.OpenSockets += delta
-	}
+	w.stats.AddSockets(delta)
 }

@@ -1,14 +1,11 @@
 package settings
 
 import (
-	"cmp"
 	"fmt"
-	"log/slog"
 	"strconv"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -52,41 +49,8 @@ func (f File) String() string {
 	var b strings.Builder
 	printTargets(&b, f.Targets, "Targets")
 	printTargets(&b, f.Webhooks, "Webhook receivers")
-	if len(f.Routes) > 0 {
-		b.WriteString("# Routes\n")
-	}
-	for name, r := range sorted(f.RouteTable()) {
-		fmt.Fprintf(&b, "#   %s: {%s, max_wait: %.0f, max_body: %d", name, formatBackends(r), r.MaxWait.Seconds(), r.MaxBodyBytes)
-		if r.ResumeFor > 0 {
-			fmt.Fprintf(&b, ", resume_for: %.0f", r.ResumeFor.Seconds())
-		}
-		b.WriteString("}\n")
-	}
+	f.printRoutes(&b)
 	return b.String()
-}
-
-// LogRoutes logs the effective limits of each route.
-func (f File) LogRoutes(log *slog.Logger) {
-	for name, r := range sorted(f.RouteTable()) {
-		to := slog.String("url", r.URL)
-		if r.Pool != "" {
-			to = slog.String("backends", formatBackends(r))
-		}
-		log.Info("route", slog.String("name", name), to, slog.String("max_wait", r.MaxWait.String()), slog.Int64("max_body", r.MaxBodyBytes),
-			slog.String("limits", formatTarget(f.Targets.For(f.Routes[name].host(name)))))
-	}
-}
-
-// formatBackends returns the keys that say where a route leads.
-func formatBackends(r *routes.Route) string {
-	switch {
-	case r.Pool == "":
-		return fmt.Sprintf("url: %q", r.URL)
-	case r.URLs == nil:
-		return fmt.Sprintf("pool: %q", r.Pool)
-	}
-	each := concurrency{cmp.Or(r.MaxConcurrent, routeMaxConcurrent), r.Adaptive}
-	return fmt.Sprintf(`urls: ["%s"], max_concurrent: %s`, strings.Join(r.URLs, `", "`), each)
 }
 
 func printTargets(b *strings.Builder, t targets.Targets, heading string) {

@@ -33,8 +33,8 @@ func (f *File) setRouteLimits(d document, r *Report) {
 		upstreams[job.PoolHost(id)] = hostEntry{"pools", id, b}
 	}
 	byHost := make(map[string][]hostEntry)
-	for name, route := range sorted(f.Routes) {
-		host, e := route.host(name), hostEntry{"routes", name, d.Routes[name].block}
+	for name, route := range sorted(f.RouteTable()) {
+		host, e := routeHost(route), hostEntry{"routes", name, d.Routes[name].block}
 		if route.URLs != "" {
 			e.block.MaxConcurrent = nil // it limits each backend, and not their pool
 		}

@@ -3,74 +3,76 @@ package settings
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Route is a named route. It mirrors node.Route.
-type Route struct {
-	URL           string
-	MaxWait       time.Duration
-	MaxBodyBytes  int64
-	ResumeFor     time.Duration
-	URLs, Pool    string
-	MaxConcurrent int
-	Adaptive      bool
+// A new key of a route changes this file, routing.Config and node.Route.
+
+// routeBlock is one entry under routes in the YAML file.
+type routeBlock struct {
+	URL       string   `yaml:"url"`
+	URLs      []string `yaml:"urls"`
+	Pool      string   `yaml:"pool"`
+	MaxWait   *int64   `yaml:"max_wait"`
+	MaxBody   *int64   `yaml:"max_body"`
+	ResumeFor int64    `yaml:"resume_for"`
+	block     `yaml:",inline"`
 }
 
-const defaultMaxWait = 5 * time.Minute
+// routeKeys are the keys of routeBlock that a block does not have, in the order in which error messages list them.
+var routeKeys = []key{
+	{"url", routeURLRule, "", nil},
+	{"urls", routeURLsRule, "", nil},
+	{"pool", job.PoolIDRule, "", nil},
+	{"max_wait", maxWaitRule, "s", normalizeWhole},
+	{"max_body", maxBodyRule, "bytes", normalizeWhole},
+	{"resume_for", resumeForRule, "s", normalizeWhole},
+}
+
+// The bounds of the values, each with its rule.
+const (
+	maxMaxWait, maxWaitRule     = time.Hour, "whole seconds from 1 to 3600"
+	maxRouteBody, maxBodyRule   = 256 << 20, "a size from 1 byte to 256MB"
+	maxRouteURLs, routeURLsRule = 1000, "a list of 1 to 1000 different URLs"
+
+	resumeForRule = "whole seconds from 0 to 3600"
+	routeNameRule = "1 to 64 letters, digits, hyphens or underscores"
+	routeURLRule  = "an absolute http or https URL in ASCII, without credentials, query and fragment"
+)
 
 var routeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// pool returns the pool of the route with the given name, or "" if the route has one URL.
-func (r Route) pool(name string) string {
-	if r.URLs != "" {
-		return name
-	}
-	return r.Pool
-}
-
-// host returns the target of the route with the given name, in the form of job.Lane.Host.
-func (r Route) host(name string) string {
-	return job.Lane{Target: (&routes.Route{URL: r.URL, Pool: r.pool(name)}).Target()}.Host()
-}
-
-// urls returns the fixed list without trailing slashes.
-func (r Route) urls() (list []string) {
-	for u := range strings.FieldsSeq(r.URLs) {
-		list = append(list, strings.TrimRight(u, "/"))
-	}
-	return list
-}
-
 // RouteTable returns the routes with their defaults applied.
-func (f File) RouteTable() routes.Table {
-	table := make(routes.Table, len(f.Routes))
-	for name, r := range f.Routes {
-		table[name] = &routes.Route{
-			Name: name, URL: strings.TrimRight(r.URL, "/"), ResumeFor: r.ResumeFor,
-			Pool: r.pool(name), URLs: r.urls(), MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive || r.URLs != "" && r.MaxConcurrent == 0,
-			MaxWait: cmp.Or(r.MaxWait, defaultMaxWait), MaxBodyBytes: cmp.Or(r.MaxBodyBytes, f.RouteBodyBytes),
-		}
+func (f File) RouteTable() routing.Table {
+	table := make(routing.Table, len(f.Routes))
+	for name, c := range f.Routes {
+		table[name] = routing.New(name, c, f.RouteBodyBytes)
 	}
 	return table
 }
+
+// routeHost returns the target of a route in the form of job.Lane.Host.
+func routeHost(r *routing.Route) string { return job.Lane{Target: r.Target()}.Host() }
 
 // setRoutes sets Routes from the document, and reports their invalid values.
 func (f *File) setRoutes(d document, r *Report) {
 	f.Routes = nil
 	if len(d.Routes) > 0 {
-		f.Routes = make(map[string]Route, len(d.Routes))
+		f.Routes = make(map[string]routing.Config, len(d.Routes))
 	}
 	for name, b := range sorted(d.Routes) {
-		route, path := Route{URL: strings.TrimSpace(b.URL), URLs: strings.Join(b.URLs, " "), Pool: b.Pool}, "routes."+RedactURL(name)
-		if b.URLs != nil && (len(b.URLs) == 0 || len(route.urls()) != len(b.URLs)) {
+		path := "routes." + RedactURL(name)
+		route := routing.Config{URL: strings.TrimSpace(b.URL), URLs: strings.Join(b.URLs, " "), Pool: b.Pool}
+		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))
 		} else {
 			f.checkRoute(name, route, path, r)
@@ -94,16 +96,17 @@ func (f *File) setRoutes(d document, r *Report) {
 	}
 }
 
-func (f File) checkRoute(name string, route Route, path string, r *Report) {
+func (f File) checkRoute(name string, route routing.Config, path string, r *Report) {
 	if !routeName.MatchString(name) {
 		r.AddError(path, badName(routeNameRule))
 	}
-	switch list := route.urls(); {
-	case route.URL != "" && route.pool(name) != "", route.URLs != "" && route.Pool != "":
+	switch {
+	case route.URL != "" && route.URLs != "", route.URL != "" && route.Pool != "", route.URLs != "" && route.Pool != "":
 		r.AddError(path, errors.New("a route must have only one of url, urls and pool"))
 	case route.Pool != "":
 		r.Check(job.ValidPoolID(route.Pool), path+".pool", job.PoolIDRule, route.Pool)
 	case route.URLs != "":
+		list := routing.New(name, route, 0).Backends
 		for i, u := range list {
 			f.checkRouteURL(u, path+".urls", r)
 			r.Check(i != maxRouteURLs && !slices.Contains(list[:i], u), path+".urls", routeURLsRule, RedactURL(u))
@@ -122,4 +125,42 @@ func (f File) checkRouteURL(text, path string, r *Report) {
 		!strings.ContainsFunc(text, func(c rune) bool { return c == '?' || c <= ' ' || c > '~' })
 	r.Check(valid, path, routeURLRule, RedactURL(text))
 	r.Check(!valid || f.Rules.AllowsHost(u.Hostname()), path, "at a host in AQUIFER_ALLOWED_URL_DOMAINS", text)
+}
+
+// printRoutes writes the routes as comments of an environment file.
+func (f File) printRoutes(b *strings.Builder) {
+	if len(f.Routes) > 0 {
+		b.WriteString("# Routes\n")
+	}
+	for name, r := range sorted(f.RouteTable()) {
+		fmt.Fprintf(b, "#   %s: {%s, max_wait: %.0f, max_body: %d", name, formatBackends(r), r.MaxWait.Seconds(), r.MaxBodyBytes)
+		if r.ResumeFor > 0 {
+			fmt.Fprintf(b, ", resume_for: %.0f", r.ResumeFor.Seconds())
+		}
+		b.WriteString("}\n")
+	}
+}
+
+// LogRoutes logs the effective limits of each route.
+func (f File) LogRoutes(log *slog.Logger) {
+	for name, r := range sorted(f.RouteTable()) {
+		to := slog.String("url", r.URL)
+		if r.Pool != "" {
+			to = slog.String("backends", formatBackends(r))
+		}
+		log.Info("route", slog.String("name", name), to, slog.String("max_wait", r.MaxWait.String()), slog.Int64("max_body", r.MaxBodyBytes),
+			slog.String("limits", formatTarget(f.Targets.For(routeHost(r)))))
+	}
+}
+
+// formatBackends returns the keys that say where a route leads.
+func formatBackends(r *routing.Route) string {
+	switch {
+	case r.Pool == "":
+		return fmt.Sprintf("url: %q", r.URL)
+	case r.Backends == nil:
+		return fmt.Sprintf("pool: %q", r.Pool)
+	}
+	each := concurrency{cmp.Or(r.MaxConcurrent, routeMaxConcurrent), r.Adaptive}
+	return fmt.Sprintf(`urls: ["%s"], max_concurrent: %s`, strings.Join(r.Backends, `", "`), each)
 }

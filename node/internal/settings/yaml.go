@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -21,7 +22,7 @@ import (
 // set the same values in code.
 type File struct {
 	Targets, Webhooks targets.Targets
-	Routes            map[string]Route
+	Routes            map[string]routing.Config
 
 	AttemptTimeout time.Duration // the default of timeout
 	RouteBodyBytes int64         // the default of max_body
@@ -59,7 +60,8 @@ func (f *File) parse(data []byte) (Report, error) {
 	f.setLimits(doc)
 	doc.check(&checked)
 	before := len(checked.Problems)
-	if f.setRoutes(doc, &checked); len(checked.Problems) == before {
+	f.setRoutes(doc, &checked)
+	if len(checked.Problems) == before {
 		f.setRouteLimits(doc, &checked)
 	}
 	decoded.Merge(checked)

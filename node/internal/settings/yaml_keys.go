@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v4"
-
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // block is one set of limits in the YAML file. A nil field inherits its value from the defaults.
@@ -24,17 +22,6 @@ type block struct {
 	LearnLimits   *bool              `yaml:"learn_limits"`
 }
 
-// routeBlock is one entry under routes in the YAML file.
-type routeBlock struct {
-	URL       string   `yaml:"url"`
-	URLs      []string `yaml:"urls"`
-	Pool      string   `yaml:"pool"`
-	MaxWait   *int64   `yaml:"max_wait"`
-	MaxBody   *int64   `yaml:"max_body"`
-	ResumeFor int64    `yaml:"resume_for"`
-	block     `yaml:",inline"`
-}
-
 // key describes a field of block or routeBlock.
 type key struct {
 	name      string
@@ -43,7 +30,7 @@ type key struct {
 	normalize func(n *yaml.Node, unit string) // nil if the value has only one spelling
 }
 
-// The keys of block and the further keys of routeBlock, in the order in which error messages list them.
+// The keys of block, and those of a route too, in the order in which error messages list them.
 var (
 	blockKeys = []key{
 		{"rps", rpsRule, "requests/s", normalizeFloat},
@@ -57,14 +44,6 @@ var (
 		{"weights", "a block with a number for each user", "", nil},
 		{"learn_limits", boolRule, "", normalizeBool},
 		{"hint_scope", hintScopeRule, "", normalizeWord},
-	}
-	routeKeys = []key{
-		{"url", routeURLRule, "", nil},
-		{"urls", routeURLsRule, "", nil},
-		{"pool", job.PoolIDRule, "", nil},
-		{"max_wait", maxWaitRule, "s", normalizeWhole},
-		{"max_body", maxBodyRule, "bytes", normalizeWhole},
-		{"resume_for", resumeForRule, "s", normalizeWhole},
 	}
 	allKeys = slices.Concat(routeKeys, blockKeys)
 )
@@ -104,18 +83,11 @@ const (
 	minCostPerMinute, maxCostPerMinute, costPerMinuteRule = 0.001, 1e12, "0 for no limit, or a number from 0.001 to 1000000000000"
 
 	maxMaxConcurrent, maxConcurrentRule = 65_536, `"auto", "auto up to N" or N, a whole number, 1 to 65536`
-	maxMaxWait, maxWaitRule             = time.Hour, "whole seconds from 1 to 3600"
-	maxRouteBody, maxBodyRule           = 256 << 20, "a size from 1 byte to 256MB"
 
-	resumeForRule = "whole seconds from 0 to 3600"
 	timeoutRule   = "whole seconds from 0 to 86400"
 	boolRule      = "true or false"
 	shareByRule   = shareByDispatch + " or " + shareByUse
 	hintScopeRule = hintScopeTarget + " or " + hintScopeTenant
 	costRule      = costOfJob + " or " + costLLMTokens
 	hostRule      = `a host, host:port, URL or wildcard such as "*.example.com", in ASCII and without credentials`
-	routeNameRule = "1 to 64 letters, digits, hyphens or underscores"
-	routeURLRule  = "an absolute http or https URL in ASCII, without credentials, query and fragment"
-	routeURLsRule = "a list of 1 to 1000 different URLs"
-	maxRouteURLs  = 1000
 )

@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"cmp"
@@ -11,10 +11,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
+// Pools lists the base URLs of a pool's members.
+type Pools interface {
+	Addresses(pool string) []string
+}
+
 // RewriteLinks returns a writer that keeps the client on the route: URLs in the response's headers that lead to the route's URL
 // lead to the route instead. r is the client's own request, and target is the URL to which Resolve has mapped it.
-func (s *Service) RewriteLinks(w http.ResponseWriter, r *http.Request, route *Route, target string) http.ResponseWriter {
-	return &linkWriter{ResponseWriter: w, pools: s.cfg.Pools, r: r, route: route, target: target}
+func RewriteLinks(w http.ResponseWriter, r *http.Request, route *Route, target string, pools Pools) http.ResponseWriter {
+	return &linkWriter{ResponseWriter: w, pools: pools, r: r, route: route, target: target}
 }
 
 type linkWriter struct {
@@ -87,7 +92,8 @@ func (w *linkWriter) reference(text string) string {
 	rewritten, under := text, false
 	for _, address := range w.pools.Addresses(w.route.Pool) {
 		base, _, _ := strings.Cut(address, "?")
-		if rewritten, under = w.resolve(text, strings.TrimRight(base, "/"), job.JoinURL(base, w.target)); under {
+		rewritten, under = w.resolve(text, strings.TrimRight(base, "/"), job.JoinURL(base, w.target))
+		if under {
 			break
 		}
 	}

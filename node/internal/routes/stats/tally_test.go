@@ -1,4 +1,4 @@
-package routes
+package stats
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 )
 
 func TestTalliesKeepTheMostRecentlyUsed(t *testing.T) {
-	s, q := New(Config{}), &job.Request{Call: &job.Call{Resource: "m"}}
+	s, q := new(Recorder), &job.Request{Call: &job.Call{Resource: "m"}}
 	total := s.tallyOf(tallyKey{}, q)
 	for i := range 3 * maxTallies {
 		s.tallyOf(tallyKey{user: job.TenantOfUser(fmt.Sprint(i))}, q)
@@ -25,12 +25,12 @@ func TestTalliesKeepTheMostRecentlyUsed(t *testing.T) {
 }
 
 func TestCountingACallAllocatesNothing(t *testing.T) {
-	s, q := New(Config{}), &job.Request{Call: &job.Call{Resource: "m"}}
-	w := &waiter{service: s, history: new(history), arrived: time.Now()}
+	s, q := new(Recorder), &job.Request{Call: &job.Call{Resource: "m"}}
 	if n := testing.AllocsPerRun(100, func() {
-		w.tallies = [2]*tally{s.tallyOf(tallyKey{}, q), s.tallyOf(tallyKey{user: job.TenantOfUser("ada")}, q)}
-		w.countAttempt(worker.Answer{})
-		w.countCall(Result{}, nil)
+		c := s.NewCall(q, job.Tenant{})
+		c.AttemptBegan()
+		c.AttemptEnded(job.ID{}, worker.Answer{})
+		c.Finished(Outcome{})
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

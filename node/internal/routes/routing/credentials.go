@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -54,6 +55,9 @@ func (c Credentials) Include(wanted Credentials) bool {
 	}
 	return true
 }
+
+// ErrOtherCaller is the fault for a repeat that fails SameCaller. It does not name the job, whose ID would lead to the response.
+var ErrOtherCaller = fault.New(fault.Mismatch, "the idempotency key belongs to a different request, which has other credentials")
 
 // SameCaller reports whether a request that repeats an idempotency key has the API key and the credentials of the first request.
 //

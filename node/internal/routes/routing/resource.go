@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"cmp"
@@ -26,8 +26,9 @@ const (
 	mediumTokens, largeTokens = 2_000, 16_000
 )
 
-// inspect returns the job.Call of a request whose body is set.
-func (r *Route) inspect(q *job.Request) *job.Call {
+// Inspect returns the job.Call of a request whose body is set. session is the result of SessionOf. tenantHints reports whether the
+// target addresses hints to tenants.
+func (r *Route) Inspect(q *job.Request, session string, tenantHints bool) *job.Call {
 	e := llm.Estimate(q.Method, q.URL, q.Body)
 	resource := cmp.Or(e.Model, "/"+collection(strings.TrimPrefix(q.URL, r.URL)))
 	c := &job.Call{
@@ -37,7 +38,12 @@ func (r *Route) inspect(q *job.Request) *job.Call {
 	if q.Attached { // the store gets the request without its credentials
 		c.Credentials = string(CredentialsOf(q))
 	}
+	if r.Pool != "" {
+		c.Affinity = affinityOf(q, session)
+	}
 	switch tokens := e.Input + e.MaxOutput; {
+	case tenantHints:
+		c.Class = tenantClass
 	case !q.Relayed:
 		c.Class = asyncClass
 	case tokens >= largeTokens:
@@ -46,6 +52,17 @@ func (r *Route) inspect(q *job.Request) *job.Call {
 		c.Class = mediumClass
 	}
 	return c
+}
+
+// Labels returns a short hash of the API key and the account of an inspected request, and its model or else its path. key is ""
+// if the request has neither. Without an account, the default user ID has the same digits.
+func Labels(q *job.Request) (key, model string) {
+	acct := account(q)
+	if secret := apiKeyOf(q) + acct; secret != "" {
+		sum := sha256.Sum256([]byte(secret))
+		key = hex.EncodeToString(sum[:4])
+	}
+	return key, strings.Clone(strings.TrimSuffix(q.Call.Resource, acct))
 }
 
 // account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: OpenAI's

@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"net/http"
@@ -11,7 +11,7 @@ import (
 func rewritten(t *testing.T, r *http.Request, name, value string) string {
 	t.Helper()
 	recorder, shared := httptest.NewRecorder(), []string{value}
-	w := new(Service).RewriteLinks(recorder, r, &Route{Name: "api", URL: "https://api.test/v1"}, "https://api.test/v1/items/7?q=1")
+	w := RewriteLinks(recorder, r, New("api", Config{URL: "https://api.test/v1"}, 0), "https://api.test/v1/items/7?q=1", nil)
 	w.Header()[name] = shared
 	w.WriteHeader(http.StatusOK)
 	if shared[0] != value {

@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"cmp"
@@ -10,8 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// sessionOf returns the conversation that a request names, or "".
-func sessionOf(h http.Header) string {
+// SessionOf returns the conversation that a request names, or "".
+func SessionOf(h http.Header) string {
 	return cmp.Or(h.Get("X-Aqueduct-Session-Id"), h.Get("X-Aquifer-Session-Id"), h.Get("X-Session-Id"))
 }
 

@@ -1,4 +1,4 @@
-package routes
+package routing
 
 import (
 	"net/url"
@@ -12,7 +12,7 @@ import (
 
 const base = "https://api.example.com/v1"
 
-var testRoutes = Table{"api": {Name: "api", URL: base}, "bare": {Name: "bare", URL: "https://api.example.com"}}
+var testRoutes = Table{"api": New("api", Config{URL: base}, 0), "bare": New("bare", Config{URL: "https://api.example.com"}, 0)}
 
 var safePaths = []string{
 	"", "/", "/chat/completions", "//other.example/x", "/@other.example", "/a%2Fb", "/main...topic", "/.well-known/./x", "/..a/b..",

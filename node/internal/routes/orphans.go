@@ -1,0 +1,132 @@
+package routes
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// An orphan is the call of a client that has hung up on a route with ResumeFor. Its job goes on, and the client's retry takes it
+// over. Resuming a response at an offset is another matter; see api/job_response.go.
+
+// resumable reports whether the call becomes an orphan if its client hangs up.
+func (w *waiter) resumable() bool { return w.attached && w.route.ResumeFor > 0 && !w.client.WebSocket }
+
+// orphan keeps the call of a client that has gone for the route's ResumeFor, and cancels it then. If offer is set, a retry may take
+// it over. orphan returns false if the call cannot be resumed.
+func (w *waiter) orphan(ctx context.Context, offer bool) bool {
+	if w.gaveUp || !w.resumable() {
+		return false
+	}
+	w.relay.Park()
+	l := w.list
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w.service.isDraining() { // under the lock, so that expireOrphans misses no orphan
+		return false
+	}
+	if !offer {
+		w.fingerprint = routing.Fingerprint{}
+	}
+	if w.progress.ended {
+		w.history.waiters.Remove(w.position)
+	}
+	if l.orphans == nil {
+		l.orphans = make(map[routing.Fingerprint][]*waiter)
+	}
+	l.orphans[w.fingerprint] = append(l.orphans[w.fingerprint], w)
+	ctx = context.WithoutCancel(ctx)
+	w.expiry = time.AfterFunc(w.route.ResumeFor, func() { w.expire(ctx) })
+	return true
+}
+
+// expire cancels an orphan's job, unless a client has read its response within ResumeFor.
+func (w *waiter) expire(ctx context.Context) {
+	unattended := w.relay.Unattended()
+	l := w.list
+	l.mu.Lock()
+	if w.expiry == nil { // a retry has taken it over
+		l.mu.Unlock()
+		return
+	}
+	if unattended < w.route.ResumeFor && !w.service.isDraining() {
+		w.expiry.Reset(w.route.ResumeFor - unattended)
+		l.mu.Unlock()
+		return
+	}
+	l.removeOrphan(w)
+	ended := w.progress.ended
+	l.mu.Unlock()
+
+	w.unregister()
+	w.relay.Leave()
+	if !ended && unattended > 0 {
+		w.service.cancel(ctx, w.id, job.ReasonCancelled)
+	}
+}
+
+// removeOrphan ends w's time as an orphan. The caller holds l.mu.
+func (l *waitlist) removeOrphan(w *waiter) {
+	w.expiry.Stop()
+	w.expiry = nil
+	rest := slices.DeleteFunc(l.orphans[w.fingerprint], func(other *waiter) bool { return other == w })
+	if len(rest) == 0 {
+		delete(l.orphans, w.fingerprint)
+		return
+	}
+	l.orphans[w.fingerprint] = rest
+}
+
+// expireOrphans cancels the orphans of a node that is draining.
+func (l *waitlist) expireOrphans() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, orphans := range l.orphans {
+		for _, w := range orphans {
+			w.expiry.Reset(0)
+		}
+	}
+	l.orphans = nil
+}
+
+// claimOrphan removes and returns the oldest orphan with a fingerprint, or returns nil.
+func (l *waitlist) claimOrphan(f routing.Fingerprint) *waiter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.orphans[f]) == 0 {
+		return nil
+	}
+	oldest := l.orphans[f][0]
+	l.removeOrphan(oldest)
+	return oldest
+}
+
+// takeOver makes w the client of the oldest orphan with its fingerprint, in that orphan's place. It returns the job's response if
+// the job has ended. ok is false if there is no orphan, or if its call has failed in a way that the SDK would retry.
+func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
+	old := w.list.claimOrphan(w.fingerprint)
+	if old == nil {
+		return nil, false
+	}
+	defer old.relay.Leave()
+	defer old.unregister()
+	var resp *relay.Response
+	held, err := w.service.cfg.Store.Get(context.WithoutCancel(ctx), old.id)
+	if err == nil {
+		resp, err = w.join(held)
+	}
+	if err != nil || resp != nil && resp.Status >= http.StatusInternalServerError {
+		w.relay.Leave()
+		return nil, false
+	}
+	w.list.mu.Lock()
+	defer w.list.mu.Unlock()
+	w.history.waiters.MoveAfter(w.position, old.position)
+	w.ahead = old.ahead
+	return resp, true
+}

@@ -1,0 +1,82 @@
+// Package routing maps requests and responses between a client and the target of a named route. It holds the route table, checks
+// paths, builds a request's job, identifies its credentials and rewrites the links in its response. It has no mutable state.
+package routing
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// Prefix is the start of the path of every request to a named route.
+const Prefix = "/via/"
+
+const defaultMaxWait = 5 * time.Minute
+
+// Config is a route as it is configured. It converts to node.Route, which describes the fields.
+type Config struct {
+	URL           string
+	MaxWait       time.Duration
+	MaxBodyBytes  int64
+	ResumeFor     time.Duration
+	URLs, Pool    string
+	MaxConcurrent int
+	Adaptive      bool
+}
+
+// Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
+// and Pool is the route's name if the route has URLs.
+type Route struct {
+	Config
+	Name string
+	// Backends lists URLs without trailing slashes. They are the static members of Pool.
+	Backends []string
+}
+
+// New returns the route with the given name. maxBodyBytes is the default of Config.MaxBodyBytes.
+func New(name string, c Config, maxBodyBytes int64) *Route {
+	r := &Route{Config: c, Name: name}
+	r.URL = strings.TrimRight(c.URL, "/")
+	r.MaxWait = cmp.Or(c.MaxWait, defaultMaxWait)
+	r.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, maxBodyBytes)
+	if c.URLs != "" {
+		r.Pool = name
+		r.Adaptive = c.Adaptive || c.MaxConcurrent == 0
+	}
+	for u := range strings.FieldsSeq(c.URLs) {
+		r.Backends = append(r.Backends, strings.TrimRight(u, "/"))
+	}
+	return r
+}
+
+// Target returns the name of the target of the route's jobs.
+func (r *Route) Target() string { return (&job.Request{URL: r.URL, PoolID: r.Pool}).Target() }
+
+// Table holds routes by name. A Table must not change once it is in use.
+type Table map[string]*Route
+
+// Resolve returns the route that an escaped request path names, and the URL of the request to the target. For a pool, that
+// URL has only a path and a query. The error is a fault.
+func (routes Table) Resolve(path, query string) (_ *Route, url string, err error) {
+	name, rest := strings.TrimPrefix(path, Prefix), ""
+	if at := strings.IndexByte(name, '/'); at >= 0 {
+		name, rest = name[:at], name[at:]
+	}
+	route := routes[name]
+	if route == nil {
+		return nil, "", fault.New(fault.NotFound, "no route is named %.64q; routes are listed under routes in the YAML file", name)
+	}
+	if err := checkPath(rest); err != nil {
+		return nil, "", err
+	}
+	if query == "" {
+		return route, route.URL + rest, nil
+	}
+	if strings.ContainsFunc(query, endsQuery) {
+		return nil, "", fault.New(fault.Invalid, "the query must not contain a space, a control character or #")
+	}
+	return route, route.URL + rest + "?" + query, nil
+}

@@ -1,0 +1,125 @@
+// Package stats counts the calls of a named route by API key, model and user, for GET /routes. The counts decide nothing.
+package stats
+
+import (
+	"cmp"
+	"container/list"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// maxTallies limits the tallies of a route to about 3 MB. A new one replaces the least recently used.
+const maxTallies = 4096
+
+// Recorder counts the calls of one route. The zero value is ready for use. It is safe for concurrent use.
+type Recorder struct {
+	mu      sync.Mutex // guards the fields below and every tally
+	tallies map[tallyKey]*tally
+	recent  list.List // of *tally, least recently used first
+	counted attemptID // the latest attempt that was added to tallies
+}
+
+// tallyKey selects the calls with one job.Request.LimitKey.
+type tallyKey struct {
+	limit job.Tenant
+	user  job.Tenant // zero for all users
+}
+
+// tally counts the calls that a tallyKey selects.
+type tally struct {
+	Counts
+	key      tallyKey
+	waits    histogram
+	position *list.Element // in Recorder.recent
+}
+
+// Counts describes the calls with one API key and model whose clients have waited for the response.
+type Counts struct {
+	// Key is a short hash of the API key and the account, or "" without either. Model is a path if the calls name no model.
+	Key, Model string
+	InFlight   int
+	// OpenSockets counts the WebSockets that are open. Their handshakes count as calls.
+	OpenSockets int
+	// Calls counts the requests whose wait is over. Failed counts those that got an error or a status of 400 or more.
+	Calls, Failed int64
+	// Throttled counts the rejections that did not reach a client.
+	Throttled                 int64
+	InputTokens, OutputTokens int64
+	// Waited is the sum of the times from the arrival of a call to the start of its last attempt.
+	Waited time.Duration
+}
+
+// tallyOf returns the tally of a key, and adds one for the request if there is none. The caller holds r.mu.
+func (r *Recorder) tallyOf(key tallyKey, q *job.Request) *tally {
+	if t := r.tallies[key]; t != nil {
+		r.recent.MoveToBack(t.position)
+		return t
+	}
+	if r.tallies == nil {
+		r.tallies = make(map[tallyKey]*tally)
+	}
+	if len(r.tallies) >= maxTallies {
+		oldest := r.recent.Remove(r.recent.Front()).(*tally)
+		delete(r.tallies, oldest.key)
+	}
+	t := &tally{key: key}
+	t.Key, t.Model = routing.Labels(q)
+	t.position = r.recent.PushBack(t)
+	r.tallies[key] = t
+	return t
+}
+
+// Row is the state of one API key and model.
+type Row struct {
+	Counts
+	LimitKey                  job.Tenant
+	Waiting                   int
+	WaitP50, WaitP90, WaitP99 time.Duration
+}
+
+// Rows returns the rows of one user, or of all if user is "", sorted by Key and Model. waiting holds the route's calls that wait
+// for an attempt.
+func (r *Recorder) Rows(user string, waiting []Call) []Row {
+	var hash job.Tenant
+	if user != "" {
+		hash = job.TenantOfUser(user)
+	}
+	tallies, waiters := r.copyTallies(hash, waiting)
+	rows := make([]Row, 0, len(tallies))
+	for key, t := range tallies {
+		rows = append(rows, Row{
+			Counts: t.Counts, LimitKey: key.limit, Waiting: waiters[key],
+			WaitP50: t.waits.quantile(0.5), WaitP90: t.waits.quantile(0.9), WaitP99: t.waits.quantile(0.99),
+		})
+	}
+	slices.SortFunc(rows, func(a, b Row) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Model, b.Model)) })
+	return rows
+}
+
+// copyTallies returns copies of a user's tallies, and the number of calls that wait for each.
+func (r *Recorder) copyTallies(user job.Tenant, waiting []Call) (tallies map[tallyKey]tally, waiters map[tallyKey]int) {
+	tallies, waiters = map[tallyKey]tally{}, map[tallyKey]int{}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range waiting {
+		for _, t := range c.tallies {
+			if t.key.user != user {
+				continue
+			}
+			waiters[t.key]++
+			if r.tallies[t.key] == nil { // the tally was replaced while the call waited
+				tallies[t.key] = *t
+			}
+		}
+	}
+	for key, t := range r.tallies {
+		if key.user == user {
+			tallies[key] = *t
+		}
+	}
+	return tallies, waiters
+}

@@ -1,0 +1,59 @@
+package routes
+
+import (
+	"context"
+	"errors"
+
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// start finds or submits the job of a request. The result has a response if that job has already ended.
+func (s *Service) start(ctx context.Context, route *routing.Route, client Client, sub intake.Submission) (Result, error) {
+	w := s.newWaiter(route, client, sub.Request)
+	if client.Retry && w.resumable() {
+		resp, ok := w.takeOver(ctx)
+		if ok {
+			return Result{Receipt: intake.Receipt{ID: w.id}, Response: resp, waiter: w}, nil
+		}
+		w = s.newWaiter(route, client, sub.Request) // the first may have joined and left the orphan's job
+	}
+	receipt, err := w.submit(ctx, sub)
+	res := Result{Receipt: receipt, waiter: w}
+	switch {
+	case err != nil && w.registered(): // the job is stored, but less durably than requested
+		w.hangUp(ctx)
+	case res.PayloadMismatch:
+		err = errMismatch(res.ID)
+	case err == nil && res.Duplicate:
+		res.Response, err = w.repeat(ctx, res.ID, sub.Request)
+	}
+	if errors.Is(err, routing.ErrOtherCaller) {
+		res.ID = job.ID{}
+	}
+	return res, err
+}
+
+// submit passes the request to the intake. A waiting client is registered before its job can start. An attached job is stored
+// without its payload, which the node holds until the job finishes.
+func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Receipt, error) {
+	cfg, q := &w.service.cfg, sub.Request
+	release := cfg.Bodies.Hold(int64(len(q.Body)))
+	defer release()
+	sub.Isolate = true
+	if q.Relayed {
+		sub.Stored = w.register
+	}
+	if !w.attached {
+		return cfg.Submit(ctx, sub)
+	}
+	if err := cfg.Payloads.Hold(q); err != nil {
+		return intake.Receipt{}, err
+	}
+	receipt, err := cfg.Submit(ctx, sub)
+	if !w.registered() {
+		cfg.Payloads.Release(q)
+	}
+	return receipt, err
+}

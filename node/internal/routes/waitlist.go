@@ -1,0 +1,66 @@
+package routes
+
+import (
+	"container/list"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// historyTTL is how long a history outlasts its last call.
+	historyTTL = 5 * time.Minute
+	// minPruneHistories is the number of histories below which expired ones are kept.
+	minPruneHistories = 64
+)
+
+// waitlist holds the calls that wait for one URL or pool. The zero value is ready for use.
+type waitlist struct {
+	mu        sync.Mutex                        // guards the fields below, what they point to, and the marked fields of their waiters
+	histories map[job.Tenant]*history           // by job.Request.LimitKey
+	pruneAt   int                               // number of histories at which expired ones are next dropped
+	orphans   map[routing.Fingerprint][]*waiter // oldest first
+}
+
+// history holds the waiting calls with one API key and model, and how long the recent ones took.
+type history struct {
+	waiters  list.List // of *waiter, in the order of their tenant queues
+	inFlight int
+	usedAt   time.Time
+	timing   timing
+}
+
+// historyOf returns the history of a key, and adds one if there is none. The caller holds l.mu.
+func (l *waitlist) historyOf(key job.Tenant, now time.Time) *history {
+	if l.histories == nil {
+		l.histories = make(map[job.Tenant]*history)
+	}
+	h := l.histories[key]
+	if h == nil {
+		if len(l.histories) >= l.pruneAt {
+			maps.DeleteFunc(l.histories, func(_ job.Tenant, h *history) bool { return h.expired(now) })
+			l.pruneAt = max(minPruneHistories, 2*len(l.histories))
+		}
+		h = new(history)
+		l.histories[key] = h
+	}
+	h.usedAt = now
+	return h
+}
+
+func (h *history) expired(now time.Time) bool {
+	return h.waiters.Len() == 0 && h.inFlight == 0 && now.Sub(h.usedAt) > historyTTL
+}
+
+// ahead returns the number of calls that wait before w in its tenant queue.
+func (h *history) ahead(w *waiter) (n int) {
+	for e := w.position.Prev(); e != nil; e = e.Prev() {
+		if other := e.Value.(*waiter); other.lane == w.lane && other.began.IsZero() {
+			n++
+		}
+	}
+	return n
+}
