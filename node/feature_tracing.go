@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 )
@@ -48,7 +48,7 @@ func (p *parts) traceRoutes(table []mux.Route) {
 		return
 	}
 	for i, r := range table {
-		if s := r.Pattern; strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routes.Prefix {
+		if s := r.Pattern; strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routing.Prefix {
 			table[i].Handler = p.tracer.Handler(s, r.Handler)
 		}
 	}

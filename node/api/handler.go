@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/alarm"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // handler serves the node's HTTP API. Its fields are immutable or safe for concurrent use.
@@ -77,7 +77,7 @@ func Routes(c Config) []mux.Route {
 // optionalRoutes returns the routes of the parts that Config may lack.
 func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Via != nil {
-		named := h.forUsers(routes.Prefix, mux.UserHeader, h.via)
+		named := h.forUsers(routing.Prefix, mux.UserHeader, h.via)
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
 		stats := h.forUsers("GET /routes", mux.UserParam, h.listRoutes)
 		stats.AdminIf = listsAllUsers

@@ -15,7 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
@@ -23,7 +23,7 @@ import (
 const (
 	// apiKeyHeader carries the caller's API key to the node that has the job. Nodes do not forward Authorization.
 	apiKeyHeader = aqueductPrefix + "Api-Key"
-	// credentialsHeader does the same for the caller's routes.Credentials.
+	// credentialsHeader does the same for the caller's routing.Credentials.
 	credentialsHeader = aqueductPrefix + "Credentials"
 	// queryHeader is where a client repeats the query string of its call, which may hold credentials.
 	queryHeader = aqueductPrefix + "Query"
@@ -47,9 +47,9 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, err)
 	}
 	r = r.Clone(r.Context())
-	r.Header.Set(apiKeyHeader, cmp.Or(routes.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
+	r.Header.Set(apiKeyHeader, cmp.Or(routing.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
 	if _, fromPeer := cluster.HopOf(r); !fromPeer {
-		presented := routes.Presented(r.Header, r.URL.RawQuery+"&"+r.Header.Get(queryHeader))
+		presented := routing.Presented(r.Header, r.URL.RawQuery+"&"+r.Header.Get(queryHeader))
 		r.Header.Set(credentialsHeader, cmp.Or(string(presented), "none"))
 	}
 	waiter := h.Clients.NewWaiter(nil)
@@ -133,8 +133,8 @@ func mayRead(r *http.Request, s job.Snapshot) error {
 // earlier release forwards only the API key.
 func hasCredentialsOf(h http.Header, q *job.Request) bool {
 	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: h.Get(apiKeyHeader)}}}
-	presented := routes.Credentials(h.Get(credentialsHeader))
-	return job.TenantOf(&caller) == job.TenantOf(q) && (presented == "" || presented.Include(routes.CredentialsOf(q)))
+	presented := routing.Credentials(h.Get(credentialsHeader))
+	return job.TenantOf(&caller) == job.TenantOf(q) && (presented == "" || presented.Include(routing.CredentialsOf(q)))
 }
 
 func otherAttempt(asked, latest int) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 	"github.com/aquifer-fleet/aquifer/node/socket"
@@ -113,8 +113,8 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 		return writeJSON(w, http.StatusOK, body)
 	case err != nil:
 		return h.fail(w, r, err)
-	case changed != nil && changed.Scope != job.ScopeShared && !routes.SameCaller(&s.Job.Request, changed): // a shared key is for all callers
-		return h.fail(w, r, routes.ErrOtherCaller)
+	case changed != nil && changed.Scope != job.ScopeShared && !routing.SameCaller(&s.Job.Request, changed): // a shared key is for all callers
+		return h.fail(w, r, routing.ErrOtherCaller)
 	case s.State.Phase().Ended():
 		body.Status, body.Result = s.State.Phase(), resultOf(s.State)
 		return writeJSON(w, http.StatusOK, body)
