@@ -52,7 +52,7 @@ func (q *Queue) Unthrottle(target string, key job.Tenant) {
 	if t := q.find(target); t != nil {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.pace.Unthrottle(key) //nolint:staticcheck // both are deprecated
+		t.pace.Unthrottle(key)
 		t.schedule(time.Now())
 	}
 }
