@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -120,9 +121,6 @@ func parseEndpoint(raw string) (*url.URL, error) {
 
 // backoff returns the jittered delay after the given number of earlier failures in a row.
 func (c Config) backoff(failures int) time.Duration {
-	limit := c.MaxBackoff
-	if c.MinBackoff <= limit>>failures {
-		limit = c.MinBackoff << failures
-	}
+	limit := backoff.Delay(failures, c.MinBackoff, c.MaxBackoff)
 	return limit - rand.N(limit/2+1)
 }

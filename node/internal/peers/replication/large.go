@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -86,7 +87,7 @@ func (f *refusals) refused(x write, first time.Duration) {
 	if f.size == 0 || x.size() < f.size {
 		f.size = x.size()
 	}
-	f.delay = min(max(2*f.delay, first), maxRefusalDelay)
+	f.delay = backoff.Next(f.delay, first, maxRefusalDelay)
 	f.until, f.jobs = time.Now().Add(f.delay), map[job.ID]struct{}{x.id: {}}
 }
 
