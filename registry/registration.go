@@ -15,6 +15,8 @@ import (
 	"net/url"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 )
 
 // State is the lifecycle state that a node reports. It never moves backward.
@@ -117,7 +119,7 @@ func (r *Registration) pingLoop(ctx, sending context.Context, state State) {
 		h.add(err)
 		wait := time.Until(due)
 		if h.failures > 0 {
-			wait = backoff(h.failures, r.Interval, r.Jitter())
+			wait = retryDelay(h.failures, r.Interval, r.Jitter())
 		}
 		r.sleep(ctx, wait)
 	}
@@ -155,16 +157,12 @@ func pingInterval(interval time.Duration, jitter float64) time.Duration {
 
 const firstRetry = time.Second
 
-// backoff returns the wait after consecutive failures. It starts at 1 s and doubles up to a third of the interval, plus up to a
+// retryDelay returns the wait after consecutive failures. It starts at 1 s and doubles up to a third of the interval, plus up to a
 // tenth of jitter. After an outage of two intervals, every node therefore pings again before a registration of three intervals
 // expires.
-func backoff(failures int, interval time.Duration, jitter float64) time.Duration {
-	limit, wait := max(interval/3, firstRetry), firstRetry
-	for ; failures > 1 && wait < limit; failures-- {
-		wait *= 2
-	}
-	wait = min(wait, limit)
-	return wait + time.Duration(jitter*float64(wait)/10)
+func retryDelay(failures int, interval time.Duration, jitter float64) time.Duration {
+	limit := max(interval/3, firstRetry)
+	return backoff.Jitter(backoff.Delay(failures-1, firstRetry, limit), jitter)
 }
 
 // withGrace returns a context that is canceled a grace period after ctx.

@@ -13,6 +13,7 @@ import (
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -70,12 +71,13 @@ func (n *notifier) release(jobID string, ended bool) (configs []sdk.PushConfig, 
 // deliver posts the finished task to one receiver, with retries.
 func (n *notifier) deliver(c sdk.PushConfig, outcome agentrpc.Outcome) {
 	ref, _ := parseTaskID(c.TaskID) // addPushConfig has set a valid ID
-	for attempt, backoff := 1, firstPushBackoff; ; attempt, backoff = attempt+1, 2*backoff {
+	for attempt := 1; ; attempt++ {
 		retry, err := n.post(c, newTask(ref, outcome))
 		if err == nil {
 			return
 		}
-		if !retry || attempt == pushAttempts || !ctxtime.Sleep(n.stopping, backoff) {
+		wait := backoff.Delay(attempt-1, firstPushBackoff, backoff.NoLimit)
+		if !retry || attempt == pushAttempts || !ctxtime.Sleep(n.stopping, wait) {
 			n.host.Logger.Warn("push notification failed", "job_id", outcome.JobID, "attempts", attempt, "error", err)
 			return
 		}

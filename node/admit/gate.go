@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -108,12 +109,8 @@ func (g *Gate) read() Readings {
 
 // backoff returns the Retry-After of the n-th consecutive rejection.
 func (g *Gate) backoff(n int64) time.Duration {
-	limit := max(RetryAfterMax, g.config.RetryAfter)
-	wait := g.config.RetryAfter
-	for ; n > 1 && wait < limit; n-- {
-		wait *= 2
-	}
-	return min(wait, limit)
+	first := g.config.RetryAfter
+	return backoff.Delay(int(n-1), first, max(RetryAfterMax, first))
 }
 
 // RetryAfter returns the delay to suggest to a client that is rejected now. It is the Retry-After of the latest consecutive

@@ -3,6 +3,8 @@ package admit
 import (
 	"context"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 )
 
 // While memory is over its limit, the gate forces a garbage collection every minReclaimInterval. The interval doubles up to
@@ -26,7 +28,7 @@ func (g *Gate) Run(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 		}
-		wait = min(2*wait, maxReclaimInterval)
+		wait = backoff.Next(wait, minReclaimInterval, maxReclaimInterval)
 		if !g.Relieve() || !g.memoryIsOver() {
 			wait = minReclaimInterval
 		}

@@ -58,15 +58,15 @@ type download struct {
 	abort  context.CancelFunc
 	detach func() bool // stops conns from ending with caller
 
-	backoff backoff
-	offset  int64
-	reader  *io.PipeReader
-	writer  *io.PipeWriter
-	done    chan struct{}
+	reconnect reconnector
+	offset    int64
+	reader    *io.PipeReader
+	writer    *io.PipeWriter
+	done      chan struct{}
 }
 
 func newDownload(ctx context.Context, timeout time.Duration) *download {
-	d := &download{backoff: backoff{timeout: timeout}, done: make(chan struct{})}
+	d := &download{reconnect: reconnector{timeout: timeout}, done: make(chan struct{})}
 	d.caller, d.leave = context.WithCancelCause(ctx)
 	d.conns, d.abort = context.WithCancel(context.WithoutCancel(ctx))
 	d.detach = context.AfterFunc(d.caller, d.abort)
@@ -137,7 +137,7 @@ func (d *download) copy(body io.ReadCloser, attempt string) error {
 		}
 		var resp *http.Response
 		for err != nil {
-			if !isTransient(err) || !d.backoff.wait(d.conns, err) {
+			if !isTransient(err) || !d.reconnect.wait(d.conns, err) {
 				return fmt.Errorf("%w: cannot resume the response at byte %d: %w", io.ErrUnexpectedEOF, d.offset, err)
 			}
 			query := url.Values{"offset": {strconv.FormatInt(d.offset, 10)}, "attempt": {attempt}}
@@ -150,7 +150,7 @@ func (d *download) copy(body io.ReadCloser, attempt string) error {
 // Write passes p to the caller, or discards it once the caller has left.
 func (d *download) Write(p []byte) (int, error) {
 	d.offset += int64(len(p))
-	d.backoff.reset()
+	d.reconnect.reset()
 	_, _ = d.writer.Write(p)
 	return len(p), nil
 }

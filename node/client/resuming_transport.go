@@ -77,7 +77,7 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		call.Header.Set(keyHeader, t.keyFor(call, body))
 	}
 	resp, err := base.RoundTrip(withBody(call, body))
-	for err != nil && d.backoff.wait(d.conns, err) {
+	for err != nil && d.reconnect.wait(d.conns, err) {
 		resp, err = base.RoundTrip(withBody(call, body))
 	}
 	if ownKey && (err != nil || outcomeUnknown(resp)) {

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
@@ -175,15 +176,15 @@ func isPermanent(err error) bool {
 // backoff returns the delay before the next reconnect. It grows exponentially and honors the server's retry value and
 // Retry-After.
 func (w *watch) backoff(err error) time.Duration {
-	d := min(minBackoff<<min(w.failures, 10), maxBackoff)
-	if d = max(d, w.dec.retry); w.failures == 0 && w.dec.retry > 0 {
+	d := max(backoff.Delay(w.failures, minBackoff, maxBackoff), w.dec.retry)
+	if w.failures == 0 && w.dec.retry > 0 {
 		d = w.dec.retry
 	}
 	var e *Error
 	if errors.As(err, &e) {
 		d = max(d, e.Fault.RetryAfter)
 	}
-	return d + rand.N(d/10+1) // jitter, so that the clients of a restarted node do not reconnect all at once
+	return backoff.Jitter(d, rand.Float64()) // so that the clients of a restarted node do not reconnect all at once
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

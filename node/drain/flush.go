@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -75,7 +76,8 @@ func (d *Drain) deliver(ctx context.Context, why Event, batch []job.LedgerEntry,
 			return err
 		}
 		d.Logger.Debug("failed to send batch to drain sink", "batch_id", batchID(batch), "failures", failures+1, "error", err)
-		if ctxtime.Sleep(ctx, d.jittered(firstRetry<<failures)); ctx.Err() != nil {
+		ctxtime.Sleep(ctx, d.jittered(backoff.Delay(failures, firstRetry, backoff.NoLimit)))
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -112,6 +114,4 @@ func (d *Drain) recordFlush(n int, err error) {
 }
 
 // jittered returns t plus a random amount of up to 10%.
-func (d *Drain) jittered(t time.Duration) time.Duration {
-	return t + time.Duration(d.Jitter()*float64(t)/10)
-}
+func (d *Drain) jittered(t time.Duration) time.Duration { return backoff.Jitter(t, d.Jitter()) }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -131,7 +132,7 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 // post sends a batch, and retries connection errors within copyRetryWindow while the peer is a member.
 func (c *copier) post(ctx context.Context, peer Peer, jobs []store.Handed) (outcome, error) {
 	g := c.giver
-	for pause := time.Duration(0); ; pause = max(2*pause, firstPause) {
+	for pause := time.Duration(0); ; pause = backoff.Next(pause, firstPause, backoff.NoLimit) {
 		_, out, err := g.post(ctx, peer, FinishedPath, jobs)
 		linkFailed := out == inDoubt && !errors.Is(err, context.DeadlineExceeded) || out == notStored && g.Unsent != nil && g.Unsent(err)
 		if _, member := g.Peers.Member(peer.ID); !linkFailed || !member || !time.Now().Before(c.retryUntil()) {

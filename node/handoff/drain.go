@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -36,7 +37,7 @@ func (g *Giver) drainUnfinished(ctx context.Context, settled <-chan struct{}, st
 	var r Report
 	var skipped peerSet
 	var inherited map[job.ID]bool
-	for wait := firstPause; ; wait = min(2*wait, maxPause) {
+	for wait := firstPause; ; wait = backoff.Next(wait, firstPause, maxPause) {
 		last := isClosed(settled)
 		p := newPass(g, &skipped)
 		p.inherited = inherited

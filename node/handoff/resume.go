@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -15,7 +16,7 @@ import (
 // reclaimed and queued. Resume retries failed store reads and returns an error only if the store is closed.
 func (g *Giver) Resume(ctx context.Context) error {
 	until := time.Now().Add(g.Patience)
-	for wait := firstPause; ; wait = min(2*wait, maxPause) {
+	for wait := firstPause; ; wait = backoff.Next(wait, firstPause, maxPause) {
 		doubt, err := g.resolveDoubts(ctx)
 		if ctx.Err() == nil && err == nil && doubt > 0 && time.Now().After(until) {
 			doubt, err = 0, g.reclaimAll(ctx)

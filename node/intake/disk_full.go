@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -23,11 +24,8 @@ func (f *diskFullBackoff) toFault(err error) error {
 	if !errors.Is(err, store.ErrFull) {
 		return storeFault(err)
 	}
-	wait := diskFullRetryAfter
-	for n := f.rejections.Add(1); n > 1 && wait < diskFullRetryAfterMax; n-- {
-		wait *= 2
-	}
-	return diskFull(err, min(wait, diskFullRetryAfterMax))
+	earlier := f.rejections.Add(1) - 1
+	return diskFull(err, backoff.Delay(int(earlier), diskFullRetryAfter, diskFullRetryAfterMax))
 }
 
 // reset restarts the back-off after a job was stored.

@@ -9,6 +9,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -192,7 +193,7 @@ func (r *Region) Run(ctx context.Context) error {
 		if err := r.record(ctx, list); err != nil {
 			r.cfg.Logger.DebugContext(ctx, "results not written to valkey", "records", len(list), "error", err)
 			ctxtime.Sleep(ctx, wait)
-			wait = min(2*wait, retryMax)
+			wait = backoff.Next(wait, retryMin, retryMax)
 			continue
 		}
 		wait = retryMin

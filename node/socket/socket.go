@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -80,7 +81,7 @@ func (s *Socket) Taken(ctx context.Context) bool {
 	if s == nil || s.shared {
 		return ctx.Err() == nil
 	}
-	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
+	for pause := minPollInterval; ; pause = backoff.Next(pause, minPollInterval, maxPollInterval) {
 		over := ctx.Err() != nil // read before polling, so that an acknowledgement that preceded the end of ctx counts
 		left, err := unackedBytes(s.raw)
 		switch {

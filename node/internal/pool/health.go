@@ -1,6 +1,10 @@
 package pool
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
+)
 
 // The rest after a failure doubles from minRest to maxRest.
 const minRest, maxRest = 100 * time.Millisecond, 2 * time.Second
@@ -28,8 +32,9 @@ func (h *health) restLeft(now time.Time) time.Duration { return max(h.since.Add(
 
 // fail starts a rest. Attempts that were in flight together start one rest.
 func (h *health) fail(overloaded bool, started, now time.Time) {
-	if h.overloaded = overloaded; h.healthy() || started.After(h.since) {
-		h.rest, h.since = min(max(2*h.rest, minRest), maxRest), now
+	h.overloaded = overloaded
+	if h.healthy() || started.After(h.since) {
+		h.rest, h.since = backoff.Next(h.rest, minRest, maxRest), now
 	}
 	if overloaded { // the rejections may all be for one API key, whose calls must not keep the member from the others
 		h.rest = minRest

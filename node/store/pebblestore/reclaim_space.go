@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -44,8 +45,9 @@ func (s *Store) reclaim() {
 				return
 			}
 			var failed bool
-			if again, failed = s.reclaimOnce(ctx); failed {
-				pause = min(2*pause, maxReclaimPause)
+			again, failed = s.reclaimOnce(ctx)
+			if failed {
+				pause = backoff.Next(pause, reclaimPause, maxReclaimPause)
 			} else {
 				pause = reclaimPause
 			}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -133,5 +134,5 @@ func retryDelay(h http.Header, retry int, random float64) time.Duration {
 	if seconds > 0 && seconds <= maxRetryAfter.Seconds() {
 		return time.Duration(seconds * float64(time.Second))
 	}
-	return time.Duration(float64(min(firstBackoff<<retry, maxBackoff)) * (1 - backoffJitter*random))
+	return time.Duration(float64(backoff.Delay(retry, firstBackoff, maxBackoff)) * (1 - backoffJitter*random))
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -72,7 +73,7 @@ func (c *Canceller) Cancel(ctx context.Context, id job.ID) (job.Snapshot, error)
 // CancelWithReason is Cancel with another failure reason, which must not be empty.
 func (c *Canceller) CancelWithReason(ctx context.Context, id job.ID, reason string) (job.Snapshot, error) {
 	ctx, deadline := context.WithoutCancel(ctx), time.Now().Add(timeout)
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	for pause := firstPause; ; pause = backoff.Next(pause, firstPause, maxPause) {
 		s, ended, err := c.try(ctx, id, reason)
 		switch {
 		case err != nil:

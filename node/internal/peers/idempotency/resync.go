@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -65,7 +66,7 @@ type resyncer struct {
 // is down. A pass is expensive, so repeated failures back off.
 func (r resyncer) run(ctx context.Context) {
 	var next time.Time
-	backoff := resyncInterval
+	var wait time.Duration
 	for due := true; ctx.Err() == nil; ctxtime.Sleep(ctx, resyncInterval) {
 		lost, err := r.lost(ctx)
 		if err != nil {
@@ -75,11 +76,11 @@ func (r resyncer) run(ctx context.Context) {
 		if !due || time.Now().Before(next) {
 			continue
 		}
-		if due = r.publish(ctx) != nil; !due {
-			backoff = resyncInterval
+		if err := r.publish(ctx); err == nil {
+			due, wait = false, 0
 			continue
 		}
-		next = time.Now().Add(backoff)
-		backoff = min(2*backoff, maxResyncBackoff)
+		wait = backoff.Next(wait, resyncInterval, maxResyncBackoff)
+		next = time.Now().Add(wait)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -81,16 +82,17 @@ func (u *uploader) upload(ctx context.Context, batch []*tracepb.ResourceSpans) e
 	if err != nil {
 		return err
 	}
-	for backoff := firstBackoff; ; backoff *= 2 {
-		wait, err := backoff, u.post(ctx, body)
+	for failures := 0; ; failures++ {
+		err := u.post(ctx, body)
+		if err == nil {
+			return nil
+		}
+		wait := backoff.Delay(failures, firstBackoff, backoff.NoLimit)
 		if rejected, ok := errors.AsType[*statusError](err); ok {
 			if !rejected.temporary() {
 				return err
 			}
 			wait = max(wait, rejected.retryAfter)
-		}
-		if err == nil {
-			return nil
 		}
 		if !ctxtime.Sleep(ctx, wait) {
 			return err

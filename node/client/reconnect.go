@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 )
 
 // DefaultReconnectTimeout is how long a response is resumed without progress before the client gives up.
@@ -19,27 +21,27 @@ const (
 	healthyAfter = 15 * time.Second
 )
 
-// backoff paces the reconnects of one response, and ends them after a time without progress.
-type backoff struct {
+// reconnector paces the reconnects of one response, and ends them after a time without progress.
+type reconnector struct {
 	timeout             time.Duration
 	failures            int
 	deadline, lastStart time.Time
 }
 
 // reset records progress.
-func (b *backoff) reset() { b.failures = 0 }
+func (r *reconnector) reset() { r.failures = 0 }
 
 // wait waits before the request that follows err. It reports false if the time is up or ctx has ended.
-func (b *backoff) wait(ctx context.Context, err error) bool {
+func (r *reconnector) wait(ctx context.Context, err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	if connected := !ok || op.Op != "dial"; connected && time.Since(b.lastStart) >= healthyAfter {
-		b.reset()
+	if connected := !ok || op.Op != "dial"; connected && time.Since(r.lastStart) >= healthyAfter {
+		r.reset()
 	}
-	if b.failures == 0 {
-		b.deadline = time.Now().Add(b.timeout)
+	if r.failures == 0 {
+		r.deadline = time.Now().Add(r.timeout)
 	}
-	left := time.Until(b.deadline)
-	limit := min(minResumeDelay<<min(b.failures, 10), maxResumeDelay)
+	left := time.Until(r.deadline)
+	limit := backoff.Delay(r.failures, minResumeDelay, maxResumeDelay)
 	delay := limit - rand.N(limit/2)
 	if e, ok := errors.AsType[*Error](err); ok {
 		delay += e.Fault.RetryAfter
@@ -47,8 +49,8 @@ func (b *backoff) wait(ctx context.Context, err error) bool {
 	if left <= 0 || sleep(ctx, min(delay, left)) != nil {
 		return false
 	}
-	b.failures++
-	b.lastStart = time.Now()
+	r.failures++
+	r.lastStart = time.Now()
 	return true
 }
 
