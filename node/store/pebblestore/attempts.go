@@ -19,8 +19,8 @@ type attempts struct {
 
 type openAttempt struct {
 	attempt
-	entry    job.Entry // the job's queue entry; not stored in the queue if Apart is set
-	deadline int64     // the job's deadline; used only if Apart is set
+	entry    job.Entry // the job's queue entry; not stored in the queue if Unqueued is set
+	deadline int64     // the job's deadline; used only if Unqueued is set
 	// interrupted is true if a previous process began the attempt.
 	interrupted bool
 }
@@ -98,7 +98,7 @@ func (s *Store) loadAttempt(key, value []byte) error {
 		if !s.isUnqueued(place) {
 			return err
 		}
-		rec = attempt{Number: 1, Apart: true}
+		rec = attempt{Number: 1, Unqueued: true}
 	}
 	open := rec.open(place, j.Deadline)
 	open.interrupted = true

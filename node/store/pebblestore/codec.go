@@ -15,13 +15,12 @@ import (
 // encoded.
 const recordVersion = 1
 
-// attempt is the record of an open attempt.
+// attempt is the stored form of openattempt.Record. An unqueued job has no deadline key either.
 type attempt struct {
 	Number    int   `cbor:"1,keyasint"`
 	StartedAt int64 `cbor:"2,keyasint"` // Unix ms
 	Direct    bool  `cbor:"3,keyasint,omitempty"`
-	// Apart is true if the job started without queueing (InsertBegun), so it has no queue entry and no deadline key.
-	Apart bool `cbor:"4,keyasint,omitempty"`
+	Unqueued  bool  `cbor:"4,keyasint,omitempty"`
 }
 
 // codec encodes and decodes records. It is safe for concurrent use.

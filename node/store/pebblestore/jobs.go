@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // Insert adds a job at the tail of its tenant queue. It implements store.Jobs.
@@ -20,7 +21,8 @@ func (s *Store) Insert(ctx context.Context, j *job.Job, d store.Durability) (sto
 
 // InsertBegun adds a job and starts its first attempt. It implements store.Jobs.
 func (s *Store) InsertBegun(ctx context.Context, j *job.Job, startedAt time.Time, d store.Durability) (store.Inserted, error) {
-	return s.add(ctx, j, start{begun: &attempt{Number: 1, StartedAt: startedAt.UnixMilli(), Direct: j.Direct, Apart: true}}, d)
+	first := attempt(openattempt.First(j, startedAt))
+	return s.add(ctx, j, start{begun: &first}, d)
 }
 
 // start says where a new job begins. The zero value is the tail of its tenant queue.
@@ -208,7 +210,8 @@ func (s *Store) snapshot(id job.ID) (job.Snapshot, error) {
 		state.Order = accepted
 	}
 	if open.Number > state.Tried && !state.Phase().Ended() {
-		state.Tried, state.DueAt, state.Order, state.Direct = open.Number, 0, open.entry.Order, open.Direct
+		state = openattempt.Record(open.attempt).Apply(state)
+		state.DueAt, state.Order = 0, open.entry.Order
 	}
 	return job.Snapshot{Job: j, State: state, Webhook: webhook}, nil
 }

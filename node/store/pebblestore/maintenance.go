@@ -32,7 +32,7 @@ func (s *Store) jobOfKey(key, value []byte) (job.ID, error) {
 		if _, err := s.codec.decode(value, &a); err != nil {
 			return job.ID{}, s.corrupt.report(key, err)
 		}
-		if !a.Apart {
+		if !a.Unqueued {
 			return job.ID{}, nil
 		}
 		return keyID(key), nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // transition locks a job, calls build to fill a change, and commits the change. build may read the database. It returns the
@@ -47,7 +48,7 @@ func (s *Store) Begin(ctx context.Context, e job.Entry, next job.State, startedA
 				return nil, err
 			}
 		}
-		rec := attempt{Number: next.Tried, StartedAt: startedAt.UnixMilli(), Direct: next.Direct}
+		rec := attempt(openattempt.New(next, startedAt))
 		return func(job.Order) {
 			s.queuedJobs.remove(e.ID)
 			s.attempts.set(rec.open(e, 0))
@@ -64,7 +65,7 @@ func (s *Store) Join(ctx context.Context, id job.ID) error {
 			return nil, store.ErrStale
 		}
 		c.singleDelete(appendID(nil, kindAttempt, id))
-		if open.Apart {
+		if open.Unqueued {
 			c.enqueueBegun(open)
 		}
 		return func(job.Order) {
@@ -99,7 +100,7 @@ func (s *Store) Retry(ctx context.Context, e job.Entry, next job.State) error {
 		}
 		next.Order = 0
 		c.closeAttempt(open)
-		if open.Apart {
+		if open.Unqueued {
 			c.setDeadline(e.ID, open.deadline)
 		}
 		c.set(appendDue(nil, next.DueAt, byte(store.DueCall), e.ID), appendLane(nil, open.entry.Lane))
@@ -113,7 +114,7 @@ func (s *Store) Retry(ctx context.Context, e job.Entry, next job.State) error {
 func (c *change) closeAttempt(open openAttempt) {
 	var buf [1 + idLen]byte
 	c.singleDelete(appendID(buf[:0], kindAttempt, open.entry.ID))
-	if !open.Apart {
+	if !open.Unqueued {
 		c.dequeue(job.Calls, open.entry.Lane, open.entry.Order)
 	}
 }
@@ -182,7 +183,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 // dequeueJob deletes the deadline of an ending job, along with its open attempt, queue entry or scheduled retry.
 func (s *Store) dequeueJob(c *change, f store.Finish) error {
 	open, isOpen := s.attempts.get(f.Job.ID)
-	if !open.Apart {
+	if !open.Unqueued {
 		var buf [64]byte
 		c.singleDelete(appendTimed(buf[:0], kindDeadline, f.Job.Deadline, f.Job.ID))
 	}
@@ -227,7 +228,7 @@ func (s *Store) Record(ctx context.Context, id job.ID, next job.State) error {
 		if closes {
 			c.singleDelete(appendID(nil, kindAttempt, id))
 		}
-		if closes && open.Apart {
+		if closes && open.Unqueued {
 			c.enqueueBegun(open)
 		}
 		next.Order, next.DueAt, next.ExpiresAt = 0, now.State.DueAt, now.State.ExpiresAt

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 const (
@@ -24,7 +25,7 @@ func (s *Store) Insert(ctx context.Context, j *job.Job, d store.Durability) (sto
 
 // InsertBegun adds a job and starts its first attempt. It implements store.Jobs.
 func (s *Store) InsertBegun(ctx context.Context, j *job.Job, startedAt time.Time, d store.Durability) (store.Inserted, error) {
-	first := &attempt{Number: 1, StartedAt: startedAt.UnixMilli(), Run: s.db.run, Direct: j.Direct, Unqueued: true}
+	first := s.db.newAttempt(openattempt.First(j, startedAt))
 	return s.insert(ctx, record{job: j, Open: first}, d)
 }
 

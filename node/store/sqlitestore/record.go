@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // record is a job as the tables jobs and states hold it. The exported fields are the CBOR in states.record.
@@ -24,18 +25,27 @@ type record struct {
 
 // attempt is an attempt whose outcome is not recorded yet.
 type attempt struct {
+	attemptStart
+	Run int64 `cbor:"3,keyasint"` // database.run of the process that opened the attempt
+}
+
+// attemptStart is the stored form of openattempt.Record.
+type attemptStart struct {
 	Number    int   `cbor:"1,keyasint"`
 	StartedAt int64 `cbor:"2,keyasint"` // Unix ms
-	Run       int64 `cbor:"3,keyasint"` // database.run of the process that opened the attempt
 	Direct    bool  `cbor:"4,keyasint,omitempty"`
-	// Unqueued is set if the job started without queueing, so that it has no queue entry.
-	Unqueued bool `cbor:"5,keyasint,omitempty"`
+	Unqueued  bool  `cbor:"5,keyasint,omitempty"`
+}
+
+// newAttempt returns an attempt that this process has opened.
+func (db *database) newAttempt(r openattempt.Record) *attempt {
+	return &attempt{attemptStart: attemptStart(r), Run: db.run}
 }
 
 func (r *record) snapshot() job.Snapshot {
 	s := job.Snapshot{Job: r.job, State: r.State, Webhook: r.Webhook}
 	if r.Open != nil {
-		s.State.Tried, s.State.Direct = r.Open.Number, r.Open.Direct
+		s.State = openattempt.Record(r.Open.attemptStart).Apply(s.State)
 	}
 	return s
 }

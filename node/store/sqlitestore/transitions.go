@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // transition loads a job, lets change edit it, and saves it, all in one transaction. It returns the job's new queue entry.
@@ -40,7 +41,7 @@ func (s *Store) Begin(ctx context.Context, e job.Entry, next job.State, startedA
 		if r.Open != nil || !r.queuedAt(job.Calls, e) {
 			return store.ErrStale
 		}
-		r.Open = &attempt{Number: next.Tried, StartedAt: startedAt.UnixMilli(), Run: db.run, Direct: next.Direct}
+		r.Open = db.newAttempt(openattempt.New(next, startedAt))
 		return nil
 	})
 	return staleIfMissing(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // Disk is an in-memory store's data. Like a real disk, it outlives the stores that are opened on it. It checks its invariants
@@ -41,11 +42,8 @@ type record struct {
 }
 
 type openAttempt struct {
-	number    int
-	startedAt int64
-	direct    bool
-	session   int
-	unqueued  bool // the job started without queueing and has no queue entry
+	openattempt.Record
+	session int
 }
 
 // NewDisk returns an empty disk.
@@ -75,7 +73,7 @@ func (d *Disk) Open() (store.Store, error) {
 // tried returns the number of attempts that have begun.
 func (r *record) tried() int {
 	if r.open != nil {
-		return r.open.number
+		return r.open.Number
 	}
 	return r.state.Tried
 }
@@ -85,7 +83,7 @@ func (r *record) tried() int {
 func (r *record) location(line job.Line) (lane job.Lane, order job.Order, due int64) {
 	ended := r.state.Phase().Ended()
 	switch {
-	case r.peer != "", r.open != nil && r.open.unqueued:
+	case r.peer != "", r.open != nil && r.open.Unqueued:
 		return job.Lane{}, 0, 0
 	case line == job.Calls && !ended:
 		return r.job.Lane(), r.state.Order, r.state.DueAt

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // memory is a store.Store that is open on a Disk. The Disk's mutex guards all data.
@@ -58,7 +59,7 @@ func (m *memory) Insert(ctx context.Context, j *job.Job, d store.Durability) (st
 }
 
 func (m *memory) InsertBegun(ctx context.Context, j *job.Job, startedAt time.Time, d store.Durability) (store.Inserted, error) {
-	begun := &openAttempt{number: 1, startedAt: startedAt.UnixMilli(), direct: j.Direct, session: m.session, unqueued: true}
+	begun := &openAttempt{Record: openattempt.First(j, startedAt), session: m.session}
 	return m.add(ctx, "InsertBegun", &record{job: j, open: begun}, d)
 }
 
@@ -124,8 +125,7 @@ func (m *memory) with(ctx context.Context, id job.ID, f func(*record)) error {
 func (r *record) snapshot() job.Snapshot {
 	s := job.Snapshot{Job: r.job, State: r.state, Webhook: r.webhook}
 	if r.open != nil {
-		s.State.Tried = max(s.State.Tried, r.open.number)
-		s.State.Direct = r.open.direct
+		s.State = r.open.Apply(s.State)
 	}
 	return s
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // updateJob changes one unexpired job. f validates the change and returns a function that applies it.
@@ -38,7 +39,7 @@ func (m *memory) Begin(ctx context.Context, e job.Entry, next job.State, started
 			return nil, store.ErrStale
 		}
 		return func() {
-			r.open = &openAttempt{number: next.Tried, startedAt: startedAt.UnixMilli(), direct: next.Direct, session: m.session}
+			r.open = &openAttempt{Record: openattempt.New(next, startedAt), session: m.session}
 		}, nil
 	}))
 }
@@ -54,7 +55,7 @@ func (m *memory) Join(ctx context.Context, id job.ID) error {
 
 func (m *memory) Retry(ctx context.Context, e job.Entry, next job.State) error {
 	return stale(m.updateJob(ctx, "Retry", e.ID, func(d *Disk, r *record) (func(), error) {
-		if r.open == nil || r.open.number != next.Tried {
+		if r.open == nil || r.open.Number != next.Tried {
 			return nil, store.ErrStale
 		}
 		return func() {
@@ -92,7 +93,7 @@ func (m *memory) Record(ctx context.Context, id job.ID, next job.State) error {
 			return nil, store.ErrStale
 		}
 		return func() {
-			if r.open != nil && next.Recorded(r.open.number) {
+			if r.open != nil && next.Recorded(r.open.Number) {
 				r.open = nil
 			}
 			next.Order, next.DueAt = r.state.Order, r.state.DueAt
@@ -181,7 +182,7 @@ func (m *memory) Interrupted(ctx context.Context) (list []store.Interrupted, err
 			if r.open != nil && r.open.session != m.session {
 				list = append(list, store.Interrupted{
 					Entry:   job.Entry{Lane: r.job.Lane(), Order: r.state.Order, ID: id},
-					Attempt: r.open.number, StartedAt: r.open.startedAt,
+					Attempt: r.open.Number, StartedAt: r.open.StartedAt,
 				})
 			}
 		}

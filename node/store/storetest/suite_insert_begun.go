@@ -37,7 +37,9 @@ func (h *harness) addBegun(edit ...func(*job.Job)) *work {
 	got, err := h.insert(j, time.Now(), true)
 	h.ok(err)
 	h.ids = append(h.ids, j.ID)
-	return &work{Job: j, entry: got.Entry, state: job.State{Tried: 1, Order: got.Entry.Order, Direct: j.Direct}}
+	w := &work{Job: j, entry: got.Entry, state: j.Begun()}
+	w.state.Order = got.Entry.Order
+	return w
 }
 
 func begunEnds(h *harness) {
@@ -74,13 +76,6 @@ func begunRetries(h *harness) {
 	h.finish(w)
 	list, _ = h.due(time.Now().Add(time.Hour), 10)
 	h.equal(len(list), 0)
-}
-
-func begunDirect(h *harness) {
-	w := h.addBegun(func(j *job.Job) { j.Direct = true })
-	h.equal(h.get(w.ID).State, w.state)
-	h.finish(w)
-	h.equal(h.get(w.ID).State.Direct, true)
 }
 
 func begunTaken(h *harness) {

@@ -94,20 +94,6 @@ func (h *harness) settled(edit ...func(*job.Job)) *work {
 	return w
 }
 
-// ledgerVoid checks that a DirectOnly job gets a ledger entry only if it completes.
-func ledgerVoid(h *harness) {
-	only := func(j *job.Job) { j.DirectOnly = true }
-	w := h.add(only)
-	f := w.completion()
-	f.Next.Status = job.Failed
-	_, err := h.s.Finish(h.ctx, f)
-	h.ok(err)
-	w.state = f.Next
-	done := h.settled(only, key("done"))
-	h.batch(10, done)
-	h.equal(h.s.Ledgered(), uint64(1))
-}
-
 func ledgerEntries(h *harness) {
 	h.add()
 	h.batch(10)

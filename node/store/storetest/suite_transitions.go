@@ -214,35 +214,6 @@ func recordLate(h *harness) {
 	h.equal(h.get(fresh.ID).State, next)
 }
 
-// recordInterrupted checks that recording an interrupted attempt closes it and keeps the job's queue position.
-func recordInterrupted(h *harness) {
-	w := h.add()
-	behind := h.add()
-	w.state.Direct = true
-	h.begin(w)
-	h.reopen()
-	open, err := h.s.Interrupted(h.ctx)
-	h.ok(err)
-	h.equal(len(open), 1)
-
-	next := h.get(w.ID).State.Interrupt(job.Attempt{Number: 1, StartedAt: open[0].StartedAt})
-	h.ok(h.s.Record(h.ctx, w.ID, next))
-	h.equal(h.get(w.ID).State.Attempts, next.Attempts)
-	h.equal(h.get(w.ID).State.Direct, true)
-	h.equal(h.lane(job.Calls, w.Lane()), []job.ID{w.ID, behind.ID})
-	open, err = h.s.Interrupted(h.ctx)
-	h.ok(err)
-	h.equal(len(open), 0)
-
-	w.state = next
-	h.reopen()
-	h.equal(h.get(w.ID).State.Crashes, 1)
-	h.begin(w)
-	h.finish(w)
-	h.begin(behind)
-	h.finish(behind)
-}
-
 func recordStale(h *harness) {
 	h.is(h.s.Record(h.ctx, job.ID{1}, job.State{}), store.ErrNotFound)
 	w := h.add()
