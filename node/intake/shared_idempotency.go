@@ -58,7 +58,7 @@ func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote,
 func (in *Intake) resolveClaim(ctx context.Context, j *job.Job, stored bool, err error) {
 	switch {
 	case in.Region == nil || !j.RedriveOf.IsZero():
-	case stored && !j.DirectOnly && !j.Reroutable: // These may still be discarded; Keep or Void decides later.
+	case stored && !j.Provisional(): // for a provisional job, Keep or Void decides later
 		in.Region.Stored(j)
 	case !stored && err != nil && !errors.Is(err, store.ErrFailed) && !errors.Is(err, store.ErrClosed):
 		in.Region.Abandon(ctx, j)
@@ -74,7 +74,7 @@ func (in *Intake) Void(ctx context.Context, j *job.Job) {
 
 // Keep publishes the key of a Reroutable or DirectOnly job in the shared idempotency store, once it is certain that the job stays here.
 func (in *Intake) Keep(j *job.Job) {
-	if in.Region != nil && (j.Reroutable || j.DirectOnly) {
+	if in.Region != nil && j.Provisional() {
 		in.Region.Stored(j)
 	}
 }

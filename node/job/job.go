@@ -47,12 +47,6 @@ func (j *Job) WebhookLane() Lane {
 // Expired reports whether the job's deadline has passed.
 func (j *Job) Expired(now time.Time) bool { return now.UnixMilli() >= j.Deadline }
 
-// Begun returns the initial state of a job whose first attempt starts as soon as the job is stored.
-func (j *Job) Begun() State { return State{Tried: 1, Direct: j.Direct} }
-
-// Void reports whether the job is discarded when it ends with the given status, which is the case for a failed direct-only job.
-func (j *Job) Void(end Status) bool { return j.DirectOnly && end == Failed }
-
 // Snapshot is a job together with its state and its webhook's state at one moment.
 type Snapshot struct {
 	Job     *Job

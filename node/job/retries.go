@@ -39,13 +39,6 @@ func (j *Job) Throttled(s State, now time.Time) (_ State, uncharged bool) {
 // Retries returns how many attempts were retries. A direct attempt is not a retry, and neither is the attempt after it.
 func (s State) Retries() int { return max(s.Tried-1-s.directAttempts(), 0) }
 
-func (s State) directAttempts() int {
-	if s.Direct {
-		return 1
-	}
-	return 0
-}
-
 // HasWebhook reports whether the job's result is delivered to a webhook.
 func (j *Job) HasWebhook() bool { return j.Request.WebhookURL != "" }
 

@@ -12,6 +12,10 @@ const ReasonNotExecuted = "not_executed"
 // Relayed reports whether the job's response goes to a client of a named route. A redriven job has no such client.
 func (j *Job) Relayed() bool { return j.Request.Relayed && j.RedriveOf.IsZero() }
 
+// EndsWithClient reports whether the job is cancelled when its client is gone, as it is after a restart. That holds for a route's
+// call without an idempotency key, whose response no other request can ask for.
+func (j *Job) EndsWithClient() bool { return j.Relayed() && j.Request.Attached }
+
 // KeepsResponse reports whether a client may ask for the job's response while it arrives or afterwards.
 func (j *Job) KeepsResponse() bool {
 	return j.Request.StreamResponse || j.Request.Route != "" && !j.Request.Attached

@@ -106,7 +106,7 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 	switch {
 	case e.rejected:
 		return nil, job.ReasonNotExecuted
-	case len(e.waiters) == 0 && j.Request.Attached:
+	case len(e.waiters) == 0 && j.EndsWithClient():
 		c.prune(j.ID, e)
 		return nil, job.ReasonCancelled
 	}
