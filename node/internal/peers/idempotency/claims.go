@@ -27,7 +27,7 @@ func (c Claims) Find(ctx context.Context, r *job.Request) *intake.Remote {
 // Claim claims the key for j. If another job holds the key, Claim returns that job.
 func (c Claims) Claim(ctx context.Context, j *job.Job) (*intake.Remote, error) {
 	var attempt time.Duration
-	if j.DirectOnly || j.Reroutable {
+	if j.Provisional() {
 		// Such a job may be discarded after its direct attempt, so its claim stays unconfirmed and must outlast the attempt.
 		attempt = c.DirectTimeout
 	}

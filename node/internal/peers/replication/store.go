@@ -139,5 +139,5 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 
 // isCopied reports whether a job gets a copy. A route's call without an idempotency key gets none, because a restart cancels it.
 func isCopied(j *job.Job) bool {
-	return (!j.Relayed() || !j.Request.Attached) && len(j.Request.Body) <= maxBodyBytes
+	return !j.EndsWithClient() && len(j.Request.Body) <= maxBodyBytes
 }
