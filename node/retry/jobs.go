@@ -9,9 +9,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// throttledBackoffMax limits the back-off within job.ThrottleGrace. Most limits reset every minute, and a longer wait would
-// miss that.
-const throttledBackoffMax = 30 * time.Second
+const (
+	// throttledBackoffMax limits the back-off within job.ThrottleGrace. Most limits reset every minute, and a longer wait would
+	// miss that.
+	throttledBackoffMax = 30 * time.Second
+	// relayedBackoffMax limits the back-off of a job whose client waits, before it is halved.
+	relayedBackoffMax = 8 * time.Second
+)
 
 // Policy limits the waits between the attempts of a job.
 type Policy struct {
@@ -19,8 +23,8 @@ type Policy struct {
 	RetryAfterMax time.Duration // cap on a target's Retry-After
 }
 
-// Next returns the job's state after an attempt that failed at now, and the wait before the next one: the target's Retry-After, or
-// else an exponential back-off with jitter, which is uniform in [0,1). ok is false if the job has no attempts left.
+// Next returns the job's state after an attempt that failed at now, and the Delay before the next one. ok is false if the job has
+// no attempts left.
 //
 // A throttled attempt may not use up a retry. Such attempts have their own back-off sequence, so that they do not lengthen the
 // wait after a later failure of another kind.
@@ -31,9 +35,33 @@ func (p Policy) Next(
 	if throttled {
 		next, uncharged = s.Job.Throttled(s.State, now)
 	}
-	failures, limit := s.State.Retries()-s.State.Uncharged, p.BackoffMax
+	failures := s.State.Retries() - s.State.Uncharged
 	if uncharged {
-		failures, limit = s.State.Uncharged, min(limit, throttledBackoffMax)
+		failures = s.State.Uncharged
+		p.BackoffMax = min(p.BackoffMax, throttledBackoffMax)
 	}
-	return next, hint.Or(pace.Backoff(failures, limit, jitter), p.RetryAfterMax), s.State.Tried < s.Job.AttemptsAllowed(next)
+	return next, p.Delay(failures, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
+}
+
+// NextRelayed is Next for a job whose client waits for the response. The back-off is halved, so that it starts at half a second as
+// in the SDKs of OpenAI and Anthropic. A back-off that passes the job's deadline stays whole, so that the job fails at once.
+func (p Policy) NextRelayed(
+	s job.Snapshot, throttled bool, hint pace.RetryAfter, now time.Time, jitter float64,
+) (_ job.State, wait time.Duration, ok bool) {
+	p.BackoffMax = min(p.BackoffMax, relayedBackoffMax)
+	next, wait, ok := p.Next(s, throttled, hint, now, jitter)
+	if !hint.OK && !s.Job.Expired(now.Add(wait)) {
+		wait /= 2
+	}
+	return next, wait, ok
+}
+
+// AfterDirect returns the wait after a failed direct attempt: the target's Retry-After, or else none. The job then joins its queue,
+// which paces it. A direct attempt uses up no retry.
+func (p Policy) AfterDirect(hint pace.RetryAfter) time.Duration { return hint.Or(0, p.RetryAfterMax) }
+
+// Delay returns the wait after a failed attempt at a job or a webhook: the target's Retry-After, or else an exponential back-off.
+// before is the number of earlier failures, and jitter is uniform in [0,1).
+func (p Policy) Delay(before int, hint pace.RetryAfter, jitter float64) time.Duration {
+	return hint.Or(pace.Backoff(before, p.BackoffMax, jitter), p.RetryAfterMax)
 }

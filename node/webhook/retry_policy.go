@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
 // Policy is the retry policy for webhook deliveries.
@@ -64,7 +65,8 @@ func (p Policy) next(s job.Snapshot, r Reply, now time.Time, jitter float64) (jo
 	v, signal := classifyReply(r, now)
 	signal.RetryAfter = signal.RetryAfter.UpTo(p.RetryAfterMax)
 	signal.Repeated = s.Webhook.Attempts > 0
-	due := now.Add(signal.RetryAfter.Or(pace.Backoff(s.Webhook.Attempts, p.BackoffMax, jitter), p.RetryAfterMax))
+	delays := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}
+	due := now.Add(delays.Delay(s.Webhook.Attempts, signal.RetryAfter, jitter))
 	w := s.Webhook
 	w.Attempts++
 	w.LastStatus, w.LastError = r.Status, ""

@@ -20,6 +20,10 @@ type Policy struct {
 	ResultMaxBytes int           // bytes of a response body that are stored
 }
 
+func (p Policy) retries() retry.Policy {
+	return retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}
+}
+
 // decision is the consequence of an attempt: the job either finishes or is retried at a given time.
 type decision struct {
 	attempt job.Attempt
@@ -34,18 +38,23 @@ type decision struct {
 	cancelled     bool      // a cancellation ended the job
 }
 
-// decide determines whether a queued attempt completes its job, fails it or leads to a retry. hint is the target's Retry-After,
-// and jitter is uniform in [0,1).
+// schedule is retry.Policy.Next or retry.Policy.NextRelayed.
+type schedule func(retry.Policy, job.Snapshot, bool, pace.RetryAfter, time.Time, float64) (job.State, time.Duration, bool)
+
+// decide determines whether an attempt from the queue completes its job, fails it or leads to a retry. hint is the target's
+// Retry-After, and jitter is uniform in [0,1).
 //
 // An attempt that the node cancelled during shutdown counts, but is no evidence about the target, so its retry is due
 // immediately. If it was cancelled before anything was sent, the job is retried even if it has no attempts left.
-func (p Policy) decide(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, jitter float64) decision {
+func (p Policy) decide(next schedule, s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, jitter float64) decision {
 	d := newDecision(s, out, hint)
 	if out.Class == "" && !out.NoRetry && !out.Retryable() {
 		return p.completed(d, out)
 	}
-	next, wait, ok := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}.Next(s, out.Throttled, hint, d.now, jitter)
-	if d.state = next; ok && out.Retryable() || out.Canceled() && !out.MaybeExecuted {
+	state, wait, attemptsLeft := next(p.retries(), s, out.Throttled, hint, d.now, jitter)
+	d.state = state
+	unsent := out.Canceled() && !out.MaybeExecuted
+	if unsent || attemptsLeft && out.Retryable() {
 		return p.retryOrFail(d.withReason(out), s, out, wait)
 	}
 	return p.failed(d.withReason(out), out)
@@ -56,7 +65,8 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 	if out.Canceled() {
 		wait = 0
 	}
-	if d.retryAt = d.now.Add(wait); s.Job.Expired(d.retryAt) {
+	d.retryAt = d.now.Add(wait)
+	if s.Job.Expired(d.retryAt) {
 		d.reason = "retry_window_exhausted: " + d.reason
 		return p.failed(d, out)
 	}
@@ -78,7 +88,8 @@ func newDecision(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter) dec
 
 // withReason records why the attempt failed.
 func (d decision) withReason(out dispatch.Outcome) decision {
-	if d.reason = truncateReason(out.Reason()); out.Canceled() {
+	d.reason = truncateReason(out.Reason())
+	if out.Canceled() {
 		d.attempt.Error, d.reason = job.CrashedWorker, string(job.CrashedWorker)
 	}
 	return d

@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
 var policy = Policy{
@@ -62,7 +63,7 @@ func broken(class job.ErrorClass, cause egress.Cause) dispatch.Outcome {
 
 func decide(s job.Snapshot, o dispatch.Outcome, jitter float64) decision {
 	hint := pace.ReadSignal(o.Status, o.Retryable(), o.Header, noon.Add(took)).RetryAfter
-	return policy.decide(s, o, hint, jitter)
+	return policy.decide(retry.Policy.Next, s, o, hint, jitter)
 }
 
 func TestDecideClassifiesResponses(t *testing.T) {
@@ -284,7 +285,7 @@ func TestDecideResult(t *testing.T) {
 			out.Body = tt.body
 			p := policy
 			p.ResultMaxBytes = tt.max
-			d := p.decide(tried(1, 0), out, pace.RetryAfter{}, 0)
+			d := p.decide(retry.Policy.Next, tried(1, 0), out, pace.RetryAfter{}, 0)
 			tt.want.Headers = "Content-Type: text/plain\n"
 			if !reflect.DeepEqual(*d.end.Result, tt.want) {
 				t.Errorf("got  %+v\nwant %+v", *d.end.Result, tt.want)
@@ -321,7 +322,7 @@ func TestDecideAlwaysDecides(t *testing.T) {
 		}
 		hint := pace.RetryAfter{OK: rapid.Bool().Draw(t, "hint"), Wait: time.Duration(rapid.Int64Range(0, math.MaxInt64).Draw(t, "wait"))}
 		s := tried(rapid.IntRange(1, 200).Draw(t, "tried"), rapid.IntRange(-1, 100).Draw(t, "retries"))
-		d := policy.decide(s, out, hint, rapid.Float64Range(0, 1).Draw(t, "jitter"))
+		d := policy.decide(retry.Policy.Next, s, out, hint, rapid.Float64Range(0, 1).Draw(t, "jitter"))
 
 		if d.end == nil {
 			wait := d.retryAt.Sub(noon.Add(out.Took))

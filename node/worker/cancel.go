@@ -22,8 +22,8 @@ type abortable struct {
 	member  *Member                // set for a pool job once its member is picked
 	leased  bool                   // the run holds a slot of member
 	sink    *sink.Attempt          // nil unless clients may wait for the response
-	direct  bool
-	usage   pace.Usage // of the response
+	mode    mode                   // set once the job is read
+	usage   pace.Usage             // of the response
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.
@@ -33,6 +33,9 @@ func (a *abortable) reason() string {
 	}
 	return ""
 }
+
+// repeats reports whether the request repeats one that failed at the same backend. A pool's retry may go to another member.
+func (a *abortable) repeats(s job.State) bool { return a.member == nil && s.Retries() > 0 }
 
 // runningJobs indexes the runs in progress. The queue runs a job at most once at a time.
 type runningJobs struct {

@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -46,13 +45,6 @@ type Member struct {
 	Lease    any    // the Balancer's record of the slot
 }
 
-const (
-	// maxFailovers limits the further members that one attempt tries.
-	maxFailovers = 10
-	// maxFailoverWait limits the wait for a slot of the next member, whose requests may hang.
-	maxFailoverWait = time.Minute
-)
-
 // acquireMember picks the member for a pool job's next request, and reports whether there is one.
 func (w *Worker) acquireMember(ctx context.Context, run *abortable, s job.Snapshot, tried []string) bool {
 	c := Choice{Pool: s.Job.Request.PoolID, Tried: tried}
@@ -83,49 +75,14 @@ func (w *Worker) releaseMember(run *abortable) {
 	}
 }
 
-// sendToPool sends a call to the job's member, and returns also the part of the signal that applies to the whole pool. The call of a
-// route moves on to other members for as long as they turn it away. It keeps its permit meanwhile, and so takes the next free slot.
-func (w *Worker) sendToPool(
-	run *abortable, s job.Snapshot, c dispatch.Call, do func(dispatch.Call) (dispatch.Outcome, pace.Signal),
-) (out dispatch.Outcome, sig, feedback pace.Signal) {
-	var tried []string
-	for path := c.URL; ; w.metrics.failovers.Inc() {
-		if c.URL = run.member.Address; path != "" {
-			c.URL = job.JoinURL(c.URL, path)
-		}
-		out, sig = do(c)
-		if out.Class == job.BlockedTarget && !out.MaybeExecuted {
-			// The member's address is at fault and not the job, so another member may succeed.
-			out.Class, sig.Failed = job.ConnectRefused, true
-		}
-		run.leased, feedback = false, w.Pools.Report(*run.member, out, sig)
-		if s.Job.Request.Route == "" || !turnedAway(out) || len(tried) == maxFailovers {
-			return out, sig, feedback
-		}
-		tried = append(tried, run.member.ID)
-		ctx, cancel := context.WithTimeout(run, min(maxFailoverWait, time.Until(time.UnixMilli(s.Job.Deadline))))
-		moved := w.acquireMember(ctx, run, s, tried)
-		if cancel(); !moved {
-			return out, sig, feedback
-		}
-	}
-}
-
-// turnedAway reports whether a member has not executed a request, and no client has seen a part of its response.
-func turnedAway(out dispatch.Outcome) bool {
-	if out.Class != "" {
-		return out.Retryable() && !out.MaybeExecuted && !out.Canceled()
-	}
-	return out.Throttled && !out.NoRetry && out.Status >= http.StatusBadRequest &&
-		pace.ReadOverload(out.Status, out.Header, time.Now()).Rejects()
-}
-
 // byMember notes the member that got the attempt. m is nil for a job without a pool.
 func (d decision) byMember(m *Member) decision {
-	if m != nil {
-		if d.attempt.Member = m.ID; d.end != nil {
-			d.end.Last.Member = m.ID
-		}
+	if m == nil {
+		return d
+	}
+	d.attempt.Member = m.ID
+	if d.end != nil {
+		d.end.Last.Member = m.ID
 	}
 	return d
 }

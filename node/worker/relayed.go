@@ -3,35 +3,43 @@ package worker
 import (
 	"math/rand/v2"
 	"net/http"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
-// relayedBackoffMax limits the back-off of a job whose client waits. It is then halved, so that it starts at half a second as
-// in the SDKs of OpenAI and Anthropic.
-const relayedBackoffMax = 8 * time.Second
+// relayedMode is the mode of a route's call, which waits in the queue while its client waits for the response.
+type relayedMode struct{ queuedMode }
 
-// decideRelayed decides what an attempt means for a relayed job. The node retries only a request that the target has not executed.
-// Every other outcome goes to the client, which has a retry policy of its own.
-func (p Policy) decideRelayed(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, state sink.State) decision {
+func (m relayedMode) openSink(j *job.Job) (*sink.Attempt, string) { return m.w.Clients.Begin(j) }
+
+func (m relayedMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
+	call := s.Job.Request.Call
+	countTokens := call != nil && call.InputTokens > 0
+	out, sig, usage := m.w.do(run, t, c, countTokens)
+	run.usage = usage
+	sig.Repeated = run.repeats(s.State)
+	return out, sig
+}
+
+// decide retries only a request that the target has not executed. Every other outcome goes to the client, which has a retry policy
+// of its own.
+func (m relayedMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision {
+	p := m.w.Policy
 	responded := out.Class == ""
 	rejected := responded && state == sink.Pending && (out.Throttled || out.Status == http.StatusTooManyRequests)
-	switch d := newDecision(s, out, hint); {
+	switch {
 	case responded && !rejected:
-		return p.completed(d, out)
+		return p.completed(newDecision(s, out, sig.RetryAfter), out)
 	case !responded && (out.MaybeExecuted || out.Status != 0):
-		return p.failed(d.withReason(out), out)
+		return p.failed(newDecision(s, out, sig.RetryAfter).withReason(out), out)
 	}
-	p.BackoffMax = min(p.BackoffMax, relayedBackoffMax)
-	d := p.decide(s, out, hint, rand.Float64())
-	if d.end == nil && !hint.OK {
-		d.retryAt, d.attempt.RetryWaitMS = d.now.Add(d.retryAt.Sub(d.now)/2), d.attempt.RetryWaitMS/2
-	}
-	if d.end != nil && !s.Job.Request.Attached {
+	d := p.decide(retry.Policy.NextRelayed, s, out, sig.RetryAfter, rand.Float64())
+	if d.end != nil && !s.Job.EndsWithClient() { // frees the idempotency key for the client's own retry
 		d.end.Status, d.end.Reason = job.Failed, job.ReasonNotExecuted
 	}
 	return d

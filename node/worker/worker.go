@@ -1,5 +1,5 @@
 // Package worker runs one attempt of a job. It records the start of the attempt, sends the request, classifies the outcome, and
-// records either the result or a retry. Package retry decides when that retry is due.
+// records either the result or a retry. An attempt is queued, relayed or direct (mode.go). Package retry decides when a retry is due.
 //
 // Each step is recorded before the next externally visible one, so the next process can recover the job after a crash at any
 // point. A worker holds its target's slot while it records the start and while the request is in flight, but not while it
@@ -14,11 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -81,14 +78,15 @@ func New(c Config) *Worker {
 
 // Run makes one attempt and returns when the outcome is recorded. If ctx ends, Run cancels the attempt and still records what
 // is known. A job that is then unfinished stays in the store for the next process.
-func (w *Worker) Run(ctx context.Context, t *queue.Turn) queue.Verdict { return w.run(ctx, t, nil) }
+func (w *Worker) Run(ctx context.Context, t *queue.Turn) queue.Verdict {
+	_, v := w.run(ctx, t, false)
+	return v
+}
 
-// run makes one attempt and recovers from panics. If direct is not nil, the attempt is a direct one and run stores its outcome
-// in direct.
-func (w *Worker) run(ctx context.Context, t *queue.Turn, direct *Answer) (v queue.Verdict) {
+// run makes one attempt and recovers from panics.
+func (w *Worker) run(ctx context.Context, t *queue.Turn, direct bool) (a Answer, v queue.Verdict) {
 	started := time.Now()
 	run := w.running.add(ctx, t.Entry.ID)
-	run.direct = direct != nil
 	defer w.running.remove(t.Entry.ID, run)
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -97,25 +95,30 @@ func (w *Worker) run(ctx context.Context, t *queue.Turn, direct *Answer) (v queu
 			v = w.failAfterPanic(ctx, t.Entry.ID, started)
 		}
 	}()
-	return w.process(ctx, run, t, direct)
+	v = w.process(ctx, run, t, direct, &a)
+	return a, v
 }
 
-func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, direct *Answer) queue.Verdict {
+// process takes a job through the steps before its request, and makes the attempt unless one of them ends or requeues the job.
+func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, direct bool, answer *Answer) queue.Verdict {
 	s, err := w.snapshot(ctx, t)
 	if err != nil {
 		return w.verdictAfterError("read", err)
 	}
 	if suspect(s.State) {
-		defer w.quarantine.enter(run, s.Job.Deadline)()
+		leave := w.quarantine.enter(run, s.Job.Deadline)
+		defer leave()
 	}
 	if s.Job.Expired(time.Now()) {
 		return w.expire(ctx, t, s)
 	}
-	if s.Job.Tentative(s.State) && direct == nil {
+	run.mode = w.chooseMode(s, direct)
+	if run.mode == nil {
 		return w.discardTentative(ctx, t, s)
 	}
 	if !alreadyStarted(t) {
-		if s.State, err = w.begin(ctx, t.Entry, s.State, direct != nil); err != nil {
+		s.State, err = w.begin(ctx, t.Entry, s.State, run.mode)
+		if err != nil {
 			return w.verdictAfterError("begin", err)
 		}
 	}
@@ -131,28 +134,14 @@ func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, dir
 		return w.expire(ctx, t, s)
 	case !maySend:
 		return w.requeueUnsent(ctx, s.Job)
-	case w.Clients != nil && (run.direct || s.Job.Relayed() || s.Job.KeepsResponse()):
-		return w.attemptForClients(ctx, run, t, s, direct)
-	case run.direct:
-		run.sink = sink.New(nil, nil, nil)
 	}
-	return w.attempt(ctx, run, t, s, direct)
-}
-
-// attemptForClients makes an attempt whose response clients may wait for.
-func (w *Worker) attemptForClients(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, a *Answer) queue.Verdict {
 	var reason string
-	if run.sink, reason = w.Clients.Begin(s.Job); run.sink == nil {
+	run.sink, reason = run.mode.openSink(s.Job)
+	if reason != "" {
 		return w.cancelUnsent(ctx, t, s, reason)
 	}
-	if !run.direct {
-		a = new(Answer)
-		defer func() { // also after a panic
-			a.Usage = run.usage
-			w.Clients.End(s.Job.ID, *a)
-		}()
-	}
-	return w.attempt(ctx, run, t, s, a)
+	defer func() { run.mode.report(run, s.Job.ID, *answer) }() // also after a panic
+	return w.attempt(ctx, run, t, s, answer)
 }
 
 // requeueUnsent returns a job that may not be sent now to the queue. It undoes the recorded start, so that the start counts
@@ -193,15 +182,14 @@ func (w *Worker) read(ctx context.Context, id job.ID) (s job.Snapshot, err error
 }
 
 // begin records the start of the job's next attempt and returns the new state.
-func (w *Worker) begin(ctx context.Context, e job.Entry, now job.State, direct bool) (job.State, error) {
-	next, ok := now.Begin(now.Tried + 1)
+func (w *Worker) begin(ctx context.Context, e job.Entry, now job.State, m mode) (job.State, error) {
+	next, ok := m.begin(now)
 	if !ok {
 		return now, store.ErrStale
 	}
 	if ctx.Err() != nil {
 		return now, context.Cause(ctx)
 	}
-	next.Direct = next.Direct || direct
 	return next, w.Ending.storeRetry.Do(ctx, "begin", e.ID, func() error {
 		return store.Certain(ctx, w.Store, e.ID,
 			func(ctx context.Context) error { return w.Store.Begin(ctx, e, next, time.Now()) },
@@ -217,61 +205,6 @@ func (w *Worker) discardTentative(ctx context.Context, t *queue.Turn, s job.Snap
 		Status: job.Failed, At: time.Now().UnixMilli(), Reason: string(job.CrashedWorker),
 	}}
 	return w.finalStep(ctx, "give up", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
-}
-
-// attempt sends the request and records the outcome.
-func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, answer *Answer) queue.Verdict {
-	w.Ending.Listeners.Publish(s.Job.ID, events.Dispatching(s))
-	if w.Ending.Dispatched != nil {
-		w.Ending.Dispatched(s)
-	}
-	crashpoint.Reach(crashpoint.Begun)
-	w.logBegun(ctx, s)
-	d, out := w.send(run, t, s)
-	if reason := run.reason(); reason != "" {
-		d = w.Policy.cancelled(d, out, reason)
-	}
-	w.metrics.attempt(d)
-	series := w.Ending.Metrics.Target(t.Entry.Lane.Target)
-	series.Attempted(&d.attempt)
-	w.logEnded(ctx, s.Job, &d.attempt)
-	if w.Ending.traces(s.Job) {
-		w.Ending.Tracer.AttemptEnded(s, d.attempt, out.StartedAt)
-	}
-	if d.end != nil {
-		f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
-		v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
-		answer.set(s, out, v == queue.Ended, d.end.Status == job.Completed)
-		if answer != nil {
-			answer.Rerouted = answer.Recorded && d.end.Reason == job.ReasonRerouted
-			answer.Cancelled = d.end.Reason == job.ReasonCancelled
-		}
-		return v
-	}
-	answer.set(s, out, false, false)
-	next, ok := d.state.Retry(d.attempt, d.retryAt.UnixMilli())
-	if !ok {
-		return queue.Ended
-	}
-	if err := w.retry(ctx, t.Entry, next); err != nil {
-		return w.verdictAfterError("retry", err)
-	}
-	if answer.set(s, out, true, false); answer != nil {
-		answer.RetryAt = d.retryAt
-	}
-	s.State = next
-	w.logRetry(ctx, s.Job, &d.attempt)
-	w.Ending.Listeners.Publish(s.Job.ID, events.Retrying(s, d.reason))
-	w.Wake(d.retryAt)
-	return queue.Waits
-}
-
-func (w *Worker) retry(ctx context.Context, e job.Entry, next job.State) error {
-	return w.Ending.storeRetry.Do(ctx, "retry", e.ID, func() error {
-		return store.Certain(ctx, w.Store, e.ID,
-			func(ctx context.Context) error { return w.Store.Retry(ctx, e, next) },
-			func(s job.Snapshot) bool { return !s.State.Open() })
-	})
 }
 
 // failAfterPanic fails a job whose attempt panicked, because a retry would panic again.

@@ -1,0 +1,70 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/node/crashpoint"
+	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// attempt sends the request and records the outcome. It describes the outcome in answer, which the clients get even after a panic.
+func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, answer *Answer) queue.Verdict {
+	w.Ending.Listeners.Publish(s.Job.ID, events.Dispatching(s))
+	if w.Ending.Dispatched != nil {
+		w.Ending.Dispatched(s)
+	}
+	crashpoint.Reach(crashpoint.Begun)
+	w.logBegun(ctx, s)
+	d, out := w.send(run, t, s)
+	if reason := run.reason(); reason != "" {
+		d = w.Policy.cancelled(d, out, reason)
+	}
+	w.metrics.attempt(d)
+	series := w.Ending.Metrics.Target(t.Entry.Lane.Target)
+	series.Attempted(&d.attempt)
+	w.logEnded(ctx, s.Job, &d.attempt)
+	if w.Ending.traces(s.Job) {
+		w.Ending.Tracer.AttemptEnded(s, d.attempt, out.StartedAt)
+	}
+	tried := Answer{Outcome: out, Attempt: s.State.Tried, Tried: true}
+	if d.end == nil {
+		*answer = tried
+		return w.scheduleRetry(ctx, t.Entry, s, &d, answer)
+	}
+	f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
+	v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
+	*answer = tried // only now, because the response is not the job's result if the step panics
+	answer.Recorded = v == queue.Ended
+	answer.Completed = answer.Recorded && d.end.Status == job.Completed
+	answer.Rerouted = answer.Recorded && d.end.Reason == job.ReasonRerouted
+	answer.Cancelled = d.end.Reason == job.ReasonCancelled
+	return v
+}
+
+// scheduleRetry records and announces the retry that d has chosen.
+func (w *Worker) scheduleRetry(ctx context.Context, e job.Entry, s job.Snapshot, d *decision, answer *Answer) queue.Verdict {
+	next, ok := d.state.Retry(d.attempt, d.retryAt.UnixMilli())
+	if !ok {
+		return queue.Ended
+	}
+	if err := w.recordRetry(ctx, e, next); err != nil {
+		return w.verdictAfterError("retry", err)
+	}
+	answer.Recorded, answer.RetryAt = true, d.retryAt
+	s.State = next
+	w.logRetry(ctx, s.Job, &d.attempt)
+	w.Ending.Listeners.Publish(s.Job.ID, events.Retrying(s, d.reason))
+	w.Wake(d.retryAt)
+	return queue.Waits
+}
+
+func (w *Worker) recordRetry(ctx context.Context, e job.Entry, next job.State) error {
+	return w.Ending.storeRetry.Do(ctx, "retry", e.ID, func() error {
+		return store.Certain(ctx, w.Store, e.ID,
+			func(ctx context.Context) error { return w.Store.Retry(ctx, e, next) },
+			func(s job.Snapshot) bool { return !s.State.Open() })
+	})
+}

@@ -1,0 +1,73 @@
+package worker
+
+import (
+	"math/rand/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/retry"
+)
+
+// mode is everything that differs between the three kinds of attempt. A queued attempt is retried by the node, a relayed one only
+// if the target has not executed it, and a direct one bypasses the queue.
+type mode interface {
+	// begin returns the state in which the job's next attempt starts.
+	begin(s job.State) (_ job.State, ok bool)
+	// openSink returns the sink for the response, or nil if no client may ask for it. If the job must not be sent, openSink returns
+	// the reason with which it fails.
+	openSink(j *job.Job) (_ *sink.Attempt, reason string)
+	// request sends one request. An attempt at a pool may send several.
+	request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal)
+	// decide determines whether the job finishes or is retried. state says how much of the response the client has received.
+	decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision
+	// report passes the recorded outcome to the clients of the sink.
+	report(run *abortable, id job.ID, a Answer)
+}
+
+// chooseMode returns the mode of a job's next attempt. It returns nil for a direct-only job that has reached the queue.
+func (w *Worker) chooseMode(s job.Snapshot, direct bool) mode {
+	switch {
+	case direct:
+		return directMode{w}
+	case s.Job.Tentative(s.State):
+		return nil
+	case s.Job.Relayed() && w.Clients != nil:
+		return relayedMode{queuedMode{w}}
+	default:
+		return queuedMode{w}
+	}
+}
+
+// queuedMode is the mode of an ordinary job.
+type queuedMode struct{ w *Worker }
+
+func (queuedMode) begin(s job.State) (job.State, bool) { return s.Begin(s.Tried + 1) }
+
+func (m queuedMode) openSink(j *job.Job) (*sink.Attempt, string) {
+	if m.w.Clients == nil || !j.KeepsResponse() {
+		return nil, ""
+	}
+	return m.w.Clients.Begin(j)
+}
+
+func (m queuedMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
+	c.KeepWhole = c.Sink != nil // the job's events carry the whole body
+	out, sig, usage := m.w.do(run, t, c, false)
+	run.usage = usage
+	sig.Repeated = run.repeats(s.State)
+	return out, sig
+}
+
+func (m queuedMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, _ sink.State) decision {
+	return m.w.Policy.decide(retry.Policy.Next, s, out, sig.RetryAfter, rand.Float64())
+}
+
+func (m queuedMode) report(run *abortable, id job.ID, a Answer) {
+	if run.sink != nil {
+		a.Usage = run.usage
+		m.w.Clients.End(id, a)
+	}
+}

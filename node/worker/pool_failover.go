@@ -1,0 +1,60 @@
+package worker
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+const (
+	// maxFailovers limits the further members that one attempt tries.
+	maxFailovers = 10
+	// maxFailoverWait limits the wait for a slot of the next member, whose requests may hang.
+	maxFailoverWait = time.Minute
+)
+
+// sendWithFailover sends a call to the job's member, and returns also the part of the signal that applies to the whole pool. The call of
+// a route moves on to other members for as long as they turn it away. It keeps its permit meanwhile, and so takes the next free slot.
+func (w *Worker) sendWithFailover(
+	run *abortable, s job.Snapshot, c dispatch.Call, do func(dispatch.Call) (dispatch.Outcome, pace.Signal),
+) (out dispatch.Outcome, sig, feedback pace.Signal) {
+	path := c.URL
+	var tried []string
+	for {
+		c.URL = run.member.Address
+		if path != "" {
+			c.URL = job.JoinURL(c.URL, path)
+		}
+		out, sig = do(c)
+		if out.Class == job.BlockedTarget && !out.MaybeExecuted {
+			// The member's address is at fault and not the job, so another member may succeed.
+			out.Class, sig.Failed = job.ConnectRefused, true
+		}
+		feedback = w.Pools.Report(*run.member, out, sig)
+		run.leased = false
+		if s.Job.Request.Route == "" || !turnedAway(out) || len(tried) == maxFailovers {
+			return out, sig, feedback
+		}
+		tried = append(tried, run.member.ID)
+		ctx, cancel := context.WithTimeout(run, min(maxFailoverWait, time.Until(time.UnixMilli(s.Job.Deadline))))
+		moved := w.acquireMember(ctx, run, s, tried)
+		cancel()
+		if !moved {
+			return out, sig, feedback
+		}
+		w.metrics.failovers.Inc()
+	}
+}
+
+// turnedAway reports whether a member has not executed a request, and no client has seen a part of its response.
+func turnedAway(out dispatch.Outcome) bool {
+	if out.Class != "" {
+		return out.Retryable() && !out.MaybeExecuted && !out.Canceled()
+	}
+	return out.Throttled && !out.NoRetry && out.Status >= http.StatusBadRequest &&
+		pace.ReadOverload(out.Status, out.Header, time.Now()).Rejects()
+}
