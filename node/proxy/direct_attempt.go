@@ -54,7 +54,7 @@ func (c *directCall) Run(_ context.Context, t *queue.Turn) (v queue.Verdict) {
 	c.proxy.metrics.attempt(c.answer)
 	switch {
 	case c.kept:
-	case c.answer.Rerouted, c.job.DirectOnly && !c.answer.Completed:
+	case c.discarded(c.answer):
 		c.proxy.Intake.Void(lease, c.job)
 	case c.job.Reroutable:
 		c.proxy.Keep(c.job)
@@ -62,9 +62,15 @@ func (c *directCall) Run(_ context.Context, t *queue.Turn) (v queue.Verdict) {
 	return v
 }
 
+// discarded reports whether an attempt that has not committed has left no job on this node.
+func (c *directCall) discarded(a worker.Answer) bool {
+	return a.Rerouted || c.job.DirectOnly && !a.Completed
+}
+
 // Committed keeps the job here, because the client is about to rely on it.
 func (c *directCall) Committed(sink.State, *sink.Head) {
-	if c.kept = true; c.proxy.Keep != nil {
+	c.kept = true
+	if c.proxy.Keep != nil {
 		c.proxy.Keep(c.job)
 	}
 }
@@ -97,15 +103,16 @@ func reportHint(ctx context.Context, h http.Header) {
 func (c *directCall) close() {
 	c.waiter.Leave()
 	c.proxy.Clients.Budget.Release(c.held)
-	if c.held = 0; c.live != nil {
+	c.held = 0
+	if c.live != nil {
 		c.live.Close()
 	}
 }
 
 // result returns what the client gets: the response, or else the job's events or an error.
 func (c *directCall) result(got intake.Receipt, s relay.State) (Result, error) {
-	out := Result{Receipt: got}
-	if out.Relay = c.relayOf(s); out.Relay != nil {
+	out := Result{Receipt: got, Relay: c.relayOf(s)}
+	if out.Relay != nil {
 		return out, nil
 	}
 	defer c.close()
@@ -116,7 +123,7 @@ func (c *directCall) result(got intake.Receipt, s relay.State) (Result, error) {
 	if !a.Completed {
 		out.Reason, out.UpstreamStatus = c.fallbackReason(a, s.Overdue)
 	}
-	if a.Rerouted || c.job.DirectOnly && !a.Completed && !s.Overdue {
+	if !s.Overdue && c.discarded(a) {
 		return Result{}, &NotDirectError{
 			Reason: out.Reason, UpstreamStatus: out.UpstreamStatus, Reroute: a.Rerouted,
 			MaybeExecuted: !c.job.Request.Idempotent() && (a.MaybeExecuted || a.Tried && !a.Recorded),

@@ -8,6 +8,8 @@
 // Once a member has a concurrency limit, the queue also issues permits only for slots that are free, so that the backlog waits in the
 // fair queue. A request then goes to the member that can start it soonest, and a circuit breaker keeps failing members out.
 //
+// choose_backend.go picks the member. If that member turns a route's call away, worker/backend_failover.go asks for another.
+//
 // In a cluster, each node has a copy of the membership and owns an equal share of each member's capacity, which it lends while it is
 // idle. Reputations are not shared, because a member that one node cannot reach may be healthy for the others.
 //

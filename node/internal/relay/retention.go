@@ -46,8 +46,9 @@ func (c *Clients) newDisk() *sink.Disk {
 			free, err := cfg.FreeBytes()
 			return err != nil || 3*size < free
 		},
-		Evict: func() (found bool) {
-			if found = c.dropOldest(); found {
+		Evict: func() bool {
+			found := c.dropOldest()
+			if found {
 				evicted.Inc()
 			}
 			return found

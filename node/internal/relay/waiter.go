@@ -89,7 +89,8 @@ func (w *Waiter) Join(id job.ID) {
 
 // attach opens the body of an attempt. The caller holds Clients.mu, as for the next four methods.
 func (w *Waiter) attach(a *attempt) {
-	if w.state.InFlight = true; a.spool != nil && w.present() && w.state.Response == nil {
+	w.state.InFlight = true
+	if a.spool != nil && w.present() && w.state.Response == nil {
 		w.reader = a.spool.Open()
 	}
 }
@@ -97,7 +98,8 @@ func (w *Waiter) attach(a *attempt) {
 // stream gives w the attempt's response if that is a stream.
 func (w *Waiter) stream(a *attempt) {
 	h := a.head
-	if w.state.Lost = h != nil && w.reader == nil; h != nil && w.reader != nil && w.state.Response == nil {
+	w.state.Lost = h != nil && w.reader == nil
+	if h != nil && w.reader != nil && w.state.Response == nil {
 		body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: w.reader, attempt: a}
 		w.state.Response = &Response{Attempt: h.Attempt, Status: h.Status, Header: h.Header, Stream: body}
 	}

@@ -39,7 +39,8 @@ func (s *Spool) spill(more int) {
 	s.mu.Lock()
 	s.blocks = blocks
 	if err == nil {
-		if s.base, s.mem = at+int64(len(mem)), mem[:0]; cap(mem) > Window/2 || more == Window {
+		s.base, s.mem = at+int64(len(mem)), mem[:0]
+		if cap(mem) > Window/2 || more == Window {
 			s.mem = nil
 		}
 	}

@@ -2,57 +2,20 @@ package pool
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/binary"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
-
-// pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
-type pool struct {
-	members  []*member
-	inFlight int           // also at members that have left
-	freed    chan struct{} // nil unless a request waits for a slot
-}
-
-// index returns the position of a member, or the position at which to insert it.
-func (p *pool) index(id string) (int, bool) {
-	return slices.BinarySearchFunc(p.members, id, func(m *member, id string) int { return strings.Compare(m.id, id) })
-}
-
-// find returns the member with the given ID, or nil.
-func (p *pool) find(id string) *member {
-	if i, ok := p.index(id); ok {
-		return p.members[i]
-	}
-	return nil
-}
-
-// add inserts a new member. The member starts at the current virtual time, with neither credit nor debt.
-func (p *pool) add(m *member) {
-	sum := sha256.Sum256([]byte(m.id))
-	m.seed = binary.BigEndian.Uint64(sum[:])
-	i, _ := p.index(m.id)
-	p.members = slices.Insert(p.members, i, m)
-}
-
-// remove removes a member, if the pool has it.
-func (p *pool) remove(id string) {
-	if i, ok := p.index(id); ok {
-		p.members = slices.Delete(p.members, i, i+1)
-	}
-}
 
 // pick selects the member for one request, and returns how long the request must wait for that member's rate limiter. It returns nil
 // if no member has room.
 func (p *pool) pick(want worker.Choice, c *conditions) (*member, time.Duration) {
 	best := p.preferred(want, c)
 	if best == nil {
-		if best = p.soonest(want, c); best == nil {
+		best = p.soonest(want, c)
+		if best == nil {
 			return nil, 0
 		}
 		// Virtual time advances to the position of the picked member. A member that was passed over earns no credit.

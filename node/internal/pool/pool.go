@@ -1,0 +1,43 @@
+package pool
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
+type pool struct {
+	members  []*member
+	inFlight int           // also at members that have left
+	freed    chan struct{} // nil unless a request waits for a slot
+}
+
+// index returns the position of a member, or the position at which to insert it.
+func (p *pool) index(id string) (int, bool) {
+	return slices.BinarySearchFunc(p.members, id, func(m *member, id string) int { return strings.Compare(m.id, id) })
+}
+
+// find returns the member with the given ID, or nil.
+func (p *pool) find(id string) *member {
+	if i, ok := p.index(id); ok {
+		return p.members[i]
+	}
+	return nil
+}
+
+// add inserts a new member. The member starts at the current virtual time, with neither credit nor debt.
+func (p *pool) add(m *member) {
+	sum := sha256.Sum256([]byte(m.id))
+	m.seed = binary.BigEndian.Uint64(sum[:])
+	i, _ := p.index(m.id)
+	p.members = slices.Insert(p.members, i, m)
+}
+
+// remove removes a member, if the pool has it.
+func (p *pool) remove(id string) {
+	if i, ok := p.index(id); ok {
+		p.members = slices.Delete(p.members, i, i+1)
+	}
+}
