@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // DefaultReconnectTimeout is how long a response is resumed without progress before the client gives up.
@@ -46,7 +47,7 @@ func (r *reconnector) wait(ctx context.Context, err error) bool {
 	if e, ok := errors.AsType[*Error](err); ok {
 		delay += e.Fault.RetryAfter
 	}
-	if left <= 0 || sleep(ctx, min(delay, left)) != nil {
+	if left <= 0 || !ctxtime.Sleep(ctx, min(delay, left)) {
 		return false
 	}
 	r.failures++

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
@@ -79,8 +80,8 @@ func (w *watch) run(ctx context.Context) error {
 		case !w.opened || isPermanent(err) || w.failures >= w.client.Reconnects:
 			return err
 		}
-		if err := sleep(ctx, w.backoff(err)); err != nil {
-			return err
+		if !ctxtime.Sleep(ctx, w.backoff(err)) {
+			return ctx.Err()
 		}
 		w.failures++
 	}
@@ -185,15 +186,6 @@ func (w *watch) backoff(err error) time.Duration {
 		d = max(d, e.Fault.RetryAfter)
 	}
 	return backoff.Jitter(d, rand.Float64()) // so that the clients of a restarted node do not reconnect all at once
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // idleTimeoutReader aborts a stream when a single Read blocks for maxSilence.
