@@ -27,7 +27,7 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 	var err error
 	var notDirect *proxy.NotDirectError
 	var changed *job.Request
-	if status := h.route(w, r, func(ctx context.Context, s intake.Submission) bool {
+	if status := h.route(w, r, true, func(ctx context.Context, s intake.Submission) bool {
 		ctx, stop := cluster.PassEarlyHints(ctx, w)
 		defer stop()
 		got, err = h.Proxy.Try(ctx, s)

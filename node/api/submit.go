@@ -43,8 +43,7 @@ func receiptOf(got intake.Receipt) receipt {
 func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
 	var got intake.Receipt
 	var err error
-	if status := h.route(w, r, func(ctx context.Context, s intake.Submission) bool {
-		s.DirectOnly, s.Reroutable = false, false // both apply only to /proxy
+	if status := h.route(w, r, false, func(ctx context.Context, s intake.Submission) bool {
 		got, err = h.Intake.Submit(ctx, s)
 		return false
 	}); status != 0 {
@@ -55,70 +54,6 @@ func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, err)
 	}
 	return h.accepted(w, r, got)
-}
-
-// receive reads and validates a submission. It returns status 0 if this node must accept the job. Otherwise the request was
-// rejected or forwarded to the owner, and status is that of the response already written.
-func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (s intake.Submission, status int) {
-	s, err := h.submission(w, r, body)
-	if err == nil {
-		err = checkDelayRoute(r, s.Request)
-	}
-	if err == nil {
-		err = h.stripHop(r, body)
-	}
-	if err != nil {
-		return s, h.fail(w, r, err)
-	}
-	if h.Cluster != nil {
-		if status := h.Cluster.ToOwner(w, forPeer(r, s.Request), s.Request, *body); status != 0 {
-			return s, status
-		}
-	}
-	if err := h.drainingFault(); err != nil {
-		return s, h.fail(w, r, err)
-	}
-	return s, 0
-}
-
-// submission reads the request into body and validates it.
-func (h *handler) submission(w http.ResponseWriter, r *http.Request, body *[]byte) (s intake.Submission, err error) {
-	draft, err := h.draft(w, r, body)
-	if err != nil {
-		return s, err
-	}
-	setWarnings(w.Header(), draft.Warnings())
-	if h.Advertise != nil {
-		setProtocolHeader(w.Header(), aqueductPrefix+"Rps", aquiferPrefix+"Rps", h.Advertise(draft.UserID()))
-	}
-	if s.Durability, err = durability(r.Header); err != nil {
-		return s, err
-	}
-	s.Isolate = isolate(r.Header)
-	if h.Cluster == nil { // in a cluster another node may take the job
-		if err = h.drainingFault(); err != nil {
-			return s, err
-		}
-	}
-	if s.DirectOnly, err = h.directOnly(r, draft, body); err != nil {
-		return s, err
-	}
-	s.Request, err = draft.Request(h.Rules)
-	return s, err
-}
-
-// directOnly reports whether the request asks for direct-only handling and is allowed to. If it is not allowed to,
-// directOnly removes the field from the body. Otherwise the tenant's owner would accept the field under this node's
-// signature.
-func (h *handler) directOnly(r *http.Request, draft *job.Draft, body *[]byte) (bool, error) {
-	if !draft.DirectOnly() || h.Internal == nil || h.Internal(r) {
-		return draft.DirectOnly(), nil
-	}
-	rest, err := job.WithoutDirectOnly(*body)
-	if err == nil {
-		*body = append((*body)[:0], rest...) // rest is shorter, so the reserved buffer stays
-	}
-	return false, err
 }
 
 // draft reads and parses a request without validating its fields.
