@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
@@ -18,6 +19,57 @@ import (
 
 // maxHints limits the 103 responses that wait for the client.
 const maxHints = 8
+
+// Try submits a job and waits until the target responds or the job falls back to the queue. It reports 103 responses to the
+// Got1xxResponse hook of an httptrace.ClientTrace in ctx.
+//
+// An error is a *NotDirectError, an error of intake.Intake.Submit (Result then carries the load), or the error of ctx if the
+// client disconnects. After a disconnect the attempt continues, and its result is stored and delivered.
+func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
+	c := newDirectCall(p)
+	breakerOpen := false
+	switch {
+	case skipReason(s.Request) != Degraded:
+	case s.Reroutable && p.Rerouting(job.TargetOf(s.Request.URL)):
+		breakerOpen, s.DirectOnly = true, true // Without a runner, intake only looks for a duplicate.
+	default:
+		s.Direct = c
+	}
+	var lane job.Lane
+	s.Stored = func(j *job.Job) { c.live, lane = p.Hub.Subscribe(j.ID), j.Lane() }
+	got, err := p.Intake.Submit(ctx, s)
+	switch {
+	case errors.Is(err, intake.ErrNotDirect):
+		c.close()
+		return Result{}, &NotDirectError{Reason: skipReason(s.Request), Reroute: breakerOpen}
+	case err != nil, got.Duplicate:
+		c.close()
+		return Result{Receipt: got}, err
+	case !got.Direct:
+		if got.Load == (intake.Load{}) { // the job was admitted for a direct attempt, so the receipt has no load
+			got.Load = p.Load(lane)
+		}
+		why := skipReason(s.Request)
+		p.metrics.fallback(why)
+		return Result{Receipt: got, Reason: why, Live: c.live}, nil
+	}
+	state, err := c.wait(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	return c.result(got, state)
+}
+
+// skipReason returns why a request got no direct attempt. Its deadline may have passed only after the job was stored.
+func skipReason(r *job.Request) Reason {
+	if at := r.ExecuteBefore; at != 0 && time.Now().UnixMilli() >= at {
+		return DeadlineExceeded
+	}
+	if r.PoolID != "" {
+		return PoolRouted
+	}
+	return Degraded
+}
 
 // directCall is one request that may get a direct attempt.
 type directCall struct {

@@ -2,9 +2,7 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -130,55 +128,4 @@ func (e *NotDirectError) Error() string {
 		return fmt.Sprintf("the direct attempt failed: %s, status %d", e.Reason, e.UpstreamStatus)
 	}
 	return fmt.Sprintf("the request cannot be served directly: %s", e.Reason)
-}
-
-// Try submits a job and waits until the target responds or the job falls back to the queue. It reports 103 responses to the
-// Got1xxResponse hook of an httptrace.ClientTrace in ctx.
-//
-// An error is a *NotDirectError, an error of intake.Intake.Submit (Result then carries the load), or the error of ctx if the
-// client disconnects. After a disconnect the attempt continues, and its result is stored and delivered.
-func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
-	c := newDirectCall(p)
-	breakerOpen := false
-	switch {
-	case skipReason(s.Request) != Degraded:
-	case s.Reroutable && p.Rerouting(job.TargetOf(s.Request.URL)):
-		breakerOpen, s.DirectOnly = true, true // Without a runner, intake only looks for a duplicate.
-	default:
-		s.Direct = c
-	}
-	var lane job.Lane
-	s.Stored = func(j *job.Job) { c.live, lane = p.Hub.Subscribe(j.ID), j.Lane() }
-	got, err := p.Intake.Submit(ctx, s)
-	switch {
-	case errors.Is(err, intake.ErrNotDirect):
-		c.close()
-		return Result{}, &NotDirectError{Reason: skipReason(s.Request), Reroute: breakerOpen}
-	case err != nil, got.Duplicate:
-		c.close()
-		return Result{Receipt: got}, err
-	case !got.Direct:
-		if got.Load == (intake.Load{}) { // the job was admitted for a direct attempt, so the receipt has no load
-			got.Load = p.Load(lane)
-		}
-		why := skipReason(s.Request)
-		p.metrics.fallback(why)
-		return Result{Receipt: got, Reason: why, Live: c.live}, nil
-	}
-	state, err := c.wait(ctx)
-	if err != nil {
-		return Result{}, err
-	}
-	return c.result(got, state)
-}
-
-// skipReason returns why a request got no direct attempt. Its deadline may have passed only after the job was stored.
-func skipReason(r *job.Request) Reason {
-	if at := r.ExecuteBefore; at != 0 && time.Now().UnixMilli() >= at {
-		return DeadlineExceeded
-	}
-	if r.PoolID != "" {
-		return PoolRouted
-	}
-	return Degraded
 }

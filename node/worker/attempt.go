@@ -2,13 +2,37 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
+
+// Answer is the result of an attempt for which a client waits.
+type Answer struct {
+	dispatch.Outcome
+	// Tried is set if there was an attempt. Otherwise the Outcome is zero.
+	Tried bool
+	// Attempt is the number of that attempt.
+	Attempt int
+	// Recorded is set if the store has the job's next state. Otherwise the node is stopping, and the next process knows only of the attempt.
+	Recorded bool
+	// Completed is set if the job is recorded as completed with this outcome. Otherwise it is queued or has failed.
+	Completed bool
+	// Rerouted is set if the job is recorded as left to another region.
+	Rerouted bool
+	// Cancelled is set if a cancellation has ended the job.
+	Cancelled bool
+	// RetryAt is when the job's next attempt is due, or zero if no retry is recorded.
+	RetryAt time.Time
+	// Usage is what the response to a relayed job has reported.
+	Usage pace.Usage
+}
 
 // attempt sends the request and records the outcome. It describes the outcome in answer, which the clients get even after a panic.
 func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, answer *Answer) queue.Verdict {

@@ -11,6 +11,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
+// Clients connects attempts to the clients that wait for their responses.
+type Clients interface {
+	// Begin returns the sink for an attempt that is about to be sent. If the job must not be sent, Begin returns nil and the
+	// reason with which the job fails.
+	Begin(j *job.Job) (_ *sink.Attempt, reason string)
+	// End reports the outcome of an attempt for which Begin returned a sink, after the outcome is recorded. For a direct attempt,
+	// the caller of Worker.Direct calls End.
+	End(id job.ID, a Answer)
+}
+
 // mode is everything that differs between the three kinds of attempt. A queued attempt is retried by the node, a relayed one only
 // if the target has not executed it, and a direct one bypasses the queue.
 type mode interface {
