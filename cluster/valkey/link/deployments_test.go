@@ -128,8 +128,9 @@ func tlsCluster(t *testing.T) (*valkeytest.Server, link.Target) {
 	cert, key := certificate(t, "localhost")
 	port := strconv.Itoa(valkeytest.FreePort(t))
 	s := valkeytest.StartCluster(t)
-	s.Do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", key, "tls-ca-cert-file", cert, "tls-auth-clients", "no", "tls-port", port,
-		"cluster-announce-ip", "127.0.0.1", "cluster-announce-tls-port", port)
+	s.Do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", key, "tls-ca-cert-file", cert, "tls-auth-clients", "no", "tls-port", port)
+	s.Do("CONFIG", "SET", "tls-cluster", "yes") // without it, Redis 7.0 announces its plain port to TLS clients
+	s.Do("CONFIG", "SET", "cluster-announce-ip", "127.0.0.1", "cluster-announce-tls-port", port)
 	return s, link.Target{URL: "valkeys://localhost:" + port, CAFile: cert}
 }
 
