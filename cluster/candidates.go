@@ -59,14 +59,6 @@ func (f *candidateSet) member(id string) (Member, bool) {
 	return f.members[i], true
 }
 
-// memberOrFormer is member, but also finds a member that has departed.
-func (f *candidateSet) memberOrFormer(id string) (Member, bool) {
-	if i := slices.IndexFunc(f.departures, func(d departure) bool { return d.member.ID == id }); i >= 0 {
-		return f.departures[i].member, true
-	}
-	return f.member(id)
-}
-
 func byID(m Member, id string) int { return strings.Compare(m.ID, id) }
 
 // candidateTracker derives the current candidateSet from a view.

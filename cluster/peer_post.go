@@ -19,13 +19,17 @@ func (f *Forwarder) PeerIDs() []string {
 	return ids
 }
 
-// Post sends a signed JSON request to one member, or former member, and returns the response body, up to 1 MiB.
-// Any status but 200 is an error.
+// Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
-	m, ok := f.Owners.candidates.get().memberOrFormer(id)
+	m, ok := f.Owners.candidates.get().member(id)
 	if !ok {
 		return nil, fmt.Errorf("%s is not a member", id)
 	}
+	return f.PostTo(ctx, m, path, body)
+}
+
+// PostTo is Post for a node that may be missing from the roster. m needs an ID and an address.
+func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) ([]byte, error) {
 	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -106,6 +107,7 @@ type parts struct {
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
 	cluster      *membership.Cluster // nil without a cluster
+	membership   sync.WaitGroup      // done once the node has left its cluster
 	keys         *keylookup.Service  // nil without a cluster
 	handoff      *membership.Handoff // nil without handoff
 	load         *load.Reporter

@@ -51,9 +51,13 @@ func (n *Node) addCluster(p *parts) error {
 		wrap:      p.cluster.Authenticate,
 		health:    func(h *api.Health) { h.Cluster = p.cluster.Status() },
 		ready:     p.cluster.Ready,
-		run:       func(ctx context.Context) error { return p.cluster.Run(ctx, p.targets.SetNodes) },
-		drain:     func(ctx context.Context) func() { p.cluster.AnnounceDraining(ctx); return nil },
-		close:     p.cluster.Close,
+		run: func(ctx context.Context) error {
+			defer p.membership.Done()
+			return p.cluster.Run(ctx, p.targets.SetNodes)
+		},
+		start: func() { p.membership.Add(1) },
+		drain: func(ctx context.Context) func() { p.cluster.AnnounceDraining(ctx); return nil },
+		close: p.cluster.Close,
 	})
 	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Logger: n.deps.Logger})
 	p.register(feature{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -65,7 +66,8 @@ func (n *Node) addReplication(p *parts) (err error) {
 	}
 	p.replicator, err = replication.New(replication.Config{
 		Local: local, Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Group: c.Group, NodeID: n.cfg.memberID(), Keys: c.Keys,
-		Cluster: n.cfg.Cluster.describe(), WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: n.cfg.FailedTTL(),
+		Cluster: n.cfg.Cluster.describe(), Address: n.cfg.Cluster.self().Address,
+		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: n.cfg.FailedTTL(),
 		Backlog: p.backlog, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
@@ -115,7 +117,8 @@ func (c ClusterConfig) describe() string {
 	case c.Provider == providerGossip:
 		return "a member that joins " + strings.Join(slices.Sorted(slices.Values(c.Join)), ",")
 	case c.Provider == providerValkey:
-		return "a member under the Valkey prefix " + c.ValkeyPrefix
+		server, _ := url.Parse(c.ValkeyURL) // Validate rejects an invalid URL
+		return fmt.Sprintf("a member under the prefix %s at %s%s", c.ValkeyPrefix, server.Host, server.Path)
 	default:
 		return "a static member at " + c.self().Address
 	}

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 )
 
 const (
@@ -80,7 +82,9 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	await(workCtx, emptied) // the handoff logs what it has left
 	awaitFeatures()
 	if grace > 0 && p.superseded.Err() != nil {
-		p.yield(t, plan.work)
+		settling, cancel := context.WithTimeout(context.Background(), min(time.Until(plan.work), replication.SettleTime))
+		defer cancel()
+		p.yield(settling, t)
 	}
 
 	t.stopQueues()

@@ -25,7 +25,7 @@ func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jo
 	var unreadable int
 	var firstErr error
 	for offset := 0; !r.node.Draining(); {
-		reply, err := r.run(ctx, r.scripts.page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(pageBytes))
+		reply, err := r.run(ctx, r.scripts.page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(batchBytes))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"strings"
+
 	keys "github.com/aquifer-fleet/aquifer/internal/keyring"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -19,6 +21,15 @@ func (k keyring) keyID() string {
 		return ""
 	}
 	return k.ring.ID(0)
+}
+
+// keyIDs lists the IDs of all keys, separated by commas.
+func (k keyring) keyIDs() string {
+	ids := make([]string, len(k.ring))
+	for i := range ids {
+		ids[i] = k.ring.ID(i)
+	}
+	return strings.Join(ids, ",")
 }
 
 // seal returns the stored form of a field of a job's copy.

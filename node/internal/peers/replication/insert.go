@@ -41,7 +41,8 @@ type newCopy struct {
 	write
 	done sync.WaitGroup
 	// The fields below may be read after done.
-	replicated bool
+	confirmed  bool   // Valkey has the copy
+	replicated bool   // and will keep it
 	refused    bool   // the copy is too large for Valkey
 	duplicate  job.ID // the job that has the idempotency key, or zero
 }
@@ -93,7 +94,7 @@ func (r *Replicator) insert(
 		r.markChanged(j.ID)
 	case c.replicated:
 		got.Durability = store.Replicated
-	default:
+	case !c.confirmed:
 		r.markMissing(j.ID, true)
 		err = r.Ready() // a superseded process never runs the job
 	}
@@ -109,8 +110,10 @@ func duplicateOf(h store.Holder, err error) (store.Inserted, error) {
 
 // notReplicated returns the fault for a request that demands a copy and cannot get one.
 func (r *Replicator) notReplicated(refused bool) error {
-	why := "the state of replication is " + r.state().String()
-	if refused {
+	why := "valkey has not confirmed the copy"
+	if state := r.state(); state != healthy {
+		why = "the state of replication is " + state.String()
+	} else if refused {
 		why = errRefused.Error()
 	}
 	f := fault.New(fault.Unavailable, `the durability "replicated" is not available now: %s`, why)
@@ -211,7 +214,7 @@ func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
 		case err != nil:
 			c.refused = errors.Is(err, errRefused)
 		case outcomes[i] == outcomeOK:
-			c.replicated = confirmed
+			c.confirmed, c.replicated = confirmed, confirmed && r.lease.view.Load().keepsCopies()
 		case outcomes[i] == outcomeFull:
 			r.setState(full, nil)
 		default:

@@ -11,15 +11,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A copy above writeBytes may exceed a limit of the server, such as proto-max-bulk-len, or the time of a call. The server then
+// A copy above batchBytes may exceed a limit of the server, such as proto-max-bulk-len, or the time of a call. The server then
 // closes the connection. Such a copy is therefore sent alone and on a connection of its own, and its failure is not Valkey's.
 
-const (
-	// writeBytes bounds a batch of writes. It is the lowest value of proto-max-bulk-len.
-	writeBytes = 1 << 20
-	// maxRefusalDelay caps the time for which copies of a refused size are not sent.
-	maxRefusalDelay = time.Minute
-)
+// maxRefusalDelay caps the time for which copies of a refused size are not sent.
+const maxRefusalDelay = time.Minute
 
 // errRefused means that Valkey works, but has not accepted a large copy.
 var errRefused = errors.New("valkey does not accept a copy of this size")
@@ -36,7 +32,7 @@ type refusals struct {
 // takeBatch returns how many of the writes form the next batch. That is at least one.
 func takeBatch[W interface{ size() int }](writes []W) (n int) {
 	for bytes := 0; n < min(len(writes), batchJobs); n++ {
-		if bytes += writes[n].size(); n > 0 && bytes > writeBytes {
+		if bytes += writes[n].size(); n > 0 && bytes > batchBytes {
 			break
 		}
 	}
@@ -48,6 +44,9 @@ func (r *Replicator) sendLarge(ctx context.Context, w *writer, x write) (outcome
 	if r.refusals.skip(x) {
 		return nil, false, errRefused
 	}
+	pinging, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_ = r.largeLink.Connect(pinging) // replaces a connection that the server has closed since the last copy
 	outcomes, confirmed, err = r.sendOn(ctx, r.largeLink, w, []write{x})
 	if err == nil {
 		r.refusals.accepted(x)

@@ -28,8 +28,6 @@ type lease struct {
 	predecessor string
 
 	mu sync.Mutex // serializes renewals and guards the fields below
-	// waitingSince is when the process first asked another for the lease.
-	waitingSince time.Time
 	// inherited holds the checkpoints that the lease had before this process. They apply once the inbox is empty.
 	inherited []stamp
 }
@@ -88,13 +86,9 @@ func (r *Replicator) renew(ctx context.Context) error {
 		return errUnavailable
 	}
 	last := l.view.Load()
-	replaceAfter := r.staleAfter()
-	if last.now == 0 && !l.waitingSince.IsZero() && time.Since(l.waitingSince) > successionWait {
-		replaceAfter = 0
-	}
 	confirmed := [2]int64{r.inserter.confirmed.Load(), r.updater.confirmed.Load()}
 	got, err := r.runAndWait(ctx, r.link, r.cfg.WaitReplicas, r.scripts.renew, r.token, strconv.FormatInt(last.now, 10),
-		strconv.FormatInt(replaceAfter, 10), l.predecessor, r.cfg.Cluster, r.checkpointsForSuccessor())
+		strconv.FormatInt(r.staleAfter(), 10), l.predecessor, r.cfg.Cluster, r.checkpointsForSuccessor(), r.cfg.Address, r.codec.keyIDs())
 	var p renewal
 	if err == nil {
 		p, err = parseRenewal(got.reply)
@@ -104,14 +98,14 @@ func (r *Replicator) renew(ctx context.Context) error {
 		r.applyRenewal(&p, confirmed)
 	}
 	switch {
-	case hasCode(err, "WAITING") && l.waitingSince.IsZero():
-		l.waitingSince = time.Now()
 	case hasCode(err, "SUPERSEDED"):
 		r.supersede()
 		l.ended.Store(true)
 		l.state.Store(int32(released))
-	case p.wanted:
+	case p.wanted && r.withoutCopy() == 0:
 		r.supersede()
+	case p.wanted:
+		r.logFailure(ctx, errCannotYield)
 	}
 	if err == nil {
 		r.setState(p.state(got.confirmed))

@@ -61,7 +61,7 @@ func (r *Replicator) Confirm(ctx context.Context, id job.ID) error {
 	var replicated bool
 	_ = r.exclusively(ctx, func() error { // any error leaves replicated false
 		outcomes, confirmed, err := r.send(ctx, &r.updater.writer, []write{{op: opCheck, id: id}})
-		replicated = err == nil && confirmed && outcomes[0] == outcomeOK
+		replicated = err == nil && confirmed && outcomes[0] == outcomeOK && r.lease.view.Load().keepsCopies()
 		return err
 	})
 	if !replicated {

@@ -122,8 +122,14 @@ func TestPolicyIsCheckedWhenValkeyWasDownAtTheStart(t *testing.T) {
 	w := newWorld(t, "--maxmemory-policy", "allkeys-lru")
 	w.Kill()
 	a := w.start("a")
+	a.pause()
+	id := a.submit(w.job("ada", "k"), "flush")
 	w.Restart()
 	a.awaitState("evicting")
+	w.until("the job has a copy, for what it is worth", func() bool { return w.field(id, "holder") == "a" })
+	if n := a.status().JobsWithoutCopy; n != 1 {
+		t.Errorf("%d jobs count as without a copy, want 1", n)
+	}
 }
 
 func TestRefusedCopyCostsOtherJobsNothing(t *testing.T) {

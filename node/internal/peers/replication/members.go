@@ -6,6 +6,10 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/valkey-io/valkey-go"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
@@ -18,7 +22,7 @@ type Peers interface {
 	// Ready returns an error until the node knows its cluster.
 	Ready() error
 	PeerIDs() []string
-	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+	PostTo(ctx context.Context, m cluster.Member, path string, body []byte) ([]byte, error)
 }
 
 // running is the JSON body of the response at Path.
@@ -37,20 +41,28 @@ func (r *Replicator) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 }
 
 // vouch asks a member whose lease has lapsed whether it still runs its jobs. If it does, vouch notes that in its lease, which
-// restarts the takeover timer of all nodes, also of those that cannot reach the member.
+// restarts the takeover timer of all nodes, also of those that cannot reach the member. It returns false if the member is gone,
+// and true also after an error of Valkey.
 func (r *Replicator) vouch(ctx context.Context, node string) bool {
 	if r.node.Peers == nil {
 		return false
 	}
+	// The member list lacks a member that has lost Valkey, if Valkey provides that list.
+	address, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
+		return c.Do(ctx, c.B().Hget().Key(r.prefix+"lease:"+node).Field("address").Build()).ToString()
+	})
+	if address == "" {
+		return err != nil && !valkey.IsValkeyNil(err)
+	}
 	asking, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	body, err := r.node.Peers.Post(asking, node, Path, nil)
+	body, err := r.node.Peers.PostTo(asking, cluster.Member{ID: node, Address: address}, Path, nil)
 	var resp running
 	if err != nil || json.Unmarshal(body, &resp) != nil {
 		return false
 	}
 	n, err := r.count(ctx, r.scripts.vouch, append([]string{node}, resp.Processes...)...)
-	return n == 1 || err != nil // the next round decides after an error
+	return n == 1 || err != nil
 }
 
 // warnOfStrangers warns of the nodes in first that still run and are not members of this node's cluster. first is the view of the

@@ -45,6 +45,8 @@ type Config struct {
 	NodeID string
 	// Cluster describes the node's cluster. A process does not supersede a running one with another description.
 	Cluster string
+	// Address is where the other members reach the node.
+	Address string
 	// Keys encrypt the copies. The first one encrypts, and all decrypt.
 	Keys []string
 	// WaitReplicas is how many of Valkey's replicas must have a copy.
@@ -164,7 +166,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 		err = r.dropTaken(ctx, false)
 	}
 	if err != nil {
-		r.cfg.Logger.Warn("starting without Valkey: jobs that another node has taken over may run twice", "error", err)
+		r.cfg.Logger.Warn("starting without a lease in Valkey: jobs that another node has taken over may run twice", "error", err)
 	}
 	r.running.Go(func() { r.resyncLoop(background, compared) })
 	return nil

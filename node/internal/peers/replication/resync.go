@@ -26,7 +26,7 @@ func (r *Replicator) resyncLoop(ctx context.Context, started bool) {
 	s := &r.resync
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, r.interval()/5) {
 		var err error
-		if state := r.state(); state.reachable() && s.due.Load() || state == healthy && s.overflowed.Load() {
+		if state := r.state(); state.reachable() && s.due.Load() || state.takesCopies() && s.overflowed.Load() {
 			err, started = r.copyUnfinished(ctx), true
 		}
 		if started && err == nil {
@@ -36,7 +36,8 @@ func (r *Replicator) resyncLoop(ctx context.Context, started bool) {
 				r.cfg.Logger.Info("checked the copies of all jobs")
 			}
 		}
-		if started = false; err == nil && r.state() == healthy {
+		started = false
+		if err == nil && r.state().takesCopies() {
 			err = r.copyMissing(ctx)
 		}
 		r.logFailure(ctx, err)

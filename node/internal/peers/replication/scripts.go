@@ -17,8 +17,8 @@ func newScript(body string) script {
 // common names the keys and defines the functions that the scripts share.
 //
 //	nodes         sorted set  node ID, scored by the time of its last renewal
-//	lease:NODE    hash        the token, cluster and checkpoints of the node's process, and the counter of each writer;
-//	                          the successor that waits for the lease; when a peer last vouched for the node
+//	lease:NODE    hash        the token, cluster, address, encryption key ID and checkpoints of the node's process; the counter
+//	                          of each writer; when a successor last asked for the lease, and when a peer last vouched for the node
 //	held:NODE     sorted set  job ID, scored by its expiry, or by 0 while the job has work left
 //	inbox:NODE    sorted set  the same, for copies that the node has yet to adopt
 //	taken:NODE    hash        job ID to the version under which another node has the job
@@ -68,23 +68,28 @@ end
 `
 
 // renewScript renews the caller's lease, and returns the fields of a renewal. Its arguments are the process's token, the time of its
-// last renewal or 0, the age in ms from which the lease of another process may be replaced, the token of a process that is known
-// to be dead, the caller's cluster, and its checkpoints or "".
+// last renewal or 0, the age in ms from which a lease is stale, the token of a process that is known to be dead, and the caller's
+// cluster, checkpoints or "", address and key IDs.
 //
 // Only a process that has renewed after the caller supersedes it. An earlier one is its predecessor in an older snapshot.
 const renewScript = `
-local token, last, cluster = ARGV[3], tonumber(ARGV[4]), ARGV[7]
-local full, old = isFull(), call('HMGET', lease(me), 'token', 'successor', 'cluster', 'checkpoints')
+local token, last, stale, dead, cluster, keys = ARGV[3], tonumber(ARGV[4]), tonumber(ARGV[5]), ARGV[6], ARGV[7], ARGV[10]
+local full, old = isFull(), call('HMGET', lease(me), 'token', 'successor', 'cluster', 'checkpoints', 'cipher')
 local fresh, at = old[1] ~= token, renewedAt(me) or 0
-if fresh and old[1] and old[1] ~= ARGV[6] and at > last and now - at < tonumber(ARGV[5]) then
+if fresh and old[1] and old[1] ~= dead and at > last and now - at < stale then
   if old[3] and old[3] ~= cluster then return redis.error_reply('FOREIGN this is ' .. cluster .. ', and the other is ' .. old[3]) end
   if last > 0 then return redis.error_reply('SUPERSEDED another process has the node ID ' .. me) end
-  call('HSET', lease(me), 'successor', token)
+  if old[5] and not string.find(keys, old[5], 1, true) then
+    return redis.error_reply('FOREIGN AQUIFER_REPLICATION_KEYS lacks the key of the other, with the ID ' .. old[5])
+  end
+  call('HSET', lease(me), 'successor', now)
   return redis.error_reply('WAITING another process has the node ID ' .. me .. ', and is asked to stop')
 end
+local wanted = not fresh and now - (tonumber(old[2]) or 0) < stale / 3
 if fresh then
   moveToInbox(me)
-  call('HSET', lease(me), 'token', token, 'insert', 0, 'update', 0, 'cluster', cluster)
+  call('HSET', lease(me), 'token', token, 'insert', 0, 'update', 0, 'cluster', cluster, 'address', ARGV[9])
+  call('HSET', lease(me), 'cipher', string.match(keys, '[^,]*'))
   call('HDEL', lease(me), 'successor')
 elseif ARGV[8] ~= '' and ARGV[8] ~= old[4] then
   call('HSET', lease(me), 'checkpoints', ARGV[8])
@@ -95,7 +100,7 @@ call('ZREMRANGEBYSCORE', inbox(me), 1, now)
 local counters = call('HMGET', lease(me), 'insert', 'update')
 return {
   {
-    now, fresh and 1 or 0, full and 1 or 0, old[2] and not fresh and 1 or 0, call('ZCARD', inbox(me)), call('HLEN', taken(me)),
+    now, fresh and 1 or 0, full and 1 or 0, wanted and 1 or 0, call('ZCARD', inbox(me)), call('HLEN', taken(me)),
     tonumber(counters[1]), tonumber(counters[2]),
   },
   call('ZRANGE', nodes, 0, -1, 'WITHSCORES'),
@@ -128,14 +133,17 @@ return 0
 
 // writeScript applies a batch of writes. Its arguments are the process's token, the writer's name, its last confirmed counter, its
 // next counter, the ID of the encryption key, and the fields of each write. For each write it returns an outcome, or the ID of the
-// job that has the key.
+// job that has the key. The writer "bequest" needs no lease, and its copies go to the inbox.
 const writeScript = `
 local OK, MISSING, FULL, FOREIGN = 'ok', 'missing', 'full', 'foreign'
-local own = call('HMGET', lease(me), 'token', ARGV[4])
-if own[1] ~= ARGV[3] or tonumber(own[2]) < tonumber(ARGV[5]) then return redis.error_reply('NOLEASE the lease must be renewed first') end
-if tonumber(own[2]) >= tonumber(ARGV[6]) then return redis.error_reply('LATE a later batch has been applied') end
+local bequest = ARGV[4] == 'bequest'
+if not bequest then
+  local own = call('HMGET', lease(me), 'token', ARGV[4])
+  if own[1] ~= ARGV[3] or tonumber(own[2]) < tonumber(ARGV[5]) then return redis.error_reply('NOLEASE the lease must be renewed first') end
+  if tonumber(own[2]) >= tonumber(ARGV[6]) then return redis.error_reply('LATE a later batch has been applied') end
+end
 local full, cipher = isFull(), ARGV[7]
-call('HSET', lease(me), ARGV[4], ARGV[6])
+if not bequest then call('HSET', lease(me), ARGV[4], ARGV[6]) end
 local anyInbox, anyTaken = call('EXISTS', inbox(me)) == 1, call('EXISTS', taken(me)) == 1
 local function inInbox(id) return anyInbox and call('ZSCORE', inbox(me), id) end
 
@@ -163,6 +171,7 @@ local function update(op, id, moves, keep, key, job, state, payload)
   local name = copy(id)
   local old = call('HMGET', name, 'holder', 'moves', 'finished', 'cipher', 'key', 'large')
   local holder, oldVersion, wasFinished = old[1], tonumber(old[2]) or 0, old[3] == '1'
+  if bequest and holder then return OK end
   local foreign = holder and holder ~= me
   if foreign and version < oldVersion then
     if not finished then markTaken(me, id, old[2]) end
@@ -211,7 +220,7 @@ local function check(_, id) return call('EXISTS', copy(id)) == 1 and OK or MISSI
 
 local ops, outcomes = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, check = check}, {}
 for i = 8, #ARGV, 8 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 7)) end
-if #toHold > 0 then call('ZADD', held(me), unpack(toHold)) end
+if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end
 return outcomes
 `

@@ -27,13 +27,13 @@ type writer struct {
 	confirmed atomic.Int64
 }
 
-// send applies a batch and returns the outcome of each write. confirmed is false if too few of Valkey's replicas have the batch, or
-// if Valkey may evict it. The error is errRefused if the batch is one large copy that Valkey does not accept.
+// send applies a batch and returns the outcome of each write. confirmed is false if too few of Valkey's replicas have the batch.
+// The error is errRefused if the batch is one large copy that Valkey does not accept.
 func (r *Replicator) send(ctx context.Context, w *writer, batch []write) (outcomes []string, confirmed bool, err error) {
 	if !r.state().reachable() {
 		return nil, false, errUnavailable
 	}
-	if batch[0].size() > writeBytes {
+	if batch[0].size() > batchBytes {
 		return r.sendLarge(ctx, w, batch[0])
 	}
 	outcomes, confirmed, err = r.sendOn(ctx, r.link, w, batch)
@@ -56,7 +56,7 @@ func (r *Replicator) sendOn(ctx context.Context, l *link.Link, w *writer, batch 
 	if err == nil && len(outcomes) != len(batch) {
 		err = fmt.Errorf("valkey returned %d outcomes for %d writes", len(outcomes), len(batch))
 	}
-	return outcomes, got.confirmed && r.lease.view.Load().keepsCopies(), err
+	return outcomes, got.confirmed, err
 }
 
 func (r *Replicator) sendOnce(ctx context.Context, l *link.Link, w *writer, batch []write) (got waited, err error) {

@@ -18,18 +18,21 @@ const (
 	unavailable
 	released // the process has given up or lost its lease for good
 	full
+	replicasBehind
 	evicting   // Valkey deletes keys when it is full
 	unverified // Valkey does not show whether it does
-	replicasBehind
 	healthy
 )
 
 func (s state) String() string {
-	return [...]string{"unavailable", "unavailable", "unavailable", "full", "evicting", "unverified", "replicas_behind", "ok"}[s]
+	return [...]string{"unavailable", "unavailable", "unavailable", "full", "replicas_behind", "evicting", "unverified", "ok"}[s]
 }
 
 // reachable reports whether the node can change the copies that exist.
 func (s state) reachable() bool { return s >= full }
+
+// takesCopies reports whether Valkey confirms new copies, even if it may evict them later.
+func (s state) takesCopies() bool { return s >= evicting }
 
 // state returns the state of a node that has renewed its lease, and what to do about it.
 func (p *renewal) state(confirmed bool) (state, error) {
@@ -80,8 +83,12 @@ func (r *Replicator) Status() api.Replication {
 	}
 }
 
-// withoutCopy returns the number of jobs with work left that have no copy. A job counts until a pending resync has checked it.
+// withoutCopy returns the number of jobs with work left that have no copy. A job counts until a pending resync has checked it,
+// and while Valkey may evict its copy.
 func (r *Replicator) withoutCopy() int {
+	if !r.lease.view.Load().keepsCopies() {
+		return r.cfg.Backlog()
+	}
 	n := r.updater.countMissing()
 	if s := &r.resync; s.due.Load() || s.overflowed.Load() || s.checking.Load() {
 		return max(n, r.cfg.Backlog()-int(s.checked.Load()))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -12,20 +13,26 @@ import (
 
 // A process that finds its node's lease in use asks for it. The holder sees that at its next renewal, starts nothing more, copies
 // its last changes and releases the lease. The new process then adopts exactly the jobs that are left.
+//
+// A holder whose jobs lack copies keeps the lease, as does one of an earlier release. The new process then starts as it would without
+// Valkey, and gets the lease when the holder stops.
 
 const (
 	// SettleTime is how long a superseded node waits for its attempts in flight, before it calls Flush. Neither process is ready
 	// meanwhile, and the new one repeats an attempt that takes longer.
 	SettleTime = 3 * time.Second
-	// successionWait is how long a new process waits for the lease before it takes it. A holder of an earlier release never yields.
+	// successionWait is how long a new process waits for the lease before it starts without it.
 	successionWait = time.Second + SettleTime + 2*callTimeout
 	// startTries is how often Start tries to take the lease while Valkey times out. The first connection may be slow, and a start
 	// without Valkey can run jobs twice.
 	startTries = 3
 )
 
-// errOtherCluster means that a node of another cluster has this node's ID and group.
-var errOtherCluster = errors.New("clusters that share a Valkey need different values of AQUIFER_REPLICATION_GROUP")
+var (
+	// errOtherCluster means that a running node has this node's ID and group, but other settings.
+	errOtherCluster = errors.New("stop that node if this one replaces it, or else give each cluster its own AQUIFER_REPLICATION_GROUP")
+	errCannotYield  = errors.New("another process has started with this node's ID, but this one keeps running, because some of its jobs have no copy")
+)
 
 // acquire takes the lease. It waits until a running holder has released the lease, or has stopped renewing it.
 func (r *Replicator) acquire(ctx context.Context) error {
@@ -36,8 +43,8 @@ func (r *Replicator) acquire(ctx context.Context) error {
 		case errors.Is(err, context.DeadlineExceeded) && timeouts+1 < startTries:
 			timeouts++
 		case hasCode(err, "FOREIGN") && time.Since(began) > 4*r.interval(): // the holder has renewed its lease meanwhile
-			return fmt.Errorf("node ID %q is in use in the group %q: %w (%w)", r.cfg.NodeID, r.cfg.Group, errOtherCluster, err)
-		case !hasCode(err, "FOREIGN") && !hasCode(err, "WAITING"):
+			return fmt.Errorf("a running node with other settings has the ID %q in the group %q (%w); %w", r.cfg.NodeID, r.cfg.Group, err, errOtherCluster)
+		case !hasCode(err, "FOREIGN") && !hasCode(err, "WAITING"), time.Since(began) > successionWait:
 			return err
 		case !ctxtime.Sleep(ctx, r.interval()/10):
 			return ctx.Err()
@@ -75,11 +82,41 @@ func (r *Replicator) Flush(deadline time.Time) {
 		defer cancel()
 		r.inserter.await(ctx)
 		err := errors.Join(r.copyChanged(ctx), r.copyMissing(ctx))
+		if r.lease.ended.Load() {
+			err = r.bequeath(ctx)
+		}
 		if err != nil || r.withoutCopy() > 0 {
 			r.cfg.Logger.Warn("stopping with changes that Valkey lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
 		}
 		r.logFailure(ctx, errors.Join(r.checkpoint(ctx), r.release(ctx)))
 	})
+}
+
+// bequeath puts the jobs that have no copy into the inbox of the process that has taken the lease. They were accepted while this
+// process could not reach Valkey.
+func (r *Replicator) bequeath(ctx context.Context) (err error) {
+	for ids := range slices.Chunk(r.updater.missingJobs(), batchJobs) {
+		var writes []write
+		for _, id := range ids {
+			w, unreadable := r.read(ctx, opPut, id)
+			err = errors.Join(err, unreadable)
+			if w.op == opPut {
+				writes = append(writes, w)
+			}
+		}
+		for len(writes) > 0 {
+			batch := writes[:takeBatch(writes)]
+			writes = writes[len(batch):]
+			outcomes, _, failed := r.sendOn(ctx, r.link, &writer{name: "bequest"}, batch)
+			err = errors.Join(err, failed)
+			for i, outcome := range outcomes {
+				if outcome == outcomeOK {
+					r.updater.copied(batch[i].id)
+				}
+			}
+		}
+	}
+	return err
 }
 
 // release ends the renewals, and lets the next process take the lease at once.

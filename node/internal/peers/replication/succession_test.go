@@ -58,12 +58,32 @@ func TestProcessThatWasCutOffStopsWhenItFindsItsSuccessor(t *testing.T) {
 	first.cable.cut()
 	second := w.start("a")
 	w.awaitWebhooks(1)
+	first.submit(w.job("ada", "without a copy"), "flush")
 	first.cable.mend()
 	first.checkSuperseded()
+	w.awaitWebhooks(2)
 	second.stop()
 	first.resume()
 	first.stop()
-	w.checkSentOnce(1)
+	w.checkSentOnce(2)
+}
+
+func TestProcessWhoseJobsLackCopiesKeepsRunningThem(t *testing.T) {
+	w := newWorld(t)
+	first := w.start("a")
+	first.pause()
+	first.submit(w.job("ada", "copied"), "replicated")
+	w.Do("CONFIG", "SET", "maxmemory", "1")
+	first.submit(w.job("ada", "without a copy"), "flush")
+	second := w.start("a")
+	if err := first.Ready(t.Context()); err != nil || !first.log.has("keeps running") {
+		t.Fatalf("the readiness check got %v", err)
+	}
+	first.resume()
+	w.awaitWebhooks(2)
+	first.stop()
+	second.awaitState("full")
+	w.checkSentOnce(2)
 }
 
 func TestPredecessorInAnOlderSnapshotDoesNotSupersede(t *testing.T) {
@@ -75,14 +95,21 @@ func TestPredecessorInAnOlderSnapshotDoesNotSupersede(t *testing.T) {
 	a.submit(w.job("ada", "k"), "replicated")
 }
 
-func TestNodeOfAnotherClusterDoesNotSupersede(t *testing.T) {
-	w := newWorld(t)
-	first := w.start("a")
-	other := w.member("a", "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://127.0.0.1:1", "AQUIFER_CLUSTER_MEMBERS=a=http://127.0.0.1:1")
-	if err := other.build().Run(t.Context()); err == nil || !strings.Contains(err.Error(), "AQUIFER_REPLICATION_GROUP") {
-		t.Errorf("the start ended with %v", err)
+func TestProcessWithOtherSettingsDoesNotSupersede(t *testing.T) {
+	for cause, settings := range map[string]string{
+		"a static member":          "AQUIFER_CLUSTER_ENABLED=true AQUIFER_CLUSTER_SELF_ADDR=http://127.0.0.1:1 AQUIFER_CLUSTER_MEMBERS=a=http://127.0.0.1:1",
+		"AQUIFER_REPLICATION_KEYS": "AQUIFER_REPLICATION_KEYS=" + strings.Repeat("2", 32),
+	} {
+		t.Run(cause, func(t *testing.T) {
+			w := newWorld(t)
+			first := w.start("a", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("1", 32))
+			err := w.member("a", strings.Fields(settings)...).build().Run(t.Context())
+			if err == nil || !strings.Contains(err.Error(), cause) || !strings.Contains(err.Error(), "AQUIFER_REPLICATION_GROUP") {
+				t.Errorf("the start ended with %v", err)
+			}
+			first.submit(w.job("ada", "k"), "replicated")
+		})
 	}
-	first.submit(w.job("ada", "k"), "replicated")
 }
 
 func TestNodeWarnsOfAnotherClusterInItsGroup(t *testing.T) {

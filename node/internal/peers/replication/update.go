@@ -92,6 +92,12 @@ func (u *updater) finished(id job.ID) {
 	}
 }
 
+func (u *updater) missingJobs() []job.ID {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Collect(maps.Keys(u.missing))
+}
+
 func (u *updater) countMissing() int {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -139,12 +145,9 @@ func (r *Replicator) copyChanged(ctx context.Context) error {
 
 // copyMissing copies the jobs that are known to have no copy, for as long as Valkey accepts them.
 func (r *Replicator) copyMissing(ctx context.Context) error {
-	u := &r.updater
-	u.mu.Lock()
-	ids := slices.Collect(maps.Keys(u.missing))
-	u.mu.Unlock()
+	ids := r.updater.missingJobs()
 	for part := range slices.Chunk(slices.DeleteFunc(ids, r.refusals.waits), batchJobs) {
-		if r.state() != healthy {
+		if !r.state().takesCopies() {
 			return errUnavailable
 		}
 		if err := r.update(ctx, part); err != nil {
@@ -177,7 +180,7 @@ func (r *Replicator) exclusively(ctx context.Context, f func() error) error {
 func (r *Replicator) writeCopies(ctx context.Context, op string, ids []job.ID) error {
 	for len(ids) > 0 {
 		var batch []write
-		for bytes := 0; len(ids) > 0 && len(batch) < batchJobs && bytes < writeBytes; ids = ids[1:] {
+		for bytes := 0; len(ids) > 0 && len(batch) < batchJobs && bytes < batchBytes; ids = ids[1:] {
 			switch w, err := r.read(ctx, op, ids[0]); {
 			case err != nil:
 				return err

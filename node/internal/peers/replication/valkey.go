@@ -20,9 +20,10 @@ const (
 	replicaWait = time.Second
 	// reshardWait is how long a call waits while a Valkey Cluster moves the group's slot. Valkey then counts as unavailable.
 	reshardWait = time.Second
-	// batchJobs bounds the copies in one call, and pageBytes those that it reads. One copy may be larger.
-	batchJobs = 256
-	pageBytes = 4 << 20
+	// batchJobs and batchBytes bound the copies in one call. One copy may be larger. batchBytes is the lowest value of
+	// proto-max-bulk-len, and needs a link of only 4 Mbit/s.
+	batchJobs  = 256
+	batchBytes = 1 << 20
 	// maxBodyBytes is the largest body of a job that gets a copy, which must be sent within callTimeout.
 	maxBodyBytes = 32 << 20
 )
