@@ -3,8 +3,8 @@ package session
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"slices"
+	"strconv"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -13,125 +13,191 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
+// backendCloseTimeout is how long the backend has to answer a close frame.
+const backendCloseTimeout = 2 * time.Second
+
 // errBadMessage ends a backend connection.
 var errBadMessage = errors.New("invalid message from the backend")
 
-// readBackend reads until the connection ends or a message is invalid, and closes the connection.
-func (s *Session) readBackend(conn *socket.Conn, generation int64) error {
+// backend is the connection to the backend, and the attempts to make one. One goroutine at a time dials or reads, and the
+// forwarding worker alone writes messages.
+type backend struct {
+	*env
+	client   *client
+	recorder *recorder
+	tracker  *tracker
+	follower *follower
+	outbox   *outbox
+	backlog  *backlog
+
+	target Target // only the goroutine that dials uses its Header
+
+	// The monitor guards the fields below.
+	conn                *socket.Conn // nil while none is connected
+	dialing, forwarding bool         // which goroutines run
+	backingOff          bool         // the last connection or handshake has failed
+	closing             bool         // nothing more is claimed or forwarded
+	unique, resumes     bool         // what the backend's HeaderResume says
+	received            int          // messages of a raw backend's current connection
+	dropping            bool         // the rest of a raw backend's connection is discarded
+}
+
+// Connected reports whether there is a connection.
+func (b *backend) Connected() bool { return b.conn != nil }
+
+// TakesCommands reports whether the recorder may claim commands for the connection.
+func (b *backend) TakesCommands() bool { return b.conn != nil && !b.closing }
+
+// Busy reports whether the backend is being dialled or sent commands.
+func (b *backend) Busy() bool { return b.dialing || b.forwarding }
+
+// BackingOff reports whether the last connection or handshake has failed.
+func (b *backend) BackingOff() bool { return b.backingOff }
+
+// UniqueIDs reports whether the backend's message IDs identify duplicates.
+func (b *backend) UniqueIDs() bool { return b.unique }
+
+// Resumes reports whether the backend resends what an earlier connection has lost.
+func (b *backend) Resumes() bool { return b.resumes }
+
+// read reads until the connection ends or a message is invalid, and closes the connection.
+func (b *backend) read(conn *socket.Conn, generation int64) error {
 	defer conn.Abort()
 	var invalid error
 	use := func(kind websocket.MessageType, data []byte) {
-		invalid = s.onBackendMessage(conn, kind, data, generation)
+		if b.raw {
+			b.onRawMessage(conn, kind, data, generation)
+		} else {
+			invalid = b.onMessage(conn, kind, data, generation)
+		}
 	}
-	awaitRoom := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.pause(conn, s.backendMustWait)
+	awaitMemory := func() {
+		b.mon.Lock()
+		defer b.mon.Unlock()
+		b.mon.Pause(conn, b.mustWait)
 	}
 	for invalid == nil {
-		if err := conn.Read(awaitRoom, use); errors.Is(err, websocket.ErrMessageTooBig) {
-			invalid = fmt.Errorf("a message must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES)", s.Dialer.MaxMessageBytes)
+		err := conn.Read(awaitMemory, use)
+		if errors.Is(err, websocket.ErrMessageTooBig) {
+			invalid = fmt.Errorf("a message must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES)", b.Dialer.MaxMessageBytes)
 		} else if err != nil {
 			return err
 		}
 	}
-	s.Warn("websocket backend sent an invalid message", "backend", s.target.Host, "error", invalid)
+	b.Warn("websocket backend sent an invalid message", "backend", b.target.Host, "error", invalid)
 	conn.Close(websocket.StatusProtocolError, errBadMessage.Error())
 	return fmt.Errorf("%w: %w", errBadMessage, invalid)
 }
 
-func (s *Session) onBackendMessage(conn *socket.Conn, kind websocket.MessageType, data []byte, generation int64) error {
-	if s.target.Raw {
-		s.onRawMessage(conn, kind, data, generation)
-		return nil
-	}
+func (b *backend) onMessage(conn *socket.Conn, kind websocket.MessageType, data []byte, generation int64) error {
 	e, err := parse(kind, data, (*protocol.Envelope).CheckBackend)
 	if err != nil {
 		return err
 	}
 	if e.Type == protocol.TypeCapacity {
-		s.Scheduler.Advertise(s.target.Host, e.MaxConnections, e.ConnectRPS)
+		b.Scheduler.Advertise(b.target.Host, e.MaxConnections, e.ConnectRPS)
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.enqueue(entryOf(transcript.FromBackend, &e, generation), &s.events)
+	b.mon.Lock()
+	defer b.mon.Unlock()
+	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
 	if !socket.IsLarge(data) { // otherwise the session would keep the buffer's memory while it waits
-		s.pause(conn, s.backendMustWait)
+		b.mon.Pause(conn, b.mustWait)
 	}
 	return nil
 }
 
-// backendMustWait reports whether the store or the client is too far behind to read another message. s.mu is held.
-func (s *Session) backendMustWait() bool {
-	full := s.events.count >= maxQueueLength || s.events.bytes >= maxQueueBytes || s.events.crowds(s.EventMemory)
-	return full && !s.storeFailed || s.ending == nil && (s.nearTrimming() || s.target.Raw && s.backlogged())
+// onRawMessage records a raw backend's message as an event.
+func (b *backend) onRawMessage(conn *socket.Conn, kind websocket.MessageType, data []byte, generation int64) {
+	e := protocol.Envelope{Type: protocol.TypeEvent, Payload: protocol.RawPayload(data, kind == websocket.MessageBinary)}
+	b.mon.Lock()
+	defer b.mon.Unlock()
+	b.mon.Pause(conn, b.mustWait)
+	b.dropping = b.dropping || b.clientsBehind()
+	if b.dropping {
+		return // the session is ending, and its marker stands for these messages
+	}
+	if b.client.Left() {
+		b.backlog.AddUnseen(len(e.Payload))
+	}
+	b.received++
+	e.MessageID = strconv.Itoa(b.received)
+	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
 }
 
-// detach records the last messages of a connection that has ended with err. Then it ends the session or reconnects.
-func (s *Session) detach(err error) {
-	s.mu.Lock()
-	s.backend, s.dialing = nil, true
-	s.account()
-	s.await(func() bool { return !s.forwarding && (s.events.count == 0 || s.storeFailed) })
-	s.recordEnd(err)
-	s.reportUnanswered()
-	if closed, ok := errors.AsType[websocket.CloseError](err); ok && protocol.EndsSession(int(closed.Code)) {
-		s.endLocked(backendClosed(closed.Code, closed.Reason))
+// mustWait reports whether the store or the client is too far behind to read another message.
+func (b *backend) mustWait() bool {
+	if b.recorder.EventsFull() {
+		return true
 	}
-	s.mu.Unlock()
-	reason := protocol.ReasonBackendLost
-	if errors.Is(err, errBadMessage) {
-		reason = protocol.ReasonBackendProtocol
-	}
-	s.connect(s.backOff(reason, reconnectDelay(1, s.ReconnectMax, 0, rand.Float64())), 1)
+	return !b.life.Ending() && b.clientsBehind()
 }
 
-// reportUnanswered reports, in order, the unanswered commands that have left the outbox. s.mu is held.
-func (s *Session) reportUnanswered() {
-	var written []transcript.Command
-	for id, at := range s.unanswered {
-		if len(s.outbox) == 0 || at.Compare(s.outbox[0].Cursor) < 0 {
-			written = append(written, transcript.Command{Cursor: at, MessageID: id})
-			delete(s.unanswered, id)
-		}
+// clientsBehind reports whether so much is undelivered that the reader must stop.
+func (b *backend) clientsBehind() bool {
+	unrecorded := b.recorder.UnrecordedEvents()
+	if b.backlog.NearTrimming(unrecorded.bytes) {
+		return true
 	}
-	slices.SortFunc(written, func(a, b transcript.Command) int { return a.Cursor.Compare(b.Cursor) })
-	for _, c := range written {
-		s.reportMaybeExecuted(c)
-	}
+	return b.raw && b.backlog.Reaches(b.HoldBytes, b.HoldEntries-unrecorded.count)
 }
 
-func (s *Session) startForwarding() {
-	if !s.forwarding && len(s.outbox) > 0 {
-		s.kick(&s.forwarding, s.forward)
+// StartForwarding starts the forwarding worker if the outbox has commands, unless it runs.
+func (b *backend) StartForwarding() {
+	if !b.forwarding && b.outbox.Len() > 0 {
+		b.mon.StartWorker(&b.forwarding, b.forward)
 	}
 }
 
 // forward writes the next command. One whose write fails has not arrived whole, and stays for the next connection.
-func (s *Session) forward() bool {
-	conn := s.backend
-	if conn == nil || s.backendClosing || len(s.outbox) == 0 {
+func (b *backend) forward() bool {
+	if !b.TakesCommands() || b.outbox.Len() == 0 {
 		return false
 	}
-	e := s.outbox[0].Envelope()
+	conn, e := b.conn, b.outbox.First().Envelope()
 	var err error
-	if s.target.Raw {
-		s.unlocked(func() { err = sendRaw(conn, e.Payload) })
+	if b.raw {
+		b.mon.Unlocked(func() { err = sendRaw(conn, e.Payload) })
 	} else {
-		s.unlocked(func() { err = conn.Send(&e) })
+		b.mon.Unlocked(func() { err = conn.Send(&e) })
 	}
 	if err != nil {
 		return false // the reader takes what the backend sent before, and then sees the end too
 	}
-	s.commands.remove(&s.outbox[0])
-	s.outbox[0] = transcript.Entry{}
-	if s.outbox = s.outbox[1:]; len(s.outbox) == 0 {
-		s.outbox = nil
-		if s.deferred {
-			s.claim = true
-			s.startRecording()
-		}
-	}
+	written := b.outbox.Shift()
+	b.recorder.Forwarded(&written)
 	return true
+}
+
+// Close ends the connection for good. It blocks until the last messages are recorded, and reports the unanswered commands.
+func (b *backend) Close() {
+	b.closing = true
+	if b.conn != nil {
+		b.closeHandshake(b.conn)
+	}
+	b.mon.Await(func() bool { return b.conn == nil && !b.dialing && b.recorder.Idle() })
+	b.outbox.Clear()
+	b.client.ReportMaybeExecuted(b.outbox.TakeUnanswered()...)
+}
+
+// closeHandshake starts the closing handshake and blocks until its end. The reader records what arrives until then.
+func (b *backend) closeHandshake(conn *socket.Conn) {
+	frame := b.life.Outcome().clientClose
+	if frame == nil {
+		frame = &websocket.CloseError{Code: websocket.StatusGoingAway}
+	}
+	timeout := time.AfterFunc(backendCloseTimeout, conn.Abort)
+	defer timeout.Stop()
+	b.mon.Unlocked(func() { _ = conn.SendClose(frame.Code, frame.Reason) }) // after an error the reader ends too
+	b.mon.Await(func() bool { return b.conn == nil })
+}
+
+// Abort closes the connection without a handshake. The caller must not hold the monitor.
+func (b *backend) Abort() {
+	b.mon.Lock()
+	conn := b.conn
+	b.mon.Unlock()
+	if conn != nil {
+		conn.Abort()
+	}
 }

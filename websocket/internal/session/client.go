@@ -1,209 +1,169 @@
 package session
 
 import (
-	"context"
-	"errors"
 	"time"
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-func (s *Session) readClient() {
-	awaitRoom := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.pause(s.client, s.clientMustWait)
+// client is the client's socket. Its goroutines are the reader and the delivery worker, which alone writes messages.
+type client struct {
+	*env
+	recorder *recorder
+	tracker  *tracker
+	holder   *holder
+	backlog  *backlog
+
+	// Start sets these two, and they never change.
+	conn   *socket.Conn
+	onLeft func()
+
+	// The monitor guards the fields below.
+	merge       *replay.Merge // nil before Start
+	stale       bool          // the store has signalled an append before Start
+	delivering  bool          // the delivery worker runs
+	writing     int           // the size of the payload that is being written
+	largePages  bool          // the next page of the transcript is likely to be large
+	unconfirmed []string      // the IDs whose maybe_executed was written
+	draining    bool
+	left        bool // the session continues without its client
+}
+
+// Start begins to read from conn, and prepares the replay after a cursor. onLeft is called if the session outlives the socket.
+func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcript.Bounds, onLeft func()) {
+	c.conn, c.onLeft = conn, onLeft
+	c.backlog.Deliver(after, 0)
+	c.merge = replay.New(after, bounds, maxQueueBytes)
+	c.largePages = bounds.Newest > after.Seq
+	if c.stale {
+		c.merge.Wake()
+	}
+	onDead := func() { c.lockAndDrop(clientGone) }
+	onStall := func() { c.lockAndDrop(tryAgain(protocol.ReasonSlowReader)) }
+	conn.Monitor(onDead, onStall)
+	c.mon.Spawn(c.read)
+}
+
+func (c *client) read() {
+	awaitMemory := func() {
+		c.mon.Lock()
+		defer c.mon.Unlock()
+		c.mon.Pause(c.conn, c.mustWait)
 	}
 	for {
-		if err := s.client.Read(awaitRoom, s.onClientMessage); err != nil {
-			s.endClient(clientEnded(err))
+		if err := c.conn.Read(awaitMemory, c.onMessage); err != nil {
+			c.lockAndDrop(clientEnded(err))
 			return
 		}
 	}
 }
 
-// parse decodes a message and validates it with check.
-func parse(kind websocket.MessageType, data []byte, check func(*protocol.Envelope) error) (protocol.Envelope, error) {
-	if kind != websocket.MessageText {
-		return protocol.Envelope{}, errors.New("a message must be a text frame, got a binary one")
-	}
-	e, err := protocol.ParseInbound(data)
-	if err == nil {
-		err = check(&e)
-	}
-	return e, err
-}
-
-func entryOf(from transcript.Direction, e *protocol.Envelope, generation int64) transcript.Entry {
-	return transcript.Entry{
-		Direction: from, Type: e.Type, MessageID: e.MessageID, CausedBy: e.CausedBy, Payload: e.Payload,
-		Generation: generation, RecordedAt: time.Now().UnixMilli(),
-	}
-}
-
-func (s *Session) onClientMessage(kind websocket.MessageType, data []byte) {
+func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	e, err := parse(kind, data, (*protocol.Envelope).CheckClient)
-	if err == nil && s.target.Raw {
+	if err == nil && c.raw {
 		_, _, err = protocol.RawMessage(e.Payload)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	c.mon.Lock()
+	defer c.mon.Unlock()
 	if !socket.IsLarge(data) { // a large message has waited before it took its memory
-		s.pause(s.client, s.clientMustWait)
+		c.mon.Pause(c.conn, c.mustWait)
 	}
 	switch {
-	case s.ending != nil || s.clientLeft: // the client gets no command_recorded, so it sends the command again on its next socket
+	case c.life.Ending() || c.left: // the client gets no command_recorded, so it sends the command again on its next socket
 	case err != nil:
-		s.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
-	case s.draining:
-		s.reject(e.MessageID, protocol.ReasonDraining, "the node is shutting down; send the command again after reconnecting")
+		c.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
+	case c.draining:
+		c.reject(e.MessageID, protocol.ReasonDraining, "the node is shutting down; send the command again after reconnecting")
 	default:
-		s.enqueue(entryOf(transcript.FromClient, &e, 0), &s.commands)
+		c.recorder.Enqueue(entryOf(transcript.FromClient, &e, 0))
 	}
 }
 
-// clientMustWait reports whether too much is waiting to take another command. s.mu is held.
-func (s *Session) clientMustWait() bool {
-	full := s.commands.count+s.queued >= maxQueueLength || s.commands.bytes+s.queuedBytes >= maxQueueBytes ||
-		s.merge.Notices() >= maxQueueLength || s.commands.crowds(s.CommandMemory)
-	return full && s.ending == nil && !s.clientLeft
+// mustWait reports whether too much is waiting to take another command.
+func (c *client) mustWait() bool {
+	full := c.merge.Notices() >= maxQueueLength || c.recorder.CommandsFull()
+	return full && !c.life.Ending() && !c.left
 }
 
-// reject answers a message that is not recorded. s.mu is held.
-func (s *Session) reject(id string, reason protocol.Reason, detail string) {
+// reject responds to a message that is not recorded.
+func (c *client) reject(id string, reason protocol.Reason, detail string) {
 	if len(id) > protocol.MaxIDBytes {
 		id = ""
 	}
-	s.Metrics.errors.WithLabelValues(string(reason)).Inc()
-	s.notify(protocol.Envelope{Type: protocol.TypeError, MessageID: id, Reason: reason, Detail: detail})
+	c.Notify(protocol.Envelope{Type: protocol.TypeError, MessageID: id, Reason: reason, Detail: detail})
 }
 
-// reportMaybeExecuted tells the client that a claimed command will not be answered. s.mu is held.
-func (s *Session) reportMaybeExecuted(c transcript.Command) {
-	s.Metrics.errors.WithLabelValues(string(protocol.ReasonMaybeExecuted)).Inc()
-	s.notify(protocol.Envelope{Type: protocol.TypeError, MessageID: c.MessageID, StreamID: c.Cursor, Reason: protocol.ReasonMaybeExecuted})
+// Drain sends status, and rejects commands from then on.
+func (c *client) Drain(status protocol.Envelope) {
+	c.draining = true
+	c.Notify(status)
 }
 
-// notify queues an unrecorded message for the client. s.mu is held.
-func (s *Session) notify(e protocol.Envelope) {
-	if !s.clientLeft {
-		s.merge.Notify(e)
-		s.startDelivery()
-	}
+func (c *client) lockAndDrop(e ending) {
+	c.mon.Lock()
+	defer c.mon.Unlock()
+	c.Drop(e)
 }
 
-// announce sends the status connected. s.mu is held.
-func (s *Session) announce(generation int64, subprotocol string) {
-	s.announced = generation
-	s.notify(protocol.Envelope{Type: protocol.TypeStatus, State: protocol.StateConnected, Generation: generation, Subprotocol: subprotocol})
-}
-
-func (s *Session) status(e protocol.Envelope) {
-	e.Type = protocol.TypeStatus
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.notify(e)
-}
-
-func (s *Session) startDelivery() {
-	if !s.delivering && !s.clientLeft {
-		s.kick(&s.delivering, s.deliver)
-	}
-}
-
-// deliver writes the next message to the client, or reads the next page of the transcript.
-func (s *Session) deliver() bool {
-	if s.clientLeft || s.ending != nil && !s.ending.flush {
-		return false
-	}
-	e, ok := s.merge.Next()
-	if !ok {
-		s.confirmReports()
-		return s.catchUp()
-	}
-	var err error
-	s.writing = len(e.Payload)
-	defer func() { s.writing = 0 }()
-	if s.merge.Ready() {
-		s.unlocked(func() { err = s.client.SendMore(&e) })
-	} else {
-		s.unlocked(func() { err = s.client.Send(&e) })
-	}
-	switch {
-	case err != nil: // the reader takes what the client sent before, and then ends the session
-	case e.MovesCursor():
-		s.delivered, s.deliveredBytes = e.StreamID, s.deliveredBytes+len(e.Payload)
-	case e.Reason == protocol.ReasonMaybeExecuted:
-		s.unconfirmed = append(s.unconfirmed, e.MessageID)
-	}
-	return err == nil
-}
-
-// catchUp reads from the store what the merge is missing. It reports whether there may be more to deliver.
-func (s *Session) catchUp() bool {
-	request, needed := s.merge.Request()
-	if !needed || s.storeFailed {
-		return false
-	}
-	if s.largePages {
-		defer s.reservePage(s.EventMemory)()
-	}
-	page, err := s.read(request.After, s.ReadBatch)
-	if err != nil {
-		s.failStore(err)
-		return false
-	}
-	s.largePages = sizeOf(page.Entries) > budget.FreeBytes
-	if !s.clientLeft {
-		s.checkMerge(s.merge.Page(request, page))
-	}
-	if page.Connections != s.stored && !s.storeIgnoresSwap {
-		s.sync() // a page may be older than the last receipt, so it is only a hint
-	}
-	return true
-}
-
-// read releases s.mu while it reads from the store.
-func (s *Session) read(after protocol.Cursor, limit int) (page transcript.Page, err error) {
-	s.unlocked(func() {
-		ctx, cancel := context.WithTimeout(s.life, s.StoreTimeout)
-		defer cancel()
-		page, err = s.Store.Read(ctx, s.id, after, limit)
-	})
-	return page, err
-}
-
-// checkMerge drops the client if the merge has found a gap. The client's next handshake explains it. s.mu is held.
-func (s *Session) checkMerge(err error) {
-	switch {
-	case errors.Is(err, replay.ErrTrimmed):
-		s.dropClient(tryAgain(protocol.ReasonSlowReader))
-	case err != nil:
-		s.dropClient(tryAgain(protocol.ReasonReplayGap))
-	}
-}
-
-// confirmReports settles the commands that were reported as maybe_executed once a pong proves that the client has the reports.
-// Until then every new socket reports them again. s.mu is held.
-func (s *Session) confirmReports() {
-	ids := s.unconfirmed
-	if len(ids) == 0 {
+// Drop ends the socket. The session ends with it, unless it is a holder whose client may return.
+func (c *client) Drop(e ending) {
+	if c.left {
 		return
 	}
-	s.unconfirmed = nil
-	s.spawn(func() {
-		if s.client.Ping() != nil {
-			return
+	if !c.holder.CanOutliveClient() || e.clientClose != nil {
+		c.life.End(e)
+		return
+	}
+	c.left = true
+	c.merge.Discard()
+	c.recorder.Account()
+	c.mon.Spawn(func() {
+		linger := time.AfterFunc(lingerTimeout, c.conn.Abort)
+		defer linger.Stop()
+		c.mon.Lock()
+		c.closeAfterDelivery(func() ending { return e })
+		c.mon.Unlock()
+		c.onLeft()
+	})
+	c.holder.ClientLeft()
+	c.mon.Broadcast()
+}
+
+// Left reports whether the session continues without its client.
+func (c *client) Left() bool { return c.left }
+
+// Close closes the socket with the session's ending, unless the client has left. It blocks.
+func (c *client) Close() {
+	if !c.left {
+		c.closeAfterDelivery(c.life.Outcome)
+	}
+}
+
+// closeAfterDelivery closes the socket after its last message. The ending may change until then. It blocks.
+func (c *client) closeAfterDelivery(current func() ending) {
+	if current().code == 0 {
+		c.mon.Unlocked(c.conn.Abort)
+	}
+	c.mon.Await(func() bool { return !c.delivering })
+	c.life.Finalize()
+	e := current()
+	if e.code == protocol.CloseTryAgainLater {
+		position := protocol.Envelope{Reason: protocol.Reason(e.reason), StreamID: c.backlog.Delivered()}
+		e.reason = string(position.AppendJSON(nil))
+	}
+	c.mon.Unlocked(func() {
+		c.Metrics.closes.WithLabelValues(e.cause).Inc()
+		if e.code != 0 {
+			c.conn.Close(e.code, e.reason)
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.reported = append(s.reported, ids...)
-		s.startRecording()
+		c.conn.Abort()
 	})
 }
+
+// Abort closes the socket without a handshake. The caller must not hold the monitor.
+func (c *client) Abort() { c.conn.Abort() }

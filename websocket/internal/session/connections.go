@@ -2,8 +2,6 @@ package session
 
 import (
 	"encoding/json"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -52,6 +50,30 @@ func (c *connections) mark(why cause) {
 	c.markers = append(c.markers, transcript.Marker(protocol.Envelope{Reason: why.Reason, Code: why.Code, Detail: why.Detail}, time.Now()))
 }
 
+// markLost records the pending marker, if there is one.
+func (c *connections) markLost() {
+	if c.Lost.Reason != "" {
+		c.mark(c.Lost)
+	}
+	c.Lost = cause{}
+}
+
+// dropDoubted turns the connections of doubted writers into a pending marker.
+func (c *connections) dropDoubted() {
+	for writer, confirmed := range c.Open {
+		if !confirmed {
+			delete(c.Open, writer)
+			c.Lost = cause{Reason: protocol.ReasonRecordingInterrupted}
+		}
+	}
+}
+
+// overdue reports whether the holder has left a heartbeat unanswered for too long. It lets a client take over even if none of
+// its sockets lasts that long.
+func (c *connections) overdue() bool {
+	return c.Asked > c.Answered && time.Since(time.UnixMilli(c.AskedAt)) >= heartbeat
+}
+
 func (c *connections) encode() string {
 	data, _ := json.Marshal(c) // cannot fail
 	if string(data) == "{}" {
@@ -65,80 +87,4 @@ func decodeConnections(stored string) (c connections) {
 		return connections{Lost: cause{Reason: protocol.ReasonRecordingInterrupted}}
 	}
 	return c
-}
-
-// edit queues a change for the next batch. After a conflict, change is called again with the newer state. s.mu is held.
-func (s *Session) edit(change func(*connections)) {
-	s.edits = append(s.edits, change)
-	s.startRecording()
-}
-
-// commit is edit, and waits until the change is stored or the store has failed. s.mu is held and released.
-func (s *Session) commit(change func(*connections)) {
-	s.edit(change)
-	target := s.edited + len(s.edits)
-	s.await(func() bool { return s.edited >= target || s.storeFailed })
-}
-
-// addEdits adds the queued changes and their markers to a batch. Every batch of a holder is conditional, so that it records
-// and claims nothing after another socket has taken over. s.mu is held.
-func (s *Session) addEdits(b *transcript.Batch) {
-	if len(s.edits) == 0 {
-		if s.holder {
-			b.Swap = &transcript.Swap{Old: s.stored, New: s.stored}
-		}
-		return
-	}
-	next := s.shared
-	next.Open = map[string]bool{}
-	maps.Copy(next.Open, s.shared.Open)
-	for _, change := range s.edits {
-		change(&next)
-	}
-	if next.Holder == s.writer {
-		next.Answered = next.Asked
-	}
-	b.Swap, b.Entries = &transcript.Swap{Old: s.stored, New: next.encode()}, slices.Concat(next.markers, b.Entries)
-}
-
-// observeReceipt passes the state after a batch to observe. s.mu is held.
-func (s *Session) observeReceipt(b transcript.Batch, r transcript.Receipt) {
-	if b.Swap != nil && !r.Conflict {
-		s.storeIgnoresSwap = s.storeIgnoresSwap || r.Connections != b.Swap.New
-		s.observe(b.Swap.New)
-	} else if !s.storeIgnoresSwap {
-		s.observe(r.Connections)
-	}
-}
-
-// observe takes the stored state and reacts to what other sockets have changed. s.mu is held.
-func (s *Session) observe(stored string) {
-	if stored == s.stored {
-		return
-	}
-	s.stored = stored
-	c := decodeConnections(stored)
-	if c.Term < s.shared.Term { // the store has lost the state, so the known one is written back
-		s.edit(func(*connections) {})
-		return
-	}
-	s.shared = c
-	if s.target.Raw {
-		s.observeHolder()
-		return
-	}
-	if s.open && !c.Open[s.writer] {
-		s.edit(func(c *connections) { c.Open[s.writer] = true })
-	}
-	if s.backend != nil && !s.resumes && c.Lost.Reason != "" {
-		s.edit(func(c *connections) { c.markLost() })
-	}
-}
-
-// sync makes the session claim the queued commands, if it can, and read the stored state. s.mu is held.
-func (s *Session) sync() {
-	if s.ending == nil {
-		s.claim = true
-		s.startRecording()
-	}
 }

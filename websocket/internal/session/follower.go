@@ -7,85 +7,108 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // heartbeat is the time between a follower's signs of life, and how long a holder on another node has to answer one.
 const heartbeat = 5 * time.Second
 
-// NeedsTicket reports whether a session that starts from state will dial at once.
-func (s *Session) NeedsTicket(state transcript.State) bool {
-	return !s.target.Raw || decodeConnections(state.Connections).Holder == ""
+// follower uses another socket's connection to a raw backend. It runs in the goroutine that later dials, which owns its state.
+type follower struct {
+	*env
+	client  *client
+	tracker *tracker
+	holder  *holder
+	backlog *backlog
+
+	announced int64 // the generation of the last status connected
 }
 
-// follow shares the holder's backend connection until there is no holder. It then makes this session the holder and returns
-// a ticket, or nil if the session has ended. The given ticket may be nil.
-func (s *Session) follow(ticket *scheduler.Ticket) *scheduler.Ticket {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for s.ending == nil && !s.holder {
-		switch c := s.shared; {
+// Follow shares the holder's backend connection until there is no holder. It then makes this session the holder and returns
+// a ticket for host, or nil if the session has ended. The given ticket may be nil. The caller must not hold the monitor.
+func (f *follower) Follow(ticket *scheduler.Ticket, host string) *scheduler.Ticket {
+	f.mon.Lock()
+	defer f.mon.Unlock()
+	for !f.life.Ending() && !f.holder.Active() {
+		c := f.tracker.Current()
+		switch {
 		case c.BackendClose.Code != 0:
-			s.endLocked(backendClosed(websocket.StatusCode(c.BackendClose.Code), c.BackendClose.Detail))
-		case c.Holder == "" || !s.isLocal(c.Holder) && (!s.SharedStore || c.overdue()):
-			s.takeOver(c.Term, c.Answered)
+			f.life.End(backendClosed(websocket.StatusCode(c.BackendClose.Code), c.BackendClose.Detail))
+		case f.holderGone(c):
+			f.takeOver(c.Term, c.Answered)
 		default:
 			ticket.Release()
 			ticket = nil
-			if answered := s.beat(); !answered && s.ending == nil && !s.isLocal(c.Holder) {
-				s.takeOver(c.Term, s.shared.Answered)
+			answered := f.beat(c.Holder)
+			if !answered && !f.life.Ending() && !f.isLocal(c.Holder) {
+				f.takeOver(c.Term, f.tracker.Current().Answered)
 			}
 		}
 	}
-	if s.ending != nil {
+	if f.life.Ending() {
 		ticket.Release()
 		return nil
 	}
 	if ticket == nil {
-		return s.Scheduler.Join(s.target.Host)
+		return f.Scheduler.Join(host)
 	}
 	return ticket
 }
 
-// overdue reports whether the holder has left a heartbeat unanswered for too long. It lets a client take over even if none of
-// its sockets lasts that long.
-func (c *connections) overdue() bool {
-	return c.Asked > c.Answered && time.Since(time.UnixMilli(c.AskedAt)) >= heartbeat
+// holderGone reports whether there is no holder, or none that can still be alive.
+func (f *follower) holderGone(c connections) bool {
+	if c.Holder == "" {
+		return true
+	}
+	return !f.isLocal(c.Holder) && (!f.SharedStore || c.overdue())
 }
 
-// beat sends one heartbeat and waits until the next is due. It returns false if the holder has not answered. A client that
-// receives much beats early, because the holder stops reading for one that is far behind. s.mu is held and released.
-func (s *Session) beat() bool {
-	holder, delivered, asked := s.shared.Holder, s.delivered, 0
-	s.deliveredBytes = 0
-	s.commit(func(c *connections) {
-		if c.Asked++; c.Asked == c.Answered+1 {
+// beat sends one heartbeat and blocks until the next is due. Meanwhile it announces the holder's connections to the client.
+// It returns false if the holder has not answered.
+func (f *follower) beat(holder string) bool {
+	delivered, deliveredBytes := f.backlog.Delivered(), f.backlog.DeliveredBytes()
+	var asked int
+	f.tracker.Commit(func(c *connections) {
+		if c.Asked == c.Answered {
 			c.AskedAt = time.Now().UnixMilli()
 		}
-		c.Delivered, asked = delivered, c.Asked
+		c.Asked++
+		c.Delivered = delivered
+		asked = c.Asked
 	})
-	early := s.awaitFor(heartbeat, func() bool {
-		c := &s.shared
-		if s.ending != nil || c.Holder != holder {
-			s.announced = 0 // another process may use the same number
+	early := f.mon.AwaitFor(heartbeat, func() bool {
+		c := f.tracker.Current()
+		if f.life.Ending() || c.Holder != holder {
+			f.announced = 0 // another process may use the same number
 			return true
 		}
 		if c.Answered < asked {
 			return false
 		}
-		if c.Generation != 0 && c.Generation != s.announced {
-			s.announce(c.Generation, c.Subprotocol)
+		if c.Generation != 0 && c.Generation != f.announced {
+			f.announced = c.Generation
+			f.client.Notify(connectedStatus(c.Generation, c.Subprotocol))
 		}
-		return 4*distance(delivered, s.delivered) > s.HoldEntries || 4*s.deliveredBytes > s.HoldBytes ||
-			s.maxBytes > 0 && 8*s.deliveredBytes > s.maxBytes
+		return f.deliveredMuch(delivered, deliveredBytes)
 	})
-	return early || s.shared.Answered >= asked
+	return early || f.tracker.Current().Answered >= asked
+}
+
+// deliveredMuch reports whether the client has received so much since a heartbeat that the next is due early. The holder stops
+// reading for a follower that seems far behind.
+func (f *follower) deliveredMuch(since protocol.Cursor, sinceBytes int64) bool {
+	entries := distance(since, f.backlog.Delivered())
+	bytes := int(f.backlog.DeliveredBytes() - sinceBytes)
+	if 4*entries > f.HoldEntries || 4*bytes > f.HoldBytes {
+		return true
+	}
+	limit := f.backlog.SizeLimit()
+	return limit > 0 && 8*bytes > limit
 }
 
 // takeOver makes this session the holder, unless another has been faster or the holder has answered after all. The earlier
-// connection and its state are gone, so its marker is recorded at once. s.mu is held and released.
-func (s *Session) takeOver(term, answered int) {
-	s.commit(func(c *connections) {
+// connection and its state are gone, so its marker is recorded at once. It blocks.
+func (f *follower) takeOver(term, answered int) {
+	f.tracker.Commit(func(c *connections) {
 		if c.Term != term || c.Answered != answered || c.BackendClose.Code != 0 {
 			return
 		}
@@ -93,34 +116,6 @@ func (s *Session) takeOver(term, answered int) {
 			c.Lost = cause{Reason: protocol.ReasonRecordingInterrupted}
 		}
 		c.markLost()
-		*c = connections{Open: map[string]bool{}, Holder: s.writer, Term: term + 1, Asked: c.Asked, Answered: c.Asked, markers: c.markers}
+		*c = connections{Open: map[string]bool{}, Holder: f.writer, Term: term + 1, Asked: c.Asked, Answered: c.Asked, markers: c.markers}
 	})
-}
-
-// resign is the last change of a raw session. A holder makes way for the next one, and a follower passes on its client's
-// close frame. s.mu is held and released.
-func (s *Session) resign() {
-	closed := s.ending.clientClose
-	if !s.holder && closed == nil {
-		return
-	}
-	s.resigning = true
-	s.commit(func(c *connections) {
-		if c.Holder == s.writer {
-			c.Holder, c.ClientClose = "", cause{}
-		} else if c.Holder != "" && closed != nil {
-			c.ClientClose = cause{Code: int(closed.Code), Detail: closed.Reason}
-		}
-	})
-}
-
-// distance returns how many entries follow from up to to, as far as the numbers tell.
-func distance(from, to protocol.Cursor) int {
-	switch {
-	case to.Compare(from) <= 0:
-		return 0
-	case to.Epoch != from.Epoch:
-		return int(to.Seq)
-	}
-	return int(to.Seq - from.Seq)
 }

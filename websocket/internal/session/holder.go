@@ -1,158 +1,133 @@
 package session
 
 import (
-	"strconv"
 	"time"
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// hold is the state of a session that holds the connection to a raw backend.
-type hold struct {
-	holder, resigning bool
-	// clientLeft means that the session continues without its own client, and away that no follower is there either.
-	clientLeft, away bool
-	leftAt, askedAt  time.Time // askedAt is the time of the last heartbeat
-	asked            int       // the number of that heartbeat
-	review           *time.Timer
+// holder keeps the connection to a raw backend for the followers, and for a client that may return. It has no goroutine, and one
+// timer.
+type holder struct {
+	*env
+	backend  *backend
+	recorder *recorder
+	tracker  *tracker
+	backlog  *backlog
 
-	received  int             // messages of the current connection
-	unseen    int             // bytes received without the client and since the last heartbeat
-	lastEvent protocol.Cursor // the last entry recorded from the backend
-	followed  protocol.Cursor // how far the followers have come
-	dropping  bool            // the rest of the connection is discarded
+	// The monitor guards the fields below.
+	active, resigning bool
+	leftAt            time.Time // when the session's own client has left; zero until then
+	asked             int       // the number of the followers' last heartbeat
+	askedAt           time.Time // the time of that heartbeat
+	away              bool      // the session counts as held, because neither its client nor a follower is there
+	timer             *time.Timer
 }
 
-// observeHolder reacts to the followers, and to a takeover. s.mu is held.
-func (s *Session) observeHolder() {
-	c := &s.shared
-	if c.Holder != s.writer {
-		if s.holder && !s.resigning {
-			s.stopRecording(tryAgain(protocol.ReasonOwnerLost))
+// Active reports whether this session is the holder.
+func (h *holder) Active() bool { return h.active }
+
+// CanOutliveClient reports whether the session would continue without its client.
+func (h *holder) CanOutliveClient() bool {
+	return h.active && !h.backend.BackingOff() && !h.life.Ending()
+}
+
+// Observe reacts to the followers, and to a takeover.
+func (h *holder) Observe(c connections) {
+	if c.Holder != h.writer {
+		if h.active && !h.resigning {
+			h.recorder.Stop(tryAgain(protocol.ReasonOwnerLost))
 		}
-		s.holder = false
+		h.active = false
 		return
 	}
-	if !s.holder {
-		s.holder, s.asked = true, c.Asked
-		s.holders.Store(s.id, s)
+	if !h.active {
+		h.active = true
+		h.asked = c.Asked
+		h.holders.Store(h.id, h)
 	}
-	if c.Asked > s.asked {
-		s.asked, s.askedAt, s.unseen, s.followed = c.Asked, time.Now(), 0, later(s.followed, c.Delivered)
-		s.reviewHold()
+	if c.Asked > h.asked {
+		h.asked, h.askedAt = c.Asked, time.Now()
+		h.backlog.Follow(c.Delivered)
+		h.Review()
 	}
-	if c.Asked > c.Answered && len(s.edits) == 0 {
-		s.edit(func(*connections) {})
+	if c.Asked > c.Answered && h.tracker.Pending() == 0 {
+		h.tracker.Edit(func(*connections) {}) // every change by the holder answers the heartbeats
 	}
-	if c.ClientClose.Code != 0 && s.ending == nil {
-		s.sync() // the follower's last commands come first
+	if c.ClientClose.Code != 0 && !h.life.Ending() {
+		h.recorder.Sync() // the follower's last commands come first
 		closed := websocket.CloseError{Code: websocket.StatusCode(c.ClientClose.Code), Reason: c.ClientClose.Detail}
-		s.endLocked(ending{cause: string(protocol.ReasonClientClosed), code: closed.Code, reason: closed.Reason, flush: true, clientClose: &closed})
+		h.life.End(ending{cause: string(protocol.ReasonClientClosed), code: closed.Code, reason: closed.Reason, flush: true, clientClose: &closed})
 	}
 }
 
-func later(a, b protocol.Cursor) protocol.Cursor {
-	if a.Compare(b) < 0 {
-		return b
-	}
-	return a
+// ClientLeft starts the grace period.
+func (h *holder) ClientLeft() {
+	h.leftAt = time.Now()
+	h.Review()
 }
 
-// dropClient ends the client's socket. The session ends with it, unless it is a holder whose client may return. s.mu is held.
-func (s *Session) dropClient(e ending) {
-	switch {
-	case s.clientLeft:
-	case !s.holder || s.backingOff || s.ending != nil || e.clientClose != nil:
-		s.endLocked(e)
-	default:
-		s.clientLeft, s.leftAt = true, time.Now()
-		s.merge.Discard()
-		s.account()
-		s.spawn(func() {
-			defer time.AfterFunc(lingerTimeout, s.client.Abort).Stop()
-			s.mu.Lock()
-			s.closeClient(func() ending { return e })
-			s.mu.Unlock()
-			s.OnClientLeft()
-		})
-		s.reviewHold()
-		s.changed.Broadcast()
+// Review ends a session that has had no client for the grace period, or that exceeds the number of held sessions.
+func (h *holder) Review() {
+	if h.timer != nil {
+		h.timer.Stop()
 	}
-}
-
-// reviewHold ends a session that has had no client for the grace period, or that exceeds the number of held sessions.
-// s.mu is held.
-func (s *Session) reviewHold() {
-	if s.review != nil {
-		s.review.Stop()
-	}
-	if !s.clientLeft || s.ending != nil {
-		s.setAway(false)
+	if h.leftAt.IsZero() || h.life.Ending() {
+		h.setAway(false)
 		return
 	}
-	wait := time.Until(s.askedAt.Add(heartbeat * 3 / 2))
-	if s.setAway(wait <= 0); s.away {
-		wait = max(time.Until(s.leftAt.Add(s.HoldGrace)), time.Until(s.askedAt.Add(heartbeat+s.HoldGrace)))
+	wait := time.Until(h.askedAt.Add(heartbeat * 3 / 2)) // until the followers count as gone
+	h.setAway(wait <= 0)
+	if h.away {
+		wait = max(time.Until(h.leftAt.Add(h.HoldGrace)), time.Until(h.askedAt.Add(heartbeat+h.HoldGrace)))
 	}
 	switch {
 	case wait > 0:
-		s.review = time.AfterFunc(wait, func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.reviewHold()
+		h.timer = time.AfterFunc(wait, func() {
+			h.mon.Lock()
+			defer h.mon.Unlock()
+			h.Review()
 		})
-	case s.away:
-		s.endLocked(ending{cause: string(protocol.ReasonGraceExpired)})
+	case h.away:
+		h.life.End(ending{cause: string(protocol.ReasonGraceExpired)})
 	default:
-		s.endLocked(ending{cause: string(protocol.ReasonHoldLimit)})
+		h.life.End(ending{cause: string(protocol.ReasonHoldLimit)})
 	}
 }
 
-// setAway counts the session as held, if there is room, or stops counting it. s.mu is held.
-func (s *Session) setAway(away bool) {
-	switch {
-	case away == s.away:
-	case away && s.held.Add(1) <= int64(s.MaxHeld):
-		s.away = true
-	default:
-		s.held.Add(-1)
-		s.away = false
+// setAway counts the session as held, if the limit allows it, or stops counting it.
+func (h *holder) setAway(away bool) {
+	if away == h.away {
+		return
 	}
+	if away {
+		held := h.held.Add(1)
+		away = held <= int64(h.MaxHeld)
+	}
+	if !away {
+		h.held.Add(-1)
+	}
+	h.away = away
 }
 
-// backlogged reports whether so much is undelivered that the holder must stop reading. s.mu is held.
-func (s *Session) backlogged() bool {
-	return s.nearTrimming() || s.unseen >= s.HoldBytes || distance(later(s.delivered, s.followed), s.lastEvent)+s.events.count >= s.HoldEntries
+// Resign is the last change of a raw session. A holder makes way for the next one, and a follower passes on its client's
+// close frame. It blocks.
+func (h *holder) Resign() {
+	closed := h.life.Outcome().clientClose
+	if !h.active && closed == nil {
+		return
+	}
+	h.resigning = true
+	h.tracker.Commit(func(c *connections) {
+		if c.Holder == h.writer {
+			c.Holder, c.ClientClose = "", cause{}
+		} else if c.Holder != "" && closed != nil {
+			c.ClientClose = cause{Code: int(closed.Code), Detail: closed.Reason}
+		}
+	})
 }
 
-// onRawMessage records a raw backend's message as an event.
-func (s *Session) onRawMessage(conn *socket.Conn, kind websocket.MessageType, data []byte, generation int64) {
-	e := protocol.Envelope{Type: protocol.TypeEvent, Payload: protocol.RawPayload(data, kind == websocket.MessageBinary)}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.pause(conn, s.backendMustWait)
-	if s.dropping = s.dropping || s.backlogged(); s.dropping {
-		return // the session is ending, and its marker stands for these messages
-	}
-	if s.received++; s.clientLeft {
-		s.unseen += len(e.Payload)
-	}
-	e.MessageID = strconv.Itoa(s.received)
-	s.enqueue(entryOf(transcript.FromBackend, &e, generation), &s.events)
-}
-
-// sendRaw writes a command's payload as one message.
-func sendRaw(conn *socket.Conn, payload []byte) error {
-	message, binary, err := protocol.RawMessage(payload)
-	switch {
-	case err != nil: // only a socket that is not raw records such a command
-		return conn.Write(websocket.MessageText, payload)
-	case binary:
-		return conn.Write(websocket.MessageBinary, message)
-	}
-	return conn.Write(websocket.MessageText, message)
-}
+// Unregister removes a finished session from the holders of this process. It does not need the monitor.
+func (h *holder) Unregister() { h.holders.CompareAndDelete(h.id, h) }

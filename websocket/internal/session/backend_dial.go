@@ -1,0 +1,96 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
+
+// response is a backend's response to a handshake. It is zero if there was none.
+type response struct {
+	status int
+	header http.Header
+}
+
+func (r response) refused() bool {
+	return r.status == http.StatusUnauthorized || r.status == http.StatusForbidden
+}
+
+// dial makes one handshake and reports its outcome to the store and the scheduler. It takes the monitor itself.
+func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
+	var lastID string
+	b.mon.Lock()
+	b.tracker.RecordOpening()
+	if !b.raw {
+		lastID = b.recorder.LastEventID()
+	}
+	b.mon.Unlock()
+	ctx, cancel := context.WithTimeout(b.life.Connecting, b.HandshakeTimeout)
+	defer cancel()
+	if lastID != "" {
+		b.target.Header.Set(protocol.HeaderLastMessageID, escapeID(lastID))
+	}
+	dialer, reached := b.Dialer, false
+	dialer.Raw, dialer.Subprotocols = b.raw, b.target.Subprotocols
+	dialer.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := b.Dialer.DialContext(ctx, network, address)
+		reached = err == nil
+		return conn, err
+	}
+	conn, resp, err := dialer.Dial(ctx, b.target.URL, b.target.Header) //nolint:bodyclose // Dial closes it
+	if resp != nil {
+		r = response{resp.StatusCode, resp.Header}
+		// A value that is missing or malformed parses as 0, which Advertise ignores.
+		connections, _ := strconv.Atoi(resp.Header.Get(protocol.HeaderMaxConnections))
+		rps, _ := strconv.ParseFloat(resp.Header.Get(protocol.HeaderConnectRPS), 64)
+		b.Scheduler.Advertise(b.target.Host, connections, rps)
+	}
+	if err == nil {
+		b.Scheduler.Succeeded()
+		b.Metrics.dials.WithLabelValues("connected").Inc()
+		return conn, r, nil
+	}
+	if b.life.Connecting.Err() == nil {
+		if !r.refused() {
+			b.Scheduler.Failed() // One client's bad credentials must not slow down the others.
+		}
+		b.Metrics.dials.WithLabelValues("failed").Inc()
+		b.Warn("websocket backend handshake failed", "backend", b.target.Host, "error", err)
+	}
+	b.mon.Lock()
+	defer b.mon.Unlock()
+	b.tracker.RecordFailedDial(reached && resp == nil)
+	return nil, r, err
+}
+
+// parseRetryAfter reads seconds or an HTTP date. Anything else is 0.
+func parseRetryAfter(value string, now time.Time) time.Duration {
+	const longest = 365 * 24 * time.Hour // keeps the arithmetic from overflowing
+	if seconds, err := strconv.ParseUint(value, 10, 64); err == nil {
+		return time.Duration(min(seconds, uint64(longest/time.Second))) * time.Second
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return min(max(at.Sub(now), 0), longest)
+	}
+	return 0
+}
+
+// escapeID percent-encodes "%" and the bytes that are not visible ASCII, so that an ID fits into a header.
+func escapeID(id string) string {
+	var b strings.Builder
+	for _, c := range []byte(id) {
+		if c <= ' ' || c > '~' || c == '%' {
+			fmt.Fprintf(&b, "%%%02X", c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,152 @@
+package session
+
+import (
+	"errors"
+
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// Notify queues an unrecorded message.
+func (c *client) Notify(e protocol.Envelope) {
+	if e.Type == protocol.TypeError {
+		c.Metrics.errors.WithLabelValues(string(e.Reason)).Inc()
+	}
+	if !c.left {
+		c.merge.Notify(e)
+		c.StartDelivery()
+	}
+}
+
+// ReportMaybeExecuted queues an error for each claimed command that will not be answered.
+func (c *client) ReportMaybeExecuted(commands ...transcript.Command) {
+	for _, command := range commands {
+		c.Notify(protocol.Envelope{
+			Type: protocol.TypeError, MessageID: command.MessageID, StreamID: command.Cursor, Reason: protocol.ReasonMaybeExecuted,
+		})
+	}
+}
+
+// Publish queues the entries of a recorded batch. The caller then calls StartDelivery.
+func (c *client) Publish(bounds transcript.Bounds, entries []transcript.Entry) {
+	if !c.left {
+		c.dropOnGap(c.merge.Live(bounds, entries))
+	}
+}
+
+// Acknowledge queues command_recorded behind the command's entry. The caller then calls StartDelivery.
+func (c *client) Acknowledge(id string, at protocol.Cursor) {
+	if !c.left {
+		c.merge.NotifyAfter(at, protocol.Envelope{Type: protocol.TypeCommandRecorded, MessageID: id, StreamID: at})
+	}
+}
+
+// ExpectLargePages makes the next read of the transcript wait for memory.
+func (c *client) ExpectLargePages() { c.largePages = true }
+
+// Newest returns the newest position that the replay has seen.
+func (c *client) Newest() protocol.Cursor { return c.merge.Newest() }
+
+// BufferedBytes returns the size of the entries that wait for the socket or are being written.
+func (c *client) BufferedBytes() int { return c.merge.Bytes() + c.writing }
+
+// Wake delivers what another writer has appended. It may be called before Start.
+func (c *client) Wake() {
+	if c.merge == nil {
+		c.stale = true
+		return
+	}
+	c.merge.Wake()
+	c.StartDelivery()
+}
+
+// StartDelivery starts the delivery worker, unless it runs.
+func (c *client) StartDelivery() {
+	if !c.delivering && !c.left {
+		c.mon.StartWorker(&c.delivering, c.deliver)
+	}
+}
+
+// deliver writes the next message, or reads the next page of the transcript. It reports whether there may be more to do.
+func (c *client) deliver() bool {
+	cutShort := c.life.Ending() && !c.life.Outcome().flush
+	if c.left || cutShort {
+		return false
+	}
+	e, ok := c.merge.Next()
+	if !ok {
+		c.confirmReports()
+		return c.catchUp()
+	}
+	var err error
+	c.writing = len(e.Payload)
+	if c.merge.Ready() {
+		c.mon.Unlocked(func() { err = c.conn.SendMore(&e) })
+	} else {
+		c.mon.Unlocked(func() { err = c.conn.Send(&e) })
+	}
+	c.writing = 0
+	switch {
+	case err != nil: // the reader takes what the client sent before, and then ends the session
+	case e.MovesCursor():
+		c.backlog.Deliver(e.StreamID, len(e.Payload))
+	case e.Reason == protocol.ReasonMaybeExecuted:
+		c.unconfirmed = append(c.unconfirmed, e.MessageID)
+	}
+	return err == nil
+}
+
+// catchUp reads from the store what the merge is missing. It reports whether there may be more to deliver.
+func (c *client) catchUp() bool {
+	request, needed := c.merge.Request()
+	if !needed || c.recorder.Stopped() {
+		return false
+	}
+	if c.largePages {
+		release := c.recorder.ReservePage(c.EventMemory)
+		defer release()
+	}
+	page, err := c.readPage(request.After, c.ReadBatch)
+	if err != nil {
+		c.recorder.Fail(err)
+		return false
+	}
+	c.largePages = sizeOf(page.Entries) > budget.FreeBytes
+	if !c.left {
+		c.dropOnGap(c.merge.Page(request, page))
+	}
+	if c.tracker.Differs(page.Connections) {
+		c.recorder.Sync() // a page may be older than the last receipt, so it is only a hint
+	}
+	return true
+}
+
+// dropOnGap drops the client if the merge has returned an error. The client's next handshake explains the gap.
+func (c *client) dropOnGap(err error) {
+	switch {
+	case errors.Is(err, replay.ErrTrimmed):
+		c.Drop(tryAgain(protocol.ReasonSlowReader))
+	case err != nil:
+		c.Drop(tryAgain(protocol.ReasonReplayGap))
+	}
+}
+
+// confirmReports settles the commands that were reported as maybe_executed once a pong proves that the client has the reports.
+// Until then every new socket reports them again.
+func (c *client) confirmReports() {
+	ids := c.unconfirmed
+	if len(ids) == 0 {
+		return
+	}
+	c.unconfirmed = nil
+	c.mon.Spawn(func() {
+		if err := c.conn.Ping(); err != nil {
+			return
+		}
+		c.mon.Lock()
+		defer c.mon.Unlock()
+		c.recorder.Settle(ids)
+	})
+}

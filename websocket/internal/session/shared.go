@@ -1,0 +1,91 @@
+package session
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// Shared is what the sessions of a process have in common.
+type Shared struct {
+	Store     transcript.Store
+	Scheduler *scheduler.Scheduler
+	Dialer    socket.Dialer
+	// CommandMemory and EventMemory are the memory for large messages from clients and from backends. They may be nil.
+	CommandMemory, EventMemory *budget.Pool
+	// Blocked reports whether a dial error is permanent.
+	Blocked func(error) bool
+
+	HandshakeTimeout, StoreTimeout, ReconnectMax time.Duration
+	ReadBatch                                    int
+
+	// SharedStore means that other processes may write to Store.
+	SharedStore bool
+	// HoldGrace and MaxHeld bound the raw backends' connections that have no client, and HoldBytes and HoldEntries the
+	// undelivered messages of each.
+	HoldGrace                       time.Duration
+	MaxHeld, HoldBytes, HoldEntries int
+
+	Metrics *Metrics
+	Logger  *slog.Logger
+
+	generation atomic.Int64
+	warnings   ratelog.Limiter
+	held       atomic.Int64
+	writers    sync.Map // the set of writers that can record
+	holders    sync.Map // session ID to *holder
+}
+
+// Held returns the number of raw backends' connections that have no client.
+func (sh *Shared) Held() int { return int(sh.held.Load()) }
+
+// Holds reports whether this process holds the connection of a raw session.
+func (sh *Shared) Holds(session string) bool {
+	_, ok := sh.holders.Load(session)
+	return ok
+}
+
+func (sh *Shared) isLocal(writer string) bool {
+	_, ok := sh.writers.Load(writer)
+	return ok
+}
+
+// Warn logs at most one warning a second for all sessions, which tend to fail together.
+func (sh *Shared) Warn(message string, args ...any) {
+	if _, ok := sh.warnings.Allow(time.Second); ok {
+		sh.Logger.Warn(message, args...) //nolint:sloglint // the callers' messages are constant
+	}
+}
+
+// env is what all parts of a session have in common.
+type env struct {
+	*Shared
+	id, writer string
+	raw        bool
+	mon        monitor
+	life       lifecycle
+}
+
+// storeCall runs call with the monitor released and the store's timeout.
+func (e *env) storeCall(call func(ctx context.Context)) {
+	e.mon.Unlocked(func() {
+		ctx, cancel := context.WithTimeout(e.life.Storing, e.StoreTimeout)
+		defer cancel()
+		call(ctx)
+	})
+}
+
+// readPage reads up to limit entries of the transcript. It blocks.
+func (e *env) readPage(after protocol.Cursor, limit int) (page transcript.Page, err error) {
+	e.storeCall(func(ctx context.Context) { page, err = e.Store.Read(ctx, e.id, after, limit) })
+	return page, err
+}
