@@ -43,7 +43,7 @@ func (s *Service) CancelLeftovers(ctx context.Context) {
 }
 
 func (s *Service) cancelLeftover(ctx context.Context, id job.ID) {
-	if snapshot, err := s.cfg.Store.Get(ctx, id); err == nil && snapshot.Job.Relayed() && snapshot.Job.Request.Attached {
+	if snapshot, err := s.cfg.Store.Get(ctx, id); err == nil && snapshot.Job.EndsWithClient() {
 		s.cancel(ctx, id, job.ReasonCancelled)
 	}
 }

@@ -159,7 +159,7 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 	q.Call = route.Inspect(q, client.Session, s.cfg.Queue.HintsPerTenant(q.Target()))
 	res, err := s.start(ctx, route, client, sub)
 	w := res.waiter
-	if err == nil && res.Response == nil && q.Relayed {
+	if err == nil && res.Response == nil && !w.async {
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
 	}
 	res.Replayed = w.replayed
@@ -167,7 +167,7 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 		res.ID = job.ID{}
 	}
 	s.metrics.count(route, res, err)
-	if q.Relayed {
+	if !w.async {
 		w.countCall(res.Response, err)
 	}
 	if res.Response != nil && res.Response.Socket != nil {

@@ -17,7 +17,7 @@ import (
 func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch elsewhere := errors.Is(err, store.ErrNotFound); {
-	case elsewhere && !q.Relayed:
+	case elsewhere && w.async:
 		return nil, nil
 	case elsewhere:
 		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
@@ -25,7 +25,7 @@ func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.
 		return nil, err
 	case !routing.SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key
 		return nil, routing.ErrOtherCaller
-	case !q.Relayed:
+	case w.async:
 		return nil, nil
 	}
 	return w.join(s)

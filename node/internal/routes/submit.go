@@ -42,7 +42,7 @@ func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Rece
 	release := cfg.Bodies.Hold(int64(len(q.Body)))
 	defer release()
 	sub.Isolate = true
-	if q.Relayed {
+	if !w.async {
 		sub.Stored = w.register
 	}
 	if !w.attached {

@@ -22,6 +22,7 @@ type waiter struct {
 	service     *Service
 	route       *routing.Route
 	client      Client
+	async       bool // the client gets a receipt, and does not wait
 	attached    bool // job.Request.Attached
 	arrived     time.Time
 	id          job.ID
@@ -59,8 +60,8 @@ type progress struct {
 // newWaiter returns the waiter of a request that is about to be submitted, and notes in the request how long its client waits.
 // The waiter of an asynchronous request joins no waitlist.
 func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request) *waiter {
-	w := &waiter{service: s, route: route, client: client, attached: q.Attached, arrived: time.Now()}
-	if !q.Relayed {
+	w := &waiter{service: s, route: route, client: client, async: !q.Relayed, attached: q.Attached, arrived: time.Now()}
+	if w.async {
 		return w
 	}
 	w.relay = s.cfg.Clients.NewWaiter(w)
