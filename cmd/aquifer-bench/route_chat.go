@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 const chatPath = "/v1/chat/completions"
@@ -101,15 +104,15 @@ func chatHeader(contentType string) http.Header {
 	}
 }
 
-// chatUsage returns the usage of a call whose request has bodySize bytes.
-func chatUsage(bodySize, outputTokens int) string {
-	return fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d,"prompt_tokens_details":{"cached_tokens":0},`+
-		`"completion_tokens_details":{"reasoning_tokens":0}}`, bodySize/4, outputTokens, bodySize/4+outputTokens)
+// chatCall describes the response to a request of bodySize bytes. The target encodes it once, and sends the same bytes for every call.
+func chatCall(bodySize, outputTokens int, text ...string) *llmsim.Call {
+	return &llmsim.Call{
+		ID: "bench", Model: "gpt-4.1-2025-04-14", Text: text, InputTokens: bodySize / 4, OutputTokens: outputTokens, StreamUsage: true,
+	}
 }
 
 // chatCompletion returns a response body of about 1 KB.
 func chatCompletion(bodySize, outputTokens int) []byte {
-	return fmt.Appendf(nil, `{"id":"chatcmpl-bench","object":"chat.completion","created":1790000000,"model":"gpt-4.1-2025-04-14",`+
-		`"choices":[{"index":0,"message":{"role":"assistant","content":"%s","refusal":null},"finish_reason":"stop"}],%s}`,
-		chatText(rand.New(rand.NewPCG(2, 2)), 600), chatUsage(bodySize, outputTokens))
+	text, _ := strconv.Unquote(`"` + chatText(rand.New(rand.NewPCG(2, 2)), 600) + `"`) // Go has the same escapes
+	return []byte(llmsim.OpenAI{}.Body(chatCall(bodySize, outputTokens, text)))
 }

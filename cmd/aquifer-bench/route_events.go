@@ -4,21 +4,26 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 // A chat event has a fixed size, so that the target and the reader handle it in place. Its ID holds three numbers: the stream, the
 // event's position in it, and the time of sending on the shared clock.
 const (
-	chatEventStart = `data: {"id":"chatcmpl-`
-	chatEvent      = chatEventStart + `00000000` + `00000000` + `000000000000000000` +
-		`","object":"chat.completion.chunk","created":1790000000,"model":"gpt-4.1-2025-04-14",` +
-		`"choices":[{"index":0,"delta":{"content":" token"},"logprobs":null,"finish_reason":null}],"usage":null}` + "\n\n"
-
-	streamAt   = len(chatEventStart)
+	streamAt   = len(`data: {"id":"chatcmpl-`)
 	positionAt = streamAt + 8
 	sentAt     = positionAt + 8
 	sentEnd    = sentAt + 18
 )
+
+// chatEvent is an event with one token, and with zeros for the numbers.
+var chatEvent = func() string {
+	c := chatCall(0, 0, "", " token") // only the first event of a stream names the role
+	c.ID = strings.Repeat("0", sentEnd-streamAt)
+	return llmsim.OpenAI{}.Events(c)[1]
+}()
 
 // stampEvent writes the numbers into a copy of chatEvent.
 func stampEvent(e []byte, stream, position int, sent int64) {
@@ -35,10 +40,9 @@ func parseDigits(digits []byte) (n int64) {
 	return n
 }
 
-// lastEvents returns the end of a stream: the usage and the end marker.
+// lastEvents returns the end of a stream: the finish reason, the usage and the end marker.
 func lastEvents(bodySize, outputTokens int) []byte {
-	return fmt.Appendf(nil, `data: {"id":"chatcmpl-bench","object":"chat.completion.chunk","choices":[],%s}`+"\n\ndata: [DONE]\n\n",
-		chatUsage(bodySize, outputTokens))
+	return []byte(llmsim.OpenAI{}.Events(chatCall(bodySize, outputTokens))[0])
 }
 
 // readChatEvents reads count events and calls saw with the time at which each was sent. It returns an error if an event is lost,

@@ -15,8 +15,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/inferencesim"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -45,7 +45,7 @@ func Run(ctx context.Context, plan Plan, env Env) (*Report, error) {
 	p := &pilot{Plan: plan, env: env}
 	address := plan.URL
 	if address == "" {
-		sim, err := p.serve(ctx, inferencesim.New())
+		sim, err := p.serve(ctx, llmsim.NewKVCache())
 		if err != nil {
 			return nil, err
 		}
