@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 // runWorld is a provider on loopback, and a user with private directories.
@@ -50,15 +52,13 @@ func newRunWorld(t *testing.T) *runWorld {
 }
 
 func (w *runWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+	n, name := w.executed.Add(1), filepath.Base(r.URL.Path)
+	if name == "completions" {
+		chatProvider(n == 1).ServeHTTP(out, r)
+		return
+	}
 	_, _ = io.Copy(io.Discard, r.Body)
-	n := w.executed.Add(1)
-	switch name := filepath.Base(r.URL.Path); {
-	case name == "completions" && n == 1:
-		out.Header().Set("Retry-After-Ms", "1")
-		out.WriteHeader(http.StatusTooManyRequests)
-	case name == "completions":
-		out.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(out, `{"usage": {"prompt_tokens": 12, "completion_tokens": 3}}`)
+	switch {
 	case name == "flaky" && n == 1:
 		out.WriteHeader(http.StatusInternalServerError)
 	case name == "failing" && n == 1:
@@ -83,6 +83,16 @@ func (w *runWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	default:
 		fmt.Fprint(out, "answer ", n)
 	}
+}
+
+func chatProvider(throttled bool) http.Handler {
+	m := &llmsim.Model{Generate: func(c *llmsim.Call) { c.InputTokens, c.OutputTokens = 12, 3 }}
+	if throttled {
+		m.Limiter = llmsim.LimiterFunc(func(*llmsim.Call) *llmsim.Rejection {
+			return &llmsim.Rejection{Header: http.Header{"Retry-After-Ms": {"1"}}}
+		})
+	}
+	return &llmsim.Server{Format: llmsim.OpenAI{}, APIKey: "sk-secret", Models: map[string]*llmsim.Model{"m": m}}
 }
 
 func (w *runWorld) nodes() []string {

@@ -94,7 +94,7 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 	case "/fail":
 		http.Error(w, markup, http.StatusInternalServerError)
 	case "/v1/chat/completions":
-		serveCompletion(w)
+		serveCompletion(w, r)
 	case "/socket":
 		serveSocket(w, r)
 	case "/html":

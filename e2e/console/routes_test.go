@@ -1,9 +1,7 @@
 package console_test
 
 import (
-	"compress/gzip"
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -12,20 +10,19 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // serveCompletion responds with gzip, and with an exhausted limit of 50 requests a minute.
-func serveCompletion(w http.ResponseWriter) {
-	for name, value := range map[string]string{
-		"X-Ratelimit-Limit-Requests": "50", "X-Ratelimit-Remaining-Requests": "0", "X-Ratelimit-Reset-Requests": "60s",
-		"Content-Type": "application/json", "Content-Encoding": "gzip",
-	} {
-		w.Header().Set(name, value)
-	}
-	packed := gzip.NewWriter(w)
-	defer packed.Close()
-	fmt.Fprint(packed, `{"answer": "forty-two", "usage": {"prompt_tokens": 30, "completion_tokens": 12}}`)
+func serveCompletion(w http.ResponseWriter, r *http.Request) {
+	server := llmsim.Server{Format: llmsim.OpenAI{}, Models: map[string]*llmsim.Model{"large": {
+		Limiter: &llmsim.Quota{Style: llmsim.OpenAI{}, Requests: llmsim.PerMinute(50).Spent(49), Tokens: llmsim.PerMinute(1_000_000)},
+		Generate: func(c *llmsim.Call) {
+			c.Text, c.InputTokens, c.OutputTokens, c.Gzip = []string{"forty-two"}, 30, 12, true
+		},
+	}}}
+	server.ServeHTTP(w, r)
 }
 
 // complete calls a model through the route llm. It returns the job's ID, or "" if ctx ends first.

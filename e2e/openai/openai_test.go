@@ -46,8 +46,8 @@ func TestRouteKeepsTheClientWithinTheProvidersLimits(t *testing.T) {
 		if r.succeeded != calls || r.sawThrottling > 0 {
 			t.Errorf("%d of %d calls succeeded, and the client saw %d times 429", r.succeeded, calls, r.sawThrottling)
 		}
-		if p.throttled*100 >= p.attempts {
-			t.Errorf("the provider throttled %d of %d attempts, want under 1 %%", p.throttled, p.attempts)
+		if p.Counts().Rejected*100 >= p.attempts() {
+			t.Errorf("the provider throttled %d of %d attempts, want under 1 %%", p.Counts().Rejected, p.attempts())
 		}
 		use := p.sustainedUse()
 		if t.Logf("sustained use of the token limit: %.2f", use); !(use >= 0.9) {
@@ -63,24 +63,12 @@ func TestClientAloneIsThrottled(t *testing.T) {
 			nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 				p := serveProvider(t, f)
 				r := runLoad(t, f, p, append(options, option.WithBaseURL("http://provider.test/v1"))...)
-				if p.throttled*2 < p.attempts || r.succeeded == 0 {
-					t.Errorf("%d calls succeeded and %d of %d attempts were throttled, want some and most", r.succeeded, p.throttled, p.attempts)
+				if p.Counts().Rejected*2 < p.attempts() || r.succeeded == 0 {
+					t.Errorf("%d calls succeeded and %d of %d attempts were throttled, want some and most", r.succeeded, p.Counts().Rejected, p.attempts())
 				}
 			})
 		})
 	}
-}
-
-func serveProvider(t *testing.T, f *nodetest.Fleet) *provider {
-	t.Helper()
-	listener, err := f.Net.Machine("provider.test").Process().Listen(t.Context(), "tcp", ":80")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := newProvider(requestsPerMinute, tokensPerMinute)
-	p.server = &http.Server{Handler: p, ReadHeaderTimeout: time.Minute}
-	go func() { _ = p.server.Serve(listener) }() // it returns when runLoad closes the server
-	return p
 }
 
 // result is what the client saw.
@@ -102,7 +90,7 @@ func runLoad(t *testing.T, f *nodetest.Fleet, p *provider, options ...option.Req
 	transport := f.Transport("app.test").(*http.Transport)
 	transport.DisableCompression = false // as in the default transport
 	client := openai.NewClient(append(options,
-		option.WithAPIKey("test-key"), option.WithHTTPClient(&http.Client{Transport: transport}), option.WithMiddleware(count))...)
+		option.WithAPIKey(apiKey), option.WithHTTPClient(&http.Client{Transport: transport}), option.WithMiddleware(count))...)
 	start := time.Now()
 	var wg sync.WaitGroup
 	for i := range calls {
@@ -122,7 +110,7 @@ func runLoad(t *testing.T, f *nodetest.Fleet, p *provider, options ...option.Req
 	}
 	r := result{succeeded.Load(), sawThrottling.Load()}
 	t.Logf("%d of %d calls succeeded in %.0f s; the client saw %d times 429; the provider throttled %d of %d attempts",
-		r.succeeded, calls, took.Seconds(), r.sawThrottling, p.throttled, p.attempts)
+		r.succeeded, calls, took.Seconds(), r.sawThrottling, p.Counts().Rejected, p.attempts())
 	return r
 }
 
@@ -130,7 +118,7 @@ func runLoad(t *testing.T, f *nodetest.Fleet, p *provider, options ...option.Req
 func chat(ctx context.Context, client *openai.Client, i int) error {
 	want := fmt.Sprint("call", i)
 	params := openai.ChatCompletionNewParams{
-		Model:               "test-model",
+		Model:               model,
 		Messages:            []openai.ChatCompletionMessageParamUnion{openai.UserMessage(want + strings.Repeat(" word", 50+i*37%450))},
 		MaxCompletionTokens: openai.Int(int64(100 + i*53%300)),
 	}

@@ -1,155 +1,91 @@
 package openai_test
 
 import (
-	"compress/gzip"
-	"encoding/json"
-	"fmt"
-	"io"
-	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
+	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
-// bucket is one limit of the provider: a token bucket that holds one minute's limit and starts full.
-type bucket struct {
-	name    string
-	limit   float64
-	used    float64
-	updated time.Time
+const apiKey, model = "test-key", "test-model"
+
+// serveModel serves OpenAI's chat completions at provider.test until the test ends.
+func serveModel(t *testing.T, f *nodetest.Fleet, m *llmsim.Model) *http.Server {
+	t.Helper()
+	listener, err := f.Net.Machine("provider.test").Process().Listen(t.Context(), "tcp", ":80")
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := &llmsim.Server{Format: llmsim.OpenAI{}, APIKey: apiKey, Models: map[string]*llmsim.Model{model: m}}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { _ = server.Close() })
+	return server
 }
 
-func (b *bucket) refill() {
-	b.used, b.updated = max(b.used-time.Since(b.updated).Minutes()*b.limit, 0), time.Now()
-}
-
-// timeFor returns how long the bucket takes to refill an amount.
-func (b *bucket) timeFor(amount float64) time.Duration {
-	return time.Duration(math.Ceil(max(amount, 0)/b.limit*60_000)) * time.Millisecond
-}
-
-// provider simulates OpenAI's chat completions with a limit on requests and one on tokens. A request counts as its prompt plus
-// its max_completion_tokens. A rejected request counts against the limit on requests.
+// provider has a limit on requests and one on tokens. A request counts as its prompt plus its max_completion_tokens. A rejected request
+// counts against the limit on requests.
 type provider struct {
+	llmsim.Model
 	server *http.Server
+	quota  *llmsim.Quota
 
-	mu               sync.Mutex // guards the fields below
-	requests, tokens bucket
-	attempts         int
-	throttled        int
-	admitted         []admission
+	mu       sync.Mutex
+	admitted []admission
 }
 
 type admission struct {
 	at     time.Time
-	tokens float64
+	tokens int
 }
 
-func newProvider(requestsPerMinute, tokensPerMinute float64) *provider {
-	return &provider{requests: bucket{name: "requests", limit: requestsPerMinute}, tokens: bucket{name: "tokens", limit: tokensPerMinute}}
+func serveProvider(t *testing.T, f *nodetest.Fleet) *provider {
+	t.Helper()
+	p := &provider{quota: &llmsim.Quota{
+		Style: llmsim.OpenAI{}, Requests: llmsim.PerMinute(requestsPerMinute), Tokens: llmsim.PerMinute(tokensPerMinute), ChargeRejected: true,
+	}}
+	p.Limiter, p.Generate = llmsim.LimiterFunc(p.admit), generate
+	p.server = serveModel(t, f, &p.Model)
+	return p
 }
 
-// admit counts a request if both limits allow it, and sets the rate-limit headers.
-func (p *provider) admit(h http.Header, tokens float64) bool {
+func (p *provider) admit(c *llmsim.Call) *llmsim.Rejection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.requests.refill()
-	p.tokens.refill()
-	p.attempts++
-	wait := max(p.requests.timeFor(p.requests.used+1-p.requests.limit), p.tokens.timeFor(p.tokens.used+tokens-p.tokens.limit))
-	p.requests.used = min(p.requests.used+1, p.requests.limit)
-	if wait > 0 {
-		p.throttled++
-		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
-	} else {
-		p.tokens.used += tokens
-		p.admitted = append(p.admitted, admission{time.Now(), tokens})
+	c.InputTokens = len(c.Prompt) * 10 / 36 // 3.6 bytes a token, so that the node's estimate is not exact
+	if rejection := p.quota.Admit(c); rejection != nil {
+		rejection.Header.Del("Retry-After-Ms") // whole seconds must suffice
+		return rejection
 	}
-	for _, b := range []*bucket{&p.requests, &p.tokens} {
-		h.Set("X-Ratelimit-Limit-"+b.name, strconv.Itoa(int(b.limit)))
-		h.Set("X-Ratelimit-Remaining-"+b.name, strconv.Itoa(int(b.limit-b.used)))
-		h.Set("X-Ratelimit-Reset-"+b.name, b.timeFor(b.used).String())
-	}
-	return wait == 0
+	p.admitted = append(p.admitted, admission{time.Now(), c.InputTokens + c.MaxTokens})
+	return nil
 }
 
-// chatRequest is the part of a request that the provider reads.
-type chatRequest struct {
-	Messages      []struct{ Content string }
-	MaxTokens     int `json:"max_completion_tokens"`
-	Stream        bool
-	StreamOptions struct {
-		IncludeUsage bool `json:"include_usage"`
-	} `json:"stream_options"`
+// generate responds with the first word of the prompt, one letter at a time, and reports three quarters of the allowed tokens as used.
+func generate(c *llmsim.Call) {
+	const firstToken, perToken = 300 * time.Millisecond, 15 * time.Millisecond
+	word, _, _ := strings.Cut(c.Prompt, " ")
+	c.Text = strings.Split(word, "")
+	c.OutputTokens = c.MaxTokens * 3 / 4
+	c.Delay, c.Generation = firstToken, time.Duration(c.OutputTokens)*perToken
+	c.Gzip = !c.Stream
 }
 
-// The model's speed.
-const (
-	firstToken = 300 * time.Millisecond
-	perToken   = 15 * time.Millisecond
-)
-
-// ServeHTTP responds with the first word of the prompt, and reports three quarters of the allowed tokens as generated.
-func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var c chatRequest
-	if err := json.NewDecoder(r.Body).Decode(&c); err != nil || r.URL.Path != "/v1/chat/completions" || len(c.Messages) != 1 {
-		http.Error(w, "bad request", http.StatusBadRequest)
-		return
-	}
-	prompt := c.Messages[0].Content
-	input, output := len(prompt)*10/36, c.MaxTokens*3/4 // 3.6 bytes a token, so that the node's estimate is not exact
-	w.Header().Set("Content-Type", "application/json")
-	if !p.admit(w.Header(), float64(input+c.MaxTokens)) {
-		w.WriteHeader(http.StatusTooManyRequests)
-		_, _ = io.WriteString(w, `{"error":{"message":"Rate limit reached.","type":"tokens","code":"rate_limit_exceeded"}}`)
-		return
-	}
-	word, _, _ := strings.Cut(prompt, " ")
-	usage := fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d}`, input, output, input+output)
-	time.Sleep(firstToken)
-	if c.Stream {
-		c.stream(w, word, usage, time.Duration(output)*perToken)
-		return
-	}
-	time.Sleep(time.Duration(output) * perToken)
-	var body io.Writer = w
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		w.Header().Set("Content-Encoding", "gzip")
-		zipped := gzip.NewWriter(w)
-		defer func() { _ = zipped.Close() }() // the client checks the response
-		body = zipped
-	}
-	_, _ = fmt.Fprintf(body, `{"object":"chat.completion","choices":[{"message":{"role":"assistant","content":%q}}],%s}`, word, usage)
-}
-
-// stream sends the word one letter at a time.
-func (c *chatRequest) stream(w http.ResponseWriter, word, usage string, took time.Duration) {
-	w.Header().Set("Content-Type", "text/event-stream")
-	send := func(data string) {
-		_, _ = io.WriteString(w, "data: "+data+"\n\n") // the client checks the response
-		_ = http.NewResponseController(w).Flush()
-	}
-	for _, letter := range word {
-		send(`{"object":"chat.completion.chunk","choices":[{"delta":{"content":"` + string(letter) + `"}}]}`)
-		time.Sleep(took / time.Duration(len(word)))
-	}
-	if c.StreamOptions.IncludeUsage {
-		send(`{"object":"chat.completion.chunk","choices":[],` + usage + `}`)
-	}
-	send("[DONE]")
-}
+func (p *provider) attempts() int { return p.Counts().Executed + p.Counts().Rejected }
 
 // sustainedUse returns the part of the token limit that was used between the first half minute and the last admission. It leaves
 // out the start, where a full bucket allows more than the limit.
 func (p *provider) sustainedUse() float64 {
 	from, to := p.admitted[0].at.Add(30*time.Second), p.admitted[len(p.admitted)-1].at
-	var tokens float64
+	tokens := 0
 	for _, a := range p.admitted {
 		if a.at.After(from) {
 			tokens += a.tokens
 		}
 	}
-	return tokens / to.Sub(from).Minutes() / p.tokens.limit
+	return float64(tokens) / to.Sub(from).Minutes() / tokensPerMinute
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/option"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	aquifer "github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -127,7 +128,7 @@ func runOpenAIGo(ctx context.Context, b batch) ([]result, error) {
 	var wg sync.WaitGroup
 	for i, call := range b.Calls {
 		wg.Go(func() {
-			sleep(ctx, seconds(call.Delay))
+			ctxtime.Sleep(ctx, seconds(call.Delay))
 			text, err := complete(ctx, &c.Chat.Completions, call, b.Stream)
 			if err != nil {
 				text = err.Error()

@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 type harness struct {
@@ -86,7 +88,7 @@ func (h *harness) table(ctx context.Context, out io.Writer, head string, scenari
 				wg.Wait() // hundreds of streams keep the CPUs busy
 			}
 		}
-		if !sleep(ctx, pause) {
+		if !ctxtime.Sleep(ctx, pause) {
 			break
 		}
 	}
@@ -117,7 +119,7 @@ func (h *harness) scenarios() ([]scenario, error) {
 		switch {
 		case w.resumes():
 			variants = []scenario{{w, w.cut, false}}
-		case w.client.dialect.events == nil:
+		case w.client.api == gitHub: // it does not stream
 			variants = slices.DeleteFunc(variants, func(s scenario) bool { return s.stream })
 		case h.short:
 			variants = variants[i%2*2:][:2] // either pair has both kinds of response and of key
@@ -168,7 +170,7 @@ func (h *harness) compare(ctx context.Context, s scenario) string {
 		wg        sync.WaitGroup
 	)
 	wg.Go(func() { direct, directErr = s.run(ctx, h.drivers[s.client.driver], "") })
-	sleep(ctx, h.stagger())
+	ctxtime.Sleep(ctx, h.stagger())
 	routed, err := s.run(ctx, h.drivers[s.client.driver], h.binary)
 	wg.Wait()
 	if directErr != nil {

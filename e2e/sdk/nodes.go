@@ -18,9 +18,9 @@ func (s scenario) startRoute(ctx context.Context, binary, url string) (addr stri
 	if s.resumeFor > 0 {
 		settings = ", resume_for: " + s.resumeFor.String()
 	}
-	config := fmt.Sprintf("routes:\n  %s: {url: %q%s}\n", s.client.dialect.name, url, settings)
+	config := fmt.Sprintf("routes:\n  %s: {url: %q%s}\n", s.client.api.name, url, settings)
 	if s.cluster {
-		return startCluster(ctx, binary, config, s.client.dialect.name)
+		return startCluster(ctx, binary, config, s.client.api.name)
 	}
 	if addr, err = port.Take(); err != nil {
 		return "", nil, err

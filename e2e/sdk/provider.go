@@ -2,178 +2,91 @@ package main
 
 import (
 	"cmp"
-	"compress/gzip"
-	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"maps"
-	"net/http"
 	"strconv"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
-const apiKey = "test-key"
+const (
+	apiKey = "test-key"
+	// reply is the text of every successful response, and of every page of a list.
+	reply = "Hello there"
+)
 
-// A provider simulates an API for one run, and so for one API key. Each model has its own quota.
-type provider struct {
-	dialect *dialect
-	gzip    bool
-
-	mu     sync.Mutex
-	models map[string]*model
+// An api is a provider's API.
+type api struct {
+	name   string
+	base   string // the path that the SDK's base URL must include
+	format llmsim.Format
+	style  llmsim.LimitStyle
 }
 
+var (
+	openAI    = api{"openai", "/v1", llmsim.OpenAI{}, llmsim.OpenAI{}}
+	anthropic = api{"anthropic", "", llmsim.Anthropic{}, llmsim.Anthropic{}}
+	gemini    = api{"gemini", "", llmsim.Gemini{}, llmsim.Gemini{}}
+	gitHub    = api{"github", "", llmsim.GitHub{}, llmsim.GitHub{}}
+)
+
+// A model serves the calls of one group.
 type model struct {
+	llmsim.Model
 	group
-	quota    *quota
-	measured bool // false during the calls that make the key a used one
-	counts
+	gzip     bool
+	quota    *llmsim.Quota
+	measured atomic.Bool // false during the calls that make the key a used one
 }
 
-// counts are the provider's observations of one model.
-type counts struct {
-	executed int // requests that were charged
-	rejected int // rate-limit responses
-	aborted  int // requests that were charged, and whose connection closed before the response ended
-}
-
-func newProvider(w workload) *provider {
-	p := &provider{dialect: w.client.dialect, gzip: w.gzip, models: map[string]*model{}}
+// newProvider returns the provider for one run, with a model for each of the workload's groups.
+func newProvider(w workload) (*llmsim.Server, []*model) {
+	server := &llmsim.Server{Format: w.client.api.format, APIKey: apiKey, Models: map[string]*llmsim.Model{}}
+	var models []*model
 	for _, g := range w.groups {
-		p.models[g.model] = &model{group: g, quota: newQuota(g, time.Now())}
+		m := &model{group: g, gzip: w.gzip, quota: g.newQuota(w.client.api.style)}
+		m.Limiter, m.Generate = llmsim.LimiterFunc(m.admit), m.generate
+		server.Models[g.model] = &m.Model
+		models = append(models, m)
 	}
-	return p
+	return server, models
+}
+
+func (g group) newQuota(style llmsim.LimitStyle) *llmsim.Quota {
+	requests := llmsim.PerMinute(g.requests)
+	if g.window > 0 {
+		requests = llmsim.Window(g.requests, g.window, g.reset)
+	}
+	return &llmsim.Quota{Style: style, Requests: requests.Spent(g.spent), Tokens: llmsim.PerMinute(cmp.Or(g.tokens, 2_000_000))}
 }
 
 // measure starts counting. It returns the earliest time at which the quota lets each of the group's calls start.
-func (p *provider) measure(g group) []time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	m := p.models[g.model]
-	m.measured, m.counts = true, counts{}
-	m.quota.advance(time.Now())
-	starts := make([]time.Duration, g.calls)
+func (m *model) measure() []time.Duration {
+	m.measured.Store(true)
+	m.ResetCounts()
+	starts := make([]time.Duration, m.calls)
 	for i := range starts {
-		starts[i] = m.quota.wait((i+1)*max(g.pages, 1), (i+1)*g.maxTokens)
+		starts[i] = m.quota.Wait((i+1)*max(m.pages, 1), (i+1)*m.maxTokens)
 	}
 	return starts
 }
 
-func (p *provider) counts(g group) counts {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.models[g.model].counts
+func (m *model) admit(c *llmsim.Call) *llmsim.Rejection {
+	if m.rejection != nil && m.measured.Load() {
+		return m.rejection.Rejection
+	}
+	return m.quota.Admit(c)
 }
 
-func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		Model               string                     `json:"model"`
-		Stream              bool                       `json:"stream"`
-		MaxTokens           int                        `json:"max_tokens"`
-		MaxCompletionTokens int                        `json:"max_completion_tokens"`
-		Messages            []struct{ Content string } `json:"messages"`
-	}
-	raw, err := io.ReadAll(r.Body)
-	if err == nil && len(raw) > 0 {
-		err = json.Unmarshal(raw, &body)
-	}
-	match := p.dialect.path.FindStringSubmatch(r.URL.Path)
-	if err != nil || match == nil || !strings.Contains(r.Header.Get("Authorization")+r.Header.Get("X-Api-Key")+r.Header.Get("X-Goog-Api-Key"), apiKey) {
-		http.Error(w, fmt.Sprintf("bad path, key or body: %s, %v", r.URL.Path, err), http.StatusBadRequest)
-		return
-	}
-	m := p.models[cmp.Or(match[1], body.Model)]
-	if m == nil {
-		http.Error(w, "unknown model", http.StatusNotFound)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	tokens := cmp.Or(body.MaxTokens, body.MaxCompletionTokens)
-	if rejected := p.admit(w.Header(), m, tokens); rejected != nil {
-		maps.Copy(w.Header(), rejected.header)
-		w.WriteHeader(p.dialect.rejectionStatus)
-		fmt.Fprint(w, rejected.body)
-		return
-	}
-	if page, _ := strconv.Atoi(cmp.Or(r.URL.Query().Get("page"), "1")); page < m.pages {
-		w.Header().Set("Link", fmt.Sprintf(`<http://%s%s?page=%d>; rel="next"`, r.Host, r.URL.Path, page+1))
-	}
-	parts := []string{p.dialect.plain}
-	if body.Stream || r.URL.Query().Get("alt") == "sse" {
-		w.Header().Set("Content-Type", "text/event-stream")
-		parts = p.dialect.events
-	}
+func (m *model) generate(c *llmsim.Call) {
+	c.Text = []string{"Hello", " there"}
 	if m.distinct {
-		parts = withWords(parts, words(body.Messages[0].Content))
+		c.Text = append(c.Text, words(c.Prompt)...)
 	}
-	if p.gzip { // every SDK accepts it
-		w.Header().Set("Content-Encoding", "gzip")
-		z := gzip.NewWriter(w)
-		defer z.Close()
-		w = gzipWriter{w, z}
-	}
-	if !respond(r.Context(), w, parts, strings.NewReplacer("$MODEL", m.model, "$TOKENS", strconv.Itoa(m.maxTokens)), m.latency) {
-		p.mu.Lock()
-		m.aborted++
-		p.mu.Unlock()
-	}
-}
-
-// admit charges a request or rejects it, and sets the rate-limit headers. They show the quota as of the request's arrival.
-func (p *provider) admit(h http.Header, m *model, tokens int) *rejection {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if m.measured && m.rejection != nil {
-		m.rejected++
-		return m.rejection
-	}
-	m.quota.advance(time.Now())
-	wait := m.quota.take(tokens)
-	p.dialect.report(h, m.quota)
-	if wait == 0 {
-		m.executed++
-		return nil
-	}
-	m.rejected++
-	return p.dialect.throttle(m, wait)
-}
-
-// respond spreads the parts of a response evenly over the latency. It reports whether the client stayed for all of them.
-func respond(ctx context.Context, w http.ResponseWriter, parts []string, fields *strings.Replacer, latency time.Duration) bool {
-	for _, part := range parts {
-		if !sleep(ctx, latency/time.Duration(len(parts))) {
-			return false
-		}
-		fmt.Fprint(w, fields.Replace(part))
-		if len(parts) > 1 {
-			_ = http.NewResponseController(w).Flush() // a closed connection ends ctx
-		}
-	}
-	return true
-}
-
-// A gzipWriter compresses a response, and holds nothing back.
-type gzipWriter struct {
-	http.ResponseWriter
-	z *gzip.Writer
-}
-
-func (w gzipWriter) Write(p []byte) (int, error) {
-	n, err := w.z.Write(p)
-	return n, cmp.Or(err, w.z.Flush())
-}
-
-func (w gzipWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// sleep reports whether d passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
+	c.InputTokens, c.OutputTokens, c.Generation, c.Gzip = 8, m.maxTokens, m.latency, m.gzip
+	r := c.Request
+	if page, _ := strconv.Atoi(cmp.Or(r.URL.Query().Get("page"), "1")); page < m.pages {
+		c.Header.Set("Link", fmt.Sprintf(`<http://%s%s?page=%d>; rel="next"`, r.Host, r.URL.Path, page+1))
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/sha3"
 	"fmt"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -70,24 +68,13 @@ func words(prompt string) []string {
 	return list
 }
 
-var deltaText = regexp.MustCompile(`(Hello)? there`)
-
-// withWords adds an event for each word to a stream. It copies the second event, which ends the usual reply.
-func withWords(events, words []string) []string {
-	added := make([]string, len(words))
-	for i, word := range words {
-		added[i] = deltaText.ReplaceAllLiteralString(events[1], word)
-	}
-	return slices.Concat(events[:2], added, events[2:])
-}
-
 // resumptionFaults lists the ways in which the route lost or repeated a call.
 func (c comparison) resumptionFaults(r resumption) []string {
 	var faults []string
 	if len(c.routed.errors) > 0 {
 		faults = append(faults, fmt.Sprintf("all must succeed: %.200q", c.routed.errors[0]))
 	}
-	if c.routed.executed != c.calls {
+	if c.routed.Executed != c.calls {
 		faults = append(faults, "each call must run once")
 	}
 	if r.cut && c.routed.cuts == (cuts{}) {
@@ -101,7 +88,7 @@ const resumptionHead = `| Workload/client/response/key | Calls | Direct: cuts | 
 
 func (c comparison) resumptionRow(name string, faults []string) string {
 	cells := func(o outcome) string {
-		return fmt.Sprintf("%d + %d | %d | %d", o.cuts.head, o.cuts.body, o.successes, o.executed)
+		return fmt.Sprintf("%d + %d | %d | %d", o.cuts.head, o.cuts.body, o.successes, o.Executed)
 	}
 	return fmt.Sprintf("| %s | %d | %s | %s | %s |", name, c.calls, cells(c.direct), cells(c.routed), verdict(faults))
 }

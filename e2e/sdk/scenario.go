@@ -37,8 +37,8 @@ func (s scenario) String() string {
 // run makes the scenario's calls to a provider of its own, and returns an outcome for each group. With a binary, the calls
 // go through a new node, so no scenario learns from another.
 func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outcome, error) {
-	p := newProvider(s.workload)
-	server := httptest.NewServer(p)
+	provider, models := newProvider(s.workload)
+	server := httptest.NewServer(provider)
 	defer server.Close()
 	defer server.CloseClientConnections()
 	url := server.URL
@@ -48,7 +48,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 			return nil, err
 		}
 		defer stop()
-		url = "http://" + addr + "/via/" + p.dialect.name
+		url = "http://" + addr + "/via/" + s.client.api.name
 	}
 	var network cutter
 	if s.cut {
@@ -56,7 +56,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 		url, stop = network.start(url)
 		defer stop()
 	}
-	b := batch{Client: s.client.name, URL: url + p.dialect.base, Key: apiKey, Stream: s.stream, Timeout: s.timeout.Seconds()}
+	b := batch{Client: s.client.name, URL: url + s.client.api.base, Key: apiKey, Stream: s.stream, Timeout: s.timeout.Seconds()}
 	b.Resume = s.cut && binary != ""
 	if s.used {
 		if err := s.useKey(ctx, drive, b); err != nil {
@@ -65,7 +65,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 	}
 	outcomes, least := make([]outcome, len(s.groups)), time.Duration(0)
 	for i, g := range s.groups {
-		outcomes[i].starts = p.measure(g)
+		outcomes[i].starts = models[i].measure()
 		least = max(least, min(slices.Max(outcomes[i].starts), maxWait)+g.latency)
 		for n := range g.calls {
 			b.Calls = append(b.Calls, call{g.model, g.maxTokens, g.delay.Seconds(), g.prompt(n)})
@@ -79,7 +79,8 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 	}
 	for i, g := range s.groups {
 		outcomes[i].add(g, results[:g.calls])
-		outcomes[i].counts, outcomes[i].cuts, results = p.counts(g), network.count(), results[g.calls:]
+		outcomes[i].Counts, outcomes[i].cuts = models[i].Counts(), network.count()
+		results = results[g.calls:]
 	}
 	return outcomes, nil
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 
 // An outcome is what the calls of one group did in one run.
 type outcome struct {
-	counts
+	llmsim.Counts
 	starts      []time.Duration // the earliest start of each call under the provider's limits
 	cuts        cuts
 	successes   int
@@ -37,7 +39,7 @@ func (o *outcome) add(g group, results []result) {
 }
 
 func (o outcome) String() string {
-	return fmt.Sprintf("%d | %.1f s | %d", o.successes, max(o.lastSuccess, o.lastError).Seconds(), o.rejected)
+	return fmt.Sprintf("%d | %.1f s | %d", o.successes, max(o.lastSuccess, o.lastError).Seconds(), o.Rejected)
 }
 
 // A comparison is one row of the table: a group's calls, made directly and through a route.
@@ -86,7 +88,7 @@ func (c comparison) faults(timed bool) []string {
 		check(c.rejection.lost(direct.errors) == "", "direct %s", c.rejection.lost(direct.errors))
 		check(c.rejection.lost(routed.errors) == "", "%s", c.rejection.lost(routed.errors))
 	}
-	check(routed.aborted <= direct.aborted, "%d paid calls aborted", routed.aborted)
+	check(routed.Aborted <= direct.Aborted, "%d paid calls aborted", routed.Aborted)
 	if !timed {
 		return faults
 	}
@@ -97,7 +99,7 @@ func (c comparison) faults(timed bool) []string {
 			allowed = direct.lastSuccess*11/10 + 500*time.Millisecond
 		}
 		check(routed.lastSuccess <= allowed, "slower than %.1f s", allowed.Seconds())
-		check(routed.rejected <= direct.rejected, "more 429s")
+		check(routed.Rejected <= direct.Rejected, "more 429s")
 	}
 	return faults
 }

@@ -4,33 +4,9 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-func TestQuotaGrantsRequestsNoEarlierThanItPredicts(t *testing.T) {
-	for name, c := range map[string]struct {
-		group
-		want time.Duration
-	}{
-		"request bucket": {group{calls: 90, requests: 60}, 30 * time.Second},
-		"token bucket":   {group{calls: 30, requests: 500, maxTokens: 1000, tokens: 20_000}, 30 * time.Second},
-		"fixed window":   {group{calls: 26, requests: 15, spent: 5, window: time.Minute, reset: 20 * time.Second}, 80 * time.Second},
-	} {
-		start := time.Now()
-		q, now := newQuota(c.group, start), start
-		predicted := q.wait(c.calls, c.calls*c.maxTokens)
-		for granted := 0; granted < c.calls; {
-			if wait := q.take(c.maxTokens); wait > 0 {
-				now = now.Add(wait + time.Microsecond)
-				q.advance(now)
-			} else {
-				granted++
-			}
-		}
-		if took := now.Sub(start).Round(time.Second); predicted != c.want || took != c.want {
-			t.Errorf("%s: predicted %s, took %s, want %s", name, predicted, took, c.want)
-		}
-	}
-}
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+)
 
 func TestVerdicts(t *testing.T) {
 	const s = time.Second
@@ -47,8 +23,8 @@ func TestVerdicts(t *testing.T) {
 		{routed: outcome{starts: []time.Duration{0, maxWait}, successes: 1, errors: []string{"429"}}},
 		{routed: outcome{starts: fits, successes: 2, lastSuccess: 2 * s}, want: "slower than 1.6 s", timed: true},
 		{routed: outcome{starts: exceeds, successes: 2, lastSuccess: 24 * s}, want: "slower than 23.0 s", timed: true},
-		{routed: outcome{starts: exceeds, successes: 2, counts: counts{rejected: 1}}, want: "more 429s", timed: true},
-		{routed: outcome{starts: exceeds, successes: 2, counts: counts{aborted: 1}}, want: "1 paid calls aborted"},
+		{routed: outcome{starts: exceeds, successes: 2, Counts: llmsim.Counts{Rejected: 1}}, want: "more 429s", timed: true},
+		{routed: outcome{starts: exceeds, successes: 2, Counts: llmsim.Counts{Aborted: 1}}, want: "1 paid calls aborted"},
 		{routed: outcome{starts: exceeds, successes: 1, errors: []string{"429"}}, want: `2 must succeed: "429"`},
 		{routed: outcome{errors: []string{"no credit", "429"}}, rejection: noCredit, want: `error lacks "no credit": "429"`},
 		{routed: outcome{errors: []string{"no credit"}, lastError: 16 * s}, rejection: noCredit, want: "an error took 16.0 s", timed: true},

@@ -5,13 +5,15 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 // A client is an SDK that a driver can run.
 type client struct {
-	name    string
-	driver  string
-	dialect *dialect
+	name   string
+	driver string
+	api    api
 }
 
 var (
@@ -65,6 +67,12 @@ type group struct {
 	rejection *rejection    // the response to every measured call
 }
 
+// A rejection is a response that no quota causes.
+type rejection struct {
+	*llmsim.Rejection
+	want []string // what the client's error must contain
+}
+
 func newWorkload(name string, l length, c client, groups ...group) workload {
 	for i := range groups {
 		g := &groups[i]
@@ -105,29 +113,25 @@ func workloads() []workload {
 
 // rejectedWorkloads lists the workloads with a rejection that no wait within max_wait can fix.
 func rejectedWorkloads() []workload {
+	reject := func(r llmsim.Rejection, want ...string) *rejection { return &rejection{&r, want} }
 	wait := func(seconds string) *rejection {
-		return &rejection{
-			header: http.Header{"Retry-After": {seconds}},
-			body:   `{"error":{"message":"Rate limit reached on requests per day (RPD).","type":"requests","code":"rate_limit_exceeded"}}`,
-			want:   []string{"requests per day", "Retry-After: " + seconds},
-		}
+		return reject(llmsim.Rejection{
+			Header: http.Header{"Retry-After": {seconds}},
+			Body:   `{"error":{"message":"Rate limit reached on requests per day (RPD).","type":"requests","code":"rate_limit_exceeded"}}`,
+		}, "requests per day", "Retry-After: "+seconds)
 	}
-	unknown := &rejection{
-		body: `{"error":{"code":"1113","message":"Insufficient balance. Please recharge."}}`,
-		want: []string{"Insufficient balance. Please recharge."},
-	}
-	spendLimit := &rejection{
-		body: `{"type":"error","error":{"type":"rate_limit_error","message":"You have reached your spend limit.",` +
+	unknown := reject(llmsim.Rejection{
+		Body: `{"error":{"code":"1113","message":"Insufficient balance. Please recharge."}}`,
+	}, "Insufficient balance. Please recharge.")
+	spendLimit := reject(llmsim.Rejection{
+		Body: `{"type":"error","error":{"type":"rate_limit_error","message":"You have reached your spend limit.",` +
 			`"details":{"error_code":"enforced_spend_limit_reached"}}}`,
-		want: []string{"You have reached your spend limit."},
-	}
-	exhausted := &rejection{
-		header: http.Header{
-			"X-Ratelimit-Limit": {"5000"}, "X-Ratelimit-Remaining": {"0"},
-			"X-Ratelimit-Reset": {strconv.FormatInt(time.Now().Add(50*time.Minute).Unix(), 10)},
-		},
-		body: gitHubRejection,
-		want: []string{"API rate limit exceeded"},
+	}, "You have reached your spend limit.")
+	daily := reject(*llmsim.Gemini{}.Exhausted("Day", 40*time.Second), "You exceeded your current quota, please check your plan and billing details.")
+	exhausted := reject(*llmsim.GitHub{}.Exhausted(), "API rate limit exceeded")
+	exhausted.Header = http.Header{
+		"X-Ratelimit-Limit": {"5000"}, "X-Ratelimit-Remaining": {"0"},
+		"X-Ratelimit-Reset": {strconv.FormatInt(time.Now().Add(50*time.Minute).Unix(), 10)},
 	}
 	return []workload{
 		newWorkload("one-model-blocked", short, openAIPython,
@@ -135,7 +139,7 @@ func rejectedWorkloads() []workload {
 		newWorkload("unknown-429", short, openAIPython, group{calls: 3, rejection: unknown}),
 		newWorkload("retry-after-200000", short, openAIAsync, group{calls: 3, rejection: wait("200000")}),
 		newWorkload("spend-limit", short, anthropicNode, group{calls: 3, rejection: spendLimit}),
-		newWorkload("daily-quota", short, googleGenAI, group{calls: 3, rejection: geminiRejection("Day", 40*time.Second)}),
+		newWorkload("daily-quota", short, googleGenAI, group{calls: 3, rejection: daily}),
 		newWorkload("0-left", short, octokit, group{calls: 3, requests: 5000, window: time.Hour, reset: 50 * time.Minute, rejection: exhausted}),
 	}
 }
