@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 )
 
 // demoCommand runs a node, a target and a webhook receiver in one process and shows their progress.
@@ -54,23 +57,21 @@ func (d demo) run(ctx context.Context, dir string, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer target.close()
+	defer target.Close()
 	receiver, err := startDemoServer(ctx, b.delivered)
 	if err != nil {
 		return err
 	}
-	defer receiver.close()
-	cfg, err := demoSettings(dir, target.host, d.rps)
+	defer receiver.Close()
+	yaml := fmt.Sprintf("upstreams:\n  %q: {rps: %d, max_concurrent: 2}\nwebhooks: {rps: 100, max_concurrent: 8}\n", target.Addr, d.rps)
+	n, err := startDemoNode(ctx, dir, yaml)
 	if err != nil {
 		return err
 	}
-	n, err := startNode(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	b.begin(n.server)
+	b.begin(n.URL)
 	err = d.play(ctx, n, newScreen(stdout), burst{progress: b, target: target, receiver: receiver})
-	if err = errors.Join(err, n.stop()); err != nil {
+	err = errors.Join(err, n.Stop())
+	if err != nil {
 		return err
 	}
 	_, err = io.WriteString(stdout, b.snapshot().summary())
@@ -78,12 +79,12 @@ func (d demo) run(ctx context.Context, dir string, stdout io.Writer) error {
 }
 
 // play submits the burst and displays its progress until every webhook is delivered.
-func (d demo) play(ctx context.Context, n *demoNode, s *screen, jobs burst) error {
+func (d demo) play(ctx context.Context, n *loopback.Node, s *screen, jobs burst) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, d.limit, errDemoTimeout)
 	defer cancel()
 	g, both := errgroup.WithContext(ctx)
-	g.Go(func() error { return jobs.send(both, n.server) })
-	g.Go(func() error { return s.follow(both, n.done, jobs.progress.snapshot) })
+	g.Go(func() error { return jobs.send(both, n.URL) })
+	g.Go(func() error { return s.follow(both, n.Done, jobs.progress.snapshot) })
 	if err := g.Wait(); err != nil {
 		return cmp.Or(context.Cause(ctx), err) // a cancellation or timeout is the root cause of err
 	}

@@ -24,45 +24,37 @@ const (
 type consoleDemo struct {
 	node *client.Client
 	// steady has a configured limit, limited announces its limit in a header, and flaky fails some requests.
-	steady, limited, flaky *demoServer
+	steady, limited, flaky demoServer
 	// backend serves the members of the pool and receives the webhooks.
-	backend *demoServer
+	backend demoServer
 	jobs    int // submitted so far
 }
 
 // runConsoleDemo runs the demo until ctx ends, and keeps its files in dir.
 func runConsoleDemo(ctx context.Context, dir string, stdout io.Writer) (err error) {
-	var servers []*demoServer
-	defer func() {
-		for _, s := range servers {
-			s.close()
-		}
-	}()
-	for _, respond := range []http.HandlerFunc{respondSlowly, respondWithLimit, respondUnreliably, respondSlowly} {
-		s, err := serveDemo(ctx, respond)
+	var d consoleDemo
+	for server, respond := range map[*demoServer]http.HandlerFunc{
+		&d.steady: respondSlowly, &d.limited: respondWithLimit, &d.flaky: respondUnreliably, &d.backend: respondSlowly,
+	} {
+		*server, err = serveDemo(ctx, respond)
 		if err != nil {
 			return err
 		}
-		servers = append(servers, s)
+		defer server.Close() //nolint:revive // the servers run until the demo ends
 	}
-	d := consoleDemo{steady: servers[0], limited: servers[1], flaky: servers[2], backend: servers[3]}
-	cfg, err := demoConfig(dir, fmt.Sprintf("upstreams:\n  %q: {rps: 10, max_concurrent: 8}\n  %q: {rps: 20, max_concurrent: 4}\n"+
-		"  %q: {rps: 5, max_concurrent: 4}\nwebhooks: {rps: 100, max_concurrent: 32}\n", d.steady.host, d.limited.host, d.flaky.host))
+	n, err := startDemoNode(ctx, dir, fmt.Sprintf("upstreams:\n  %q: {rps: 10, max_concurrent: 8}\n  %q: {rps: 20, max_concurrent: 4}\n"+
+		"  %q: {rps: 5, max_concurrent: 4}\nwebhooks: {rps: 100, max_concurrent: 32}\n", d.steady.Addr, d.limited.Addr, d.flaky.Addr))
 	if err != nil {
 		return err
 	}
-	n, err := startNode(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, n.stop()) }()
+	defer func() { err = errors.Join(err, n.Stop()) }()
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
-	if d.node, err = client.New(n.server, transport); err != nil {
+	if d.node, err = client.New(n.URL, transport); err != nil {
 		return err
 	}
 	fmt.Fprintf(stdout, "The console is at %s/console/\nA burst of simulated jobs arrives every %d seconds. Press Ctrl-C to stop.\n",
-		n.server, demoBurstSeconds)
+		n.URL, demoBurstSeconds)
 	for second := 0; ; second++ {
 		if err := d.tick(ctx, second); err != nil {
 			return cmp.Or(ctx.Err(), err)

@@ -9,20 +9,14 @@ import (
 // demoProgress counts the demo's events. The submitters, the target and the receiver update it concurrently, and the screen reads
 // snapshots of it.
 type demoProgress struct {
-	rps int
-
-	// mu guards the fields below, so that a snapshot is consistent.
-	mu        sync.Mutex
-	server    string
-	began     time.Time
-	accepting time.Duration
-	releases  []time.Duration
-	tenants   []tenantCounts
+	mu    sync.Mutex // guards the fields below, so that a snapshot is consistent
+	began time.Time
+	demoSnapshot
 }
 
 // newDemoProgress returns the counters for a burst that has not started.
 func newDemoProgress(rps int, tenants []tenantCounts) *demoProgress {
-	return &demoProgress{rps: rps, tenants: slices.Clone(tenants)}
+	return &demoProgress{demoSnapshot: demoSnapshot{rps: rps, tenants: slices.Clone(tenants)}}
 }
 
 // begin starts the clock: the burst is about to be sent to the node at server.
@@ -70,8 +64,7 @@ func (b *demoProgress) count(tenant string, change func(*tenantCounts)) {
 func (b *demoProgress) snapshot() demoSnapshot {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return demoSnapshot{
-		server: b.server, rps: b.rps, elapsed: time.Since(b.began), accepting: b.accepting,
-		releases: slices.Clone(b.releases), tenants: slices.Clone(b.tenants),
-	}
+	s := b.demoSnapshot
+	s.elapsed, s.releases, s.tenants = time.Since(b.began), slices.Clone(s.releases), slices.Clone(s.tenants)
+	return s
 }

@@ -9,6 +9,8 @@ import (
 	"net/http/httputil"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 )
 
 // meter is a loopback reverse proxy that records every attempt that is sent to the backend. Both bursts use a meter, so the figures
@@ -32,7 +34,7 @@ func (p *pilot) startMeter(ctx context.Context) (*meter, error) {
 		DialContext: p.env.Deps.Dial, ForceAttemptHTTP2: true, DisableCompression: true, MaxIdleConnsPerHost: maxRequests,
 	}}
 	var err error
-	m.server, err = p.serve(ctx, &httputil.ReverseProxy{
+	m.server, err = loopback.Serve(ctx, p.env.Deps, &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = p.backend.Scheme, p.backend.Host, ""
 			r.Out.URL.RawQuery = r.In.URL.RawQuery

@@ -7,14 +7,13 @@ package pilot
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
-	"net/http"
 	"net/url"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
@@ -39,13 +38,10 @@ type pilot struct {
 
 // Run carries out a valid plan. The caller must obtain the user's consent unless the plan is Local.
 func Run(ctx context.Context, plan Plan, env Env) (*Report, error) {
-	if env.Deps.Listen == nil {
-		env.Deps.Listen = new(net.ListenConfig).Listen
-	}
 	p := &pilot{Plan: plan, env: env}
 	address := plan.URL
 	if address == "" {
-		sim, err := p.serve(ctx, llmsim.NewKVCache())
+		sim, err := loopback.Serve(ctx, env.Deps, llmsim.NewKVCache())
 		if err != nil {
 			return nil, err
 		}
@@ -119,26 +115,20 @@ func (p *pilot) runPaced(ctx context.Context, limits Limits) (b *burst, err erro
 		return nil, err
 	}
 	defer m.close()
-	n, err := p.startNode(ctx, routeYAML(m.url(), limits, p.Timeout))
+	token := rand.Text() + rand.Text() // keeps other local users from reading the stored requests
+	n, err := loopback.StartNode(ctx, loopback.NodeOptions{
+		ID: "pilot", Dir: p.env.Dir, YAML: routeYAML(m.url(), limits, p.Timeout), Deps: p.env.Deps,
+		Environ: []string{
+			"AQUIFER_API_TOKENS=" + token,
+			"AQUIFER_MEMORY_LIMIT_MB=0", // the limit would also count the pilot's clients
+			"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=5",
+		},
+	})
 	if err != nil {
 		return nil, fmt.Errorf("the temporary node did not start: %w", cmp.Or(ctx.Err(), err))
 	}
-	defer func() { err = errors.Join(err, n.stop()) }()
-	c := p.newClient(n.routeURL)
-	c.token = n.token
+	defer func() { err = errors.Join(err, n.Stop()) }()
+	c := p.newClient(n.URL + "/via/" + routeName)
+	c.token = token
 	return p.runBurst(ctx, pacedName, c, m)
-}
-
-// serve serves h on a free loopback port, which it stores in the server's Addr.
-func (p *pilot) serve(ctx context.Context, h http.Handler) (*http.Server, error) {
-	l, err := p.env.Deps.Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	s := &http.Server{
-		Addr: l.Addr().String(), Handler: h, ReadHeaderTimeout: time.Minute,
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
-	}
-	go func() { _ = s.Serve(l) }() // returns after Close; an earlier failure shows up as failed requests
-	return s, nil
 }
