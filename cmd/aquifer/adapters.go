@@ -1,9 +1,6 @@
 package main
 
 import (
-	"context"
-	"os"
-
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/a2a"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
@@ -39,7 +36,7 @@ func (c mcpCommand) Run(p *process) error {
 	if _, err := bridge.Attach(adapter.Host{Client: remote}); err != nil {
 		return err
 	}
-	ctx, stop := untilSignal(context.Background(), signalHandlers{hangup: func() {}, first: func(os.Signal) {}, exit: p.exit})
+	ctx, stop := p.signalContext()
 	defer stop()
 	return bridge.Run(ctx)
 }

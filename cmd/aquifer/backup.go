@@ -14,17 +14,13 @@ import (
 
 // backupCommand downloads and verifies a backup of a running node.
 type backupCommand struct {
-	File   nonEmpty  `arg:"" name:"file" help:"The file to create, or - for standard output."`
-	Target nodeFlags `embed:""`
+	File nonEmpty `arg:"" name:"file" help:"The file to create, or - for standard output."`
+	nodeFlags
 }
 
-func (c *backupCommand) Run(p *process) error {
+func (c *backupCommand) Run(p *process, node *client.Client) error {
 	if c.File == "-" && isTerminal(p.stdout) {
 		return fail(exitUsage, "a backup is binary: redirect standard output, or name a file")
-	}
-	node, err := c.Target.client()
-	if err != nil {
-		return err
 	}
 	return p.interruptible(func(ctx context.Context) error {
 		var m backup.Manifest
@@ -48,11 +44,11 @@ func (c *backupCommand) download(ctx context.Context, node *client.Client, w, st
 	body, err := node.Backup(ctx)
 	switch {
 	case fault.Is(err, fault.Conflict):
-		return m, fail(exitTryLater, "another backup of the node at %s is running; try again when it has ended", c.Target.Server)
+		return m, fail(exitTryLater, "another backup of the node at %s is running; try again when it has ended", c.Server)
 	case errors.Is(err, client.ErrForeign):
-		return m, fail(exitUsage, "the server at %s is not an Aquifer node, or is too old for backups: %w", c.Target.Server, err)
+		return m, fail(exitUsage, "the server at %s is not an Aquifer node, or is too old for backups: %w", c.Server, err)
 	case err != nil:
-		return m, c.Target.explain(err)
+		return m, c.explain(err)
 	}
 	defer func() { _ = body.Close() }()
 	progress := newProgressReader(ctx, io.TeeReader(body, w), stderr)

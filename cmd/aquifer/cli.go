@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // commands is the command-line grammar. Each command's Run method returns nil or an error, which may carry an exit code.
@@ -57,7 +59,22 @@ func run(p *process) exitCode {
 	case err != nil:
 		return reportUsage(p.stderr, err)
 	}
-	return report(p.stderr, ctx.Run(p))
+	return report(p.stderr, runSelected(ctx))
+}
+
+// runSelected runs the selected command, with a client if the command embeds nodeFlags.
+func runSelected(ctx *kong.Context) error {
+	remote, ok := ctx.Selected().Target.Addr().Interface().(interface {
+		client() (*client.Client, error)
+	})
+	if !ok {
+		return ctx.Run()
+	}
+	node, err := remote.client()
+	if err != nil {
+		return err
+	}
+	return ctx.Run(node)
 }
 
 // normalizeArgs rewrites three common spellings: -version, help as a command, and serve's flags without the word serve.

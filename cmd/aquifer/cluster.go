@@ -21,19 +21,15 @@ type clusterCommand struct {
 
 // membersCommand lists the cluster members as one node sees them.
 type membersCommand struct {
-	JSON   bool      `name:"json" help:"Print the node's view of the cluster as JSON."`
-	Target nodeFlags `embed:""`
+	JSON bool `name:"json" help:"Print the node's view of the cluster as JSON."`
+	nodeFlags
 }
 
-func (c *membersCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *membersCommand) Run(p *process, node *client.Client) error {
 	h, err := node.Health(context.Background())
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case h.Cluster == nil:
 		return fail(exitNotFound, "the node is in no cluster")
 	case c.JSON:
@@ -89,20 +85,16 @@ func formatNote(m client.Member, c *client.Cluster) string {
 
 // ownerCommand prints the node that owns a tenant.
 type ownerCommand struct {
-	Tenant string    `arg:"" name:"tenant" help:"The user_id of jobs."`
-	JSON   bool      `name:"json" help:"Print the node's response as JSON."`
-	Target nodeFlags `embed:""`
+	Tenant string `arg:"" name:"tenant" help:"The user_id of jobs."`
+	JSON   bool   `name:"json" help:"Print the node's response as JSON."`
+	nodeFlags
 }
 
-func (c *ownerCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *ownerCommand) Run(p *process, node *client.Client) error {
 	o, err := node.Owner(context.Background(), c.Tenant)
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, o)
 	}

@@ -3,24 +3,22 @@ package main
 import (
 	"context"
 	"fmt"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // takeoverCommand moves the jobs of a dead node to the other nodes.
 type takeoverCommand struct {
-	Node   nonEmpty  `arg:"" name:"node" help:"The ID of the dead node."`
-	JSON   bool      `name:"json" help:"Print the node's response as JSON."`
-	Target nodeFlags `embed:""`
+	Node nonEmpty `arg:"" name:"node" help:"The ID of the dead node."`
+	JSON bool     `name:"json" help:"Print the node's response as JSON."`
+	nodeFlags
 }
 
-func (c *takeoverCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *takeoverCommand) Run(p *process, node *client.Client) error {
 	t, err := node.TakeOver(context.Background(), string(c.Node))
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, t)
 	}

@@ -17,33 +17,31 @@ const healthTimeout = 5 * time.Second
 
 // healthCommand is a health check for container engines, supervisors and scripts.
 type healthCommand struct {
-	Ready  bool      `help:"Check that the node accepts new jobs, not only that it responds."`
-	Target nodeFlags `embed:""`
+	Ready bool `help:"Check that the node accepts new jobs, not only that it responds."`
+	nodeFlags
 }
 
-func (c *healthCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
-	if own := ownTLSClient(c.Target.Server, p.env("AQUIFER_TLS_CERT_FILE")); own != nil {
+func (c *healthCommand) Run(p *process, node *client.Client) error {
+	if own := ownTLSClient(c.Server, p.env("AQUIFER_TLS_CERT_FILE")); own != nil {
 		node = own
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
-	status := "ready"
-	if c.Ready {
-		err = node.Ready(ctx)
-	} else {
-		h, healthErr := node.Health(ctx)
-		status, err = h.Status, healthErr
-	}
+	status, err := c.check(ctx, node)
 	if err != nil {
 		// Container engines expect exit code 1 for every kind of unhealthy process.
-		return &exitError{code: exitFailed, err: c.Target.explain(err)}
+		return &exitError{code: exitFailed, err: c.explain(err)}
 	}
 	_, err = fmt.Fprintln(p.stdout, printable(status))
 	return err
+}
+
+func (c *healthCommand) check(ctx context.Context, node *client.Client) (status string, err error) {
+	if c.Ready {
+		return "ready", node.Ready(ctx)
+	}
+	h, err := node.Health(ctx)
+	return h.Status, err
 }
 
 // ownTLSClient returns a client for a check that runs beside a node with a certificate, as in its container. Otherwise it returns nil.

@@ -35,7 +35,7 @@ func (f *nonEmpty) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// nodeFlags select the node that a command connects to.
+// nodeFlags select the node that a command connects to. If a command embeds them, its Run method may take the node's *client.Client.
 type nodeFlags struct {
 	Server string `env:"AQUIFER_SERVER" default:"http://localhost:8080" placeholder:"URL" help:"Address of the node (default: ${default})."`
 }

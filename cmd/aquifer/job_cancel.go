@@ -7,27 +7,24 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // cancelCommand cancels one job.
 type cancelCommand struct {
-	ID     nonEmpty  `arg:"" name:"id" help:"Id of the job."`
-	JSON   bool      `name:"json" help:"Print the cancelled job as JSON."`
-	Target nodeFlags `embed:""`
+	ID   nonEmpty `arg:"" name:"id" help:"Id of the job."`
+	JSON bool     `name:"json" help:"Print the cancelled job as JSON."`
+	nodeFlags
 }
 
-func (c *cancelCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *cancelCommand) Run(p *process, node *client.Client) error {
 	j, err := node.Cancel(context.Background(), string(c.ID))
 	switch rejection, _ := errors.AsType[*fault.Error](err); {
 	case fault.Is(err, fault.Conflict):
 		return fail(exitFailed, "%s", rejection.Detail)
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, j, jsontext.Multiline(true))
 	}

@@ -15,21 +15,17 @@ import (
 
 // getCommand shows one job.
 type getCommand struct {
-	ID     nonEmpty  `arg:"" name:"id" help:"Id of the job."`
-	JSON   bool      `name:"json" xor:"form" help:"Print the job as JSON."`
-	Body   bool      `xor:"form" help:"Print nothing but the body of the result, byte for byte."`
-	Target nodeFlags `embed:""`
+	ID   nonEmpty `arg:"" name:"id" help:"Id of the job."`
+	JSON bool     `name:"json" xor:"form" help:"Print the job as JSON."`
+	Body bool     `xor:"form" help:"Print nothing but the body of the result, byte for byte."`
+	nodeFlags
 }
 
-func (c *getCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *getCommand) Run(p *process, node *client.Client) error {
 	j, err := node.Get(context.Background(), string(c.ID))
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, j, jsontext.Multiline(true))
 	case c.Body:

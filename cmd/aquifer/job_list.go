@@ -16,16 +16,16 @@ const maxPage = 200
 
 // listCommand lists jobs.
 type listCommand struct {
-	User   nonEmpty  `help:"Only jobs of this tenant." placeholder:"NAME"`
-	Status nonEmpty  `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
-	To     nonEmpty  `name:"target" help:"Only jobs for this target, as in their URL." placeholder:"HOST[:PORT]"`
-	Hook   nonEmpty  `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
-	Limit  int       `default:"20" help:"Maximum number of jobs (default: ${default})." placeholder:"N"`
-	JSON   bool      `name:"json" help:"Print each job as a line of JSON."`
-	Target nodeFlags `embed:""`
+	User   nonEmpty `help:"Only jobs of this tenant." placeholder:"NAME"`
+	Status nonEmpty `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
+	To     nonEmpty `name:"target" help:"Only jobs for this target, as in their URL." placeholder:"HOST[:PORT]"`
+	Hook   nonEmpty `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
+	Limit  int      `default:"20" help:"Maximum number of jobs (default: ${default})." placeholder:"N"`
+	JSON   bool     `name:"json" help:"Print each job as a line of JSON."`
+	nodeFlags
 }
 
-func (c *listCommand) Run(p *process) error {
+func (c *listCommand) Run(p *process, node *client.Client) error {
 	if c.Limit < 1 {
 		return fail(exitUsage, "--limit must be at least 1, got %d", c.Limit)
 	}
@@ -35,16 +35,12 @@ func (c *listCommand) Run(p *process) error {
 	if states := job.WebhookStates(); c.Hook != "" && !slices.Contains(states, job.WebhookState(c.Hook)) {
 		return fail(exitUsage, "--webhook must be one of %v, got %q", states, c.Hook)
 	}
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
 	found := node.List(context.Background(), client.Query{
 		UserID: string(c.User), Status: job.Status(c.Status), Target: string(c.To), Webhook: job.WebhookState(c.Hook),
 		PageSize: min(c.Limit, maxPage-1) + 1,
 	})
 	if c.JSON {
-		_, err = c.each(found, func(j client.Job) error { return printJSON(p.stdout, j) })
+		_, err := c.each(found, func(j client.Job) error { return printJSON(p.stdout, j) })
 		return err
 	}
 	return c.table(p, found)
@@ -55,7 +51,7 @@ func (c *listCommand) each(found iter.Seq2[client.Job, error], show func(client.
 	shown := 0
 	for j, err := range found {
 		if err != nil {
-			return false, c.Target.explain(err)
+			return false, c.explain(err)
 		}
 		if shown == c.Limit {
 			return true, nil

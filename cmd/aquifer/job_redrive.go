@@ -15,7 +15,7 @@ type redriveCommand struct {
 	ID     *nonEmpty    `arg:"" optional:"" name:"id" help:"Id of one finished job."`
 	Filter redriveFlags `embed:"" group:"Failed jobs, instead of an id:"`
 	JSON   bool         `name:"json" help:"Print each new job's receipt as a line of JSON."`
-	Target nodeFlags    `embed:""`
+	nodeFlags
 }
 
 // redriveFlags select failed jobs. The zero value means that no filter was given.
@@ -27,20 +27,16 @@ type redriveFlags struct {
 	Since  *time.Duration `help:"Only jobs that failed within this time, such as 30m." placeholder:"TIME"`
 }
 
-func (c *redriveCommand) Run(p *process) error {
+func (c *redriveCommand) Run(p *process, node *client.Client) error {
 	if filtered := c.Filter != (redriveFlags{}); filtered == (c.ID != nil) {
 		return fail(exitUsage, "give either a job id or a filter, such as --target or --all\nSee aquifer job redrive --help.")
-	}
-	node, err := c.Target.client()
-	if err != nil {
-		return err
 	}
 	if c.ID == nil {
 		return c.redriveFailed(p, node)
 	}
 	receipt, err := node.Redrive(context.Background(), string(*c.ID))
 	if err != nil {
-		return c.Target.explain(err)
+		return c.explain(err)
 	}
 	return c.print(p, receipt)
 }
@@ -58,7 +54,7 @@ func (c *redriveCommand) redriveFailed(p *process, node *client.Client) error {
 			continue
 		}
 		if err != nil {
-			return c.Target.explain(err)
+			return c.explain(err)
 		}
 		for _, receipt := range page.Redriven {
 			if err := c.print(p, receipt); err != nil {
@@ -66,7 +62,8 @@ func (c *redriveCommand) redriveFailed(p *process, node *client.Client) error {
 			}
 		}
 		count += len(page.Redriven)
-		if filter.Cursor = page.NextCursor; filter.Cursor == "" {
+		filter.Cursor = page.NextCursor
+		if filter.Cursor == "" {
 			_, err = fmt.Fprintf(p.stderr, "%s redriven\n", plural(count, "job"))
 			return err
 		}

@@ -20,11 +20,11 @@ type submitCommand struct {
 	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line, or is a JSON array; - is standard input." placeholder:"PATH"`
 	FromLine int      `help:"Skip the lines of --file before this one." placeholder:"N"`
 
-	Job    jobFlags  `embed:"" group:"The job:"`
-	Sync   bool      `help:"Wait until the job is on disk, whatever the node's own setting is."`
-	Wait   bool      `help:"Wait for the job to finish and print its events. The exit code is 3 if it failed."`
-	JSON   bool      `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
-	Target nodeFlags `embed:""`
+	Job  jobFlags `embed:"" group:"The job:"`
+	Sync bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
+	Wait bool     `help:"Wait for the job to finish and print its events. The exit code is 3 if it failed."`
+	JSON bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
+	nodeFlags
 }
 
 // jobFlags describe a job. The zero value means that no job flag was given.
@@ -45,10 +45,10 @@ type jobFlags struct {
 	Priority          nonEmpty       `help:"Order among the tenant's waiting jobs: high, normal or low (default: normal)." placeholder:"NAME"`
 }
 
-func (c *submitCommand) Run(p *process) error {
+func (c *submitCommand) Run(p *process, node *client.Client) error {
 	switch {
 	case c.File != "":
-		return c.submitFile(p)
+		return c.submitFile(p, node)
 	case c.FromLine != 0:
 		return fail(exitUsage, "--from-line requires --file")
 	}
@@ -62,13 +62,9 @@ func (c *submitCommand) Run(p *process) error {
 	if c.Sync {
 		s.WithDurability = "sync"
 	}
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
 	receipt, err := c.submit(node, s)
 	if err != nil {
-		return c.Target.explain(err)
+		return c.explain(err)
 	}
 	if err := c.printReceipt(p, receipt); err != nil {
 		return err
@@ -79,7 +75,7 @@ func (c *submitCommand) Run(p *process) error {
 	case !c.Wait:
 		return nil
 	}
-	return follow(p.stdout, node.Watch(context.Background(), receipt.JobID, fromStart), c.JSON, c.Target)
+	return follow(p.stdout, node.Watch(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
 }
 
 // submit sends the job. A job from flags without --user belongs to the user cli, unless the token has a user of its own.

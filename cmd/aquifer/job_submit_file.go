@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"reflect"
 	"time"
 
@@ -38,23 +37,15 @@ type fileSubmitter struct {
 }
 
 // submitFile submits the jobs in --file.
-func (c *submitCommand) submitFile(p *process) error {
+func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	if c.From != "" || c.Wait || !reflect.ValueOf(c.Job).IsZero() {
 		return fail(exitUsage, "--file reads whole jobs and cannot be combined with -, --wait or job flags")
 	}
-	node, err := c.Target.client()
+	in, err := p.open(string(c.File))
 	if err != nil {
-		return err
+		return fail(exitUsage, "--file: %w", err)
 	}
-	in := p.stdin
-	if c.File != "-" {
-		file, err := os.Open(string(c.File))
-		if err != nil {
-			return fail(exitUsage, "--file: %w", err)
-		}
-		defer func() { _ = file.Close() }()
-		in = file
-	}
+	defer in.Close()
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
 		return fail(exitUsage, "--file: %w", err)
@@ -114,7 +105,7 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 	for len(batch) > 0 {
 		results, err := f.send(batch)
 		if err != nil {
-			return f.Target.explain(err)
+			return f.explain(err)
 		}
 		var again []fileJob
 		var soonest *fault.Error
@@ -128,7 +119,8 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 				return err
 			}
 		}
-		if batch = again; soonest != nil {
+		batch = again
+		if soonest != nil {
 			f.nextLine = batch[0].line
 			f.progress(fmt.Sprintf("next is %s %d; waiting %s: %s", f.file.unit, f.nextLine, retryWait(soonest), printable(soonest.Detail)))
 			<-time.After(retryWait(soonest))

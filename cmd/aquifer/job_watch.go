@@ -18,17 +18,13 @@ const fromStart = "0"
 
 // watchCommand prints a job's events.
 type watchCommand struct {
-	ID     nonEmpty  `arg:"" name:"id" help:"Id of the job."`
-	JSON   bool      `name:"json" help:"Print each event as a line of JSON."`
-	Target nodeFlags `embed:""`
+	ID   nonEmpty `arg:"" name:"id" help:"Id of the job."`
+	JSON bool     `name:"json" help:"Print each event as a line of JSON."`
+	nodeFlags
 }
 
-func (c *watchCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
-	return follow(p.stdout, node.Watch(context.Background(), string(c.ID), fromStart), c.JSON, c.Target)
+func (c *watchCommand) Run(p *process, node *client.Client) error {
+	return follow(p.stdout, node.Watch(context.Background(), string(c.ID), fromStart), c.JSON, c.nodeFlags)
 }
 
 // follow prints events as they arrive. It returns an error if the job fails or the stream ends before the job does.

@@ -35,3 +35,11 @@ type process struct {
 	// exit terminates the process immediately. It is called on a second signal.
 	exit func(code int)
 }
+
+// open opens a file for reading. The path "-" is standard input.
+func (p *process) open(path string) (io.ReadCloser, error) {
+	if path == "-" {
+		return io.NopCloser(p.stdin), nil
+	}
+	return os.Open(path)
+}

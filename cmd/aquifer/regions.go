@@ -13,19 +13,15 @@ import (
 
 // regionsCommand lists the other regions as one node sees them.
 type regionsCommand struct {
-	JSON   bool      `name:"json" help:"Print the node's response as JSON."`
-	Target nodeFlags `embed:""`
+	JSON bool `name:"json" help:"Print the node's response as JSON."`
+	nodeFlags
 }
 
-func (c *regionsCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *regionsCommand) Run(p *process, node *client.Client) error {
 	view, err := node.Regions(context.Background())
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, view, jsontext.Multiline(true))
 	}

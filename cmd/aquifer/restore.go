@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backup"
@@ -22,15 +21,11 @@ type restoreCommand struct {
 }
 
 func (c *restoreCommand) Run(p *process) error {
-	in := p.stdin
-	if c.File != "-" {
-		file, err := os.Open(string(c.File))
-		if err != nil {
-			return fail(exitUsage, "%w", err)
-		}
-		defer func() { _ = file.Close() }()
-		in = file
+	in, err := p.open(string(c.File))
+	if err != nil {
+		return fail(exitUsage, "%w", err)
 	}
+	defer in.Close()
 	return p.interruptible(func(ctx context.Context) error {
 		progress := newProgressReader(ctx, in, p.stderr)
 		r, err := backup.NewReader(progress)

@@ -36,6 +36,11 @@ func untilSignal(parent context.Context, s signalHandlers) (ctx context.Context,
 	}
 }
 
+// signalContext is untilSignal for a command that prints nothing about signals.
+func (p *process) signalContext() (ctx context.Context, stop func() os.Signal) {
+	return untilSignal(context.Background(), signalHandlers{hangup: func() {}, first: func(os.Signal) {}, exit: p.exit})
+}
+
 // inTempDir calls run with a new directory and a context that a signal cancels. It removes the directory even after a second signal.
 func (p *process) inTempDir(prefix string, run func(ctx context.Context, dir string) error) (err error) {
 	dir, err := os.MkdirTemp("", prefix)
@@ -60,7 +65,7 @@ func (p *process) inTempDir(prefix string, run func(ctx context.Context, dir str
 
 // interruptible calls run with a context that a signal cancels, so that run can delete its partial files.
 func (p *process) interruptible(run func(ctx context.Context) error) error {
-	ctx, stop := untilSignal(context.Background(), signalHandlers{hangup: func() {}, first: func(os.Signal) {}, exit: p.exit})
+	ctx, stop := p.signalContext()
 	err := run(ctx)
 	if sig := stop(); sig != nil && err != nil {
 		return &exitError{code: signalExitCode(sig)}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,9 +29,7 @@ func (c *sinkCommand) Run(p *process) error {
 	if c.Delay < 0 {
 		return fail(exitUsage, "--delay must not be negative, got %v", c.Delay)
 	}
-	ctx, stop := untilSignal(context.Background(), signalHandlers{
-		hangup: func() {}, first: func(os.Signal) {}, exit: p.exit,
-	})
+	ctx, stop := p.signalContext()
 	defer stop()
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", c.Listen)
@@ -76,12 +73,8 @@ type arrival struct {
 }
 
 func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if offersSubprotocol(r) {
-		s.echo(w, r)
-		return
-	}
-	if strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
-		s.echoRaw(w, r)
+	if offersSubprotocol(r) || strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+		s.serveWebSocket(w, r)
 		return
 	}
 	if r.URL.Path == l8.MetadataPath { // a node's probe is neither a job nor a webhook
@@ -93,8 +86,8 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return // the sender is gone
 	}
 	attempt, _ := strconv.Atoi(r.Header.Get("X-Aqueduct-Attempt")) // absent on webhook deliveries
-	err = s.logArrival(arrival{
-		At: time.Now().UnixMilli(), Method: r.Method, Path: r.URL.RequestURI(), Attempt: attempt, Bytes: n,
+	err = s.logArrival(r, arrival{
+		Attempt: attempt, Bytes: n,
 		Job: r.Header.Get("X-Aqueduct-Job-Id"), Node: r.Header.Get("X-Aqueduct-Node-Id"), Delivery: r.Header.Get("X-Aqueduct-Delivery-Id"),
 	})
 	if err != nil {
@@ -108,7 +101,9 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, `{"ok":true}`+"\n") // fails only if the client has disconnected
 }
 
-func (s *sink) logArrival(a arrival) error {
+// logArrival adds the time and the request line to a, and prints it.
+func (s *sink) logArrival(r *http.Request, a arrival) error {
+	a.At, a.Method, a.Path = time.Now().UnixMilli(), r.Method, r.URL.RequestURI()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return printJSON(s.out, a)

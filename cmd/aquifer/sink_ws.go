@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/coder/websocket"
 
@@ -22,8 +20,9 @@ func offersSubprotocol(r *http.Request) bool {
 	return false
 }
 
-// echo is the sink's WebSocket backend. It logs and acknowledges each command, then returns its payload in an event.
-func (s *sink) echo(w http.ResponseWriter, r *http.Request) {
+// serveWebSocket is the sink's WebSocket backend. It logs each message and sends it back after the delay. With the subprotocol, it
+// acknowledges each command first, and returns the payload in an event.
+func (s *sink) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	// The node forwards the browser's Origin, which never matches a backend's host.
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{protocol.Subprotocol}, InsecureSkipVerify: true})
 	if err != nil {
@@ -31,55 +30,43 @@ func (s *sink) echo(w http.ResponseWriter, r *http.Request) {
 	}
 	defer conn.CloseNow() //nolint:errcheck // the connection has ended already
 	conn.SetReadLimit(-1) // the node limits the size
+	ctx, raw := r.Context(), !offersSubprotocol(r)
 	for {
-		_, data, err := conn.Read(r.Context())
+		kind, data, err := conn.Read(ctx)
 		if err != nil {
 			return
 		}
-		command, err := protocol.Parse(data)
-		if err != nil || command.CheckClient() != nil {
-			_ = conn.Close(websocket.StatusUnsupportedData, "not a command") // a failed close cannot be reported
+		if raw {
+			err = s.logArrival(r, arrival{Session: r.Header.Get(protocol.HeaderSessionID), Bytes: int64(len(data))})
+		} else {
+			kind = websocket.MessageText
+			data, err = s.acknowledge(r, conn, data)
+		}
+		if err != nil || !ctxtime.Sleep(ctx, s.delay) {
 			return
 		}
-		err = s.logArrival(arrival{
-			At: time.Now().UnixMilli(), Method: r.Method, Path: r.URL.RequestURI(), Bytes: int64(len(command.Payload)),
-			Session: r.Header.Get(protocol.HeaderSessionID), Message: command.MessageID,
-		})
-		if err != nil || !s.respond(r.Context(), conn, command) {
+		if err := conn.Write(ctx, kind, data); err != nil {
 			return
 		}
 	}
 }
 
-// respond reports whether it has sent both the ack and the event.
-func (s *sink) respond(ctx context.Context, conn *websocket.Conn, command protocol.Envelope) bool {
-	send := func(e protocol.Envelope) bool {
-		return conn.Write(ctx, websocket.MessageText, e.AppendJSON(nil)) == nil
+// acknowledge logs a command and sends its ack. It returns the event that echoes the command.
+func (s *sink) acknowledge(r *http.Request, conn *websocket.Conn, data []byte) ([]byte, error) {
+	command, err := protocol.Parse(data)
+	if err == nil {
+		err = command.CheckClient()
+	}
+	if err != nil {
+		_ = conn.Close(websocket.StatusUnsupportedData, "not a command") // a failed close cannot be reported
+		return nil, err
 	}
 	id := command.MessageID
-	return send(protocol.Envelope{Type: protocol.TypeAck, MessageID: id}) && ctxtime.Sleep(ctx, s.delay) &&
-		send(protocol.Envelope{Type: protocol.TypeEvent, MessageID: "echo-" + command.StreamID.String(), CausedBy: id, Payload: command.Payload})
-}
-
-// echoRaw is a plain WebSocket server. It logs each message and sends it back.
-func (s *sink) echoRaw(w http.ResponseWriter, r *http.Request) {
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
+	err = s.logArrival(r, arrival{Session: r.Header.Get(protocol.HeaderSessionID), Message: id, Bytes: int64(len(command.Payload))})
 	if err != nil {
-		return // Accept has sent the error
+		return nil, err
 	}
-	defer conn.CloseNow() //nolint:errcheck // the connection has ended already
-	conn.SetReadLimit(-1) // the node limits the size
-	for {
-		kind, data, err := conn.Read(r.Context())
-		if err != nil {
-			return
-		}
-		err = s.logArrival(arrival{
-			At: time.Now().UnixMilli(), Method: r.Method, Path: r.URL.RequestURI(), Bytes: int64(len(data)),
-			Session: r.Header.Get(protocol.HeaderSessionID),
-		})
-		if err != nil || !ctxtime.Sleep(r.Context(), s.delay) || conn.Write(r.Context(), kind, data) != nil {
-			return
-		}
-	}
+	ack := protocol.Envelope{Type: protocol.TypeAck, MessageID: id}
+	event := protocol.Envelope{Type: protocol.TypeEvent, MessageID: "echo-" + command.StreamID.String(), CausedBy: id, Payload: command.Payload}
+	return event.AppendJSON(nil), conn.Write(r.Context(), websocket.MessageText, ack.AppendJSON(nil))
 }

@@ -21,9 +21,9 @@ const statusRows = 10
 
 // statusCommand shows what a node is doing.
 type statusCommand struct {
-	User   nonEmpty  `help:"Count only this tenant's calls to routes, which needs no admin token." placeholder:"NAME"`
-	JSON   bool      `name:"json" help:"Print the node's health, totals, targets and routes as JSON."`
-	Target nodeFlags `embed:""`
+	User nonEmpty `help:"Count only this tenant's calls to routes, which needs no admin token." placeholder:"NAME"`
+	JSON bool     `name:"json" help:"Print the node's health, totals, targets and routes as JSON."`
+	nodeFlags
 }
 
 // nodeStatus holds the responses that the status is made of.
@@ -34,19 +34,15 @@ type nodeStatus struct {
 	Routes  []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 }
 
-func (c *statusCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *statusCommand) Run(p *process, node *client.Client) error {
 	s, err := c.read(context.Background(), node, p.stderr)
 	switch {
 	case err != nil:
-		return c.Target.explain(err)
+		return c.explain(err)
 	case c.JSON:
 		return printJSON(p.stdout, s, jsontext.Multiline(true))
 	}
-	_, err = io.WriteString(p.stdout, s.format(c.Target.url()))
+	_, err = io.WriteString(p.stdout, s.format(c.url()))
 	return err
 }
 
@@ -54,7 +50,8 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 	if s.Health, err = node.Health(ctx); err != nil {
 		return s, err
 	}
-	if s.Stats, err = node.Stats(ctx); err == nil {
+	s.Stats, err = node.Stats(ctx)
+	if err == nil {
 		s.Targets, err = node.Targets(ctx)
 	}
 	if isForbidden(err) {

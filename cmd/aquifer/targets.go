@@ -23,21 +23,17 @@ type targetsCommand struct {
 
 // targetFlags are common to the commands that print targets.
 type targetFlags struct {
-	JSON   bool      `name:"json" help:"Print each target as a line of JSON."`
-	Target nodeFlags `embed:""`
+	JSON bool `name:"json" help:"Print each target as a line of JSON."`
+	nodeFlags
 }
 
 // targetsListCommand lists targets.
 type targetsListCommand struct{ targetFlags }
 
-func (c *targetsListCommand) Run(p *process) error {
-	node, err := c.Target.client()
-	if err != nil {
-		return err
-	}
+func (c *targetsListCommand) Run(p *process, node *client.Client) error {
 	targets, err := node.Targets(context.Background())
 	if err != nil {
-		return c.Target.explain(err)
+		return c.explain(err)
 	}
 	if len(targets) == 0 && !c.JSON {
 		_, _ = fmt.Fprintln(p.stderr, "no targets yet")

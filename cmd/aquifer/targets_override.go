@@ -12,27 +12,23 @@ import (
 
 // overrideFlags are common to the commands that override a host.
 type overrideFlags struct {
-	Host   nonEmpty    `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
-	Output targetFlags `embed:""`
+	Host nonEmpty `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
+	targetFlags
 }
 
 // apply sends an override and prints the host's targets.
-func (f overrideFlags) apply(p *process, send func(*client.Client, context.Context, string) ([]client.Target, error)) error {
-	remote, err := f.Output.Target.client()
-	if err != nil {
-		return err
-	}
+func (f overrideFlags) apply(p *process, remote *client.Client, send func(context.Context, string) ([]client.Target, error)) error {
 	ctx := context.Background()
 	host := resolveRoute(ctx, remote, string(f.Host))
-	targets, err := send(remote, ctx, host)
+	targets, err := send(ctx, host)
 	if err != nil {
-		return f.Output.Target.explain(err)
+		return f.explain(err)
 	}
 	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
 	if len(targets) == 0 || targets[0].Target == "" {
 		_, _ = fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
 	}
-	return f.Output.print(p.stdout, targets)
+	return f.print(p.stdout, targets)
 }
 
 // resolveRoute returns the host of the route with the given name, or else the name.
@@ -52,12 +48,16 @@ func resolveRoute(ctx context.Context, remote *client.Client, name string) strin
 // pauseCommand stops dispatch to a host.
 type pauseCommand struct{ overrideFlags }
 
-func (c *pauseCommand) Run(p *process) error { return c.apply(p, (*client.Client).PauseTarget) }
+func (c *pauseCommand) Run(p *process, remote *client.Client) error {
+	return c.apply(p, remote, remote.PauseTarget)
+}
 
 // resumeCommand ends a pause.
 type resumeCommand struct{ overrideFlags }
 
-func (c *resumeCommand) Run(p *process) error { return c.apply(p, (*client.Client).ResumeTarget) }
+func (c *resumeCommand) Run(p *process, remote *client.Client) error {
+	return c.apply(p, remote, remote.ResumeTarget)
+}
 
 // limitCommand replaces or removes the limit override of a host.
 type limitCommand struct {
@@ -68,7 +68,7 @@ type limitCommand struct {
 	overrideFlags
 }
 
-func (c *limitCommand) Run(p *process) error {
+func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	if c.RPS == nil && c.MaxConcurrent == nil && !c.Clear {
 		return fail(exitUsage, "give --rps, --max-concurrent or --clear")
 	}
@@ -79,7 +79,7 @@ func (c *limitCommand) Run(p *process) error {
 		}
 		limits.TTLSeconds = int64(*c.For / time.Second)
 	}
-	return c.apply(p, func(remote *client.Client, ctx context.Context, host string) ([]client.Target, error) {
+	return c.apply(p, remote, func(ctx context.Context, host string) ([]client.Target, error) {
 		return remote.LimitTarget(ctx, host, limits)
 	})
 }

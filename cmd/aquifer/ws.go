@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -44,7 +43,7 @@ func (c *wsConnectCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := untilSignal(context.Background(), signalHandlers{hangup: func() {}, first: func(os.Signal) {}, exit: p.exit})
+	ctx, stop := p.signalContext()
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -78,11 +77,8 @@ func (c *wsConnectCommand) config() (wsclient.Config, error) {
 	for name, value := range headers {
 		cfg.Header.Set(name, value)
 	}
-	server := c.Target.Server
-	if !strings.Contains(server, "://") {
-		server = "http://" + server
-	}
-	if cfg.URL, err = url.JoinPath(strings.TrimSuffix(server, "/websocket"), "websocket"); err != nil {
+	cfg.URL, err = url.JoinPath(strings.TrimSuffix(c.Target.url(), "/websocket"), "websocket")
+	if err != nil {
 		return cfg, fail(exitUsage, "--server or %s: %w", serverVar, err)
 	}
 	return cfg, nil

@@ -16,27 +16,23 @@ import (
 
 // wsExportCommand prints a transcript.
 type wsExportCommand struct {
-	Session nonEmpty  `placeholder:"ID" help:"The session to export."`
-	Key     nonEmpty  `placeholder:"KEY" help:"The session's key in GET /websocket/sessions, instead of --session."`
-	After   nonEmpty  `placeholder:"CURSOR" help:"Export only what follows this cursor (default: everything)."`
-	Target  nodeFlags `embed:""`
+	Session nonEmpty `placeholder:"ID" help:"The session to export."`
+	Key     nonEmpty `placeholder:"KEY" help:"The session's key in GET /websocket/sessions, instead of --session."`
+	After   nonEmpty `placeholder:"CURSOR" help:"Export only what follows this cursor (default: everything)."`
+	nodeFlags
 }
 
-func (c *wsExportCommand) Run(p *process) error {
+func (c *wsExportCommand) Run(p *process, node *client.Client) error {
 	if (c.Session == "") == (c.Key == "") {
 		return fail(exitUsage, "exactly one of --session and --key is required")
-	}
-	node, err := c.Target.client()
-	if err != nil {
-		return err
 	}
 	query := client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key), After: string(c.After)}
 	lines, err := node.Transcript(context.Background(), query)
 	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s does not export transcripts: it runs v0.2.0 or earlier, or is not a node", c.Target.Server)
+		return fail(exitUsage, "the server at %s does not export transcripts: it runs v0.2.0 or earlier, or is not a node", c.Server)
 	}
 	if err != nil {
-		return c.Target.explain(err)
+		return c.explain(err)
 	}
 	defer func() { _ = lines.Close() }()
 	return copyTranscript(p.stdout, p.stderr, lines)
