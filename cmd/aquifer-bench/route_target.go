@@ -100,7 +100,8 @@ func (c *routeTargetCmd) serveConn(nc net.Conn, response []byte) {
 		case !is(m.path(), chatPath) || len(m.body) != c.Body:
 			_, _ = io.WriteString(nc, "HTTP/1.1 400 Wrong path or body length\r\nContent-Length: 0\r\n\r\n")
 		default:
-			if _, _ = nc.Write(response); c.Streams > 0 {
+			_, _ = nc.Write(response)
+			if c.Streams > 0 {
 				c.opened <- chunkedStream(nc)
 			}
 		}
