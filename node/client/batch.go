@@ -45,8 +45,8 @@ func (c *Client) SubmitBatch(ctx context.Context, jobs []Submission) ([]BatchRes
 			q.header.Set("X-Aqueduct-Durability", s.WithDurability)
 		}
 	}
-	var got batchResponse
-	if _, err := c.call(ctx, q, &got); err != nil {
+	got, err := fetch[batchResponse](ctx, c, q)
+	if err != nil {
 		return nil, err
 	}
 	if len(got.Results) != len(jobs) {
@@ -91,18 +91,11 @@ func (p *RedrivePage) valid() bool { return p.Redriven != nil }
 // RedriveFailed redrives one page of the node's failed jobs that match a filter, from newest to oldest. It skips jobs that have been
 // redriven before, so a caller may safely retry.
 func (c *Client) RedriveFailed(ctx context.Context, f RedriveFilter) (RedrivePage, error) {
-	params := Query{UserID: f.UserID, Target: f.Target}.params()
-	for name, value := range map[string]string{"reason": f.Reason, "cursor": f.Cursor} {
-		if value != "" {
-			params.Set(name, value)
-		}
-	}
+	params := queryOf(map[string]string{"user_id": f.UserID, "target": f.Target, "reason": f.Reason, "cursor": f.Cursor})
 	for name, at := range map[string]time.Time{"since": f.Since, "until": f.Until} {
 		if !at.IsZero() {
 			params.Set(name, strconv.FormatInt(at.UnixMilli(), 10))
 		}
 	}
-	var page RedrivePage
-	_, err := c.call(ctx, request{method: http.MethodPost, path: "/jobs/redrive", query: params}, &page)
-	return page, err
+	return fetch[RedrivePage](ctx, c, request{method: http.MethodPost, path: "/jobs/redrive", query: params})
 }

@@ -9,7 +9,5 @@ import (
 // starts, and an open attempt is cut. Cancelling a job again has the same result, so a caller may retry after any error. For a job
 // that has finished in another way, the error is a fault of kind Conflict.
 func (c *Client) Cancel(ctx context.Context, id string) (Job, error) {
-	var j Job
-	_, err := c.call(ctx, request{method: http.MethodPost, path: pathOf(id) + "/cancel"}, &j)
-	return j, err
+	return fetch[Job](ctx, c, request{method: http.MethodPost, path: pathOf(id) + "/cancel"})
 }

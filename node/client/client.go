@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
@@ -75,6 +76,17 @@ type request struct {
 
 func (q request) String() string { return q.method + " " + q.path }
 
+// queryOf returns a query with the parameters that are not empty.
+func queryOf(params map[string]string) url.Values {
+	query := url.Values{}
+	for name, value := range params {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	return query
+}
+
 // send sends a request and returns the response, whatever its status. The caller must close the body.
 func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	target := c.base + q.path
@@ -93,9 +105,7 @@ func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range q.header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, q.header)
 	if c.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.Token)
 	}
@@ -134,6 +144,13 @@ func (c *Client) call(ctx context.Context, q request, out any) (_ http.Header, e
 		return nil, fmt.Errorf("%s: %w", q, ErrForeign)
 	}
 	return resp.Header, nil
+}
+
+// fetch sends a request and returns the decoded body of a 2xx response. Any other status is an error.
+func fetch[T any](ctx context.Context, c *Client, q request) (T, error) {
+	var out T
+	_, err := c.call(ctx, q, &out)
+	return out, err
 }
 
 // read reads a response body of at most MaxBytes.

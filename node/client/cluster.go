@@ -50,7 +50,5 @@ func (o *Owner) valid() bool { return o.ID != "" }
 
 // Owner returns a tenant's current owner. If the node is not in a cluster, the error is of kind fault.NotFound.
 func (c *Client) Owner(ctx context.Context, userID string) (Owner, error) {
-	var o Owner
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/cluster/owner", query: url.Values{"user_id": {userID}}}, &o)
-	return o, err
+	return fetch[Owner](ctx, c, request{method: http.MethodGet, path: "/cluster/owner", query: url.Values{"user_id": {userID}}})
 }

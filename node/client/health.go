@@ -44,9 +44,7 @@ type Queues struct {
 
 // Health returns the node's health report.
 func (c *Client) Health(ctx context.Context) (Health, error) {
-	var h Health
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/health"}, &h)
-	return h, err
+	return fetch[Health](ctx, c, request{method: http.MethodGet, path: "/health"})
 }
 
 // Ready returns nil if the node accepts new work.

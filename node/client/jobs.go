@@ -132,9 +132,7 @@ func pathOf(id string) string { return "/jobs/" + url.PathEscape(id) }
 
 // Get returns a job.
 func (c *Client) Get(ctx context.Context, id string) (Job, error) {
-	var j Job
-	_, err := c.call(ctx, request{method: http.MethodGet, path: pathOf(id)}, &j)
-	return j, err
+	return fetch[Job](ctx, c, request{method: http.MethodGet, path: pathOf(id)})
 }
 
 // Query selects jobs to list. Zero fields select everything.
@@ -182,20 +180,11 @@ func (c *Client) page(ctx context.Context, params url.Values, cursor string) (pa
 	if cursor != "" {
 		params.Set("cursor", cursor)
 	}
-	var p page
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/jobs", query: params}, &p)
-	return p, err
+	return fetch[page](ctx, c, request{method: http.MethodGet, path: "/jobs", query: params})
 }
 
 func (q Query) params() url.Values {
-	params := url.Values{}
-	for name, value := range map[string]string{
-		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook),
-	} {
-		if value != "" {
-			params.Set(name, value)
-		}
-	}
+	params := queryOf(map[string]string{"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook)})
 	if q.PageSize != 0 {
 		params.Set("limit", strconv.Itoa(q.PageSize))
 	}

@@ -10,9 +10,8 @@ import (
 
 // L8Metadata returns the node's L8 metadata, which contains the public key that verifies its deliveries.
 func (c *Client) L8Metadata(ctx context.Context) (l8.Metadata, error) {
-	var m l8.Metadata
 	q := request{method: http.MethodGet, path: l8.MetadataPath}
-	_, err := c.call(ctx, q, &m)
+	m, err := fetch[l8.Metadata](ctx, c, q)
 	if err == nil && m.PublicKey == "" {
 		err = fmt.Errorf("%s: %w", q, ErrForeign)
 	}
@@ -22,9 +21,8 @@ func (c *Client) L8Metadata(ctx context.Context) (l8.Metadata, error) {
 // L8Challenge asks the node to prove that it has the private key of its L8 metadata. The caller must verify the signature in the
 // response. An invalid challenge gets an error of kind fault.Invalid.
 func (c *Client) L8Challenge(ctx context.Context, challenge l8.Challenge) (l8.ChallengeResponse, error) {
-	var r l8.ChallengeResponse
 	q := request{method: http.MethodPost, path: l8.ChallengePath, body: challenge}
-	_, err := c.call(ctx, q, &r)
+	r, err := fetch[l8.ChallengeResponse](ctx, c, q)
 	if err == nil && r.ReceiverSignature == "" {
 		err = fmt.Errorf("%s: %w", q, ErrForeign)
 	}

@@ -68,8 +68,7 @@ func (c *Client) RemoveMember(ctx context.Context, pool, member string) error {
 
 // Pools returns the pools that have members or unfinished jobs, sorted by ID.
 func (c *Client) Pools(ctx context.Context) ([]Pool, error) {
-	var list poolList
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/pools"}, &list)
+	list, err := fetch[poolList](ctx, c, request{method: http.MethodGet, path: "/pools"})
 	return list.Pools, err
 }
 

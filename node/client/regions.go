@@ -38,7 +38,5 @@ type ClosedGate struct {
 
 // Regions returns the node's view of the other regions. A node without regions responds with not_found.
 func (c *Client) Regions(ctx context.Context) (Regions, error) {
-	var r Regions
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/regions"}, &r)
-	return r, err
+	return fetch[Regions](ctx, c, request{method: http.MethodGet, path: "/regions"})
 }

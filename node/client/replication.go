@@ -29,7 +29,5 @@ func (t *Takeover) valid() bool { return t.Node != "" }
 // TakeOver moves the jobs of a dead node to the other nodes, without waiting for its lease to lapse. The error is of kind
 // fault.Conflict if that node is running, and of kind fault.NotFound if it has no copies or replication is off.
 func (c *Client) TakeOver(ctx context.Context, node string) (Takeover, error) {
-	var t Takeover
-	_, err := c.call(ctx, request{method: http.MethodPost, path: "/cluster/takeover/" + url.PathEscape(node)}, &t)
-	return t, err
+	return fetch[Takeover](ctx, c, request{method: http.MethodPost, path: "/cluster/takeover/" + url.PathEscape(node)})
 }

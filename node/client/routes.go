@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"net/http"
-	"net/url"
 )
 
 // Route is the state of a named route.
@@ -67,11 +66,7 @@ func (l *routeList) valid() bool { return l.Routes != nil }
 // Routes returns the node's named routes with the calls of one user. An empty userID selects the user of a user token. With
 // any other token it selects all users, which needs an admin token.
 func (c *Client) Routes(ctx context.Context, userID string) ([]Route, error) {
-	q := request{method: http.MethodGet, path: "/routes"}
-	if userID != "" {
-		q.query = url.Values{"user_id": {userID}}
-	}
-	var list routeList
-	_, err := c.call(ctx, q, &list)
+	q := request{method: http.MethodGet, path: "/routes", query: queryOf(map[string]string{"user_id": userID})}
+	list, err := fetch[routeList](ctx, c, q)
 	return list.Routes, err
 }

@@ -23,7 +23,5 @@ func (s *Stats) valid() bool { return s.StartedAt != 0 }
 
 // Stats returns the node's totals.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
-	var s Stats
-	_, err := c.call(ctx, request{method: http.MethodGet, path: "/stats"}, &s)
-	return s, err
+	return fetch[Stats](ctx, c, request{method: http.MethodGet, path: "/stats"})
 }

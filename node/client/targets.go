@@ -73,8 +73,7 @@ func (c *Client) LimitTarget(ctx context.Context, host string, l TargetLimits) (
 func targetPath(host string) string { return "/targets/" + url.PathEscape(host) }
 
 func (c *Client) targets(ctx context.Context, q request) ([]Target, error) {
-	var list targetList
-	_, err := c.call(ctx, q, &list)
+	list, err := fetch[targetList](ctx, c, q)
 	return list.Targets, err
 }
 

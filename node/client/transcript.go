@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 )
 
 // TranscriptQuery selects the transcript of a WebSocket session. Either SessionID or Key is required.
@@ -21,12 +20,8 @@ type TranscriptQuery struct {
 // Transcript returns a transcript as JSON lines, which the caller must close. The transcript was cut unless the last line
 // has the kind "end". Transcript needs an admin token.
 func (c *Client) Transcript(ctx context.Context, t TranscriptQuery) (io.ReadCloser, error) {
-	q := request{method: http.MethodGet, path: "/websocket/transcript", query: url.Values{}}
-	for name, value := range map[string]string{"session_id": t.SessionID, "key": t.Key, "after": t.After} {
-		if value != "" {
-			q.query.Set(name, value)
-		}
-	}
+	query := queryOf(map[string]string{"session_id": t.SessionID, "key": t.Key, "after": t.After})
+	q := request{method: http.MethodGet, path: "/websocket/transcript", query: query}
 	resp, err := c.send(ctx, q)
 	switch {
 	case err != nil:
