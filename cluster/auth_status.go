@@ -43,34 +43,26 @@ func (s *authStatus) set(why error) {
 // watchAuthStatus checks that the other members accept this node's signature, once a second and on every view change, until ctx
 // is canceled.
 func (f *Forwarder) watchAuthStatus(ctx context.Context) {
-	tick := time.NewTicker(probeInterval)
-	defer tick.Stop()
 	warned, monitor := false, authMonitor{Forwarder: f}
-	for {
-		changes := f.Owners.candidates.view.Changes()
-		if f.Owners.candidates.view.Roster().Unsettled != nil {
+	view := f.Owners.candidates.view
+	watchView(ctx, view, probeInterval, func() {
+		if view.Roster().Unsettled != nil {
 			monitor.yieldingSince = time.Time{} // an unsettled node sees no peers to yield to
-		} else {
-			why := monitor.check(ctx)
-			if ctx.Err() != nil {
-				return
-			}
-			f.Owners.auth.set(why)
-			switch {
-			case why != nil && !warned:
-				f.Logger.WarnContext(ctx, "node is not accepting work", "error", why)
-			case why == nil && warned:
-				f.Logger.InfoContext(ctx, "node is accepting work again")
-			}
-			warned = why != nil
-		}
-		select {
-		case <-ctx.Done():
 			return
-		case <-changes:
-		case <-tick.C:
 		}
-	}
+		why := monitor.check(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		f.Owners.auth.set(why)
+		switch {
+		case why != nil && !warned:
+			f.Logger.WarnContext(ctx, "node is not accepting work", "error", why)
+		case why == nil && warned:
+			f.Logger.InfoContext(ctx, "node is accepting work again")
+		}
+		warned = why != nil
+	})
 }
 
 // yieldTimeout is how long a rejected node waits for a peer with precedence to become ready before it takes ownership itself.

@@ -51,13 +51,7 @@ const (
 	maxDepartures = 1000
 )
 
-func (f *candidateSet) member(id string) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(f.members, id, byID)
-	if !ok {
-		return Member{}, false
-	}
-	return f.members[i], true
-}
+func (f *candidateSet) member(id string) (Member, bool) { return findMember(f.members, id) }
 
 func byID(m Member, id string) int { return strings.Compare(m.ID, id) }
 

@@ -58,20 +58,12 @@ func (s *Sharers) Known() int { return int(s.known.Load()) }
 
 // Run keeps the count current until ctx is canceled, and calls changed with each new count. It always returns nil.
 func (s *Sharers) Run(ctx context.Context, changed func(n int)) error {
-	tick := time.NewTicker(recountInterval)
-	defer tick.Stop()
-	for {
-		changes := s.Owners.candidates.view.Changes()
+	watchView(ctx, s.Owners.candidates.view, recountInterval, func() {
 		if s.count(time.Now()) {
 			changed(s.Known())
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changes:
-		case <-tick.C:
-		}
-	}
+	})
+	return nil
 }
 
 // count recomputes the count and reports whether it changed.

@@ -23,6 +23,22 @@ type View interface {
 	Announce(ctx context.Context, s State) error
 }
 
+// watchView calls f at once, and then after each change of v and each interval, until ctx ends.
+func watchView(ctx context.Context, v View, interval time.Duration, f func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		changes := v.Changes()
+		f()
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+		case <-tick.C:
+		}
+	}
+}
+
 // Roster is a snapshot of the cluster membership.
 type Roster struct {
 	// Epoch increases whenever the members, Self or Unsettled change, except for changes of load. An owner computed for one epoch
@@ -44,12 +60,15 @@ type Roster struct {
 }
 
 // Member returns the member with the given ID.
-func (r *Roster) Member(id string) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(r.Members, id, byID)
+func (r *Roster) Member(id string) (Member, bool) { return findMember(r.Members, id) }
+
+// findMember returns the member with the given ID. members must be sorted by ID.
+func findMember(members []Member, id string) (Member, bool) {
+	i, ok := slices.BinarySearchFunc(members, id, byID)
 	if !ok {
 		return Member{}, false
 	}
-	return r.Members[i], true
+	return members[i], true
 }
 
 // TakenError is the Roster.Unsettled error of a node whose ID is in use by another live node.
