@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -46,11 +47,7 @@ func (b *authChecks) get(id string, ask func() bool) *authCheck {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	for other, old := range b.byMember {
-		if old.expired(now) {
-			delete(b.byMember, other)
-		}
-	}
+	maps.DeleteFunc(b.byMember, func(_ string, old *authCheck) bool { return old.expired(now) })
 	if known := b.byMember[id]; known != nil {
 		return known
 	}

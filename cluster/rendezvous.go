@@ -38,13 +38,7 @@ func topRanked(members []Member, key string) int {
 	if len(list) == 0 {
 		return -1
 	}
-	best := &list[0]
-	for i := range list[1:] {
-		if list[i+1].compare(best) < 0 {
-			best = &list[i+1]
-		}
-	}
-	return best.index
+	return slices.MinFunc(list, func(a, b score) int { return a.compare(&b) }).index
 }
 
 // score is one member's rendezvous score for a key.

@@ -30,10 +30,7 @@ func killed(h *harness) {
 
 func joins(h *harness) {
 	h.start(three()...)
-	m := member("d", 4)
-	h.views[m.ID] = h.cluster.Start(h.T, m)
-	h.settled()
-	h.awaitEqual(m)
+	h.join("d", 4)
 }
 
 // returns checks that a destroyed machine can rejoin with the same ID and a new address.
@@ -41,7 +38,7 @@ func returns(h *harness) {
 	h.start(three()...)
 	h.cluster.Kill(h.T, "c")
 	h.awaitGone("c")
-	h.rejoin("c", 9)
+	h.join("c", 9)
 }
 
 // returnsAtOnce checks that a member can rejoin before the others have noticed its death.
@@ -49,10 +46,10 @@ func returnsAtOnce(h *harness) {
 	h.start(three()...)
 	h.cluster.Kill(h.T, "c")
 	delete(h.views, "c")
-	h.rejoin("c", 3)
+	h.join("c", 3)
 }
 
-func (h *harness) rejoin(id string, address int) {
+func (h *harness) join(id string, address int) {
 	h.Helper()
 	m := member(id, address)
 	h.views[id] = h.cluster.Start(h.T, m)

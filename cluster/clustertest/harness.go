@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -46,11 +47,7 @@ func (h *harness) start(members ...cluster.Member) {
 // settled waits until every view is settled and contains exactly the running members.
 func (h *harness) settled() {
 	h.Helper()
-	var ids []string
-	for id := range h.views {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
+	ids := slices.Sorted(maps.Keys(h.views))
 	for id, v := range h.views {
 		h.await(v, fmt.Sprintf("%s settles on %v", id, ids), func(r *cluster.Roster) bool {
 			return r.Unsettled == nil && slices.Equal(idsOf(r), ids)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -46,15 +47,8 @@ type File struct {
 }
 
 // SQLite reports whether the store is a SQLite file instead of a Pebble directory.
-func (m Manifest) SQLite() bool { return m.has(func(name string) bool { return name == Store }) }
-
-func (m Manifest) has(match func(name string) bool) bool {
-	for _, f := range m.Files {
-		if match(f.Name) {
-			return true
-		}
-	}
-	return false
+func (m Manifest) SQLite() bool {
+	return slices.ContainsFunc(m.Files, func(f File) bool { return f.Name == Store })
 }
 
 // Size returns the total size of the files.
@@ -71,7 +65,7 @@ func (m Manifest) validate() error {
 		return fmt.Errorf("the backup has format %d and this program reads up to %d: use a newer version", m.Format, format)
 	case m.Format < 1:
 		return fmt.Errorf("%w: %s has no format", ErrDamaged, manifestName)
-	case !m.has(func(name string) bool { return name == Store || strings.HasPrefix(name, Store+"/") }):
+	case !slices.ContainsFunc(m.Files, func(f File) bool { return f.Name == Store || strings.HasPrefix(f.Name, Store+"/") }):
 		return fmt.Errorf("%w: it has no job store", ErrDamaged)
 	}
 	for _, f := range m.Files {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // OfConnection reports whether name is a hop-by-hop or framing header (RFC 9110, 7.6.1 and 8.6), or Host or Expect.
@@ -30,7 +32,7 @@ func EndToEnd(h http.Header) iter.Seq2[string, []string] {
 	return func(yield func(string, []string) bool) {
 		connection := h["Connection"]
 		for name, values := range h {
-			if !OfConnection(name) && !lists(connection, name) && !yield(name, values) {
+			if !OfConnection(name) && !httpguts.HeaderValuesContainsToken(connection, name) && !yield(name, values) {
 				return
 			}
 		}
@@ -43,18 +45,6 @@ func Names(h http.Header) []string {
 		return nil
 	}
 	return slices.Sorted(maps.Keys(h))
-}
-
-// lists reports whether the lines of a Connection header contain name.
-func lists(connection []string, name string) bool {
-	for _, line := range connection {
-		for option := range strings.SplitSeq(line, ",") {
-			if strings.EqualFold(strings.TrimSpace(option), name) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // Header copies the end-to-end headers of a response, except those that skip selects. They replace values of the same name, but

@@ -111,14 +111,11 @@ func (p *Policy) checkCapacity(host string, o store.Override) error {
 // Run removes overridden limits when they expire. It returns when ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	for {
-		timer := time.NewTimer(s.policy.untilNextExpiry(time.Now()))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
 		case <-s.changed:
-			timer.Stop()
-		case <-timer.C:
+		case <-time.After(s.policy.untilNextExpiry(time.Now())):
 			s.policy.expire(time.Now())
 			s.reconfigure(nil)
 		}

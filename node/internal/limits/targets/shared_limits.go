@@ -2,7 +2,6 @@ package targets
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
@@ -15,8 +14,7 @@ const unknownClusterSize = 100
 
 // divisors returns the numbers by which a shared limit is divided. The caller holds p.mu.
 func (p *Policy) divisors() pace.Parts {
-	n := p.nodes
-	n = cmp.Or(n, unknownClusterSize)
+	n := cmp.Or(p.nodes, unknownClusterSize)
 	return pace.Parts{RPS: n, MaxConcurrent: n, Cost: n}
 }
 
@@ -70,12 +68,10 @@ func (p *Policy) warnIfTooFewSlots() {
 func (p *Policy) sharedSlots() map[string]int {
 	found := map[string]int{}
 	for kind, all := range map[string]Targets{"target": p.targets, "webhook receiver": p.webhooks} {
-		hosts := maps.Clone(all.Hosts)
-		if hosts == nil {
-			hosts = map[string]Target{}
+		if all.Default.Shared {
+			found[kind+" any other"] = all.Default.MaxConcurrent
 		}
-		hosts["any other"] = all.Default
-		for host, t := range hosts {
+		for host, t := range all.Hosts {
 			if t.Shared {
 				found[kind+" "+host] = t.MaxConcurrent
 			}
