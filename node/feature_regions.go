@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
@@ -114,7 +115,7 @@ func (n *Node) runRegions(ctx context.Context, router *redirect.Router, pins red
 	var group errgroup.Group
 	group.Go(func() error { return router.Run(ctx) })
 	if pins, ok := pins.(*pebblestore.Pins); ok {
-		for sleep(ctx, time.Minute); ctx.Err() == nil; sleep(ctx, time.Minute) {
+		for ctxtime.Sleep(ctx, time.Minute) {
 			if _, err := pins.Expire(ctx, time.Now()); err != nil && ctx.Err() == nil {
 				n.deps.Logger.Warn("could not remove expired redirect pins", "error", err)
 			}

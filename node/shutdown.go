@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 )
 
@@ -140,9 +141,9 @@ func (p *parts) stopSteps(deadline time.Time) (steps []step) {
 // quiesce keeps the port open for d, so that load balancers notice that the node is draining. Keep-alive connections are closed
 // halfway through. A peer that was just using one can then still reconnect and get a proper rejection.
 func quiesce(ctx context.Context, server *http.Server, d time.Duration) {
-	sleep(ctx, d/2)
+	ctxtime.Sleep(ctx, d/2)
 	server.SetKeepAlivesEnabled(false)
-	sleep(ctx, d-d/2)
+	ctxtime.Sleep(ctx, d-d/2)
 }
 
 // emptyQueues hands the work off to peers. Without peers it waits for the work to finish, and then checks for peers again.
@@ -255,13 +256,6 @@ func async(do func()) <-chan struct{} {
 func await(ctx context.Context, done <-chan struct{}) {
 	select {
 	case <-done:
-	case <-ctx.Done():
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

@@ -34,7 +34,7 @@ func (r *Region) Connect(ctx context.Context) error {
 
 // KeepConnected reopens that connection whenever it is lost, and looks for other nodes, until ctx ends.
 func (r *Region) KeepConnected(ctx context.Context) {
-	for ctxtime.Sleep(ctx, reconnectPause); ctx.Err() == nil; ctxtime.Sleep(ctx, reconnectPause) {
+	for ctxtime.Sleep(ctx, reconnectPause) {
 		_ = r.foreground.Connect(ctx) // the calls that fail report the outage
 		r.visit(ctx)
 	}
