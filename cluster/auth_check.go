@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -33,12 +35,8 @@ type authCheck struct {
 
 // expired reports whether the check has finished and its result is too old to use.
 func (b *authCheck) expired(now time.Time) bool {
-	select {
-	case <-b.done:
-		return !now.Before(b.expires)
-	default:
-		return false
-	}
+	done := chans.Poll(b.done)
+	return done && !now.Before(b.expires)
 }
 
 // get returns the current check for the rejecting member id. If there is none, it starts one that runs ask. Concurrent callers

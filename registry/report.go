@@ -1,5 +1,7 @@
 package registry
 
+import "github.com/aquifer-fleet/aquifer/internal/chans"
+
 // Load is how busy a node is. A control plane uses it to choose a node for a new user.
 type Load struct {
 	// Fullness is the highest use of any limited resource, from 0 to 100.
@@ -26,9 +28,4 @@ type Report struct {
 }
 
 // Refresh sends the next ping now, or as soon as a ping in flight has finished. Refresh does not block.
-func (r *Registration) Refresh() {
-	select {
-	case r.refresh <- struct{}{}:
-	default:
-	}
-}
+func (r *Registration) Refresh() { chans.Notify(r.refresh) }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 var (
@@ -109,12 +110,7 @@ func (v *View) Announce(ctx context.Context, s cluster.State) error {
 	}
 }
 
-func (v *View) wake() {
-	select {
-	case v.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (v *View) wake() { chans.Notify(v.wakeup) }
 
 // requestBroadcast schedules a broadcast and registers waiters to notify when it has been sent.
 func (v *View) requestBroadcast(done ...chan error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 var (
@@ -255,12 +256,7 @@ func (v *View) Announce(ctx context.Context, s cluster.State) error {
 }
 
 // wake triggers the next heartbeat immediately.
-func (v *View) wake() {
-	select {
-	case v.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (v *View) wake() { chans.Notify(v.wakeup) }
 
 // leave removes this node from the cluster.
 func (v *View) leave(ctx context.Context) {

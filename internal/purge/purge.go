@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -33,12 +34,7 @@ func NewSchedule() *Schedule {
 }
 
 // Deleted requests a purge. The caller must already have applied the deletion.
-func (s *Schedule) Deleted() {
-	select {
-	case s.pending <- struct{}{}:
-	default:
-	}
-}
+func (s *Schedule) Deleted() { chans.Notify(s.pending) }
 
 // Run calls purge as needed until ctx ends. purge returns its cost as a number of bytes rewritten, which delays the next purge.
 func (s *Schedule) Run(ctx context.Context, logger *slog.Logger, purge func(context.Context) (cost int64, err error)) {
@@ -52,10 +48,7 @@ func (s *Schedule) Run(ctx context.Context, logger *slog.Logger, purge func(cont
 		if !ctxtime.Sleep(ctx, max(Delay, time.Until(earliest))) {
 			return
 		}
-		select {
-		case <-s.pending: // this purge covers the deletions during the wait
-		default:
-		}
+		chans.Poll(s.pending) // this purge covers the deletions during the wait
 		began := time.Now()
 		cost, err := purge(ctx)
 		earliest = began.Add(min(time.Duration(cost/bytesPerSecond)*time.Second, maxPause))

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -87,12 +88,8 @@ func New(c Config) *Agenda {
 
 // Wake makes the scheduler poll the store no later than at.
 func (a *Agenda) Wake(at time.Time) {
-	if !a.bringForward(at) {
-		return
-	}
-	select {
-	case a.signal <- struct{}{}:
-	default:
+	if a.bringForward(at) {
+		chans.Notify(a.signal)
 	}
 }
 
@@ -127,10 +124,7 @@ func (a *Agenda) Run(ctx context.Context) error {
 
 // sleep blocks until the next poll is due, Wake moves the poll earlier, or ctx ends.
 func (a *Agenda) sleep(ctx context.Context) {
-	select {
-	case <-a.signal: // drop a stale token; next already has its time
-	default:
-	}
+	chans.Poll(a.signal) // drop a stale token; next already has its time
 	timer := time.NewTimer(min(time.Until(time.UnixMilli(a.next.Load())), maxSleep))
 	defer timer.Stop()
 	select {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -101,10 +102,7 @@ func (d *Drain) Run(ctx context.Context) error {
 func (d *Drain) pollLoop(ctx context.Context) {
 	ctxtime.Every(ctx, pollInterval, func(context.Context) {
 		if d.poll() {
-			select {
-			case d.releaseDue <- struct{}{}:
-			default:
-			}
+			chans.Notify(d.releaseDue)
 		}
 	})
 }
@@ -131,19 +129,11 @@ func (d *Drain) flushLoop(ctx context.Context) {
 			return
 		case <-d.releaseDue:
 			d.release(ctx)
-			d.clearReleaseSignal()
+			chans.Poll(d.releaseDue) // discards a pending signal, so that a failed release waits for the next poll
 		case <-due:
 			_ = d.flush(ctx, LedgerBatch, func() bool { return true }) // a failure is logged and retried at the next interval
 			due = d.nextBatch()
 		}
-	}
-}
-
-// clearReleaseSignal discards a pending signal, so that a failed release waits for the next poll.
-func (d *Drain) clearReleaseSignal() {
-	select {
-	case <-d.releaseDue:
-	default:
 	}
 }
 

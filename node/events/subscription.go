@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -48,18 +49,13 @@ func (s *Subscription) put(e Event, limit int) (dropped int) {
 }
 
 // wake signals Next to check the buffer again.
-func (s *Subscription) wake() {
-	select {
-	case s.ready <- struct{}{}:
-	default:
-	}
-}
+func (s *Subscription) wake() { chans.Notify(s.ready) }
 
 // Next blocks until the next event is available and returns it. It returns io.EOF after the terminal event, and ctx.Err() when ctx
 // is done. It returns ErrClosed after Close, or once the hub is closed and the buffer is empty.
 func (s *Subscription) Next(ctx context.Context) (Event, error) {
 	for {
-		closed := s.hub.isClosed() // checked first, so that events buffered before the close are still returned
+		closed := chans.Poll(s.hub.closed) // checked first, so that events buffered before the close are still returned
 		if e, err := s.take(); err != nil || e.Name != "" {
 			return e, err
 		}
@@ -72,15 +68,6 @@ func (s *Subscription) Next(ctx context.Context) (Event, error) {
 		case <-ctx.Done():
 			return Event{}, ctx.Err()
 		}
-	}
-}
-
-func (h *Hub) isClosed() bool {
-	select {
-	case <-h.closed:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
 )
@@ -209,10 +210,7 @@ func (c *lineConn) Write(_ context.Context, message jsonrpc.Message) error {
 		}
 		delete(c.pending, response.ID)
 		c.mu.Unlock()
-		select {
-		case c.responded <- struct{}{}:
-		default:
-		}
+		chans.Notify(c.responded)
 	}
 	return err
 }

@@ -3,6 +3,8 @@ package results
 import (
 	"slices"
 	"sync"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // backlog is the FIFO buffer of records waiting to be written to Valkey. Key entries and results have separate budgets, so that a
@@ -39,10 +41,7 @@ func (b *backlog) add(rec record) bool {
 		return false
 	}
 	b.list, b.used = append(b.list, rec), waits
-	select {
-	case b.more <- struct{}{}:
-	default:
-	}
+	chans.Notify(b.more)
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -86,10 +87,7 @@ func (s *Service) apply(ctx context.Context, u update) error {
 	p.logger.Info("target override changed", "host", host, "paused", o.Paused, "rps", o.RPS, "max_concurrent", o.MaxConcurrent,
 		"until", o.LimitsUntil)
 	s.reconfigure(func(h string) bool { return u.resetTenants && h == host })
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	chans.Notify(s.changed)
 	return nil
 }
 

@@ -1,0 +1,20 @@
+// Package chans has non-blocking operations on channels that carry only a signal.
+package chans
+
+// Notify signals c, which must have a capacity of 1. It does nothing if a signal is already pending.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Poll reports whether c is closed or has a pending signal, which it consumes.
+func Poll(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
