@@ -2,14 +2,13 @@ package redirect
 
 import (
 	"bytes"
-	"cmp"
-	"errors"
 	"net/http"
 	"slices"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/aquifer-fleet/aquifer/internal/jobjson"
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"
 )
 
@@ -50,32 +49,8 @@ func withoutBOM(body []byte) []byte { return bytes.TrimPrefix(body, []byte("\ufe
 
 // StripHop returns a copy of a job's JSON body without the fields of a hop. The other values keep their bytes.
 func StripHop(body []byte) ([]byte, error) {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(withoutBOM(body)), jsontext.AllowDuplicateNames(true))
-	if start, err := dec.ReadToken(); err != nil || start.Kind() != '{' {
-		return nil, cmp.Or(err, errors.New("the job is not a JSON object"))
-	}
-	kept := append(make([]byte, 0, len(body)), '{')
-	for dec.PeekKind() != '}' {
-		token, err := dec.ReadToken()
-		if err != nil {
-			return nil, err
-		}
-		name := token.String()
-		value, err := dec.ReadValue()
-		if err != nil {
-			return nil, err
-		}
-		switch name {
-		case originField, "origin_region", "visited_regions", "reroute_count", "direct_only":
-			continue
-		}
-		if len(kept) > 1 {
-			kept = append(kept, ',')
-		}
-		kept, _ = jsontext.AppendQuote(kept, name) // The decoder has checked that it is UTF-8.
-		kept = append(append(kept, ':'), value...)
-	}
-	return append(kept, '}'), nil
+	names := []string{originField, "origin_region", "visited_regions", "reroute_count", "direct_only"}
+	return jobjson.Without(withoutBOM(body), func(name string, _ jsontext.Value) bool { return slices.Contains(names, name) })
 }
 
 // hopBody returns the client's JSON with the fields of a hop. Fields that this build does not know are kept.
