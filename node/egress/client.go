@@ -17,6 +17,7 @@
 package egress
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -105,12 +106,8 @@ func New(cfg Config) (*Client, error) {
 	if err := errors.Join(err, merr); err != nil {
 		return nil, err
 	}
-	if cfg.DialTimeout == 0 {
-		cfg.DialTimeout = defaultDialTimeout
-	}
-	if cfg.ResponseHeaderBytes == 0 {
-		cfg.ResponseHeaderBytes = defaultHeaderBytes
-	}
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, defaultDialTimeout)
+	cfg.ResponseHeaderBytes = cmp.Or(cfg.ResponseHeaderBytes, defaultHeaderBytes)
 	if cfg.MaxIdleConns == 0 || cfg.MaxIdleConns > maxIdleConns {
 		cfg.MaxIdleConns = maxIdleConns
 	}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // dialer opens connections that the guard allows, and tracks them.
@@ -108,9 +110,7 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 		if !exhausted(err) {
 			return c, err
 		}
-		select {
-		case <-time.After(exhaustedPause):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, exhaustedPause) {
 			return nil, errors.Join(ctx.Err(), err)
 		}
 	}

@@ -28,11 +28,7 @@ func endpointOf(u *url.URL) (endpoint, bool) {
 	}
 	to := endpoint{address: strings.ToLower(u.Host), secure: u.Scheme == "https"}
 	if u.Port() == "" {
-		port := "80"
-		if to.secure {
-			port = "443"
-		}
-		to.address = net.JoinHostPort(strings.ToLower(u.Hostname()), port)
+		to.address = net.JoinHostPort(strings.ToLower(u.Hostname()), port(u))
 	}
 	return to, true
 }

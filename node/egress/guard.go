@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -113,10 +114,5 @@ func (g *Guard) check(host string, addr netip.Addr) error {
 }
 
 func (g *Guard) allowed(addr netip.Addr) bool {
-	for _, p := range g.nets {
-		if p.Contains(addr) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.nets, func(p netip.Prefix) bool { return p.Contains(addr) })
 }

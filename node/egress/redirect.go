@@ -1,6 +1,7 @@
 package egress
 
 import (
+	"cmp"
 	"io"
 	"iter"
 	"net/http"
@@ -80,14 +81,12 @@ func sameOrigin(a, b *url.URL) bool {
 	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && port(a) == port(b)
 }
 
+// port returns the port of u, or else the default port of its scheme.
 func port(u *url.URL) string {
-	if p := u.Port(); p != "" {
-		return p
-	}
 	if u.Scheme == "https" {
-		return "443"
+		return cmp.Or(u.Port(), "443")
 	}
-	return "80"
+	return cmp.Or(u.Port(), "80")
 }
 
 // omitHeaders returns header without the fields whose name satisfies omit.
