@@ -112,8 +112,7 @@ func (r Reply) bytes() string {
 
 // message returns the complete response in HTTP/1.1 format.
 func (r Reply) message() string {
-	code := r.status
-	code = cmp.Or(code, http.StatusOK)
+	code := cmp.Or(r.status, http.StatusOK)
 	h := make(http.Header)
 	for pair := range slices.Chunk(r.header, 2) {
 		h.Add(pair[0], pair[1])

@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
@@ -41,19 +44,16 @@ type Server struct {
 	peakOpen  int
 	listener  net.Listener // nil while the server is stopped
 	stop      context.CancelFunc
-	conns     map[*conn]*idle
+	conns     map[*conn]bool // true while the connection waits for a request
 	accepted  int
 
 	running sync.WaitGroup
 }
 
-// idle records whether a connection is waiting for a request. The server's lock guards it.
-type idle struct{ now bool }
-
 // NewServer starts a server on a machine.
 func NewServer(m *Machine, port string) *Server {
 	s := &Server{
-		Machine: m, Address: net.JoinHostPort(m.name, port), conns: make(map[*conn]*idle),
+		Machine: m, Address: net.JoinHostPort(m.name, port), conns: make(map[*conn]bool),
 		handler:   func(Request) Reply { return Reply{} },
 		discovery: func(Request) Reply { return Status(http.StatusNotFound) },
 	}
@@ -124,7 +124,7 @@ func (s *Server) CloseIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c, idle := range s.conns {
-		if idle.now {
+		if idle {
 			_ = c.Close()
 		}
 	}
@@ -152,10 +152,7 @@ func (s *Server) Stop() {
 		s.stop()
 		_ = l.Close()
 	}
-	open := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		open = append(open, c)
-	}
+	open := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	for _, c := range open {
 		c.Reset()
@@ -170,11 +167,10 @@ func (s *Server) accept(ctx context.Context, l net.Listener) {
 			return
 		}
 		c := nc.(*conn)
-		idle := &idle{now: true}
 		s.mu.Lock()
-		s.conns[c] = idle
+		s.conns[c] = true
 		s.accepted++
-		x := &serverConn{server: s, ctx: ctx, conn: c, n: s.accepted, idle: idle, r: bufio.NewReader(c)}
+		x := &serverConn{server: s, ctx: ctx, conn: c, n: s.accepted, r: bufio.NewReader(c)}
 		s.mu.Unlock()
 		s.running.Go(x.run)
 	}
@@ -186,7 +182,6 @@ type serverConn struct {
 	ctx    context.Context
 	conn   *conn
 	n      int
-	idle   *idle
 	r      *bufio.Reader
 }
 
@@ -248,10 +243,10 @@ func (x *serverConn) read() (*http.Request, []byte, error) {
 	return req, body, err
 }
 
-func (x *serverConn) setIdle(now bool) {
+func (x *serverConn) setIdle(idle bool) {
 	x.server.mu.Lock()
 	defer x.server.mu.Unlock()
-	x.idle.now = now
+	x.server.conns[x.conn] = idle
 }
 
 // record stores a request and returns it with the current handler.
@@ -313,10 +308,5 @@ func (x *serverConn) pause(d time.Duration) bool {
 	if d == 0 {
 		return true
 	}
-	select {
-	case <-time.After(d):
-		return true
-	case <-x.ctx.Done():
-		return false
-	}
+	return ctxtime.Sleep(x.ctx, d)
 }
