@@ -31,9 +31,13 @@ func (e *eraser) step(db *database) error {
 		return e.eraseFreePages(db)
 	}
 	pages, err := db.number(`PRAGMA page_count`)
+	if err != nil {
+		return err
+	}
+	autoVacuum, err := db.number(`PRAGMA auto_vacuum`)
 	for last := min(e.page+erasePages, pages); err == nil && e.page < last; {
 		e.page++
-		err = e.erase(db, e.page, func(page []byte) { eraseUnusedInTree(page, pages) })
+		err = e.erase(db, e.page, func(page []byte) { eraseUnusedInTree(page, pages, autoVacuum != 0) })
 	}
 	e.done = e.page >= pages
 	return err
@@ -92,12 +96,16 @@ func (db *database) freeListTrunks() (trunks []int64, err error) {
 }
 
 // eraseUnusedInTree clears the unallocated space and the free blocks of a b-tree page. It leaves any other page alone, and also
-// page 1, which starts with the file's header.
-func eraseUnusedInTree(page []byte, pageCount int64) {
+// page 1, which starts with the file's header. A file with auto_vacuum has pointer maps, which can look like interior pages, so only
+// its leaves are erased.
+func eraseUnusedInTree(page []byte, pageCount int64, hasPointerMaps bool) {
 	headerSize := 8
 	switch page[0] {
 	case 0x0a, 0x0d: // leaves
 	case 0x02, 0x05: // interior pages
+		if hasPointerMaps {
+			return
+		}
 		headerSize = 12
 	default:
 		return

@@ -112,3 +112,16 @@ func TestErasingResumesAfterAWriteOnAFullDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestPurgeSparesThePointerMapsOfAutoVacuum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, newPath(t))
+		ok(t, s.Exec(`PRAGMA auto_vacuum = INCREMENTAL`))
+		ok(t, s.Exec(`VACUUM`))
+		expireMost(t, s, 600, 3000)
+		time.Sleep(purge.Delay + time.Second)
+		if n, err := s.Number(`SELECT count(*) FROM pragma_integrity_check WHERE integrity_check != 'ok'`); n != 0 || err != nil {
+			t.Errorf("the integrity check has %d findings: %v", n, err)
+		}
+	})
+}
