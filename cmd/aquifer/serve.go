@@ -69,7 +69,7 @@ func reload(n *node.Node, logger *slog.Logger) {
 		logger.Error("reload failed; keeping the previous contents of each invalid file", "error", err)
 		return
 	}
-	logger.Info("reloaded target limits")
+	logger.Info("reloaded the configuration")
 }
 
 // processMetrics returns a registry with the process-wide collectors. A node registers only its own metrics, because one process may

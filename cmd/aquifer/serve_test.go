@@ -135,7 +135,7 @@ func TestServeReloadsOnSIGHUP(t *testing.T) {
 	}
 	write("defaults: {rps: 7}")
 	c.signal(syscall.SIGHUP)
-	c.line("reloaded target limits")
+	c.line("reloaded the configuration")
 	if got := configured(); got != "7" {
 		t.Errorf("after a new file: %s", got)
 	}

@@ -71,6 +71,9 @@ func (s TokenSetting) entries(r *Report) (all []tokenEntry) {
 
 // parse returns the token and the role of an entry. The error completes a sentence whose subject is the entry.
 func (s TokenSetting) parse(entry string) (token string, role auth.Role, err error) {
+	if strings.HasPrefix(entry, s.Name+"=") {
+		return "", role, errors.New("must not start with the name of the setting")
+	}
 	token, role.Access = entry, mux.API
 	if s.Admin {
 		role.Access = mux.Admin
@@ -81,6 +84,9 @@ func (s TokenSetting) parse(entry string) (token string, role auth.Role, err err
 		token, _ = unquote(strings.TrimSpace(rest))
 		if role.User == "" || token == "" || token[0] == '=' { // a token in base64 without a user ends in = or ==
 			return "", role, errors.New("must have the form user=token")
+		}
+		if strings.ContainsAny(role.User, ` "`) || strings.Contains(token, `"`) { // such as a line of a shell script or of YAML
+			return "", role, errors.New("must have the form user=token, without spaces or quotes in either")
 		}
 		if !utf8.ValidString(role.User) || strings.ContainsFunc(role.User, unicode.IsControl) {
 			return "", role, errors.New("must have a user of UTF-8 text, without control characters")

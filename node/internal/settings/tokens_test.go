@@ -40,7 +40,9 @@ func TestInvalidUserTokenIsReportedWithoutItsValue(t *testing.T) {
 		"ada=secret two":        "token 1 must consist of visible ASCII",
 		"a\x00da=secret":        "token 1 must have a user of UTF-8 text",
 		"ada=secret,bob=secret": "token 2 must not also be the token of another user",
-		"ada=api-secret":        "token 1 must not also be in API",
+		"export ada=secret":     form, "- ada=secret": form, `"ada=secret`: form, `"ada"="secret"`: form,
+		"USERS=ada=secret": "token 1 must not start with the name of the setting",
+		"ada=api-secret":   "token 1 must not also be in API",
 	} {
 		var r settings.Report
 		settings.ReadTokens(&r, settings.TokenSetting{Name: "API", Entries: []string{"api-secret"}},
