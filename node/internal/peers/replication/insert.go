@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -177,7 +178,7 @@ func (r *Replicator) enqueue(op string, h store.Handed) *newCopy {
 	if !in.stopped {
 		c.done.Add(1)
 		in.waiting = append(in.waiting, c)
-		signal(in.wake)
+		chans.Notify(in.wake)
 	}
 	return c
 }
@@ -223,12 +224,4 @@ func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
 		c.done.Done()
 	}
 	return len(batch)
-}
-
-// signal wakes the receiver of a channel with one slot.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

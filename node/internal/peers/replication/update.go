@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -49,7 +50,7 @@ func (r *Replicator) markChanged(id job.ID) {
 		return
 	}
 	if u.changed[id] = struct{}{}; len(u.changed) == 1 {
-		signal(u.wake)
+		chans.Notify(u.wake)
 	}
 }
 
