@@ -25,8 +25,6 @@ const (
 	apiKeyHeader = aqueductPrefix + "Api-Key"
 	// credentialsHeader does the same for the caller's routing.Credentials.
 	credentialsHeader = aqueductPrefix + "Credentials"
-	// queryHeader is where a client repeats the query string of its call, which may hold credentials.
-	queryHeader = aqueductPrefix + "Query"
 )
 
 var (
@@ -49,7 +47,7 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	r = r.Clone(r.Context())
 	r.Header.Set(apiKeyHeader, cmp.Or(routing.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
 	if _, fromPeer := cluster.HopOf(r); !fromPeer {
-		presented := routing.Presented(r.Header, r.URL.RawQuery+"&"+r.Header.Get(queryHeader))
+		presented := routing.Presented(r.Header)
 		r.Header.Set(credentialsHeader, cmp.Or(string(presented), "none"))
 	}
 	waiter := h.Clients.NewWaiter(nil)
@@ -129,8 +127,8 @@ func mayRead(r *http.Request, s job.Snapshot) error {
 	return nil
 }
 
-// hasCredentialsOf reports whether a reader has presented the API key and all other credentials of a route call. A peer of an
-// earlier release forwards only the API key.
+// hasCredentialsOf reports whether a reader has presented the API key and the other credentials in a route call's headers. Clients
+// do not repeat the call's query, and a peer of an earlier release forwards only the API key.
 func hasCredentialsOf(h http.Header, q *job.Request) bool {
 	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: h.Get(apiKeyHeader)}}}
 	presented := routing.Credentials(h.Get(credentialsHeader))

@@ -87,7 +87,7 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		return nil, d.fail(err)
 	}
 
-	d.id, d.header = header(resp.Header, "Job-Id"), followUpHeader(call)
+	d.id, d.header = header(resp.Header, "Job-Id"), followUpHeader(call.Header)
 	if d.id != "" && header(resp.Header, "Attempt") != "" {
 		node := &Client{MaxBytes: maxErrorBytes, base: req.URL.Scheme + "://" + req.URL.Host + prefix, transport: base}
 		if resp.Header.Get("Content-Encoding") == "" { // the node's offsets count decoded bytes
@@ -130,12 +130,9 @@ func withBody(req *http.Request, body []byte) *http.Request {
 	return r
 }
 
-// followUpHeader keeps the credentials of the call, including those in its query, and drops what describes the call.
-func followUpHeader(call *http.Request) http.Header {
-	h := call.Header.Clone()
-	if call.URL.RawQuery != "" {
-		h.Set("X-Aqueduct-Query", call.URL.RawQuery)
-	}
+// followUpHeader keeps the credentials for the node and for any gateway, and drops what describes the call.
+func followUpHeader(call http.Header) http.Header {
+	h := call.Clone()
 	maps.DeleteFunc(h, func(name string, _ []string) bool {
 		return slices.ContainsFunc([]string{"Content-", "If-", "Accept", "Expect", "Range", keyHeader}, func(prefix string) bool {
 			return strings.HasPrefix(name, prefix)

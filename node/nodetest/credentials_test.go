@@ -70,17 +70,15 @@ func TestRepeatedProxyKeyNeedsEveryCredential(t *testing.T) {
 	})
 }
 
-func TestResponseNeedsEveryCredentialOfTheCall(t *testing.T) {
+func TestResponseNeedsTheCredentialsInTheHeadersOfTheCall(t *testing.T) {
 	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
 		r.target.Reply(nodetest.Text("private"))
 		for _, key := range []string{"k", ""} { // without a key, the store gets no credentials
 			id := r.startViaRequest(http.MethodPost, "/via/api/chat?alt=sse&key=a%2Fb", "", "Idempotency-Key", key, "Cookie", "id=ada").id()
 			for _, r.node = range r.nodes {
 				r.readResponse(id, "").want(t, 403, "credentials")
-				r.readResponse(id, "key=a/b", "Cookie", "id=bob").want(t, 403, "credentials")
-				r.readResponse(id, "key=other", "Cookie", "id=ada").want(t, 403, "credentials")
-				r.readResponse(id, "key=a/b", "Cookie", "id=ada").wantBody(t, "private")
-				r.readResponse(id, "", "Cookie", "id=ada; new=1", "X-Aqueduct-Query", "alt=sse&key=a%2Fb").wantBody(t, "private")
+				r.readResponse(id, "", "Cookie", "id=bob").want(t, 403, "credentials")
+				r.readResponse(id, "", "Cookie", "id=ada; new=1").wantBody(t, "private")
 			}
 		}
 	}, route(0))

@@ -65,7 +65,7 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
       return first;
     }
     const job = `${base}/jobs/${encodeURIComponent(id)}`;
-    const followUp = { ...shared, method: "GET", headers: followUpHeaders(headers, request.url), body: null };
+    const followUp = { ...shared, method: "GET", headers: followUpHeaders(headers), body: null };
     const reopen = async (query: string) => checkStatus(await send(`${job}/response${query}`, followUp));
     const cancel = () =>
       send(`${job}/cancel`, { ...followUp, method: "POST", signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) })
@@ -83,11 +83,9 @@ function nodeURL(address: string): string | undefined {
   return index < 0 ? undefined : origin + pathname.slice(0, index);
 }
 
-/** Keeps the credentials of the call, including those in its query, and drops what describes the call. */
-function followUpHeaders(call: Headers, url: string): Headers {
+/** Keeps the credentials for the node and for any gateway, and drops what describes the call. */
+function followUpHeaders(call: Headers): Headers {
   const headers = new Headers();
-  const { search } = new URL(url);
-  if (search) headers.set("X-Aqueduct-Query", search.slice(1));
   call.forEach((value, name) => {
     if (!/^(content-|if-|accept|range$|idempotency-key$)/.test(name)) headers.set(name, value);
   });

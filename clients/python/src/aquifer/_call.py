@@ -127,12 +127,9 @@ class Call:
         return request
 
     def _job_request(self, method: str, action: str) -> httpx2.Request:
-        headers = [h for h in self.request.headers.raw if not h[0].decode().lower().startswith(_CALL_ONLY)]
-        if query := self.request.url.query:  # it may hold a credential of the call
-            headers.append((b"X-Aqueduct-Query", query))
         return httpx2.Request(
             method,
             self._node.join(f"jobs/{quote(self._job_id, safe='')}/{action}"),
-            headers=headers,
+            headers=[h for h in self.request.headers.raw if not h[0].decode().lower().startswith(_CALL_ONLY)],
             extensions=self.request.extensions,
         )

@@ -22,11 +22,10 @@ var balancerCookies = []string{
 	"AWSALB", "AWSALBCORS", "AWSALBTG", "AWSALBTGCORS", "ARRAffinity", "ARRAffinitySameSite", "GCLB", "__cf_bm", "__cflb", "_cfuvid",
 }
 
-// CredentialsOf returns the credentials of a job's request. They are empty if the request was withheld and has lost its Call.
+// CredentialsOf returns the credentials in a job's headers. They are empty if the request was withheld and has lost its Call.
 func CredentialsOf(q *job.Request) Credentials {
 	if q.Withheld == nil {
-		_, query, _ := strings.Cut(q.URL, "?")
-		return credentialsIn(q.Headers, query, apiKeyOf(q))
+		return credentialsIn(q.Headers, "", apiKeyOf(q))
 	}
 	if q.Call != nil {
 		return Credentials(q.Call.Credentials)
@@ -34,15 +33,15 @@ func CredentialsOf(q *job.Request) Credentials {
 	return ""
 }
 
-// Presented returns the credentials in a client's headers and in a query string.
-func Presented(h http.Header, query string) Credentials {
+// Presented returns the credentials in a client's headers.
+func Presented(h http.Header) Credentials {
 	var headers []job.Header
 	for name, values := range h {
 		for _, value := range values {
 			headers = append(headers, job.Header{Name: name, Value: value})
 		}
 	}
-	return credentialsIn(headers, query, "")
+	return credentialsIn(headers, "", "")
 }
 
 // Include reports whether c has each of the wanted credentials.
@@ -57,23 +56,30 @@ func (c Credentials) Include(wanted Credentials) bool {
 }
 
 // ErrOtherCaller is the fault for a repeat that fails SameCaller. It does not name the job, whose ID would lead to the response.
-var ErrOtherCaller = fault.New(fault.Mismatch, "the idempotency key belongs to a different request, which has other credentials")
+var ErrOtherCaller = fault.New(fault.Mismatch,
+	"the idempotency key belongs to a different request, which has other credentials in its API key, cookies, or secret headers or parameters")
 
 // SameCaller reports whether a request that repeats an idempotency key has the API key and the credentials of the first request.
 //
 // A repeat with an API key, in any header, may have further cookies, because an SDK's cookie jar can gain some between two tries.
 func SameCaller(first, repeat *job.Request) bool {
 	key := apiKeyOf(first)
-	if key != apiKeyOf(repeat) || !CredentialsOf(repeat).Include(CredentialsOf(first)) {
+	if key != apiKeyOf(repeat) || !withQuery(repeat).Include(withQuery(first)) {
 		return false
 	}
 	withoutCookies := *repeat
 	withoutCookies.Headers = slices.DeleteFunc(slices.Clone(repeat.Headers), isCookie)
-	compared := CredentialsOf(&withoutCookies)
+	compared := withQuery(&withoutCookies)
 	if key == "" && compared == "" { // only the cookies identify the caller
-		compared = CredentialsOf(repeat)
+		compared = withQuery(repeat)
 	}
-	return CredentialsOf(first).Include(compared)
+	return withQuery(first).Include(compared)
+}
+
+// withQuery returns the credentials in the headers and the URL of a request that is not withheld.
+func withQuery(q *job.Request) Credentials {
+	_, query, _ := strings.Cut(q.URL, "?")
+	return credentialsIn(q.Headers, query, apiKeyOf(q))
 }
 
 // credentialsIn returns the credentials in headers and a query string, other than the API key apiKey.

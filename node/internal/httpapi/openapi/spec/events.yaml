@@ -26,7 +26,6 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}
-        - {name: X-Aqueduct-Query, in: header, description: "The query string of the route call, if it holds a credential.", schema: {type: string}}
         - {name: attempt, in: query, description: The attempt to which the bytes before the offset belong., schema: {type: integer, minimum: 0}}
       responses:
         "200":
