@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
@@ -71,20 +70,10 @@ type backlogReport struct {
 }
 
 // Run measures and reports.
-func (c *backlogCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
-	root, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
+func (c *backlogCmd) Run(ctx context.Context, s commandline.Streams) error {
+	b := &backlog{backlogCmd: c, log: s.Err, report: backlogReport{Machine: thisMachine(), Durability: c.Durability, Queued: c.Queued}}
+	err := b.withSinks(c.Queued+2*c.Rounds*c.Probe, func() error { return b.measure(ctx) })
 	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
-	r, err := newRun(root, c.workload(), c.Queued+2*c.Rounds*c.Probe)
-	if err != nil {
-		return err
-	}
-	b := &backlog{backlogCmd: c, run: r, root: root, logf: func(format string, args ...any) { fmt.Fprintf(s.Err, format+"\n", args...) }}
-	b.report = backlogReport{Machine: thisMachine(), Durability: c.Durability, Queued: c.Queued}
-	err = b.measure(ctx)
-	if err = errors.Join(err, r.sinks.close()); err != nil {
 		return err
 	}
 	if c.JSON {

@@ -25,7 +25,7 @@ func (b *backlog) compare(ctx context.Context, full *dispatcher) error {
 		if e.acceptRate() > 0 {
 			ratio = append(ratio, a.acceptRate()/e.acceptRate())
 		}
-		b.logf("round %d/%d  accepts %.0f/s with the backlog, %.0f/s empty", round+1, b.Rounds, a.acceptRate(), e.acceptRate())
+		fmt.Fprintf(b.log, "round %d/%d  accepts %.0f/s with the backlog, %.0f/s empty\n", round+1, b.Rounds, a.acceptRate(), e.acceptRate())
 	}
 	b.report.AcceptFull, b.report.AcceptEmpty, b.report.Ratio = spreadOf(withBacklog), spreadOf(empty), spreadOf(ratio)
 	b.report.FullLatency, b.report.EmptyLatency = quantilesOf(fullStages.accept), quantilesOf(emptyStages.accept)
@@ -33,11 +33,7 @@ func (b *backlog) compare(ctx context.Context, full *dispatcher) error {
 }
 
 func (b *backlog) probeEmpty(ctx context.Context, name string) (latencies, error) {
-	n, err := b.node(name)
-	if err != nil {
-		return latencies{}, err
-	}
-	d, err := n.start(ctx)
+	d, err := b.startNode(ctx, name)
 	if err != nil {
 		return latencies{}, err
 	}

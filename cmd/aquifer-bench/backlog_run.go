@@ -2,151 +2,122 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 )
 
 // backlog is the state of one run of the backlog command.
 type backlog struct {
 	*backlogCmd
-	run    *run
-	root   string
-	next   int // the next job's number
-	report backlogReport
-	logf   func(format string, args ...any)
+	run     *run
+	servers rig
+	next    int // the next job's number
+	report  backlogReport
+	log     io.Writer
+}
+
+// withSinks prepares a rig and a run for the given number of jobs, calls use, and cleans up.
+func (b *backlog) withSinks(jobs int, use func() error) error {
+	return b.withRig(func(servers rig) (err error) {
+		b.servers = servers
+		b.run, err = newRun(servers.Dir, b.workload(), jobs)
+		if err != nil {
+			return err
+		}
+		return errors.Join(use(), b.run.sinks.close())
+	})
 }
 
 func (b *backlog) measure(ctx context.Context) error {
-	n, err := b.node("full")
+	d, err := b.startNode(ctx, "full")
 	if err != nil {
 		return err
 	}
-	d, err := n.start(ctx)
-	if err != nil {
+	if err := b.fill(ctx, d); err != nil {
 		return err
 	}
-	if err := b.fill(ctx, n, d); err != nil {
-		d.Kill()
+	if err := b.restart(ctx, d); err != nil {
 		return err
 	}
-	if err := b.end(d); err != nil {
-		return err
-	}
-	if d, err = b.restart(ctx, n); err != nil {
-		return err
-	}
-	defer d.Kill()
 	if err := b.check(ctx, d); err != nil {
 		return err
 	}
 	if err := b.compare(ctx, d); err != nil {
 		return err
 	}
-	u, err := harness.UsageOf(d.ID())
+	u, err := d.Usage()
 	b.report.EndRSS = u.PeakRSS
 	return err
 }
 
-func (b *backlog) node(name string) (*node, error) {
-	dir := filepath.Join(b.root, name)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("directory of a node: %w", err)
-	}
-	return b.newNode(dir, nodeSetup{durability: b.Durability, targets: rates(b.run.sinks.target)})
+func (b *backlog) startNode(ctx context.Context, name string) (*dispatcher, error) {
+	return b.servers.startNode(ctx, name, nodeSetup{durability: b.Durability, targets: rates(b.run.sinks.target)})
 }
 
 // submit submits n more jobs to d.
 func (b *backlog) submit(ctx context.Context, d *dispatcher, n int) (latencies, error) {
 	from := b.next
 	b.next += n
-	b.run.template.host = d.addr
+	b.run.template.host = d.Addr
 	if err := b.run.acceptOnly(ctx, from, b.next); err != nil {
 		return latencies{}, err
 	}
 	return b.run.ledger.intake(from, b.next), nil
 }
 
-func (b *backlog) fill(ctx context.Context, n *node, d *dispatcher) error {
-	b.logf("queueing %d jobs", b.Queued)
+func (b *backlog) fill(ctx context.Context, d *dispatcher) error {
+	fmt.Fprintf(b.log, "queueing %d jobs\n", b.Queued)
 	got, err := b.submit(ctx, d, b.Queued)
 	if err != nil {
 		return fmt.Errorf("queue jobs: %w", err)
 	}
 	b.report.FillRate = got.acceptRate()
 	b.report.Refused = b.Queued - got.accepted
-	u, err := harness.UsageOf(d.ID())
+	u, err := d.Usage()
 	if err != nil {
 		return err
 	}
 	b.report.FilledRSS = u.RSS
-	b.report.DatabaseSize, err = sizeOf(n.data())
+	b.report.DatabaseSize, err = sizeOf(d.data)
 	return err
 }
 
-func (b *backlog) end(d *dispatcher) error {
-	if b.Graceful {
-		return d.stop()
+// restart stops the node, starts it on its backlog and waits for its first request to the target.
+func (b *backlog) restart(ctx context.Context, d *dispatcher) error {
+	if !b.Graceful {
+		d.Kill()
+	} else if err := d.Stop(stopTimeout); err != nil {
+		return err
 	}
-	d.Kill()
-	return nil
-}
-
-// restart starts the node on its backlog and waits for its first request to the target.
-func (b *backlog) restart(ctx context.Context, n *node) (_ *dispatcher, err error) {
-	b.logf("restarting")
+	fmt.Fprintln(b.log, "restarting")
 	started := b.run.clk.now()
-	since := func(at int64) float64 { return time.Duration(at - started).Seconds() }
-	d, err := n.start(ctx)
-	if err != nil {
-		return nil, err
+	since := func(at int64) time.Duration { return time.Duration(at - started) }
+	if err := d.Start(ctx); err != nil {
+		return err
 	}
-	defer func() {
-		if err != nil {
-			d.Kill()
-		}
-	}()
-	b.report.Ready = since(b.run.clk.now())
-	u, err := harness.UsageOf(d.ID())
+	ready := since(b.run.clk.now())
+	u, err := d.Usage()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	b.report.ReadyRSS = u.RSS
+	b.report.Ready, b.report.ReadyRSS = ready.Seconds(), u.RSS
 	// A missing request is not an error here. The report shows it.
-	if b.awaitCall(ctx, started) {
-		b.report.FirstCall = since(b.run.ledger.lastCall.Load())
+	err = d.Process().Await(ctx, b.Stall-ready, func(context.Context) bool { return b.run.ledger.lastCall.Load() > started })
+	if err == nil {
+		b.report.FirstCall = since(b.run.ledger.lastCall.Load()).Seconds()
 	}
-	if u, err = harness.UsageOf(d.ID()); err != nil {
-		return nil, err
-	}
+	u, err = d.Usage()
 	b.report.PeakRSS = u.PeakRSS
-	return d, ctx.Err()
-}
-
-func (b *backlog) awaitCall(ctx context.Context, after int64) bool {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for b.run.ledger.lastCall.Load() <= after {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
-			if b.run.clk.now()-after > int64(b.Stall) {
-				return false
-			}
-		}
-	}
-	return true
+	return errors.Join(err, ctx.Err())
 }
 
 // check submits a sample of the queued jobs again. A node that still has a job responds with 200.
 func (b *backlog) check(ctx context.Context, d *dispatcher) error {
 	const sample = 1000
-	c := &conn{addr: d.addr}
+	c := &conn{addr: d.Addr}
 	defer c.close()
 	var request, json []byte
 	for i := range min(sample, b.Queued) {

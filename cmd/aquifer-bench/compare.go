@@ -43,11 +43,11 @@ func spreadOf(values []float64) spread {
 
 // runRounds runs the workload against each candidate once per round, so that a drift in machine speed affects all candidates equally.
 // It prints each result to progress.
-func runRounds(ctx context.Context, root string, candidates []candidate, w workload, rounds int, progress io.Writer) ([]result, error) {
+func (o nodeOptions) runRounds(ctx context.Context, candidates []candidate, w workload, rounds int, progress io.Writer) ([]result, error) {
 	var all []result
 	for round := range rounds {
 		for _, who := range candidates {
-			res, err := measure(ctx, root, who, w)
+			res, err := o.measure(ctx, who, w)
 			if err != nil {
 				return all, fmt.Errorf("round %d, %s: %w", round+1, who.name, err)
 			}

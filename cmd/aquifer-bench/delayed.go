@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -78,29 +76,31 @@ func (c *delayedCmd) Run(ctx context.Context, s commandline.Streams) (err error)
 }
 
 func (c *delayedCmd) measure(ctx context.Context, log io.Writer, jobs int) (got delayedNode, err error) {
-	b := &backlog{backlogCmd: c.backlog(jobs), logf: func(format string, args ...any) { fmt.Fprintf(log, format+"\n", args...) }}
-	if b.root, err = os.MkdirTemp(c.Dir, "aquifer-bench-"); err != nil {
-		return got, fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.root)) }()
-	if b.run, err = newRun(b.root, b.workload(), jobs); err != nil {
-		return got, err
-	}
-	defer func() { err = errors.Join(err, b.run.sinks.close()) }()
+	b := &backlog{backlogCmd: c.backlog(jobs), log: log}
+	err = b.withSinks(jobs, func() (err error) {
+		got, err = c.fillAndRestart(ctx, b)
+		return err
+	})
+	return got, err
+}
+
+func (c *delayedCmd) fillAndRestart(ctx context.Context, b *backlog) (got delayedNode, err error) {
 	b.run.template.delay = 24 * time.Hour
-	n, err := b.node("delayed")
+	d, err := b.startNode(ctx, "delayed")
 	if err != nil {
 		return got, err
 	}
-	if got.FilledRSS, err = c.restingRSS(ctx, n, func(d *dispatcher) error { return b.fill(ctx, n, d) }); err != nil {
+	got.FilledRSS, err = c.restingRSS(ctx, d, b.fill)
+	if err != nil {
 		return got, err
 	}
 	started := time.Now()
-	got.RestartedRSS, err = c.restingRSS(ctx, n, func(d *dispatcher) error {
-		got.Ready = time.Since(started).Seconds()
-		return b.check(ctx, d)
-	})
-	got.Jobs, got.DatabaseSize = jobs, b.report.DatabaseSize
+	if err := d.Start(ctx); err != nil {
+		return got, err
+	}
+	got.Ready = time.Since(started).Seconds()
+	got.RestartedRSS, err = c.restingRSS(ctx, d, b.check)
+	got.Jobs, got.DatabaseSize = b.Queued, b.report.DatabaseSize
 	if early := b.run.ledger.lastCall.Load() != 0; err == nil && (early || b.report.Refused+b.report.Lost > 0) {
 		err = fmt.Errorf("%w: %d rejected, %d of %d checked jobs missing, sent early: %t",
 			errBroken, b.report.Refused, b.report.Lost, b.report.Checked, early)
@@ -108,20 +108,16 @@ func (c *delayedCmd) measure(ctx context.Context, log io.Writer, jobs int) (got 
 	return got, err
 }
 
-// restingRSS starts a node, calls use, waits for Rest, and kills the node. It returns the node's RSS before the kill.
-func (c *delayedCmd) restingRSS(ctx context.Context, n *node, use func(*dispatcher) error) (int64, error) {
-	d, err := n.start(ctx)
-	if err != nil {
-		return 0, err
-	}
+// restingRSS calls use, waits for Rest, and kills the node. It returns the node's RSS before the kill.
+func (c *delayedCmd) restingRSS(ctx context.Context, d *dispatcher, use func(context.Context, *dispatcher) error) (int64, error) {
 	defer d.Kill()
-	if err := use(d); err != nil {
+	if err := use(ctx, d); err != nil {
 		return 0, err
 	}
 	if !ctxtime.Sleep(ctx, c.Rest) {
 		return 0, ctx.Err()
 	}
-	u, err := harness.UsageOf(d.ID())
+	u, err := d.Usage()
 	return u.RSS, err
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 )
@@ -56,15 +55,15 @@ type report struct {
 }
 
 // Run measures and reports.
-func (c *e2eCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
-	root, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
-	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
+func (c *e2eCmd) Run(ctx context.Context, s commandline.Streams) error {
+	return c.withRig(func(r rig) error { return c.compare(ctx, r.Dir, s) })
+}
+
+// compare keeps the certificate of the sinks in dir.
+func (c *e2eCmd) compare(ctx context.Context, dir string, s commandline.Streams) (err error) {
 	env := c.env()
 	if c.TLS || c.HTTP2 {
-		if c.workload, err = c.overTLS(root, c.HTTP2); err != nil {
+		if c.workload, err = c.overTLS(dir, c.HTTP2); err != nil {
 			return err
 		}
 		env[trustedCertificates] = c.certificate
@@ -74,7 +73,7 @@ func (c *e2eCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 		return err
 	}
 	rep := report{Machine: thisMachine(), Durability: c.Durability, TLS: c.certificate != "", HTTP2: c.HTTP2, Workload: c.workload}
-	rep.Rounds, err = runRounds(ctx, root, candidates, c.workload, c.Rounds, s.Err)
+	rep.Rounds, err = c.runRounds(ctx, candidates, c.workload, c.Rounds, s.Err)
 	if err != nil {
 		return err
 	}
@@ -89,13 +88,13 @@ func (c *e2eCmd) candidates(env map[string]string) ([]candidate, error) {
 	var list []candidate
 	setup := nodeSetup{durability: c.Durability, env: env}
 	if c.Only != relayName {
-		list = append(list, c.candidate(nodeName, setup))
+		list = append(list, nodeCandidate(nodeName, setup))
 	}
 	if c.Replicated {
-		list = append(list, c.replicated(setup))
+		list = append(list, replicatedCandidate(setup))
 	}
 	if c.Forwarded {
-		list = append(list, c.forwarded("forwarded", setup))
+		list = append(list, forwardedCandidate(setup))
 	}
 	if c.Only != nodeName {
 		list = append(list, relayCandidate(env))

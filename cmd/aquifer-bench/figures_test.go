@@ -214,17 +214,17 @@ func TestNodeEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	env := strings.Join(n.env, "\n")
+	env := strings.Join(n.Environ(), "\n")
 	for _, want := range []string{
-		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=0", "AQUIFER_SHUTDOWN_QUIESCE_MS=9", "GOGC=50", "AQUIFER_LISTEN=" + n.addr,
+		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=0", "AQUIFER_SHUTDOWN_QUIESCE_MS=9", "GOGC=50", "AQUIFER_LISTEN=" + n.Addr,
 		"DB_PATH=" + filepath.Join(dir, "db"), "CONFIG_PATH=" + filepath.Join(dir, "config.yaml"),
 	} {
 		if !strings.Contains(env, want) {
 			t.Errorf("no %s in\n%s", want, env)
 		}
 	}
-	if usual, err := o.newNode(t.TempDir(), nodeSetup{durability: durabilityDefault}); err != nil || strings.Contains(strings.Join(usual.env, "\n"), "FLUSH") {
-		t.Errorf("default durability: %v, %v", usual.env, err)
+	if usual, err := o.newNode(t.TempDir(), nodeSetup{durability: durabilityDefault}); err != nil || strings.Contains(strings.Join(usual.Environ(), "\n"), "FLUSH") {
+		t.Errorf("default durability: %v, %v", usual, err)
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, "config.yaml"))
 	if err != nil {

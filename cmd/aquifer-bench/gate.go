@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -61,25 +60,25 @@ type gateReport struct {
 }
 
 // Run measures and reports.
-func (c *gateCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
-	root, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
-	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
+func (c *gateCmd) Run(ctx context.Context, s commandline.Streams) error {
+	return c.withRig(func(r rig) error { return c.compare(ctx, r.Dir, s) })
+}
+
+// compare keeps the certificate of the sinks in dir.
+func (c *gateCmd) compare(ctx context.Context, dir string, s commandline.Streams) (err error) {
 	rep := gateReport{Machine: thisMachine()}
 	if !c.JSON {
 		fmt.Fprintln(s.Out, rep.Machine)
 	}
 	plain := workload{C: 64, Conns: 64, Jobs: c.Jobs, Warmup: c.Warmup, Body: 256, Tenants: 64, Stall: 15 * time.Second}
-	http2, err := plain.overTLS(root, true)
+	http2, err := plain.overTLS(dir, true)
 	if err != nil {
 		return err
 	}
 	env := c.env()
 	env[trustedCertificates] = http2.certificate
-	node, relay := c.candidate(nodeDefault, nodeSetup{durability: durabilityDefault, env: env}), relayCandidate(env)
-	synced := c.candidate(nodeSync, nodeSetup{durability: durabilitySync, env: env})
+	node, relay := nodeCandidate(nodeDefault, nodeSetup{durability: durabilityDefault, env: env}), relayCandidate(env)
+	synced := nodeCandidate(nodeSync, nodeSetup{durability: durabilitySync, env: env})
 	all := []candidate{relay, node, synced}
 	if c.Long {
 		all = append(all, candidate{name: nodeLong, start: node.start, jobs: longFactor * c.Jobs})
@@ -87,15 +86,15 @@ func (c *gateCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 	if all, err = c.withPeers(all, env); err != nil {
 		return err
 	}
-	if rep.Closed, err = c.series(ctx, root, all, plain, s); err != nil {
+	if rep.Closed, err = c.series(ctx, all, plain, s); err != nil {
 		return err
 	}
-	if rep.HTTP2, err = c.series(ctx, root, []candidate{relay, node}, http2, s); err != nil {
+	if rep.HTTP2, err = c.series(ctx, []candidate{relay, node}, http2, s); err != nil {
 		return err
 	}
 	if c.Long {
 		plain.Rate, plain.Jobs = 1000, min(5000, c.Jobs)
-		if rep.Open, err = c.series(ctx, root, []candidate{relay, node, synced}, plain, s); err != nil {
+		if rep.Open, err = c.series(ctx, []candidate{relay, node, synced}, plain, s); err != nil {
 			return err
 		}
 	}
@@ -109,9 +108,9 @@ func (c *gateCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 }
 
 // series runs the rounds of one workload, and prints their tables unless the output is JSON.
-func (c *gateCmd) series(ctx context.Context, root string, candidates []candidate, w workload, s commandline.Streams) ([]summary, error) {
+func (c *gateCmd) series(ctx context.Context, candidates []candidate, w workload, s commandline.Streams) ([]summary, error) {
 	fmt.Fprintln(s.Err, w)
-	all, err := runRounds(ctx, root, candidates, w, c.Rounds, s.Err)
+	all, err := c.runRounds(ctx, candidates, w, c.Rounds, s.Err)
 	if err != nil {
 		return nil, err
 	}

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 const haproxy = "haproxy"
@@ -33,7 +33,7 @@ listen bench
 `
 
 // startHAProxy starts HAProxy in front of target, and waits until it is ready. With a certificate, it uses TLS and HTTP/2.
-func (ps *processes) startHAProxy(ctx context.Context, dir, target, certificate string, clients int) (*dispatcher, error) {
+func (r rig) startHAProxy(ctx context.Context, target, certificate string, clients int) (*dispatcher, error) {
 	addr, err := port.Take()
 	if err != nil {
 		return nil, err
@@ -41,9 +41,10 @@ func (ps *processes) startHAProxy(ctx context.Context, dir, target, certificate 
 	if certificate != "" {
 		target += fmt.Sprintf(" ssl alpn h2 ca-file %q", certificate)
 	}
-	config := filepath.Join(dir, "haproxy.cfg")
+	config := filepath.Join(r.Dir, "haproxy.cfg")
 	if err := os.WriteFile(config, fmt.Appendf(nil, haproxyConfig, clients+100, addr, target), 0o600); err != nil {
 		return nil, fmt.Errorf("configuration of HAProxy: %w", err)
 	}
-	return ps.start(ctx, child.Program{Name: haproxy, Path: haproxy, Args: []string{"-db", "-f", config}, Dir: dir}, addr)
+	s := &harness.Supervisor{Name: haproxy, Path: haproxy, Args: []string{"-db", "-f", config}, Dir: r.Dir, Addr: addr}
+	return &dispatcher{Supervisor: s}, r.Start(ctx, s)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,8 +18,6 @@ type paceCmd struct {
 	Only  []string `help:"Only these scenes: exact, high, many, fair, hints." enum:"exact,high,many,fair,hints" default:"exact,high,many,fair,hints"`
 	Quick bool     `help:"A few seconds of each, and fewer tenants and targets."`
 	JSON  bool     `name:"json" help:"Print JSON instead of tables."`
-
-	root string // parent of the temporary directories
 }
 
 // Help returns the command's detailed help.
@@ -88,14 +85,10 @@ func (c *paceCmd) scale() paceScale {
 }
 
 // Run measures and reports.
-func (c *paceCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
-	if c.root, err = os.MkdirTemp(c.Dir, "aquifer-bench-"); err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(c.root)) }()
+func (c *paceCmd) Run(ctx context.Context, s commandline.Streams) error {
 	rep := paceReport{Machine: thisMachine()}
-	for _, scene := range c.scenes() {
-		a, err := scene(ctx)
+	for _, play := range c.scenes() {
+		a, err := play(ctx)
 		if err != nil {
 			return err
 		}

@@ -57,21 +57,19 @@ type steadyOptions struct {
 
 // steady queues all jobs before the target sends its first response, and then records when requests arrive.
 func (c *paceCmd) steady(ctx context.Context, p sceneConfig, how steadyOptions) (sceneResult, error) {
-	var a sceneResult
-	err := c.runScene(ctx, p, func(ctx context.Context, s *paceRig) error {
+	return c.runScene(ctx, p, func(ctx context.Context, s *paceRig) (sceneResult, error) {
 		if err := s.queue(ctx, p.jobs, how.tenants, 0); err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		s.open()
 		v, err := s.watch(ctx, how.time)
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
-		a = s.summarize(how.name, v, p.targets)
+		a := s.summarize(how.name, v, p.targets)
 		a.Promises = p.rateChecks(a, how.least)
-		return nil
+		return a, nil
 	})
-	return a, err
 }
 
 // summarize computes a scene's result from a window of requests to the given number of targets.

@@ -28,44 +28,42 @@ func (c *paceCmd) hints(ctx context.Context, scale paceScale) (sceneResult, erro
 		rps: moderateRPS, slots: moderateSlots, targets: 1, latency: always(moderateTime), jobs: enoughJobs(moderateRPS, span),
 		env: map[string]string{"AQUIFER_HINT_TTL_SECONDS": "1"}, // so that the last hint expires quickly
 	}
-	var a sceneResult
-	err := c.runScene(ctx, p, func(ctx context.Context, s *paceRig) error {
+	return c.runScene(ctx, p, func(ctx context.Context, s *paceRig) (sceneResult, error) {
 		if err := s.queue(ctx, p.jobs, 10, 0); err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		s.open()
 		begin, err := s.mark()
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		if _, err := s.watch(ctx, scale.hint); err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		low, err := s.hint(ctx, hintLow, scale.hint)
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		high, err := s.hint(ctx, hintHigh, scale.hint+rampUp)
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		if _, err := s.hint(ctx, hintLow, scale.hint); err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		silent, err := s.hint(ctx, 0, scale.faster)
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
 		v, err := s.windowSince(begin)
 		if err != nil {
-			return err
+			return sceneResult{}, err
 		}
-		a = s.summarize("hints", v, 1)
+		a := s.summarize("hints", v, 1)
 		a.Sequence = ratesOf(v.calls, v.begin, v.span, bucketWidth)
 		a.Promises = p.hintChecks(low, high, silent)
-		return nil
+		return a, nil
 	})
-	return a, err
 }
 
 // hint makes the target request a rate, or no rate if rps is 0. It waits for d and returns the requests since the first response with

@@ -4,14 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"os"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 )
 
 // sceneConfig describes a scene: the node's limits and the targets' behaviour.
@@ -45,20 +41,34 @@ type paceRig struct {
 	queued   int // jobs so far
 }
 
-// runScene starts a node and its targets, calls scene, and stops them.
-func (c *paceCmd) runScene(ctx context.Context, p sceneConfig, scene func(context.Context, *paceRig) error) (err error) {
-	dir, err := os.MkdirTemp(c.root, "pace-")
-	if err != nil {
-		return fmt.Errorf("directory of the node: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+// scene submits jobs to a running rig and evaluates the requests that arrive.
+type scene func(context.Context, *paceRig) (sceneResult, error)
+
+// runScene plays a scene in a new rig.
+func (c *paceCmd) runScene(ctx context.Context, p sceneConfig, play scene) (result sceneResult, err error) {
+	err = c.withRig(func(servers rig) error {
+		return p.withTargets(ctx, func(ctx context.Context, s *paceRig) (err error) {
+			s.node, err = servers.startNode(ctx, nodeName, nodeSetup{targets: p.config(), env: p.env})
+			if err != nil {
+				return err
+			}
+			defer s.node.Kill() // before the targets stop, so that it sees no failed requests
+			s.template.host = s.node.Addr
+			result, err = play(ctx, s)
+			return err
+		})
+	})
+	return result, err
+}
+
+// withTargets starts the scene's targets and its webhook receiver, calls use, and stops them.
+func (p sceneConfig) withTargets(ctx context.Context, use func(context.Context, *paceRig) error) (err error) {
 	clk, err := newClock()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sceneLimit)
 	defer cancel()
-	// The sinks stop after the node, which would otherwise see failed requests.
 	sinks, stop := context.WithCancel(ctx)
 	group, sinks := errgroup.WithContext(sinks)
 	defer func() {
@@ -73,18 +83,7 @@ func (c *paceCmd) runScene(ctx context.Context, p sceneConfig, scene func(contex
 	s.template = requestTemplate{targets: addrs[1:], receiver: addrs[0], body: jobBody(64)}
 	group.Go(func() error { return serve(sinks, listeners[0], replyOK(func(*message) {})) })
 	group.Go(func() error { return s.target.serve(sinks, listeners[1:]) })
-
-	n, err := c.newNode(dir, nodeSetup{targets: p.config(), env: maps.Clone(p.env)})
-	if err != nil {
-		return err
-	}
-	if s.node, err = n.start(ctx); err != nil {
-		return err
-	}
-	// A graceful shutdown would wait for the remaining backlog.
-	defer s.node.Kill()
-	s.template.host = s.node.addr
-	return scene(ctx, s)
+	return use(ctx, s)
 }
 
 func (p sceneConfig) config() string {
@@ -132,11 +131,11 @@ type mark struct {
 }
 
 func (s *paceRig) mark() (mark, error) {
-	u, err := harness.UsageOf(s.node.ID())
+	u, err := s.node.Usage()
 	if err != nil {
-		return mark{}, fmt.Errorf("read the node's resource use (%w)\n%s", err, s.node.Tail())
+		return mark{}, fmt.Errorf("read the node's resource use (%w)\n%s", err, s.node.Process().Tail())
 	}
-	waited, err := runQueueWait(s.node.ID())
+	waited, err := runQueueWait(s.node.Process().ID())
 	if err != nil {
 		return mark{}, fmt.Errorf("how long the node waited for a core: %w", err)
 	}
@@ -175,8 +174,8 @@ func (s *paceRig) watch(ctx context.Context, d time.Duration) (window, error) {
 	select {
 	case <-time.After(d):
 		return s.windowSince(from)
-	case <-s.node.Died():
-		return window{}, s.node.Ended()
+	case <-s.node.Process().Died():
+		return window{}, s.node.Process().Ended()
 	case <-ctx.Done():
 		return window{}, ctx.Err()
 	}

@@ -7,10 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
 )
 
 // peerOptions name other programs that do a node's work, such as e2e/jetstream.
@@ -31,13 +27,8 @@ func (o peerOptions) withPeers(list []candidate, env map[string]string) ([]candi
 		if err != nil {
 			return nil, fmt.Errorf("--peer %s: %w", name, err)
 		}
-		list = append(list, candidate{name: name, start: func(ctx context.Context, dir string) (*dispatcher, error) {
-			addr, err := port.Take()
-			if err != nil {
-				return nil, err
-			}
-			p := child.Program{Name: name, Path: path, Args: []string{"--listen=" + addr}, Dir: dir, Env: harness.Environ(env)}
-			return startDispatcher(ctx, p, addr, "")
+		list = append(list, candidate{name: name, start: func(ctx context.Context, r rig) (*dispatcher, error) {
+			return r.startProgram(ctx, name, path, env)
 		}})
 	}
 	return list, nil

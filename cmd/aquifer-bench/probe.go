@@ -3,33 +3,27 @@ package main
 import (
 	"bufio"
 	"context"
-	"io"
-	"net/http"
 	"strconv"
 	"strings"
-	"time"
-)
 
-func (d *dispatcher) ready(ctx context.Context) bool {
-	status, _, err := fetch(ctx, "http://"+d.addr+"/ready")
-	return err == nil && status == http.StatusOK
-}
+	"github.com/aquifer-fleet/aquifer/internal/harness"
+)
 
 // goroutines returns the dispatcher's goroutine count, or 0 if it reports none.
 func (d *dispatcher) goroutines(ctx context.Context) int {
-	if _, body, err := fetch(ctx, "http://"+d.addr+"/metrics"); err == nil {
-		if n, ok := gauge(body, "go_goroutines"); ok {
+	if resp, err := harness.Get(ctx, "http://"+d.Addr+"/metrics"); err == nil {
+		if n, ok := gauge(string(resp.Body), "go_goroutines"); ok {
 			return int(n)
 		}
 	}
 	if d.debug == "" {
 		return 0
 	}
-	_, body, err := fetch(ctx, "http://"+d.debug+"/debug/pprof/goroutine?debug=1")
+	resp, err := harness.Get(ctx, "http://"+d.debug+"/debug/pprof/goroutine?debug=1")
 	if err != nil {
 		return 0
 	}
-	first, _, _ := strings.Cut(body, "\n")
+	first, _, _ := strings.Cut(string(resp.Body), "\n")
 	n, err := strconv.Atoi(strings.TrimPrefix(first, "goroutine profile: total "))
 	if err != nil {
 		return 0
@@ -47,25 +41,4 @@ func gauge(text, name string) (float64, bool) {
 		}
 	}
 	return 0, false
-}
-
-// fetchTimeout limits a status request to a node, which may be busy.
-const fetchTimeout = 5 * time.Second
-
-// fetch makes an occasional GET request. The load generator uses conn instead.
-func fetch(ctx context.Context, url string) (status int, body string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return 0, "", err
-	}
-	t := &http.Transport{DisableKeepAlives: true}
-	resp, err := t.RoundTrip(req)
-	if err != nil {
-		return 0, "", err
-	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
-	return resp.StatusCode, string(raw), err
 }

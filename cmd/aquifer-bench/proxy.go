@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 )
 
 // proxyCmd measures direct POST /proxy requests, or requests to a named route, against httputil.ReverseProxy.
@@ -79,7 +77,7 @@ func (c *proxyCmd) Run(ctx context.Context, s commandline.Streams) error {
 	for round := range c.Rounds {
 		var rates [2]float64
 		for i := range rates {
-			if err := c.withRig(ctx, i == 0, func(st *proxyRig) (err error) { rates[i], err = c.rate(ctx, st); return err }); err != nil {
+			if err := c.withProxy(ctx, i == 0, func(st *proxyRig) (err error) { rates[i], err = c.rate(ctx, st); return err }); err != nil {
 				return err
 			}
 		}
@@ -94,7 +92,7 @@ func (c *proxyCmd) Run(ctx context.Context, s commandline.Streams) error {
 	for _, webhook := range webhooks {
 		for _, size := range c.Sizes {
 			m := proxyMemory{ResponseMB: size, Webhook: webhook}
-			if err := c.withRig(ctx, true, func(st *proxyRig) error { return st.peakMemory(ctx, &m) }); err != nil {
+			if err := c.withProxy(ctx, true, func(st *proxyRig) error { return st.peakMemory(ctx, &m) }); err != nil {
 				return err
 			}
 			rep.Memory = append(rep.Memory, m)
@@ -116,35 +114,28 @@ func (r proxyReport) write(w io.Writer) {
 	}
 }
 
-// withRig starts a target and either a node or the reverse proxy, calls measure, and cleans up.
-func (c *proxyCmd) withRig(ctx context.Context, isNode bool, measure func(*proxyRig) error) (err error) {
-	dir, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
-	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	var started processes
-	defer func() {
-		started.kill()
-		err = errors.Join(err, os.RemoveAll(dir))
-	}()
-	target, err := started.startSelf(ctx, dir, "proxy-target", nil)
-	if err != nil {
-		return err
-	}
-	st := &proxyRig{target: target.addr, isNode: isNode, via: isNode && c.Via}
-	var setup nodeSetup
-	if st.via {
-		setup.targets = rates("") + fmt.Sprintf("routes: {bench: {url: %q}}\n", "http://"+target.addr)
-	}
-	if !isNode {
-		st.proxy, err = started.startSelf(ctx, dir, "reverse-proxy", nil, "--target="+target.addr)
-	} else if st.proxy, err = c.candidate("node", setup).start(ctx, dir); err == nil {
-		started = append(started, st.proxy.Process)
-	}
-	if err != nil {
-		return err
-	}
-	return measure(st)
+// withProxy starts a target and either a node or the reverse proxy, calls measure, and cleans up.
+func (c *proxyCmd) withProxy(ctx context.Context, isNode bool, measure func(*proxyRig) error) error {
+	return c.withRig(func(servers rig) error {
+		target, err := servers.startSelf(ctx, "proxy-target", nil)
+		if err != nil {
+			return err
+		}
+		st := &proxyRig{target: target.Addr, isNode: isNode, via: isNode && c.Via}
+		var setup nodeSetup
+		if st.via {
+			setup.targets = rates("") + fmt.Sprintf("routes: {bench: {url: %q}}\n", "http://"+target.Addr)
+		}
+		if isNode {
+			st.proxy, err = servers.startNode(ctx, nodeName, setup)
+		} else {
+			st.proxy, err = servers.startSelf(ctx, "reverse-proxy", nil, "--target="+target.Addr)
+		}
+		if err != nil {
+			return err
+		}
+		return measure(st)
+	})
 }
 
 // job returns a job with a new key for a path of the target.
@@ -184,7 +175,7 @@ func (c *proxyCmd) rate(ctx context.Context, st *proxyRig) (float64, error) {
 	start := time.Now()
 	for range c.C {
 		group.Go(func() error {
-			client := conn{addr: st.proxy.addr}
+			client := conn{addr: st.proxy.Addr}
 			defer client.close()
 			var request []byte
 			for time.Since(start) < c.Duration {
@@ -217,7 +208,7 @@ func (st *proxyRig) peakMemory(ctx context.Context, m *proxyMemory) error {
 	for range 10 {
 		path := fmt.Sprint("/bytes/", size)
 		job := st.job(path, webhookURL, prompt(0))
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+st.proxy.addr+st.path(path), strings.NewReader(job))
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+st.proxy.Addr+st.path(path), strings.NewReader(job))
 		if err != nil {
 			return err
 		}
@@ -230,7 +221,7 @@ func (st *proxyRig) peakMemory(ctx context.Context, m *proxyMemory) error {
 			return errors.Join(fmt.Errorf("got %d of %d bytes", n, size), err)
 		}
 	}
-	used, err := harness.UsageOf(st.proxy.ID())
+	used, err := st.proxy.Usage()
 	m.PeakRSS = used.PeakRSS
 	return err
 }

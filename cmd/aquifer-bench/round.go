@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // result is the outcome of one run against one candidate.
@@ -31,21 +31,20 @@ type result struct {
 	latencies latencies
 }
 
-// measure starts a candidate in a new directory under root and runs the workload against it once.
-func measure(ctx context.Context, root string, who candidate, w workload) (_ result, err error) {
+// measure starts a candidate in a new rig and runs the workload against it once.
+func (o nodeOptions) measure(ctx context.Context, who candidate, w workload) (res result, err error) {
 	w.Jobs = cmp.Or(who.jobs, w.Jobs)
-	dir, err := os.MkdirTemp(root, who.name+"-")
-	if err != nil {
-		return result{}, fmt.Errorf("directory of %s: %w", who.name, err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	r, err := newRun(dir, w, w.Warmup+w.Jobs)
+	var r *run
+	err = o.withRig(func(servers rig) (err error) {
+		r, err = newRun(servers.Dir, w, w.Warmup+w.Jobs)
+		if err != nil {
+			return err
+		}
+		res, err = r.against(ctx, servers, who, w)
+		return errors.Join(err, servers.Stop(stopTimeout), r.sinks.close())
+	})
 	if err != nil {
 		return result{}, err
-	}
-	res, err := r.against(ctx, dir, who, w)
-	if closed := r.sinks.close(); closed != nil || err != nil {
-		return result{}, errors.Join(err, closed)
 	}
 	res.CoreToCore = coreToCore()
 	// The ledger is complete only after the sinks have closed.
@@ -59,13 +58,12 @@ func measure(ctx context.Context, root string, who candidate, w workload) (_ res
 	return res, nil
 }
 
-func (r *run) against(ctx context.Context, dir string, who candidate, w workload) (_ result, err error) {
-	d, err := who.start(ctx, dir)
+func (r *run) against(ctx context.Context, servers rig, who candidate, w workload) (result, error) {
+	d, err := who.start(ctx, servers)
 	if err != nil {
 		return result{}, err
 	}
-	defer func() { err = errors.Join(err, d.stop()) }()
-	r.template.host = d.addr
+	r.template.host = d.Addr
 	if err := r.closed(ctx, 0, w.Warmup); err != nil {
 		return result{}, fmt.Errorf("warm-up: %w", err)
 	}
@@ -113,7 +111,7 @@ func (r *run) meter(d *dispatcher) (reading, error) {
 		sum.harness += u.CPU
 	}
 	for ; d != nil; d = d.forwardsTo {
-		u, err := harness.UsageOf(d.ID())
+		u, err := d.Usage()
 		if err != nil {
 			return reading{}, err
 		}

@@ -143,7 +143,11 @@ func (c *routeCmd) runRounds(ctx context.Context, progress io.Writer) ([]map[str
 	for round := range c.Rounds {
 		for i, w := range c.workloads() {
 			for _, who := range c.contenders() {
-				got, err := c.measure(ctx, w, who)
+				var got routeSample
+				err := c.withRig(func(servers rig) (err error) {
+					got, err = c.measure(ctx, servers, w, who)
+					return err
+				})
 				if err != nil {
 					return nil, fmt.Errorf("%s, %s: %w", w, who, err)
 				}

@@ -13,7 +13,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // routeSample is the result of one run. It counts calls, or the events of streams.
@@ -61,7 +62,7 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 		return s, err
 	}
 	l.latency = hdrhistogram.New(1, int64(time.Hour), 3)
-	idle, err := harness.UsageOf(proxy.ID())
+	idle, err := proxy.Usage()
 	if err != nil {
 		return s, err
 	}
@@ -77,19 +78,19 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 	body := chatBody(l.BodyKB*1000, l.Streams > 0)
 	for range clients {
 		group.Go(func() error {
-			c := &conn{addr: proxy.addr}
+			c := &conn{addr: proxy.Addr}
 			defer c.close()
-			return client(groupCtx, c, newChatRequest(proxy.addr, l.path, body))
+			return client(groupCtx, c, newChatRequest(proxy.Addr, l.path, body))
 		})
 	}
 	group.Go(func() error {
 		defer l.stop.Store(true)
 		// The warm-up starts when every client has had a response and, for calls, every key has been used.
-		err := proxy.Await(groupCtx, time.Hour, func(context.Context) bool {
+		err := proxy.Process().Await(groupCtx, time.Hour, func(context.Context) bool {
 			return int(l.served.Load()) == clients && (l.Streams > 0 || l.count() >= l.Keys)
 		})
 		if err == nil {
-			s, err = l.sample(groupCtx, proxy.ID(), idle)
+			s, err = l.sample(groupCtx, proxy, idle)
 		}
 		return err
 	})
@@ -101,7 +102,7 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 
 // watch cancels a run that has stalled.
 func (l *routeLoad) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	for before := 0; pause(ctx, routeStall) == nil; before = l.count() {
+	for before := 0; ctxtime.Sleep(ctx, routeStall); before = l.count() {
 		if l.count() == before {
 			cancel(fmt.Errorf("nothing arrived for %s, after %d responses or events", routeStall, before))
 		}
@@ -109,11 +110,11 @@ func (l *routeLoad) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 }
 
 // sample waits for the warm-up, and then measures for the run's duration.
-func (l *routeLoad) sample(ctx context.Context, pid int, idle harness.Usage) (routeSample, error) {
-	if err := pause(ctx, l.warmUp()); err != nil {
-		return routeSample{}, err
+func (l *routeLoad) sample(ctx context.Context, proxy *dispatcher, idle harness.Usage) (routeSample, error) {
+	if !ctxtime.Sleep(ctx, l.warmUp()) {
+		return routeSample{}, ctx.Err()
 	}
-	before, err := harness.UsageOf(pid)
+	before, err := proxy.Usage()
 	if err != nil {
 		return routeSample{}, err
 	}
@@ -121,26 +122,17 @@ func (l *routeLoad) sample(ctx context.Context, pid int, idle harness.Usage) (ro
 	l.latency.Reset()
 	start := time.Now()
 	l.mu.Unlock()
-	if err := pause(ctx, l.duration); err != nil {
-		return routeSample{}, err
+	if !ctxtime.Sleep(ctx, l.duration) {
+		return routeSample{}, ctx.Err()
 	}
 	l.mu.Lock()
 	n, elapsed, latency := l.latency.TotalCount(), time.Since(start), quantilesOf(l.latency)
 	l.mu.Unlock()
-	after, err := harness.UsageOf(pid)
+	after, err := proxy.Usage()
 	return routeSample{
 		rate: perSecond(int(n), elapsed), cpuMicros: quotient(float64((after.CPU - before.CPU).Microseconds()), float64(n)),
 		peakRSS: float64(after.PeakRSS), addedRSS: float64(after.RSS - idle.RSS), latency: latency,
 	}, err
-}
-
-// pause returns after d, or with ctx's error when ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }
 
 // saw counts a response or an event, with the time at which its request or the event was sent.
@@ -173,7 +165,8 @@ func (l *routeLoad) call(ctx context.Context, c *conn, request chatRequest) erro
 		if got.status() != http.StatusOK || !bytes.Equal(got.body, want) {
 			return fmt.Errorf("got %s: %.400s", got.start, got.body)
 		}
-		if l.saw(sent); first {
+		l.saw(sent)
+		if first {
 			l.served.Add(1)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -14,45 +13,37 @@ import (
 
 // routeRig is the mock target and one contender in front of it.
 type routeRig struct {
-	processes
-	dir         string
+	servers     rig
 	certificate string      // empty without --http2
 	upstream    string      // host:port at which a proxy calls the target
 	proxy       *dispatcher // the target itself for direct calls
 }
 
-// measure runs a workload once, with new processes.
-func (c *routeCmd) measure(ctx context.Context, w routeWorkload, who string) (s routeSample, err error) {
-	var rig routeRig
-	if rig.dir, err = os.MkdirTemp(c.Dir, "aquifer-bench-"); err != nil {
-		return s, fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() {
-		rig.kill()
-		err = errors.Join(err, os.RemoveAll(rig.dir))
-	}()
+// measure runs a workload once, in an empty rig.
+func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, who string) (s routeSample, err error) {
+	r := routeRig{servers: servers}
 	l := &routeLoad{routeWorkload: w, clients: c.C, duration: c.Duration, path: chatPath}
-	if err := rig.startTarget(ctx, l, c.HTTP2); err != nil {
+	if err := r.startTarget(ctx, l, c.HTTP2); err != nil {
 		return s, err
 	}
 	switch who {
 	case contenderNode:
 		l.path = "/via/openai" + chatPath
-		err = rig.startNode(ctx, c.nodeOptions)
+		err = r.startNode(ctx)
 	case contenderPeer:
-		err = rig.startPeer(ctx, c.Peer, max(c.C, w.Streams))
+		err = r.startPeer(ctx, c.Peer, max(c.C, w.Streams))
 	}
 	if err != nil {
 		return s, err
 	}
-	if s, err = l.run(ctx, rig.proxy); err != nil {
+	if s, err = l.run(ctx, r.proxy); err != nil {
 		return s, err
 	}
 	switch who {
 	case contenderDirect:
 		s = routeSample{rate: s.rate, latency: s.latency} // the resource use is the target's
 	case contenderNode:
-		err = awaitTokens(ctx, rig.proxy, l.outputTokens())
+		err = awaitTokens(ctx, r.proxy, l.outputTokens())
 	}
 	return s, err
 }
@@ -63,7 +54,7 @@ func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (e
 		fmt.Sprint("--events=", l.Events), fmt.Sprint("--tokens=", l.outputTokens()),
 	}
 	if http2 {
-		r.certificate = filepath.Join(r.dir, "certificate.pem")
+		r.certificate = filepath.Join(r.servers.Dir, "certificate.pem")
 		if r.upstream, err = port.Take(); err != nil {
 			return err
 		}
@@ -72,14 +63,15 @@ func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (e
 		}
 		args = append(args, "--listen-http2="+r.upstream, "--certificate="+r.certificate)
 	}
-	if r.proxy, err = r.startSelf(ctx, r.dir, "route-target", nil, args...); err == nil && !http2 {
-		r.upstream = r.proxy.addr
+	r.proxy, err = r.servers.startSelf(ctx, "route-target", nil, args...)
+	if err == nil && !http2 {
+		r.upstream = r.proxy.Addr
 	}
 	return err
 }
 
 // startNode starts a node whose route has only a URL.
-func (r *routeRig) startNode(ctx context.Context, o nodeOptions) (err error) {
+func (r *routeRig) startNode(ctx context.Context) (err error) {
 	scheme := "http"
 	if r.certificate != "" {
 		scheme = "https"
@@ -88,31 +80,29 @@ func (r *routeRig) startNode(ctx context.Context, o nodeOptions) (err error) {
 		targets: fmt.Sprintf("routes: {openai: {url: \"%s://%s\"}}\n", scheme, r.upstream),
 		env:     map[string]string{"SSL_CERT_FILE": r.certificate, "AQUIFER_MAX_PENDING_PER_UPSTREAM": ""}, // default admission control
 	}
-	if r.proxy, err = o.candidate(contenderNode, setup).start(ctx, r.dir); err == nil {
-		r.processes = append(r.processes, r.proxy.Process)
-	}
+	r.proxy, err = r.servers.startNode(ctx, nodeName, setup)
 	return err
 }
 
 func (r *routeRig) startPeer(ctx context.Context, peer string, clients int) (err error) {
 	if peer == haproxy {
-		r.proxy, err = r.startHAProxy(ctx, r.dir, r.upstream, r.certificate, clients)
+		r.proxy, err = r.servers.startHAProxy(ctx, r.upstream, r.certificate, clients)
 		return err
 	}
 	env := map[string]string{"SSL_CERT_FILE": r.certificate}
-	r.proxy, err = r.startSelf(ctx, r.dir, "reverse-proxy", env, "--target="+r.upstream, fmt.Sprint("--http2=", r.certificate != ""))
+	r.proxy, err = r.servers.startSelf(ctx, "reverse-proxy", env, "--target="+r.upstream, fmt.Sprint("--http2=", r.certificate != ""))
 	return err
 }
 
 // awaitTokens returns an error unless the node has counted the tokens of every call. It polls, because the node adds a call's tokens
 // after it has sent the response.
 func awaitTokens(ctx context.Context, node *dispatcher, perCall int) error {
-	api, err := client.New("http://"+node.addr, nil)
+	api, err := client.New("http://"+node.Addr, nil)
 	if err != nil {
 		return err
 	}
 	var wrong error
-	err = node.Await(ctx, 10*time.Second, func(context.Context) bool {
+	err = node.Process().Await(ctx, 10*time.Second, func(context.Context) bool {
 		var routes []client.Route
 		if routes, wrong = api.Routes(ctx, ""); wrong == nil {
 			wrong = checkTokens(routes, perCall)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +9,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
@@ -17,7 +17,7 @@ import (
 // when ctx ends.
 func serveHTTP2(ctx context.Context, ln net.Listener, saw func(*message)) error {
 	var http1 atomic.Int64
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	err := harness.Serve(ctx, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor != 2 {
 			http1.Add(1)
 		}
@@ -30,11 +30,9 @@ func serveHTTP2(ctx context.Context, ln net.Listener, saw func(*message)) error 
 		}
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, okBody)
-	})}
-	stop := context.AfterFunc(ctx, func() { server.Close() })
-	defer stop()
-	if err := server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve: %w", err)
+	}))
+	if err != nil {
+		return err
 	}
 	if n := http1.Load(); n > 0 {
 		return fmt.Errorf("%d requests did not use HTTP/2", n)

@@ -19,6 +19,10 @@ type sinks struct {
 
 // startSinks starts the process and calls see for each event, always from one goroutine, until close.
 func startSinks(dir string, w workload, see func(event)) (*sinks, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("find this program: %w", err)
+	}
 	target, targetAddr, err := loopback()
 	if err != nil {
 		return nil, err
@@ -35,20 +39,20 @@ func startSinks(dir string, w workload, see func(event)) (*sinks, error) {
 	}
 	defer eventsIn.Close()
 
-	p, err := self(dir, "sinks", []*os.File{target, receiver, eventsIn},
-		"--body="+strconv.Itoa(w.Body), "--certificate="+w.certificate, "--http2="+strconv.FormatBool(w.http2))
-	if err == nil {
-		s := &sinks{target: targetAddr, receiver: receiverAddr, seen: make(chan error, 1)}
-		if s.Process, err = child.Start(p); err == nil {
-			go func() {
-				defer events.Close()
-				s.seen <- readEvents(events, see)
-			}()
-			return s, nil
-		}
+	s := &sinks{target: targetAddr, receiver: receiverAddr, seen: make(chan error, 1)}
+	s.Process, err = child.Start(child.Program{
+		Name: "sinks", Path: self, Dir: dir, Files: []*os.File{target, receiver, eventsIn},
+		Args: []string{"sinks", "--body=" + strconv.Itoa(w.Body), "--certificate=" + w.certificate, "--http2=" + strconv.FormatBool(w.http2)},
+	})
+	if err != nil {
+		events.Close()
+		return nil, err
 	}
-	events.Close()
-	return nil, err
+	go func() {
+		defer events.Close()
+		s.seen <- readEvents(events, see)
+	}()
+	return s, nil
 }
 
 // close stops the process. After it returns, see is no longer called.

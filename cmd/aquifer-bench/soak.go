@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"time"
 
@@ -85,18 +84,17 @@ func (c *soakCmd) sampleInterval() time.Duration {
 }
 
 // Run measures and reports.
-func (c *soakCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
-	root, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
-	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
-	rate, err := c.rate(ctx, root)
+func (c *soakCmd) Run(ctx context.Context, s commandline.Streams) error {
+	rate, err := c.rate(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(s.Err, "%.0f jobs/s for %s, %d restarts\n", rate, c.Duration, c.Restarts)
-	rep, err := c.soak(ctx, root, rate)
+	var rep soakReport
+	err = c.withRig(func(servers rig) (err error) {
+		rep, err = c.soak(ctx, servers, rate)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -107,54 +105,53 @@ func (c *soakCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 }
 
 // rate returns --rate if it is set. Otherwise it measures the node's maximum throughput and returns --fraction of that.
-func (c *soakCmd) rate(ctx context.Context, root string) (float64, error) {
+func (c *soakCmd) rate(ctx context.Context) (float64, error) {
 	if c.Rate > 0 {
 		return c.Rate, nil
 	}
 	w := c.workload(20_000)
 	w.Warmup = 2000
-	best, err := measure(ctx, root, c.candidate("maximum", nodeSetup{durability: c.Durability}), w)
+	best, err := c.measure(ctx, nodeCandidate("maximum", nodeSetup{durability: c.Durability}), w)
 	if err != nil {
 		return 0, fmt.Errorf("measure the maximum: %w", err)
 	}
 	return c.Fraction * best.JobsPerSecond, nil
 }
 
-func (c *soakCmd) soak(ctx context.Context, root string, rate float64) (_ soakReport, err error) {
+func (c *soakCmd) soak(ctx context.Context, servers rig, rate float64) (soakReport, error) {
 	w := c.workload(max(1, int(rate*c.Duration.Seconds())))
 	w.Rate = rate
-	n, err := c.newNode(root, nodeSetup{durability: c.Durability, env: map[string]string{
+	n, err := servers.startNode(ctx, nodeName, nodeSetup{durability: c.Durability, env: map[string]string{
 		"AQUIFER_COMPLETED_TTL_SECONDS": strconv.Itoa(int(c.Retention.Seconds())),
 		"AQUIFER_FAILED_TTL_SECONDS":    strconv.Itoa(int(c.Retention.Seconds())),
 	}})
 	if err != nil {
 		return soakReport{}, err
 	}
-	r, err := newRun(root, w, w.Jobs)
+	r, err := newRun(servers.Dir, w, w.Jobs)
 	if err != nil {
 		return soakReport{}, err
 	}
-	r.template.host, r.retryDelay = n.addr, 100*time.Millisecond
-	k := &supervisor{node: n, clk: r.clk}
+	r.template.host, r.retryDelay = n.Addr, 100*time.Millisecond
+	k := &soakedNode{dispatcher: n, clk: r.clk}
+	k.start.Store(1)
 	samples, err := c.drive(ctx, r, k, w)
-	if err = errors.Join(err, k.end(false), r.sinks.close()); err != nil {
+	err = errors.Join(err, n.Stop(stopTimeout), r.sinks.close())
+	if err != nil {
 		return soakReport{}, err
 	}
 	return soakReport{
-		Machine: thisMachine(), Durability: c.Durability, Rate: rate, Starts: k.starts, Kills: len(k.crashes),
+		Machine: thisMachine(), Durability: c.Durability, Rate: rate, Starts: int(k.start.Load()), Kills: len(k.crashes),
 		JudgedFrom: c.judgedFrom().Seconds(), Trends: trends(samples, c.judgedFrom()), Samples: samples,
 		EndToEnd: quantilesOf(r.ledger.latencies(0, w.Jobs).endToEnd), Tally: r.ledger.tally(k.crashes),
 	}, nil
 }
 
 // drive runs the load, the restarts and the sampling concurrently until the last job is delivered.
-func (c *soakCmd) drive(ctx context.Context, r *run, k *supervisor, w workload) ([]sample, error) {
+func (c *soakCmd) drive(ctx context.Context, r *run, k *soakedNode, w workload) ([]sample, error) {
 	// The timeout only matters if the node has lost jobs or is down.
 	ctx, cancel := context.WithTimeout(ctx, c.Duration+3*w.Stall)
 	defer cancel()
-	if err := k.start(ctx); err != nil {
-		return nil, err
-	}
 	begin := r.clk.now()
 	group, ctx := errgroup.WithContext(ctx)
 	done := make(chan struct{})
@@ -173,7 +170,7 @@ func (c *soakCmd) drive(ctx context.Context, r *run, k *supervisor, w workload) 
 	return samples, err
 }
 
-func (c *soakCmd) sample(ctx context.Context, r *run, k *supervisor, begin int64, done <-chan struct{}) ([]sample, error) {
+func (c *soakCmd) sample(ctx context.Context, r *run, k *soakedNode, begin int64, done <-chan struct{}) ([]sample, error) {
 	var samples []sample
 	tick := time.NewTicker(c.sampleInterval())
 	defer tick.Stop()

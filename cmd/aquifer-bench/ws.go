@@ -51,7 +51,7 @@ func (c *wsCmd) Run(ctx context.Context, s commandline.Streams) error {
 	for _, name := range slices.Concat([]string{wsBare}, c.Stores, []string{wsRoute}) {
 		result := wsResult{Proxy: name}
 		fmt.Fprintf(s.Err, "%s: %d idle sessions\n", name, c.Idle)
-		if err := c.withRig(ctx, name, func(stage *wsRig) error { return c.measureIdle(ctx, stage, &result) }); err != nil {
+		if err := c.withProxy(ctx, name, func(stage *wsRig) error { return c.measureIdle(ctx, stage, &result) }); err != nil {
 			return err
 		}
 		rep.Results = append(rep.Results, result)
@@ -106,7 +106,7 @@ func (c *wsCmd) measureRounds(ctx context.Context, results []wsResult, progress 
 	for round := range c.Rounds {
 		for i, r := range results {
 			var rate, cost float64
-			err := c.withRig(ctx, r.Proxy, func(s *wsRig) (err error) {
+			err := c.withProxy(ctx, r.Proxy, func(s *wsRig) (err error) {
 				rate, cost, err = c.measureActive(ctx, s)
 				return err
 			})

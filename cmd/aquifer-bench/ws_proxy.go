@@ -2,14 +2,14 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 const (
@@ -104,10 +104,5 @@ func serveWithReady(ctx context.Context, addr string, mux *http.ServeMux) error 
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve reports the end
-	if err := server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve: %w", err)
-	}
-	return nil
+	return harness.Serve(ctx, ln, mux)
 }

@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // The proxies that the ws command compares: the baseline, a node with either transcript store, and a named route.
@@ -25,47 +22,36 @@ const (
 
 // wsRig holds the processes of one measurement and the clients that load them.
 type wsRig struct {
-	load    wsLoad
-	proxy   *dispatcher
-	valkey  *child.Process // nil unless the proxy records there
-	started processes
+	load   wsLoad
+	proxy  *dispatcher
+	valkey *harness.Supervisor // nil unless the proxy records there
 }
 
-// withRig starts a backend and the named proxy with empty data, calls measure, and cleans up.
-func (c *wsCmd) withRig(ctx context.Context, name string, measure func(*wsRig) error) (err error) {
-	dir, err := os.MkdirTemp(c.Dir, "aquifer-bench-")
-	if err != nil {
-		return fmt.Errorf("temporary directory: %w", err)
-	}
-	s := &wsRig{}
-	defer func() {
-		s.load.close()
-		s.started.kill()
-		err = errors.Join(err, os.RemoveAll(dir))
-	}()
-	backend, err := s.started.startSelf(ctx, dir, "ws-backend", nil)
-	if err != nil {
-		return err
-	}
-	if name == wsBare {
-		s.proxy, err = s.started.startSelf(ctx, dir, "ws-proxy", c.env())
-	} else {
-		s.proxy, err = c.startNode(ctx, s, dir, name, backend.addr)
-	}
-	if err != nil {
-		return err
-	}
-	s.load = wsLoad{proxy: s.proxy.addr, backend: backend.addr, route: name == wsRoute}
-	if err := measure(s); err != nil {
-		return fmt.Errorf("%s: %w\n%s", name, err, s.proxy.Tail())
-	}
-	return nil
+// withProxy starts a backend and the named proxy with empty data, calls measure, and cleans up.
+func (c *wsCmd) withProxy(ctx context.Context, name string, measure func(*wsRig) error) error {
+	return c.withRig(func(servers rig) error {
+		backend, err := servers.startSelf(ctx, "ws-backend", nil)
+		if err != nil {
+			return err
+		}
+		s := &wsRig{load: wsLoad{backend: backend.Addr, route: name == wsRoute}}
+		s.proxy, err = c.startProxy(ctx, servers, s, name)
+		if err != nil {
+			return err
+		}
+		s.load.proxy = s.proxy.Addr
+		defer s.load.close()
+		if err := measure(s); err != nil {
+			return fmt.Errorf("%s: %w\n%s", name, err, s.proxy.Process().Tail())
+		}
+		return nil
+	})
 }
 
-func (c *wsCmd) startNode(ctx context.Context, s *wsRig, dir, store, backend string) (*dispatcher, error) {
+func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name string) (_ *dispatcher, err error) {
 	const unlimited = "1000000" // connection limits are not under test
 	env := map[string]string{
-		"AQUIFER_WS_STORE":                    store,
+		"AQUIFER_WS_STORE":                    name,
 		"AQUIFER_WS_MAX_CLIENT_CONNECTIONS":   unlimited,
 		"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS": unlimited,
 		"AQUIFER_WS_MAX_WAITING_CONNECTIONS":  unlimited,
@@ -74,49 +60,32 @@ func (c *wsCmd) startNode(ctx context.Context, s *wsRig, dir, store, backend str
 	}
 	maps.Copy(env, c.env())
 	setup := nodeSetup{env: env}
-	if store == wsRoute {
+	switch name {
+	case wsBare:
+		return servers.startSelf(ctx, "ws-proxy", c.env())
+	case wsRoute:
 		delete(env, "AQUIFER_WS_STORE")
-		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+backend)
-	}
-	if store == wsValkey {
-		addr, err := s.startValkey(ctx, dir)
+		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+s.load.backend)
+	case wsValkey:
+		s.valkey, err = servers.startValkey(ctx)
+		if errors.Is(err, harness.ErrNoValkey) {
+			return nil, fmt.Errorf("%w, --stores=pebble runs without it", err)
+		}
 		if err != nil {
 			return nil, err
 		}
-		env["AQUIFER_VALKEY_URL"] = "valkey://" + addr
+		env["AQUIFER_VALKEY_URL"] = "valkey://" + s.valkey.Addr
 	}
-	d, err := c.candidate(store, setup).start(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	s.started = append(s.started, d.Process)
-	return d, nil
-}
-
-// startValkey starts a server without persistence and returns its address.
-func (s *wsRig) startValkey(ctx context.Context, dir string) (string, error) {
-	addr, err := port.Take()
-	if err != nil {
-		return "", err
-	}
-	s.valkey, err = harness.StartValkey(dir, addr)
-	if errors.Is(err, harness.ErrNoValkey) {
-		return "", fmt.Errorf("%w, --stores=pebble runs without it", err)
-	}
-	if err != nil {
-		return "", err
-	}
-	s.started = append(s.started, s.valkey)
-	return addr, s.valkey.Await(ctx, readyTimeout, func(ctx context.Context) bool { return harness.Listens(ctx, addr) })
+	return servers.startNode(ctx, nodeName, setup)
 }
 
 // cpu returns the CPU time of the proxy and its Valkey together.
 func (s *wsRig) cpu() (time.Duration, error) {
-	proxy, err := harness.UsageOf(s.proxy.ID())
+	proxy, err := s.proxy.Usage()
 	if err != nil || s.valkey == nil {
 		return proxy.CPU, err
 	}
-	valkey, err := harness.UsageOf(s.valkey.ID())
+	valkey, err := s.valkey.Usage()
 	return proxy.CPU + valkey.CPU, err
 }
 
@@ -132,16 +101,17 @@ var memStat = regexp.MustCompile(`(?m)^# (?:HeapAlloc|Stack) = (\d+)`)
 func (s *wsRig) memory(ctx context.Context) (wsMemory, error) {
 	var profile string
 	for range 2 { // the second collection empties each sync.Pool
-		var err error
-		if _, profile, err = fetch(ctx, "http://"+s.proxy.debug+"/debug/pprof/heap?gc=1&debug=1"); err != nil {
+		resp, err := harness.Get(ctx, "http://"+s.proxy.debug+"/debug/pprof/heap?gc=1&debug=1")
+		if err != nil {
 			return wsMemory{}, fmt.Errorf("heap profile: %w", err)
 		}
+		profile = string(resp.Body)
 	}
 	stats := memStat.FindAllStringSubmatch(profile, -1)
 	if len(stats) != 2 {
 		return wsMemory{}, errors.New("the heap profile has no memory statistics")
 	}
-	u, err := harness.UsageOf(s.proxy.ID())
+	u, err := s.proxy.Usage()
 	m := wsMemory{rss: u.RSS}
 	for _, stat := range stats {
 		n, _ := strconv.ParseInt(stat[1], 10, 64) // the pattern matches only digits

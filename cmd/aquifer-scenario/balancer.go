@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // backend is the URL at which clients reach a node.
@@ -76,24 +78,8 @@ func (b *balancer) run(ctx context.Context) {
 }
 
 func (b *balancer) check(ctx context.Context, e backend) {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	ok := getOK(ctx, b.http, e.url+"/ready")
+	resp, err := harness.Request{Method: http.MethodGet, URL: e.url + "/ready"}.Send(ctx, b.http, checkTimeout)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.ready[e.node] = ok
-}
-
-// getOK reports whether a GET of url returns 200.
-func getOK(ctx context.Context, c *http.Client, url string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
-	if err != nil {
-		return false
-	}
-	resp, err := c.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	return resp.StatusCode == http.StatusOK
+	b.ready[e.node] = err == nil && resp.OK()
 }

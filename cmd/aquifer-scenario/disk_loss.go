@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -13,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // diskLossCmd deletes the disk of one node with a backlog, and measures how the jobs return from their copies.
@@ -60,7 +59,11 @@ func (r refill) check(smaller refill) error {
 func (c *diskLossCmd) Run(ctx context.Context, s commandline.Streams) error {
 	var list []refill
 	for _, jobs := range c.Jobs {
-		r, err := c.measure(ctx, jobs)
+		var r refill
+		err := harness.WithRig(c.Dir, "aquifer-scenario-", func(rig *harness.Rig) (err error) {
+			r, err = c.measure(ctx, rig.Dir, jobs)
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -72,22 +75,17 @@ func (c *diskLossCmd) Run(ctx context.Context, s commandline.Streams) error {
 	return nil
 }
 
-func (c *diskLossCmd) measure(ctx context.Context, jobs int) (r refill, err error) {
-	dir, err := os.MkdirTemp(c.Dir, "aquifer-scenario-")
-	if err != nil {
-		return r, fmt.Errorf("temporary directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+func (c *diskLossCmd) measure(ctx context.Context, dir string, jobs int) (r refill, err error) {
 	w, err := newTestbed(setup{node: c.Node, dir: dir, provider: standalone, size: 1, replication: &replicationSetup{store: c.Store}})
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	m := w.members[0]
-	m.env["AQUIFER_MAX_PENDING_PER_UPSTREAM"] = "0"
+	m.Env["AQUIFER_MAX_PENDING_PER_UPSTREAM"] = "0"
 	// The proxies would add to the time, and the low rate keeps the jobs queued.
-	m.env["AQUIFER_VALKEY_URL"], w.balancer.all[0].url = "valkey://"+w.valkey.listen, "http://"+m.listen
-	if err := m.writeConfig("defaults:\n  rps: 0.01\n"); err != nil {
+	m.Env["AQUIFER_VALKEY_URL"], w.balancer.all[0].url = "valkey://"+w.valkey.Addr, "http://"+m.Addr
+	if err := m.WriteConfig("defaults:\n  rps: 0.01\n"); err != nil {
 		return r, err
 	}
 	if err := w.start(ctx, 1); err != nil {
@@ -109,7 +107,7 @@ func (c *diskLossCmd) measure(ctx context.Context, jobs int) (r refill, err erro
 // refill wipes the node, starts it, and measures it until it has adopted its copies.
 func (w *testbed) refill(ctx context.Context, m *member) (refill, error) {
 	m.kill()
-	before, err := harness.UsageOf(w.valkey.proc.ID())
+	before, err := w.valkey.Usage()
 	if err = errors.Join(err, m.destroy()); err != nil {
 		return refill{}, err
 	}
@@ -121,8 +119,8 @@ func (w *testbed) refill(ctx context.Context, m *member) (refill, error) {
 		return refill{}, err
 	}
 	r := refill{Jobs: len(w.ledger.order), Seconds: time.Since(begin).Round(time.Millisecond).Seconds()}
-	node, errN := harness.UsageOf(m.running().ID())
-	server, errV := harness.UsageOf(w.valkey.proc.ID())
+	node, errN := m.Usage()
+	server, errV := w.valkey.Usage()
 	r.CPU, r.PeakMB = node.CPU.Seconds(), float64(node.PeakRSS>>20)
 	r.ValkeyCPU, r.ValkeyMB = (server.CPU - before.CPU).Seconds(), float64(server.PeakRSS>>20)
 	listed, err := m.jobIDs(ctx)

@@ -1,18 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // load submits jobs at a steady rate, whether or not the nodes respond. It retries each job with the same key until it is
@@ -99,7 +99,7 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 		l.ledger.fail(err.Error())
 		return
 	}
-	for wait := minRetryDelay; ctx.Err() == nil; wait = min(2*wait, maxRetryDelay) {
+	for wait := minRetryDelay; ctx.Err() == nil; wait = backoff.Next(wait, minRetryDelay, maxRetryDelay) {
 		asked, done := l.call(ctx, l.balancer.pick(), key, body)
 		if done {
 			return
@@ -110,37 +110,28 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 
 // call sends a job once. If the job is not acknowledged, it returns the node's Retry-After.
 func (l *load) call(ctx context.Context, at backend, key string, body []byte) (asked time.Duration, done bool) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at.url+"/jobs", bytes.NewReader(body))
-	if err != nil {
-		l.ledger.fail(err.Error())
-		return 0, false
-	}
-	req.Header.Set("Content-Type", "application/json")
+	req := harness.Request{Method: http.MethodPost, URL: at.url + "/jobs", Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
 	if has(key, demandSuffix) {
 		req.Header.Set(durabilityHeader, durabilityReplicated)
 	}
-	resp, err := l.http.Do(req)
-	if err != nil {
+	resp, err := req.Send(ctx, l.http, callTimeout)
+	if resp.Status == 0 {
 		l.ledger.fail(failureReason(err))
 		return 0, false
 	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
 	var answer struct {
 		Job   string `json:"job_id"`
 		Error string `json:"error"`
 	}
 	if err == nil {
-		err = json.Unmarshal(raw, &answer)
+		err = json.Unmarshal(resp.Body, &answer)
 	}
-	if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
+	if resp.Status == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
 		l.ledger.on(key, func(e *entry) { e.Deferred++ })
 	}
 	switch {
-	case resp.StatusCode/100 != 2:
-		l.ledger.fail(fmt.Sprintf("%d %s", resp.StatusCode, answer.Error))
+	case resp.Status/100 != 2:
+		l.ledger.fail(fmt.Sprintf("%d %s", resp.Status, answer.Error))
 	case err != nil || answer.Job == "":
 		l.ledger.fail("broken answer")
 	default:

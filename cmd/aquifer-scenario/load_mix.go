@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // A job's key names its traits, so the clients, the sinks and the verdict need no table of them.
@@ -88,7 +89,8 @@ func (l *load) cancel(ctx context.Context, key string) {
 			l.ledger.on(key, func(e *entry) { e.NotFound = time.Now() })
 			fallthrough
 		default:
-			if l.ledger.fail(fmt.Sprint("cancel: ", status)); status < http.StatusInternalServerError {
+			l.ledger.fail(fmt.Sprint("cancel: ", status))
+			if status < http.StatusInternalServerError {
 				return
 			}
 		}
@@ -96,15 +98,6 @@ func (l *load) cancel(ctx context.Context, key string) {
 }
 
 func (l *load) post(ctx context.Context, url string) (status int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, http.NoBody)
-	if err != nil {
-		return 0, err
-	}
-	resp, err := l.http.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	return resp.StatusCode, resp.Body.Close()
+	resp, err := harness.Request{Method: http.MethodPost, URL: url}.Send(ctx, l.http, callTimeout)
+	return resp.Status, err
 }

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // paced is a configuration in which a node starts 10 jobs a second.
@@ -21,18 +23,18 @@ func superseded(w *testbed) []step {
 		return []step{do(func() error { return err })}
 	}
 	return []step{
-		do(func() error { return errors.Join(first.writeConfig(paced), second.writeConfig(paced)) }),
+		do(func() error { return errors.Join(first.WriteConfig(paced), second.WriteConfig(paced)) }),
 		w.launch(nodes), jobs.ownedBy(first), jobs.submit(first, time.Second), jobs.allReplicated(), jobs.finished(90),
 		func(ctx context.Context) error {
 			if w.provider == "static" { // the member list has one address for both, which now leads to the second
 				first.proxies[0].close()
-				second.proxies[0].addr, second.env["AQUIFER_CLUSTER_SELF_ADDR"] = first.peers, "http://"+first.peers
+				second.proxies[0].addr, second.Env["AQUIFER_CLUSTER_SELF_ADDR"] = first.peers, "http://"+first.peers
 			}
 			return second.start(ctx)
 		},
 		w.expect(eventually(first.hasState("superseded"))),
 		w.expect(func(ctx context.Context) error {
-			if getOK(ctx, w.http, "http://"+first.listen+"/ready") {
+			if first.Ready(ctx) {
 				return errors.New("the superseded process is ready")
 			}
 			return nil
@@ -47,8 +49,8 @@ func (w *testbed) newSuccessor(m *member) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.configure(next, m.env["AQUIFER_VALKEY_URL"])
-	next.env["AQUIFER_NODE_ID"], next.env["AQUIFER_CLUSTER_SELF_ID"] = string(m.id), string(m.id)
+	w.configure(next, m.Env["AQUIFER_VALKEY_URL"])
+	next.Env["AQUIFER_NODE_ID"], next.Env["AQUIFER_CLUSTER_SELF_ID"] = string(m.id), string(m.id)
 	w.members = append(w.members, next)
 	return next, nil
 }
@@ -80,15 +82,9 @@ func (w *testbed) finishedElsewhere(batches ...*batch) step {
 	return inOrder(w.launch(len(w.members)), inOrder(choose...), do(owner.terminate), inOrder(run...), owner.start, w.converged)
 }
 
-// suspendable is a node or Valkey.
-type suspendable interface {
-	freeze() error
-	thaw() error
-}
-
 // stall suspends a process for d, during which the steps begin.
-func stall(p suspendable, d time.Duration, steps ...step) step {
-	return inOrder(do(p.freeze), together(append(steps, inOrder(after(d), do(p.thaw)))...))
+func stall(p *harness.Supervisor, d time.Duration, steps ...step) step {
+	return inOrder(do(p.Freeze), together(append(steps, inOrder(after(d), do(p.Thaw)))...))
 }
 
 // onlyDeferred returns an error if a request has failed in any other way than with 503 and Retry-After.
@@ -111,8 +107,8 @@ func peerStalled(w *testbed) []step {
 	return []step{
 		w.finishedElsewhere(jobs), others.ownedBy(owner),
 		w.expect(jobs.atMost(jobs.size-1, "missed the peer", func(e entry) bool { return e.Owner != peer.id })),
-		stall(peer, brief, jobs.submit(owner, 0), others.submit(owner, brief)),
-		stall(peer, long, jobs.submit(owner, 0)), w.expect(w.onlyDeferred),
+		stall(peer.Supervisor, brief, jobs.submit(owner, 0), others.submit(owner, brief)),
+		stall(peer.Supervisor, long, jobs.submit(owner, 0)), w.expect(w.onlyDeferred),
 		w.expect(others.atMost(0, "waited for the peer", func(e entry) bool { return e.Acked.Sub(e.Sent) > delayAtMost })),
 	}
 }
@@ -123,8 +119,8 @@ func valkeyStalled(w *testbed) []step {
 	w.set("AQUIFER_REMOTE_IDEMPOTENCY_ENABLED", "true")
 	return []step{
 		w.finishedElsewhere(brief, long),
-		stall(w.valkey, 300*time.Millisecond, brief.submit(m, 0)), after(slack),
-		stall(w.valkey, 4*time.Second, long.submit(m, 0)), w.expect(w.onlyDeferred),
+		stall(w.valkey.Supervisor, 300*time.Millisecond, brief.submit(m, 0)), after(slack),
+		stall(w.valkey.Supervisor, 4*time.Second, long.submit(m, 0)), w.expect(w.onlyDeferred),
 	}
 }
 
@@ -132,7 +128,7 @@ func valkeyStalled(w *testbed) []step {
 func valkeyOnlyCut(w *testbed) []step {
 	m, jobs := w.members[0], w.newBatch("backlog", 200)
 	return []step{
-		do(func() error { return m.writeConfig(paced) }),
+		do(func() error { return m.WriteConfig(paced) }),
 		w.launch(len(w.members)), jobs.ownedBy(m), jobs.submit(m, time.Second), jobs.allReplicated(),
 		do(func() error { return w.net.drop(m.id, valkey) }), after(4 * takeoverAfter), // also longer than instanceTTL
 		w.expect(jobs.atMost(0, "were taken over from the running member", func(e entry) bool {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -76,14 +75,14 @@ func (w *testbed) listsAllJobs(ctx context.Context) error {
 func (w *testbed) startShards(ctx context.Context) error {
 	var addrs []string
 	for range 3 {
-		addr, bus, errPorts := port.Pair()
+		bus, errPort := port.Take()
 		_, busPort, errBus := net.SplitHostPort(bus)
-		dir, err := os.MkdirTemp(w.dir, "shard-")
-		if err = errors.Join(errPorts, errBus, err); err != nil {
+		s, err := w.newSecondValkey("shard-")
+		if err := errors.Join(errPort, errBus, err); err != nil {
 			return err
 		}
-		s := &valkeyServer{dir: dir, listen: addr, args: []string{"--cluster-enabled", "yes", "--cluster-port", busPort}}
-		w.shards, addrs = append(w.shards, s), append(addrs, addr)
+		s.Args = append(s.Args, "--cluster-enabled", "yes", "--cluster-port", busPort)
+		w.shards, addrs = append(w.shards, s), append(addrs, s.Addr)
 		if err := s.start(ctx); err != nil {
 			return err
 		}
@@ -104,7 +103,7 @@ func (w *testbed) moveSlot(from, to int) step {
 		after(time.Second), func(ctx context.Context) error { return w.shards[from].reshard(ctx, w.shards[to]) },
 		// valkey-cli 9 exits with 0 after a failed move. The shards also need a moment to agree on the new owner.
 		eventually(func(ctx context.Context) error {
-			_, err := cli(ctx, "--cluster", "check", w.shards[from].listen)
+			_, err := cli(ctx, "--cluster", "check", w.shards[from].Addr)
 			return err
 		}),
 	)
@@ -113,20 +112,20 @@ func (w *testbed) moveSlot(from, to int) step {
 // reshard moves the shard's lowest slot. It suspends valkey-cli after the first keys, so that the slot stays half moved across a
 // renewal of the leases, as a large slot would.
 func (s *valkeyServer) reshard(ctx context.Context, to *valkeyServer) error {
-	source, errSource := cli(ctx, "-u", "redis://"+s.listen, "CLUSTER", "MYID")
-	dest, errDest := cli(ctx, "-u", "redis://"+to.listen, "CLUSTER", "MYID")
+	source, errSource := cli(ctx, "-u", "redis://"+s.Addr, "CLUSTER", "MYID")
+	dest, errDest := cli(ctx, "-u", "redis://"+to.Addr, "CLUSTER", "MYID")
 	if err := errors.Join(errSource, errDest); err != nil {
 		return err
 	}
-	p, err := child.Start(child.Program{Name: "reshard", Path: cliPath(), Dir: s.dir, Env: []string{}, Args: []string{
-		"--cluster", "reshard", s.listen, "--cluster-from", source, "--cluster-to", dest, "--cluster-slots", "1", "--cluster-yes",
+	p, err := child.Start(child.Program{Name: "reshard", Path: cliPath(), Dir: s.Dir, Env: []string{}, Args: []string{
+		"--cluster", "reshard", s.Addr, "--cluster-from", source, "--cluster-to", dest, "--cluster-slots", "1", "--cluster-yes",
 	}})
 	if err != nil {
 		return err
 	}
 	defer p.Kill()
 	hasKeys := func(ctx context.Context) bool {
-		n, err := cli(ctx, "-u", "redis://"+to.listen, "CLUSTER", "COUNTKEYSINSLOT", "0")
+		n, err := cli(ctx, "-u", "redis://"+to.Addr, "CLUSTER", "COUNTKEYSINSLOT", "0")
 		return err == nil && n != "0"
 	}
 	if err := p.Await(ctx, patience, hasKeys); err != nil && !hasKeys(ctx) {

@@ -41,8 +41,9 @@ func snapshotLater(w *testbed) []step {
 // smallMemory leaves Valkey room for fewer than half of the jobs in untrusted.
 const smallMemory = "4mb"
 
-func evictionArgs() []string {
-	return []string{"--maxmemory-policy", "allkeys-lru", "--maxmemory", smallMemory}
+// evictKeys makes the server evict keys from its next start on.
+func (s *valkeyServer) evictKeys() {
+	s.Args = append(s.Args, "--maxmemory-policy", "allkeys-lru", "--maxmemory", smallMemory)
 }
 
 // untrusted submits jobs while Valkey may evict their copies. The node must report the given state, and call no job replicated.
@@ -59,12 +60,12 @@ func (w *testbed) stopEvicting() step {
 }
 
 func evicting(w *testbed) []step {
-	w.valkey.args = evictionArgs()
+	w.valkey.evictKeys()
 	return []step{w.launch(1), w.pauseTarget, w.untrusted("evicting"), w.stopEvicting()}
 }
 
 func evictingLate(w *testbed) []step {
-	w.valkey.args = evictionArgs()
+	w.valkey.evictKeys()
 	return []step{w.launch(0), w.valkey.crash, w.members[0].start, w.pauseTarget, w.valkey.start, w.untrusted("evicting"), w.stopEvicting()}
 }
 
@@ -78,7 +79,7 @@ func evictingChanged(w *testbed) []step {
 }
 
 func infoDenied(w *testbed) []step {
-	w.valkey.args = evictionArgs()
+	w.valkey.evictKeys()
 	w.set("AQUIFER_VALKEY_URL", "valkey://aquifer:secret@"+w.valkey.proxy.addr)
 	return []step{
 		// Once it has +info, this is the ACL that docs/operate/replication.md recommends.
@@ -91,7 +92,7 @@ func infoDenied(w *testbed) []step {
 // oversized submits one job that exceeds Valkey's limit for a value. It may be lost with the disk unless it was called replicated.
 func oversized(w *testbed) []step {
 	m, small, huge := w.members[0], w.newBatch("small", 200), w.newBatch("oversized"+hugeSuffix, 1)
-	w.valkey.args = []string{"--proto-max-bulk-len", "10mb"}
+	w.valkey.Args = append(w.valkey.Args, "--proto-max-bulk-len", "10mb")
 	w.set("AQUIFER_MAX_BODY_BYTES", fmt.Sprint(16<<20))
 	submitHuge := func(ctx context.Context) error {
 		defer w.disturb(caseNotCopied, m.id)()

@@ -5,11 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // sees returns the members that the node considers active.
@@ -82,7 +83,7 @@ func (m *member) jobIDs(ctx context.Context) (map[string]bool, error) {
 
 // logged returns an error unless the node has logged msg after the given time.
 func (m *member) logged(msg string, after time.Time) error {
-	log, err := os.ReadFile(filepath.Join(m.dir, string(m.id)+".log"))
+	log, err := os.ReadFile(filepath.Join(m.Dir, m.Name+".log"))
 	if err != nil {
 		return err
 	}
@@ -100,19 +101,12 @@ func (m *member) logged(msg string, after time.Time) error {
 
 // read gets path directly from the node, bypassing all faults, and decodes the JSON response.
 func (m *member) read(ctx context.Context, path string, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.listen+path, http.NoBody)
-	if err != nil {
-		return err
-	}
-	resp, err := m.http.Do(req)
+	resp, err := harness.Get(ctx, "http://"+m.Addr+path)
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", m.id, err)
 	}
-	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
-		return fmt.Errorf("response of %s to %s, %d: %w", m.id, path, resp.StatusCode, err)
+	if err := json.Unmarshal(resp.Body, into); err != nil {
+		return fmt.Errorf("response of %s to %s, %d: %w", m.id, path, resp.Status, err)
 	}
 	return nil
 }

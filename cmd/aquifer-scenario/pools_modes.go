@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/node"
 	nodeclient "github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -42,10 +43,11 @@ func (r *roundRobin) do(ctx context.Context, _ int) (completed bool, err error) 
 		if err != nil {
 			return false, err // the workers respond to every request, so the scenario itself is broken
 		}
-		if err := resp.Body.Close(); resp.StatusCode == http.StatusOK || retry == job.DefaultMaxRetries {
+		err = resp.Body.Close()
+		if resp.StatusCode == http.StatusOK || retry == job.DefaultMaxRetries {
 			return resp.StatusCode == http.StatusOK, err
 		}
-		if err := pause(ctx, time.Second<<retry); err != nil {
+		if err := pause(ctx, backoff.Delay(retry, time.Second, backoff.NoLimit)); err != nil {
 			return false, err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +16,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/internal/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
+	nodeclient "github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // The regions. iad discovers the others through the Machines API, ord and ams through DNS.
@@ -120,17 +121,13 @@ func (f *regionalFleet) build(ctx context.Context) (err error) {
 
 func (f *regionalFleet) addRegion(region endpoint) error {
 	for n := range nodesPerRegion {
-		addr, err := port.Take()
+		m, err := newMember(endpoint(fmt.Sprint(region, "-", n+1)), f.node, f.dir)
 		if err != nil {
 			return err
 		}
-		id := fmt.Sprint(region, "-", n+1)
-		m := &member{id: endpoint(id), path: f.node, dir: filepath.Join(f.dir, id), listen: addr, peers: addr, http: f.http}
-		m.env = m.settings("")
-		m.env["FLY_REGION"], m.env["FLY_APP_NAME"] = string(region), flyApp
-		if err := m.prepare(); err != nil {
-			return err
-		}
+		m.peers = m.Addr
+		m.setDefaults("")
+		m.Env["FLY_REGION"], m.Env["FLY_APP_NAME"] = string(region), flyApp
 		f.nodes[region] = append(f.nodes[region], m)
 	}
 	for _, m := range f.nodes[region] {
@@ -148,7 +145,7 @@ func (f *regionalFleet) addPlatform(from int, sharedPort uint16) error {
 			addr := netip.AddrFrom4([4]byte{127, byte(from + 1), byte(to + 1), byte(n + 1)})
 			machines = append(machines, flytest.Machine{ID: string(m.id), Region: string(region), State: "started", Addr: addr})
 			m.proxies = append(m.proxies, &tcpProxy{
-				addr: netip.AddrPortFrom(addr, sharedPort).String(), backend: m.listen, to: region, net: f.net, identify: always(self),
+				addr: netip.AddrPortFrom(addr, sharedPort).String(), backend: m.Addr, to: region, net: f.net, identify: always(self),
 			})
 		}
 	}
@@ -158,41 +155,37 @@ func (f *regionalFleet) addPlatform(from int, sharedPort uint16) error {
 	}
 	f.cleanup = append(f.cleanup, func() { _ = platform.Close() }) // The run is over.
 	for _, m := range f.nodes[self] {
-		m.env["PORT"] = fmt.Sprint(sharedPort)
+		m.Env["PORT"] = fmt.Sprint(sharedPort)
 		if self == iad {
-			m.env["AQUIFER_REGION_PROVIDER"], m.env["AQUIFER_FLY_API_URL"], m.env["FLY_API_TOKEN"] = "fly-machines", platform.APIURL, flyToken
+			m.Env["AQUIFER_REGION_PROVIDER"], m.Env["AQUIFER_FLY_API_URL"], m.Env["FLY_API_TOKEN"] = "fly-machines", platform.APIURL, flyToken
 		} else {
-			m.env["AQUIFER_FLY_REGIONS"], m.env["AQUIFER_DNS_SERVER"] = "ord,iad,ams,syd", platform.DNSServer
+			m.Env["AQUIFER_FLY_REGIONS"], m.Env["AQUIFER_DNS_SERVER"] = "ord,iad,ams,syd", platform.DNSServer
 		}
 	}
 	return nil
 }
 
 func (f *regionalFleet) addValkey(ctx context.Context) error {
-	addr, err := port.Take()
+	db, err := harness.NewValkey(filepath.Join(f.dir, "valkey"))
 	if err != nil {
 		return err
 	}
-	db := &valkeyServer{dir: filepath.Join(f.dir, "valkey"), listen: addr}
 	for _, region := range allRegions() {
-		d := &tcpProxy{backend: addr, to: iad, net: f.net, identify: always(region)}
+		d := &tcpProxy{backend: db.Addr, to: iad, net: f.net, identify: always(region)}
 		if d.addr, err = port.Take(); err != nil {
 			return err
 		}
 		if err := d.open(); err != nil {
 			return err
 		}
-		db.proxy, f.cleanup = d, append(f.cleanup, d.close)
+		f.cleanup = append(f.cleanup, d.close)
 		for _, m := range f.nodes[region] {
-			m.env["AQUIFER_VALKEY_URL"], m.env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "redis://"+d.addr, "true"
-			m.env["AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"] = "2000"
+			m.Env["AQUIFER_VALKEY_URL"], m.Env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "redis://"+d.addr, "true"
+			m.Env["AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"] = "2000"
 		}
 	}
-	f.cleanup = append(f.cleanup, db.kill)
-	if err := os.MkdirAll(db.dir, 0o700); err != nil {
-		return err
-	}
-	return db.start(ctx)
+	f.cleanup = append(f.cleanup, db.Kill)
+	return db.Start(ctx)
 }
 
 // eachLink calls edit for the links between different regions.
@@ -231,13 +224,8 @@ func (f *regionalFleet) heal(ctx context.Context) error {
 func (f *regionalFleet) awaitAllLive(ctx context.Context) error {
 	for _, nodes := range f.nodes {
 		for _, m := range nodes {
-			err := m.running().Await(ctx, startTimeout, func(ctx context.Context) bool {
-				var view struct {
-					Regions []struct {
-						State     string `json:"state"`
-						LiveNodes int    `json:"live_nodes"`
-					} `json:"regions"`
-				}
+			err := m.Process().Await(ctx, startTimeout, func(ctx context.Context) bool {
+				var view nodeclient.Regions
 				return m.read(ctx, "/regions", &view) == nil && len(view.Regions) == 3 && view.Regions[2].State == "asleep" &&
 					view.Regions[0].LiveNodes == nodesPerRegion && view.Regions[1].LiveNodes == nodesPerRegion
 			})

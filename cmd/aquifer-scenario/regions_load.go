@@ -1,18 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 const (
@@ -50,35 +49,21 @@ func (f *regionalFleet) send(ctx context.Context, r *proxyRecord, node int) {
 		"user_id": r.user, "idempotent_key": r.key, "method": r.method,
 		"url": f.target.url + "/work/" + r.key, "webhook_url": f.target.url + "/webhook",
 	})
-	url := "http://" + f.nodes[r.entered][node%nodesPerRegion].listen + "/proxy"
+	url := "http://" + f.nodes[r.entered][node%nodesPerRegion].Addr + "/proxy"
 	start := time.Now()
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, repeatAfter) {
-		status, header, text := f.post(ctx, url, body)
-		if status == http.StatusOK {
-			r.acked, r.hasResult = true, strings.Contains(text, resultOf(r.key))
-			r.servedBy = cmp.Or(endpoint(header.Get("X-Aquifer-Served-By-Region")), r.entered)
+		resp, err := harness.Request{Method: http.MethodPost, URL: url, Body: body}.Send(ctx, f.http, giveUpAfter)
+		if err != nil {
+			resp.Status = 0
+		}
+		if resp.OK() {
+			r.acked, r.hasResult = true, strings.Contains(string(resp.Body), resultOf(r.key))
+			r.servedBy = cmp.Or(endpoint(resp.Header.Get("X-Aquifer-Served-By-Region")), r.entered)
 			break
 		}
-		r.errors = append(r.errors, status)
+		r.errors = append(r.errors, resp.Status)
 	}
 	r.took = time.Since(start)
-}
-
-func (f *regionalFleet) post(ctx context.Context, url string, body []byte) (status int, header http.Header, text string) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
-	if err != nil {
-		return 0, nil, ""
-	}
-	resp, err := f.http.Do(req)
-	if err != nil {
-		return 0, nil, ""
-	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0, nil, ""
-	}
-	return resp.StatusCode, resp.Header, string(raw)
 }
 
 // failover sends GET and POST jobs into all regions at a steady rate while it goes through the four phases.

@@ -52,7 +52,7 @@ func (w *testbed) kill(list ...*member) {
 	var ends []func()
 	for _, m := range list {
 		ends = append(ends, w.disturb(caseDied, m.id))
-		_ = m.signal(syscall.SIGKILL) // fails only if the node is down
+		_ = m.Signal(syscall.SIGKILL) // fails only if the node is down
 	}
 	for _, m := range list {
 		m.kill()

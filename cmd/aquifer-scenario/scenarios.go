@@ -137,7 +137,7 @@ func rolling(ctx context.Context, w *testbed) error {
 func killedLeaving(ctx context.Context, w *testbed) error {
 	m := w.members[1]
 	for _, after := range []time.Duration{1000 * time.Millisecond, 1050 * time.Millisecond, 1200 * time.Millisecond} {
-		if err := m.signal(syscall.SIGTERM); err != nil {
+		if err := m.Signal(syscall.SIGTERM); err != nil {
 			return err
 		}
 		if err := pause(ctx, after); err != nil {
@@ -188,13 +188,13 @@ func slow(by, lasting time.Duration) func(context.Context, *testbed) error {
 func frozen(ctx context.Context, w *testbed) error {
 	m := w.members[1]
 	defer w.disturb("frozen", m.id)()
-	if err := m.freeze(); err != nil {
+	if err := m.Freeze(); err != nil {
 		return err
 	}
 	if err := pause(ctx, 20*time.Second); err != nil {
 		return err
 	}
-	return m.thaw()
+	return m.Thaw()
 }
 
 func partition(bothWays bool) func(context.Context, *testbed) error {
@@ -253,11 +253,11 @@ func valkeyCut(ctx context.Context, w *testbed) error {
 }
 
 func valkeyPaused(ctx context.Context, w *testbed) error {
-	if err := w.valkey.freeze(); err != nil {
+	if err := w.valkey.Freeze(); err != nil {
 		return err
 	}
 	if err := pause(ctx, 3*time.Second); err != nil {
 		return err
 	}
-	return w.valkey.thaw()
+	return w.valkey.Thaw()
 }

@@ -80,7 +80,7 @@ func (w *testbed) launch(nodes int) step {
 // set sets a variable for the next start of every node.
 func (w *testbed) set(name, value string) {
 	for _, m := range w.members {
-		m.env[name] = value
+		m.Env[name] = value
 	}
 }
 
@@ -90,7 +90,7 @@ func (w *testbed) resumeTarget(ctx context.Context) error { return w.postToTarge
 
 func (w *testbed) postToTarget(ctx context.Context, action string) error {
 	for _, m := range w.up() {
-		url := "http://" + m.listen + "/targets/" + strings.TrimPrefix(w.load.target, "http://") + action
+		url := "http://" + m.Addr + "/targets/" + strings.TrimPrefix(w.load.target, "http://") + action
 		if status, err := w.load.post(ctx, url); err != nil {
 			return err
 		} else if status != http.StatusOK {

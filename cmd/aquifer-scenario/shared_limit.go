@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 )
@@ -18,8 +16,8 @@ func (w *testbed) shareLimit(host string) error {
 	}
 	config := fmt.Sprintf("%supstreams:\n  %q:\n    rps: %d\n    shared: true\n", rates, host, w.sharedRPS)
 	for _, m := range w.members {
-		if err := os.WriteFile(filepath.Join(m.dir, "config.yaml"), []byte(config), 0o600); err != nil {
-			return fmt.Errorf("configuration of %s: %w", m.id, err)
+		if err := m.WriteConfig(config); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -31,7 +32,8 @@ func TestSharedLimitIsJudgedInEverySecond(t *testing.T) {
 
 func TestSharedLimitIsConfigured(t *testing.T) {
 	dir := t.TempDir()
-	w := &testbed{setup: setup{sharedRPS: 50}, members: []*member{{dir: dir}}}
+	m := &member{Node: harness.Node{Supervisor: &harness.Supervisor{Dir: dir}}}
+	w := &testbed{setup: setup{sharedRPS: 50}, members: []*member{m}}
 	if err := w.shareLimit("target.test:8080"); err != nil {
 		t.Fatal(err)
 	}

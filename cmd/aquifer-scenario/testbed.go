@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -34,18 +33,18 @@ type setup struct {
 type testbed struct {
 	setup
 
-	net            *network
-	callers        *callers
-	ledger         *ledger
-	sinks          *sinks
-	valkey         *valkeyServer
-	replica        *valkeyServer   // Valkey's own replica; nil unless the scenario fails over
-	shards         []*valkeyServer // of a Valkey Cluster; nil unless the scenario reshards
-	members        []*member
-	balancer       *balancer
-	http           *http.Client
-	serviceProxies []*tcpProxy // proxies of the target, the receiver and Valkey
-	load           load
+	net         *network
+	callers     *callers
+	ledger      *ledger
+	sinks       *sinks
+	valkey      *valkeyServer
+	replica     *valkeyServer   // Valkey's own replica; nil unless the scenario fails over
+	shards      []*valkeyServer // of a Valkey Cluster; nil unless the scenario reshards
+	members     []*member
+	balancer    *balancer
+	http        *http.Client
+	sinkProxies []*tcpProxy // proxies of the target and the receiver
+	load        load
 
 	noticed time.Duration // the longest time that the cluster took to detect a dead node
 	unmet   []string      // the expectations of a scripted scenario that failed
@@ -61,19 +60,31 @@ func newTestbed(s setup) (w *testbed, err error) {
 	w.callers = &callers{processes: w.processes}
 	w.http = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 10 * time.Second}}
 	w.balancer = newBalancer(w.http)
-	at := make(map[endpoint][2]string) // the proxy's address and the real address
-	for _, p := range []endpoint{target, receiver, valkey} {
-		outer, inner, err := port.Pair()
+	w.valkey, err = newValkeyServer(s.dir)
+	if err != nil {
+		return nil, err
+	}
+	targetAddr, receiverAddr, err := port.Pair()
+	if err != nil {
+		return nil, err
+	}
+	at := make(map[endpoint]string) // the proxies' addresses
+	for service, addr := range map[endpoint]string{target: targetAddr, receiver: receiverAddr, valkey: w.valkey.Addr} {
+		at[service], err = port.Take()
 		if err != nil {
 			return nil, err
 		}
-		at[p] = [2]string{outer, inner}
-		w.serviceProxies = append(w.serviceProxies, w.newProxy(p, outer, inner, w.callers.of))
+		proxy := w.newProxy(service, at[service], addr, w.callers.of)
+		if service == valkey {
+			w.valkey.proxy = proxy
+		} else {
+			w.sinkProxies = append(w.sinkProxies, proxy)
+		}
 	}
-	if w.sinks, err = newSinks(w.ledger, at[target][1], at[receiver][1]); err != nil {
+	w.sinks, err = newSinks(w.ledger, targetAddr, receiverAddr)
+	if err != nil {
 		return nil, err
 	}
-	w.valkey = &valkeyServer{dir: s.dir, listen: at[valkey][1], proxy: w.serviceProxies[2]}
 	for i := range s.size {
 		m, err := w.newMember(endpoint(fmt.Sprintf("n%d", i+1)))
 		if err != nil {
@@ -83,13 +94,13 @@ func newTestbed(s setup) (w *testbed, err error) {
 		w.balancer.add(backend{node: m.id, url: "http://" + m.clients})
 	}
 	for _, m := range w.members {
-		w.configure(m, "valkey://"+at[valkey][0])
+		w.configure(m, "valkey://"+at[valkey])
 	}
-	if err := w.shareLimit(at[target][0]); err != nil {
+	if err := w.shareLimit(at[target]); err != nil {
 		return nil, errors.Join(err, w.close())
 	}
 	w.load = load{
-		target: "http://" + at[target][0], receiver: "http://" + at[receiver][0],
+		target: "http://" + at[target], receiver: "http://" + at[receiver],
 		balancer: w.balancer, http: w.http, ledger: w.ledger,
 		// Each rejection pauses its tenant, which would keep a few tenants far below the limit under test.
 		noBusy: w.sharedRPS > 0,
@@ -105,24 +116,22 @@ func (w *testbed) newProxy(to endpoint, addr, behind string, who func(net.Conn) 
 }
 
 func (w *testbed) newMember(id endpoint) (*member, error) {
-	m := &member{id: id, path: w.node, dir: filepath.Join(w.dir, string(id)), http: w.http}
-	var err error
-	if m.peers, m.listen, err = port.Pair(); err != nil {
+	m, err := newMember(id, w.node, w.dir)
+	if err != nil {
 		return nil, err
 	}
-	if m.gossip, m.bind, err = port.Pair(); err != nil {
-		return nil, err
-	}
-	if m.clients, err = port.Take(); err != nil {
-		return nil, err
+	for _, addr := range []*string{&m.peers, &m.gossip, &m.bind, &m.clients} {
+		*addr, err = port.Take()
+		if err != nil {
+			return nil, err
+		}
 	}
 	m.proxies = []*tcpProxy{
-		w.newProxy(id, m.peers, m.listen, w.callers.of),
+		w.newProxy(id, m.peers, m.Addr, w.callers.of),
 		w.newProxy(id, m.gossip, m.bind, w.callers.of),
-		w.newProxy(id, m.clients, m.listen, always(client)),
+		w.newProxy(id, m.clients, m.Addr, always(client)),
 	}
-	err = m.prepare()
-	return m, err
+	return m, nil
 }
 
 // startUDPProxy starts the proxy for a node's gossip packets.
@@ -137,26 +146,26 @@ func (w *testbed) startUDPProxy(m *member) error {
 
 // configure sets a node's environment.
 func (w *testbed) configure(m *member, valkeyURL string) {
-	m.env = m.settings(w.durability)
-	m.env["AQUIFER_VALKEY_URL"] = valkeyURL
+	m.setDefaults(w.durability)
+	m.Env["AQUIFER_VALKEY_URL"] = valkeyURL
 	if w.replication != nil {
-		maps.Copy(m.env, w.replication.settings())
+		maps.Copy(m.Env, w.replication.settings())
 	}
 	if w.provider == standalone {
-		m.env["AQUIFER_CLUSTER_ENABLED"], m.env["AQUIFER_NODE_ID"] = "false", string(m.id)
-		delete(m.env, "AQUIFER_TAKEOVER_SECONDS")
+		m.Env["AQUIFER_CLUSTER_ENABLED"], m.Env["AQUIFER_NODE_ID"] = "false", string(m.id)
+		delete(m.Env, "AQUIFER_TAKEOVER_SECONDS")
 	} else {
-		m.env["AQUIFER_CLUSTER_PROVIDER"] = w.provider
+		m.Env["AQUIFER_CLUSTER_PROVIDER"] = w.provider
 		providers()[w.provider](m, w.members, valkeyURL)
 	}
-	maps.Copy(m.env, w.env)
+	maps.Copy(m.Env, w.env)
 }
 
 // processes returns the process IDs of the running nodes.
 func (w *testbed) processes() map[endpoint]int {
 	ids := make(map[endpoint]int)
 	for _, m := range w.members {
-		if p := m.running(); p != nil {
+		if p := m.Process(); p != nil {
 			ids[m.id] = p.ID()
 		}
 	}
@@ -175,11 +184,9 @@ func (w *testbed) packetSender(from netip.AddrPort) (endpoint, bool) {
 
 // start starts the proxies, Valkey and the given number of nodes.
 func (w *testbed) start(ctx context.Context, nodes int) error {
-	for _, d := range w.serviceProxies {
-		if d.to != valkey { // Valkey opens its own proxy when it starts
-			if err := d.open(); err != nil {
-				return err
-			}
+	for _, d := range w.sinkProxies {
+		if err := d.open(); err != nil {
+			return err
 		}
 	}
 	for _, m := range w.members {
@@ -209,7 +216,7 @@ func (w *testbed) startNodes(ctx context.Context, list ...*member) error {
 
 // up returns the running nodes.
 func (w *testbed) up() []*member {
-	return slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool { return m.running() == nil })
+	return slices.DeleteFunc(slices.Clone(w.members), func(m *member) bool { return m.Process() == nil })
 }
 
 // close stops everything in the testbed.
@@ -221,7 +228,7 @@ func (w *testbed) close() error {
 		}
 	}
 	w.killValkeys()
-	for _, d := range w.serviceProxies {
+	for _, d := range w.sinkProxies {
 		d.close()
 	}
 	w.net.heal(context.Background())
@@ -231,7 +238,7 @@ func (w *testbed) close() error {
 
 // destroy deletes the node's data.
 func (m *member) destroy() error {
-	if err := os.RemoveAll(m.data()); err != nil {
+	if err := os.RemoveAll(m.Data()); err != nil {
 		return fmt.Errorf("volume of %s: %w", m.id, err)
 	}
 	return nil

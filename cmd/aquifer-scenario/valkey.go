@@ -6,27 +6,24 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // valkeyServer is a testbed's Valkey process. Persistence is off.
 type valkeyServer struct {
-	dir    string
-	listen string
-	args   []string
-	proxy  *tcpProxy      // nil if the nodes connect directly
-	proc   *child.Process // nil while it is down
+	*harness.Supervisor
+	proxy *tcpProxy // nil if the nodes connect directly
 }
 
-func (s *valkeyServer) start(ctx context.Context) (err error) {
-	if s.proc, err = harness.StartValkey(s.dir, s.listen, s.args...); err != nil {
-		return err
-	}
-	if err := s.proc.Await(ctx, startTimeout, func(ctx context.Context) bool { return harness.Listens(ctx, s.listen) }); err != nil || s.proxy == nil {
+func newValkeyServer(dir string) (*valkeyServer, error) {
+	s, err := harness.NewValkey(dir)
+	return &valkeyServer{Supervisor: s}, err
+}
+
+func (s *valkeyServer) start(ctx context.Context) error {
+	if err := s.Start(ctx); err != nil || s.proxy == nil {
 		return err
 	}
 	return s.proxy.open()
@@ -34,22 +31,16 @@ func (s *valkeyServer) start(ctx context.Context) (err error) {
 
 // kill kills the server, which loses all data since its last SAVE.
 func (s *valkeyServer) kill() {
-	if s.proc != nil {
-		s.proc.Kill()
-		s.proc = nil
-	}
+	s.Kill()
 	if s.proxy != nil {
 		s.proxy.close()
 	}
 }
 
-func (s *valkeyServer) freeze() error { return s.proc.Signal(syscall.SIGSTOP) }
-func (s *valkeyServer) thaw() error   { return s.proc.Signal(syscall.SIGCONT) }
-
 // await sends a command until the first line of the reply is want.
 func (s *valkeyServer) await(ctx context.Context, command, want string) error {
 	var dialer net.Dialer
-	c, err := dialer.DialContext(ctx, "tcp", s.listen)
+	c, err := dialer.DialContext(ctx, "tcp", s.Addr)
 	if err == nil {
 		defer c.Close()
 		err = c.SetDeadline(time.Now().Add(startTimeout))

@@ -14,29 +14,40 @@ func (w *testbed) startReplica(ctx context.Context) error {
 	if w.replication == nil || !w.replication.replica {
 		return nil
 	}
-	outer, inner, err := port.Pair()
+	outer, err := port.Take()
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp(w.dir, "replica-")
+	next, err := w.newSecondValkey("replica-")
 	if err != nil {
 		return err
 	}
-	w.replica = &valkeyServer{dir: dir, listen: inner, proxy: w.newProxy(valkey, outer, w.valkey.listen, always(replica))}
+	next.proxy = w.newProxy(valkey, outer, w.valkey.Addr, always(replica))
+	w.replica = next
 	if err := w.replica.start(ctx); err != nil {
 		return err
 	}
 	return w.replica.await(ctx, "REPLICAOF "+strings.Replace(outer, ":", " ", 1), "+OK")
 }
 
+// newSecondValkey prepares a replica or a shard in a new directory.
+func (w *testbed) newSecondValkey(prefix string) (*valkeyServer, error) {
+	dir, err := os.MkdirTemp(w.dir, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return newValkeyServer(dir)
+}
+
 // promoteReplica makes the replica the primary, at the dead primary's address, and starts a new replica.
 func (w *testbed) promoteReplica(ctx context.Context) error {
 	w.replica.proxy.close()
-	w.valkey.listen, w.valkey.proc, w.replica.proc = w.replica.listen, w.replica.proc, nil
+	w.replica.Dir = w.valkey.Dir // so that a restart does not load the replica's snapshot
+	w.valkey.Supervisor, w.replica = w.replica.Supervisor, nil
 	if err := w.valkey.await(ctx, "REPLICAOF NO ONE", "+OK"); err != nil {
 		return err
 	}
-	if err := w.valkey.proxy.reopen(w.valkey.listen); err != nil {
+	if err := w.valkey.proxy.reopen(w.valkey.Addr); err != nil {
 		return err
 	}
 	return w.startReplica(ctx)
