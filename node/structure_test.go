@@ -44,7 +44,7 @@ var layers = [][]string{
 	{"node/internal/settings"},
 	{"node"},
 	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
-	{"cmd"},
+	{"cmd", "internal/harness"},
 }
 
 func layerOf(name string) (layer int) {
