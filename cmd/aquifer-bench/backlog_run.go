@@ -65,7 +65,7 @@ func (b *backlog) submit(ctx context.Context, d *dispatcher, n int) (latencies, 
 	if err := b.run.acceptOnly(ctx, from, b.next); err != nil {
 		return latencies{}, err
 	}
-	return b.run.ledger.intake(from, b.next), nil
+	return b.run.ledger.latencies(from, b.next), nil
 }
 
 func (b *backlog) fill(ctx context.Context, d *dispatcher) error {
@@ -122,7 +122,7 @@ func (b *backlog) check(ctx context.Context, d *dispatcher) error {
 	var request, json []byte
 	for i := range min(sample, b.Queued) {
 		seq := i * b.Queued / min(sample, b.Queued)
-		if b.run.ledger.entries[seq].accepted == 0 {
+		if len(b.run.ledger.History(seq).Acks) == 0 {
 			continue
 		}
 		request, json = b.run.template.append(request[:0], json, seq)

@@ -5,14 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-)
 
-// kind identifies the sink that observed an event.
-type kind uint8
-
-const (
-	called    kind = 1 // the target received a request
-	delivered kind = 2 // the receiver got a webhook
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // Flags of an event.
@@ -21,9 +15,9 @@ const (
 	jobFailed                   // the webhook reports a failed job
 )
 
-// event records one request that a sink received for a job.
+// event records one request that a sink received for a job, or the job's acknowledgement.
 type event struct {
-	kind    kind
+	kind    harness.Kind
 	flags   uint8
 	attempt uint16 // 0 if the dispatcher does not number its attempts
 	seq     uint32 // the job's number in the run
@@ -43,7 +37,7 @@ func (e event) append(b []byte) []byte {
 
 func decodeEvent(b []byte) event {
 	return event{
-		kind:    kind(b[0]),
+		kind:    harness.Kind(b[0]),
 		flags:   b[1],
 		attempt: binary.LittleEndian.Uint16(b[2:]),
 		seq:     binary.LittleEndian.Uint32(b[4:]),

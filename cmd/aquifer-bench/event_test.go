@@ -10,13 +10,15 @@ import (
 	"testing/iotest"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 func TestEventsSurviveThePipe(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOf(rapid.Custom(func(t *rapid.T) event {
 			return event{
-				kind: kind(rapid.Byte().Draw(t, "kind")), flags: rapid.Byte().Draw(t, "flags"),
+				kind: harness.Kind(rapid.Byte().Draw(t, "kind")), flags: rapid.Byte().Draw(t, "flags"),
 				attempt: rapid.Uint16().Draw(t, "attempt"), seq: rapid.Uint32().Draw(t, "seq"),
 				at: rapid.Int64().Draw(t, "at"), job: rapid.Uint64().Draw(t, "job"),
 			}

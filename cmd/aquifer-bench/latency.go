@@ -18,7 +18,6 @@ type latencies struct {
 
 	accepted  int
 	delivered int
-	first     int64         // the first start, ns of the shared clock
 	intake    time.Duration // first start to last acknowledgement
 	span      time.Duration // first start to last webhook
 }
@@ -28,45 +27,41 @@ func newLatencies() latencies {
 	return latencies{accept: h(), dispatch: h(), webhook: h(), endToEnd: h()}
 }
 
-// intake computes the accept latencies of the jobs numbered from to to-1. It may be called once their load has ended, while the
-// observer is still running.
-func (l *ledger) intake(from, to int) latencies {
+// latencies computes the latencies of the jobs numbered from to to-1, from their first events.
+func (l *ledger) latencies(from, to int) latencies {
 	s := newLatencies()
-	var last int64
-	s.first = math.MaxInt64
-	for i := from; i < to; i++ {
-		n := &l.entries[i]
-		if n.accepted == 0 {
+	var first, lastAck, lastWebhook int64 = math.MaxInt64, 0, 0
+	for seq := from; seq < to; seq++ {
+		h := l.History(seq)
+		start, accepted, called, delivered := h.Job, firstTime(h.Acks), firstTime(h.Calls), firstTime(h.Webhooks)
+		if called != 0 && delivered != 0 {
+			record(s.webhook, delivered-called)
+		}
+		if accepted == 0 {
 			continue
 		}
-		record(s.accept, n.accepted-n.start)
+		record(s.accept, accepted-start)
 		s.accepted++
-		s.first, last = min(s.first, n.start), max(last, n.accepted)
+		first, lastAck = min(first, start), max(lastAck, accepted)
+		if called != 0 {
+			record(s.dispatch, called-accepted)
+		}
+		if delivered != 0 {
+			record(s.endToEnd, delivered-start)
+			s.delivered++
+			lastWebhook = max(lastWebhook, delivered)
+		}
 	}
-	s.intake = max(0, time.Duration(last-s.first))
+	s.intake, s.span = max(0, time.Duration(lastAck-first)), max(0, time.Duration(lastWebhook-first))
 	return s
 }
 
-// latencies computes all latencies of the jobs numbered from to to-1. The load and the observer must have stopped.
-func (l *ledger) latencies(from, to int) latencies {
-	s := l.intake(from, to)
-	var last int64
-	for i := from; i < to; i++ {
-		n := &l.entries[i]
-		if n.accepted != 0 && n.called != 0 {
-			record(s.dispatch, n.called-n.accepted)
-		}
-		if n.called != 0 && n.delivered != 0 {
-			record(s.webhook, n.delivered-n.called)
-		}
-		if n.accepted != 0 && n.delivered != 0 {
-			record(s.endToEnd, n.delivered-n.start)
-			s.delivered++
-			last = max(last, n.delivered)
-		}
+// firstTime returns the time of the first event, or 0 if there is none.
+func firstTime(events []event) int64 {
+	if len(events) == 0 {
+		return 0
 	}
-	s.span = max(0, time.Duration(last-s.first))
-	return s
+	return events[0].at
 }
 
 // record adds a latency to h. A request can reach the target before the acknowledgement is read, so negative values count as 0.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // load submits jobs over a number of connections, one request at a time on each.
@@ -42,7 +43,7 @@ func (l *load) work(ctx context.Context) (rejection error) {
 		if !ok {
 			return rejection
 		}
-		l.ledger.entries[seq].start = start
+		l.ledger.Update(seq, func(sent *int64) { *sent = start })
 		request, json = l.template.append(request[:0], json, seq)
 		if err := l.submit(ctx, c, seq, request); err != nil {
 			l.ledger.refused.Add(1)
@@ -62,7 +63,7 @@ func (l *load) submit(ctx context.Context, c *conn, seq int, request []byte) err
 		case err != nil:
 			err = fmt.Errorf("job %d: %w", seq, err)
 		case got.status() == http.StatusCreated, got.status() == http.StatusOK:
-			l.ledger.accept(seq, l.clk.now(), idTail(field(got.body, "job_id")))
+			l.ledger.Record(seq, harness.Accepted, event{at: l.clk.now(), job: idTail(field(got.body, "job_id"))})
 			return nil
 		default:
 			err = fmt.Errorf("job %d: status %d %.200s", seq, got.status(), got.body)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // linger is how long a run waits after its last job, to catch duplicate requests and webhooks.
@@ -68,7 +70,9 @@ func (r *run) acceptOnly(ctx context.Context, from, to int) error {
 }
 
 // settled reports whether every accepted job's webhook has arrived.
-func (r *run) settled() bool { return r.ledger.delivered.Load() >= r.ledger.accepted.Load() }
+func (r *run) settled() bool {
+	return r.ledger.Count(harness.Delivered) >= r.ledger.Count(harness.Accepted)
+}
 
 // submit sends the jobs that a yields and waits until settled returns true or the run stalls. Rejected and lost jobs are recorded in
 // the ledger. They are an error only if no job was accepted at all.
@@ -93,7 +97,7 @@ func (r *run) submit(ctx context.Context, a arrivals, settled func() bool) error
 	if ended := group.Wait(); err == nil && !errors.Is(ended, context.Canceled) {
 		err = ended
 	}
-	if err == nil && rejection != nil && r.ledger.accepted.Load() == 0 {
+	if err == nil && rejection != nil && r.ledger.Count(harness.Accepted) == 0 {
 		err = fmt.Errorf("no job was accepted: %w", rejection)
 	}
 	if r.rejection == nil {
@@ -106,7 +110,7 @@ func (r *run) submit(ctx context.Context, a arrivals, settled func() bool) error
 func (r *run) watch(ctx context.Context, sent <-chan struct{}, settled func() bool) error {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	var progress int64
+	var progress int
 	moved := r.clk.now()
 	for !(sent == nil && settled()) {
 		select {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
 
@@ -87,7 +88,7 @@ func (c *sinksCmd) serve(ctx context.Context, ln net.Listener, saw func(*message
 }
 
 func callEvent(at int64, m *message, want []byte) event {
-	e := event{kind: called, at: at, attempt: m.attempt, seq: seqOf(m.path()), job: m.job}
+	e := event{kind: harness.Called, at: at, attempt: m.attempt, seq: seqOf(m.path()), job: m.job}
 	if e.job == 0 || !bytes.Equal(m.body, want) {
 		e.flags |= altered
 	}
@@ -95,7 +96,7 @@ func callEvent(at int64, m *message, want []byte) event {
 }
 
 func webhookEvent(at int64, m *message) event {
-	e := event{kind: delivered, at: at, seq: seqOf(m.path()), job: idTail(field(m.body, "job_id"))}
+	e := event{kind: harness.Delivered, at: at, seq: seqOf(m.path()), job: idTail(field(m.body, "job_id"))}
 	if e.job == 0 {
 		e.flags |= altered
 	}

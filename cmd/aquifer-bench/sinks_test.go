@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
@@ -26,10 +27,10 @@ func TestEventsOfRequests(t *testing.T) {
 		in   *message
 		want event
 	}{
-		"good":         {at("/call/7", message{body: body, job: 9, attempt: 1}), event{kind: called, seq: 7, job: 9, attempt: 1, at: 5}},
-		"other body":   {at("/call/7", message{body: []byte("abcx"), job: 9}), event{kind: called, seq: 7, job: 9, flags: altered, at: 5}},
-		"no id":        {at("/call/7", message{body: body}), event{kind: called, seq: 7, flags: altered, at: 5}},
-		"unknown path": {at("/call/x", message{body: body, job: 9}), event{kind: called, seq: 1<<32 - 1, job: 9, at: 5}},
+		"good":         {at("/call/7", message{body: body, job: 9, attempt: 1}), event{kind: harness.Called, seq: 7, job: 9, attempt: 1, at: 5}},
+		"other body":   {at("/call/7", message{body: []byte("abcx"), job: 9}), event{kind: harness.Called, seq: 7, job: 9, flags: altered, at: 5}},
+		"no id":        {at("/call/7", message{body: body}), event{kind: harness.Called, seq: 7, flags: altered, at: 5}},
+		"unknown path": {at("/call/x", message{body: body, job: 9}), event{kind: harness.Called, seq: 1<<32 - 1, job: 9, at: 5}},
 	}
 	for name, tt := range calls {
 		if got := callEvent(5, tt.in, body); got != tt.want {
@@ -41,9 +42,9 @@ func TestEventsOfRequests(t *testing.T) {
 		in   *message
 		want event
 	}{
-		"good":   {at("/webhook/7", message{body: []byte(`{` + id + `,"status":"completed"}`)}), event{kind: delivered, seq: 7, job: 9, at: 5}},
-		"failed": {at("/webhook/7", message{body: []byte(`{` + id + `,"status":"failed"}`)}), event{kind: delivered, seq: 7, job: 9, flags: jobFailed, at: 5}},
-		"empty":  {at("/webhook/7", message{}), event{kind: delivered, seq: 7, flags: altered | jobFailed, at: 5}},
+		"good":   {at("/webhook/7", message{body: []byte(`{` + id + `,"status":"completed"}`)}), event{kind: harness.Delivered, seq: 7, job: 9, at: 5}},
+		"failed": {at("/webhook/7", message{body: []byte(`{` + id + `,"status":"failed"}`)}), event{kind: harness.Delivered, seq: 7, job: 9, flags: jobFailed, at: 5}},
+		"empty":  {at("/webhook/7", message{}), event{kind: harness.Delivered, seq: 7, flags: altered | jobFailed, at: 5}},
 	}
 	for name, tt := range hooks {
 		if got := webhookEvent(5, tt.in); got != tt.want {
@@ -157,7 +158,7 @@ func TestLoadRetriesUntilAcknowledged(t *testing.T) {
 	if err := load.run(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if got := l.tally(nil); got.Accepted != 1 || got.Refused != 0 || got.Retried != 2 || l.entries[0].job != 5 {
+	if got := l.tally(nil); got.Accepted != 1 || got.Refused != 0 || got.Retried != 2 || l.History(0).Acks[0].job != 5 {
 		t.Errorf("%+v", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // soakCmd runs a node for a long time, with restarts, and checks that its resource use does not grow.
@@ -187,7 +188,7 @@ func (c *soakCmd) sample(ctx context.Context, r *run, k *soakedNode, begin int64
 			return samples, err
 		}
 		if ok {
-			s.At, s.Delivered = time.Duration(r.clk.now()-begin), r.ledger.delivered.Load()
+			s.At, s.Delivered = time.Duration(r.clk.now()-begin), int64(r.ledger.Count(harness.Delivered))
 			samples = append(samples, s)
 		}
 	}

@@ -118,13 +118,13 @@ func (w *testbed) refill(ctx context.Context, m *member) (refill, error) {
 	if err := await(ctx, 10*time.Minute, w.replicated); err != nil {
 		return refill{}, err
 	}
-	r := refill{Jobs: len(w.ledger.order), Seconds: time.Since(begin).Round(time.Millisecond).Seconds()}
+	r := refill{Jobs: w.ledger.Len(), Seconds: time.Since(begin).Round(time.Millisecond).Seconds()}
 	node, errN := m.Usage()
 	server, errV := w.valkey.Usage()
 	r.CPU, r.PeakMB = node.CPU.Seconds(), float64(node.PeakRSS>>20)
 	r.ValkeyCPU, r.ValkeyMB = (server.CPU - before.CPU).Seconds(), float64(server.PeakRSS>>20)
 	listed, err := m.jobIDs(ctx)
-	for _, e := range w.ledger.order {
+	for _, e := range w.ledger.snapshot() {
 		if listed[e.Job] {
 			r.Returned++
 		}

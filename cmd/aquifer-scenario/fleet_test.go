@@ -151,9 +151,7 @@ func crashWithWork(ctx context.Context, w *testbed, volumeLost bool) error {
 }
 
 func (l *ledger) owes(node endpoint) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.order, func(e *entry) bool { return e.Owner == node && len(e.Calls) == 0 })
+	return slices.ContainsFunc(l.snapshot(), func(e entry) bool { return e.Owner == node && len(e.Calls) == 0 })
 }
 
 func TestCorrectClusterPasses(t *testing.T) {

@@ -127,7 +127,7 @@ func (l *load) call(ctx context.Context, at backend, key string, body []byte) (a
 		err = json.Unmarshal(resp.Body, &answer)
 	}
 	if resp.Status == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" {
-		l.ledger.on(key, func(e *entry) { e.Deferred++ })
+		l.ledger.note(key, func(e *submission) { e.Deferred++ })
 	}
 	switch {
 	case resp.Status/100 != 2:
@@ -135,9 +135,10 @@ func (l *load) call(ctx context.Context, at backend, key string, body []byte) (a
 	case err != nil || answer.Job == "":
 		l.ledger.fail("broken answer")
 	default:
-		l.ledger.ack(key, answer.Job, endpoint(resp.Header.Get("X-Aquifer-Cluster-Owner")), time.Now())
-		r := receipt{Job: answer.Job, Replicated: resp.Header.Get(durabilityHeader) == durabilityReplicated}
-		l.ledger.on(key, func(e *entry) { e.Receipts = append(e.Receipts, r) })
+		l.ledger.record(key, harness.Accepted, event{
+			At: time.Now(), Node: endpoint(resp.Header.Get("X-Aquifer-Cluster-Owner")), Job: answer.Job,
+			Replicated: resp.Header.Get(durabilityHeader) == durabilityReplicated,
+		})
 		return 0, true
 	}
 	s, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // 0 if the header is absent

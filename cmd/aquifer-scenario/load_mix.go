@@ -76,17 +76,17 @@ func (m *jobMix) suffix() (s string) {
 // cancel cancels an acknowledged job. It repeats the request after a 5xx, but not for ever: a job that was lost with its disk
 // gets 502 while its node is down.
 func (l *load) cancel(ctx context.Context, key string) {
-	var id string
-	l.ledger.on(key, func(e *entry) { id, e.Cancelling = e.Job, true })
+	id := l.ledger.entry(l.ledger.number(key)).Job
+	l.ledger.note(key, func(e *submission) { e.Cancelling = true })
 	for try := 0; try < 8 && ctxtime.Sleep(ctx, cancelAfter); try++ {
 		switch status, err := l.post(ctx, l.balancer.pick().url+"/jobs/"+id+"/cancel"); {
 		case err != nil:
 			l.ledger.fail("cancel: " + failureReason(err))
 		case status == http.StatusOK:
-			l.ledger.on(key, func(e *entry) { e.Cancelled = time.Now() })
+			l.ledger.note(key, func(e *submission) { e.Cancelled = time.Now() })
 			return
 		case status == http.StatusNotFound:
-			l.ledger.on(key, func(e *entry) { e.NotFound = time.Now() })
+			l.ledger.note(key, func(e *submission) { e.NotFound = time.Now() })
 			fallthrough
 		default:
 			l.ledger.fail(fmt.Sprint("cancel: ", status))

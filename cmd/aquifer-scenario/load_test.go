@@ -77,7 +77,7 @@ func TestClientsRetryUntilAcknowledged(t *testing.T) {
 	l.ledger.send("k", "ada", at(0), at(0))
 	l.submitUntilAcked(t.Context(), "k", "ada")
 
-	if e := l.ledger.entries["k"]; e.Job != "j" || e.Owner != "n2" || e.Acked.IsZero() {
+	if e := l.ledger.entry(0); e.Job != "j" || e.Owner != "n2" || e.Acked.IsZero() {
 		t.Errorf("%+v", e)
 	}
 	if f := l.ledger.failed; f["503 not now"] != 1 || f["broken answer"] != 1 || len(f) != 2 {

@@ -132,7 +132,7 @@ func valkeyOnlyCut(w *testbed) []step {
 		w.launch(len(w.members)), jobs.ownedBy(m), jobs.submit(m, time.Second), jobs.allReplicated(),
 		do(func() error { return w.net.drop(m.id, valkey) }), after(4 * takeoverAfter), // also longer than instanceTTL
 		w.expect(jobs.atMost(0, "were taken over from the running member", func(e entry) bool {
-			return slices.ContainsFunc(e.Calls, func(c call) bool { return c.Node != m.id })
+			return slices.ContainsFunc(e.Calls, func(c event) bool { return c.Node != m.id })
 		})),
 		// The outcomes reach Valkey before the member dies, so its death excuses no more than the attempt in flight.
 		func(ctx context.Context) error { w.net.heal(ctx); return nil }, after(slack), eventually(w.replicated), after(slack),

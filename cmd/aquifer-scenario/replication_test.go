@@ -7,18 +7,18 @@ import (
 
 func TestReplicationVerdict(t *testing.T) {
 	id, other := made(0), made(5)
-	run := func(node endpoint, second float64) call {
-		return call{At: at(second), Node: node, Job: id, Executed: true}
+	run := func(node endpoint, second float64) event {
+		return event{At: at(second), Node: node, Job: id, Executed: true}
 	}
-	done := func(node endpoint, second float64) hook {
-		return hook{At: at(second), Node: node, Job: id, Status: "completed"}
+	done := func(node endpoint, second float64) event {
+		return event{At: at(second), Node: node, Job: id, Status: "completed"}
 	}
 	during := func(what string, from, until float64) []disturbance {
 		return []disturbance{{What: what, Place: "n1", From: at(from), Until: at(until)}}
 	}
-	copied, local, once := []receipt{{Job: id, Replicated: true}}, []receipt{{Job: id}}, []hook{done("n2", 9)}
-	twoJobs := entry{Receipts: append(copied, receipt{Job: other}), Hooks: append(once, hook{Job: other})}
-	cancelled := entry{Receipts: copied, Hooks: once, Cancelled: at(1), Calls: []call{run("n2", 8)}}
+	copied, local, once := []event{{Job: id, Replicated: true}}, []event{{Job: id}}, []event{done("n2", 9)}
+	twoJobs := entry{Receipts: append(copied, event{Job: other}), Hooks: append(once, event{Job: other})}
+	cancelled := entry{Receipts: copied, Hooks: once, submission: submission{Cancelled: at(1)}, Calls: []event{run("n2", 8)}}
 	for name, c := range map[string]struct {
 		entry
 		disturbed []disturbance
@@ -29,17 +29,17 @@ func TestReplicationVerdict(t *testing.T) {
 		"lost without Valkey":      {entry{Receipts: local}, during(caseNotCopied, 0, 5), ""},
 		"lost although Valkey ran": {entry{Receipts: local}, during(caseDied, 0, 0), "lost"},
 		"second job lost":          {entry{Receipts: twoJobs.Receipts, Hooks: once}, during(caseKeyAgain, 4, 6), "lost"},
-		"demand ignored":           {entry{Key: demandSuffix, Receipts: local, Hooks: once}, nil, "acknowledged without"},
-		"in flight":                {entry{Receipts: copied, Hooks: once, Calls: []call{run("n1", 2), run("n2", 8)}}, during(caseDied, 2, 2), ""},
-		"long before the death":    {entry{Receipts: copied, Hooks: once, Calls: []call{run("n1", 2), run("n2", 8)}}, during(caseDied, 4, 4), "executed twice"},
-		"repeated before a death":  {entry{Receipts: copied, Hooks: once, Calls: []call{run("n2", 2), run("n1", 8)}}, during(caseDied, 8, 8), "executed twice"},
-		"cut off":                  {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 8), ""},
-		"taken over while running": {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 3)}}, during(caseNotCopied, 1, 8), "webhook twice"},
-		"long after the cut":       {entry{Receipts: copied, Hooks: []hook{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 6), "webhook twice"},
+		"demand ignored":           {entry{submission: submission{Key: demandSuffix}, Receipts: local, Hooks: once}, nil, "acknowledged without"},
+		"in flight":                {entry{Receipts: copied, Hooks: once, Calls: []event{run("n1", 2), run("n2", 8)}}, during(caseDied, 2, 2), ""},
+		"long before the death":    {entry{Receipts: copied, Hooks: once, Calls: []event{run("n1", 2), run("n2", 8)}}, during(caseDied, 4, 4), "executed twice"},
+		"repeated before a death":  {entry{Receipts: copied, Hooks: once, Calls: []event{run("n2", 2), run("n1", 8)}}, during(caseDied, 8, 8), "executed twice"},
+		"cut off":                  {entry{Receipts: copied, Hooks: []event{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 8), ""},
+		"taken over while running": {entry{Receipts: copied, Hooks: []event{done("n2", 2), done("n1", 3)}}, during(caseNotCopied, 1, 8), "webhook twice"},
+		"long after the cut":       {entry{Receipts: copied, Hooks: []event{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 6), "webhook twice"},
 		"key again without Valkey": {twoJobs, during(caseKeyAgain, 4, 6), ""},
 		"key again after a death":  {twoJobs, during(caseDied, 5, 5), "two jobs"},
-		"early":                    {entry{Key: delayedSuffix, Receipts: copied, Hooks: once, Calls: []call{run("n1", 2)}}, nil, "sent before"},
-		"another body":             {entry{Receipts: copied, Hooks: once, Calls: []call{{Job: id, Damaged: true}}}, nil, "sent with another body"},
+		"early":                    {entry{submission: submission{Key: delayedSuffix}, Receipts: copied, Hooks: once, Calls: []event{run("n1", 2)}}, nil, "sent before"},
+		"another body":             {entry{Receipts: copied, Hooks: once, Calls: []event{{Job: id, Damaged: true}}}, nil, "sent with another body"},
 		"cancellation not copied":  {cancelled, during(caseDied, 1, 1), ""},
 		"cancellation forgotten":   {cancelled, during(caseDied, 4, 4), "sent after"},
 	} {

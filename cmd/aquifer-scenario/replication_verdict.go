@@ -38,13 +38,8 @@ func (a *account) judgeReplicated(e *entry, disturbed []disturbance) {
 		count(&a.ExecutedTwice, a.TwiceBecause, "two jobs", why)
 	}
 	for _, id := range ids {
-		runs := slices.DeleteFunc(e.executions(), func(c call) bool { return c.Job != id })
-		var hooks []call
-		for _, h := range e.Hooks {
-			if h.Job == id {
-				hooks = append(hooks, call{At: h.At, Node: h.Node})
-			}
-		}
+		runs := slices.DeleteFunc(e.executions(), func(c event) bool { return c.Job != id })
+		hooks := slices.DeleteFunc(slices.Clone(e.Hooks), func(h event) bool { return h.Job != id })
 		count(&a.ExecutedTwice, a.TwiceBecause, "executed twice", repeatCause(disturbed, runs))
 		count(&a.HooksTwice, a.HooksBecause, "webhook twice", repeatCause(disturbed, hooks))
 	}
@@ -72,7 +67,7 @@ func (a *account) endReplicated(e *entry, disturbed []disturbance) {
 		return
 	}
 	a.Accepted++
-	a.Resubmitted += e.Again
+	a.Resubmitted += len(e.Receipts) - 1
 	if e.Receipts[0].Replicated {
 		a.Replicated++
 	} else if has(e.Key, demandSuffix) {
@@ -80,7 +75,7 @@ func (a *account) endReplicated(e *entry, disturbed []disturbance) {
 	}
 	var withVolume bool
 	for _, r := range e.Receipts {
-		if slices.ContainsFunc(e.Hooks, func(h hook) bool { return h.Job == r.Job }) {
+		if slices.ContainsFunc(e.Hooks, func(h event) bool { return h.Job == r.Job }) {
 			continue
 		}
 		if r.Replicated || !createdDuring(disturbed, caseNotCopied, r.Job) {
@@ -104,14 +99,8 @@ func (a *account) endReplicated(e *entry, disturbed []disturbance) {
 
 // jobIDs returns the IDs of all jobs that have had the key.
 func (e *entry) jobIDs() (ids []string) {
-	for _, r := range e.Receipts {
-		ids = append(ids, r.Job)
-	}
-	for _, c := range e.Calls {
-		ids = append(ids, c.Job)
-	}
-	for _, h := range e.Hooks {
-		ids = append(ids, h.Job)
+	for _, it := range slices.Concat(e.Receipts, e.Calls, e.Hooks) {
+		ids = append(ids, it.Job)
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
@@ -121,13 +110,13 @@ func (e *entry) jobIDs() (ids []string) {
 func createdDuring(disturbed []disturbance, cause, jobID string) bool {
 	id, err := job.ParseID(jobID)
 	return err == nil && slices.ContainsFunc(disturbed, func(d disturbance) bool {
-		return d.What == cause && id.NodeTag() == job.TagOf(string(d.Place)) && d.interrupts(call{At: id.Time(), Node: d.Place})
+		return d.What == cause && id.NodeTag() == job.TagOf(string(d.Place)) && d.interrupts(event{At: id.Time(), Node: d.Place})
 	})
 }
 
 // repeatCause returns why one job was sent several times, or "" if it was not. All requests but one need a cause. A node's death
 // explains only a request that another follows, while a node that is cut off may also be the last to send.
-func repeatCause(disturbed []disturbance, sent []call) (why string) {
+func repeatCause(disturbed []disturbance, sent []event) (why string) {
 	if len(sent) < 2 {
 		return ""
 	}
@@ -149,9 +138,9 @@ func (d disturbance) cutOff() bool { return d.What == caseCutOff || d.What == ca
 
 // losesCancellation reports whether a cancelled job may have been sent: its sender was cut off, or some node could not copy the
 // cancellation. The response does not say which node had the job.
-func losesCancellation(disturbed []disturbance, e *entry, c call) bool {
+func losesCancellation(disturbed []disturbance, e *entry, c event) bool {
 	return slices.ContainsFunc(disturbed, func(d disturbance) bool {
-		return d.cutOff() && d.interrupts(c) || d.What != caseKeyAgain && d.interrupts(call{At: e.Cancelled, Node: d.Place})
+		return d.cutOff() && d.interrupts(c) || d.What != caseKeyAgain && d.interrupts(event{At: e.Cancelled, Node: d.Place})
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 func TestScriptContinuesAfterAnExpectationAndStopsAfterAnError(t *testing.T) {
@@ -22,7 +24,7 @@ func TestBatchChecksOnlyItsOwnJobs(t *testing.T) {
 	for _, b := range []*batch{copied, local} {
 		for i := range b.size {
 			w.ledger.send(b.key(i), "ada", at(0), at(0))
-			w.ledger.on(b.key(i), func(e *entry) { e.Receipts = []receipt{{Replicated: b == copied}} })
+			w.ledger.record(b.key(i), harness.Accepted, event{Replicated: b == copied})
 		}
 	}
 	err := inOrder(copied.allReplicated(), local.noneReplicated(), copied.noneReplicated(), local.allReplicated())(t.Context())
@@ -39,7 +41,7 @@ func TestOnlyA503WithRetryAfterCountsAsDeferred(t *testing.T) {
 	if w.onlyDeferred(t.Context()) == nil {
 		t.Error("a 503 without Retry-After passed")
 	}
-	w.ledger.on("k", func(e *entry) { e.Deferred++ })
+	w.ledger.note("k", func(e *submission) { e.Deferred++ })
 	if err := w.onlyDeferred(t.Context()); err != nil {
 		t.Error(err)
 	}

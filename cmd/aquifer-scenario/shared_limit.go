@@ -26,10 +26,8 @@ func (w *testbed) shareLimit(host string) error {
 // peakRate returns the most requests that the target received in any second. It omits the requests of a node that was cut off
 // from the target, because the network delivers those requests together when it heals.
 func (l *ledger) peakRate(disturbed []disturbance) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	var arrivals []time.Time
-	for _, e := range l.order {
+	for _, e := range l.snapshot() {
 		for _, c := range e.Calls {
 			if !slices.ContainsFunc(disturbed, func(d disturbance) bool { return d.What == targetsCutCause && d.interrupts(c) }) {
 				arrivals = append(arrivals, c.At)

@@ -13,10 +13,10 @@ func TestSharedLimitIsJudgedInEverySecond(t *testing.T) {
 	l, at := newLedger(), time.Unix(1000, 0)
 	l.send("k", "ada", at, at)
 	for _, ms := range []time.Duration{1400, 0, 600, 900, 1100, 1599, 1600} {
-		l.called("k", call{At: at.Add(ms * time.Millisecond), Node: "n1"})
+		l.record("k", harness.Called, event{At: at.Add(ms * time.Millisecond), Node: "n1"})
 	}
 	for range 9 {
-		l.called("k", call{At: at.Add(5 * time.Second), Node: "n2"})
+		l.record("k", harness.Called, event{At: at.Add(5 * time.Second), Node: "n2"})
 	}
 	peak := l.peakRate([]disturbance{{What: targetsCutCause, Place: "n2", From: at, Until: at.Add(5 * time.Second)}})
 	if peak != 5 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // sinks runs the target and the webhook receiver. Requests to both carry the job's key in the URL.
@@ -46,12 +47,12 @@ func nodeOf(r *http.Request) endpoint { return endpoint(r.Header.Get("X-Aqueduct
 func (s *sinks) target(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body) // the request counts even if the node disconnects
 	key := r.URL.Query().Get("key")
-	c := call{
+	c := event{
 		At: time.Now(), Node: nodeOf(r), Job: r.Header.Get("X-Aqueduct-Job-Id"), Attempt: r.Header.Get("X-Aqueduct-Attempt"),
 	}
 	c.Executed = !has(key, busySuffix) || c.Attempt != "1"
 	c.Damaged = err == nil && string(body) != bodyOf(key)
-	s.ledger.called(key, c)
+	s.ledger.record(key, harness.Called, c)
 	h := w.Header()
 	h.Set("X-Aqueduct-Rps", "100000")
 	h.Set("X-Aqueduct-Max-Concurrent", "1024")
@@ -82,7 +83,7 @@ func (s *sinks) receive(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	s.ledger.delivered(key, hook{
+	s.ledger.record(key, harness.Delivered, event{
 		At: time.Now(), Node: nodeOf(r), Delivery: r.Header.Get("X-Aqueduct-Delivery-Id"), Job: told.Job, Status: told.Status,
 	})
 }

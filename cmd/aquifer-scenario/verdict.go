@@ -36,7 +36,7 @@ func (d disturbance) explains(from, to time.Time, nodes ...endpoint) bool {
 
 // interrupts reports whether the disturbance may have kept a node from recording the result of attempt c. That is possible if it began
 // before the node could have received and stored the response.
-func (d disturbance) interrupts(c call) bool {
+func (d disturbance) interrupts(c event) bool {
 	before := c.At.Before(d.From.Add(-slack))
 	after := !d.Until.IsZero() && c.At.After(d.Until.Add(slack))
 	return d.Place == c.Node && !before && !after
@@ -84,25 +84,25 @@ const unexplained = "unexplained"
 
 // judge counts the outcomes, and separates violations from duplicates that a disturbance explains.
 func (l *ledger) judge(disturbed []disturbance) account {
+	entries := l.snapshot()
+	a := account{Sent: len(entries), Strays: l.Strays(), TwiceBecause: map[string]int{}, HooksBecause: map[string]int{}}
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	a := account{
-		Sent: len(l.order), Strays: l.strays, Late: l.late.Seconds() * 1000,
-		TwiceBecause: map[string]int{}, HooksBecause: map[string]int{}, FailedBy: maps.Clone(l.failed),
-	}
-	for _, n := range l.failed {
+	a.FailedBy = maps.Clone(l.failed)
+	l.mu.Unlock()
+	for _, n := range a.FailedBy {
 		a.FailedCalls += n
 	}
 	var waits []float64
-	for _, e := range l.order {
+	for _, e := range entries {
+		a.Late = max(a.Late, e.Late.Seconds()*1000)
 		if l.replication {
-			a.judgeReplicated(e, disturbed)
+			a.judgeReplicated(&e, disturbed)
 		} else {
-			a.end(e, disturbed)
-			a.repeats(e, disturbed)
+			a.end(&e, disturbed)
+			a.repeats(&e, disturbed)
 		}
 		if !e.Acked.IsZero() {
-			w := wait{key: e.Key, owner: e.Owner, at: e.Sent.Sub(l.order[0].Sent), ms: e.Acked.Sub(e.Sent).Seconds() * 1000}
+			w := wait{key: e.Key, owner: e.Owner, at: e.Sent.Sub(entries[0].Sent), ms: e.Acked.Sub(e.Sent).Seconds() * 1000}
 			a.waits, waits = append(a.waits, w), append(waits, w.ms)
 		}
 	}
@@ -119,7 +119,7 @@ func (a *account) end(e *entry, disturbed []disturbance) {
 		return
 	}
 	a.Accepted++
-	a.Resubmitted += e.Again
+	a.Resubmitted += len(e.Receipts) - 1
 	switch {
 	case e.completed():
 		a.Completed++
@@ -155,7 +155,7 @@ func (a *account) repeats(e *entry, disturbed []disturbance) {
 		}
 		a.TwiceBecause[why]++
 	}
-	seen := make(map[string]hook, len(e.Hooks))
+	seen := make(map[string]event, len(e.Hooks))
 	for _, h := range e.Hooks {
 		first, again := seen[h.Delivery]
 		if !again {
@@ -174,7 +174,7 @@ func (a *account) repeats(e *entry, disturbed []disturbance) {
 // duplicateCause returns the disturbance that explains a repeated execution, or unexplained. A job's history survives handoffs and
 // restarts, so the same job may run again only if the first attempt was interrupted. Two different jobs for one key arise when nodes,
 // or a node and its client, lose contact.
-func duplicateCause(disturbed []disturbance, e *entry, first, again call) string {
+func duplicateCause(disturbed []disturbance, e *entry, first, again event) string {
 	if first.Job != again.Job {
 		return findCause(disturbed, e.Sent, again.At, first.Node, again.Node)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -25,34 +26,38 @@ func made(second float64) string {
 // jobHistory describes one job that was sent at second 0.
 type jobHistory struct {
 	acked float64 // when n1 created and acknowledged it; negative means never
-	calls []call
-	hooks []hook
+	calls []event
+	hooks []event
 }
 
-func ran(node endpoint, second float64) call {
-	return call{At: at(second), Node: node, Job: "j", Executed: true}
+func ran(node endpoint, second float64) event {
+	return event{At: at(second), Node: node, Job: "j", Executed: true}
 }
 
-func told(node endpoint, second float64, status string) hook {
-	return hook{At: at(second), Node: node, Delivery: "webhook:j", Job: "j", Status: status}
+func told(node endpoint, second float64, status string) event {
+	return event{At: at(second), Node: node, Delivery: "webhook:j", Job: "j", Status: status}
 }
 
 func (d jobHistory) judge(disturbed ...disturbance) account {
 	l := newLedger()
 	l.send("k", "ada", at(0), at(0))
 	if d.acked >= 0 {
-		l.ack("k", made(d.acked), "n1", at(d.acked))
+		l.record("k", harness.Accepted, event{Job: made(d.acked), Node: "n1", At: at(d.acked)})
 	}
-	l.entries["k"].Calls, l.entries["k"].Hooks = d.calls, d.hooks
+	for kind, events := range map[harness.Kind][]event{harness.Called: d.calls, harness.Delivered: d.hooks} {
+		for _, e := range events {
+			l.record("k", kind, e)
+		}
+	}
 	return l.judge(disturbed)
 }
 
 func TestVerdict(t *testing.T) {
-	done := []hook{told("n1", 2, "completed")}
+	done := []event{told("n1", 2, "completed")}
 	crash := disturbance{What: "kill -9", Place: "n1", From: at(2), Until: at(10)}
 	lostVolume := disturbance{What: "volume lost", Place: "n1", From: at(2), Until: at(10), Volume: true}
 	elsewhere := disturbance{What: "kill -9", Place: "n3", From: at(2), Until: at(10), Volume: true}
-	twice := []call{ran("n1", 1), ran("n2", 3)}
+	twice := []event{ran("n1", 1), ran("n2", 3)}
 	second := ran("n2", 3)
 	second.Job = "k"
 	for _, c := range []struct {
@@ -62,14 +67,14 @@ func TestVerdict(t *testing.T) {
 		want      account // the counts, except Sent and the latencies
 		faults    string  // text expected in the only fault
 	}{
-		{"done", jobHistory{acked: 1, calls: []call{ran("n1", 1)}, hooks: done}, nil, account{Accepted: 1, Completed: 1}, ""},
+		{"done", jobHistory{acked: 1, calls: []event{ran("n1", 1)}, hooks: done}, nil, account{Accepted: 1, Completed: 1}, ""},
 		{"lost", jobHistory{acked: 1}, nil, account{Accepted: 1, Lost: 1}, "lost: k of ada"},
-		{"run but not told", jobHistory{acked: 1, calls: []call{ran("n1", 1)}}, nil, account{Accepted: 1, Lost: 1}, "called 1 times"},
+		{"run but not told", jobHistory{acked: 1, calls: []event{ran("n1", 1)}}, nil, account{Accepted: 1, Lost: 1}, "called 1 times"},
 		{"lost with its volume", jobHistory{acked: 1}, []disturbance{lostVolume}, account{Accepted: 1, LostWithVolume: 1}, ""},
 		{"accepted after the volume was lost", jobHistory{acked: 5}, []disturbance{lostVolume}, account{Accepted: 1, Lost: 1}, "lost:"},
 		{"another node's volume was lost", jobHistory{acked: 1}, []disturbance{elsewhere}, account{Accepted: 1, Lost: 1}, "lost:"},
 		{"a kill loses nothing", jobHistory{acked: 1}, []disturbance{crash}, account{Accepted: 1, Lost: 1}, "lost:"},
-		{"failed", jobHistory{acked: 1, hooks: []hook{told("n1", 2, "failed")}}, nil, account{Accepted: 1, Failed: 1}, "jobs failed"},
+		{"failed", jobHistory{acked: 1, hooks: []event{told("n1", 2, "failed")}}, nil, account{Accepted: 1, Failed: 1}, "jobs failed"},
 		{"never acknowledged", jobHistory{acked: -1}, nil, account{Unacknowledged: 1}, "never acknowledged"},
 		{
 			"twice", jobHistory{acked: 1, calls: twice, hooks: done}, nil,
@@ -88,7 +93,7 @@ func TestVerdict(t *testing.T) {
 			account{Accepted: 1, Completed: 1, ExecutedTwice: 1, TwiceBecause: map[string]int{unexplained: 1}}, "executed twice",
 		},
 		{
-			"twice as two jobs, as the second node was killed", jobHistory{acked: 1, calls: []call{ran("n1", 1), second}, hooks: done},
+			"twice as two jobs, as the second node was killed", jobHistory{acked: 1, calls: []event{ran("n1", 1), second}, hooks: done},
 			[]disturbance{{What: "kill -9", Place: "n2", From: at(2)}},
 			account{Accepted: 1, Completed: 1, ExecutedTwice: 1, TwiceBecause: map[string]int{"kill -9": 1}}, "",
 		},
@@ -105,7 +110,7 @@ func TestVerdict(t *testing.T) {
 			account{Accepted: 1, Completed: 1, HooksTwice: 1, HooksBecause: map[string]int{"kill -9": 1}}, "",
 		},
 		{
-			"a call that the target was too busy for", jobHistory{acked: 1, calls: []call{{At: at(1), Node: "n1"}, ran("n1", 3)}, hooks: done}, nil,
+			"a call that the target was too busy for", jobHistory{acked: 1, calls: []event{{At: at(1), Node: "n1"}, ran("n1", 3)}, hooks: done}, nil,
 			account{Accepted: 1, Completed: 1}, "",
 		},
 	} {

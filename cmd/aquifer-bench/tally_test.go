@@ -3,12 +3,14 @@ package main
 import (
 	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 func TestTally(t *testing.T) {
 	second := int64(time.Second)
-	call := func(seq uint32, at int64) event { return event{kind: called, seq: seq, at: at, job: 7} }
-	hook := func(seq uint32, at int64) event { return event{kind: delivered, seq: seq, at: at, job: 7} }
+	call := func(seq uint32, at int64) event { return event{kind: harness.Called, seq: seq, at: at, job: 7} }
+	hook := func(seq uint32, at int64) event { return event{kind: harness.Delivered, seq: seq, at: at, job: 7} }
 	tests := map[string]struct {
 		accept  bool
 		events  []event
@@ -43,19 +45,19 @@ func TestTally(t *testing.T) {
 			want:   tally{Accepted: 1, RepeatedCalls: 1},
 		},
 		"another id": {
-			accept: true, events: []event{call(0, 1), {kind: delivered, at: 2, job: 8}},
+			accept: true, events: []event{call(0, 1), {kind: harness.Delivered, at: 2, job: 8}},
 			want: tally{Accepted: 1, Altered: 1},
 		},
 		"another id than acknowledged": {
-			accept: true, events: []event{{kind: called, at: 1, job: 8}, {kind: delivered, at: 2, job: 8}},
+			accept: true, events: []event{{kind: harness.Called, at: 1, job: 8}, {kind: harness.Delivered, at: 2, job: 8}},
 			want: tally{Accepted: 1, Altered: 1},
 		},
 		"altered body": {
-			accept: true, events: []event{{kind: called, at: 1, job: 7, flags: altered}, hook(0, 2)},
+			accept: true, events: []event{{kind: harness.Called, at: 1, job: 7, flags: altered}, hook(0, 2)},
 			want: tally{Accepted: 1, Altered: 1},
 		},
 		"failed": {
-			accept: true, events: []event{call(0, 1), {kind: delivered, at: 2, job: 7, flags: jobFailed}},
+			accept: true, events: []event{call(0, 1), {kind: harness.Delivered, at: 2, job: 7, flags: jobFailed}},
 			want: tally{Accepted: 1, Failed: 1},
 		},
 		"not of this run": {
@@ -67,7 +69,7 @@ func TestTally(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLedger(1)
 			if tt.accept {
-				l.accept(0, 1, 7)
+				l.Record(0, harness.Accepted, event{at: 1, job: 7})
 			}
 			done := 0
 			for _, e := range tt.events {
@@ -79,8 +81,8 @@ func TestTally(t *testing.T) {
 			if got := l.tally(tt.crashes); got != tt.want {
 				t.Errorf("got  %+v\nwant %+v", got, tt.want)
 			}
-			if int64(done) != l.delivered.Load() || done > 1 {
-				t.Errorf("done %d times, counted %d", done, l.delivered.Load())
+			if done != l.Count(harness.Delivered) || done > 1 {
+				t.Errorf("done %d times, counted %d", done, l.Count(harness.Delivered))
 			}
 		})
 	}
@@ -89,10 +91,17 @@ func TestTally(t *testing.T) {
 func TestLatencies(t *testing.T) {
 	ms := int64(time.Millisecond)
 	l := newLedger(4)
-	l.entries[0] = entry{start: 10 * ms, accepted: 11 * ms, called: 13 * ms, delivered: 16 * ms}
-	l.entries[1] = entry{start: 20 * ms, accepted: 21 * ms, called: 20*ms + 1, delivered: 110 * ms} // sent before the acknowledgement was read
-	l.entries[2] = entry{start: 30 * ms, accepted: 60 * ms}                                         // lost
-	l.entries[3] = entry{start: 1 * ms, accepted: 500 * ms, called: 501 * ms, delivered: 502 * ms}  // outside the measured range
+	for seq, times := range [][]int64{ // start, accepted, called, delivered
+		{10 * ms, 11 * ms, 13 * ms, 16 * ms},
+		{20 * ms, 21 * ms, 20*ms + 1, 110 * ms}, // sent before the acknowledgement was read
+		{30 * ms, 60 * ms},                      // lost
+		{1 * ms, 500 * ms, 501 * ms, 502 * ms},  // outside the measured range
+	} {
+		l.Update(seq, func(start *int64) { *start = times[0] })
+		for kind, at := range times[1:] {
+			l.Record(seq, harness.Kind(kind), event{at: at})
+		}
+	}
 	s := l.latencies(0, 3)
 	if s.accepted != 3 || s.delivered != 2 || s.intake != 50*time.Millisecond || s.span != 100*time.Millisecond {
 		t.Errorf("accepted %d in %s, delivered %d in %s", s.accepted, s.intake, s.delivered, s.span)
