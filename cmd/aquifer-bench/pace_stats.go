@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // firstAt returns the index of the first request at or after the given time.
@@ -20,14 +22,7 @@ func between(calls []arrival, begin, end int64) []arrival {
 
 // mostInASecond returns the largest number of requests in any sliding one-second window.
 func mostInASecond(calls []arrival) int {
-	most, first := 0, 0
-	for i := range calls {
-		for calls[i].at-calls[first].at >= int64(time.Second) {
-			first++
-		}
-		most = max(most, i-first+1)
-	}
-	return most
+	return harness.PeakPerSecond(calls, func(a arrival) int64 { return a.at })
 }
 
 // allowed returns the most requests that a rate limit permits in any second: the rate, plus 1% to catch up after late dispatches, plus

@@ -18,10 +18,10 @@ type backend struct {
 // balancer is a round-robin load balancer over the nodes that report ready.
 type balancer struct {
 	http *http.Client
+	all  []backend // complete before the first request
 
 	// mu guards all below.
 	mu    sync.Mutex
-	all   []backend
 	ready map[endpoint]bool
 	next  int
 }
@@ -36,11 +36,7 @@ func newBalancer(c *http.Client) *balancer {
 	return &balancer{http: c, ready: make(map[endpoint]bool)}
 }
 
-func (b *balancer) add(e backend) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.all = append(b.all, e)
-}
+func (b *balancer) add(e backend) { b.all = append(b.all, e) }
 
 // pick returns the next node that is ready, or the next one if none is.
 func (b *balancer) pick() backend {
@@ -63,10 +59,7 @@ func (b *balancer) run(ctx context.Context) {
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	for {
-		b.mu.Lock()
-		all := b.all
-		b.mu.Unlock()
-		for _, e := range all {
+		for _, e := range b.all {
 			checks.Go(func() { b.check(ctx, e) })
 		}
 		select {

@@ -2,19 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 // pause waits for d, or returns an error if ctx ends first.
 func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
+	ctxtime.Sleep(ctx, d)
+	return ctx.Err()
 }
 
 // disturb records the start of a fault at an endpoint that can cause duplicate executions. Calling end records its end.
@@ -97,19 +96,28 @@ func (w *testbed) unseen(ctx context.Context, gone endpoint) bool {
 	return true
 }
 
-// others returns the IDs of all nodes except id.
-func (w *testbed) others(id endpoint) []endpoint {
-	var list []endpoint
+// eachPeer calls inject for all nodes except id.
+func (w *testbed) eachPeer(id endpoint, inject func(peer endpoint) error) (err error) {
 	for _, m := range w.members {
 		if m.id != id {
-			list = append(list, m.id)
+			err = errors.Join(err, inject(m.id))
 		}
 	}
-	return list
+	return err
+}
+
+// isolate drops all data between a node and its peers.
+func (w *testbed) isolate(id endpoint) error {
+	return w.eachPeer(id, func(peer endpoint) error { return errors.Join(w.net.drop(id, peer), w.net.drop(peer, id)) })
 }
 
 // nodeIDs returns the IDs of all nodes.
-func (w *testbed) nodeIDs() []endpoint { return w.others("") }
+func (w *testbed) nodeIDs() (ids []endpoint) {
+	for _, m := range w.members {
+		ids = append(ids, m.id)
+	}
+	return ids
+}
 
 // during calls begin to inject network faults, waits for d, and then heals the network.
 func (w *testbed) during(ctx context.Context, d time.Duration, begin func() error) error {

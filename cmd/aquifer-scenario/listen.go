@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"net"
+	"net/http"
 	"syscall"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // Between fork and exec, a subprocess holds copies of this process's file descriptors. A port that was just closed can therefore stay
@@ -28,4 +32,15 @@ func retryBind[T any](open func() (T, error)) (T, error) {
 // listen opens a TCP listener, retrying while the port is briefly in use.
 func listen(addr string) (net.Listener, error) {
 	return retryBind(func() (net.Listener, error) { return net.Listen("tcp", addr) })
+}
+
+// serve serves requests on ln until stop is called.
+func serve(ln net.Listener, handler http.Handler) (stop func() error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- harness.Serve(ctx, ln, handler) }()
+	return func() error {
+		cancel()
+		return <-ended
+	}
 }

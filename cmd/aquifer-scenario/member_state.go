@@ -11,25 +11,19 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/harness"
+	nodeclient "github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // sees returns the members that the node considers active.
 func (m *member) sees(ctx context.Context) (map[endpoint]bool, error) {
-	var health struct {
-		Cluster struct {
-			Nodes []struct {
-				ID    endpoint `json:"id"`
-				State string   `json:"state"`
-			} `json:"nodes"`
-		} `json:"cluster"`
-	}
+	health := nodeclient.Health{Cluster: &nodeclient.Cluster{}}
 	if err := m.read(ctx, "/health", &health); err != nil {
 		return nil, err
 	}
 	seen := make(map[endpoint]bool)
 	for _, n := range health.Cluster.Nodes {
 		if n.State == "" || n.State == "active" {
-			seen[n.ID] = true
+			seen[endpoint(n.ID)] = true
 		}
 	}
 	return seen, nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -55,18 +56,15 @@ func (c *poolsCmd) Run(ctx context.Context, s commandline.Streams, log *slog.Log
 		defer func() { err = errors.Join(err, file.Close()) }()
 		csv = file
 	}
-	dir, err := os.MkdirTemp("", "aquifer-pools-")
-	if err != nil {
+	return harness.WithRig("", "aquifer-pools-", func(rig *harness.Rig) error {
+		env := poolEnv{dir: filepath.Join(rig.Dir, "db"), deps: node.Deps{Dial: new(net.Dialer).DialContext}}
+		env.listen = func(string) (net.Listener, error) { return listen("127.0.0.1:0") }
+		if c.Verbose {
+			env.deps.Logger = log
+		}
+		_, err := c.play(ctx, env, newPoolReport(s.Out, csv))
 		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	env := poolEnv{dir: filepath.Join(dir, "db"), deps: node.Deps{Dial: new(net.Dialer).DialContext}}
-	env.listen = func(string) (net.Listener, error) { return listen("127.0.0.1:0") }
-	if c.Verbose {
-		env.deps.Logger = log
-	}
-	_, err = c.play(ctx, env, newPoolReport(s.Out, csv))
-	return err
+	})
 }
 
 // poolEnv is the network and the disk of a pool scenario. Tests replace both, to run in virtual time.

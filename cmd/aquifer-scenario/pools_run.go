@@ -21,10 +21,10 @@ type poolRun struct {
 // play runs the scenario until all jobs have ended or the duration has passed.
 func (c *poolsCmd) play(ctx context.Context, env poolEnv, report *poolReport) (_ poolSummary, err error) {
 	r := &poolRun{flags: c}
-	var servers []*http.Server
+	var stops []func() error
 	defer func() {
-		for _, server := range servers {
-			err = errors.Join(err, server.Close())
+		for _, stop := range stops {
+			err = errors.Join(err, stop())
 		}
 	}()
 	for i := range c.Workers {
@@ -33,9 +33,7 @@ func (c *poolsCmd) play(ctx context.Context, env poolEnv, report *poolReport) (_
 		if err != nil {
 			return poolSummary{}, err
 		}
-		server := &http.Server{Handler: w, ReadHeaderTimeout: time.Minute}
-		go func() { _ = server.Serve(l) }() // a server that fails shows as failed requests
-		servers = append(servers, server)
+		stops = append(stops, serve(l, w))
 		w.url, r.workers = "http://"+l.Addr().String()+"/work", append(r.workers, w)
 	}
 	if c.Mode == "regular" {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/Shopify/toxiproxy/v2/stream"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/internal/flytest"
@@ -75,17 +74,11 @@ func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFl
 	if err := f.build(ctx); err != nil {
 		return err
 	}
-	var starts errgroup.Group
-	for _, nodes := range f.nodes {
-		for _, m := range nodes {
-			f.cleanup = append(f.cleanup, m.kill)
-			starts.Go(func() error { return m.start(ctx) })
-		}
+	all := slices.Concat(f.nodes[ord], f.nodes[iad], f.nodes[ams])
+	for _, m := range all {
+		f.cleanup = append(f.cleanup, m.kill)
 	}
-	if err := starts.Wait(); err != nil {
-		return err
-	}
-	if err := f.awaitAllLive(ctx); err != nil {
+	if err := inOrder(startAll(all...), f.awaitAllLive)(ctx); err != nil {
 		return err
 	}
 	return use(f)

@@ -29,7 +29,7 @@ func writeFailover(w io.Writer, records []proxyRecord) {
 			}
 			slices.Sort(took)
 			fmt.Fprintf(w, "| %s | %s | %d | %d | %d | %d | %d | %d | %d |\n", phase, region, len(took), served[ord], served[iad], served[ams],
-				took[len(took)/2].Milliseconds(), took[len(took)*99/100].Milliseconds(), failed)
+				quantile(took, 0.5).Milliseconds(), quantile(took, 0.99).Milliseconds(), failed)
 		}
 	}
 	lost, twice := 0, make(map[string]int)

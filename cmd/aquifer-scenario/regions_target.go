@@ -14,8 +14,8 @@ const targetLatency = 20 * time.Millisecond
 // regionalTarget is an API that can be unavailable for some regions. It counts the executions of each key, and also
 // accepts webhooks. It is safe for concurrent use.
 type regionalTarget struct {
-	url    string
-	server *http.Server
+	url  string
+	stop func() error
 
 	mu       sync.Mutex // guards the fields below
 	failing  []endpoint
@@ -31,12 +31,11 @@ func startRegionalTarget() (*regionalTarget, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/work/{key}", t.work)
 	mux.HandleFunc("/webhook", func(http.ResponseWriter, *http.Request) {})
-	t.server = &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	go func() { _ = t.server.Serve(ln) }() // It ends with close.
+	t.stop = serve(ln, mux)
 	return t, nil
 }
 
-func (t *regionalTarget) close() { _ = t.server.Close() }
+func (t *regionalTarget) close() { _ = t.stop() } // a server that fails shows as failed requests
 
 // failFor makes the target respond with 503 to the given regions and to no others.
 func (t *regionalTarget) failFor(regions ...endpoint) {

@@ -76,10 +76,8 @@ func (in injection) revive(ctx context.Context, list ...*member) error {
 	if in.final && in.rand.IntN(2) == 0 {
 		list = list[1:]
 	}
-	if err := pause(ctx, []time.Duration{0, takeoverAfter - time.Second + in.upTo(time.Second), pastTakeover}[in.rand.IntN(3)]); err != nil {
-		return err
-	}
-	return in.startNodes(ctx, list...)
+	delays := []time.Duration{0, takeoverAfter - time.Second + in.upTo(time.Second), pastTakeover}
+	return inOrder(after(delays[in.rand.IntN(len(delays))]), startAll(list...))(ctx)
 }
 
 func (in injection) wipeAndRevive(ctx context.Context, list ...*member) error {
@@ -117,10 +115,8 @@ func (in injection) wipeInHandoff(ctx context.Context) error {
 	const latency = 100 * time.Millisecond
 	giver, victim := in.victims[0], in.victims[in.rand.IntN(2)]
 	defer in.net.heal(context.WithoutCancel(ctx))
-	for _, peer := range in.others(giver.id) {
-		if err := in.net.slow(peer, giver.id, latency); err != nil {
-			return err
-		}
+	if err := in.eachPeer(giver.id, func(peer endpoint) error { return in.net.slow(peer, giver.id, latency) }); err != nil {
+		return err
 	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- giver.terminate() }()
@@ -139,10 +135,8 @@ func (in injection) wipeInHandoff(ctx context.Context) error {
 func (in injection) returnWithDisk(ctx context.Context) error {
 	m := in.victims[0]
 	in.kill(m)
-	if err := pause(ctx, takeoverAfter-500*time.Millisecond+in.upTo(2*time.Second)); err != nil {
-		return err
-	}
-	return m.start(ctx)
+	down := takeoverAfter - 500*time.Millisecond + in.upTo(2*time.Second)
+	return inOrder(after(down), m.start)(ctx)
 }
 
 // withoutValkey cuts a node from Valkey while do runs, and waits until the node is back.
@@ -161,11 +155,8 @@ func (in injection) withoutValkey(ctx context.Context, m *member, do func() erro
 func (in injection) cut(ctx context.Context) error {
 	m := in.victims[0]
 	defer in.disturb(caseCutOff, m.id)()
-	return in.withoutValkey(ctx, m, func() (err error) {
-		for _, peer := range in.others(m.id) {
-			err = errors.Join(err, in.net.drop(m.id, peer), in.net.drop(peer, m.id))
-		}
-		return errors.Join(err, pause(ctx, pastTakeover+in.upTo(3*time.Second)))
+	return in.withoutValkey(ctx, m, func() error {
+		return errors.Join(in.isolate(m.id), pause(ctx, pastTakeover+in.upTo(3*time.Second)))
 	})
 }
 

@@ -35,7 +35,10 @@ func (w *testbed) play(ctx context.Context, s scenario, atLeast time.Duration) (
 		w.load.run(ctx, enough)
 	})
 	begin := time.Now()
-	err := w.act(ctx, s)
+	err := pause(ctx, w.times.warmUp)
+	if err == nil {
+		err = s.run(ctx, w)
+	}
 	if err == nil {
 		err = pause(ctx, max(w.times.tail, atLeast-time.Since(begin)))
 	}
@@ -45,13 +48,6 @@ func (w *testbed) play(ctx context.Context, s scenario, atLeast time.Duration) (
 	}
 	err = w.settle(ctx, loaded)
 	return w.account(), err
-}
-
-func (w *testbed) act(ctx context.Context, s scenario) error {
-	if err := pause(ctx, w.times.warmUp); err != nil {
-		return err
-	}
-	return s.run(ctx, w)
 }
 
 // settle waits until every job that can finish has finished, and then briefly for duplicates.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"syscall"
 	"time"
@@ -105,13 +106,12 @@ func stopScenarios() []scenario {
 }
 
 func kill(ctx context.Context, w *testbed) error {
-	if err := w.crash(ctx, w.members[1], 8*time.Second, false); err != nil {
-		return err
-	}
-	if err := pause(ctx, 5*time.Second); err != nil {
-		return err
-	}
-	return w.crash(ctx, w.members[0], 8*time.Second, false)
+	return inOrder(w.outage(w.members[1], 8*time.Second), after(5*time.Second), w.outage(w.members[0], 8*time.Second))(ctx)
+}
+
+// outage kills a node and restarts it with its data after down.
+func (w *testbed) outage(m *member, down time.Duration) step {
+	return func(ctx context.Context) error { return w.crash(ctx, m, down, false) }
 }
 
 func volumeLost(ctx context.Context, w *testbed) error {
@@ -119,68 +119,37 @@ func volumeLost(ctx context.Context, w *testbed) error {
 }
 
 func rolling(ctx context.Context, w *testbed) error {
+	var steps []step
 	for _, m := range w.up() {
-		if err := m.terminate(); err != nil {
-			return err
-		}
-		if err := m.start(ctx); err != nil {
-			return err
-		}
-		if err := pause(ctx, 2*time.Second); err != nil {
-			return err
-		}
+		steps = append(steps, do(m.terminate), m.start, after(2*time.Second))
 	}
-	return nil
+	return inOrder(steps...)(ctx)
 }
 
 // killedLeaving kills a node during its handoff, which begins after the one-second quiesce period of a graceful shutdown.
 func killedLeaving(ctx context.Context, w *testbed) error {
 	m := w.members[1]
-	for _, after := range []time.Duration{1000 * time.Millisecond, 1050 * time.Millisecond, 1200 * time.Millisecond} {
-		if err := m.Signal(syscall.SIGTERM); err != nil {
-			return err
-		}
-		if err := pause(ctx, after); err != nil {
-			return err
-		}
-		if err := w.crash(ctx, m, 3*time.Second, false); err != nil {
-			return err
-		}
-		if err := pause(ctx, 4*time.Second); err != nil {
-			return err
-		}
+	leave := do(func() error { return m.Signal(syscall.SIGTERM) })
+	var steps []step
+	for _, delay := range []time.Duration{1000 * time.Millisecond, 1050 * time.Millisecond, 1200 * time.Millisecond} {
+		steps = append(steps, leave, after(delay), w.outage(m, 3*time.Second), after(4*time.Second))
 	}
-	return nil
+	return inOrder(steps...)(ctx)
 }
 
 func scale(ctx context.Context, w *testbed) error {
-	if err := w.startNodes(ctx, w.members[initialNodes:]...); err != nil {
-		return err
-	}
-	if err := pause(ctx, 5*time.Second); err != nil {
-		return err
-	}
+	steps := []step{startAll(w.members[initialNodes:]...), after(5 * time.Second)}
 	for _, m := range w.members[:initialNodes] {
-		if err := m.terminate(); err != nil {
-			return err
-		}
-		if err := pause(ctx, 2*time.Second); err != nil {
-			return err
-		}
+		steps = append(steps, do(m.terminate), after(2*time.Second))
 	}
-	return nil
+	return inOrder(steps...)(ctx)
 }
 
 func slow(by, lasting time.Duration) func(context.Context, *testbed) error {
 	return func(ctx context.Context, w *testbed) error {
 		from := w.members[1].id
 		return w.during(ctx, lasting, func() error {
-			for _, to := range w.others(from) {
-				if err := w.net.slow(from, to, by); err != nil {
-					return err
-				}
-			}
-			return nil
+			return w.eachPeer(from, func(to endpoint) error { return w.net.slow(from, to, by) })
 		})
 	}
 }
@@ -188,13 +157,7 @@ func slow(by, lasting time.Duration) func(context.Context, *testbed) error {
 func frozen(ctx context.Context, w *testbed) error {
 	m := w.members[1]
 	defer w.disturb("frozen", m.id)()
-	if err := m.Freeze(); err != nil {
-		return err
-	}
-	if err := pause(ctx, 20*time.Second); err != nil {
-		return err
-	}
-	return m.Thaw()
+	return stall(m.Supervisor, 20*time.Second)(ctx)
 }
 
 func partition(bothWays bool) func(context.Context, *testbed) error {
@@ -202,18 +165,10 @@ func partition(bothWays bool) func(context.Context, *testbed) error {
 		from := w.members[1].id
 		defer w.disturb("partition", from)()
 		return w.during(ctx, 15*time.Second, func() error {
-			for _, to := range w.others(from) {
-				if err := w.net.drop(from, to); err != nil {
-					return err
-				}
-				if !bothWays {
-					continue
-				}
-				if err := w.net.drop(to, from); err != nil {
-					return err
-				}
+			if bothWays {
+				return w.isolate(from)
 			}
-			return nil
+			return w.eachPeer(from, func(to endpoint) error { return w.net.drop(from, to) })
 		})
 	}
 }
@@ -221,14 +176,7 @@ func partition(bothWays bool) func(context.Context, *testbed) error {
 func targetsCut(ctx context.Context, w *testbed) error {
 	m := w.members[1]
 	defer w.disturb(targetsCutCause, m.id)()
-	return w.during(ctx, 6*time.Second, func() error {
-		for _, to := range []endpoint{target, receiver} {
-			if err := w.net.drop(m.id, to); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return w.during(ctx, 6*time.Second, func() error { return errors.Join(w.net.drop(m.id, target), w.net.drop(m.id, receiver)) })
 }
 
 func gossipLoss(ctx context.Context, w *testbed) error {
@@ -239,11 +187,7 @@ func gossipLoss(ctx context.Context, w *testbed) error {
 }
 
 func valkeyKilled(ctx context.Context, w *testbed) error {
-	w.valkey.kill()
-	if err := pause(ctx, 10*time.Second); err != nil {
-		return err
-	}
-	return w.valkey.start(ctx)
+	return inOrder(w.valkey.crash, after(10*time.Second), w.valkey.start)(ctx)
 }
 
 // valkeyCut disconnects a single node from Valkey. That must not cause any duplicate execution.
@@ -253,11 +197,5 @@ func valkeyCut(ctx context.Context, w *testbed) error {
 }
 
 func valkeyPaused(ctx context.Context, w *testbed) error {
-	if err := w.valkey.Freeze(); err != nil {
-		return err
-	}
-	if err := pause(ctx, 3*time.Second); err != nil {
-		return err
-	}
-	return w.valkey.Thaw()
+	return stall(w.valkey.Supervisor, 3*time.Second)(ctx)
 }

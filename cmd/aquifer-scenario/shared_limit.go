@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 // targetsCutCause names the disturbance in which a node cannot reach the target.
@@ -35,14 +37,7 @@ func (l *ledger) peakRate(disturbed []disturbance) int {
 		}
 	}
 	slices.SortFunc(arrivals, time.Time.Compare)
-	peak, first := 0, 0
-	for last, at := range arrivals {
-		for at.Sub(arrivals[first]) >= time.Second {
-			first++
-		}
-		peak = max(peak, last-first+1)
-	}
-	return peak
+	return harness.PeakPerSecond(arrivals, func(at time.Time) int64 { return int64(at.Sub(arrivals[0])) })
 }
 
 // checkSharedLimit requires that no second had more requests than the shared limit plus one for each node. A limit of 0 is no

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,10 +15,9 @@ import (
 
 // sinks runs the target and the webhook receiver. Requests to both carry the job's key in the URL.
 type sinks struct {
-	ledger  *ledger
-	servers []*http.Server
-	errs    chan error
-	failed  sync.Map // the keys whose webhook the receiver has failed once
+	ledger *ledger
+	stops  []func() error
+	failed sync.Map // the keys whose webhook the receiver has failed once
 }
 
 // busySuffix marks the keys of jobs whose first attempt the target rejects with 503, so that they wait on their node.
@@ -29,15 +27,13 @@ const busySuffix = "-busy"
 const busyFor = "3"
 
 func newSinks(l *ledger, targetAddr, receiverAddr string) (*sinks, error) {
-	s := &sinks{ledger: l, errs: make(chan error, 2)}
+	s := &sinks{ledger: l}
 	for addr, handle := range map[string]http.HandlerFunc{targetAddr: s.target, receiverAddr: s.receive} {
 		ln, err := listen(addr)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("sinks: %w", err), s.close())
 		}
-		server := &http.Server{Handler: handle, ReadHeaderTimeout: time.Minute}
-		s.servers = append(s.servers, server)
-		go func() { s.errs <- server.Serve(ln) }()
+		s.stops = append(s.stops, serve(ln, handle))
 	}
 	return s, nil
 }
@@ -88,17 +84,9 @@ func (s *sinks) receive(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-func (s *sinks) close() error {
-	var errs []error
-	for _, server := range s.servers {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		if server.Shutdown(ctx) != nil { // an injected fault is holding requests open
-			errs = append(errs, server.Close())
-		}
-		cancel()
-		if err := <-s.errs; !errors.Is(err, http.ErrServerClosed) {
-			errs = append(errs, err)
-		}
+func (s *sinks) close() (err error) {
+	for _, stop := range s.stops {
+		err = errors.Join(err, stop())
 	}
-	return errors.Join(errs...)
+	return err
 }

@@ -194,24 +194,16 @@ func (w *testbed) start(ctx context.Context, nodes int) error {
 			return err
 		}
 	}
-	if err := w.valkey.start(ctx); err != nil {
-		return err
-	}
-	if err := w.startReplica(ctx); err != nil {
-		return err
-	}
-	return w.startNodes(ctx, w.members[:nodes]...)
+	return inOrder(w.valkey.start, w.startReplica, startAll(w.members[:nodes]...))(ctx)
 }
 
-// startNodes starts nodes concurrently, because each may wait for the others before it is ready.
-func (w *testbed) startNodes(ctx context.Context, list ...*member) error {
-	errs := make([]error, len(list))
-	var starts sync.WaitGroup
-	for i, m := range list {
-		starts.Go(func() { errs[i] = m.start(ctx) })
+// startAll starts nodes concurrently, because each may wait for the others before it is ready.
+func startAll(list ...*member) step {
+	var starts []step
+	for _, m := range list {
+		starts = append(starts, m.start)
 	}
-	starts.Wait()
-	return errors.Join(errs...)
+	return together(starts...)
 }
 
 // up returns the running nodes.

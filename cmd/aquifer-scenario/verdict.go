@@ -228,7 +228,7 @@ func (a *account) fault(format string, args ...any) {
 }
 
 // quantile returns the given quantile, 0 to 1, of a sorted list. It returns 0 for an empty list.
-func quantile(sorted []float64, part float64) float64 {
+func quantile[T float64 | time.Duration](sorted []T, part float64) T {
 	if len(sorted) == 0 {
 		return 0
 	}

@@ -173,7 +173,7 @@ func TestQuantile(t *testing.T) {
 			t.Errorf("%v: %v", part, got)
 		}
 	}
-	if quantile(nil, 0.5) != 0 {
+	if quantile[float64](nil, 0.5) != 0 {
 		t.Error("something of nothing")
 	}
 }
