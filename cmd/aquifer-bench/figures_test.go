@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -168,14 +169,15 @@ func TestWriteSummaries(t *testing.T) {
 	}
 }
 
-func TestProc(t *testing.T) {
-	if got, err := parseWaited([]byte("5 1500000000 7\n")); err != nil || got != 1500*time.Millisecond {
-		t.Errorf("waited %s, %v", got, err)
+func TestRunQueueWaitOfThisProcess(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
 	}
-	for _, bad := range []string{"", "5 6", "5 x 7"} {
-		if _, err := parseWaited([]byte(bad)); err == nil {
-			t.Errorf("no error for %q", bad)
-		}
+	if _, err := runQueueWait(os.Getpid()); err != nil {
+		t.Error(err)
+	}
+	if _, err := runQueueWait(-1); err == nil {
+		t.Error("no error for a process that does not exist")
 	}
 }
 
