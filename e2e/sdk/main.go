@@ -23,7 +23,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
-type harness struct {
+type suite struct {
 	binary, python, pattern string
 	short, long             bool
 
@@ -32,7 +32,7 @@ type harness struct {
 }
 
 func main() {
-	var h harness
+	var h suite
 	flag.StringVar(&h.binary, "aquifer", "", "path of the aquifer binary")
 	flag.StringVar(&h.python, "python", "", "path of a Python that has the SDKs")
 	flag.StringVar(&h.pattern, "run", "", "run only the scenarios whose name matches this regular expression")
@@ -48,7 +48,7 @@ func main() {
 	}
 }
 
-func (h *harness) run(ctx context.Context, out io.Writer) error {
+func (h *suite) run(ctx context.Context, out io.Writer) error {
 	scenarios, err := h.scenarios()
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (h *harness) run(ctx context.Context, out io.Writer) error {
 }
 
 // table runs the scenarios and prints their rows.
-func (h *harness) table(ctx context.Context, out io.Writer, head string, scenarios []scenario) {
+func (h *suite) table(ctx context.Context, out io.Writer, head string, scenarios []scenario) {
 	if len(scenarios) == 0 {
 		return
 	}
@@ -98,14 +98,14 @@ func (h *harness) table(ctx context.Context, out io.Writer, head string, scenari
 
 // stagger returns the time between the starts of runs. Runs overlap because they mostly wait, but each begins with a burst of
 // CPU work that would distort the times of another.
-func (h *harness) stagger() time.Duration {
+func (h *suite) stagger() time.Duration {
 	if h.short {
 		return 400 * time.Millisecond
 	}
 	return 1500 * time.Millisecond
 }
 
-func (h *harness) scenarios() ([]scenario, error) {
+func (h *suite) scenarios() ([]scenario, error) {
 	pattern, err := regexp.Compile(h.pattern)
 	if err != nil {
 		return nil, fmt.Errorf("-run: %w", err)
@@ -133,7 +133,7 @@ func (h *harness) scenarios() ([]scenario, error) {
 }
 
 // startDrivers also makes a call with each client, so that no measurement includes start-up or lazy imports.
-func (h *harness) startDrivers(ctx context.Context, scenarios []scenario) error {
+func (h *suite) startDrivers(ctx context.Context, scenarios []scenario) error {
 	h.drivers = map[string]driver{"go": runOpenAIGo}
 	commands := map[string][2]string{"python": {h.python, "sdk/drivers/driver.py"}, "node": {"node", "build/e2e/sdk/drivers/driver.js"}}
 	warm := map[string]bool{}
@@ -163,7 +163,7 @@ func (h *harness) startDrivers(ctx context.Context, scenarios []scenario) error 
 }
 
 // compare runs a scenario directly and through a route, and returns its rows of the table.
-func (h *harness) compare(ctx context.Context, s scenario) string {
+func (h *suite) compare(ctx context.Context, s scenario) string {
 	var (
 		direct    []outcome
 		directErr error

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 const (
@@ -36,20 +38,27 @@ func (s scenario) String() string {
 
 // run makes the scenario's calls to a provider of its own, and returns an outcome for each group. With a binary, the calls
 // go through a new node, so no scenario learns from another.
-func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outcome, error) {
+func (s scenario) run(ctx context.Context, drive driver, binary string) (outcomes []outcome, err error) {
 	provider, models := newProvider(s.workload)
 	server := httptest.NewServer(provider)
 	defer server.Close()
 	defer server.CloseClientConnections()
-	url := server.URL
-	if binary != "" {
-		addr, stop, err := s.startRoute(ctx, binary, url)
-		if err != nil {
-			return nil, err
-		}
-		defer stop()
-		url = "http://" + addr + "/via/" + s.client.api.name
+	if binary == "" {
+		return s.measure(ctx, drive, server.URL, models, false)
 	}
+	err = harness.WithRig("", "aquifer-e2e-", func(rig *harness.Rig) error {
+		addr, err := s.startRoute(ctx, rig, binary, server.URL)
+		if err != nil {
+			return err
+		}
+		outcomes, err = s.measure(ctx, drive, "http://"+addr+"/via/"+s.client.api.name, models, true)
+		return err
+	})
+	return outcomes, err
+}
+
+// measure makes the scenario's calls to url, which is a node's route or the provider itself.
+func (s scenario) measure(ctx context.Context, drive driver, url string, models []*model, viaNode bool) ([]outcome, error) {
 	var network cutter
 	if s.cut {
 		var stop func()
@@ -57,7 +66,7 @@ func (s scenario) run(ctx context.Context, drive driver, binary string) ([]outco
 		defer stop()
 	}
 	b := batch{Client: s.client.name, URL: url + s.client.api.base, Key: apiKey, Stream: s.stream, Timeout: s.timeout.Seconds()}
-	b.Resume = s.cut && binary != ""
+	b.Resume = s.cut && viaNode
 	if s.used {
 		if err := s.useKey(ctx, drive, b); err != nil {
 			return nil, err
