@@ -124,7 +124,7 @@ linters:
       - linters: [revive]
         text: should be of the form
       # Package egress implements the guard, and clients and commands run outside a node.
-      - path: ^(node/egress|node/client|node/nodetest|cmd|e2e)/
+      - path: ^(node/egress|node/client|node/nodetest|cmd|e2e|internal/harness)/
         linters: [forbidigo]
         text: "egress"
       - path: ^(cmd|e2e)/
