@@ -21,11 +21,12 @@ BENCHTIME ?= 1s
 E2E_JOBS  ?= 4000
 # PATIENCE is the test timeout per package. Go's default of 10 minutes is too short for the race detector on two slow cores.
 PATIENCE  := 45m
-# Packages tested at a time. Tests with real servers mostly wait, so Go's one package per core would leave cores idle.
+# Packages, and parallel tests of a package, that run at a time. Tests with real servers mostly wait, so Go's one per core would
+# leave cores idle.
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image deps tools test race lint compat release-check fuzz bench e2e e2e-sdk e2e-realtime e2e-inference e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-install
+.PHONY: help build dist image deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-realtime e2e-inference e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,7 +60,13 @@ tools: $(GOLANGCI_LINT) $(APIDIFF)
 GO_TEST = test -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
 
 test: deps build ## Install what the tests need and run them all: the root module, e2e/ and the Python and TypeScript clients.
-	go $(GO_TEST) ./...
+	$(MAKE) --jobs 2 --output-sync test-root test-others
+
+# The slowest packages start first, so that none of them runs alone at the end.
+test-root:
+	go $(GO_TEST) -parallel $(PACKAGES) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./...
+
+test-others:
 	go -C e2e $(GO_TEST) ./...
 	AQUIFER_BIN=bin/aquifer .ci/client-python test
 	AQUIFER_BIN=bin/aquifer .ci/client-typescript test
