@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"os/exec"
 	"time"
 
@@ -32,9 +33,12 @@ func NewValkey(dir string) (*Supervisor, error) {
 	return nil, ErrNoValkey
 }
 
-// Listens reports whether addr accepts connections.
+// Listens reports whether addr accepts connections. A server that is too busy to accept one in time still listens.
 func Listens(ctx context.Context, addr string) bool {
 	d := net.Dialer{Timeout: time.Second}
 	c, err := d.DialContext(ctx, "tcp", addr)
-	return err == nil && c.Close() == nil
+	if err != nil {
+		return os.IsTimeout(err)
+	}
+	return c.Close() == nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // An orphan is the call of a client that has hung up on a route with ResumeFor. Its job goes on, and the client's retry takes it
-// over. Resuming a response at an offset is another matter; see api/job_response.go.
+// over. Resuming a response at an offset is another matter; see api/resume_at_offset.go.
 
 // resumable reports whether the call becomes an orphan if its client hangs up.
 func (w *waiter) resumable() bool { return w.attached && w.route.ResumeFor > 0 && !w.client.WebSocket }
