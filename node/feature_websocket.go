@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
@@ -128,7 +129,8 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 		return transcriptStore{}, fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
 	}
 	s := valkeylog.New(valkeylog.Config{
-		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Keys: n.cfg.Replication.Keys, Logger: n.deps.Logger,
+		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Logger: n.deps.Logger,
+		Keys: strings.Join(n.cfg.Replication.Keys, ","),
 	})
 	return transcriptStore{store: s, run: func(ctx context.Context) error {
 		defer conn.Close()

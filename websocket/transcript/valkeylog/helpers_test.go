@@ -17,7 +17,7 @@ func startWith(t *testing.T, url string, r transcript.Retention, keys ...string)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := New(Config{Link: l, Prefix: "aqueduct:ws:", Retention: r, Shards: 1, Keys: keys})
+	s := New(Config{Link: l, Prefix: "aqueduct:ws:", Retention: r, Shards: 1, Keys: strings.Join(keys, ",")})
 	done := make(chan error)
 	go func() { done <- s.Run(t.Context()) }()
 	t.Cleanup(func() { <-done; l.Close() })

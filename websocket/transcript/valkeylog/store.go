@@ -67,9 +67,9 @@ type Config struct {
 	Retention transcript.Retention
 	// Shards is the number of pub/sub connections. Each is opened when a session first needs it.
 	Shards int
-	// Keys are random secrets. The first encrypts payloads, session IDs and connections, and any decrypts. The IDs, types and times
-	// of messages stay readable. A store without the key of a transcript returns an error.
-	Keys   []string
+	// Keys are random secrets, separated by commas. The first encrypts payloads, session IDs and connections, and any decrypts. The
+	// IDs, types and times of messages stay readable. A store without the key of a transcript returns an error.
+	Keys   string
 	Logger *slog.Logger
 }
 
@@ -87,7 +87,7 @@ type Store struct {
 
 // New returns a store. It connects to nothing.
 func New(cfg Config) *Store {
-	ring := keyring.New(cfg.Keys)
+	ring := keyring.New(strings.FieldsFunc(cfg.Keys, func(r rune) bool { return r == ',' }))
 	s := &Store{
 		cfg: cfg, ring: ring, keyIDs: keyIDs(ring), short: make(chan struct{}, 1),
 		open: valkey.NewLuaScript(commonLua + memoryLua + openLua), append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua),
