@@ -115,6 +115,7 @@ type parts struct {
 	server       *http.Server
 
 	features []feature
+	drained  bool // the features' drain hooks have been called; owned by the goroutine of Run
 	// adapterEnded receives a value when the Run of an adapter has returned. It is nil without adapters.
 	adapterEnded chan struct{}
 }

@@ -109,14 +109,17 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	return errors.Join(aborted, servers, features, late, store)
 }
 
-// drainFeatures calls the features' drain hooks, and returns a function that waits for all of them. It calls each hook only once.
+// drainFeatures calls the features' drain hooks, and returns a function that waits for all of them. A second call does nothing.
 func (p *parts) drainFeatures(ctx context.Context) (wait func()) {
+	if p.drained {
+		return func() {}
+	}
+	p.drained = true
 	var waits []func()
-	for i, f := range slices.Backward(p.features) {
+	for _, f := range slices.Backward(p.features) {
 		if f.drain == nil {
 			continue
 		}
-		p.features[i].drain = nil
 		if wait := f.drain(ctx); wait != nil {
 			waits = append(waits, wait)
 		}
