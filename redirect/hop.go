@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -20,21 +18,22 @@ import (
 const recently = 250 * time.Millisecond
 
 // hop offers the job to a region. It moves on to the region's next node while the request was certainly not taken.
-// The Response is nil unless the outcome is tour.Accepted.
-func (c *call) hop(hop tour.Hop) (resp *Response, outcome tour.Outcome) {
+// wait is untilDown if the tour has another region to try. The Response is nil unless the outcome is tour.Accepted.
+func (c *call) hop(hop tour.Hop, wait patience) (resp *Response, outcome tour.Outcome) {
 	if !slices.Contains(c.visited, hop.Region) {
 		c.visited = append(c.visited, hop.Region)
 	}
 	outcome = tour.Unreachable
 	deadline := time.Now().Add(c.rt.cfg.HopTimeout)
 	for _, e := range c.rt.table.snapshot()[hop.Region] {
-		if !c.reachable(hop.Region, e) {
+		n := nodeAddr{hop.Region, e.url}
+		if !c.reachable(n, e.heard, wait) {
 			if time.Now().After(deadline) {
 				break
 			}
 			continue
 		}
-		if resp, outcome = c.send(hop, e.url); outcome != tour.Unreachable {
+		if resp, outcome = c.send(hop, n, wait); outcome != tour.Unreachable {
 			break
 		}
 	}
@@ -44,16 +43,26 @@ func (c *call) hop(hop tour.Hop) (resp *Response, outcome tour.Outcome) {
 
 // reachable reports whether the job should be sent to a node. A write to a pooled connection succeeds even if the route
 // is gone, and would pin a non-idempotent job to a dead region. So such a job first probes a node that was not heard
-// from recently.
-func (c *call) reachable(region string, e endpoint) bool {
-	if e.live && (c.job.Idempotent || time.Since(e.heard) < recently) {
+// from recently. It probes a node that is down only if it has nowhere else to go.
+func (c *call) reachable(n nodeAddr, heard time.Time, wait patience) bool {
+	live := c.rt.table.isLive(n)
+	switch {
+	case c.job.Idempotent, !live && wait == untilDown:
+		return live
+	case live && time.Since(heard) < recently:
 		return true
 	}
-	return !c.job.Idempotent && c.rt.probe(context.WithoutCancel(c.r.Context()), region, e.url, connectTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.r.Context()), connectTimeout)
+	defer cancel()
+	err := c.rt.probe(ctx, n, func(req *http.Request) (*http.Response, error) { return c.rt.do(req, n, wait) })
+	if err != nil {
+		c.rt.markDown(n.region, n.url, err)
+	}
+	return err == nil
 }
 
 // send sends the job to one node.
-func (c *call) send(hop tour.Hop, url string) (*Response, tour.Outcome) {
+func (c *call) send(hop tour.Hop, n nodeAddr, wait patience) (*Response, tour.Outcome) {
 	rt, ctx, path := c.rt, c.r.Context(), c.r.URL.Path
 	if ctx.Err() != nil { // The client is gone. The region queues the job and delivers the result by webhook.
 		ctx, hop.Phase = context.WithoutCancel(ctx), tour.Commit
@@ -69,20 +78,23 @@ func (c *call) send(hop tour.Hop, url string) (*Response, tour.Outcome) {
 		c.invalid = true
 		return nil, tour.Declined
 	}
+	if !c.job.Idempotent || hop.Phase == tour.Commit { // The tour cannot leave a region that may have this job.
+		wait = untilLost
+	}
 	hinted, stopHints := cluster.PassEarlyHints(ctx, c.w)
-	x, err := rt.roundTrip(hinted, c.r, url+path, body)
+	x, err := rt.roundTrip(hinted, c.r, outgoing{n, path, body, wait})
 	stopHints()
 	switch {
 	case err != nil && ctx.Err() != nil: // The client left, which says nothing about the node.
 		return nil, tour.Claimed
 	case errors.Is(err, errNotSent):
-		rt.markDown(hop.Region, url, err)
 		return nil, tour.Unreachable
+	case errors.Is(err, errTimeout):
+		rt.markDown(n.region, n.url, err)
+		return nil, tour.Silent
 	case err != nil:
-		rt.markDown(hop.Region, url, err)
 		return nil, tour.Silent
 	}
-	rt.table.update(hop.Region, url, func(e *endpoint) { e.heard = time.Now() })
 	if accepted(x.Response) {
 		return x.accept(hop.Region), tour.Accepted
 	}
@@ -92,15 +104,20 @@ func (c *call) send(hop tour.Hop, url string) (*Response, tour.Outcome) {
 	c.invalid = c.invalid || x.StatusCode == http.StatusBadRequest || x.StatusCode == http.StatusRequestEntityTooLarge
 	rt.cfg.Logger.DebugContext(ctx, "hop rejected", "region", hop.Region, "status", x.StatusCode, "error", why.Error)
 	if outcome == tour.Unreachable {
-		rt.markDown(hop.Region, url, fmt.Errorf("POST %s returned %d: %.200s", path, x.StatusCode, why.Error))
+		rt.markDown(n.region, n.url, fmt.Errorf("POST %s returned %d: %.200s", path, x.StatusCode, why.Error))
 	}
 	return nil, outcome
 }
 
-var (
-	errNotSent = errors.New("could not connect")
-	errTimeout = errors.New("no response in time")
-)
+var errTimeout = errors.New("no response in time")
+
+// outgoing is a request for a node of another region.
+type outgoing struct {
+	to   nodeAddr
+	path string // with the query
+	body []byte
+	wait patience
+}
 
 // exchange is a response of another region. Its hop timeout runs until accept or reject is called.
 type exchange struct {
@@ -111,27 +128,22 @@ type exchange struct {
 
 // roundTrip sends a signed request with the method of the client's request and the headers that affect a job. The error
 // wraps errNotSent if the request never had a connection.
-func (rt *Router) roundTrip(ctx context.Context, client *http.Request, url string, body []byte) (*exchange, error) {
-	var connected atomic.Bool
+func (rt *Router) roundTrip(ctx context.Context, client *http.Request, out outgoing) (*exchange, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	req, err := http.NewRequestWithContext(traced, client.Method, url, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, client.Method, out.to.url+out.path, bytes.NewReader(out.body))
 	if err != nil {
 		cancel(nil)
 		return nil, fmt.Errorf("%w: %w", errNotSent, err)
 	}
 	req.Header = cluster.Carried(client.Header)
 	req.Header.Set("User-Agent", "aquifer")
-	rt.cfg.Seal.Sign(req, "", body)
+	rt.cfg.Seal.Sign(req, "", out.body)
 	x := &exchange{cancel: cancel, timeout: time.AfterFunc(rt.cfg.HopTimeout, func() { cancel(errTimeout) })}
-	if x.Response, err = rt.transport.RoundTrip(req); err == nil { //nolint:bodyclose // accept or reject owns it
+	if x.Response, err = rt.do(req, out.to, out.wait); err == nil { //nolint:bodyclose // accept or reject owns it
 		return x, nil
 	}
 	x.timeout.Stop()
 	cancel(nil)
-	if !connected.Load() {
-		err = fmt.Errorf("%w: %w", errNotSent, err)
-	}
 	return nil, err
 }
 

@@ -59,7 +59,7 @@ func (rt *Router) ask(ctx context.Context, r *http.Request, region string, nodes
 		if !e.live {
 			break
 		}
-		x, sendErr := rt.roundTrip(ctx, r, e.url+r.URL.RequestURI(), nil)
+		x, sendErr := rt.roundTrip(ctx, r, outgoing{to: nodeAddr{region, e.url}, path: r.URL.RequestURI()})
 		switch {
 		case sendErr == nil && x.StatusCode == http.StatusNotFound:
 			x.reject()

@@ -18,7 +18,7 @@ type metrics struct {
 	redirects, hops *prometheus.CounterVec
 	up, latency     *prometheus.GaugeVec
 	discoveryErrors prometheus.Counter
-	listed          map[string]bool // regions that have gauges; owned by Run
+	listed          map[string]bool // regions that have gauges; owned by the heartbeat
 }
 
 // newMetrics names the other region in two labels, because Fly.io's scraper overwrites "region" with the node's own.

@@ -2,8 +2,10 @@ package redirect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -14,8 +16,6 @@ import (
 const (
 	// probeTimeout bounds a background probe, and a call of the provider.
 	probeTimeout = 5 * time.Second
-	// recheckInterval is the pause between probes of a node that is not live, and between tries of a first discovery.
-	recheckInterval = 2 * time.Second
 	// maxErrorBody is how much of a response is read when it is not relayed.
 	maxErrorBody = 4 << 10
 )
@@ -24,18 +24,21 @@ const (
 func (rt *Router) Run(ctx context.Context) error {
 	defer rt.closeIdle()
 	defer rt.metrics.setRegions(nil)
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { rt.runHeartbeat(ctx) })
 	firstRound := sync.OnceFunc(func() { close(rt.probed) })
-	var nextPoll time.Time
 	for discovered := false; ; {
-		poll := !discovered || !time.Now().Before(nextPoll)
-		if poll {
-			nextPoll = time.Now().Add(rt.cfg.PollInterval)
-			discovered = rt.discover(ctx) || discovered
+		start, pause := time.Now(), rt.cfg.PollInterval
+		discovered = rt.discover(ctx) || discovered
+		if !discovered {
+			pause = min(pause, recheckInterval)
 		}
-		rt.probeAll(ctx, poll)
-		rt.metrics.setRegions(rt.Status().Regions)
+		limit := time.AfterFunc(connectTimeout, firstRound) // A silent region must not hold up the first requests.
+		rt.probeAll(ctx)
+		limit.Stop()
 		firstRound()
-		if !ctxtime.Sleep(ctx, min(recheckInterval, rt.cfg.PollInterval)) {
+		if !ctxtime.Sleep(ctx, pause-time.Since(start)) || ctx.Err() != nil {
 			return nil
 		}
 	}
@@ -59,45 +62,45 @@ func (rt *Router) discover(ctx context.Context) bool {
 	return false
 }
 
-// probeAll probes, in parallel, the nodes that are not live, or all nodes.
-func (rt *Router) probeAll(ctx context.Context, all bool) {
+// probeAll probes all nodes in parallel.
+func (rt *Router) probeAll(ctx context.Context) {
 	var probes sync.WaitGroup
-	for region, nodes := range rt.table.snapshot() {
-		for _, e := range nodes {
-			if all || !e.live {
-				probes.Go(func() { rt.probe(ctx, region, e.url, probeTimeout) })
-			}
-		}
+	for _, n := range rt.table.startProbes() {
+		probes.Go(func() { rt.backgroundProbe(ctx, n) })
 	}
 	probes.Wait()
 }
 
-// probe measures the round trip of GET /ready, records the result, and reports whether the node is ready.
-func (rt *Router) probe(ctx context.Context, region, url string, timeout time.Duration) bool {
-	bounded, cancel := context.WithTimeout(ctx, timeout)
+// backgroundProbe makes a probe that the table has asked for. A timeout is left to the heartbeat, which can tell it from
+// a pause of this node. Any other failure ends the node's silence: one that drains or has closed its listener still
+// finishes its open requests.
+func (rt *Router) backgroundProbe(ctx context.Context, n nodeAddr) {
+	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	start := time.Now()
-	if err := rt.ready(bounded, url); err != nil {
-		if ctx.Err() == nil {
-			rt.markDown(region, url, err)
+	err := rt.probe(bounded, n, rt.transport.RoundTrip)
+	netErr, isNetErr := errors.AsType[net.Error](err)
+	unanswered := bounded.Err() != nil || isNetErr && netErr.Timeout()
+	if err != nil && !unanswered {
+		rt.markDown(n.region, n.url, err)
+	}
+	rt.table.update(n.region, n.url, func(e *endpoint) {
+		e.probing = false
+		if !unanswered {
+			e.silence = 0
 		}
-		return false
-	}
-	if rt.table.update(region, url, func(e *endpoint) { e.observe(time.Since(start), time.Now()) }) {
-		rt.cfg.Logger.InfoContext(ctx, "region is live", "region", region)
-		rt.gates.openAll() // The tours that closed them could not try this region.
-	}
-	return true
+	})
 }
 
-// ready requests GET /ready. The request is signed, so a node with another peer secret fails the probe.
-func (rt *Router) ready(ctx context.Context, url string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/ready", http.NoBody)
+// probe requests GET /ready through send. If the node is ready, it records the round trip and marks the node as live.
+// The request is signed, so a node with another peer secret fails the probe.
+func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request) (*http.Response, error)) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url+"/ready", http.NoBody)
 	if err != nil {
 		return err
 	}
 	rt.cfg.Seal.Sign(req, "", nil)
-	resp, err := rt.transport.RoundTrip(req)
+	start := time.Now()
+	resp, err := send(req)
 	if err != nil {
 		return err
 	}
@@ -106,7 +109,14 @@ func (rt *Router) ready(ctx context.Context, url string) error {
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("GET /ready returned %d: %.200s", resp.StatusCode, parseRejection(body).Error)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if rt.table.update(n.region, n.url, func(e *endpoint) { e.observe(time.Since(start), time.Now()) }) {
+		rt.cfg.Logger.InfoContext(ctx, "region is live", "region", n.region)
+		rt.gates.openAll() // The tours that closed them could not try this region.
+	}
+	return nil
 }
 
 // markDown takes a node out of use until a probe succeeds.

@@ -22,7 +22,8 @@ type Response struct {
 }
 
 // Relay writes the response to w as it arrives, closes it, and returns its status. A job's event stream starts with the
-// event "rerouted". If the response breaks, Relay aborts the client's connection, so that a part never looks like the whole.
+// event "rerouted". If the response breaks or its node is lost, Relay aborts the client's connection, so that a part never
+// looks like the whole.
 func (r *Response) Relay(w http.ResponseWriter) int {
 	resp := r.exchange
 	defer resp.close()

@@ -62,7 +62,7 @@ func (rt *Router) Route(w http.ResponseWriter, r *http.Request, j Job, local fun
 			return c.start(lock, pinned != "", local)
 		}
 		lock.unlock() // The pinned region deduplicates, so repeats go there concurrently.
-		resp, outcome := c.hop(tour.Hop{Region: pinned, Phase: tour.Commit})
+		resp, outcome := c.hop(tour.Hop{Region: pinned, Phase: tour.Commit}, untilLost)
 		switch {
 		case outcome == tour.Accepted:
 			rt.metrics.redirect(resultFollowed)
@@ -132,11 +132,20 @@ func (c *call) start(lock *keyLock, unpin bool, local func() bool) (*Response, e
 	if c.rt.gates.closed(c.job.Target, time.Now()) {
 		return nil, c.rt.exhausted(resultGateClosed, "a recent request for this target found no region")
 	}
-	regions := tour.Order(c.job.Key, c.rt.table.candidates())
+	regions := c.rt.order(c.job)
 	if len(regions) == 0 {
 		return nil, c.rt.exhausted(resultNoRegion, "no other region is live")
 	}
 	return c.tour(ctx, tour.New(regions, c.rt.cfg.MaxRegions, c.job.Idempotent))
+}
+
+// order returns the live regions in the order in which a job tries them. The key chooses the first region only where
+// nothing else keeps two callers with that key from executing the job twice.
+func (rt *Router) order(j Job) []string {
+	if j.Idempotent || rt.cfg.SharedIdempotency {
+		return tour.Nearest(rt.table.candidates())
+	}
+	return tour.Order(j.Key, rt.table.candidates())
 }
 
 // tour makes the hops of t. It pins the key before each one, so a crash leaves a pin to the only region that may have
@@ -152,8 +161,12 @@ func (c *call) tour(ctx context.Context, t *tour.Tour) (*Response, error) {
 				return nil, err
 			}
 		}
+		wait := untilLost
+		if t.HasAlternative() {
+			wait = untilDown
+		}
 		var outcome tour.Outcome
-		resp, outcome = c.hop(hop)
+		resp, outcome = c.hop(hop, wait)
 		t.Record(outcome)
 	}
 	switch t.Result() {

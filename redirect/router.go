@@ -40,13 +40,17 @@ type Config struct {
 	// WrapTransport wraps the transport of the requests to other regions, for example to trace them. It may be nil.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 
-	// PollInterval is the time between two rounds of discovery and probes. The default is 30 s.
+	// PollInterval is the time between two rounds of discovery and probes of all nodes. The default is 30 s. The nodes
+	// in use are also probed twice a second.
 	PollInterval time.Duration
 	// HopTimeout bounds the wait for the response headers of a hop. It must exceed the other regions' direct attempt
 	// timeout. The default is 7 s.
 	HopTimeout time.Duration
 	// MaxRegions is how many regions one request may try. The default is 3.
 	MaxRegions int
+	// SharedIdempotency says that all regions share one idempotency store. Every request then tries the nearest region
+	// first. Otherwise a request that is not idempotent first tries the region that the hash of its key chooses.
+	SharedIdempotency bool
 	// GateCooldown is how long a target's requests are not redirected after a tour has failed. Zero disables the gate.
 	GateCooldown time.Duration
 	// RetryAfter is the wait reported in an ExhaustedError.

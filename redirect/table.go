@@ -21,6 +21,17 @@ type endpoint struct {
 	measured time.Time     // last successful probe; zero if there was none
 	heard    time.Time     // last response of any kind
 	err      string        // why the node is not live
+
+	probing    bool          // a background probe is in flight
+	sinceProbe time.Duration // since the start of the last one
+	silence    time.Duration // how long probes have gone unanswered
+	requests   map[*openRequest]struct{}
+	// unlisted marks a node that discovery has dropped. It is never live, and is kept while it has open requests.
+	unlisted bool
+}
+
+func newEndpoint(url string) *endpoint {
+	return &endpoint{url: url, err: "not probed yet", requests: make(map[*openRequest]struct{})}
 }
 
 // table holds the other regions and the state of their nodes. It is safe for concurrent use.
@@ -43,9 +54,18 @@ func (t *table) replace(list []Region, self string) {
 		for _, url := range r.URLs {
 			e := t.find(r.Name, url)
 			if e == nil {
-				e = &endpoint{url: url, err: "not probed yet"}
+				e = newEndpoint(url)
 			}
+			e.unlisted = false
 			next[r.Name] = append(next[r.Name], e)
+		}
+	}
+	for region, nodes := range t.regions {
+		for _, e := range nodes {
+			if len(e.requests) > 0 && !slices.Contains(next[region], e) {
+				e.unlisted, e.live = true, false
+				next[region] = append(next[region], e)
+			}
 		}
 	}
 	t.regions, t.discoveryErr = next, ""
@@ -82,36 +102,54 @@ func (t *table) update(region, url string, edit func(*endpoint)) (changed bool) 
 	return before != slices.ContainsFunc(t.regions[region], isLive)
 }
 
-// observe records a successful probe.
-func (e *endpoint) observe(roundTrip time.Duration, now time.Time) {
-	if e.live {
-		e.latency += time.Duration(smoothing * float64(roundTrip-e.latency))
-	} else {
-		e.latency = roundTrip // The average from before an outage says little about the route now.
-	}
-	e.live, e.measured, e.heard, e.err = true, now, now, ""
+// isLive reports whether a node is listed and live.
+func (t *table) isLive(n nodeAddr) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.find(n.region, n.url)
+	return e != nil && e.live
 }
 
-// snapshot returns the nodes of every region in order of preference: live ones first, then nearest first.
+// observe records a successful probe. The average and the sample are kept within a factor of two of each other, so that
+// one slow probe does not make a near region look far.
+func (e *endpoint) observe(roundTrip time.Duration, now time.Time) {
+	if e.measured.IsZero() {
+		e.latency = roundTrip
+	}
+	sample := min(roundTrip, 2*e.latency+time.Millisecond)
+	e.latency = min(e.latency+time.Duration(smoothing*float64(sample-e.latency)), 2*sample)
+	e.live, e.measured, e.heard, e.silence, e.err = !e.unlisted, now, now, 0, ""
+}
+
+// comparePreference orders the nodes of a region: live ones with a heartbeat, other live ones, then the rest. Within each
+// group the nearest comes first.
+func comparePreference(a, b *endpoint) int {
+	return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.latency, b.latency))
+}
+
+func (e *endpoint) rank() int {
+	switch {
+	case !e.live:
+		return 2
+	case e.sinceProbe > heartbeatInterval:
+		return 1
+	default:
+		return 0
+	}
+}
+
+// snapshot returns the listed nodes of every region in order of preference.
 func (t *table) snapshot() map[string][]endpoint {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make(map[string][]endpoint, len(t.regions))
 	for name, endpoints := range t.regions {
-		list := make([]endpoint, len(endpoints))
-		for i, e := range endpoints {
-			list[i] = *e
-		}
-		slices.SortStableFunc(list, func(a, b endpoint) int {
-			switch {
-			case a.live == b.live:
-				return cmp.Compare(a.latency, b.latency)
-			case a.live:
-				return -1
-			default:
-				return 1
+		list := make([]endpoint, 0, len(endpoints))
+		for _, e := range slices.SortedStableFunc(slices.Values(endpoints), comparePreference) {
+			if !e.unlisted {
+				list = append(list, *e)
 			}
-		})
+		}
 		all[name] = list
 	}
 	return all

@@ -17,11 +17,11 @@ func TestTableAveragesLatencyAndPrefersTheNearestLiveNode(t *testing.T) {
 	observe("ams", "a2", 95)
 	observe("ams", "a3", 90)
 	observe("iad", "i1", 20)
-	observe("iad", "i1", 120)
+	observe("iad", "i1", 30)
 	tb.replace(list, "ord")
 	got, _ := tb.status(now.Add(3 * time.Second))
 	want := []RegionStatus{
-		{Name: "iad", State: Live, Nodes: 1, LiveNodes: 1, URL: "i1", LatencyMS: 50, AgeMS: 3000},
+		{Name: "iad", State: Live, Nodes: 1, LiveNodes: 1, URL: "i1", LatencyMS: 23, AgeMS: 3000},
 		{Name: "ams", State: Live, Nodes: 3, LiveNodes: 2, URL: "a3", LatencyMS: 90, AgeMS: 3000},
 		{Name: "nrt", State: Asleep},
 	}

@@ -39,7 +39,7 @@ func TestRedirectTriggers(t *testing.T) {
 					return
 				}
 				g.want(got, 200, "ams", "ams")
-				time.Sleep(time.Hour)
+				time.Sleep(time.Minute)
 				g.wantAttempts("ord", "ams")
 				if hooks := g.hooks.Deliveries(); len(hooks) != 0 {
 					t.Errorf("a relayed result caused webhooks: %+v", hooks)
@@ -136,16 +136,16 @@ func TestQueuedInAnotherRegionAndFoundFromTheFirst(t *testing.T) {
 
 func TestForwardWaitsForALongTour(t *testing.T) {
 	inRegions(t, []string{"ord-1", "ord-2", "nrt", "syd", "iad"}, nil, func(t *testing.T, g *regional) {
-		g.respond(nodetest.Hang(), "ord", "syd", "iad")
-		g.respond(nodetest.Text("nrt").Late(2*time.Second), "nrt")
+		g.respond(nodetest.Hang(), "ord", "iad", "nrt")
+		g.respond(nodetest.Text("syd").Late(2*time.Second), "syd")
 		for i, name := range []string{"ord-1", "ord-2"} { // One of them is not the owner.
 			start := time.Now()
-			body := g.job("GET", "order-2", map[string]any{"url": g.target.URL("/"), "user_id": "ada"})
-			g.want(g.send("POST", name, "/proxy", body), 200, "nrt", "nrt")
+			body := g.job("GET", fmt.Sprint("order-", i), map[string]any{"url": g.target.URL("/"), "user_id": "ada"})
+			g.want(g.send("POST", name, "/proxy", body), 200, "syd", "syd")
 			if took := time.Since(start); took < 11*time.Second {
 				t.Errorf("tour %d took %v, which is within the usual timeout of a forward", i, took)
 			}
-			time.Sleep(time.Hour) // The key expires.
+			time.Sleep(20 * time.Second) // The breakers close.
 		}
 	})
 }

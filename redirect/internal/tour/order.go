@@ -14,7 +14,8 @@ type Candidate struct {
 	Latency time.Duration
 }
 
-// Order returns the regions in the order in which a request with the given idempotency key tries them.
+// Order returns the regions in the order in which a request with the given idempotency key tries them when requests
+// with one key must meet.
 //
 // The first is the region with the highest sha256(region ":" key). It does not depend on the origin, so requests that carry
 // one key and start in different regions meet there. The others follow nearest first.
@@ -23,16 +24,20 @@ func Order(key string, live []Candidate) []string {
 		return nil
 	}
 	first := slices.MaxFunc(live, func(a, b Candidate) int { return bytes.Compare(score(a.Name, key), score(b.Name, key)) })
-	nearest := slices.SortedFunc(slices.Values(live), func(a, b Candidate) int {
+	others := slices.DeleteFunc(Nearest(live), func(name string) bool { return name == first.Name })
+	return append([]string{first.Name}, others...)
+}
+
+// Nearest returns the regions, nearest first.
+func Nearest(live []Candidate) []string {
+	sorted := slices.SortedFunc(slices.Values(live), func(a, b Candidate) int {
 		return cmp.Or(cmp.Compare(a.Latency, b.Latency), cmp.Compare(a.Name, b.Name))
 	})
-	order := []string{first.Name}
-	for _, c := range nearest {
-		if c.Name != first.Name {
-			order = append(order, c.Name)
-		}
+	names := make([]string, len(sorted))
+	for i, c := range sorted {
+		names[i] = c.Name
 	}
-	return order
+	return names
 }
 
 func score(region, key string) []byte {

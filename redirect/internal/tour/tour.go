@@ -71,6 +71,9 @@ func (t *Tour) Next() (Hop, bool) {
 	return t.hops[0], true
 }
 
+// HasAlternative reports whether another region follows the hop that Next returned.
+func (t *Tour) HasAlternative() bool { return len(t.hops) > 1 }
+
 // Record takes the outcome of the hop that Next returned.
 func (t *Tour) Record(o Outcome) {
 	hop := t.hops[0]
