@@ -91,7 +91,8 @@ func (n *Node) newRegionRouter(p *parts, peers *egress.Client, signer cluster.Se
 		PollInterval: seconds(c.PollSeconds), HopTimeout: n.cfg.Proxy.DirectTimeout() + hopMargin, MaxRegions: c.MaxHops,
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL: n.cfg.QueuedTTL() + max(n.cfg.FailedTTL(), n.cfg.CompletedTTL()), CompletedPinTTL: n.cfg.CompletedTTL(),
-		WrapTransport: p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		SharedIdempotency: n.cfg.claimsKeys(),
+		WrapTransport:     p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 }
 
