@@ -112,7 +112,9 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 	if err != nil {
 		return err
 	}
-	if rt.table.update(n.region, n.url, func(e *endpoint) { e.observe(time.Since(start), time.Now()) }) {
+	defer rt.cfg.Changed()
+	observe := func(e *endpoint) { e.observe(time.Since(start), time.Now()); e.load = resp.Header.Get(LoadHeader) }
+	if rt.table.update(n.region, n.url, observe) {
 		rt.cfg.Logger.InfoContext(ctx, "region is live", "region", n.region)
 		rt.gates.openAll() // The tours that closed them could not try this region.
 	}
@@ -121,6 +123,7 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 
 // markDown takes a node out of use until a probe succeeds.
 func (rt *Router) markDown(region, url string, why error) {
+	defer rt.cfg.Changed()
 	if rt.table.update(region, url, func(e *endpoint) { e.live, e.err = false, why.Error() }) {
 		rt.cfg.Logger.Warn("region is down", "region", region, "error", why)
 	}

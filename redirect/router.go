@@ -39,6 +39,8 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// WrapTransport wraps the transport of the requests to other regions, for example to trace them. It may be nil.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
+	// Changed is called when the result of Nodes may have changed. It must not block, and may be nil.
+	Changed func()
 
 	// PollInterval is the time between two rounds of discovery and probes of all nodes. The default is 30 s. The nodes
 	// in use are also probed twice a second.
@@ -99,6 +101,9 @@ func New(c Config) (*Router, error) {
 	c.PinTTL = cmp.Or(c.PinTTL, 26*time.Hour)
 	c.CompletedPinTTL = cmp.Or(c.CompletedPinTTL, 30*time.Minute)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.Changed == nil {
+		c.Changed = func() {}
+	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext
 	}

@@ -20,6 +20,7 @@ type endpoint struct {
 	latency  time.Duration // moving average of the probes' round trips
 	measured time.Time     // last successful probe; zero if there was none
 	heard    time.Time     // last response of any kind
+	load     string        // LoadHeader of the last successful probe
 	err      string        // why the node is not live
 
 	probing    bool          // a background probe is in flight
