@@ -57,13 +57,21 @@ func (s Seal) Enforced() bool { return len(s.secrets) > 0 }
 // request body. The signature covers these values, one per line: the version, method, path with query, sender, receiver, time in
 // Unix ms, hexadecimal SHA-256 of the body, and the forwarding headers.
 func (s Seal) Sign(r *http.Request, to string, body []byte) {
+	var sum [sha256.Size]byte
+	if s.Enforced() {
+		sum = sha256.Sum256(body)
+	}
+	s.SignHash(r, to, sum)
+}
+
+// SignHash is Sign for a body that is not in memory. sum is its SHA-256.
+func (s Seal) SignHash(r *http.Request, to string, sum [sha256.Size]byte) {
 	h := r.Header
 	h[fromHeader] = []string{s.self}
 	h[toHeader] = []string{to}
 	if !s.Enforced() {
 		return
 	}
-	sum := sha256.Sum256(body)
 	h[timeHeader] = []string{strconv.FormatInt(time.Now().UnixMilli(), 10)}
 	h[bodyHeader] = []string{hex.EncodeToString(sum[:])}
 	h[signatureHeader] = []string{signatureVersion + hex.EncodeToString(mac(s.secrets[0], r))}

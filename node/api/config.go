@@ -97,6 +97,8 @@ type Config struct {
 	ViaRequests *routes.Requests
 	// Regions redirects /proxy requests to other regions; nil: there are none.
 	Regions *redirect.Router
+	// Region is the node's own region. It is required with Regions.
+	Region string
 	// Internal reports whether a request may use the fields reserved for traffic between nodes. If nil, every request may.
 	Internal func(r *http.Request) bool
 	// Targets reports the state of targets and applies operator overrides.

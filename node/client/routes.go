@@ -19,6 +19,8 @@ type Route struct {
 type RouteBackend struct {
 	Name string `json:"name"`
 	URL  string `json:"url,omitzero"` // empty in the view of one user
+	// Region is set in place of URL if the backend is the same route in another region.
+	Region string `json:"region,omitzero"`
 	// Health is healthy, or the reason why the backend rests: overloaded, down, hung, bad_key or no_credit.
 	Health       string   `json:"health"`
 	Models       []string `json:"models"` // empty if the node does not know them

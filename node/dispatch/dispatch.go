@@ -77,6 +77,8 @@ type Call struct {
 	// Inference marks a request to a model API. A rejection that its 200 reports before any output becomes the Outcome's status,
 	// headers and body, unless a client has already got the response's start.
 	Inference bool
+	// Exchange, if not nil, sends the request in place of egress.Client.Do, and must keep that method's promises.
+	Exchange func(context.Context, egress.Request) (*http.Response, error)
 }
 
 // Do makes one attempt. It returns when the response has been read, the attempt has failed or ctx has ended.
@@ -112,11 +114,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c Call, o *Outcome) error {
 	if c.Timeout > 0 {
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}
-	client := d.client
-	if c.Verbatim {
-		client = d.verbatim
-	}
-	resp, err := client.Do(ctx, r) //nolint:bodyclose // ReadBody closes it
+	resp, err := d.send(ctx, &c, r) //nolint:bodyclose // ReadBody closes it
 	if err != nil {
 		return err
 	}
@@ -135,6 +133,16 @@ func (d *Dispatcher) exchange(ctx context.Context, c Call, o *Outcome) error {
 	held := c.HoldErrors && resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
 	relayed := c.Sink != nil && !held && relayable(resp) && c.Sink.Offer(resp, d.limit)
 	return d.read(resp, c, mem, o, relayed)
+}
+
+func (d *Dispatcher) send(ctx context.Context, c *Call, r egress.Request) (*http.Response, error) {
+	switch {
+	case c.Exchange != nil:
+		return c.Exchange(ctx, r)
+	case c.Verbatim:
+		return d.verbatim.Do(ctx, r)
+	}
+	return d.client.Do(ctx, r)
 }
 
 // read reads the body of a response into o. relayed is set if c.Sink has taken the response.

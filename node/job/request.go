@@ -65,6 +65,10 @@ type Call struct {
 	// Model is the model that the request names, or "". Outside a pool, it is set only if Resource would pass for a path, as with
 	// the self-hosted model "/models/llama".
 	Model string `cbor:"8,keyasint,omitempty"`
+	// Crossed is set for a call from another region, which must not leave this one. Spilled is also set if a backend in its own region
+	// is up. Such a call takes only spare capacity.
+	Crossed bool `cbor:"11,keyasint,omitempty"`
+	Spilled bool `cbor:"12,keyasint,omitempty"`
 
 	// The following fields are set only for a call to a pool.
 

@@ -34,6 +34,9 @@ func (q *Queue) priceOf(s *job.Snapshot) *pace.Price {
 	if r.HasPoolPath() && q.cfg.Pools != nil {
 		p.Pooled = placement.NewCall(q.cfg.Pools, s, c.Model, p.Key)
 	}
+	if c.Spilled && p.Pooled != nil { // it must not delay the calls that may take the last free slots
+		p.Key = placement.WaitKey(p.Key, "spilled")
+	}
 	if c.Issuer != "" {
 		p.Key = placement.WaitKey(p.Key, c.Issuer)
 	}

@@ -39,6 +39,7 @@ components:
       properties:
         name: {type: string, description: The value of `X-Aqueduct-Backend` in the backend's responses.}
         url: {type: string}
+        region: {type: string, description: Set in place of `url` if the backend is the same route in another region.}
         health: {type: string, description: "`healthy`, or why the backend rests: `overloaded`, `down`, `hung`, `bad_key` or `no_credit`."}
         models: {type: array, description: Empty if the node does not know them., items: {type: string}}
         spill_after_ms: {type: integer, format: int64}
