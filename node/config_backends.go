@@ -11,6 +11,10 @@ type Backend struct {
 	URL  string // absolute http or https URL; with the prefix "dns+", each address of its host is a backend
 	Name string // identifies the backend in the API and in logs; the default is the URL, with #2, #3 and so on for repeats
 
+	// Regions, in place of URL, makes the same route in these regions a backend. The single name "all" stands for every other region.
+	// Only Models and SpillAfter apply to such an entry.
+	Regions []string
+
 	// APIKey replaces the client's credential. If any backend of a route has one, a client's API key must be a token of the node.
 	// A node without tokens serves such a route only to loopback clients.
 	APIKey       string
@@ -37,7 +41,7 @@ func (r Route) forRouting() routing.Config {
 	c.Backends = make([]routing.Backend, len(*r.Backends))
 	for i, b := range *r.Backends {
 		c.Backends[i] = routing.Backend{
-			URL: b.URL, Name: b.Name, APIKey: routing.Secret(b.APIKey), APIKeyHeader: b.APIKeyHeader,
+			URL: b.URL, Name: b.Name, Regions: b.Regions, APIKey: routing.Secret(b.APIKey), APIKeyHeader: b.APIKeyHeader,
 			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive,
 		}
 	}
@@ -55,7 +59,7 @@ func routeOf(c routing.Config) Route {
 	backends := make([]Backend, len(c.Backends))
 	for i, b := range c.Backends {
 		backends[i] = Backend{
-			URL: b.URL, Name: b.Name, APIKey: string(b.APIKey), APIKeyHeader: b.APIKeyHeader,
+			URL: b.URL, Name: b.Name, Regions: b.Regions, APIKey: string(b.APIKey), APIKeyHeader: b.APIKeyHeader,
 			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive,
 		}
 	}

@@ -89,7 +89,7 @@ func (c *Config) viaRoutes() routing.Table { return c.file().RouteTable() }
 func (c *Config) file() settings.File {
 	return settings.File{
 		Targets: c.Targets.forPolicy(), Webhooks: c.Webhooks.forPolicy(),
-		Routes:         convertValues(c.Routes, Route.forRouting),
+		Routes: convertValues(c.Routes, Route.forRouting), HasRegions: c.Regions.enabled(),
 		AttemptTimeout: c.AttemptTimeout(), RouteBodyBytes: c.routeBodyBytes(), Rules: c.jobRules(), Environment: c.environment,
 	}
 }

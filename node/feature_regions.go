@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/pebblestore"
 	"github.com/aquifer-fleet/aquifer/redirect"
@@ -25,7 +26,7 @@ const hopMargin = 4 * time.Second
 
 var errNoPins = errors.New("regions are configured, but the store from Deps.OpenStore does not implement redirect.Pins")
 
-// addRegions registers the redirection of /proxy requests to other regions, if any are configured.
+// addRegions registers the redirection of /proxy requests and of routes' calls to other regions, if any are configured.
 func (n *Node) addRegions(p *parts) error {
 	c := n.cfg.Regions
 	if !c.enabled() {
@@ -48,9 +49,11 @@ func (n *Node) addRegions(p *parts) error {
 		peers.Close()
 		return err
 	}
+	p.pools.SetRegions(c.Self, hop.NewClient(p.regions, n.deps.Registry))
+	p.register(feature{name: "regions as backends", run: func(ctx context.Context) error { p.pools.FollowRegions(ctx); return nil }})
 	f := feature{
 		name:      "regions",
-		configure: func(c *api.Config) { c.Regions = p.regions },
+		configure: func(a *api.Config) { a.Regions, a.Region = p.regions, c.Self },
 		run:       func(ctx context.Context) error { return n.runRegions(ctx, p.regions, pins) },
 		close:     peers.Close,
 	}
@@ -92,7 +95,7 @@ func (n *Node) newRegionRouter(p *parts, peers *egress.Client, signer cluster.Se
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL: n.cfg.QueuedTTL() + max(n.cfg.FailedTTL(), n.cfg.CompletedTTL()), CompletedPinTTL: n.cfg.CompletedTTL(),
 		SharedIdempotency: n.cfg.claimsKeys(),
-		WrapTransport:     p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Changed:           p.pools.RegionsChanged, WrapTransport: p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 }
 

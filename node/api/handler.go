@@ -83,6 +83,9 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		stats.AdminIf = listsAllUsers
 		all = append(all, named, stats)
 	}
+	if h.Via != nil && h.Regions != nil {
+		all = append(all, h.hopRoute())
+	}
 	if h.Clients != nil {
 		response := h.aboutJob("GET /jobs/{id}/response", lookup.response)
 		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay

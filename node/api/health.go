@@ -95,5 +95,6 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	h.reportLoads(w, r)
 	return writeJSON(w, http.StatusOK, readiness{"ready"})
 }

@@ -9,6 +9,7 @@ import (
 type backendView struct {
 	Name         string             `json:"name"`
 	URL          string             `json:"url,omitzero"`
+	Region       string             `json:"region,omitzero"`
 	Health       stats.Health       `json:"health"`
 	Models       []string           `json:"models"`
 	SpillAfterMS int64              `json:"spill_after_ms,omitzero"`
@@ -37,7 +38,10 @@ func backendViewsOf(backends []stats.Backend, allUsers bool) (views []backendVie
 		total += b.Calls
 	}
 	for _, b := range backends {
-		v := backendView{Name: b.Name, Health: b.Health, SpillAfterMS: b.SpillAfter.Milliseconds(), Models: []string{}, Quotas: []backendQuotaView{}}
+		v := backendView{
+			Name: b.Name, Region: b.Region, Health: b.Health, SpillAfterMS: b.SpillAfter.Milliseconds(),
+			Models: []string{}, Quotas: []backendQuotaView{},
+		}
 		for _, q := range b.Quotas {
 			v.Quotas = append(v.Quotas, backendQuotaView{q.Key, q.Model, quotaOf(q.QuotaView)})
 		}

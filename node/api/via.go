@@ -20,6 +20,11 @@ import (
 
 // via serves every request to a named route.
 func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
+	return h.admitVia(w, r, h.serveVia)
+}
+
+// admitVia passes a request to a named route on to serve, unless the node is draining or has too many WebSockets.
+func (h *handler) admitVia(w http.ResponseWriter, r *http.Request, serve endpoint) int {
 	w, done := socket.ResetOnAbort(w, r)
 	defer done()
 	if !h.ViaRequests.Enter() {
@@ -34,7 +39,7 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 		defer closed()
 		r = r.WithContext(ctx)
 	}
-	return h.serveVia(w, r)
+	return serve(w, r)
 }
 
 // serveVia serves a request to a named route that the node has admitted.
@@ -77,6 +82,11 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 	if !got.ID.IsZero() && (!s.Request.Attached || route.ResumeFor > 0) {
 		setAttempt(header, got.Response)
 	}
+	return writeViaResponse(w, r, got)
+}
+
+// writeViaResponse sends the target's response to the client, and closes it.
+func writeViaResponse(w http.ResponseWriter, r *http.Request, got routes.Result) int {
 	if got.Response.Stream != nil || len(got.Response.Body) > maxUnsentBytes { // a small response saves the system call
 		socket.Of(r).BoundUnsent(maxUnsentBytes)
 	}

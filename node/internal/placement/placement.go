@@ -41,11 +41,16 @@ type Call struct {
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
 	// LimitKey is the hash of the client's API key and the model. It selects the call's quota at each backend.
-	LimitKey    job.Tenant
-	Affinity    uint64 // job.Call.Affinity
-	Object      uint64 // job.Call.Object
-	Arrived     time.Time
-	LowPriority bool
+	LimitKey job.Tenant
+	Affinity uint64 // job.Call.Affinity
+	Object   uint64 // job.Call.Object
+	Arrived  time.Time
+	StartBy  time.Time // job.Call.StartBy; zero if no client waits
+	User     string
+	Priority job.Priority
+	// MayCross is set if the call may go to another region: it has not come from one, and its own route lists the pool's members.
+	MayCross bool
+	Spilled  bool // job.Call.Spilled
 	History
 
 	// Demand and Stalled are those of the latest Reserve.
@@ -79,15 +84,21 @@ func HistoryOf(s *job.State) History {
 func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *Call {
 	r := &s.Job.Request
 	c := &Call{
-		Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), LowPriority: r.Priority == job.PriorityLow,
-		Endpoint: modelapi.Endpoint(r.URL), History: HistoryOf(&s.State), pools: pools,
+		Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
+		MayCross: MayCross(r), Endpoint: modelapi.Endpoint(r.URL), History: HistoryOf(&s.State), pools: pools,
 	}
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {
-		c.Affinity, c.Object = r.Call.Affinity, r.Call.Object
+		c.Affinity, c.Object, c.Spilled = r.Call.Affinity, r.Call.Object, r.Call.Spilled
+		if r.Call.StartBy != 0 {
+			c.StartBy = time.UnixMilli(r.Call.StartBy)
+		}
 	}
 	return c
 }
+
+// MayCross returns the Call.MayCross of a request.
+func MayCross(r *job.Request) bool { return r.Route == r.PoolID && (r.Call == nil || !r.Call.Crossed) }
 
 // WaitKey returns the pace.Price.Key of a call that is bound to a backend, so that it does not delay the calls that can go elsewhere.
 func WaitKey(limitKey job.Tenant, backend string) job.Tenant {

@@ -30,6 +30,7 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 		return l, 0
 	}
 	e.blocked = true
+	e.noteBlocked(call, o.candidates, now)
 	return nil, o.recheck
 }
 

@@ -31,11 +31,18 @@ func (r *Registry) Backends(id string, rows []stats.Row) (backends []stats.Backe
 }
 
 func (m *member) backendView(visible map[job.Tenant]*stats.Row, share targets.PoolShare, now time.Time) stats.Backend {
-	return stats.Backend{
+	view := stats.Backend{
 		Name: m.id, URL: m.address, Health: m.health.view(), SpillAfter: m.backend.SpillAfter,
 		Models: m.modelNames(), PrivateModels: m.learnsModels() && m.discovery.private, Quotas: m.quotaViews(visible, now),
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), Calls: m.calls,
 	}
+	if g := m.region; g != nil {
+		view.URL, view.Region = "", m.backend.Region
+		if m.health.down() && slices.ContainsFunc(g.nodes, func(n *regionNode) bool { return !n.load.Down }) { // see region.serves
+			view.Health = stats.BadKey
+		}
+	}
+	return view
 }
 
 // quotaViews returns the limits that the member has reported for the visible API keys and models, in their order.

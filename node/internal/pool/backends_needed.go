@@ -30,7 +30,7 @@ func (w *work) add(m *member, took time.Duration) {
 	case m.scalable():
 		w.served++
 		w.took += took
-	case m.backend.SpillAfter > 0:
+	case m.backend.SpillAfter > 0, !isLocal(m):
 		w.spilled++
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
@@ -22,19 +23,22 @@ const (
 // candidates returns the members that may serve a call, whatever their load. call is nil for a pool job. The caller must not change
 // the result.
 func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
-	members := p.members
 	if call == nil {
-		return cheapest(members)
+		return cheapest(only(p.members, isLocal))
 	}
-	if issuer := p.find(p.objects.issuer(call.Object)); issuer != nil {
+	if issuer := p.find(p.objects.issuer(call.Object)); issuer != nil && (isLocal(issuer) || call.MayCross) {
 		return p.holders(issuer, call, now)
 	}
-	members = prefer(p.withModel(call, now), func(m *member) bool { return !m.refusesEndpoint(call, now) })
+	members := withModel(p.reachable(call, now), call, now)
+	if len(members) == 0 && call.MayCross { // the call gets the error of a region
+		members = withModel(p.members, call, now)
+	}
+	members = prefer(members, func(m *member) bool { return !m.refusesEndpoint(call, now) })
 	if unaware := p.objects.unaware(call.Object); unaware != nil {
 		members = prefer(members, func(m *member) bool { return !slices.Contains(unaware, m.id) })
 	}
-	if call.LowPriority {
-		members = cheapest(members)
+	if call.Priority == job.PriorityLow || call.Spilled {
+		members = withoutDear(members)
 	}
 	return members
 }
@@ -68,7 +72,7 @@ func prefer(members []*member, test func(*member) bool) []*member {
 // options are the members that a request can use at one moment.
 type options struct {
 	candidates []*member
-	// ready are the members that can start the request now, and of those the best by spill_after and quota.
+	// ready are the members that can start the request now, and of those the best by spill_after, distance and quota.
 	ready []*member
 	// If none is ready, awaitsSlot reports whether a member lacks only a slot, and recheck is when to look again without a change.
 	awaitsSlot bool
@@ -78,12 +82,13 @@ type options struct {
 // rank orders the members that can start a call. The lowest is the best.
 type rank struct {
 	spillAfter time.Duration
-	overdraws  bool // the call may exceed a limit on tokens
+	hopDelay   time.Duration // 0 for a local member
+	overdraws  bool          // the call may exceed a limit on tokens
 }
 
 func (a rank) compare(b rank) int {
-	if a.spillAfter != b.spillAfter || a.overdraws == b.overdraws {
-		return cmp.Compare(a.spillAfter, b.spillAfter)
+	if order := cmp.Or(cmp.Compare(a.spillAfter, b.spillAfter), cmp.Compare(a.hopDelay, b.hopDelay)); order != 0 || a.overdraws == b.overdraws {
+		return order
 	}
 	if a.overdraws {
 		return 1
@@ -106,12 +111,12 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	if len(usable) > 0 || !overtakes {
 		o.recheck = maxRecheck
 	}
-	outwaited := want.Tried == nil && !overtakes && o.outwaited(want.Call, c.now)
+	outwaited := want.Tried == nil && !overtakes && o.outwaited(want.Call, c)
 	best := rank{spillAfter: never}
 	for _, m := range usable {
 		wait, overdraws := m.quotaWait(want.Call, c.now)
 		spillWait := o.spillWait(m, want.Call, c.now)
-		switch r := (rank{m.backend.SpillAfter, overdraws}); {
+		switch r := (rank{m.backend.SpillAfter, o.hopDelay(m, c), overdraws}); {
 		case spillWait > 0:
 			o.recheck = min(o.recheck, spillWait)
 		case wait > 0 && !outwaited:
@@ -120,7 +125,8 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 			}
 		case p.awaitsList(m, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
-		case m.room(c, c.bounded || want.Affinity != 0) == 0:
+		case r.hopDelay == never, want.Call != nil && want.Call.Spilled && m.spare(c) == 0:
+		case isLocal(m) && m.room(c, c.bounded || want.Affinity != 0) == 0:
 			o.awaitsSlot = o.awaitsSlot || m.weight(c.now) > 0 && (c.allDown || !m.health.down())
 		case r.compare(best) < 0:
 			best, o.ready = r, append(p.ready[:0], m)
@@ -136,18 +142,18 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 
 // outwaited reports whether the client of a call would give up before any member has quota for it. Such a call is sent at once, as
 // it is at a single target.
-func (o *options) outwaited(call *placement.Call, now time.Time) bool {
+func (o *options) outwaited(call *placement.Call, c *conditions) bool {
 	if call == nil {
 		return false
 	}
 	soonest := never
 	for _, m := range o.candidates {
-		wait, _ := m.quotaWait(call, now)
-		if !m.health.down() {
+		wait, _ := m.quotaWait(call, c.now)
+		if !m.health.down() && o.hopDelay(m, c) != never {
 			soonest = min(soonest, wait)
 		}
 	}
-	return soonest != never && call.Demand.Outwaited(soonest, now)
+	return soonest != never && call.Demand.Outwaited(soonest, c.now)
 }
 
 // spillWait returns how long a call must wait before it may spill to a member. It may as soon as it is clear that no cheaper member

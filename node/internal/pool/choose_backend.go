@@ -32,13 +32,13 @@ func (p *pool) pick(want worker.Choice, o *options, c *conditions) (*member, tim
 // preferred returns the member of a request's conversation, if that member can start the request now. It uses weighted rendezvous
 // hashing, which needs no state, gives the same result on every node, and moves only the conversations of a member that fails.
 func (o *options) preferred(want worker.Choice, c *conditions) (best *member) {
-	if want.Affinity == 0 || len(o.ready) == 0 {
+	if want.Affinity == 0 || len(o.ready) == 0 || !isLocal(o.ready[0]) {
 		return nil
 	}
 	var top float64
 	for _, m := range o.candidates {
 		excluded := m.id == want.Avoid || slices.Contains(want.Tried, m.id) || m.backend.SpillAfter != o.ready[0].backend.SpillAfter
-		if excluded || m.weight(c.now) == 0 || m.health.down() && m.room(c, true) == 0 {
+		if excluded || !isLocal(m) || m.weight(c.now) == 0 || m.health.down() && m.room(c, true) == 0 {
 			continue
 		}
 		if score := m.capacity / -math.Log(uniform(want.Affinity^m.seed)); score > top {

@@ -154,7 +154,7 @@ func (r *Registry) setAddresses(host string, addresses []netip.Addr) {
 	r.cfg.Logger.Info("backend addresses changed", "host", host, "addresses", len(addresses))
 	for _, route := range d.routes {
 		if slices.ContainsFunc(route.Backends, func(b routing.Backend) bool { return hostOf(b) == host }) {
-			r.setBackends(route.Pool, d.expand(route.Backends))
+			r.setBackends(route.Pool, route)
 		}
 	}
 }

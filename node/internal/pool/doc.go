@@ -13,6 +13,8 @@
 // (models.go), their quotas (quotas.go) and spill_after. choose_backend.go picks one, and exchange.go learns from its response. If
 // that member turns the call away, worker/backend_failover.go asks for another.
 //
+// A route may also list other regions, which become members too (regions.go).
+//
 // In a cluster, each node has a copy of the membership and owns an equal share of each member's capacity, which it lends while it is
 // idle. Reputations are not shared, because a member that one node cannot reach may be healthy for the others.
 //

@@ -29,7 +29,11 @@ func (l *lease) Prepare(c *dispatch.Call) {
 	l.url, l.clientHeaders = c.URL, c.Headers
 	l.renameModel(c)
 	c.Observe, c.HoldErrors = l.Observe, true
-	l.useBackendKey(c)
+	if l.crossing != nil {
+		l.prepareHop(c)
+	} else {
+		l.useBackendKey(c)
+	}
 }
 
 // Observe learns from the head of a response, and from the IDs in its body. It adds the member's name to the head.

@@ -27,6 +27,7 @@ type lease struct {
 	exchange
 	quota       *memberQuota // nil once it is settled
 	quotaTicket quota.Ticket
+	crossing    *crossing // nil unless the member is a region
 }
 
 // take picks a member and takes a slot of it. It returns nil if no member can start the request.
@@ -41,6 +42,13 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	m.slots.inFlight++
 	if l.adaptive {
 		l.ticket = m.slots.auto.Start(c.now)
+	}
+	if !isLocal(m) {
+		l.cross(o.failsOver(), c.now)
+		return l
+	}
+	if want.Call == nil || !want.Call.Spilled {
+		m.own = ownDemand{startedAt: c.now}
 	}
 	l.probe = !m.health.healthy() && !m.health.probing
 	if l.probe {
@@ -67,6 +75,9 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	}
 	if l.probe {
 		m.health.probing = false
+	}
+	if x := l.crossing; x != nil && x.node != nil {
+		x.node.inFlight--
 	}
 }
 

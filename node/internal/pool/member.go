@@ -34,6 +34,9 @@ type member struct {
 	quotas  memberQuotas
 	calls   int64 // the calls of routes that got a status below 400
 
+	region *region // nil unless the member stands for another region
+	own    ownDemand
+
 	discovery discovery
 	probe     probeState
 	checking  bool // a fetch of the model list or a probe is running

@@ -40,7 +40,7 @@ func (s *modelSet) runsAnother(model string) bool {
 }
 
 // learnsModels reports whether the member's models come from its model list.
-func (m *member) learnsModels() bool { return m.static && m.backend.Models == nil }
+func (m *member) learnsModels() bool { return m.static && isLocal(m) && m.backend.Models == nil }
 
 // hasList reports whether the member's models are configured or learned.
 func (m *member) hasList() bool { return m.backend.Models != nil || m.models.names != nil }
@@ -71,15 +71,15 @@ func (m *member) mayServe(model string) bool {
 	return listed || m.backend.Models == nil || model == ""
 }
 
-// withModel returns the members that may have the model of a call.
+// withModel returns those of the members that may have the model of a call.
 //
 // A list may lack an alias, so a model that no member lists is tried at each of them. Members that would refuse a wrong name come first.
-func (p *pool) withModel(call *placement.Call, now time.Time) []*member {
+func withModel(members []*member, call *placement.Call, now time.Time) []*member {
 	if call.Model == "" {
-		return p.members
+		return members
 	}
 	accepts := func(m *member) bool { return !m.refusesModel(call, now) }
-	allowed := only(p.members, func(m *member) bool { return m.mayServe(call.Model) })
+	allowed := only(members, func(m *member) bool { return m.mayServe(call.Model) })
 	if slices.ContainsFunc(allowed, func(m *member) bool { return m.lists(call.Model) }) {
 		return prefer(only(allowed, func(m *member) bool { return m.lists(call.Model) || !m.hasList() }), accepts)
 	}

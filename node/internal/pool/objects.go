@@ -66,7 +66,7 @@ func (os *objects) unknownAt(hash uint64, member string) {
 func (p *pool) holders(issuer *member, call *placement.Call, now time.Time) []*member {
 	if issuer.health.down() {
 		unaware := p.objects.unaware(call.Object)
-		untried := only(p.withModel(call, now), func(m *member) bool {
+		untried := only(withModel(p.reachable(call, now), call, now), func(m *member) bool {
 			return m.resembles(issuer) && !m.health.down() && !m.refusesModel(call, now) && !slices.Contains(unaware, m.id)
 		})
 		if len(untried) > 0 {
@@ -95,7 +95,8 @@ func (r *Registry) Locate(q *job.Request) error {
 	if e == nil {
 		e = new(entry)
 	}
-	if len(e.members) > 0 && !slices.ContainsFunc(e.members, func(m *member) bool { return m.mayServe(call.Model) }) {
+	mayServe := func(m *member) bool { return m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q)) }
+	if len(e.members) > 0 && !slices.ContainsFunc(e.members, mayServe) {
 		return fault.New(fault.NotFound, "no backend of route %q lists the model %q; they list %.500s", q.Route, call.Model, e.configuredModels())
 	}
 	r.learnModels(&e.pool, call.Model, q, time.Now())

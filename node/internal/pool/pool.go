@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+	"time"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
@@ -19,6 +20,9 @@ type pool struct {
 	objects      objects
 	work         work
 	ready        []*member // the buffer of options.ready
+
+	serviceTime     time.Duration // moving average at the local members; 0 before the first success
+	regionsWantedAt time.Time     // when a call last waited for another region or went to one
 }
 
 // index returns the position of a member, or the position at which to insert it.

@@ -45,7 +45,7 @@ type probeState struct {
 // awaitsProbe reports whether the member is down until it passes a probe. A call that finds an API key still refused moves on
 // unharmed, so that needs no probe.
 func (m *member) awaitsProbe() bool {
-	return m.static && m.health.down() && m.health.refusal == modelapi.NoRefusal && !m.probe.passed
+	return m.static && isLocal(m) && m.health.down() && m.health.refusal == modelapi.NoRefusal && !m.probe.passed
 }
 
 // probeAfter schedules a probe if the outcome of a lease has started or prolonged a static member's rest. The caller holds r.mu.

@@ -34,6 +34,7 @@ type memberQuota struct {
 	responded       bool
 	delayed         bool      // the quota has delayed a call since the latest one started
 	refusedUntil    time.Time // the member does not have the model
+	declinedUntil   time.Time // the member is a region, and has declined a call
 	endpoints       map[string]endpoint
 }
 
@@ -74,7 +75,7 @@ func (q *memberQuota) expired(now time.Time) bool { return q.Expired(q.usedAt, q
 // quotaWait returns how long a member's quota delays a call. A number of tokens is an estimate, which does not delay a waiting client
 // until the member confirms it. overdraws then reports that another member is the better choice.
 func (m *member) quotaWait(call *placement.Call, now time.Time) (wait time.Duration, overdraws bool) {
-	if call == nil {
+	if call == nil || !isLocal(m) {
 		return 0, false
 	}
 	q := m.quotas.find(call, now)

@@ -62,7 +62,8 @@ type Registry struct {
 	markInUse func()
 	checksDue chan struct{} // capacity 1; wakes runChecks
 
-	dns dnsNames
+	dns   dnsNames
+	fleet fleet
 
 	mu    sync.Mutex        // guards pools and everything in them
 	pools map[string]*entry // has no empty pool
@@ -78,7 +79,7 @@ type entry struct {
 func NewRegistry(cfg Config) *Registry {
 	r := &Registry{cfg: cfg, pools: map[string]*entry{}, inUse: make(chan struct{}), checksDue: make(chan struct{}, 1)}
 	r.markInUse = sync.OnceFunc(func() { close(r.inUse) })
-	r.dns.changed = make(chan struct{}, 1)
+	r.dns.changed, r.fleet.changed = make(chan struct{}, 1), make(chan struct{}, 1)
 	r.evictions = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_pool_evictions_total",
 		Help: "Pool members that this node has evicted, by reason: silent, failing.",

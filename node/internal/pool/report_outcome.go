@@ -16,6 +16,9 @@ import (
 // down the tenants of the whole pool.
 func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signal) pace.Signal {
 	l := to.Lease.(*lease)
+	if l.crossing != nil {
+		return r.reportHop(l, out, sig)
+	}
 	responded := out.Status != 0 && !out.Silent
 	f := feedback{
 		verdict: verdictOf(out, &sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
@@ -55,6 +58,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if f.verdict == success {
 			m.hold.Respond()
 			p.work.add(m, out.Took)
+			p.noteServed(out.Took)
 		}
 		// A fixed list has no rate that failures could lower, so its tenants slow down as they do at a single target.
 		switch {

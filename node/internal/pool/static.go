@@ -23,14 +23,20 @@ func (r *Registry) SetRoutes(table routing.Table) {
 	for _, route := range table {
 		if route.Backends != nil {
 			r.markInUse()
-			r.setBackends(route.Pool, r.dns.expand(route.Backends))
+			r.setBackends(route.Pool, route)
 			r.discoverModels(route)
 		}
 	}
+	r.RegionsChanged()
 }
 
-// setBackends replaces the static members of a pool. A member that stays keeps its state.
-func (r *Registry) setBackends(id string, backends []routing.Backend) {
+// setBackends replaces the static members of a pool with those of a route, which may be nil. A member that stays keeps its state. The
+// caller holds r.dns.mu.
+func (r *Registry) setBackends(id string, route *routing.Route) {
+	var backends []routing.Backend
+	if route != nil {
+		backends = r.expand(route)
+	}
 	listed := make(map[string]bool, len(backends))
 	for _, b := range backends {
 		listed[b.Name] = true
@@ -44,6 +50,9 @@ func (r *Registry) setBackends(id string, backends []routing.Backend) {
 				p.add(m)
 			}
 			m.configure(b)
+			if b.Region != "" {
+				m.configureRegion(route)
+			}
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
@@ -29,6 +30,8 @@ type Client struct {
 	Session string
 	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.
 	KeepAlive func()
+
+	hop *hop.Envelope // set if the client is a node of another region
 }
 
 const (

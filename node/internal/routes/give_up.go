@@ -12,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call gives up only between attempts, and for one of five reasons:
+// A call gives up only between attempts, and for one of six reasons:
 //
 //   - The node is draining (check).
 //   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves. hold_while_down extends
@@ -21,6 +21,7 @@ import (
 //     and would use up their tries.
 //   - The target has rejected every call with its API key and model for seconds (stalled, and limits/quota/stall.go).
 //   - The target keeps rejecting this call while it accepts others (hopeless).
+//   - The call has come from another region, and its attempt has failed (returnsToSender).
 //
 // The client then gets the outcome of the last attempt, or a 429 if there was none.
 
@@ -71,6 +72,8 @@ func (w *waiter) check(
 		err = fault.New(fault.Draining, "the node is draining")
 	case !w.client.SignatureExpiry.IsZero() && now.After(w.client.SignatureExpiry):
 		err = notSent(ReasonSignatureExpired, 0, fmt.Sprintf("route %q cannot send the request before its signature expires", w.route.Name))
+	case w.returnsToSender(&o, held):
+		resp, err = w.giveUp(&o, 0, now)
 	case held && now.Before(o.startBy): // no estimate is possible before the target is back
 		return nil, min(pollInterval, o.startBy.Sub(now)), nil
 	case held:

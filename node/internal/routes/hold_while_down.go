@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // checkHold reports whether the call waits under hold_while_down. Such a call may wait that much longer than max_wait, also
@@ -23,7 +22,7 @@ func (w *waiter) checkHold(now time.Time) (held bool) {
 func (w *waiter) ownBackendsHeld(limit time.Duration) bool {
 	return w.route.Pool != "" && w.service.cfg.Pools.Holding(&placement.Call{
 		Pool: w.route.Pool, Model: w.call.Model, LimitKey: w.limitKey, Object: w.call.Object,
-		LowPriority: w.lane.Tenant.Name().Priority == job.PriorityLow,
+		Priority: w.lane.Tenant.Name().Priority, MayCross: w.route.Pool == w.route.Name && !w.call.Crossed,
 	}, limit)
 }
 

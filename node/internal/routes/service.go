@@ -21,10 +21,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -44,6 +46,7 @@ type Queue interface {
 	Prospect(owner quota.Owner) quota.Prospect
 	HintsPerTenant(target string) bool
 	Forecast(target string) pace.Forecast
+	Load(l job.Lane) queue.Load
 	Quotas(target string, key job.Tenant) []pace.QuotaView
 }
 
@@ -59,6 +62,8 @@ type Pools interface {
 	Models(ctx context.Context, q *job.Request) []modelapi.Model
 	// Backends describes the members of a pool, with their quotas for the API keys and models of rows.
 	Backends(pool string, rows []stats.Row) []stats.Backend
+	// Load describes a pool's own members to other regions. backlog counts the pool's unfinished jobs.
+	Load(pool string, backlog int) hop.Load
 }
 
 // Config holds the dependencies and settings of a Service.
@@ -170,6 +175,9 @@ func (r Result) Close(ctx context.Context, delivered bool) {
 func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, sub intake.Submission) (Result, error) {
 	q := sub.Request
 	q.Call = route.Inspect(q, client.Session, s.cfg.Queue.HintsPerTenant(q.Target()))
+	if e := client.hop; e != nil {
+		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
+	}
 	if route.Pool != "" {
 		if err := s.cfg.Pools.Locate(q); err != nil {
 			s.metrics.count(route, Result{}, err)

@@ -78,7 +78,9 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
 	w.history = w.list.historyOf(w.limitKey, w.arrived)
-	q.Call.StartBy = w.startBy().UnixMilli()
+	if !q.Call.Crossed { // such a call is declined, and not sent early, if its quota returns too late
+		q.Call.StartBy = w.startBy().UnixMilli()
+	}
 	return w
 }
 

@@ -22,6 +22,7 @@ import (
 // backendBlock is one entry under the backends of a route.
 type backendBlock struct {
 	URL           string       `yaml:"url"`
+	Regions       regionNames  `yaml:"regions"`
 	Name          string       `yaml:"name"`
 	APIKeyEnv     string       `yaml:"api_key_env"`
 	APIKeyFile    string       `yaml:"api_key_file"`
@@ -41,6 +42,7 @@ var backendKeys = []key{
 	{"models", modelsRule, "", nil},
 	{"spill_after", spillAfterRule, "s", normalizeFloat},
 	{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
+	{"regions", regionsRule, "", nil},
 }
 
 const (
@@ -91,7 +93,7 @@ func (f File) readBackends(entries []backendBlock, path string, r *Report) []rou
 	backends := make([]routing.Backend, len(entries))
 	for i, e := range entries {
 		at, b := backendPath(path, i), &backends[i]
-		*b = routing.Backend{URL: strings.TrimSpace(e.URL), Name: e.Name, APIKeyHeader: e.APIKeyHeader, Models: e.Models}
+		*b = routing.Backend{URL: strings.TrimSpace(e.URL), Regions: e.Regions, Name: e.Name, APIKeyHeader: e.APIKeyHeader, Models: e.Models}
 		b.APIKey = f.readAPIKey(e, at, r)
 		if b.Name == "" && b.APIKey != "" {
 			b.Name = e.nameAmong(entries)
@@ -144,6 +146,10 @@ func (f File) checkBackends(backends []routing.Backend, path string, r *Report) 
 	}
 	for i, b := range backends {
 		at, before := backendPath(path, i), len(r.Problems)
+		if b.Regions != nil {
+			f.checkRegions(b, at, r)
+			continue
+		}
 		f.checkRouteURL(b.URL, at+".url", r)
 		if len(r.Problems) > before { // the default name is as invalid as the URL
 			continue
@@ -164,13 +170,18 @@ func (f File) checkBackends(backends []routing.Backend, path string, r *Report) 
 
 func checkBackend(b routing.Backend, path string, r *Report) {
 	r.Check(visibleASCII.MatchString(b.Name), path+".name", backendNameRule, b.Name)
+	r.Check(!strings.HasPrefix(b.Name, routing.RegionPrefix), path+".name", "a name that does not start with "+routing.RegionPrefix, b.Name)
 	checkAPIKey(b, path, r)
+	checkModelsAndSpill(b, path, r)
+	r.Check(b.MaxConcurrent >= 0 && b.MaxConcurrent <= maxMaxConcurrent, path+".max_concurrent", maxConcurrentRule, b.MaxConcurrent)
+}
+
+func checkModelsAndSpill(b routing.Backend, path string, r *Report) {
 	r.Check(b.Models == nil || len(b.Models) > 0, path+".models", modelsRule, "no model")
 	for model, own := range sorted(b.Models) {
 		r.Check(model != "" && own != "", path+".models", modelsRule, "an empty name")
 	}
 	r.Check(b.SpillAfter >= 0 && b.SpillAfter <= maxMaxWait, path+".spill_after", spillAfterRule, b.SpillAfter)
-	r.Check(b.MaxConcurrent >= 0 && b.MaxConcurrent <= maxMaxConcurrent, path+".max_concurrent", maxConcurrentRule, b.MaxConcurrent)
 }
 
 // configuredURL returns the URL of a backend as the YAML file spells it.
@@ -184,6 +195,9 @@ func configuredURL(b routing.Backend) string {
 // formatBackend returns a backend as a YAML flow mapping, with its API key redacted.
 func formatBackend(b routing.Backend) string {
 	text := "{url: " + strconv.Quote(configuredURL(b))
+	if b.Regions != nil {
+		text = "{regions: [" + strings.Join(b.Regions, ", ") + "]"
+	}
 	optional := func(set bool, key, value string) {
 		if set {
 			text += ", " + key + ": " + value

@@ -98,6 +98,8 @@ func (f File) checkRoute(name string, route routing.Config, path string, r *Repo
 		r.AddError(path, badName(routeNameRule))
 	}
 	switch {
+	case route.URL+route.URLs != "" && (&routing.Route{Config: route}).HasRegions():
+		r.AddError(path, errRegionsOutsideBackends)
 	case countTrue(route.URL != "", route.URLs != "", route.Backends != nil, route.Pool != "") > 1:
 		r.AddError(path, errors.New("a route must have only one of url, urls, backends and pool"))
 	case route.Pool != "":

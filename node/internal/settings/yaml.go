@@ -28,6 +28,7 @@ type File struct {
 	AttemptTimeout time.Duration // the default of timeout
 	RouteBodyBytes int64         // the default of max_body
 	Rules          job.Rules     // the hosts that a route may have
+	HasRegions     bool          // the node is part of a fleet
 
 	Environment *Environment // for api_key_env
 	dir         string       // of the YAML file; a relative api_key_file starts here

@@ -86,6 +86,8 @@ func (at locations) report(e *yaml.LoadError, r *Report) {
 	switch name := cmp.Or(strings.Join(s.path, "."), "line "+strconv.Itoa(e.Mark.Line)); {
 	case s.name && strings.Contains(e.Message, "already defined"):
 		r.AddError(name, badName("unique"))
+	case s.name && len(s.path) == 3 && s.path[0] == "routes" && s.value == "regions":
+		r.AddError(name, errRegionsOutsideBackends)
 	case s.name:
 		r.AddError(name, badName(s.rule()))
 	default:

@@ -12,6 +12,13 @@ import (
 // DNSPrefix starts the configured URL of a backend that has DNS set.
 const DNSPrefix = "dns+"
 
+const (
+	// AllRegions in Backend.Regions stands for every other region.
+	AllRegions = "all"
+	// RegionPrefix starts the name of a backend that stands for a region.
+	RegionPrefix = "region:"
+)
+
 // Backend is one of the backends that a route lists.
 type Backend struct {
 	// Name identifies the backend within its route, in the API and in logs. It is the ID of the pool's member.
@@ -21,6 +28,10 @@ type Backend struct {
 	DNS bool
 	// Address is set in the copy that the pool makes for each of those addresses.
 	Address netip.Addr
+	// Regions, if not nil, makes the same route in each of these regions a backend. Only Models and SpillAfter apply to such an entry.
+	Regions []string
+	// Region is set in the copy that the pool makes for each of those regions.
+	Region string
 
 	// APIKey, if set, replaces the client's credential. It is sent in APIKeyHeader, or else in the header that the client has used.
 	APIKey       Secret
@@ -49,6 +60,9 @@ func (c Config) backendsWithDefaults() (backends []Backend) {
 	backends = append(backends, c.Backends...)
 	for i := range backends {
 		b := &backends[i]
+		if b.Regions != nil {
+			continue
+		}
 		b.URL, b.DNS = BaseURL(b.URL)
 		if b.Name == "" {
 			b.Name = unusedName(b.URL, backends)

@@ -24,6 +24,7 @@ const (
 	smallClass
 	mediumClass
 	largeClass
+	spilledClass // job.Call.Spilled
 
 	mediumTokens, largeTokens = 2_000, 16_000
 )
@@ -62,6 +63,14 @@ func (r *Route) Inspect(q *job.Request, session string, tenantHints bool) *job.C
 		c.Class = mediumClass
 	}
 	return c
+}
+
+// MarkCrossed adapts the result of Inspect for a call from another region. That region has seen the header that names the conversation.
+func MarkCrossed(c *job.Call, affinity uint64, spilled bool) {
+	c.Crossed, c.Spilled, c.Affinity = true, spilled, affinity
+	if spilled && c.Class != tenantClass {
+		c.Class = spilledClass
+	}
 }
 
 func storable(resource string) string {

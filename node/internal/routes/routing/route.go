@@ -59,6 +59,11 @@ func (r *Route) useKeysOf(backends []Backend) {
 	r.keyHeaders = keyHeadersOf(backends)
 }
 
+// HasRegions reports whether the route lists other regions among its backends.
+func (r *Route) HasRegions() bool {
+	return slices.ContainsFunc(r.Backends, func(b Backend) bool { return b.Regions != nil })
+}
+
 // Target returns the name of the target of the route's jobs.
 func (r *Route) Target() string { return (&job.Request{URL: r.URL, PoolID: r.Pool}).Target() }
 

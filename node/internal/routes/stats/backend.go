@@ -22,6 +22,7 @@ const (
 // Backend is the state of a member of a route's pool.
 type Backend struct {
 	Name, URL  string
+	Region     string // set in place of URL if the backend is another region
 	Health     Health
 	SpillAfter time.Duration
 	Quotas     []BackendQuota

@@ -1,0 +1,85 @@
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+// hopRoute returns the route for the calls of other regions.
+func (h *handler) hopRoute() mux.Route {
+	rt := h.declare(hop.Prefix, mux.Peer, h.viaHop)
+	rt.BackendAuth, rt.RawPath, rt.SDKErrors, rt.Browser = true, true, true, mux.Relay
+	return rt
+}
+
+// viaHop serves a call that another region has sent to a named route.
+func (h *handler) viaHop(w http.ResponseWriter, r *http.Request) int {
+	if !h.fromNode(r) { // a node without tokens has no token check
+		return h.rejectVia(w, r, &statusError{http.StatusForbidden, "only other nodes may use this route"})
+	}
+	w.Header().Set(hop.DeclinedHeader, "true") // until the call may have been executed
+	r, envelope, err := hop.Open(r)
+	if err != nil {
+		return h.rejectVia(w, r, err)
+	}
+	return h.admitVia(w, r, func(w http.ResponseWriter, r *http.Request) int { return h.serveHop(w, r, envelope) })
+}
+
+func (h *handler) fromNode(r *http.Request) bool {
+	_, isHop := cluster.HopOf(r)
+	return isHop && (h.Internal == nil || h.Internal(r))
+}
+
+// serveHop is serveVia for a hop. The call does not go on to its user's owner: the sender has chosen this node for its load, and the
+// owner may run an older release.
+func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelope) int {
+	route, s, err := h.viaSubmission(w, r)
+	if err == nil && route.HasKeys && !routing.UsesBackendKeys(s.Request) {
+		err = &statusError{http.StatusForbidden, "the route has API keys in region " + h.Region + ", but not in the region of the call"}
+	}
+	if err != nil {
+		return h.rejectVia(w, r, err)
+	}
+	e.Apply(s.Request)
+	header := w.Header()
+	if list := h.Via.ModelList(r.Context(), route, s.Request); list != nil {
+		h.markServed(header)
+		return writeJSON(w, http.StatusOK, json.RawMessage(list))
+	}
+	w = h.Via.RewriteLinks(w, hop.LinkBase(), route, s.Request.URL)
+	got, err := h.Via.DoHop(r.Context(), route, routes.ClientOf(w, r), s, e)
+	header.Set(redirect.LoadHeader, hop.Loads{route.Name: h.Via.Load(route)}.String())
+	if fault.Is(err, fault.NotFound) { // the sender recognizes this code, as it does a backend's
+		h.markServed(header)
+		return writeJSON(w, http.StatusNotFound, sdkerror.New(sdkerror.Detail{Code: "model_not_found", Message: asFault(err).Detail}))
+	}
+	if !got.NotExecuted(err) {
+		h.markServed(header)
+	}
+	if err != nil {
+		return h.viaError(w, r, err)
+	}
+	return writeViaResponse(w, r, got)
+}
+
+// markServed replaces the mark of a declined hop. The nil entry keeps out a backend's header of that name.
+func (h *handler) markServed(header http.Header) {
+	header[hop.DeclinedHeader] = nil
+	header.Set(redirect.ServedByHeader, h.Region)
+}
+
+// reportLoads adds the loads of the routes to the response to another node's probe.
+func (h *handler) reportLoads(w http.ResponseWriter, r *http.Request) {
+	if h.Via != nil && h.Regions != nil && h.fromNode(r) {
+		w.Header().Set(redirect.LoadHeader, h.Via.Loads().String())
+	}
+}

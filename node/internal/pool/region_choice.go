@@ -1,0 +1,75 @@
+package pool
+
+import (
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+)
+
+// A call goes to another region in one of two ways:
+//
+//   - It spills if a local backend is up but too slow. It then takes only capacity that the region has spare, and comes back if it
+//     does not start at once. Overloaded regions therefore keep their own work.
+//   - It fails over if no local backend can serve it. It then waits in the region's fair queue like that region's own calls.
+
+// maxQueuedHops limits the calls that have failed over and wait at one node. The others stay here, in case a local backend returns.
+const maxQueuedHops = 16
+
+func isLocal(m *member) bool { return m.region == nil }
+
+// reachable returns the members that a call may use: the local ones, and the regions that are up and have not just declined such a call.
+func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
+	return only(p.members, func(m *member) bool { return isLocal(m) || call.MayCross && m.takesHops(call, now) })
+}
+
+func (m *member) takesHops(call *placement.Call, now time.Time) bool {
+	q := m.quotas.find(call, now)
+	return !m.health.down() && (q == nil || !now.Before(q.declinedUntil))
+}
+
+// withoutDear removes the local members that have a higher spill_after than others. Regions stay, because they cost no more.
+func withoutDear(members []*member) []*member {
+	cheap := cheapest(members)
+	return only(members, func(m *member) bool { return !isLocal(m) || m.backend.SpillAfter == cheap[0].backend.SpillAfter })
+}
+
+// failsOver reports whether none of the local candidates is up.
+func (o *options) failsOver() bool {
+	return !slices.ContainsFunc(o.candidates, func(m *member) bool { return isLocal(m) && !m.health.down() })
+}
+
+// hopDelay returns the time until a call would start in the member's region, or never if the region cannot take it now. It returns
+// 0 for a local member.
+func (o *options) hopDelay(m *member, c *conditions) time.Duration {
+	switch {
+	case isLocal(m):
+		return 0
+	case m.health.down() && c.allDown: // the call fails at once, as it does at a local member
+		return time.Hour
+	}
+	_, delay := m.region.soonest(o.failsOver())
+	return delay
+}
+
+// soonest returns the node at which a call would start first, and the time until then. It returns nil and never if no node can take it.
+func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) {
+	delay = never
+	for _, n := range g.nodes {
+		since := n.inFlight - n.reported
+		d := max(n.RoundTrip, time.Nanosecond)
+		switch {
+		case !g.serves(n):
+			continue
+		case since < n.load.Spare:
+		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
+			d += n.load.Wait(since)
+		default:
+			continue
+		}
+		if d < delay {
+			best, delay = n, d
+		}
+	}
+	return best, delay
+}

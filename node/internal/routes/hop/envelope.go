@@ -1,0 +1,104 @@
+// Package hop carries a route's call to the same route in another region. See docs/guides/backends.md.
+//
+// The other regions are members of the route's pool (pool/regions.go). A hop is the client's request under Prefix, signed by package
+// redirect, with an Envelope in a header. The node that receives it serves it from its own backends and never passes it on. That
+// node either declines the call, which proves that no backend has executed it, or responds with redirect.ServedByHeader.
+//
+// The job stays with the first node, which also keeps the response for resuming and holds the idempotency key. The other region's
+// job lasts only as long as the hop's connection.
+//
+// Each node reports the Load of its routes in its responses to probes and hops. A node of an older release reports none, and so gets
+// no hop.
+package hop
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// Prefix replaces routing.Prefix in the path of a hop.
+	Prefix = "/internal" + routing.Prefix
+	// DeclinedHeader marks the response to a hop that no backend has executed.
+	DeclinedHeader = "X-Aquifer-Hop-Declined"
+
+	envelopeHeader = "X-Aquifer-Hop"
+	// host stands for any other region in URLs. The receiver rewrites links to it, and the sender rewrites those to its own address.
+	host = "region.invalid"
+)
+
+// replayHeaders make net/http resend a request after a broken connection, so a hop carries them in its Envelope.
+var replayHeaders = []string{"Idempotency-Key", "X-Idempotency-Key"}
+
+// MemberURL returns the base URL of the pool members that stand for other regions.
+func MemberURL(route string) string { return "http://" + host + routing.Prefix + route }
+
+// Envelope is what the first node has determined about a call.
+type Envelope struct {
+	User     string
+	Priority job.Priority
+	Affinity uint64 // job.Call.Affinity
+	Spilled  bool   // job.Call.Spilled
+	// MaxWait is how long the call may wait in the other region.
+	MaxWait time.Duration
+
+	replay url.Values // the client's replayHeaders
+}
+
+// writeTo adds the envelope to the client's headers.
+func (e Envelope) writeTo(h http.Header) {
+	fields := url.Values{
+		"user":        {e.User},
+		"priority":    {e.Priority.String()},
+		"affinity":    {strconv.FormatUint(e.Affinity, 10)},
+		"spilled":     {strconv.FormatBool(e.Spilled)},
+		"max_wait_ms": {strconv.FormatInt(e.MaxWait.Milliseconds(), 10)},
+	}
+	for _, name := range replayHeaders {
+		fields[name] = h[name]
+		delete(h, name)
+	}
+	h.Set(envelopeHeader, fields.Encode())
+}
+
+// Open returns the request to a named route that a hop carries, and its envelope. The error is a fault.
+func Open(r *http.Request) (*http.Request, Envelope, error) {
+	fields, queryErr := url.ParseQuery(r.Header.Get(envelopeHeader))
+	priority, priorityErr := job.ParsePriority("priority", fields.Get("priority"))
+	affinity, affinityErr := strconv.ParseUint(fields.Get("affinity"), 10, 64)
+	spilled, spilledErr := strconv.ParseBool(fields.Get("spilled"))
+	waitMS, waitErr := strconv.ParseUint(fields.Get("max_wait_ms"), 10, 32)
+	if err := errors.Join(queryErr, priorityErr, affinityErr, spilledErr, waitErr); err != nil {
+		return r, Envelope{}, fault.New(fault.Invalid, "%s is malformed: %.200v", envelopeHeader, err)
+	}
+	r = r.Clone(r.Context())
+	r.URL.Path = strings.Replace(r.URL.Path, Prefix, routing.Prefix, 1)
+	r.URL.RawPath = strings.Replace(r.URL.RawPath, Prefix, routing.Prefix, 1)
+	return r, Envelope{
+		User: fields.Get("user"), Priority: priority, Affinity: affinity, Spilled: spilled,
+		MaxWait: time.Duration(waitMS) * time.Millisecond, replay: fields,
+	}, nil
+}
+
+// Apply completes the job that routing.NewRequest has built from the result of Open.
+func (e Envelope) Apply(q *job.Request) {
+	q.UserID, q.Priority, q.Relayed, q.Attached = e.User, e.Priority, true, true
+	for _, name := range replayHeaders {
+		for _, value := range e.replay[name] {
+			q.Headers = append(q.Headers, job.Header{Name: name, Value: value})
+		}
+	}
+	slices.SortStableFunc(q.Headers, func(a, b job.Header) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// LinkBase returns the client's request for routing.RewriteLinks in the region that serves a hop.
+func LinkBase() *http.Request { return &http.Request{Host: host} }

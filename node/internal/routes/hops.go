@@ -1,0 +1,63 @@
+package routes
+
+import (
+	"context"
+	"errors"
+
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// DoHop is Do for a call from another region. That region's node resumes the call and watches its client's timeout.
+func (s *Service) DoHop(ctx context.Context, route *routing.Route, client Client, sub intake.Submission, e hop.Envelope) (Result, error) {
+	limited := *route
+	limited.MaxWait, limited.ResumeFor = min(route.MaxWait, e.MaxWait), 0
+	return s.Do(ctx, &limited, Client{WebSocket: client.WebSocket, SignatureExpiry: client.SignatureExpiry, hop: &e}, sub)
+}
+
+// NotExecuted reports whether it is certain that no backend has executed the call. err is the error of Do.
+func (r Result) NotExecuted(err error) bool {
+	if e, ok := errors.AsType[*TargetError](err); ok {
+		return !e.MaybeExecuted
+	}
+	return r.waiter == nil || r.waiter.gaveUp || !r.waiter.registered()
+}
+
+// returnsToSender reports whether a call from another region gives up without waiting for a retry, because its own region may have a
+// better place for it.
+func (w *waiter) returnsToSender(o *outlook, held bool) bool {
+	e := w.client.hop
+	return e != nil && (held || o.failure != nil || e.Spilled && o.rejection != nil)
+}
+
+// Loads returns the Load of each route.
+func (s *Service) Loads() hop.Loads {
+	loads := make(hop.Loads)
+	for name, route := range s.Routes() {
+		loads[name] = s.Load(route)
+	}
+	return loads
+}
+
+// Load returns what the node can do for the calls of other regions on a route.
+func (s *Service) Load(route *routing.Route) (load hop.Load) {
+	target := route.Target()
+	if route.Pool != "" {
+		load = s.cfg.Pools.Load(route.Pool, s.cfg.Queue.Load(job.Lane{Target: target}).TargetBacklog)
+	} else {
+		load = s.loadOfTarget(target)
+	}
+	load.HasKeys = route.HasKeys
+	return load
+}
+
+// loadOfTarget is Load for a route with one URL. The node does not know whether such a target is up until a call tries it.
+func (s *Service) loadOfTarget(target string) hop.Load {
+	backlog := s.cfg.Queue.Load(job.Lane{Target: target}).TargetBacklog
+	if b := s.cfg.Queue.Forecast(target).Bottleneck; b.Limit != "" {
+		return hop.Load{Slots: backlog, Queued: backlog, IntervalUS: b.Drain.Microseconds() / int64(max(backlog, 1))}
+	}
+	return hop.Load{Spare: hop.MaxSpare, Slots: backlog + hop.MaxSpare, Queued: -hop.MaxSpare}
+}

@@ -1,0 +1,48 @@
+package redirect
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// LoadHeader is the response header in which a node reports its load to the other regions. The Router does not interpret it.
+const LoadHeader = "X-Aquifer-Route-Loads"
+
+// Node is a live node of another region.
+type Node struct {
+	Region, URL string
+	// RoundTrip is the moving average of the probes' round trips.
+	RoundTrip time.Duration
+	// Load is the LoadHeader of the latest probe, which ended at Probed. A node of an older release sends none.
+	Load   string
+	Probed time.Time
+}
+
+// Nodes returns the live nodes of each other region. A region that is down or asleep has an empty list.
+func (rt *Router) Nodes() map[string][]Node {
+	all := make(map[string][]Node)
+	for region, endpoints := range rt.table.snapshot() {
+		all[region] = nil
+		for _, e := range endpoints {
+			if e.live {
+				all[region] = append(all[region], Node{Region: region, URL: e.url, RoundTrip: e.latency, Load: e.load, Probed: e.measured})
+			}
+		}
+	}
+	return all
+}
+
+// Refresh probes all nodes, including those that would wait for the next poll. It returns when the probes have ended.
+func (rt *Router) Refresh(ctx context.Context) { rt.probeAll(ctx) }
+
+// Send signs a request to a node and sends it. bodyHash is the SHA-256 of the request's body. After an error, sent reports whether
+// the node may have read the request.
+//
+// A failure takes the node out of use until it responds to a probe. The request and its response fail if the node is lost.
+func (rt *Router) Send(req *http.Request, to Node, bodyHash [32]byte) (resp *http.Response, sent bool, err error) {
+	rt.cfg.Seal.SignHash(req, "", bodyHash)
+	resp, err = rt.do(req, nodeAddr{to.Region, to.URL}, untilLost)
+	return resp, !errors.Is(err, errNotSent), err
+}
