@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
@@ -103,6 +104,7 @@ type parts struct {
 	jobs         *queue.Queue
 	scheduler    *agenda.Agenda
 	canceller    *cancellation.Canceller
+	batches      *batches.Service
 	targets      *targets.Service
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
@@ -356,8 +358,9 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 	if p.tracer != nil {
 		c.Tracer = p.tracer
 	}
+	c.Finished = p.jobFinished
 	if o := n.observer(); o != nil {
-		c.Dispatched, c.Finished = o.dispatched, o.ended
+		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { p.jobFinished(s); o.ended(s) }
 	}
 	return worker.NewEnding(c)
 }
@@ -366,7 +369,7 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 	p.clients = n.newRelay()
 	w := worker.New(worker.Config{
 		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients,
-		Ending: p.completion, Wake: p.wakeScheduler, NodeID: n.cfg.NodeID,
+		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		Policy: worker.Policy{

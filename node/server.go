@@ -28,6 +28,7 @@ func (n *Node) addServer(p *parts) error {
 	in := n.newIntake(p, n.addInboundPacing(p))
 	direct := n.newProxy(p, in)
 	n.addRoutes(p, in)
+	n.addBatches(p)
 	p.addConsole(in)
 	c := api.Config{
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.store, Hub: p.hub, Cancel: p.canceller.Cancel,

@@ -97,6 +97,9 @@ type Details struct {
 	SameErrors int    `json:"same_errors,omitzero"`
 }
 
+// Unreachable starts Details.Waiting if the node cannot connect to the target.
+const Unreachable = "the target is unreachable"
+
 // Errors lists why an input file is invalid.
 type Errors struct {
 	Object string      `json:"object"`

@@ -66,6 +66,9 @@ type Call struct {
 	// whole body is kept unless it exceeds Config.MaxResponseBytes.
 	KeepBytes int64
 	KeepWhole bool
+	// Overflow, if not nil, gets what the body of a successful response has after KeepBytes, and must read all of it.
+	// Config.MaxResponseBytes then does not apply. A call with Overflow has no Sink.
+	Overflow func(ctx context.Context, rest io.Reader) error
 	// Observe, if not nil, is called with the response before its body is read. It may wrap the body.
 	Observe func(*http.Response)
 	// MaskError, if not nil, replaces Outcome.Err, whose text may quote a malformed response.
@@ -147,9 +150,14 @@ func (d *Dispatcher) send(ctx context.Context, c *Call, r egress.Request) (*http
 
 // read reads the body of a response into o. relayed is set if c.Sink has taken the response.
 func (d *Dispatcher) read(resp *http.Response, c Call, mem reserver, o *Outcome, relayed bool) (err error) {
-	if relayed {
+	switch overflow := c.Overflow; {
+	case relayed:
 		err = d.readRelayed(resp, c, mem, o)
-	} else {
+	case overflow != nil && resp.StatusCode < http.StatusBadRequest:
+		ctx := mem.ctx
+		divertAfter(resp, c.KeepBytes, func(rest io.Reader) error { return overflow(ctx, rest) })
+		o.Body, _, err = egress.ReadBody(resp, -1, mem.reserve)
+	default:
 		o.Body, o.Truncated, err = egress.ReadBody(resp, d.limit, mem.reserve)
 	}
 	o.Trailer = resp.Trailer

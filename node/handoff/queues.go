@@ -27,6 +27,8 @@ type Lines struct {
 	Delayed *atomic.Int64
 	// Wake notifies the scheduler of a new due time.
 	Wake func(at time.Time)
+	// Joined is called for each job that a handoff has stored or returned to its queue. It may be nil and must not block.
+	Joined func(j *job.Job)
 }
 
 // Release removes a job that a peer has taken over from the backlog. The queues must be stopped. A job that still holds a permit
@@ -83,6 +85,9 @@ func (c reservation) commit(order job.Order) {
 	}
 	if c.work.Line() == job.Calls {
 		c.queues.Wake(time.UnixMilli(c.work.Job.Deadline))
+	}
+	if c.queues.Joined != nil {
+		c.queues.Joined(c.work.Job)
 	}
 }
 

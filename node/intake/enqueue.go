@@ -26,6 +26,9 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 	}
 	place, joined := in.Calls.Join(j.Lane(), j.ID)
 	load := Load{ActiveQueues: joined.ActiveLanes, UpstreamBacklog: joined.TargetBacklog, QueueBacklog: joined.LaneBacklog}
+	if j.Request.BatchLine != nil { // its batch limits how many lines are queued
+		return place, load, nil
+	}
 	var err error
 	if load.Pressure, err = in.Admission.AdmitJoined(joined); err != nil {
 		load = load.without()

@@ -31,10 +31,13 @@ type Job struct {
 // Lane returns the tenant queue in which the job waits for its target.
 func (j *Job) Lane() Lane {
 	l := Lane{Target: j.Request.Target()}
-	if j.Shared {
-		l.Tenant = Tenant{}.queue([3]byte{}, j.Request.Priority)
-	} else {
+	switch {
+	case !j.Shared:
 		l.Tenant = j.Request.queue()
+	case j.Request.BatchLine != nil:
+		l.Tenant = Tenant{}.queue([3]byte{batchClass}, j.Request.Priority)
+	default:
+		l.Tenant = Tenant{}.queue([3]byte{}, j.Request.Priority)
 	}
 	return l
 }

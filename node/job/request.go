@@ -44,6 +44,10 @@ type Request struct {
 	Priority Priority `cbor:"30,keyasint,omitempty"`
 	// Withheld is set if the request has no body, and its credentials are redacted. Such a request must not be sent. See Withhold.
 	Withheld *Withheld `cbor:"28,keyasint,omitempty"`
+	// BatchLine is nil unless the request is a line of a batch.
+	BatchLine *BatchLine `cbor:"31,keyasint,omitempty"`
+	// RecordOwner is set only for a record, and takes the place of UserID when a cluster places the record. See Job.IsRecord.
+	RecordOwner string `cbor:"32,keyasint,omitempty"`
 }
 
 // Call is what a node has found out about a request to a named route.

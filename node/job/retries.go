@@ -21,7 +21,7 @@ func (j *Job) AttemptsAllowed(s State) int {
 }
 
 // Throttled returns s after the target has throttled its open attempt at now. It reports whether the attempt falls within
-// ThrottleGrace and so does not use up a retry.
+// ThrottleGrace and so does not use up a retry. For a line of a batch, that grace has no end.
 func (j *Job) Throttled(s State, now time.Time) (_ State, uncharged bool) {
 	if !j.Request.DefaultRetries {
 		return s, false
@@ -29,7 +29,7 @@ func (j *Job) Throttled(s State, now time.Time) (_ State, uncharged bool) {
 	if s.ThrottledAt == 0 {
 		s.ThrottledAt = now.UnixMilli()
 	}
-	if now.Sub(time.UnixMilli(s.ThrottledAt)) >= ThrottleGrace {
+	if now.Sub(time.UnixMilli(s.ThrottledAt)) >= ThrottleGrace && j.Request.BatchLine == nil {
 		return s, false
 	}
 	s.Uncharged++

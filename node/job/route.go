@@ -18,7 +18,7 @@ func (j *Job) EndsWithClient() bool { return j.Relayed() && j.Request.Attached }
 
 // KeepsResponse reports whether a client may ask for the job's response while it arrives or afterwards.
 func (j *Job) KeepsResponse() bool {
-	return j.Request.StreamResponse || j.Request.Route != "" && !j.Request.Attached
+	return j.Request.StreamResponse || j.Request.Route != "" && !j.Request.Attached && j.Request.BatchLine == nil
 }
 
 // Withheld holds the hashes that a request has derived from its API key before Withhold redacted the key.

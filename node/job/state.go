@@ -30,6 +30,8 @@ type Result struct {
 	Length int64 `cbor:"6,keyasint,omitempty"`
 	// Headers are the response's headers.
 	Headers ResponseHeaders `cbor:"7,keyasint,omitempty"`
+	// Rest names the records that hold what follows Body, if the job is a line of a batch.
+	Rest string `cbor:"8,keyasint,omitempty"`
 }
 
 // State is the mutable part of a job. The zero State is that of a newly accepted job.
@@ -60,6 +62,8 @@ type State struct {
 	Committed bool `cbor:"14,keyasint,omitempty"`
 	// RedrivenAs is the ID of the latest job that reruns this finished job, or zero.
 	RedrivenAs ID `cbor:"15,keyasint,omitzero"`
+	// Progress is the encoded progress of the batch whose record the job is.
+	Progress []byte `cbor:"20,keyasint,omitempty"`
 }
 
 // Phase returns the status, Queued for the zero State.

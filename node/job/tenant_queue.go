@@ -65,6 +65,9 @@ func (r *Request) queue() Tenant {
 		sum := crc32.ChecksumIEEE([]byte(r.Call.Resource + r.Call.Issuer))
 		branch = [3]byte{r.Call.Class | byte(sum>>16)&0xf8, byte(sum >> 8), byte(sum)} //nolint:gosec // a hash
 	}
+	if r.BatchLine != nil {
+		branch[0] |= batchClass
+	}
 	return TenantOf(r).queue(branch, r.Priority)
 }
 

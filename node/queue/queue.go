@@ -158,6 +158,8 @@ type Load struct {
 	ActiveLanes   int     // the target's tenant queues with unfinished jobs
 	TargetBacklog int     // unfinished jobs of the target
 	LaneBacklog   int     // unfinished jobs of the tenant queue, of all priorities
+	// BatchLanes and BatchBacklog are the parts of ActiveLanes and TargetBacklog that are lines of batches. No backlog limit counts them.
+	BatchLanes, BatchBacklog int
 	// MaxBacklog is the backlog limit that the target asked for, if any. It expires at MaxBacklogUntil.
 	MaxBacklog      pace.Hint[int]
 	MaxBacklogUntil time.Time

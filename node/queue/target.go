@@ -31,6 +31,8 @@ type target struct {
 	direct       int  // unfinished jobs that are direct attempts
 	expected     int  // reservations that expect to start immediately
 	active       int  // flows with unfinished jobs
+	// batchLines and batchFlows are the parts of backlog and active that belong to batches.
+	batchLines, batchFlows int
 
 	delayed      []delayedSend // jobs that have a permit and wait to send
 	delayedSince time.Time     // when delayed last became non-empty, or permits were last postponed for it
@@ -61,6 +63,9 @@ func (t *target) addBacklog(l *tenantQueue, n int32) {
 		t.active--
 	}
 	t.backlog += int(n)
+	if l.tenant.Name().HoldsBatchLines() {
+		t.batchLines, t.batchFlows = t.batchLines+int(n), t.batchFlows+t.active-oldActive
+	}
 	c.backlog.Add(int64(n))
 	t.q.tenants.add(l.countedAs(), int(n))
 	if d := t.active - oldActive; d != 0 {
@@ -178,7 +183,7 @@ func (t *target) load(l *tenantQueue) Load {
 	c := &t.q.counts
 	load := Load{
 		Total: c.backlog.Load(), Waiting: c.waiting.Load(), Rate: t.pace.Budget().Rate(),
-		ActiveLanes: t.active, TargetBacklog: t.backlog,
+		ActiveLanes: t.active, TargetBacklog: t.backlog, BatchLanes: t.batchFlows, BatchBacklog: t.batchLines,
 	}
 	load.MaxBacklog, load.MaxBacklogUntil = t.pace.Budget().MaxBacklog(time.Now())
 	if l != nil {

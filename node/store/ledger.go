@@ -7,7 +7,7 @@ import (
 )
 
 // Ledger is an outbox of ended jobs, which the node reports to an external system in batches. If the ledger is enabled, the store
-// appends an entry in the same atomic write that ends a job, unless the job is voided (see job.Job.Voided). The methods also work
+// appends an entry in the same atomic write that ends a job, if job.Job.InLedger reports true. The methods also work
 // when the ledger is disabled, on the entries that already exist.
 //
 // After its batch is flushed, a job is marked as flushed. ClearFlushed or Expire then deletes the job.

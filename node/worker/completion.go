@@ -111,7 +111,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	if void {
 		f.End.Keep = 0
 	}
-	next, ok := f.From.Finish(f.End)
+	next, ok := f.From.Finish(f.Job.WithRetention(f.End))
 	if !ok {
 		return store.ErrStale
 	}

@@ -21,8 +21,8 @@ type Clients interface {
 	End(id job.ID, a Answer)
 }
 
-// mode is everything that differs between the three kinds of attempt. A queued attempt is retried by the node, a relayed one only
-// if the target has not executed it, and a direct one bypasses the queue.
+// mode is everything that differs between the kinds of attempt. A queued attempt is retried by the node, a relayed one only if the
+// target has not executed it, and a direct one bypasses the queue. That of a batch's line is a queued one that stores its whole response.
 type mode interface {
 	// begin returns the state in which the job's next attempt starts.
 	begin(s job.State) (_ job.State, ok bool)
@@ -46,6 +46,8 @@ func (w *Worker) chooseMode(s job.Snapshot, direct bool) mode {
 		return nil
 	case s.Job.Relayed() && w.Clients != nil:
 		return relayedMode{queuedMode{w}}
+	case s.Job.Request.BatchLine != nil:
+		return &batchLineMode{queuedMode: queuedMode{w}}
 	default:
 		return queuedMode{w}
 	}

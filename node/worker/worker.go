@@ -8,6 +8,7 @@ package worker
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"runtime/debug"
 	"time"
@@ -55,6 +56,9 @@ type Config struct {
 	// Clients gets the responses that clients wait for. If it is nil, a relayed job runs like any other.
 	// It must not change after the first Run.
 	Clients Clients
+	// StoreRest stores what a response to a batch's line has beyond the job's result, and returns its name and size. If it is nil,
+	// such a response is truncated.
+	StoreRest func(ctx context.Context, j *job.Job, rest io.Reader) (name string, bytes int64, err error)
 	// Wake is called with the time of each retry or deadline that the scheduler must handle.
 	Wake   func(at time.Time)
 	Logger *slog.Logger

@@ -23,6 +23,40 @@ type removal struct {
 	ownsKey bool // the idempotency key maps to this job; false if a newer job took it, or for a redrive
 }
 
+// Delete deletes finished jobs before they expire. It implements store.Deleter.
+func (s *Store) Delete(ctx context.Context, ids []job.ID) error {
+	s.multiLockMu.Lock()
+	defer s.multiLockMu.Unlock()
+	for chunk := range slices.Chunk(ids, expireChunk) {
+		entries, err := s.expiryEntries(ctx, chunk)
+		if err == nil {
+			_, err = s.deleteJobs(ctx, entries)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// expiryEntries returns the entries that the finished jobs among ids have in the expiry index.
+func (s *Store) expiryEntries(ctx context.Context, ids []job.ID) (entries []expiryEntry, err error) {
+	leave, err := s.beginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	for _, id := range ids {
+		switch until, err := s.finishedUntil(id); {
+		case until != 0:
+			entries = append(entries, expiryEntry{ms: until, id: id})
+		case err != nil && !errors.Is(err, store.ErrCorrupt):
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
 // deleteJobs atomically deletes jobs and returns their number. It skips a job that is corrupt or whose redelivery was queued in
 // the meantime. The caller must hold multiLockMu.
 func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry) (int, error) {

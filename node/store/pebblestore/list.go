@@ -82,7 +82,7 @@ func (s *Store) listIterator(q store.Query) (*pebble.Iterator, error) {
 }
 
 func matches(x job.Snapshot, q store.Query) bool {
-	return (q.UserID == "" || q.UserID == x.Job.Request.UserID) &&
+	return (q.UserID == "" && !x.Job.IsRecord() || q.UserID == x.Job.Request.UserID) &&
 		(q.Status == "" || q.Status == x.State.Phase()) &&
 		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
 		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())

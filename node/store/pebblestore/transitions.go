@@ -135,7 +135,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		if f.ReplaceJob {
 			err = errors.Join(err, s.setRecord(c, appendID(nil, kindJob, id), f.Job, 0))
 		}
-		entered := s.ledger.enabled && !f.Job.Voided(f.Next)
+		entered := s.ledger.enabled && f.Job.InLedger(f.Next)
 		if entered {
 			err = errors.Join(err, s.appendLedgerEntry(c, f))
 		}

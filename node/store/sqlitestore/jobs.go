@@ -181,7 +181,8 @@ func (db *database) listIDs(q store.Query, limit int) ([]job.ID, error) {
 }
 
 func matches(x job.Snapshot, q store.Query) bool {
-	return (q.Status == "" || q.Status == x.State.Phase()) &&
+	return (q.UserID != "" || !x.Job.IsRecord()) &&
+		(q.Status == "" || q.Status == x.State.Phase()) &&
 		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
 		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())
 }

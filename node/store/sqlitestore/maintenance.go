@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -58,6 +59,24 @@ func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, erro
 			SELECT `+removalColumns+` FROM states CROSS JOIN jobs USING (id)
 			WHERE expires_at <= ? ORDER BY expires_at LIMIT ?`, now.UnixMilli(), n)
 	})
+}
+
+// Delete deletes finished jobs before they expire. It implements store.Deleter.
+func (s *Store) Delete(ctx context.Context, ids []job.ID) error {
+	const perTransaction = 32 // keeps the WAL small if the jobs are large
+	for chunk := range slices.Chunk(ids, perTransaction) {
+		_, err := write(ctx, s, false, func(db *database) (n int, err error) {
+			for i := 0; i < len(chunk) && err == nil; i++ {
+				n, err = db.removeFinished(`
+					SELECT `+removalColumns+` FROM states CROSS JOIN jobs USING (id) WHERE id = ? AND expires_at IS NOT NULL`, chunk[i][:])
+			}
+			return n, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inChunks deletes up to limit rows and returns their number. Each call of remove deletes up to n rows in its own transaction.

@@ -74,7 +74,7 @@ func (s *Store) Retry(ctx context.Context, e job.Entry, next job.State) error {
 
 // Finish ends a job and queues its webhook delivery. It implements store.Transitions.
 func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
-	ledgered := s.options.Ledger && !f.Job.Voided(f.Next)
+	ledgered := s.options.Ledger && f.Job.InLedger(f.Next)
 	e, err := s.transition(ctx, f.Job.ID, func(db *database, r *record) error {
 		if r.State.Phase().Ended() || f.Next.Tried != r.tried() {
 			return store.ErrStale

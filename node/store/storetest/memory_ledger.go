@@ -34,7 +34,7 @@ func (d *Disk) KeepLedger() {
 
 // appendLedgerEntry appends an entry for an ending job if the ledger is enabled.
 func (m *memory) appendLedgerEntry(r *record, sequence job.Order) {
-	if l := &m.disk.ledger; l.enabled && !r.job.Voided(r.state) {
+	if l := &m.disk.ledger; l.enabled && r.job.InLedger(r.state) {
 		l.entries = append(l.entries, job.NewLedgerEntry(r.job, r.state, sequence))
 		m.entered.Add(1)
 	}

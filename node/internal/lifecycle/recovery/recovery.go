@@ -73,9 +73,9 @@ func (c Config) closeInterrupted(ctx context.Context) (int, error) {
 func AfterCrash(s job.Snapshot, a job.Attempt, failedTTL time.Duration) job.State {
 	next := s.State.Interrupt(a)
 	if next.Crashes >= worker.MaxCrashes || next.Tried >= s.Job.AttemptsAllowed(next) {
-		next, _ = next.Finish(job.End{
+		next, _ = next.Finish(s.Job.WithRetention(job.End{
 			Status: job.Failed, At: time.Now().UnixMilli(), Keep: failedTTL.Milliseconds(), Reason: string(job.CrashedWorker),
-		})
+		}))
 	}
 	return next
 }

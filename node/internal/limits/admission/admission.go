@@ -85,5 +85,5 @@ func (c *Controller) backlog(l queue.Load) admit.Backlog {
 	if l.MaxBacklog.Given() {
 		limit = l.MaxBacklog.Value
 	}
-	return admit.Backlog{Budget: limit, Queue: l.LaneBacklog, Target: l.TargetBacklog, Active: l.ActiveLanes}
+	return admit.Backlog{Budget: limit, Queue: l.LaneBacklog, Target: l.TargetBacklog - l.BatchBacklog, Active: l.ActiveLanes - l.BatchLanes}
 }

@@ -24,7 +24,7 @@ func Users(jobs, webhooks *queue.Queue) int {
 // FullestTarget returns the backlog of the target that is closest to its limit. limit applies unless a target has set its own.
 func FullestTarget(jobs *queue.Queue, limit int) (fullest Usage) {
 	jobs.Loads(func(l queue.Load) {
-		u := Usage{Used: int64(l.TargetBacklog), Limit: int64(limit)}
+		u := Usage{Used: int64(l.TargetBacklog - l.BatchBacklog), Limit: int64(limit)}
 		if l.MaxBacklog.Given() {
 			u.Limit = int64(l.MaxBacklog.Value)
 		}

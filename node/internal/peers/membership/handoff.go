@@ -135,13 +135,13 @@ type successors struct{ cluster *Cluster }
 
 // Owner returns the next owner of a job's tenant, skipping the members in tried.
 func (s successors) Owner(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
-	return asPeer(s.cluster.owners.Successor(ctx, routingKey(j.Request.Key()), tried))
+	return asPeer(s.cluster.owners.Successor(ctx, routingKeyOf(j), tried))
 }
 
 // copyRecipient returns the node that gets the copy of a finished job. Unlike Owner, it leaves the assignments in Valkey
 // unchanged: a peer that rejects copies may already have the tenant's unfinished work.
 func (s successors) copyRecipient(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
-	return asPeer(s.cluster.owners.Of(ctx, routingKey(j.Request.Key()), tried))
+	return asPeer(s.cluster.owners.Of(ctx, routingKeyOf(j), tried))
 }
 
 func asPeer(owner cluster.Owner, err error) (handoff.Peer, bool) {

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -24,6 +25,11 @@ func routingKey(k job.Key) string {
 	return k.UserID
 }
 
+// routingKeyOf returns the key that selects the owner of a stored job.
+func routingKeyOf(j *job.Job) string {
+	return cmp.Or(j.Request.RecordOwner, routingKey(j.Request.Key()))
+}
+
 // Owner returns the node to which ToOwner would forward a job with the user's own idempotency scope.
 func (c *Cluster) Owner(ctx context.Context, userID string) (api.Owner, error) {
 	o, err := c.owners.Of(ctx, userID, nil)
@@ -40,7 +46,7 @@ func (c *Cluster) Owner(ctx context.Context, userID string) (api.Owner, error) {
 // OwnerOfJob returns the ID of the member that owns a job's tenant, other than those in skip. Its errors are those of
 // cluster.Owners.Of.
 func (c *Cluster) OwnerOfJob(ctx context.Context, j *job.Job, skip []string) (string, error) {
-	o, err := c.owners.Of(ctx, routingKey(j.Request.Key()), skip)
+	o, err := c.owners.Of(ctx, routingKeyOf(j), skip)
 	return o.ID, err
 }
 

@@ -137,6 +137,16 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 	return s.Local.Forget(ctx, peer, work)
 }
 
+// Changed updates the copies of finished jobs that were added to Config.Local or deleted from it without the Store. It waits for
+// Valkey, if that is reachable.
+func (r *Replicator) Changed(ctx context.Context, ids []job.ID) {
+	if !r.state().reachable() || r.update(ctx, ids) != nil {
+		for _, id := range ids {
+			r.markChanged(id)
+		}
+	}
+}
+
 // isCopied reports whether a job gets a copy. A route's call without an idempotency key gets none, because a restart cancels it.
 func isCopied(j *job.Job) bool {
 	return !j.EndsWithClient() && len(j.Request.Body) <= maxBodyBytes

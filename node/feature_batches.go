@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"io"
+
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// addBatches registers the service that runs batches. It exists on every node, because a peer may hand off a batch.
+func (n *Node) addBatches(p *parts) {
+	c := batches.Config{
+		Records: batches.Records{Store: p.store, Delayer: p.delayer, Delayed: p.delayed},
+		Routes:  n.via.Load(), Admit: p.gate.Admit, Cancel: p.canceller.Cancel, Forecast: p.jobs.Forecast, Logger: n.deps.Logger,
+	}
+	c.Records.Importer, _ = p.local.(handoff.Importer)
+	c.Records.Deleter, _ = p.local.(store.Deleter)
+	if p.replicator != nil {
+		c.Records.Changed = p.replicator.Changed
+	}
+	if p.cluster != nil {
+		c.Peers = p.cluster
+	}
+	p.batches = batches.New(c)
+	f := feature{name: "batches", run: p.batches.Run, drain: func(context.Context) func() { p.batches.Stop(); return nil }}
+	if p.cluster != nil {
+		f.routes = []mux.Route{{Pattern: "POST " + batches.Path, Access: mux.Peer, Handler: p.batches}}
+	}
+	p.register(f)
+}
+
+// The service submits jobs, so it is built after the parts that call the following methods.
+
+func (p *parts) jobJoined(j *job.Job) { p.batches.Joined(j) }
+
+func (p *parts) jobFinished(s job.Snapshot) {
+	if line := s.Job.Request.BatchLine; line != nil {
+		p.batches.Finished(line)
+	}
+}
+
+func (p *parts) storeRest(ctx context.Context, j *job.Job, rest io.Reader) (string, int64, error) {
+	return p.batches.StoreRest(ctx, j, rest)
+}

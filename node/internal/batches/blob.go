@@ -1,0 +1,126 @@
+package batches
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+const (
+	// partBytes is the size of each part of a blob but the last. It is part of the stored format.
+	partBytes = 256 << 10
+	// partsPerWrite is how many parts share a sync.
+	partsPerWrite = 4
+)
+
+// blob names stored content of any size.
+type blob struct {
+	Name  string `cbor:"1,keyasint"`
+	Bytes int64  `cbor:"2,keyasint"`
+}
+
+func (b blob) part(n int64) job.Key {
+	return job.Key{UserID: partsUser, Name: b.Name + "/" + strconv.FormatInt(n, 10)}
+}
+
+func (b blob) parts() (keys []job.Key) {
+	for n := int64(0); n*partBytes < b.Bytes; n++ {
+		keys = append(keys, b.part(n))
+	}
+	return keys
+}
+
+// restOf returns the blob that continues a result's body. It is empty if the body is whole.
+func restOf(r *job.Result) blob {
+	if r == nil || r.Rest == "" {
+		return blob{}
+	}
+	return blob{Name: r.Rest, Bytes: r.Length - int64(len(r.Body))}
+}
+
+// StoreRest implements worker.Config.StoreRest.
+func (s *Service) StoreRest(ctx context.Context, j *job.Job, rest io.Reader) (name string, size int64, err error) {
+	b, err := s.writeBlob(ctx, rest, time.UnixMilli(j.Request.BatchLine.KeepUntil), func(int64) error { return nil })
+	return b.Name, b.Bytes, err
+}
+
+// writeBlob stores content until the given time. It calls admit with the size of each part. After an error it keeps nothing.
+func (s *Service) writeBlob(ctx context.Context, content io.Reader, until time.Time, admit func(bytes int64) error) (blob, error) {
+	b := blob{Name: rand.Text()}
+	var pending []store.Handed
+	for last := false; !last; {
+		var part bytes.Buffer
+		part.Grow(partBytes + bytes.MinRead)
+		n, err := part.ReadFrom(io.LimitReader(content, partBytes))
+		if err == nil && n > 0 {
+			pending = append(pending, finished(newRecord(b.part(b.Bytes/partBytes), b.Name, part.Bytes()), until))
+			b.Bytes += n
+			err = admit(n)
+		}
+		last = n < partBytes
+		if err == nil && (len(pending) == partsPerWrite || last && len(pending) > 0) {
+			pending, err = nil, s.Records.put(ctx, pending...)
+		}
+		if err != nil {
+			s.discard(ctx, b)
+			return blob{}, err
+		}
+	}
+	return b, nil
+}
+
+// discard deletes a blob to which nothing refers. If that fails, the blob stays until it expires.
+func (s *Service) discard(ctx context.Context, b blob) {
+	if err := s.Records.remove(context.WithoutCancel(ctx), b.parts()...); err != nil {
+		s.Logger.WarnContext(ctx, "failed to delete an incomplete file", "error", err)
+	}
+}
+
+// blobReader reads a blob, one part at a time.
+type blobReader struct {
+	service *Service
+	ctx     context.Context
+	blob    blob
+	next    int64  // the part after unread
+	unread  []byte // of the current part
+}
+
+func (s *Service) readBlob(ctx context.Context, b blob) io.Reader {
+	return &blobReader{service: s, ctx: ctx, blob: b}
+}
+
+// Read implements io.Reader.
+func (r *blobReader) Read(p []byte) (int, error) {
+	if len(r.unread) == 0 {
+		if r.next*partBytes >= r.blob.Bytes {
+			return 0, io.EOF
+		}
+		found, err := r.service.lookUp(r.ctx, query{Keys: []job.Key{r.blob.part(r.next)}})
+		if found[0].Job == nil {
+			return 0, notOnAnyNode("a part of the file", err)
+		}
+		r.unread = found[0].Job.Request.Body
+		r.next++
+	}
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
+	return n, nil
+}
+
+// notOnAnyNode returns the fault for data that must exist, but that no node has returned. cause may be nil.
+func notOnAnyNode(what string, cause error) error {
+	if errors.Is(cause, context.Canceled) {
+		return cause
+	}
+	return &fault.Error{
+		Kind: fault.Unavailable, Detail: what + " is on no node that responds; try again when all nodes are running", RetryAfter: time.Second, Err: cause,
+	}
+}

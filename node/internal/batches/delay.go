@@ -1,0 +1,51 @@
+package batches
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+)
+
+// stalledAfter is how long no line must have finished before a batch says why.
+const stalledAfter = 2 * time.Second
+
+// describe notes in the progress what delays the batch. The oldest open line stands for all.
+func (d *driver) describe(ctx context.Context) {
+	d.Limit, d.RPS, d.Waiting = "", 0, ""
+	if d.problem != nil {
+		d.logProblem(ctx, d.problem)
+		d.Waiting = "the node cannot continue the batch now"
+		if e, ok := errors.AsType[*fault.Error](d.problem); ok {
+			d.Waiting = cmp.Or(e.Detail, d.Waiting)
+		}
+	}
+	if len(d.Open) == 0 {
+		return
+	}
+	oldest, err := d.service.Records.byKey(ctx, d.lineKey(d.Open[0].From))
+	if err != nil {
+		return
+	}
+	q := &oldest.Job.Request
+	forecast := d.service.Forecast(q.Target())
+	limit := forecast.Bottleneck
+	if q.Call != nil {
+		limit = cmp.Or(forecast.Keys[q.LimitKey(q.Call.Resource)], limit)
+	}
+	d.Limit, d.RPS = limit.Limit, limit.RPS
+	attempts := oldest.State.Attempts
+	if len(attempts) == 0 || d.problem != nil || time.Since(d.countedAt) < stalledAfter {
+		return
+	}
+	switch last := attempts[len(attempts)-1]; {
+	case last.Error == "":
+		d.Waiting = fmt.Sprintf("the target responds with %d", last.Status)
+	case !last.MaybeExecuted:
+		d.Waiting = batchwire.Unreachable + ": " + string(last.Error)
+	}
+}

@@ -1,0 +1,28 @@
+// Package batches runs files of requests as ordinary jobs.
+//
+// # Records
+//
+// The package has no storage of its own. Files and batches are records: jobs that are never sent (record.go). The store's crash
+// safety, expiry and backup therefore apply to them, and so do handoff and replication.
+//
+//   - A header describes a file or a batch (header.go). That of a running batch is a delayed job that never becomes due, so exactly
+//     one node holds it. Every other record is a finished job, which never changes and may have copies on several nodes.
+//   - A blob is a sequence of parts that holds an uploaded file, or the rest of a large response (blob.go).
+//   - A tombstone is a header that marks an object as deleted. Each node deletes its share of the data when it sees one (cleanup.go).
+//
+// # Running a batch
+//
+// The node that holds a batch runs a driver for it (driver.go). The driver submits the lines in order, as low-priority jobs of the
+// batch's route, and keeps at most maxOpen of them unfinished. It counts each line that finishes, and saves its progress in the header.
+//
+// The driver saves that a line is open before it submits the line, under an idempotency key made of the batch's ID and the line's
+// number. A driver that starts from any saved progress, on any node, therefore only has to look for the jobs of the open lines. It
+// submits those that no node has.
+//
+// A result stays in its line's job. The output files are not stored, but are written from the jobs when they are read (results.go).
+//
+// # Clusters
+//
+// Handoffs and takeovers leave a batch's jobs on several nodes. A node reads what it lacks from its peers (lookup.go), so any node
+// serves any call.
+package batches

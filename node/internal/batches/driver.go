@@ -1,0 +1,277 @@
+package batches
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+const (
+	// maxOpen is how many lines of a batch are unfinished jobs at most. It is above the concurrency of any one target, and bounds
+	// what a cancellation or a handoff has to move.
+	maxOpen = 4096
+	// openStep is how many lines are opened at a time.
+	openStep = 256
+	// saveInterval is how often a driver saves its progress, looks for the lines on other nodes, and repeats what has failed.
+	saveInterval = 500 * time.Millisecond
+	// reviewInterval is how often a driver looks at all open lines. Only a line that a takeover has removed needs that.
+	reviewInterval = 30 * time.Second
+)
+
+// errMoved means that the store no longer has the copy of the header that the driver has read.
+var errMoved = errors.New("the batch has moved")
+
+// driver runs one batch. Its goroutine owns the fields that have no comment about a lock.
+type driver struct {
+	service  *Service
+	id       string
+	wake     chan struct{}
+	cancels  chan chan struct{} // takes a channel that the driver closes after a cancellation
+	done     chan struct{}      // closed when the goroutine has ended
+	rejoined bool               // the header has entered the store again; guarded by Service.mu
+
+	mu       sync.Mutex // guards finished
+	finished []int      // lines whose jobs have ended on this node
+
+	*object
+	input      *lineReader // nil until a line is needed
+	unseen     []int       // open lines to look at, because their jobs are on other nodes or may have ended
+	missing    []int       // open lines that need a job, in ascending order
+	reviewedAt time.Time
+	countedAt  time.Time // when a line last finished
+	problem    error     // what has failed since the progress was last saved
+	problemLog ratelog.Limiter
+}
+
+func newDriver(s *Service, id string) *driver {
+	return &driver{service: s, id: id, wake: make(chan struct{}, 1), cancels: make(chan chan struct{}), done: make(chan struct{})}
+}
+
+// run drives the batch until it has ended or left the store, or ctx ends.
+func (d *driver) run(ctx context.Context) {
+	ticker := time.NewTicker(saveInterval)
+	defer ticker.Stop()
+	for ctx.Err() == nil {
+		err := d.load(ctx)
+		if errors.Is(err, store.ErrNotFound) || err == nil && d.ended() {
+			return
+		}
+		if err == nil {
+			err = d.work(ctx, ticker.C)
+		}
+		if err != nil && !errors.Is(err, errMoved) && !errors.Is(err, store.ErrStale) {
+			d.logProblem(ctx, err)
+		}
+		select {
+		case <-ticker.C:
+		case handled := <-d.cancels:
+			close(handled)
+		case <-ctx.Done():
+		}
+	}
+}
+
+// load reads the header and its saved progress. It fails with store.ErrStale while a handoff has offered the header to a peer.
+func (d *driver) load(ctx context.Context) error {
+	record, err := d.service.Records.byKey(ctx, headerKey(d.id))
+	if err != nil {
+		return err
+	}
+	if d.object, err = decodeObject(record); err != nil || d.ended() {
+		return err
+	}
+	d.input, d.unseen, d.missing, d.reviewedAt, d.countedAt = nil, nil, nil, time.Time{}, time.Now()
+	return d.service.Records.Record(ctx, record.Job.ID, record.State)
+}
+
+// work returns when the batch has ended, its progress cannot be saved or ctx ends. It repeats any other failed step at the next tick.
+func (d *driver) work(ctx context.Context, ticks <-chan time.Time) error {
+	for tick := true; ; {
+		if tick {
+			d.problem = d.review(ctx)
+		}
+		if d.problem == nil {
+			d.problem = d.advance(ctx)
+		}
+		if d.problem == nil && len(d.Open) == 0 && (d.Next == d.Lines || d.stopped()) {
+			return d.finish(ctx)
+		}
+		if tick {
+			d.describe(ctx)
+			if err := d.save(ctx); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ticks:
+			tick = true
+		case <-d.wake:
+			tick = false
+		case handled := <-d.cancels:
+			d.CancellingAt, tick = cmp.Or(d.CancellingAt, time.Now().UnixMilli()), true
+			err := cmp.Or(d.save(ctx), d.service.Records.Sync(ctx))
+			close(handled)
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return d.save(ctx)
+		}
+	}
+}
+
+// cancel has the driver cancel its batch, and waits until that is on disk or has failed. The header then shows the outcome.
+func (d *driver) cancel(ctx context.Context) {
+	handled := make(chan struct{})
+	select {
+	case d.cancels <- handled:
+		<-handled
+	case <-d.done:
+	case <-ctx.Done():
+	}
+}
+
+// stopped reports whether the batch opens no more lines.
+func (d *driver) stopped() bool { return d.CancellingAt != 0 || time.Now().UnixMilli() >= d.Deadline }
+
+// review looks at the open lines for which no notice of their end may come. It cancels those of a cancelled batch.
+func (d *driver) review(ctx context.Context) error {
+	lines := d.unseen
+	if d.CancellingAt != 0 || time.Since(d.reviewedAt) >= reviewInterval {
+		lines, d.reviewedAt = d.Open.numbers(), time.Now()
+	}
+	d.unseen = nil
+	return d.inspect(ctx, lines, d.CancellingAt != 0)
+}
+
+// advance counts the lines that have finished on this node, and submits the next ones.
+func (d *driver) advance(ctx context.Context) error {
+	d.mu.Lock()
+	finished := d.finished
+	d.finished = nil
+	d.mu.Unlock()
+	if err := d.inspect(ctx, finished, false); err != nil {
+		return err
+	}
+	if d.Next < d.Lines && len(d.missing) == 0 && !d.stopped() && d.Open.size()+openStep <= maxOpen {
+		from, to := d.Next, min(d.Next+openStep, d.Lines)
+		d.Open.extend(from, to)
+		d.Next, d.missing = to, appendRange(nil, from, to)
+	}
+	if len(d.missing) == 0 {
+		return nil
+	}
+	if err := d.save(ctx); err != nil {
+		return err
+	}
+	chans.Notify(d.wake) // there may be room for more
+	return d.submitMissing(ctx)
+}
+
+// inspect counts those of the given open lines that have ended, and notes those that this node does not have.
+func (d *driver) inspect(ctx context.Context, lines []int, cancel bool) error {
+	lines = slices.DeleteFunc(lines, func(n int) bool { return !d.Open.has(n) })
+	slices.Sort(lines)
+	lines = slices.Compact(lines)
+	defer func() { d.unseen = append(d.unseen, lines...) }() // those that an error has left
+	for len(lines) > 0 {
+		found, err := d.service.lookUp(ctx, query{Keys: d.lineKeys(lines[:min(len(lines), maxQueryKeys)]), CancelLines: cancel})
+		if err != nil && !errors.Is(err, errPeer) { // if a silent peer has a line, the intake does not accept it again
+			return err
+		}
+		for _, line := range found {
+			if err := d.note(ctx, lines[0], line); err != nil {
+				return err
+			}
+			lines = lines[1:]
+		}
+	}
+	return nil
+}
+
+// note applies what a lookup has found of the open line n.
+func (d *driver) note(ctx context.Context, n int, line located) error {
+	switch {
+	case line.Job == nil:
+		if at, found := slices.BinarySearch(d.missing, n); !found {
+			d.missing = slices.Insert(d.missing, at, n)
+		}
+	case line.State.Phase().Ended():
+		return d.countLine(ctx, n, d.resultOf(n, line.Snapshot))
+	case !line.local:
+		d.unseen = append(d.unseen, n)
+	}
+	return nil
+}
+
+// countLine adds a line's result to the progress.
+func (d *driver) countLine(ctx context.Context, n int, r *result) error {
+	var size byteCounter
+	usage, err := d.service.writeResult(ctx, &size, r)
+	if err != nil {
+		return err
+	}
+	d.Open.remove(n)
+	d.count(r, int64(size))
+	d.InputTokens, d.OutputTokens = d.InputTokens+int64(usage.Input), d.OutputTokens+int64(usage.Output)
+	d.countedAt = time.Now()
+	return nil
+}
+
+// save stores the progress if it has changed.
+func (d *driver) save(ctx context.Context) error {
+	ctx = context.WithoutCancel(ctx)
+	now, err := d.service.Records.Get(ctx, d.object.record.Job.ID)
+	switch {
+	case errors.Is(err, store.ErrNotFound), err == nil && (now.Job.Moves != d.object.record.Job.Moves || now.State.Phase().Ended()):
+		return errMoved
+	case err != nil:
+		return err
+	}
+	state := &d.object.record.State
+	if state.Progress = encode(&d.progress); bytes.Equal(state.Progress, now.State.Progress) {
+		return nil
+	}
+	return d.service.Records.Record(ctx, now.Job.ID, *state)
+}
+
+// finish ends a batch that has no open line. The lines that it has not reached count as failed.
+func (d *driver) finish(ctx context.Context) error {
+	before := d.progress
+	err := d.service.eachUnsent(ctx, d.object, func(r *result) error { return d.countLine(ctx, d.Lines, r) })
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil { // the batch must end, even if a node has been lost with its input
+		d.logProblem(ctx, err)
+		d.progress = before
+		d.Failed = d.Lines - d.Completed
+		d.Overdue = true
+	}
+	d.Limit, d.RPS, d.Waiting = "", 0, ""
+	d.object.record.State.Progress = encode(&d.progress)
+	if err := d.service.Records.unpark(ctx, d.object.record, Retention); err != nil {
+		return err
+	}
+	d.service.Logger.InfoContext(ctx, "batch ended", "batch_id", d.id, "lines", d.Lines, "completed", d.Completed, "failed", d.Failed)
+	chans.Notify(d.service.cleanupDue) // its input file may have been deleted
+	return nil
+}
+
+func (d *driver) logProblem(ctx context.Context, err error) {
+	if ctx.Err() != nil || fault.Is(err, fault.Draining) {
+		return
+	}
+	if _, ok := d.problemLog.Allow(time.Minute); ok {
+		d.service.Logger.WarnContext(ctx, "batch is delayed", "batch_id", d.id, "error", err)
+	}
+}

@@ -1,0 +1,136 @@
+package batches
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// Retention is how long files and results are kept at most.
+const Retention = 30 * 24 * time.Hour
+
+// Routes is the part of *routes.Service that a Service uses.
+type Routes interface {
+	Routes() routing.Table
+	Do(ctx context.Context, route *routing.Route, client routes.Client, sub intake.Submission) (routes.Result, error)
+}
+
+// Peers reaches the other members of the cluster.
+type Peers interface {
+	PeerIDs() []string
+	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+}
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	Records Records
+	Routes  Routes
+	Peers   Peers // nil without a cluster
+	// Admit returns a fault if the node has no room for so many bytes.
+	Admit func(bytes int64) error
+	// Cancel cancels a job.
+	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// Forecast predicts how the backlog of a target drains.
+	Forecast func(target string) pace.Forecast
+	Logger   *slog.Logger
+}
+
+// Service stores files and runs batches. Any node of a cluster can serve any call. Its errors are faults, errors of the store or
+// errors of the caller's reader or writer. It is safe for concurrent use.
+type Service struct {
+	Config
+	cleanupDue chan struct{}
+	running    sync.WaitGroup // the drivers
+	driving    context.Context
+	stop       context.CancelFunc // ends driving
+
+	mu      sync.Mutex         // guards drivers, and orders the start of a driver against stop
+	drivers map[string]*driver // by the batch's ID
+}
+
+// New returns a Service.
+func New(c Config) *Service {
+	s := &Service{Config: c, cleanupDue: make(chan struct{}, 1), drivers: make(map[string]*driver)}
+	s.driving, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+// Run continues the batches in the store, and deletes the data of deleted objects, until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	defer s.Stop()
+	for h, err := range s.localHeaders(ctx, job.ID{}) {
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		if err == nil {
+			s.Joined(h.Job)
+		}
+	}
+	s.cleanUpUntilDone(ctx)
+	return nil
+}
+
+// Stop ends the drivers and waits for them. The node must call it before it hands off its jobs, so that a peer gets a batch's
+// latest progress.
+func (s *Service) Stop() {
+	s.mu.Lock()
+	s.stop()
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// Joined starts a driver if a job that has entered the store is the header of a batch.
+func (s *Service) Joined(j *job.Job) {
+	if !j.IsRecord() || j.Request.ExecuteAfter == 0 {
+		return
+	}
+	id := j.Request.KeyName
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.drivers[id]; d != nil {
+		d.rejoined = true
+	} else if s.driving.Err() == nil {
+		d = newDriver(s, id)
+		s.drivers[id] = d
+		s.running.Go(func() { s.drive(d) })
+	}
+}
+
+// drive runs a driver until its batch has ended or left the node.
+func (s *Service) drive(d *driver) {
+	defer close(d.done)
+	for again := true; again; {
+		d.run(s.driving)
+		s.mu.Lock()
+		again, d.rejoined = d.rejoined, false
+		if !again {
+			delete(s.drivers, d.id)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// driver returns the driver of a batch, or nil.
+func (s *Service) driver(id string) *driver {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.drivers[id]
+}
+
+// Finished passes the end of a line's job to the driver of its batch. It does not block.
+func (s *Service) Finished(line *job.BatchLine) {
+	if d := s.driver(line.Batch); d != nil {
+		d.mu.Lock()
+		d.finished = append(d.finished, line.Number)
+		d.mu.Unlock()
+		chans.Notify(d.wake)
+	}
+}

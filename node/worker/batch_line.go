@@ -1,0 +1,48 @@
+package worker
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/retry"
+)
+
+// lineResultBytes is how much of the response to a batch's line is stored in the job's result.
+const lineResultBytes = 256 << 10
+
+// batchLineMode is the mode of a line of a batch. No client waits for it, and its whole response is stored.
+type batchLineMode struct {
+	queuedMode
+	rest      string // the name of the stored rest of the response, or empty
+	restBytes int64
+}
+
+func (m *batchLineMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
+	if m.w.StoreRest != nil {
+		c.KeepBytes = lineResultBytes
+		c.Overflow = func(ctx context.Context, rest io.Reader) (err error) {
+			m.rest, m.restBytes, err = m.w.StoreRest(ctx, s.Job, rest)
+			return err
+		}
+	}
+	return m.queuedMode.request(run, t, s, c)
+}
+
+// decide treats an unreachable target like one that throttles, so that an outage delays a batch instead of failing its lines.
+func (m *batchLineMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, _ sink.State) decision {
+	p := m.w.Policy
+	p.ResultMaxBytes = lineResultBytes
+	out.Throttled = out.Throttled || out.Class != "" && !out.MaybeExecuted
+	d := p.decide(retry.Policy.Next, s, out, sig.RetryAfter, rand.Float64())
+	if d.end != nil && d.end.Result != nil && m.rest != "" {
+		r := d.end.Result
+		r.Truncated, r.Rest, r.Length = true, m.rest, int64(len(r.Body))+m.restBytes
+	}
+	return d
+}
