@@ -32,7 +32,7 @@ type Backend struct {
 // forRouting converts r to the type that package routing uses. routeOf converts it back.
 func (r Route) forRouting() routing.Config {
 	c := routing.Config{
-		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor,
+		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor, LocalBatches: r.LocalBatches,
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive,
 	}
 	if r.Backends == nil {
@@ -50,7 +50,7 @@ func (r Route) forRouting() routing.Config {
 
 func routeOf(c routing.Config) Route {
 	r := Route{
-		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor,
+		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor, LocalBatches: c.LocalBatches,
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive,
 	}
 	if c.Backends == nil {

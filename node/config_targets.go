@@ -58,6 +58,7 @@ type Route struct {
 	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes
 	MaxBodyBytes int64         // largest request body; 0 means 32 MiB, or Config.MaxBodyBytes if that is larger or below 1 MiB
 	ResumeFor    time.Duration // how long a call outlives a hang-up of its client; 0 cancels it at once
+	LocalBatches bool          // the node serves OpenAI's Files and Batches API itself; see docs/guides/batches.md
 
 	// A route has one of URL, URLs, Backends and Pool. See docs/guides/pools.md.
 	URLs          string // base URLs of several backends, separated by spaces; they form a pool with the name of the route

@@ -26,6 +26,7 @@ type routeBlock struct {
 	MaxWait   *int64         `yaml:"max_wait"`
 	MaxBody   *int64         `yaml:"max_body"`
 	ResumeFor int64          `yaml:"resume_for"`
+	Batches   string         `yaml:"batches"`
 	block     `yaml:",inline"`
 }
 
@@ -38,6 +39,7 @@ var routeKeys = []key{
 	{"max_wait", maxWaitRule, "s", normalizeWhole},
 	{"max_body", maxBodyRule, "bytes", normalizeWhole},
 	{"resume_for", resumeForRule, "s", normalizeWhole},
+	{"batches", batchesRule, "", normalizeWord},
 }
 
 // The bounds of the values, each with its rule.
@@ -47,6 +49,7 @@ const (
 	maxRouteURLs, routeURLsRule = 1000, "a list of 1 to 1000 different URLs"
 
 	resumeForRule = "whole seconds from 0 to 3600"
+	batchesRule   = batchesLocal + " or " + batchesProvider
 	routeNameRule = "1 to 64 letters, digits, hyphens or underscores"
 	routeURLRule  = "an absolute http or https URL in ASCII, without credentials, query and fragment"
 )
@@ -89,6 +92,8 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.MaxBodyBytes = read(b.MaxBody, "max_body", maxBodyRule, maxRouteBody)
 		route.ResumeFor = time.Duration(min(max(b.ResumeFor, 0), int64(maxMaxWait.Seconds()))) * time.Second
 		r.Check(int64(route.ResumeFor.Seconds()) == b.ResumeFor, path+".resume_for", resumeForRule, b.ResumeFor)
+		route.LocalBatches = b.Batches == batchesLocal
+		r.Check(route.LocalBatches || b.Batches == "" || b.Batches == batchesProvider, path+".batches", batchesRule, b.Batches)
 		f.Routes[name] = route
 	}
 }
@@ -150,6 +155,9 @@ func (f File) printRoutes(b *strings.Builder) {
 		fmt.Fprintf(b, "#   %s: {%s, max_wait: %.0f, max_body: %d", name, formatBackends(r), r.MaxWait.Seconds(), r.MaxBodyBytes)
 		if r.ResumeFor > 0 {
 			fmt.Fprintf(b, ", resume_for: %.0f", r.ResumeFor.Seconds())
+		}
+		if r.LocalBatches {
+			b.WriteString(", batches: " + batchesLocal)
 		}
 		b.WriteString("}\n")
 	}

@@ -73,6 +73,7 @@ const (
 	costLLMTokens   = "llm_tokens" // a job costs the tokens of its request and its response
 
 	hintScopeTarget, hintScopeTenant = "target", "tenant"
+	batchesLocal, batchesProvider    = "local", "provider"
 )
 
 // MaxTimeout is the longest timeout of an attempt.

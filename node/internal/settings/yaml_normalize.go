@@ -85,7 +85,7 @@ func normalizeBool(n *yaml.Node, _ string) {
 
 func normalizeWord(n *yaml.Node, _ string) {
 	switch word := strings.ToLower(strings.TrimSpace(n.Value)); word {
-	case shareByUse, shareByDispatch, hintScopeTarget, hintScopeTenant:
+	case shareByUse, shareByDispatch, hintScopeTarget, hintScopeTenant, batchesLocal, batchesProvider:
 		n.Tag, n.Value, n.Style = "!!str", word, 0
 	}
 }

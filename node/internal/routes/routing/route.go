@@ -23,6 +23,7 @@ type Config struct {
 	MaxWait       time.Duration
 	MaxBodyBytes  int64
 	ResumeFor     time.Duration
+	LocalBatches  bool
 	URLs, Pool    string
 	Backends      []Backend
 	MaxConcurrent int
