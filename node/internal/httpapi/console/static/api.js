@@ -30,16 +30,26 @@ export const get = (path, parameters = {}) => request("GET", path + query(parame
 export const getText = (path, parameters) => request("GET", path + query(parameters), undefined, "text");
 export const post = (path) => request("POST", path);
 export const put = (path, body) => request("PUT", path, JSON.stringify(body));
+export const remove = (path) => request("DELETE", path);
+
+/** Saves a response as a file. It fails, and saves nothing, if the response is cut off. */
+export async function download(path, filename) {
+  const url = URL.createObjectURL(await request("GET", path, undefined, "blob"));
+  Object.assign(document.createElement("a"), { href: url, download: filename }).click();
+  setTimeout(URL.revokeObjectURL, timeoutMS, url);
+}
 
 async function request(method, path, body, format = "json") {
+  const signal = format === "blob" ? undefined : AbortSignal.timeout(timeoutMS); // a download may take minutes
   const headers = token.get() ? { "X-Aqueduct-Token": token.get() } : {};
   let response;
   try {
-    response = await fetch(apiURL(path), { method, headers, body, cache: "no-store", signal: AbortSignal.timeout(timeoutMS) });
+    response = await fetch(apiURL(path), { method, headers, body, cache: "no-store", signal });
   } catch {
     throw new APIError(0, "the node did not respond");
   }
   const data = await response[response.ok ? format : "json"]().catch(() => null); // a proxy's error page is not JSON
   if (response.ok && data) return data;
+  if (response.ok && format === "blob") throw new APIError(0, "the response was cut off");
   throw new APIError(response.status, data?.error ?? `unexpected response with status ${response.status}`);
 }

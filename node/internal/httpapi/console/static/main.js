@@ -11,6 +11,7 @@ import { badge, empty, link, notice } from "./components.js";
 import { render } from "./dom.js";
 import { currentRoute, href, reload } from "./router.js";
 import { addSample } from "./samples.js";
+import * as batches from "./views/batches.js";
 import * as cluster from "./views/cluster.js";
 import * as job from "./views/job.js";
 import * as jobs from "./views/jobs.js";
@@ -24,7 +25,7 @@ import * as transcript from "./views/transcript.js";
 import * as websockets from "./views/websockets.js";
 
 const pollMS = 1000;
-const pages = new Map(Object.entries({ "": overview, routes, targets, jobs, pools, cluster, regions, websockets }));
+const pages = new Map(Object.entries({ "": overview, routes, targets, jobs, batches, pools, cluster, regions, websockets }));
 const itemPages = new Map(Object.entries({ jobs: job, websockets: transcript }));
 const notFound = {
   title: "Not found",

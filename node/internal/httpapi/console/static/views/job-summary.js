@@ -8,3 +8,6 @@ export const statusBadge = (job) => badge(job.reason === "cancelled" ? "cancelle
 export const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
 
 export const destination = (job) => [muted(`${job.method} `), job.pool_id ? `pool:${job.pool_id}` : maskURLs(job.url)];
+
+/** Shortens the default user ID of a route call to the digits that the routes page shows. */
+export const shortUser = (id) => id.replace(/^(key-[0-9a-f]{8})[0-9a-f]{24}$/, "$1…");

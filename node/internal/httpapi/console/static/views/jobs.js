@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { ago, duration, plural, time } from "../format.js";
 import { href, navigate, reload } from "../router.js";
 import { maskURLs } from "../secrets.js";
-import { destination, statusBadge, statusCode } from "./job-summary.js";
+import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
 
 const pageSize = 50;
 // The node examines a bounded number of jobs for each request, so a filter may need several requests to fill a page.
@@ -69,9 +69,6 @@ function results({ jobs, cursor, error }, parameters, now) {
 }
 
 const clip = (...content) => h("span", { class: "clip" }, content);
-
-/** Shortens the default user ID of a route call to the digits that the routes page shows. */
-const shortUser = (id) => id.replace(/^(key-[0-9a-f]{8})[0-9a-f]{24}$/, "$1…");
 
 const columns = (now) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },

@@ -1,0 +1,121 @@
+// The batches page: each batch with its progress, newest first.
+
+import { actionButton, openDialog } from "../actions.js";
+import { apiURL, download, get, post, remove } from "../api.js";
+import { actions, badge, card, choice, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
+import { h } from "../dom.js";
+import { ago, compact, count, duration, plural, time, visible } from "../format.js";
+import { href } from "../router.js";
+import { maskURLs } from "../secrets.js";
+import { limitName } from "./bottleneck.js";
+import { shortUser } from "./job-summary.js";
+
+const pageSize = 50;
+const tones = { in_progress: "info", cancelling: "warn", completed: "good", cancelled: "neutral", expired: "warn", failed: "bad" };
+
+export const title = "Batches";
+
+export async function load({ parameters: { user_id, route, status, after } }) {
+  try {
+    return await get("batches", { user_id, route: route?.trim(), status, after, limit: pageSize });
+  } catch (error) {
+    if (error.status !== 400 && error.status !== 403) throw error;
+    return { error };
+  }
+}
+
+export const isLive = ({ error }) => !error;
+
+export function view(page, { parameters, stats }) {
+  return [
+    heading(title, "Files of requests that run through a route, newest first."),
+    filters("batches",
+      field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
+      field("Route", { name: "route", value: parameters.route ?? "" }),
+      choice("Status", "status", Object.keys(tones), parameters.status)),
+    results(page, parameters, stats.time),
+  ];
+}
+
+function results({ data: batches, has_more: hasMore, last_id: last, error }, parameters, now) {
+  if (error) return empty("No batches to show", `The node responded: ${error.message}.`);
+  if (batches.length === 0 && Object.keys(parameters).length > 0) return empty("No batch matches", link(href("batches"), "Clear the filters"));
+  if (batches.length === 0) {
+    return empty("No batches yet", ["Create one with OpenAI's SDK on a route that has ", code("batches: local"), ", or with this command:"],
+      `aquifer batch prompts.jsonl -o results.jsonl \\\n  --server ${apiURL("").href.replace(/\/$/, "")} --route NAME`);
+  }
+  const pageLink = (label, after) => h("a", { class: "button", href: href("batches", { ...parameters, after }) }, label);
+  const footer = (parameters.after || hasMore) && actions(parameters.after && pageLink("Newest"), hasMore && pageLink("Older", last));
+  return card({ footer }, table(columns(now), batches, (batch) => batch.id));
+}
+
+const clip = (...content) => h("span", { class: "clip" }, content);
+const finished = ({ request_counts: { completed, failed } }) => completed + failed;
+const isRunning = ({ status }) => status === "in_progress" || status === "cancelling";
+
+function summary(batch) {
+  const problem = problemOf(batch);
+  return [
+    h("span", { title: batch.id }, code(`…${batch.id.slice(-10)}`)), " ", batch.aquifer.route,
+    clip(note(visible(batch.model ?? batch.endpoint))),
+    problem && h("span", { title: problem }, clip(note(problem))),
+  ];
+}
+
+/** Returns why a batch is invalid or stalled, or why its latest line has failed. */
+function problemOf({ errors, aquifer: { waiting, last_error: lastError } }) {
+  const first = errors?.data[0];
+  const text = first ? `${first.line ? `Line ${count(first.line)}: ` : ""}${first.message}` : waiting ?? (lastError && `Last error: ${lastError}`);
+  return text && visible(maskURLs(text));
+}
+
+function status(batch) {
+  const { limit, rps, waiting } = batch.aquifer;
+  if (waiting && batch.status === "in_progress") return badge("waiting", "warn");
+  const left = batch.status === "in_progress" && rps > 0 && `${duration(Math.max((batch.request_counts.total - finished(batch)) / rps, 1) * 1000)} left`;
+  return [badge(batch.status.replace("_", " "), tones[batch.status]), note(left), note(limit && limitName({ limit }))];
+}
+
+function progress(batch) {
+  const { total, failed } = batch.request_counts;
+  if (total === 0) return muted("–");
+  return [meter(finished(batch), total), `${count(finished(batch))} of ${count(total)}`, note(failed > 0 && `${count(failed)} failed`)];
+}
+
+const columns = (now) => [
+  { label: "Batch", kind: "wide", cell: summary },
+  { label: "User", cell: ({ aquifer }) => h("span", { title: aquifer.user_id }, clip(shortUser(aquifer.user_id))) },
+  { label: "Status", kind: "short", cell: status },
+  { label: "Lines", kind: "short", cell: progress },
+  { label: "Tokens", kind: "number", cell: ({ usage }) => (usage.total_tokens > 0 ? compact(usage.total_tokens) : muted("–")) },
+  { label: "Created", kind: "number", cell: ({ created_at: at }) => h("span", { title: time(at * 1000) }, ago(now - at * 1000)) },
+  { label: "Actions", kind: "number wide", cell: buttons },
+];
+
+function buttons(batch) {
+  const named = (label) => ({ "aria-label": `${label} ${batch.id}`, "data-key": label });
+  return actions(
+    finished(batch) > 0 && actionButton("Download", () => download(`batches/${batch.id}/results`, `${batch.id}.jsonl`), named("Download")),
+    batch.status === "in_progress" && h("button", { onclick: () => confirmCancel(batch), ...named("Cancel") }, "Cancel"),
+    !isRunning(batch) && h("button", { onclick: () => confirmDelete(batch), ...named("Delete") }, "Delete"));
+}
+
+function confirmCancel({ id }) {
+  openDialog({
+    title: "Cancel this batch?",
+    text: `The node sends no more lines of ${id}. Lines in flight finish, and the results are kept.`,
+    submit: "Cancel the batch",
+    danger: true,
+    action: () => post(`batches/${id}/cancel`).then(() => "The batch sends no more lines."),
+  });
+}
+
+function confirmDelete(batch) {
+  openDialog({
+    title: "Delete this batch?",
+    text: `The node deletes ${batch.id} and its ${plural(finished(batch), "result")} for good.`,
+    submit: "Delete",
+    danger: true,
+    action: () => remove(`batches/${batch.id}`).then(() => "The batch is deleted."),
+  });
+}
