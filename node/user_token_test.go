@@ -69,6 +69,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /results":              {"GET /results?user_id=bob&idempotent_key=k", "", 403, otherUser},
 		"GET /routes":               {"GET /routes?user_id=bob", "", 403, otherUser},
 		"GET /cluster/owner":        {"GET /cluster/owner?user_id=bob", "", 403, otherUser},
+		"GET /batches":              {"GET /batches?user_id=bob", "", 403, otherUser},
 		"/via/":                     {"GET /via/unknown/", "", 403, otherUser},
 		"GET /websocket":            {"GET /websocket?key=00", "", 403, "by session_id"},
 		"GET /websocket/transcript": {"GET /websocket/transcript?key=00", "", 403, "by session_id"},
@@ -89,6 +90,8 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 			continue
 		case strings.Contains(rt.Pattern, " /jobs/{id}"):
 			a = attempt{strings.Replace(rt.Pattern, "{id}", id, 1), "", 404, `{"error":"job not found: ` + id + `"}`}
+		case strings.Contains(rt.Pattern, " /batches/{id}"): // see TestOperatorRoutesConfineUserTokensToTheirBatches in nodetest
+			continue
 		case !listed:
 			t.Errorf("%s serves user tokens, and has no case in this test", rt.Pattern)
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -95,6 +96,8 @@ type Config struct {
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
 	// ViaRequests tracks the requests to named routes. It is required with Via.
 	ViaRequests *routes.Requests
+	// Batches serves the Files and Batches API under named routes, and GET /batches; nil for neither.
+	Batches *batchapi.API
 	// Regions redirects /proxy requests to other regions; nil: there are none.
 	Regions *redirect.Router
 	// Region is the node's own region. It is required with Regions.

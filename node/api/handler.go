@@ -71,7 +71,7 @@ func Routes(c Config) []mux.Route {
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(all, h.optionalRoutes(), h.l8Routes())
+	return slices.Concat(all, h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
 }
 
 // optionalRoutes returns the routes of the parts that Config may lack.

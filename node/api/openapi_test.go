@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/drain"
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -61,7 +62,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"Job": {detail{}}, "JobPage": {page{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
 		"PoolList": {PoolList{}}, "Registration": {Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
-		"Readiness": {readiness{}}, "Stats": {Stats{}}, "RouteList": {routeList{}}, "Owner": {Owner{}},
+		"Readiness": {readiness{}}, "Stats": {Stats{}}, "RouteList": {routeList{}}, "Owner": {Owner{}}, "FileBatch": {batchwire.Batch{}},
 		"L8Metadata": {l8.Metadata{}}, "L8Challenge": {l8.Challenge{}}, "L8ChallengeResponse": {l8.ChallengeResponse{}},
 		"ProxyFallbackEvent": {events.ProxyFallbackData{}}, "ReroutedEvent": {events.ReroutedData{}},
 		"QueuedEvent": {events.QueuedData{}}, "PositionEvent": {events.PositionData{}},

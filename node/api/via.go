@@ -20,6 +20,9 @@ import (
 
 // via serves every request to a named route.
 func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
+	if call := h.Batches.Match(h.Via.Routes(), r); call != nil {
+		return h.admitVia(w, r, func(w http.ResponseWriter, r *http.Request) int { return h.viaBatches(w, r, call) })
+	}
 	return h.admitVia(w, r, h.serveVia)
 }
 

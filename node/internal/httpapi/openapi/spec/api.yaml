@@ -21,6 +21,7 @@ security:
 tags:
   - {name: jobs, description: "Submit, inspect, cancel and redrive jobs."}
   - {name: proxy, description: Send a request and wait for the target's response.}
+  - {name: batches, description: "Inspect, cancel, download and delete the batches that clients have created under a route."}
   - {name: targets, description: "Inspect, pause and limit targets."}
   - {name: pools, description: Register the backends that share a pool's jobs.}
   - {name: node, description: "Health, metrics, the cluster and regions."}

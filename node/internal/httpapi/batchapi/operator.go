@@ -1,0 +1,59 @@
+package batchapi
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+)
+
+var statuses = []string{
+	batchwire.InProgress, batchwire.Cancelling, batchwire.Completed, batchwire.Cancelled, batchwire.Expired, batchwire.Failed,
+}
+
+// List serves GET /batches.
+func (a *API) List(w http.ResponseWriter, r *http.Request) (int, error) {
+	params, err := parseQuery(r)
+	if err != nil {
+		return 0, err
+	}
+	p, err := batchPaging(params)
+	if err != nil {
+		return 0, err
+	}
+	status := params.Get("status")
+	if status != "" && !slices.Contains(statuses, status) {
+		return 0, invalid("status must be one of %s, got %.32q", strings.Join(statuses, ", "), status)
+	}
+	all, err := a.Service.Batches(r.Context(), batches.Owner{Route: params.Get("route"), User: params.Get("user_id")})
+	all = slices.DeleteFunc(all, func(b batchwire.Batch) bool { return status != "" && b.Status != status })
+	return respond(w, pageOf(all, batchID, p), err)
+}
+
+// Get serves GET /batches/{id}.
+func (a *API) Get(w http.ResponseWriter, r *http.Request) (int, error) {
+	return a.batchOf(r).getBatch(r.Context(), w)
+}
+
+// Cancel serves POST /batches/{id}/cancel.
+func (a *API) Cancel(w http.ResponseWriter, r *http.Request) (int, error) {
+	return a.batchOf(r).cancelBatch(r.Context(), w)
+}
+
+// Results serves GET /batches/{id}/results.
+func (a *API) Results(w http.ResponseWriter, r *http.Request) (int, error) {
+	return a.batchOf(r).batchResults(r.Context(), w)
+}
+
+// Delete serves DELETE /batches/{id}.
+func (a *API) Delete(w http.ResponseWriter, r *http.Request) (int, error) {
+	return a.batchOf(r).deleteBatch(r.Context(), w)
+}
+
+// batchOf returns the batch in the request's path. With a user token, the batch of another user is not found.
+func (a *API) batchOf(r *http.Request) object {
+	return object{service: a.Service, owner: batches.Owner{User: auth.User(r.Context())}, id: r.PathValue("id")}
+}

@@ -1,0 +1,390 @@
+package nodetest_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+const formType = "multipart/form-data; boundary=BOUNDARY"
+
+// localBatches adds the route "api" with batches: local, and the route "plain" without it.
+func localBatches(c *node.Config) {
+	c.Routes = map[string]node.Route{
+		"api": {URL: "http://target.test", LocalBatches: true, MaxBodyBytes: 1 << 20}, "plain": {URL: "http://target.test"},
+	}
+}
+
+// formOf returns a form of the type formType. fields holds names and values in turn.
+func formOf(fields ...string) (form string) {
+	for pair := range slices.Chunk(fields, 2) {
+		filename := ""
+		if pair[0] == "file" {
+			filename = `; filename="in.jsonl"`
+		}
+		form += fmt.Sprintf("--BOUNDARY\r\nContent-Disposition: form-data; name=%q%s\r\n\r\n%s\r\n", pair[0], filename, pair[1])
+	}
+	return form + "--BOUNDARY--\r\n"
+}
+
+// promptLines returns an input file with a line for each custom ID.
+func promptLines(ids ...string) (lines string) {
+	for _, id := range ids {
+		lines += fmt.Sprintf(`{"custom_id": %q, "method": "POST", "url": "/v1/chat/completions", "body": {"model": "m", "say": %[1]q}}`+"\n", id)
+	}
+	return lines
+}
+
+// batchCaller calls the Files and Batches API under base, with headers that hold names and values in turn.
+type batchCaller struct {
+	*stage
+	base    string
+	headers []string
+}
+
+func (s *stage) batchCaller(base string, headers ...string) batchCaller {
+	return batchCaller{s, base, headers}
+}
+
+// do sends a request such as "GET /files".
+func (c batchCaller) do(line, body string, headers ...string) *viaCall {
+	method, path, _ := strings.Cut(line, " ")
+	return c.startViaRequest(method, c.base+path, body, slices.Concat(c.headers, headers)...).wait()
+}
+
+func (c batchCaller) upload(fields ...string) *viaCall {
+	return c.do("POST /files", formOf(fields...), "Content-Type", formType)
+}
+
+func (c batchCaller) file(content string) string {
+	c.t.Helper()
+	return okJSON[batchwire.File](c.t, c.upload("purpose", "batch", "file", content)).ID
+}
+
+// creationOf returns the body that creates a batch. more has further fields, each after a comma.
+func creationOf(fileID, more string) string {
+	return fmt.Sprintf(`{"input_file_id": %q, "endpoint": "/v1/chat/completions", "completion_window": "24h"%s}`, fileID, more)
+}
+
+func (c batchCaller) create(fileID string, headers ...string) batchwire.Batch {
+	c.t.Helper()
+	return okJSON[batchwire.Batch](c.t, c.do("POST /batches", creationOf(fileID, ""), headers...))
+}
+
+func (c batchCaller) await(id string) (b batchwire.Batch) {
+	c.t.Helper()
+	c.Until(time.Minute, "the end of the batch", func() bool {
+		time.Sleep(time.Second)
+		b = okJSON[batchwire.Batch](c.t, c.do("GET /batches/"+id, ""))
+		return b.Ended()
+	})
+	return b
+}
+
+// list returns the IDs on a page, and whether more follow.
+func (c batchCaller) list(path string) (ids []string, more bool) {
+	c.t.Helper()
+	page := okJSON[struct {
+		Data    []struct{ ID string }
+		HasMore bool `json:"has_more"`
+	}](c.t, c.do("GET "+path, ""))
+	for _, object := range page.Data {
+		ids = append(ids, object.ID)
+	}
+	return ids, page.HasMore
+}
+
+func okJSON[T any](t *testing.T, c *viaCall) (v T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(c.wait().body), &v); err != nil || c.status != http.StatusOK {
+		t.Fatalf("got %d %.300s, errors %v and %v", c.status, c.body, c.err, err)
+	}
+	return v
+}
+
+func TestBatchAPIRunsAFile(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Answer(func(q nodetest.Request) nodetest.Reply {
+			if strings.Contains(string(q.Body), "bad") {
+				return nodetest.Status(400).Body(`{"error": "no"}`)
+			}
+			return nodetest.Text(string(q.Body))
+		})
+		for base, want := range map[string]string{
+			"/via/api/v1": "/v1", "/via/api": "", "/via/api/openai/v1": "/openai/v1", "/via/plain/a%2Fb/_aquifer": "/a%2Fb", "/via/plain/_aquifer": "",
+		} {
+			c, input := s.batchCaller(base, "Authorization", "Bearer key"), promptLines("one", "bad", "two")
+			file := c.file(input)
+			created := okJSON[batchwire.Batch](t, c.do("POST /batches?api-version=1", creationOf(file, `, "metadata": {"a": "b"}`),
+				"Accept-Encoding", "br", "Idempotency-Key", base, "Prefer", "wait=1", "X-Request-Id", "1", "User-Agent", "sdk", "Openai-Project", "p"))
+			b := c.await(created.ID)
+			if b.RequestCounts != (batchwire.Counts{Total: 3, Completed: 2, Failed: 1}) || b.Metadata["a"] != "b" || b.CompletionWindow != "24h" {
+				t.Fatalf("%s: the batch is %+v", base, b)
+			}
+			q := s.target.Requests()[len(s.target.Requests())-1]
+			q.Header.Del("Content-Length")
+			headers := http.Header{"Authorization": {"Bearer key"}, "Content-Type": {"application/json"}, "Openai-Project": {"p"}, "User-Agent": {"sdk"}}
+			if q.Path != want+"/chat/completions?api-version=1" || !reflect.DeepEqual(q.Header, headers) {
+				t.Errorf("%s: the target got %s %v", base, q.Path, q.Header)
+			}
+			if again := okJSON[batchwire.Batch](t, c.do("POST /batches?api-version=1", creationOf(file, `, "metadata": {"a": "b"}`),
+				"Idempotency-Key", base)); again.ID != b.ID {
+				t.Errorf("%s: the same idempotency key has created another batch", base)
+			}
+			c.do("GET /files/"+file+"/content", "").want(t, 200, input)
+			c.do("GET /files/"+*b.OutputFileID+"/content", "").want(t, 200, `"custom_id":"two"`)
+			c.do("GET /files/"+*b.ErrorFileID+"/content", "").want(t, 200, `"status_code":400`)
+			if all := c.do("GET /batches/"+b.ID+"/results", ""); strings.Count(all.body, "\n") != 3 {
+				t.Errorf("%s: the results are %s", base, all.body)
+			}
+			c.do("POST /batches/"+b.ID+"/cancel", "").want(t, 409, `"type":"aquifer_error"`)
+			c.do("DELETE /batches/"+b.ID, "").want(t, 200, `"object":"batch","deleted":true`)
+			c.do("DELETE /files/"+file, "").want(t, 200, `"object":"file","deleted":true`)
+			c.do("GET /files/"+file+"/content", "").want(t, 404, `"type":"aquifer_error"`)
+		}
+	}, localBatches, takes(100, 10))
+}
+
+func TestBatchAPILeavesOtherRequestsToTheProvider(t *testing.T) {
+	large := strings.Repeat("training data\n", 20_000) // more than the node records in memory
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Text("from the provider") })
+		for _, tt := range []struct{ line, body, header string }{
+			{"POST /api/v1/files", formOf("purpose", "fine-tune", "file", large), ""},
+			{"POST /api/v1/files", formOf("file", large, "purpose", "user_data"), ""},
+			{"POST /api/v1/files", formOf("file", "a document"), "Anthropic-Version"},
+			{"GET /api/v1/files", "", "Anthropic-Version"},
+			{"GET /api/v1/files?purpose=fine-tune", "", ""},
+			{"GET /api/v1/files/file-abc123/content", "", ""},
+			{"DELETE /api/v1/files/file-abc123", "", ""},
+			{"POST /api/v1/batches", `{"input_file_id": "file-abc123", "completion_window": 7}`, ""},
+			{"GET /api/v1/batches?after=batch_abc123", "", ""},
+			{"POST /api/v1/batches/batch_67a1b2c3d4e5f60718293a4b5c6d7e8f/cancel", "", ""},
+			{"POST /api/v1/messages/batches", "{}", ""},
+			{"GET /api/v1/vector_stores/vs_1/files", "", ""},
+			{"GET /api/v1beta/files", "", ""},
+			{"POST /plain/v1/files", formOf("purpose", "batch", "file", promptLines("a")), ""},
+			{"GET /plain/v1/batches", "", ""},
+		} {
+			headers := []string{"Content-Type", formType}
+			if tt.header != "" {
+				headers = append(headers, tt.header, "1")
+			}
+			s.batchCaller("/via").do(tt.line, tt.body, headers...).want(t, 200, "from the provider")
+			if q := s.target.Requests()[len(s.target.Requests())-1]; !strings.HasSuffix(tt.line, q.Path) || string(q.Body) != tt.body {
+				t.Errorf("%s: the provider got %s with %d of %d bytes", tt.line, q.Path, len(q.Body), len(tt.body))
+			}
+		}
+		s.batchCaller("/via/api/v1").do("GET /files", "").want(t, 200, `"data":[],"first_id":null,"last_id":null,"has_more":false`)
+	}, localBatches, takes(100, 10))
+}
+
+func TestBatchAPIRejectsBadRequests(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		c, line := s.batchCaller("/via/api/v1"), promptLines("a")
+		file := c.file(line)
+		c.upload("file", line).want(t, 400, `purpose must be \"batch\", got \"\"`)
+		c.upload("purpose", "batch").want(t, 400, "file is required")
+		c.upload("purpose", "batch", "file", line, "file", line).want(t, 400, "only once")
+		c.upload("purpose", "batch", "file", line, "expires_after[seconds]", "3600").want(t, 400, "expires_after.anchor must be")
+		c.upload("purpose", "batch", "expires_after[anchor]", "created_at", "expires_after[seconds]", "60", "file", line).want(t, 400, "from 3600 to 2592000")
+		c.do("POST /files", line).want(t, 400, "Content-Type must be multipart/form-data")
+		cut := strings.TrimSuffix(formOf("purpose", "batch", "file", line), "\r\n--BOUNDARY--\r\n")
+		c.do("POST /files", cut, "Content-Type", formType).want(t, 400, "unexpected EOF")
+		var pairs []string
+		for i := range 17 {
+			pairs = append(pairs, fmt.Sprintf(`"%d": ""`, i))
+		}
+		for _, tt := range [][2]string{
+			{"[]", "must be a JSON object"},
+			{"{}", "input_file_id is required"},
+			{strings.Replace(creationOf(file, ""), "/v1/chat", "/v1/../chat", 1), "endpoint must be"},
+			{strings.Replace(creationOf(file, ""), "24h", "721h", 1), "completion_window must be"},
+			{creationOf(file, `, "metadata": {"n": 1}`), "metadata.n must be a string"},
+			{creationOf(file, `, "metadata": {`+strings.Join(pairs, ",")+`}`), "at most 16 keys, got 17"},
+			{creationOf(file, `, "metadata": {"`+strings.Repeat("é", 65)+`": ""}`), "at most 64 characters, got 65"},
+			{creationOf(file, `, "metadata": {"n": "`+strings.Repeat("é", 513)+`"}`), "at most 512 characters, got 513"},
+			{creationOf(file, `, "output_expires_after": {"anchor": "created_at"}`), "output_expires_after.seconds must be"},
+		} {
+			c.do("POST /batches", tt[0]).want(t, 400, tt[1])
+		}
+		c.do("GET /batches?limit=101", "").want(t, 400, "from 1 to 100")
+		c.do("GET /files?order=up", "").want(t, 400, "asc or desc")
+		c.do("PUT /files/"+file, "").want(t, 404, "no operation PUT")
+		reserved := s.batchCaller("/via/plain/v1/_aquifer")
+		reserved.upload("purpose", "fine-tune", "file", line).want(t, 400, "purpose must be")
+		reserved.do("GET /batches/batch_abc123", "").want(t, 404, "aquifer_error")
+		s.batchCaller("/via/plain/../_aquifer").do("GET /files", "").want(t, 400, "segment")
+		if ids, _ := c.list("/files"); !slices.Equal(ids, []string{file}) {
+			t.Errorf("the node has kept %v", ids)
+		}
+		s.wantTargetRequests(0)
+	}, localBatches)
+}
+
+// postForm starts an upload whose body the test writes. A length of -1 makes it chunked.
+func (s *stage) postForm(length int64, write func(body io.Writer)) (status int, text string) {
+	s.t.Helper()
+	r, w := io.Pipe()
+	defer r.Close()
+	go write(w)
+	req, _ := http.NewRequestWithContext(s.t.Context(), http.MethodPost, s.node.URL()+"/via/api/v1/files", r)
+	req.ContentLength, req.Header["Content-Type"] = length, []string{formType}
+	resp, err := s.Transport("caller.test").RoundTrip(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(body)
+}
+
+func TestUploadHasItsOwnLimits(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		content := strings.Repeat(promptLines(strings.Repeat("x", 400)), 1300) // past the route's max_body
+		for _, form := range []string{
+			formOf("file", content, "purpose", "batch", "expires_after[anchor]", "created_at", "expires_after[seconds]", "7200"),
+			formOf("purpose", "batch", "expires_after[anchor]", "created_at", "expires_after[seconds]", "7200", "file", content),
+		} {
+			_, text := s.postForm(-1, func(body io.Writer) {
+				for chunk := range slices.Chunk([]byte(form), 256<<10) {
+					time.Sleep(30 * time.Second)
+					_, _ = body.Write(chunk)
+				}
+				_ = body.(io.Closer).Close()
+			})
+			var f batchwire.File
+			if _ = json.Unmarshal([]byte(text), &f); f.Bytes != int64(len(content)) || f.Filename != "in.jsonl" || f.ExpiresAt != f.CreatedAt+7200 {
+				t.Fatalf("a slow upload got %s", text)
+			}
+			s.batchCaller("/via/api/v1").do("GET /files/"+f.ID+"/content", "").want(t, 200, content)
+		}
+		stall := func(body io.Writer) {
+			_, _ = io.WriteString(body, formOf("purpose", "batch", "file", content)[:10_000])
+		}
+		start := time.Now()
+		if status, text := s.postForm(2*batchwire.MaxFileBytes, stall); status != 413 || time.Since(start) > time.Second {
+			t.Errorf("an upload past the limit got %d %s after %v", status, text, time.Since(start))
+		}
+		if status, text := s.postForm(-1, stall); status != 400 || !strings.Contains(text, "a minute or faster") {
+			t.Errorf("a stalled upload got %d %s", status, text)
+		}
+	}, localBatches)
+}
+
+func TestBatchAPIPaginates(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		c := s.batchCaller("/via/api/v1")
+		var files, batches []string
+		for range 3 {
+			files = append(files, c.file(promptLines("a")))
+		}
+		wantPage := func(path string, wantMore bool, want ...string) {
+			t.Helper()
+			if got, more := c.list(path); !slices.Equal(got, want) || more != wantMore {
+				t.Errorf("%s: got %v and %t, want %v and %t", path, got, more, want, wantMore)
+			}
+		}
+		wantPage("/files?limit=2", true, files[2], files[1])
+		wantPage("/files?order=asc&limit=2&after="+files[0], false, files[1], files[2])
+		c.do("DELETE /files/"+files[1], "").want(t, 200, "")
+		wantPage("/files?after="+files[1], false, files[0])
+		for range 3 {
+			batches = append(batches, c.await(c.create(files[0]).ID).ID)
+		}
+		wantPage("/files?purpose=batch", false, files[2], files[0])
+		outputs, _ := c.list("/files?purpose=batch_output")
+		wantPage("/files", false, append(outputs, files[2], files[0])...)
+		wantPage("/batches?limit=1&after="+batches[2], true, batches[1])
+		c.base = ""
+		wantPage("/batches?status=completed&route=api&after="+batches[1], false, batches[0])
+		wantPage("/batches?status=failed", false)
+	}, localBatches)
+}
+
+func TestOnlyTheOwnerReachesABatch(t *testing.T) {
+	withKeys := func(c *node.Config) {
+		c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test", APIKey: plantedKey}}, LocalBatches: true}}
+	}
+	for name, tt := range map[string]struct {
+		edit               []func(*node.Config)
+		owner, same, other string // headers
+	}{
+		"API key":    {nil, "Authorization|Bearer a", "Authorization|Bearer a|Cookie|new=1", "Authorization|Bearer b"},
+		"named user": {nil, "X-Aqueduct-User-ID|ada|X-Api-Key|a", "X-Aqueduct-User-ID|ada|X-Api-Key|a", "X-Aqueduct-User-ID|ada"},
+		"other key":  {nil, "Xi-Api-Key|a", "Xi-Api-Key|a", "Xi-Api-Key|b"},
+		"cookie":     {nil, "Cookie|session=a", "Cookie|session=a; AWSALB=1", "Cookie|session=b"},
+		"user token": {[]func(*node.Config){withUserTokens}, "X-Aqueduct-Token|" + adasToken, "X-Aqueduct-Token|" + adasToken, "X-Aqueduct-Token|" + bobsToken},
+		"own keys":   {[]func(*node.Config){withUserTokens, withKeys}, "Authorization|Bearer " + adasToken, "X-Api-Key|" + adasToken, "X-Api-Key|" + bobsToken},
+		"API tokens": {
+			[]func(*node.Config){withKeys, func(c *node.Config) { c.Auth.APITokens = []string{"token-a", "token-b"} }},
+			"Authorization|Bearer token-a", "Authorization|Bearer token-a", "Authorization|Bearer token-b",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *stage) {
+				with := func(headers string) batchCaller { return s.batchCaller("/via/api/v1", strings.Split(headers, "|")...) }
+				file := with(tt.owner).file(promptLines("a"))
+				b := with(tt.same).await(with(tt.owner).create(file).ID)
+				other := with(tt.other)
+				for _, line := range []string{
+					"GET /files/" + file, "GET /files/" + *b.OutputFileID + "/content", "DELETE /files/" + file,
+					"GET /batches/" + b.ID, "GET /batches/" + b.ID + "/results", "POST /batches/" + b.ID + "/cancel", "DELETE /batches/" + b.ID,
+				} {
+					other.do(line, "").want(t, 404, "aquifer_error")
+				}
+				other.do("POST /batches", creationOf(file, "")).want(t, 404, "aquifer_error")
+				other.do("GET /files", "").want(t, 200, `"data":[]`)
+				other.do("GET /batches", "").want(t, 200, `"data":[]`)
+			}, append([]func(*node.Config){localBatches}, tt.edit...)...)
+		})
+	}
+}
+
+func TestOperatorRoutesConfineUserTokensToTheirBatches(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Text("private").Late(10 * time.Second) })
+		with := func(token string) batchCaller { return s.batchCaller("", "X-Aqueduct-Token", token) }
+		sdk := s.batchCaller("/via/api/v1", "X-Aqueduct-Token", adasToken, "Authorization", "Bearer key")
+		id := sdk.create(sdk.file(promptLines("a", "b", "c"))).ID
+		time.Sleep(time.Second)
+		for _, line := range []string{"GET /batches/" + id, "POST /batches/" + id + "/cancel", "GET /batches/" + id + "/results", "DELETE /batches/" + id} {
+			with(bobsToken).do(line, "").want(t, 404, `{"error":"`)
+			with("api-token").do(line, "").want(t, 403, "admin token")
+		}
+		with(bobsToken).do("GET /batches", "").want(t, 200, `"data":[]`)
+		with(adasToken).do("GET /batches", "").want(t, 200, id)
+		with("admin-token").do("GET /batches", "").want(t, 200, id)
+		with(adasToken).do("DELETE /batches/"+id, "").want(t, 409, "")
+		with(adasToken).do("POST /batches/"+id+"/cancel", "").want(t, 200, `"status":"cancelling"`)
+		with(adasToken).await(id)
+		with(adasToken).do("GET /batches/"+id+"/results", "").want(t, 200, "private")
+		with("admin-token").do("DELETE /batches/"+id, "").want(t, 200, `"deleted":true`)
+	}, localBatches, withUserTokens, takes(100, 1), func(c *node.Config) {
+		c.Auth.APITokens, c.Auth.AdminTokens = []string{"api-token"}, []string{"admin-token"}
+	})
+}
+
+func TestBatchRunsAtTheOwnerOfItsTenant(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		c := r.batchCaller("/via/api/v1", "X-Aqueduct-User-ID", "ada")
+		for _, r.node = range r.nodes {
+			c.do("POST /chat/completions", "{}").want(t, 200, "")
+			c.await(c.create(c.file(promptLines("a"))).ID)
+		}
+		all := r.target.Requests()
+		if len(all) != 4 || slices.ContainsFunc(all, func(q nodetest.Request) bool { return q.Conn != all[0].Conn }) {
+			t.Errorf("the calls and the lines have not come over one connection, and so from one node: %+v", all)
+		}
+	}, localBatches)
+}
