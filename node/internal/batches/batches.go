@@ -107,20 +107,6 @@ func (s *Service) Batch(ctx context.Context, owner Owner, id string) (batchwire.
 	return o.batch(), nil
 }
 
-// Batches returns the batches, the newest first.
-func (s *Service) Batches(ctx context.Context, owner Owner) (list []batchwire.Batch, err error) {
-	c, err := s.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range c.visible(owner) {
-		if IsBatchID(o.ID) {
-			list = append(list, o.batch())
-		}
-	}
-	return list, nil
-}
-
 // Cancel stops a batch. Lines in flight finish, and the batch is cancelling until then. A batch that has ended in another way
 // gives a Conflict.
 func (s *Service) Cancel(ctx context.Context, owner Owner, id string) (batchwire.Batch, error) {

@@ -82,20 +82,6 @@ func (s *Service) File(ctx context.Context, owner Owner, id string) (batchwire.F
 	return f.File, err
 }
 
-// Files returns the input, output and error files, the newest first.
-func (s *Service) Files(ctx context.Context, owner Owner) ([]batchwire.File, error) {
-	c, err := s.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var files []batchwire.File
-	for _, o := range c.visible(owner) {
-		files = append(files, o.files()...)
-	}
-	slices.SortStableFunc(files, func(a, b batchwire.File) int { return cmp.Compare(b.CreatedAt, a.CreatedAt) })
-	return slices.DeleteFunc(files, func(f batchwire.File) bool { return c.deleted(f.ID) }), nil
-}
-
 // WriteFile writes the content of an input, output or error file. After an error, w may have a part of it.
 func (s *Service) WriteFile(ctx context.Context, w io.Writer, owner Owner, id string) error {
 	f, err := s.findFile(ctx, owner, id)

@@ -69,7 +69,7 @@ type header struct {
 	ContentUntil int64 `cbor:"5,keyasint"`
 	// Keep is how long a file is kept from its creation, and a batch from its end.
 	Keep time.Duration `cbor:"6,keyasint"`
-	// Deleted marks a tombstone. It has only the fields that are needed to find the object's data.
+	// Deleted marks a tombstone. It has only the fields that are needed to find the object's data and its position in a list.
 	Deleted  bool   `cbor:"7,keyasint,omitempty"`
 	Filename string `cbor:"8,keyasint,omitempty"`
 
@@ -122,8 +122,8 @@ func (h *header) record() *job.Job {
 }
 
 // tombstone returns the record that marks id as deleted. id is that of the header, or of one of its batch's result files.
-func (h *header) tombstone(id string) store.Handed {
-	t := header{ID: id, Owner: h.Owner, Content: h.Content, Lines: h.Lines, Deleted: true}
+func (o *object) tombstone(id string) store.Handed {
+	t := header{ID: id, Owner: o.Owner, CreatedAt: o.createdAt(id), Content: o.Content, Lines: o.Lines, Deleted: true}
 	return finished(t.record(), time.Now().Add(2*Retention)) // outlasts every copy of the data
 }
 

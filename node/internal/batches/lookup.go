@@ -208,11 +208,9 @@ func (c *catalog) add(record job.Snapshot) {
 
 func (c *catalog) deleted(id string) bool { return c.tombstones[id] != nil }
 
-// visible returns the files and batches of an owner, the newest first.
+// visible returns the files and batches of an owner.
 func (c *catalog) visible(owner Owner) []*object {
-	list := slices.DeleteFunc(slices.Collect(maps.Values(c.objects)), func(o *object) bool {
+	return slices.DeleteFunc(slices.Collect(maps.Values(c.objects)), func(o *object) bool {
 		return c.deleted(o.ID) || o.expired() || !owner.matches(o.Owner)
 	})
-	slices.SortFunc(list, func(a, b *object) int { return cmp.Or(cmp.Compare(b.CreatedAt, a.CreatedAt), cmp.Compare(a.ID, b.ID)) })
-	return list
 }

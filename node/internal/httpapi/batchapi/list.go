@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
@@ -28,13 +27,17 @@ func (c *Call) listFiles(w http.ResponseWriter) (int, error) {
 	if !local && !c.reserved || c.continuesProviders(params) {
 		return 0, ErrForProvider
 	}
-	p, err := filePaging(params)
+	order := params.Get("order")
+	if order != "" && order != "asc" && order != "desc" {
+		return 0, invalid("order must be asc or desc, got %.32q", order)
+	}
+	limit, err := parseLimit(params, maxFiles, maxFiles)
 	if err != nil {
 		return 0, err
 	}
-	all, err := c.api.Service.Files(c.r.Context(), c.owner)
+	all, err := c.api.Service.Files(c.r.Context(), c.owner, batches.Order{OldestFirst: order == "asc", After: params.Get("after")})
 	all = slices.DeleteFunc(all, func(f batchwire.File) bool { return purpose != "" && f.Purpose != purpose })
-	return respond(w, pageOf(all, fileID, p), err)
+	return respond(w, pageOf(all, fileID, limit), err)
 }
 
 // listBatches serves GET batches.
@@ -46,12 +49,12 @@ func (c *Call) listBatches(w http.ResponseWriter) (int, error) {
 	if c.continuesProviders(params) {
 		return 0, ErrForProvider
 	}
-	p, err := batchPaging(params)
+	limit, err := parseLimit(params, defaultBatches, maxBatches)
 	if err != nil {
 		return 0, err
 	}
-	all, err := c.api.Service.Batches(c.r.Context(), c.owner)
-	return respond(w, pageOf(all, batchID, p), err)
+	all, err := c.api.Service.Batches(c.r.Context(), c.owner, batches.Order{After: params.Get("after")})
+	return respond(w, pageOf(all, batchID, limit), err)
 }
 
 // continuesProviders reports whether a list starts after an object of the provider.
@@ -67,35 +70,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	return params, nil
 }
 
-// paging selects a page of a list.
-type paging struct {
-	after       string
-	limit       int
-	oldestFirst bool
-}
-
-func filePaging(params url.Values) (p paging, err error) {
-	order := params.Get("order")
-	p = paging{after: params.Get("after"), oldestFirst: order == "asc"}
-	switch {
-	case order != "" && order != "asc" && order != "desc":
-		return p, invalid("order must be asc or desc, got %.32q", order)
-	case p.after != "" && !batches.IsFileID(p.after):
-		return p, invalid("after must be the ID of a file, got %.64q", p.after)
-	}
-	p.limit, err = parseLimit(params, maxFiles, maxFiles)
-	return p, err
-}
-
-func batchPaging(params url.Values) (p paging, err error) {
-	p.after = params.Get("after")
-	if p.after != "" && !batches.IsBatchID(p.after) {
-		return p, invalid("after must be the ID of a batch, got %.64q", p.after)
-	}
-	p.limit, err = parseLimit(params, defaultBatches, maxBatches)
-	return p, err
-}
-
+// parseLimit returns the size of a page.
 func parseLimit(params url.Values, fallback, most int) (int, error) {
 	text := params.Get("limit")
 	if text == "" {
@@ -117,18 +92,11 @@ type page[T any] struct {
 	HasMore bool    `json:"has_more"`
 }
 
-// pageOf sorts all by ID, which is the order of creation, and returns a page of it. The object p.after need not exist, so a client
-// may delete the objects that it iterates over.
-func pageOf[T any](all []T, idOf func(T) string, p paging) page[T] {
-	direction := -1
-	if p.oldestFirst {
-		direction = 1
-	}
-	all = slices.DeleteFunc(all, func(v T) bool { return p.after != "" && direction*strings.Compare(idOf(v), p.after) <= 0 })
-	slices.SortFunc(all, func(a, b T) int { return direction * strings.Compare(idOf(a), idOf(b)) })
-	n := min(len(all), p.limit)
+// pageOf returns the page that starts a list.
+func pageOf[T any](list []T, idOf func(T) string, limit int) page[T] {
+	n := min(len(list), limit)
 	if n == 0 {
 		return page[T]{Object: "list", Data: []T{}}
 	}
-	return page[T]{Object: "list", Data: all[:n], FirstID: new(idOf(all[0])), LastID: new(idOf(all[n-1])), HasMore: n < len(all)}
+	return page[T]{Object: "list", Data: list[:n], FirstID: new(idOf(list[0])), LastID: new(idOf(list[n-1])), HasMore: n < len(list)}
 }

@@ -20,7 +20,7 @@ func (a *API) List(w http.ResponseWriter, r *http.Request) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	p, err := batchPaging(params)
+	limit, err := parseLimit(params, defaultBatches, maxBatches)
 	if err != nil {
 		return 0, err
 	}
@@ -28,9 +28,10 @@ func (a *API) List(w http.ResponseWriter, r *http.Request) (int, error) {
 	if status != "" && !slices.Contains(statuses, status) {
 		return 0, invalid("status must be one of %s, got %.32q", strings.Join(statuses, ", "), status)
 	}
-	all, err := a.Service.Batches(r.Context(), batches.Owner{Route: params.Get("route"), User: params.Get("user_id")})
+	owner := batches.Owner{Route: params.Get("route"), User: params.Get("user_id")}
+	all, err := a.Service.Batches(r.Context(), owner, batches.Order{After: params.Get("after")})
 	all = slices.DeleteFunc(all, func(b batchwire.Batch) bool { return status != "" && b.Status != status })
-	return respond(w, pageOf(all, batchID, p), err)
+	return respond(w, pageOf(all, batchID, limit), err)
 }
 
 // Get serves GET /batches/{id}.
