@@ -1,4 +1,4 @@
-# Prometheus alert rules for Aquifer. docs/operate/monitoring.md explains each alert. The thresholds are starting points.
+# Prometheus alert rules for Aquifer. See docs/operate/monitoring.md. The thresholds are starting points.
 groups:
   - name: aquifer-nodes
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          description: The jobs on the node's disk wait until the node runs again.
+          description: The jobs on the node's disk wait until it runs again. Restart it on the same volume.
       - alert: AquiferDiskFull
         expr: aquifer_store_disk_full == 1 or aquifer_admission_disk_full == 1
         for: 1m
@@ -34,7 +34,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: Renew the certificate. The node serves the new files only after SIGHUP.
+          description: Renew the certificate. The node serves the new files only after SIGHUP. Lower this threshold for short-lived certificates.
       - alert: AquiferReloadFailed
         expr: aquifer_reload_failed == 1
         for: 5m
@@ -113,7 +113,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Jobs for {{ $labels.target }} reach their deadline in the queue."
-          description: The wait for the target is longer than the jobs' deadlines allow.
+          description: The wait for the target is longer than the jobs' deadlines allow. Raise its limits or set later deadlines.
       - alert: AquiferWebhooksFailing
         expr: sum by (job) (increase(aquifer_webhooks_total{outcome="failed"}[15m])) > 0
         labels: {severity: warning}
