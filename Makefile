@@ -26,7 +26,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-install
+.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -39,14 +39,17 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 dist: ## Build the release archives, wheels, npm packages and their checksums into ./dist.
 	.ci/dist $(PLATFORMS)
 
-IMAGE ?= aquifer
+IMAGE       ?= aquifer
+IMAGE_BUILD ?= docker build
 
-image: ## Build the container image from a locally compiled binary, without a registry.
+image: image-files ## Build the container image from a locally compiled binary, without a registry.
+	$(IMAGE_BUILD) --target node --file deploy/Dockerfile --tag $(IMAGE)-node .
+	$(IMAGE_BUILD) --build-arg NODE=$(IMAGE)-node --file deploy/local.Dockerfile --tag $(IMAGE) .
+
+image-files:
 	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/image/root/usr/bin/ ./cmd/aquifer
 	install -D -m 644 /etc/ssl/certs/ca-certificates.crt -t bin/image/root/etc/ssl/certs
 	mkdir -p bin/image/data
-	docker build --target node --file deploy/Dockerfile --tag $(IMAGE)-node .
-	docker build --build-arg NODE=$(IMAGE)-node --file deploy/local.Dockerfile --tag $(IMAGE) .
 
 deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/valkey
@@ -111,7 +114,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-install
+	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -182,6 +185,9 @@ e2e-regions: build ## Fail over between three regions of real nodes; no request 
 
 e2e-compose: ## Kill containers of compose.yaml under load; does nothing without a Docker engine.
 	.ci/e2e-compose
+
+e2e-deploy: ## Check the deployment recipes with Kubernetes' API server, buildah and linters; needs Linux, root and micromamba.
+	.ci/e2e-deploy
 
 e2e-install: dist ## Run the README's first job from the archive, the wheel and the npm package, and after go install.
 	.ci/install-check
