@@ -90,7 +90,7 @@ func (c *Config) viaRoutes() routing.Table { return c.file().RouteTable() }
 func (c *Config) file() settings.File {
 	return settings.File{
 		Targets: c.Targets.forPolicy(), Webhooks: c.Webhooks.forPolicy(),
-		Routes: convertValues(c.Routes, Route.forRouting), HasRegions: c.Regions.enabled(),
+		Routes: convertValues(c.Routes, Route.forRouting), HasRegions: c.Regions.enabled(), Region: c.Regions.Self,
 		AttemptTimeout: c.AttemptTimeout(), RouteBodyBytes: c.routeBodyBytes(), Rules: c.jobRules(), Environment: c.environment,
 	}
 }

@@ -29,6 +29,7 @@ type File struct {
 	RouteBodyBytes int64         // the default of max_body
 	Rules          job.Rules     // the hosts that a route may have
 	HasRegions     bool          // the node is part of a fleet
+	Region         string        // the node's region, for {region} in a backend's URL
 
 	Environment *Environment // for api_key_env
 	dir         string       // of the YAML file; a relative api_key_file starts here
@@ -63,6 +64,7 @@ func (f *File) parse(data []byte) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	doc.fillRegion(f.Region, &decoded)
 	f.setLimits(doc)
 	doc.check(&checked)
 	before := len(checked.Problems)
