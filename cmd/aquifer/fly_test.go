@@ -25,16 +25,22 @@ func TestFlyDeployScript(t *testing.T) {
 	}})
 }
 
+// flyEnv returns the environment of a Machine in ord, in a fleet of two regions.
+func flyEnv(t *testing.T) []string {
+	t.Helper()
+	environ := []string{"FLY_APP_NAME=shop", "FLY_REGION=ord", "FLY_MACHINE_ID=e2865641be9786", "FLY_PRIVATE_IP=fdaa::2", "AQUIFER_FLY_REGIONS=ord,ams"}
+	for _, m := range regexp.MustCompile(`(?m)^([A-Z_]+) = "(.*)"`).FindAllStringSubmatch(readFile(t, "../../fly.toml"), -1) {
+		environ = append(environ, m[1]+"="+m[2])
+	}
+	return environ
+}
+
 func TestFlyConfigurationStartsANodeAndLetsItStop(t *testing.T) {
 	toml, err := os.ReadFile("../../fly.toml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	environ := []string{"FLY_APP_NAME=shop", "FLY_REGION=ord", "FLY_MACHINE_ID=e2865641be9786", "FLY_PRIVATE_IP=fdaa::2", "AQUIFER_FLY_REGIONS=ord,ams"}
-	for _, m := range regexp.MustCompile(`(?m)^([A-Z_]+) = "(.*)"`).FindAllSubmatch(toml, -1) {
-		environ = append(environ, string(m[1])+"="+string(m[2]))
-	}
-	cfg, warnings, err := node.FromEnv(environ, "host")
+	cfg, warnings, err := node.FromEnv(flyEnv(t), "host")
 	if err != nil || len(warnings) > 0 || len(cfg.Cluster.Join) != 1 {
 		t.Fatalf("%v, warnings %v, cluster %+v", err, warnings, cfg.Cluster)
 	}

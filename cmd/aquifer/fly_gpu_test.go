@@ -1,0 +1,38 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+const flyGPUExample = "../../deploy/fly/gpu.yaml"
+
+func TestFlyGPUExampleUsesTheLocalMachinesAndSpillsToAllRegions(t *testing.T) {
+	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample)
+	cfg, warnings, err := node.FromEnv(environ, "host")
+	if err != nil || len(warnings) > 0 {
+		t.Fatalf("%v, warnings %v", err, warnings)
+	}
+	backends := *cfg.Routes["llm"].Backends
+	if len(backends) != 2 {
+		t.Fatalf("backends: %+v", backends)
+	}
+	if local := backends[0]; local.URL != "dns+http://ord.my-gpu.internal:8000" {
+		t.Errorf("a node in ord has the backend %q", local.URL)
+	}
+	if spill := backends[1]; !slices.Equal(spill.Regions, []string{"all"}) || spill.SpillAfter != 2*time.Second {
+		t.Errorf("the second backend is %+v", spill)
+	}
+}
+
+func TestDeployPageShowsTheFlyGPUExample(t *testing.T) {
+	example := regexp.MustCompile(`(?m)^ *#.*\n`).ReplaceAllString(readFile(t, flyGPUExample), "")
+	if !strings.Contains(readFile(t, "../../docs/operate/deploy.md"), example) {
+		t.Errorf("docs/operate/deploy.md lacks:\n%s", example)
+	}
+}
