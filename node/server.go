@@ -31,6 +31,9 @@ func (n *Node) addServer(p *parts) error {
 	n.addRoutes(p, in)
 	n.addBatches(p)
 	p.addConsole(in)
+	if err := n.addFleet(p, in); err != nil {
+		return err
+	}
 	c := api.Config{
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.store, Hub: p.hub, Cancel: p.canceller.Cancel,
 		Results: idempotency.NewReader(p.store, p.shared, n.cfg.Remote.ResultMaxBytes), Targets: p.targets, Standing: p.targets.QueuePosition,
