@@ -1,6 +1,6 @@
 // Builds and updates DOM nodes. A string always becomes a text node, never markup.
 
-const svgTags = new Set(["svg", "g", "path"]);
+const svgTags = new Set(["svg", "g", "path", "circle", "rect", "text"]);
 const handlers = ["onclick", "onsubmit", "onchange"];
 
 /** Creates an element. Attributes and children that are null, undefined or false are left out. */
