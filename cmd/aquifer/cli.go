@@ -34,6 +34,8 @@ type commands struct {
 	Vers  versionCommand `cmd:"" name:"version" help:"Print the version."`
 
 	RunNode runNodeCommand `cmd:"" hidden:""`
+
+	DemoNode demoNodeCommand `cmd:"" hidden:""`
 }
 
 // run parses the arguments, runs the selected command and returns the exit code.

@@ -36,8 +36,25 @@ func TestConsoleDemoRunsUntilCtrlC(t *testing.T) {
 			completed = err == nil
 		}
 	}
+	for deadline := time.Now().Add(patience); !routeHasTokens(t, server); {
+		if pause(t.Context(), 20*time.Millisecond) != nil || time.Now().After(deadline) {
+			t.Fatal("no call of a route completed")
+		}
+	}
 	c.signal(syscall.SIGINT)
 	if code := c.wait(); code != 130 {
 		t.Errorf("exit code %d, want 130", code)
 	}
+}
+
+// routeHasTokens reports whether GET /routes counts the tokens of a response.
+func routeHasTokens(t *testing.T, server string) bool {
+	t.Helper()
+	resp, err := http.Get(server + "/routes")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return regexp.MustCompile(`"output_tokens":[1-9]`).Match(body)
 }

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"cmp"
@@ -15,34 +15,40 @@ import (
 )
 
 const (
-	demoPool = "inference"
-	// demoBurstSeconds is the time between two bursts. The targets drain a burst in a little less.
-	demoBurstSeconds = 20
+	consolePool = "inference"
+	// burstSeconds is the time between two bursts. The targets drain a burst in a little less.
+	burstSeconds = 20
 )
 
 // consoleDemo keeps a node busy with simulated traffic, so that its console has something to show.
 type consoleDemo struct {
 	node *client.Client
 	// steady has a configured limit, limited announces its limit in a header, and flaky fails some requests.
-	steady, limited, flaky demoServer
+	steady, limited, flaky server
 	// backend serves the members of the pool and receives the webhooks.
-	backend demoServer
+	backend server
+	chat    consoleRoutes
 	jobs    int // submitted so far
 }
 
-// runConsoleDemo runs the demo until ctx ends, and keeps its files in dir.
-func runConsoleDemo(ctx context.Context, dir string, stdout io.Writer) (err error) {
+// Console keeps a node busy until ctx ends, and keeps its files in dir.
+func Console(ctx context.Context, dir string, stdout io.Writer) (err error) {
 	var d consoleDemo
-	for server, respond := range map[*demoServer]http.HandlerFunc{
+	for s, respond := range map[*server]http.HandlerFunc{
 		&d.steady: respondSlowly, &d.limited: respondWithLimit, &d.flaky: respondUnreliably, &d.backend: respondSlowly,
 	} {
-		*server, err = serveDemo(ctx, respond)
+		*s, err = serve(ctx, respond)
 		if err != nil {
 			return err
 		}
-		defer server.Close() //nolint:revive // the servers run until the demo ends
+		defer s.Close() //nolint:revive // the servers run until the demo ends
 	}
-	n, err := startDemoNode(ctx, dir, fmt.Sprintf("upstreams:\n  %q: {rps: 10, max_concurrent: 8}\n  %q: {rps: 20, max_concurrent: 4}\n"+
+	routes, err := d.chat.start(ctx)
+	defer d.chat.stop()
+	if err != nil {
+		return err
+	}
+	n, err := startNode(ctx, dir, routes+fmt.Sprintf("upstreams:\n  %q: {rps: 10, max_concurrent: 8}\n  %q: {rps: 20, max_concurrent: 4}\n"+
 		"  %q: {rps: 5, max_concurrent: 4}\nwebhooks: {rps: 100, max_concurrent: 32}\n", d.steady.Addr, d.limited.Addr, d.flaky.Addr))
 	if err != nil {
 		return err
@@ -53,9 +59,10 @@ func runConsoleDemo(ctx context.Context, dir string, stdout io.Writer) (err erro
 	if d.node, err = client.New(n.URL, transport); err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "The console is at %s/console/\nA burst of simulated jobs arrives every %d seconds. Press Ctrl-C to stop.\n",
-		n.URL, demoBurstSeconds)
+	fmt.Fprintf(stdout, "The console is at %s/console/\nA burst of simulated jobs and model calls arrives every %d seconds. Press Ctrl-C to stop.\n",
+		n.URL, burstSeconds)
 	for second := 0; ; second++ {
+		d.chat.tick(ctx, transport, n.URL, second)
 		if err := d.tick(ctx, second); err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
@@ -68,7 +75,7 @@ func runConsoleDemo(ctx context.Context, dir string, stdout io.Writer) (err erro
 // tick sends the traffic of one second.
 func (d *consoleDemo) tick(ctx context.Context, second int) error {
 	for member, rps := range map[string]float64{"gpu-a": 4, "gpu-b": 2} {
-		err := d.node.RegisterMember(ctx, demoPool, client.Registration{MemberID: member, Address: d.backend.url(member), CapacityRPS: rps})
+		err := d.node.RegisterMember(ctx, consolePool, client.Registration{MemberID: member, Address: d.backend.url(member), CapacityRPS: rps})
 		if err != nil {
 			return err
 		}
@@ -84,10 +91,10 @@ func (d *consoleDemo) tick(ctx context.Context, second int) error {
 		}
 	}
 	add(rand.N(3), client.Submission{UserID: "carol", URL: d.flaky.url("invoices"), MaxRetries: new(1)})
-	if second%demoBurstSeconds < 3 {
+	if second%burstSeconds < 3 {
 		add(35+rand.N(20), client.Submission{UserID: "alice", URL: d.steady.url("embeddings")})
 		add(20, client.Submission{UserID: "bob", URL: d.limited.url("search?q=rivers&api_key=demo")})
-		add(10, client.Submission{UserID: "bob", PoolID: demoPool})
+		add(10, client.Submission{UserID: "bob", PoolID: consolePool})
 	}
 	if len(batch) == 0 {
 		return nil

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -12,27 +12,27 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// demoServer is a target or a webhook receiver of the demo.
-type demoServer struct{ *http.Server }
+// server is a target or a webhook receiver of the demo.
+type server struct{ *http.Server }
 
-// startDemoServer starts a server that calls called for each request. The request's path is the tenant's name.
-func startDemoServer(ctx context.Context, called func(tenant string)) (demoServer, error) {
-	return serveDemo(ctx, func(_ http.ResponseWriter, r *http.Request) { called(r.PathValue("tenant")) })
+// startServer starts a server that calls called for each request. The request's path is the tenant's name.
+func startServer(ctx context.Context, called func(tenant string)) (server, error) {
+	return serve(ctx, func(_ http.ResponseWriter, r *http.Request) { called(r.PathValue("tenant")) })
 }
 
-// serveDemo starts a server that passes each POST request with a path of one segment to respond.
-func serveDemo(ctx context.Context, respond http.HandlerFunc) (demoServer, error) {
+// serve starts a server that passes each POST request with a path of one segment to respond.
+func serve(ctx context.Context, respond http.HandlerFunc) (server, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /{tenant}", respond)
-	server, err := loopback.Serve(ctx, node.Deps{}, mux)
-	return demoServer{server}, err
+	s, err := loopback.Serve(ctx, node.Deps{}, mux)
+	return server{s}, err
 }
 
 // url returns the server's URL for a tenant.
-func (s demoServer) url(tenant string) string { return "http://" + s.Addr + "/" + tenant }
+func (s server) url(tenant string) string { return "http://" + s.Addr + "/" + tenant }
 
-// startDemoNode starts a node with the given YAML file, and keeps its files in dir.
-func startDemoNode(ctx context.Context, dir, yaml string) (*loopback.Node, error) {
+// startNode starts a node with the given YAML file, and keeps its files in dir.
+func startNode(ctx context.Context, dir, yaml string) (*loopback.Node, error) {
 	n, err := loopback.StartNode(ctx, loopback.NodeOptions{ID: "demo", Dir: dir, YAML: yaml, Environ: []string{"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=2"}})
 	if err != nil {
 		return nil, fmt.Errorf("the node did not start: %w", err)
@@ -42,15 +42,15 @@ func startDemoNode(ctx context.Context, dir, yaml string) (*loopback.Node, error
 
 // burst submits the demo's jobs to a node.
 type burst struct {
-	progress         *demoProgress
-	target, receiver demoServer
+	progress         *progress
+	target, receiver server
 }
 
 // send submits all jobs. Tenants run concurrently, and each submits its jobs back to back.
-func (b burst) send(ctx context.Context, server string) error {
+func (b burst) send(ctx context.Context, nodeURL string) error {
 	transport := &http.Transport{MaxIdleConnsPerHost: len(b.progress.snapshot().tenants)}
 	defer transport.CloseIdleConnections()
-	node, err := client.New(server, transport)
+	node, err := client.New(nodeURL, transport)
 	if err != nil {
 		return err
 	}

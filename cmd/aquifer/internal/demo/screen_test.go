@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -14,16 +14,17 @@ import (
 	"unicode/utf8"
 )
 
+var cursorUp = regexp.MustCompile(`^\x1b\[(\d+)A`)
+
 // terminal emulates the escape sequences that screen uses, and returns the resulting lines.
 func terminal(t *testing.T, written string) []string {
 	t.Helper()
-	up := regexp.MustCompile(`^\x1b\[(\d+)A`)
 	var lines []string
 	row := 0
 	for len(written) > 0 {
 		switch {
-		case up.MatchString(written):
-			sequence := up.FindStringSubmatch(written)
+		case cursorUp.MatchString(written):
+			sequence := cursorUp.FindStringSubmatch(written)
 			n, err := strconv.Atoi(sequence[1])
 			if err != nil || n > row {
 				t.Fatalf("above the first line: %q", sequence[0])
@@ -53,9 +54,9 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 	var w strings.Builder
 	width := 200
 	s := &screen{w: &w, live: true, width: func() int { return width }}
-	first := demoSnapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4}}}
-	last := demoSnapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4, accepted: 4, released: 3}}}
-	for _, sc := range []demoSnapshot{first, last, last} {
+	first := snapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4}}}
+	last := snapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4, accepted: 4, released: 3}}}
+	for _, sc := range []snapshot{first, last, last} {
 		if err := s.show(sc); err != nil {
 			t.Fatal(err)
 		}
@@ -71,10 +72,7 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(w.String()) {
-		_, text, _ := strings.Cut(line, "\r")
-		if text == "" {
-			text = line
-		}
+		text := strings.TrimPrefix(cursorUp.ReplaceAllString(line, ""), "\r")
 		if n := utf8.RuneCountInString(strings.TrimSuffix(text, "\x1b[K\n")); n >= width {
 			t.Errorf("%d columns on a terminal of %d: %q", n, width, text)
 		}
@@ -85,7 +83,7 @@ func TestScreenWritesPlainLinesIntoAFile(t *testing.T) {
 	var w strings.Builder
 	s := newScreen(&w)
 	for range 2 {
-		if err := s.show(demoSnapshot{tenants: []tenantCounts{{name: "alice", burst: 4}}}); err != nil {
+		if err := s.show(snapshot{tenants: []tenantCounts{{name: "alice", burst: 4}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -95,8 +93,8 @@ func TestScreenWritesPlainLinesIntoAFile(t *testing.T) {
 }
 
 func TestFollowEnds(t *testing.T) {
-	waiting := demoSnapshot{tenants: []tenantCounts{{name: "alice", burst: 1}}}
-	delivered := demoSnapshot{tenants: []tenantCounts{{name: "alice", burst: 1, accepted: 1, released: 1, delivered: 1}}}
+	waiting := snapshot{tenants: []tenantCounts{{name: "alice", burst: 1}}}
+	delivered := snapshot{tenants: []tenantCounts{{name: "alice", burst: 1, accepted: 1, released: 1, delivered: 1}}}
 	full := errors.New("disk full")
 	closed := make(chan struct{})
 	close(closed)
@@ -117,9 +115,9 @@ func TestFollowEnds(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errDemoTimeout)
+				ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errTimeout)
 				defer cancel()
-				err := newScreen(tt.w).follow(ctx, tt.stopped, func() demoSnapshot {
+				err := newScreen(tt.w).follow(ctx, tt.stopped, func() snapshot {
 					if time.Since(began) >= tt.after {
 						return delivered
 					}

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -21,8 +21,9 @@ type screen struct {
 }
 
 func newScreen(w io.Writer) *screen {
-	s := &screen{w: w, live: isTerminal(w)}
-	if f, ok := w.(interface{ Fd() uintptr }); ok && s.live {
+	s := &screen{w: w}
+	if f, ok := w.(interface{ Fd() uintptr }); ok && term.IsTerminal(int(f.Fd())) {
+		s.live = true
 		s.width = func() int {
 			width, _, err := term.GetSize(int(f.Fd()))
 			if err != nil || width == 0 { // some terminals report no size
@@ -43,7 +44,7 @@ func (s *screen) period() time.Duration {
 }
 
 // follow displays snapshots until the demo is done. It returns an error if ctx ends or the node stops first.
-func (s *screen) follow(ctx context.Context, stopped <-chan struct{}, look func() demoSnapshot) error {
+func (s *screen) follow(ctx context.Context, stopped <-chan struct{}, look func() snapshot) error {
 	tick := time.NewTicker(s.period())
 	defer tick.Stop()
 	for {
@@ -61,19 +62,25 @@ func (s *screen) follow(ctx context.Context, stopped <-chan struct{}, look func(
 	}
 }
 
-// show displays one snapshot.
-func (s *screen) show(sc demoSnapshot) error {
+// A view is the state of a demo at one instant.
+type view interface {
+	frame() []string // for a terminal; the number of lines must not shrink
+	line() string    // for a file or a pipe
+}
+
+// show displays one view.
+func (s *screen) show(sc view) error {
 	if !s.live {
 		_, err := fmt.Fprintln(s.w, sc.line())
 		return err
 	}
 	var b strings.Builder
 	if s.drawn > 0 {
-		fmt.Fprintf(&b, "\x1b[%dA\r", s.drawn)
+		fmt.Fprintf(&b, "\x1b[%dA", s.drawn)
 	}
 	lines := sc.frame()
 	for _, line := range lines {
-		b.WriteString(s.cut(line) + "\x1b[K\n")
+		b.WriteString(s.cut(line) + "\x1b[K\n\r") // a terminal in raw mode does not add the carriage return
 	}
 	s.drawn = len(lines)
 	_, err := io.WriteString(s.w, b.String())

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"fmt"
@@ -13,8 +13,8 @@ type tenantCounts struct {
 	accepted, released, delivered int
 }
 
-// demoSnapshot is the demo's progress at one instant.
-type demoSnapshot struct {
+// snapshot is the demo's progress at one instant.
+type snapshot struct {
 	server  string        // address of the node
 	rps     int           // the target's rate limit
 	elapsed time.Duration // since the burst began
@@ -24,7 +24,7 @@ type demoSnapshot struct {
 	tenants   []tenantCounts
 }
 
-func (s demoSnapshot) total() tenantCounts {
+func (s snapshot) total() tenantCounts {
 	var sum tenantCounts
 	for _, t := range s.tenants {
 		sum.burst += t.burst
@@ -36,13 +36,13 @@ func (s demoSnapshot) total() tenantCounts {
 }
 
 // done reports whether every webhook has been delivered.
-func (s demoSnapshot) done() bool {
+func (s snapshot) done() bool {
 	t := s.total()
 	return t.delivered >= t.burst
 }
 
 // frame renders the snapshot for a terminal. The lines have no trailing newline.
-func (s demoSnapshot) frame() []string {
+func (s snapshot) frame() []string {
 	sum := s.total()
 	lines := []string{
 		fmt.Sprintf("A target takes %d requests a second. %d tenants send it %d jobs at once.", s.rps, len(s.tenants), sum.burst),
@@ -63,7 +63,7 @@ func (s demoSnapshot) frame() []string {
 }
 
 // line renders the snapshot as one line, for a file or a pipe.
-func (s demoSnapshot) line() string {
+func (s snapshot) line() string {
 	sum := s.total()
 	each := make([]string, len(s.tenants))
 	for i, t := range s.tenants {
@@ -74,14 +74,14 @@ func (s demoSnapshot) line() string {
 		strings.Join(each, ", "), sum.delivered, sum.burst)
 }
 
-func (s demoSnapshot) acceptedNote() string {
+func (s snapshot) acceptedNote() string {
 	if s.accepting == 0 {
 		return ""
 	}
 	return fmt.Sprintf("in %d ms, each stored before it was acknowledged", max(s.accepting.Milliseconds(), 1))
 }
 
-func (s demoSnapshot) releasedNote() string {
+func (s snapshot) releasedNote() string {
 	if s.rate() == 0 {
 		return ""
 	}
@@ -89,7 +89,7 @@ func (s demoSnapshot) releasedNote() string {
 }
 
 // rate returns the mean requests per second at the target, or 0 before the second request.
-func (s demoSnapshot) rate() float64 {
+func (s snapshot) rate() float64 {
 	n := len(s.releases)
 	if n < 2 || s.releases[n-1] <= s.releases[0] {
 		return 0
@@ -97,7 +97,7 @@ func (s demoSnapshot) rate() float64 {
 	return float64(n-1) / (s.releases[n-1] - s.releases[0]).Seconds()
 }
 
-func (s demoSnapshot) widest() int {
+func (s snapshot) widest() int {
 	widest := 0
 	for _, t := range s.tenants {
 		widest = max(widest, t.burst)
@@ -117,7 +117,7 @@ func (t tenantCounts) bar(width int) string {
 }
 
 // summary returns the closing text: the results and the commands to try next.
-func (s demoSnapshot) summary() string {
+func (s snapshot) summary() string {
 	return fmt.Sprintf(`
 %d jobs were accepted in %d ms. Their target was called %.1f times a second, for each tenant in turn:
 no one waited behind the longest queue. All %d results went to the webhook receiver. The node has

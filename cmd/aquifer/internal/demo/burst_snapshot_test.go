@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"strings"
@@ -10,7 +10,7 @@ import (
 )
 
 func TestSnapshotFrame(t *testing.T) {
-	s := demoSnapshot{
+	s := snapshot{
 		server: "http://127.0.0.1:4711", rps: 5, elapsed: 2900 * time.Millisecond,
 		accepting: 11400 * time.Microsecond,
 		releases:  []time.Duration{0, 200 * time.Millisecond, 400 * time.Millisecond},
@@ -44,7 +44,7 @@ func TestSnapshotFrame(t *testing.T) {
 }
 
 func TestEmptySnapshot(t *testing.T) {
-	s := demoSnapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 2}}}
+	s := snapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 2}}}
 	frame := strings.Join(s.frame(), "\n")
 	for _, claim := range []string{" ms", "in turn", "NaN", "Inf"} {
 		if strings.Contains(frame, claim) {
@@ -57,7 +57,7 @@ func TestEmptySnapshot(t *testing.T) {
 }
 
 func TestSnapshotIsDoneWhenAllIsDelivered(t *testing.T) {
-	s := demoSnapshot{tenants: []tenantCounts{{burst: 2, accepted: 2, released: 2, delivered: 2}, {burst: 1, accepted: 1, released: 1}}}
+	s := snapshot{tenants: []tenantCounts{{burst: 2, accepted: 2, released: 2, delivered: 2}, {burst: 1, accepted: 1, released: 1}}}
 	if s.done() {
 		t.Error("done while a webhook is pending")
 	}
@@ -103,7 +103,7 @@ func TestRate(t *testing.T) {
 		{ms(0, 500, 600, 1000), 3},
 	}
 	for _, tt := range tests {
-		if got := (demoSnapshot{releases: tt.releases}).rate(); got != tt.want {
+		if got := (snapshot{releases: tt.releases}).rate(); got != tt.want {
 			t.Errorf("%v: rate %v, want %v", tt.releases, got, tt.want)
 		}
 	}

@@ -1,0 +1,72 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+// consoleRoutes is the route traffic of the console's demo. One route leads to a provider with a quota for each model. The other leads to
+// two small servers, and spills to that provider during a burst.
+type consoleRoutes struct {
+	servers []*http.Server
+	calls   sync.WaitGroup
+}
+
+// start starts the backends and returns the routes section of the node's YAML file. The caller must call stop, also after an error.
+func (c *consoleRoutes) start(ctx context.Context) (yaml string, _ error) {
+	quota := func(requests int) *llmsim.Model {
+		window := func(size int) llmsim.Limit { return llmsim.Window(size, 10*time.Second, 10*time.Second) }
+		return &llmsim.Model{Generate: generate, Limiter: &llmsim.Quota{Style: llmsim.OpenAI{}, Requests: window(requests), Tokens: window(400 * requests)}}
+	}
+	var addresses []any
+	for _, models := range []map[string]*llmsim.Model{
+		{"large": quota(20), "small": quota(100), "open": quota(100)},
+		{"open": {Generate: generate}},
+		{"open": {Generate: generate}},
+	} {
+		s, err := loopback.Serve(ctx, node.Deps{}, modelServer(models))
+		if err != nil {
+			return "", err
+		}
+		c.servers, addresses = append(c.servers, s), append(addresses, s.Addr)
+	}
+	return fmt.Sprintf(`routes:
+  provider: {url: "http://%[1]s"}
+  gpus:
+    backends:
+      - {name: gpu-1, url: "http://%[2]s", max_concurrent: 2}
+      - {name: gpu-2, url: "http://%[3]s", max_concurrent: 1}
+      - {name: provider, url: "http://%[1]s", spill_after: 2s}
+`, addresses...), nil
+}
+
+// tick starts the calls of one second.
+func (c *consoleRoutes) tick(ctx context.Context, transport http.RoundTripper, nodeURL string, second int) {
+	send := func(count int, route, user, model string) {
+		call := chat{routeURL: nodeURL + "/via/" + route, user: user, model: model, prompt: "Describe an aquifer."}
+		for range count {
+			c.calls.Go(func() { _, _ = call.send(ctx, transport) }) // the console shows the failures
+		}
+	}
+	send(2, "provider", "carol", "small")
+	send(2, "gpus", "carol", "open")
+	if second%burstSeconds < 3 {
+		send(12, "provider", "alice", "large")
+		send(12, "gpus", "bob", "open")
+	}
+}
+
+// stop closes the backends and waits for the calls. The node must have stopped.
+func (c *consoleRoutes) stop() {
+	for _, s := range c.servers {
+		_ = s.Close() // the demo is over
+	}
+	c.calls.Wait()
+}

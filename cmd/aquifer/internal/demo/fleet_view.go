@@ -1,0 +1,133 @@
+package demo
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// fleetView is the fleet at one instant.
+type fleetView struct {
+	elapsed        time.Duration
+	console, event string
+	regions        []string // a row for each
+	kinds          []kind
+	crossed, gaps  int64
+}
+
+// A kind is one of the three kinds of traffic.
+type kind struct {
+	name string
+	counts
+}
+
+func (f *fleet) view() fleetView {
+	t := &f.traffic
+	v := fleetView{
+		elapsed: time.Since(f.began), console: "(no node is running)", event: f.event, gaps: t.gaps.Load(),
+		kinds: []kind{{"route calls", t.calls.snapshot()}, {"jobs", t.jobs.snapshot()}, {"WebSocket messages", t.messages.snapshot()}},
+	}
+	if i := slices.IndexFunc(f.nodes, func(p *process) bool { return p.state.Load() == running }); i >= 0 {
+		v.console = "http://" + f.nodes[i].address + "/console/#/regions"
+	}
+	for _, r := range f.regions {
+		v.regions = append(v.regions, f.row(r))
+		for name, count := range r.servedIn {
+			if name != r.name {
+				v.crossed += count.Load()
+			}
+		}
+	}
+	return v
+}
+
+// row renders a region, with the keys of its backend and its nodes.
+func (f *fleet) row(r *region) string {
+	backend := "up"
+	if r.failed.Load() {
+		backend = "FAILED"
+	}
+	row := fmt.Sprintf("  %s  [%c] %-6s", r.name, r.name[0], backend)
+	for _, p := range r.nodes {
+		state := [...]string{killed: "KILLED", starting: "starts", running: "up"}[p.state.Load()]
+		row += fmt.Sprintf("  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state)
+	}
+	for _, other := range f.regions {
+		row += fmt.Sprintf("%7d", r.servedIn[other.name].Load())
+	}
+	return row
+}
+
+func (v fleetView) open() (open int) {
+	for _, k := range v.kinds {
+		open += k.open()
+	}
+	return open
+}
+
+func (v fleetView) frame() []string {
+	return slices.Concat(
+		[]string{
+			"The console is at " + v.console,
+			"",
+			fmt.Sprintf("%74s", "calls served in"),
+			fmt.Sprintf("       %-12s%-34s%7s%7s%7s", "backend", "nodes", "ams", "iad", "ord"),
+		},
+		v.regions, []string{""}, v.table("open"),
+		[]string{
+			"",
+			fmt.Sprintf("  %3.0f s  %s", v.elapsed.Seconds(), v.event),
+			"",
+			"Press a key in [brackets] to fail or heal a backend or a node, and q to end.",
+		})
+}
+
+// table renders the counts. openLabel says what became of the work that has not ended.
+func (v fleetView) table(openLabel string) []string {
+	const row = "  %-18s%8v%8v%8v%8v%9v%11v"
+	lines := []string{fmt.Sprintf(row, "", "sent", "done", "failed", openLabel, "retried", "ran twice")}
+	for _, k := range v.kinds {
+		lines = append(lines, fmt.Sprintf(row, k.name, k.sent, k.done, k.failed, k.open(), k.retried, k.ranTwice))
+	}
+	return lines
+}
+
+func (v fleetView) line() string {
+	line := fmt.Sprintf("%3.0fs", v.elapsed.Seconds())
+	for _, k := range v.kinds {
+		line += fmt.Sprintf("  %s %d/%d", k.name, k.done, k.sent)
+	}
+	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line, v.crossed, v.event), " ")
+}
+
+// report returns the closing text. Work that is still open is lost only if the fleet has had time to settle.
+func (v fleetView) report(settled bool) string {
+	openLabel, verdict := "open", "The demo was interrupted, so the open work had no time to finish."
+	if settled {
+		openLabel, verdict = "lost", fmt.Sprintf("Lost work had no result %v after the fleet had healed.", settleTimeout)
+	}
+	lines := slices.Concat([]string{"", "What the clients and the backends saw:", ""}, v.table(openLabel), []string{""})
+	lines = append(lines, fmt.Sprintf("Calls that another region served: %d.", v.crossed))
+	failed, ranTwice := 0, 0
+	for _, k := range v.kinds {
+		failed, ranTwice = failed+k.failed, ranTwice+k.ranTwice
+		for _, cause := range slices.Sorted(maps.Keys(k.causes)) {
+			lines = append(lines, fmt.Sprintf("Failed %s: %d, because %s.", k.name, k.causes[cause], cause))
+		}
+	}
+	switch {
+	case v.open() > 0:
+		lines = append(lines, verdict)
+	case failed == 0:
+		lines = append(lines, "Nothing failed, and nothing was lost.")
+	}
+	if ranTwice > 0 {
+		lines = append(lines, "Work can run twice if its node is killed after it has reached the backend.")
+	}
+	if v.gaps > 0 {
+		lines = append(lines, fmt.Sprintf("Replay gaps of WebSocket sessions: %d. Without Valkey, a transcript stays on its node.", v.gaps))
+	}
+	return strings.Join(lines, "\n") + "\n\nTo build a fleet, see docs/operate/regions.md.\n"
+}
