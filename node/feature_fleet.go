@@ -59,6 +59,9 @@ func (n *Node) localBackends() []fleet.Route {
 	for _, s := range n.via.Load().Stats("") {
 		route := fleet.Route{Name: s.Route.Name}
 		for _, b := range s.Backends {
+			if b.Region != "" {
+				continue
+			}
 			route.Backends++
 			if b.Health == stats.Healthy {
 				route.Healthy++
@@ -80,7 +83,7 @@ func (n *Node) peerRegions(p *parts) []fleet.Peer {
 	families, _ := n.deps.Registry.Gather() // despite an error, it returns the metrics that it could collect
 	sent := sentByRegion(families)
 	for _, r := range p.regions.Status().Regions {
-		peers = append(peers, fleet.Peer{Region: r.Name, State: r.State, LatencyMS: r.LatencyMS, Sent: sent[r.Name]})
+		peers = append(peers, fleet.Peer{Region: r.Name, State: r.State, Nodes: r.Nodes, LatencyMS: r.LatencyMS, Sent: sent[r.Name]})
 	}
 	return peers
 }
@@ -89,7 +92,13 @@ func (n *Node) peerRegions(p *parts) []fleet.Peer {
 func sentByRegion(families []*dto.MetricFamily) map[string]int64 {
 	sent := make(map[string]int64)
 	for _, family := range families {
-		if family.GetName() != "aquifer_redirect_hops_total" {
+		var taken string // the outcome of such a request
+		switch family.GetName() {
+		case "aquifer_redirect_hops_total":
+			taken = "accepted"
+		case "aquifer_route_hops_total":
+			taken = "served"
+		default:
 			continue
 		}
 		for _, m := range family.GetMetric() {
@@ -97,7 +106,7 @@ func sentByRegion(families []*dto.MetricFamily) map[string]int64 {
 			for _, l := range m.GetLabel() {
 				labels[l.GetName()] = l.GetValue()
 			}
-			if labels["outcome"] == "accepted" {
+			if labels["outcome"] == taken {
 				sent[labels["peer_region"]] += int64(m.GetCounter().GetValue())
 			}
 		}

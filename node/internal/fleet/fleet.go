@@ -59,7 +59,9 @@ type Service struct {
 
 // Routes returns GET /fleet and the routes through which it asks other nodes.
 func (s *Service) Routes() []mux.Route {
-	region := func(w http.ResponseWriter, r *http.Request) { httpjson.Write(w, http.StatusOK, s.localNodes(r.Context())) }
+	region := func(w http.ResponseWriter, r *http.Request) {
+		httpjson.Write(w, http.StatusOK, s.localNodes(r.Context()))
+	}
 	node := func(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, http.StatusOK, s.self()) }
 	return []mux.Route{
 		{Pattern: "GET /fleet", Access: mux.API, Handler: http.HandlerFunc(s.serveFleet)},

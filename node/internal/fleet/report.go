@@ -49,6 +49,7 @@ type Route struct {
 type Peer struct {
 	Region    string         `json:"region"`
 	State     redirect.State `json:"state"`
+	Nodes     int            `json:"nodes"` // as discovered, live or not
 	LatencyMS float64        `json:"latency_ms"`
 	Sent      int64          `json:"sent"` // calls of routes and /proxy requests that the region has taken
 }

@@ -26,7 +26,7 @@ type fleet struct {
 	regions []*region
 	nodes   []*process
 	servers []*http.Server
-	traffic traffic
+	traffic *traffic
 	screen  *screen
 
 	cancel context.CancelCauseFunc // ends the nodes and the clients
@@ -37,7 +37,7 @@ type fleet struct {
 // Fleet runs three regions of two nodes with simulated traffic, and ends with a report. Key presses fail and heal backends and nodes.
 // Without a terminal, a script presses the keys. nodeCommand must start a process that calls FleetNode. The files stay in dir.
 func Fleet(ctx context.Context, dir string, nodeCommand []string, stdin io.Reader, stdout io.Writer) error {
-	f := &fleet{regions: newRegions(), screen: newScreen(stdout)}
+	f := &fleet{regions: newRegions(), traffic: newTraffic(), screen: newScreen(stdout)}
 	ctx, f.cancel = context.WithCancelCause(ctx)
 	defer f.close()
 	fmt.Fprintf(stdout, "Starting %d regions of %d nodes.\n", len(f.regions), nodesPerRegion)
@@ -176,7 +176,7 @@ func (f *fleet) press(ctx context.Context, key byte) error {
 		return p.start(ctx, f.cancel)
 	}
 	p.kill()
-	f.event = p.spec.ID + " was killed. Its unfinished jobs wait on its disk."
+	f.event = p.spec.ID + " was killed. Its jobs and sessions wait on its disk."
 	return nil
 }
 

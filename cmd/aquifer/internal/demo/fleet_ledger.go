@@ -20,13 +20,23 @@ type item struct {
 }
 
 type counts struct {
-	sent, done, failed int
-	retried            int            // sent again by the client
-	ranTwice           int            // reached the backend more than once
-	causes             map[string]int // of the failures
+	sent, done        int
+	ranTwice          int            // reached the backend more than once
+	failures, retries map[string]int // by cause
 }
 
-func (c counts) open() int { return c.sent - c.done - c.failed }
+func (c counts) open() int { return c.sent - c.done - total(c.failures) }
+
+func total(byCause map[string]int) (sum int) {
+	for _, n := range byCause {
+		sum += n
+	}
+	return sum
+}
+
+func newLedger() *ledger {
+	return &ledger{counts: counts{failures: make(map[string]int), retries: make(map[string]int)}}
+}
 
 // begin adds an item and returns its ID.
 func (l *ledger) begin() string {
@@ -56,8 +66,10 @@ func (l *ledger) ran(id string) {
 	})
 }
 
-// retried records that the client has needed more than one attempt.
-func (l *ledger) retried(id string) { l.update(id, func(*item) { l.counts.retried++ }) }
+// retried records that the client has sent an item again, because its first attempt failed.
+func (l *ledger) retried(id string, cause error) {
+	l.update(id, func(*item) { l.counts.retries[cause.Error()]++ })
+}
 
 // end records an item's outcome. Only the first outcome counts, because a webhook or an event may arrive again.
 func (l *ledger) end(id string, failure error) {
@@ -67,11 +79,7 @@ func (l *ledger) end(id string, failure error) {
 		case failure == nil:
 			l.counts.done++
 		default:
-			if l.counts.causes == nil {
-				l.counts.causes = make(map[string]int)
-			}
-			l.counts.failed++
-			l.counts.causes[failure.Error()]++
+			l.counts.failures[failure.Error()]++
 		}
 		it.ended = true
 	})
@@ -81,6 +89,6 @@ func (l *ledger) snapshot() counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.counts
-	c.causes = maps.Clone(c.causes)
+	c.failures, c.retries = maps.Clone(c.failures), maps.Clone(c.retries)
 	return c
 }

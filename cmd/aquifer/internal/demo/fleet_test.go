@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	f := &fleet{regions: newRegions(), screen: newScreen(io.Discard)}
+	f := &fleet{regions: newRegions(), traffic: newTraffic(), screen: newScreen(io.Discard)}
 	ctx, f.cancel = context.WithCancelCause(ctx)
 	defer f.close()
 	must := func(err error) {
@@ -43,7 +43,7 @@ func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
 	for ord := f.regions[2]; ord.servedIn["iad"].Load() < 3; ctxtime.Sleep(ctx, 20*time.Millisecond) {
 		must(context.Cause(ctx))
 	}
-	if calls := f.traffic.calls.snapshot(); calls.failed > 0 || calls.ranTwice > 0 {
+	if calls := f.traffic.calls.snapshot(); len(calls.failures) > 0 || calls.ranTwice > 0 {
 		t.Errorf("with a failed backend, the calls are %+v", calls)
 	}
 
@@ -70,7 +70,7 @@ func TestFleetReportsANodeThatDoesNotStart(t *testing.T) {
 }
 
 func TestFleetReportNamesEveryLoss(t *testing.T) {
-	var calls ledger
+	calls := newLedger()
 	twice := calls.begin()
 	calls.ran(twice)
 	calls.ran(twice)
@@ -82,11 +82,12 @@ func TestFleetReportNamesEveryLoss(t *testing.T) {
 	}
 
 	calls.end(calls.begin(), errStreamCut)
-	calls.retried(calls.begin())
+	calls.retried(calls.begin(), errNoResponse)
 	v := fleetView{kinds: []kind{{"calls", calls.snapshot()}}, gaps: 2}
 	report := strings.Join(strings.Fields(v.report(true)), " ")
 	for _, want := range []string{
 		"sent done failed lost retried ran twice calls 3 1 1 1 1 1", "Failed calls: 1, because the stream was cut.", "sessions: 2.",
+		"Retried calls: 1, because no node responded.",
 	} {
 		if !strings.Contains(report, want) || strings.Contains(report, "nothing was lost") {
 			t.Errorf("want %q and a loss in: %s", want, report)

@@ -26,13 +26,17 @@ const (
 
 // traffic is the fleet's simulated clients, and the servers that they reach through the nodes.
 type traffic struct {
-	calls, jobs, messages ledger
+	calls, jobs, messages *ledger
 	gaps                  atomic.Int64 // replay gaps of WebSocket sessions
 
 	// service is the address of the jobs' target, the webhook receiver and the WebSocket backend. They never fail.
 	service string
 	stopped atomic.Bool // the clients start nothing new
 	clients sync.WaitGroup
+}
+
+func newTraffic() *traffic {
+	return &traffic{calls: newLedger(), jobs: newLedger(), messages: newLedger()}
 }
 
 // modelHandler returns a region's model server. The prompt of a call is its ID.
@@ -89,7 +93,7 @@ func (r *region) anyUser() string { return fmt.Sprintf("%s-user-%d", r.name, 1+r
 func (t *traffic) call(ctx context.Context, r *region) {
 	id := t.calls.begin()
 	call := chat{routeURL: balancerURL + "/via/chat", user: r.anyUser(), model: fleetModel, prompt: id}
-	err := retry(ctx, &t.calls, id, func() error {
+	err := retry(ctx, t.calls, id, func() error {
 		header, err := call.send(ctx, r.transport)
 		if served := r.servedIn[header.Get(regionHeader)]; served != nil {
 			served.Add(1)
@@ -108,12 +112,14 @@ func (t *traffic) submit(ctx context.Context, r *region, nodes *client.Client) {
 		UserID: r.anyUser(), IdempotentKey: id, Method: http.MethodPost,
 		URL: "http://" + t.service + "/work/" + id, WebhookURL: "http://" + t.service + "/results/" + id,
 	}
-	err := retry(ctx, &t.jobs, id, func() error {
-		_, err := nodes.Submit(ctx, job)
-		return err
+	err := retry(ctx, t.jobs, id, func() error {
+		if _, err := nodes.Submit(ctx, job); err != nil {
+			return errors.New("the submission was not confirmed")
+		}
+		return nil
 	})
 	if err != nil && ctx.Err() == nil {
-		t.jobs.end(id, errors.New("no node accepted the job"))
+		t.jobs.end(id, err)
 	}
 }
 
@@ -125,7 +131,7 @@ func retry(ctx context.Context, l *ledger, id string, attempt func() error) erro
 			break
 		}
 		if i == 0 {
-			l.retried(id)
+			l.retried(id, err)
 		}
 		err = attempt()
 	}

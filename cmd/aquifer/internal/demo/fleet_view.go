@@ -24,7 +24,7 @@ type kind struct {
 }
 
 func (f *fleet) view() fleetView {
-	t := &f.traffic
+	t := f.traffic
 	v := fleetView{
 		elapsed: time.Since(f.began), console: "(no node is running)", event: f.event, gaps: t.gaps.Load(),
 		kinds: []kind{{"route calls", t.calls.snapshot()}, {"jobs", t.jobs.snapshot()}, {"WebSocket messages", t.messages.snapshot()}},
@@ -89,7 +89,7 @@ func (v fleetView) table(openLabel string) []string {
 	const row = "  %-18s%8v%8v%8v%8v%9v%11v"
 	lines := []string{fmt.Sprintf(row, "", "sent", "done", "failed", openLabel, "retried", "ran twice")}
 	for _, k := range v.kinds {
-		lines = append(lines, fmt.Sprintf(row, k.name, k.sent, k.done, k.failed, k.open(), k.retried, k.ranTwice))
+		lines = append(lines, fmt.Sprintf(row, k.name, k.sent, k.done, total(k.failures), k.open(), total(k.retries), k.ranTwice))
 	}
 	return lines
 }
@@ -112,10 +112,8 @@ func (v fleetView) report(settled bool) string {
 	lines = append(lines, fmt.Sprintf("Calls that another region served: %d.", v.crossed))
 	failed, ranTwice := 0, 0
 	for _, k := range v.kinds {
-		failed, ranTwice = failed+k.failed, ranTwice+k.ranTwice
-		for _, cause := range slices.Sorted(maps.Keys(k.causes)) {
-			lines = append(lines, fmt.Sprintf("Failed %s: %d, because %s.", k.name, k.causes[cause], cause))
-		}
+		failed, ranTwice = failed+total(k.failures), ranTwice+k.ranTwice
+		lines = slices.Concat(lines, causes("Failed "+k.name, k.failures), causes("Retried "+k.name, k.retries))
 	}
 	switch {
 	case v.open() > 0:
@@ -130,4 +128,11 @@ func (v fleetView) report(settled bool) string {
 		lines = append(lines, fmt.Sprintf("Replay gaps of WebSocket sessions: %d. Without Valkey, a transcript stays on its node.", v.gaps))
 	}
 	return strings.Join(lines, "\n") + "\n\nTo build a fleet, see docs/operate/regions.md.\n"
+}
+
+func causes(label string, byCause map[string]int) (lines []string) {
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		lines = append(lines, fmt.Sprintf("%s: %d, because %s.", label, byCause[cause], cause))
+	}
+	return lines
 }

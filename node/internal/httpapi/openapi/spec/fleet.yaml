@@ -60,9 +60,10 @@ components:
     FleetPeer:
       type: object
       description: The node's view of another region.
-      required: [region, state, latency_ms, sent]
+      required: [region, state, nodes, latency_ms, sent]
       properties:
         region: {type: string}
         state: {type: string, description: "`live`, `down` or `asleep`."}
+        nodes: {type: integer, description: "The discovered nodes, live or not."}
         latency_ms: {type: number, format: double}
         sent: {type: integer, format: int64, description: Calls of routes and /proxy requests that the region has taken from the node.}

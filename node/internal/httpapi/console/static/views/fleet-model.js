@@ -13,6 +13,7 @@ const sum = (items, value) => items.reduce((total, item) => total + value(item),
  * A region's flows are its requests a second to other regions, and its latencies are its round trips to them.
  */
 export function regionsOf(report, listed, previous = []) {
+  const peers = report.regions.flatMap(({ nodes }) => nodes).flatMap((node) => node.load?.peers ?? []);
   return report.regions.map((region) => {
     const seen = listed.regions?.find(({ name }) => name === region.name);
     const nodes = nodesOf(region, previous.find(({ name }) => name === region.name)?.nodes ?? []);
@@ -25,7 +26,7 @@ export function regionsOf(report, listed, previous = []) {
       isOlder: unknown && !region.error,
       isSelf: region.name === report.self,
       liveNodes: unknown ? seen?.live_nodes ?? 0 : nodes.filter((node) => node.state !== "down").length,
-      allNodes: Math.max(nodes.length, seen?.nodes ?? 0),
+      allNodes: Math.max(nodes.length, ...peers.filter((peer) => peer.region === region.name).map((peer) => peer.nodes)),
       rate: nodes.some((node) => node.rate !== undefined) ? sum(nodes, (node) => node.rate ?? 0) : undefined,
       routes: routesOf(loads),
       flows: flowsOf(nodes),
