@@ -15,14 +15,14 @@ type ledger struct {
 }
 
 type item struct {
-	runs  int
-	ended bool
+	runs           int
+	retried, ended bool
 }
 
 type counts struct {
-	sent, done        int
-	ranTwice          int            // reached the backend more than once
-	failures, retries map[string]int // by cause
+	sent, done int
+	// These count by cause. A repeat has reached its backend more than once.
+	failures, retries, repeats map[string]int
 }
 
 func (c counts) open() int { return c.sent - c.done - total(c.failures) }
@@ -35,7 +35,7 @@ func total(byCause map[string]int) (sum int) {
 }
 
 func newLedger() *ledger {
-	return &ledger{counts: counts{failures: make(map[string]int), retries: make(map[string]int)}}
+	return &ledger{counts: counts{failures: map[string]int{}, retries: map[string]int{}, repeats: map[string]int{}}}
 }
 
 // begin adds an item and returns its ID.
@@ -60,15 +60,22 @@ func (l *ledger) update(id string, change func(*item)) {
 func (l *ledger) ran(id string) {
 	l.update(id, func(it *item) {
 		it.runs++
-		if it.runs == 2 {
-			l.counts.ranTwice++
+		switch {
+		case it.runs != 2:
+		case it.retried:
+			l.counts.repeats["the client sent them again"]++
+		default:
+			l.counts.repeats["a node sent them again"]++
 		}
 	})
 }
 
 // retried records that the client has sent an item again, because its first attempt failed.
 func (l *ledger) retried(id string, cause error) {
-	l.update(id, func(*item) { l.counts.retries[cause.Error()]++ })
+	l.update(id, func(it *item) {
+		it.retried = true
+		l.counts.retries[cause.Error()]++
+	})
 }
 
 // end records an item's outcome. Only the first outcome counts, because a webhook or an event may arrive again.
@@ -89,6 +96,6 @@ func (l *ledger) snapshot() counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.counts
-	c.failures, c.retries = maps.Clone(c.failures), maps.Clone(c.retries)
+	c.failures, c.retries, c.repeats = maps.Clone(c.failures), maps.Clone(c.retries), maps.Clone(c.repeats)
 	return c
 }

@@ -43,7 +43,7 @@ func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
 	for ord := f.regions[2]; ord.servedIn["iad"].Load() < 3; ctxtime.Sleep(ctx, 20*time.Millisecond) {
 		must(context.Cause(ctx))
 	}
-	if calls := f.traffic.calls.snapshot(); len(calls.failures) > 0 || calls.ranTwice > 0 {
+	if calls := f.traffic.calls.snapshot(); len(calls.failures) > 0 || len(calls.repeats) > 0 {
 		t.Errorf("with a failed backend, the calls are %+v", calls)
 	}
 
@@ -86,8 +86,8 @@ func TestFleetReportNamesEveryLoss(t *testing.T) {
 	v := fleetView{kinds: []kind{{"calls", calls.snapshot()}}, gaps: 2}
 	report := strings.Join(strings.Fields(v.report(true)), " ")
 	for _, want := range []string{
-		"sent done failed lost retried ran twice calls 3 1 1 1 1 1", "Failed calls: 1, because the stream was cut.", "sessions: 2.",
-		"Retried calls: 1, because no node responded.",
+		"sent done failed lost retried ran twice calls 3 1 1 1 1 1", "1 of the calls failed, because the stream was cut.", "sessions: 2.",
+		"1 of the calls needed a retry, because no node responded.", "1 of the calls ran twice, because a node sent them again.",
 	} {
 		if !strings.Contains(report, want) || strings.Contains(report, "nothing was lost") {
 			t.Errorf("want %q and a loss in: %s", want, report)

@@ -89,7 +89,7 @@ func (v fleetView) table(openLabel string) []string {
 	const row = "  %-18s%8v%8v%8v%8v%9v%11v"
 	lines := []string{fmt.Sprintf(row, "", "sent", "done", "failed", openLabel, "retried", "ran twice")}
 	for _, k := range v.kinds {
-		lines = append(lines, fmt.Sprintf(row, k.name, k.sent, k.done, total(k.failures), k.open(), total(k.retries), k.ranTwice))
+		lines = append(lines, fmt.Sprintf(row, k.name, k.sent, k.done, total(k.failures), k.open(), total(k.retries), total(k.repeats)))
 	}
 	return lines
 }
@@ -110,10 +110,10 @@ func (v fleetView) report(settled bool) string {
 	}
 	lines := slices.Concat([]string{"", "What the clients and the backends saw:", ""}, v.table(openLabel), []string{""})
 	lines = append(lines, fmt.Sprintf("Calls that another region served: %d.", v.crossed))
-	failed, ranTwice := 0, 0
+	failed := 0
 	for _, k := range v.kinds {
-		failed, ranTwice = failed+total(k.failures), ranTwice+k.ranTwice
-		lines = slices.Concat(lines, causes("Failed "+k.name, k.failures), causes("Retried "+k.name, k.retries))
+		failed += total(k.failures)
+		lines = slices.Concat(lines, k.causes("failed", k.failures), k.causes("needed a retry", k.retries), k.causes("ran twice", k.repeats))
 	}
 	switch {
 	case v.open() > 0:
@@ -121,18 +121,16 @@ func (v fleetView) report(settled bool) string {
 	case failed == 0:
 		lines = append(lines, "Nothing failed, and nothing was lost.")
 	}
-	if ranTwice > 0 {
-		lines = append(lines, "Work can run twice if its node is killed after it has reached the backend.")
-	}
 	if v.gaps > 0 {
 		lines = append(lines, fmt.Sprintf("Replay gaps of WebSocket sessions: %d. Without Valkey, a transcript stays on its node.", v.gaps))
 	}
 	return strings.Join(lines, "\n") + "\n\nTo build a fleet, see docs/operate/regions.md.\n"
 }
 
-func causes(label string, byCause map[string]int) (lines []string) {
+// causes returns a sentence for each cause of an outcome.
+func (k kind) causes(outcome string, byCause map[string]int) (lines []string) {
 	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
-		lines = append(lines, fmt.Sprintf("%s: %d, because %s.", label, byCause[cause], cause))
+		lines = append(lines, fmt.Sprintf("%d of the %s %s, because %s.", byCause[cause], k.name, outcome, cause))
 	}
 	return lines
 }
