@@ -9,6 +9,9 @@ const ReasonCancelled = string(Cancelled)
 // Cancelled reports whether the job ended because a client cancelled it.
 func (s State) Cancelled() bool { return s.Reason == ReasonCancelled }
 
+// ReasonRetryWindow starts the reason of a job whose next attempt would have been after its deadline.
+const ReasonRetryWindow = "retry_window_exhausted"
+
 // Dropped reports whether the node failed the job itself, because the deadline passed in the queue, a client cancelled the job or
 // the node panicked. The event and the webhook of a dropped job contain no response fields.
 func (s State) Dropped() bool {

@@ -180,8 +180,8 @@ func TestBatchWaitsForItsTargetUntilTheWindowEnds(t *testing.T) {
 		s.target.Stop()
 		c := s.keyHolder()
 		patient := c.start(2)
-		hurried := okJSON[batchwire.Batch](t, c.do("POST /batches", strings.Replace(creationOf(c.file(numberedLines(2)), ""), "24h", "1h", 1))).ID
-		time.Sleep(61 * time.Minute)
+		hurried := okJSON[batchwire.Batch](t, c.do("POST /batches", strings.Replace(creationOf(c.file(numberedLines(2)), ""), "24h", "11m", 1))).ID
+		time.Sleep(12 * time.Minute) // longer than another job may be throttled
 		if b := c.batch(patient); b.Aquifer.Waiting != batchwire.Unreachable+": connect_refused" || b.RequestCounts.Failed != 0 {
 			t.Errorf("during the outage the batch is %+v", b)
 		}

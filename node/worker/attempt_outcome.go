@@ -76,7 +76,7 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 	}
 	d.retryAt = d.now.Add(wait)
 	if s.Job.Expired(d.retryAt) {
-		d.reason = "retry_window_exhausted: " + d.reason
+		d.reason = job.ReasonRetryWindow + ": " + d.reason
 		return p.failed(d, out)
 	}
 	d.attempt.RetryWaitMS, d.attempt.Asked = wait.Milliseconds(), d.hasRetryAfter

@@ -153,6 +153,6 @@ func (c *lineChecker) check(text []byte, row int) *batchwire.LineError {
 
 func (c *lineChecker) tooLarge() *batchwire.LineError {
 	return &batchwire.LineError{
-		Code: "request_too_large", Param: "body", Message: fmt.Sprintf("body must have at most %d bytes, the route's max_body_bytes, got more", c.maxBodyBytes),
+		Code: "request_too_large", Param: "body", Message: fmt.Sprintf("body must have at most %d bytes, the route's max_body, got more", c.maxBodyBytes),
 	}
 }

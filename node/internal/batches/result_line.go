@@ -80,7 +80,7 @@ func (r *result) failure() (kind, message string) {
 		return batchwire.CodeCancelled, "the request was cancelled"
 	case reason == string(job.DeadlineExceeded):
 		return batchwire.CodeExpired, "the request was not executed within the completion window"
-	case strings.HasPrefix(reason, "retry_window_exhausted"):
+	case strings.HasPrefix(reason, job.ReasonRetryWindow):
 		return batchwire.CodeExpired, reason
 	case strings.HasPrefix(reason, reasonRefused):
 		return "invalid_request", strings.TrimPrefix(reason, reasonRefused)

@@ -1,0 +1,104 @@
+package batches
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+)
+
+const (
+	// maxOpen is how many lines of a batch are unfinished jobs at most. It is above the concurrency of any one target, and bounds
+	// what a cancellation or a handoff has to move.
+	maxOpen = 4096
+	// openStep is how many lines are opened at a time.
+	openStep = 256
+	// reviewInterval is how often a driver looks at all open lines. Only a line that a takeover has removed needs that.
+	reviewInterval = 30 * time.Second
+)
+
+// review looks at the open lines for which no notice of their end may come. It cancels those of a cancelled batch.
+func (d *driver) review(ctx context.Context) error {
+	lines := d.unseen
+	if d.CancellingAt != 0 || time.Since(d.reviewedAt) >= reviewInterval {
+		lines, d.reviewedAt = d.Open.numbers(), time.Now()
+	}
+	d.unseen = nil
+	return d.inspect(ctx, lines, d.CancellingAt != 0)
+}
+
+// advance counts the lines that have finished on this node, and submits the next ones.
+func (d *driver) advance(ctx context.Context) error {
+	d.mu.Lock()
+	finished := d.finished
+	d.finished = nil
+	d.mu.Unlock()
+	if err := d.inspect(ctx, finished, false); err != nil {
+		return err
+	}
+	if d.Next < d.Lines && len(d.missing) == 0 && !d.stopped() && d.Open.size()+openStep <= maxOpen {
+		from, to := d.Next, min(d.Next+openStep, d.Lines)
+		d.Open.extend(from, to)
+		d.Next, d.missing = to, appendRange(nil, from, to)
+	}
+	if len(d.missing) == 0 {
+		return nil
+	}
+	if err := d.save(ctx); err != nil {
+		return err
+	}
+	chans.Notify(d.wake) // there may be room for more
+	return d.submitMissing(ctx)
+}
+
+// inspect counts those of the given open lines that have ended, and notes those that this node does not have.
+func (d *driver) inspect(ctx context.Context, lines []int, cancel bool) error {
+	lines = slices.DeleteFunc(lines, func(n int) bool { return !d.Open.has(n) })
+	slices.Sort(lines)
+	lines = slices.Compact(lines)
+	defer func() { d.unseen = append(d.unseen, lines...) }() // those that an error has left
+	for len(lines) > 0 {
+		found, err := d.service.lookUp(ctx, query{Keys: d.lineKeys(lines[:min(len(lines), maxQueryKeys)]), CancelLines: cancel})
+		if err != nil && !errors.Is(err, errPeer) { // if a silent peer has a line, the intake does not accept it again
+			return err
+		}
+		for _, line := range found {
+			if err := d.note(ctx, lines[0], line); err != nil {
+				return err
+			}
+			lines = lines[1:]
+		}
+	}
+	return nil
+}
+
+// note applies what a lookup has found of the open line n.
+func (d *driver) note(ctx context.Context, n int, line located) error {
+	switch {
+	case line.Job == nil:
+		if at, found := slices.BinarySearch(d.missing, n); !found {
+			d.missing = slices.Insert(d.missing, at, n)
+		}
+	case line.State.Phase().Ended():
+		return d.countLine(ctx, n, d.resultOf(n, line.Snapshot))
+	case !line.local:
+		d.unseen = append(d.unseen, n)
+	}
+	return nil
+}
+
+// countLine adds a line's result to the progress.
+func (d *driver) countLine(ctx context.Context, n int, r *result) error {
+	var size byteCounter
+	usage, err := d.service.writeResult(ctx, &size, r)
+	if err != nil {
+		return err
+	}
+	d.Open.remove(n)
+	d.count(r, int64(size))
+	d.InputTokens, d.OutputTokens = d.InputTokens+int64(usage.Input), d.OutputTokens+int64(usage.Output)
+	d.countedAt = time.Now()
+	return nil
+}
