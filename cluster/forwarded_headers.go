@@ -1,6 +1,9 @@
 package cluster
 
-import "net/http"
+import (
+	"io"
+	"net/http"
+)
 
 // passThroughHeaders lists the client headers that affect how a node handles a request. They are forwarded with the request.
 func passThroughHeaders() []string {
@@ -23,4 +26,19 @@ func Carried(h http.Header) http.Header {
 		}
 	}
 	return kept
+}
+
+// ReplayableBody returns the body that r.GetBody provides, for use as Call.Body. It returns nil without GetBody, as in the request
+// of a server. A handler that has read the body sets GetBody to have it sent to each node that is asked.
+func ReplayableBody(r *http.Request) []byte {
+	if r.GetBody == nil {
+		return nil
+	}
+	reader, err := r.GetBody()
+	if err != nil {
+		return nil
+	}
+	defer reader.Close()
+	body, _ := io.ReadAll(reader) // it is in memory
+	return body
 }

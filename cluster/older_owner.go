@@ -30,9 +30,10 @@ func (t *forwarding) writeOlderOwner(m Member) int {
 }
 
 // lacksRoute reports whether a member responded that it does not have the route of the request's Call.Feature. A mux responds in
-// plain text, whereas the 404 for a missing item is JSON.
+// plain text, whereas the 404 for a missing item is JSON, and a 404 that an owner relays from a target has OwnerHeader.
 func (t *forwarding) lacksRoute(resp *peerResponse) bool {
-	return t.call.Feature != "" && resp.StatusCode == http.StatusNotFound && !strings.Contains(resp.Header.Get("Content-Type"), "json")
+	return t.call.Feature != "" && resp.StatusCode == http.StatusNotFound && resp.Header.Get(OwnerHeader) == "" &&
+		!strings.Contains(resp.Header.Get("Content-Type"), "json")
 }
 
 // writeOlderRelease responds that the request needs a member that has not been upgraded yet.

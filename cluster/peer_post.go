@@ -28,6 +28,20 @@ func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]b
 	return f.PostTo(ctx, m, path, body)
 }
 
+// Get sends a signed GET to one member, and returns the result of read for the response, whatever its status.
+func (f *Forwarder) Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error {
+	m, ok := f.Owners.candidates.get().member(id)
+	if !ok {
+		return fmt.Errorf("%s is not a member", id)
+	}
+	resp, err := f.request(ctx, m, http.MethodGet, path, Call{})
+	if err != nil {
+		return err
+	}
+	defer resp.close()
+	return read(resp.StatusCode, resp.Body)
+}
+
 // PostTo is Post for a node that may be missing from the roster. m needs an ID and an address.
 func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) ([]byte, error) {
 	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body})

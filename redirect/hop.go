@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -66,8 +67,9 @@ func (c *call) send(hop tour.Hop, n nodeAddr, wait patience) (*Response, tour.Ou
 	rt, ctx, path := c.rt, c.r.Context(), c.r.URL.Path
 	if ctx.Err() != nil { // The client is gone. The region queues the job and delivers the result by webhook.
 		ctx, hop.Phase = context.WithoutCancel(ctx), tour.Commit
-		if path == "/proxy" { // Every other route already queues the job, and may exist to keep the job from an older node.
-			path = "/jobs"
+		// Every other route already queues the job. The prefix keeps the job from an older node.
+		if prefix, ok := strings.CutSuffix(path, "/proxy"); ok {
+			path = prefix + "/jobs"
 		}
 	}
 	body, err := hopBody(c.job.Body, hopFields{

@@ -8,7 +8,7 @@ import (
 )
 
 // Lookup sends a request about a job, such as GET /jobs/{id}, to all other regions at once. It returns the response of the
-// region that has the job, which the caller must relay. The request must have no body.
+// region that has the job, which the caller must relay. Only a body from r.GetBody is sent.
 //
 // It returns nil, nil if every region that is awake responds with 404, or if a peer sent r. It returns an *UnknownError if
 // no region has the job and one could not be asked.
@@ -59,7 +59,7 @@ func (rt *Router) ask(ctx context.Context, r *http.Request, region string, nodes
 		if !e.live {
 			break
 		}
-		x, sendErr := rt.roundTrip(ctx, r, outgoing{to: nodeAddr{region, e.url}, path: r.URL.RequestURI()})
+		x, sendErr := rt.roundTrip(ctx, r, outgoing{to: nodeAddr{region, e.url}, path: r.URL.RequestURI(), body: cluster.ReplayableBody(r)})
 		switch {
 		case sendErr == nil && x.StatusCode == http.StatusNotFound:
 			x.reject()
