@@ -48,7 +48,8 @@ func (p *parts) traceRoutes(table []mux.Route) {
 		return
 	}
 	for i, r := range table {
-		if s := r.Pattern; strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routing.Prefix {
+		s := strings.Replace(r.Pattern, api.HeadersPrefix, "", 1)
+		if strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routing.Prefix {
 			table[i].Handler = p.tracer.Handler(s, r.Handler)
 		}
 	}

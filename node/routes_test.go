@@ -100,7 +100,8 @@ func TestEveryRouteChecksTokens(t *testing.T) {
 		}
 	}
 	for _, pattern := range []string{
-		"GET /backup", "GET /jobs", "POST /jobs/redrive", "POST /targets/{host}/pause", "POST /targets/{host}/resume", "PUT /targets/{host}/limits",
+		"GET /backup", "GET /jobs", "POST /jobs/redrive", "POST /jobs/cancel",
+		"POST /targets/{host}/pause", "POST /targets/{host}/resume", "PUT /targets/{host}/limits",
 		"POST /pools/{pool}/members", "DELETE /pools/{pool}/members/{member}",
 	} {
 		if got, ok := access[pattern]; !ok || got != mux.Admin {

@@ -118,7 +118,7 @@ Try next: aquifer cluster owner TENANT
 func (*ownerCommand) examples() string {
 	return `Examples:
   aquifer cluster owner alice
-  aquifer job list --user alice --server $(aquifer cluster owner alice --json | jq -r .address)
+  aquifer job list --user alice --local --server $(aquifer cluster owner alice --json | jq -r .address)
 
 The owner is the node that would receive the tenant's next job, according to the queried node. Earlier
 jobs may still be on another node. The exit code is 4 if the node is not in a cluster, and 5 if it has

@@ -18,8 +18,8 @@ type jobCommand struct {
 	Get     getCommand     `cmd:"" help:"Show a job, its attempts and its result."`
 	Watch   watchCommand   `cmd:"" help:"Print a job's events until it finishes."`
 	List    listCommand    `cmd:"" help:"List jobs, the newest first."`
-	Cancel  cancelCommand  `cmd:"" help:"Cancel an unfinished job."`
-	Redrive redriveCommand `cmd:"" help:"Run a finished job again, or all failed jobs that match a filter."`
+	Cancel  cancelCommand  `cmd:"" help:"Cancel an unfinished job, or all that match a filter."`
+	Redrive redriveCommand `cmd:"" help:"Run a finished job again, or all that match a filter."`
 }
 
 // nonEmpty is a flag or argument that rejects the empty string. An empty value usually comes from an unset shell variable and must not

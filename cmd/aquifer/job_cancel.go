@@ -11,15 +11,23 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
-// cancelCommand cancels one job.
+// cancelCommand cancels one job, or all unfinished jobs that match a filter.
 type cancelCommand struct {
-	ID   nonEmpty `arg:"" name:"id" help:"Id of the job."`
-	JSON bool     `name:"json" help:"Print the cancelled job as JSON."`
+	ID     *nonEmpty   `arg:"" optional:"" name:"id" help:"Id of one job."`
+	All    bool        `group:"Unfinished jobs, instead of an id:" help:"All unfinished jobs."`
+	Filter filterFlags `embed:"" group:"Unfinished jobs, instead of an id:"`
+	JSON   bool        `name:"json" help:"Print the cancelled job as JSON, or with a filter each job's id as a line of JSON."`
 	nodeFlags
 }
 
 func (c *cancelCommand) Run(p *process, node *client.Client) error {
-	j, err := node.Cancel(context.Background(), string(c.ID))
+	if filtered := c.All || c.Filter.narrows(); filtered == (c.ID != nil) {
+		return fail(exitUsage, "give either a job id or a filter, such as --user or --all\nSee aquifer job cancel --help.")
+	}
+	if c.ID == nil {
+		return c.cancelMatching(p, node)
+	}
+	j, err := node.Cancel(context.Background(), string(*c.ID))
 	switch rejection, _ := errors.AsType[*fault.Error](err); {
 	case fault.Is(err, fault.Conflict):
 		return fail(exitFailed, "%s", rejection.Detail)
@@ -32,11 +40,29 @@ func (c *cancelCommand) Run(p *process, node *client.Client) error {
 	return err
 }
 
+func (c *cancelCommand) cancelMatching(p *process, node *client.Client) error {
+	q, err := c.Filter.query()
+	if err != nil {
+		return err
+	}
+	q.All = c.All
+	ids := node.CancelMatching(context.Background(), q)
+	return c.explainFilter(printAll(p.stderr, "cancelled", ids, func(id string) error {
+		if c.JSON {
+			return printJSON(p.stdout, map[string]string{"job_id": id})
+		}
+		_, err := fmt.Fprintln(p.stdout, id)
+		return err
+	}))
+}
+
 func (*cancelCommand) examples() string {
 	return `Examples:
   aquifer job cancel ID
-  aquifer job list --user alice --status queued --json | jq -r .job_id | xargs -n1 aquifer job cancel
+  aquifer job cancel --user alice --since 10m
+  aquifer job cancel --target api.example.com --key-prefix import-7-
 
 Cancelling a job twice is harmless. The exit code is 1 if the job had already finished.
+A filter prints the ids of the cancelled jobs. To preview it, give it to aquifer job list --status queued.
 `
 }

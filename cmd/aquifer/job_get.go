@@ -58,6 +58,9 @@ func formatJob(j client.Job) string {
 	row("status", "%s %s", j.Status, formatReason(j.Reason))
 	row("call", "%s", formatRequest(j))
 	row("user", "%s", printable(j.UserID))
+	if j.IdempotentKey != "" {
+		row("key", "%s", printable(j.IdempotentKey))
+	}
 	if j.Priority != "" {
 		row("priority", "%s", printable(j.Priority))
 	}

@@ -1,14 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
-	"slices"
+	"strconv"
 	"text/tabwriter"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // maxPage is the largest page of jobs that a node returns.
@@ -16,12 +16,9 @@ const maxPage = 200
 
 // listCommand lists jobs.
 type listCommand struct {
-	User   nonEmpty `help:"Only jobs of this tenant." placeholder:"NAME"`
-	Status nonEmpty `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
-	To     nonEmpty `name:"target" help:"Only jobs for this target, as in their URL." placeholder:"HOST[:PORT]"`
-	Hook   nonEmpty `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
-	Limit  int      `default:"20" help:"Maximum number of jobs (default: ${default})." placeholder:"N"`
-	JSON   bool     `name:"json" help:"Print each job as a line of JSON."`
+	Filter filterFlags `embed:"" group:"Filter:"`
+	Limit  int         `default:"20" help:"Maximum number of jobs (default: ${default})." placeholder:"N"`
+	JSON   bool        `name:"json" help:"Print each job as a line of JSON."`
 	nodeFlags
 }
 
@@ -29,16 +26,12 @@ func (c *listCommand) Run(p *process, node *client.Client) error {
 	if c.Limit < 1 {
 		return fail(exitUsage, "--limit must be at least 1, got %d", c.Limit)
 	}
-	if s := job.Status(c.Status); c.Status != "" && s != job.Queued && s != job.Completed && s != job.Failed {
-		return fail(exitUsage, "--status must be queued, completed or failed, got %q", c.Status)
+	q, err := c.Filter.query()
+	if err != nil {
+		return err
 	}
-	if states := job.WebhookStates(); c.Hook != "" && !slices.Contains(states, job.WebhookState(c.Hook)) {
-		return fail(exitUsage, "--webhook must be one of %v, got %q", states, c.Hook)
-	}
-	found := node.List(context.Background(), client.Query{
-		UserID: string(c.User), Status: job.Status(c.Status), Target: string(c.To), Webhook: job.WebhookState(c.Hook),
-		PageSize: min(c.Limit, maxPage-1) + 1,
-	})
+	q.PageSize = min(c.Limit, maxPage-1) + 1
+	found := withScopeFallback(p.stderr, q, func(q client.Query) iter.Seq2[client.Job, error] { return node.List(context.Background(), q) })
 	if c.JSON {
 		_, err := c.each(found, func(j client.Job) error { return printJSON(p.stdout, j) })
 		return err
@@ -51,7 +44,7 @@ func (c *listCommand) each(found iter.Seq2[client.Job, error], show func(client.
 	shown := 0
 	for j, err := range found {
 		if err != nil {
-			return false, c.explain(err)
+			return false, c.explainFilter(err)
 		}
 		if shown == c.Limit {
 			return true, nil
@@ -70,15 +63,17 @@ func (c *listCommand) table(p *process, found iter.Seq2[client.Job, error]) erro
 	more, err := c.each(found, func(j client.Job) error {
 		if none {
 			none = false
-			_, _ = fmt.Fprintln(w, "JOB\tCREATED\tSTATUS\tWEBHOOK\tUSER\tCALL") // tabwriter buffers until Flush
+			_, _ = fmt.Fprintln(w, "JOB\tCREATED\tSTATUS\tRESPONSE\tWEBHOOK\tUSER\tCALL") // tabwriter buffers until Flush
 		}
-		_, err := fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			j.JobID, formatDate(j.CreatedAt), j.Status, j.Webhook.State, printable(j.UserID), formatRequest(j))
+		response := "-"
+		if j.ResponseStatus != 0 {
+			response = strconv.Itoa(j.ResponseStatus)
+		}
+		_, err := fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			j.JobID, formatDate(j.CreatedAt), j.Status, response, j.Webhook.State, printable(j.UserID), formatRequest(j))
 		return err
 	})
-	if err == nil {
-		err = w.Flush()
-	}
+	err = cmp.Or(err, w.Flush()) // the jobs before an error are valid
 	switch {
 	case err != nil:
 		return err
@@ -94,6 +89,7 @@ func (*listCommand) examples() string {
 	return `Examples:
   aquifer job list
   aquifer job list --status failed --target api.example.com --limit 100
+  aquifer job list --response-status 401
   aquifer job list --webhook failed
   aquifer job list --user alice --json | jq -r .job_id
 `

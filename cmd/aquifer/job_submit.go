@@ -22,7 +22,7 @@ type submitCommand struct {
 
 	Job  jobFlags `embed:"" group:"The job:"`
 	Sync bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
-	Wait bool     `help:"Wait for the job to finish and print its events. The exit code is 3 if it failed."`
+	Wait bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
 	JSON bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
 	nodeFlags
 }
@@ -35,6 +35,7 @@ type jobFlags struct {
 	User              nonEmpty       `help:"Tenant that the job belongs to (default: the user of a user token, else cli)." placeholder:"NAME"`
 	Key               nonEmpty       `help:"Idempotency key: the node accepts one job for each user and key (default: random)." placeholder:"TEXT"`
 	Webhook           nonEmpty       `help:"URL that receives the result, unless a stream delivered it; a job that finishes before the stream opens may still send it (default: none)." placeholder:"URL"`
+	WebhookHeader     []string       `sep:"none" help:"Header of the webhook, such as its receiver's Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	Header            []string       `sep:"none" help:"Header of the request, such as 'Accept: text/plain'. May be repeated." placeholder:"'NAME: VALUE'"`
 	Body              string         `xor:"body" help:"Body of the request." placeholder:"TEXT"`
 	BodyFile          string         `xor:"body" help:"File with the body of the request; - is standard input." placeholder:"PATH"`
@@ -134,6 +135,10 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 		return client.Submission{}, err
 	}
 	headers, err := parseHeaders(f.Header)
+	if err != nil {
+		return client.Submission{}, err
+	}
+	webhookHeaders, err := parseHeaderFlag("--webhook-header", f.WebhookHeader)
 	switch {
 	case err != nil:
 		return client.Submission{}, err
@@ -143,7 +148,7 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 	s := client.Submission{
 		UserID: string(f.User), IdempotentKey: string(f.Key), URL: string(f.URL), PoolID: string(f.Pool), Method: string(f.Method),
 		Headers: headers, Body: body, WebhookURL: string(f.Webhook), MaxRetries: f.MaxRetries, WebhookMaxRetries: f.WebhookMaxRetries,
-		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority),
+		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority), WebhookHeaders: webhookHeaders,
 	}
 	if s.IdempotentKey == "" {
 		s.IdempotentKey = rand.Text()
@@ -176,8 +181,11 @@ func (f *jobFlags) body(stdin io.Reader) (body []byte, err error) {
 	return body, nil
 }
 
-// parseHeaders parses a list of "Name: value" strings.
-func parseHeaders(list []string) (map[string]string, error) {
+// parseHeaders parses the values of --header.
+func parseHeaders(list []string) (map[string]string, error) { return parseHeaderFlag("--header", list) }
+
+// parseHeaderFlag parses the "Name: value" strings of a flag.
+func parseHeaderFlag(flag string, list []string) (map[string]string, error) {
 	if len(list) == 0 {
 		return nil, nil
 	}
@@ -185,10 +193,10 @@ func parseHeaders(list []string) (map[string]string, error) {
 	for _, h := range list {
 		name, value, ok := strings.Cut(h, ":")
 		if !ok || name == "" {
-			return nil, fail(exitUsage, "--header must be 'Name: value', got %q", h)
+			return nil, fail(exitUsage, "%s must be 'Name: value', got %q", flag, h)
 		}
 		if _, twice := headers[name]; twice {
-			return nil, fail(exitUsage, "--header %s is given twice", name)
+			return nil, fail(exitUsage, "%s %s is given twice", flag, name)
 		}
 		headers[name] = strings.TrimSpace(value)
 	}
@@ -203,13 +211,15 @@ func (*submitCommand) examples() string {
   echo '{"user_id":"alice","idempotent_key":"order-17","method":"GET",
          "url":"https://example.com/"}' | aquifer job submit -
   aquifer job submit --file jobs.jsonl > ids.tsv
+  aquifer job submit --file jobs.jsonl --user alice --header 'Authorization: Bearer ...' --wait > results.jsonl
 
 Without --wait, only the job ID is written to standard output. Repeating the same --user and --key is
 safe: the node returns the existing job. The exit code is 2 if that job has a different
 request.
 
 --file prints each job's line number and ID, and waits while the node rejects jobs for now. It can be
-run again after an interruption: jobs that the node still has are not submitted twice.
+run again after an interruption: jobs that the node still has are not submitted twice. --user
+applies to the jobs without a user_id, and --header to all. --wait prints the jobs as they finish.
 
 Try next: aquifer job watch ID, aquifer job get ID
 `

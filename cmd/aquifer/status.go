@@ -85,6 +85,7 @@ func (s nodeStatus) format(base string) string {
 		row("node", "%s, up %s", printable(s.Health.Status), (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
 		row("console", "%s/console/", base)
 		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
+		row("failures", "%s", formatFailures(stats))
 		row("webhooks", "%d pending", stats.PendingWebhooks)
 	}
 	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
@@ -112,6 +113,13 @@ func (s nodeStatus) format(base string) string {
 	printRouteKeys(&b, s.Routes)
 	printBackends(&b, s.Routes)
 	return b.String()
+}
+
+// formatFailures formats the failures since the node's start. A job that got a 401 has completed, so only its attempt counts.
+func formatFailures(stats client.Stats) string {
+	jobs, _ := stats.Other["failed"].(float64)
+	attempts, _ := stats.Other["failed_attempts"].(float64)
+	return fmt.Sprintf("%s, %s with an error status or no response", plural(int(jobs), "failed job"), plural(int(attempts), "attempt"))
 }
 
 // formatUsage formats megabytes in use. A limit of 0 is none.

@@ -35,6 +35,7 @@ func TestStatusShowsTheBindingLimit(t *testing.T) {
 	const want = `node      ok, up 1m30s
 console   http://node/console/
 jobs      162 unfinished, 0 in flight, 0 delayed, 200 accepted since the start
+failures  0 failed jobs, 0 attempts with an error status or no response
 webhooks  0 pending
 memory    40 of 512 MB
 store     3 MB

@@ -16,19 +16,10 @@ const forDelay = "delay"
 
 // checkDelayRoute rejects a delay at a route whose client waits for the target's response.
 func checkDelayRoute(r *http.Request, q *job.Request) error {
-	if q.HasDelay() && r.URL.Path != "/jobs" && r.URL.Path != DelayedPath {
+	if q.HasDelay() && publicPath(r) != "/jobs" {
 		return fault.New(fault.Invalid, "execute_after and delay_ms are available only at POST /jobs, got %s", r.URL.Path)
 	}
 	return nil
-}
-
-// forPeer returns the request with which a job goes to another node or region.
-func forPeer(r *http.Request, q *job.Request) *http.Request {
-	if q.HasDelay() {
-		r = r.Clone(r.Context())
-		r.URL.Path, r.URL.RawPath = DelayedPath, ""
-	}
-	return r
 }
 
 // delayOf describes the wait of a job that is not due yet.

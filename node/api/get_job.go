@@ -11,7 +11,8 @@ type summary struct {
 	JobID             string      `json:"job_id"`
 	Status            job.Status  `json:"status"`
 	UserID            string      `json:"user_id"`
-	URL               string      `json:"url"` // empty for a pool job
+	IdempotentKey     string      `json:"idempotent_key,omitempty"` // absent if a migrated store had only its hash
+	URL               string      `json:"url"`                      // empty for a pool job
 	PoolID            string      `json:"pool_id,omitempty"`
 	Method            string      `json:"method"`
 	WebhookURL        string      `json:"webhook_url"`
@@ -38,6 +39,8 @@ type detail struct {
 	Waiting  *waiting          `json:"waiting,omitempty"` // absent unless the job waits
 	Attempts []attemptView     `json:"attempts"`
 	Result   *resultView       `json:"result,omitempty"` // absent until the job has ended
+
+	WebhookHeaders map[string]string `json:"webhook_headers,omitempty"` // secrets redacted
 }
 
 type webhookView struct {
@@ -102,6 +105,7 @@ func summaryOf(s job.Snapshot) summary {
 			LastError: s.Webhook.LastError, DeliveredAt: s.Webhook.DeliveredAt,
 		},
 	}
+	v.IdempotentKey, v.ResponseStatus = shownKey(r), latestStatus(s.State)
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS
 	}
@@ -109,7 +113,7 @@ func summaryOf(s job.Snapshot) summary {
 		v.Priority = r.Priority.String()
 	}
 	if n := len(s.State.Attempts); n > 0 {
-		v.ResponseStatus, v.DurationMS = s.State.Attempts[n-1].Status, &s.State.Attempts[n-1].DurationMS
+		v.DurationMS = &s.State.Attempts[n-1].DurationMS
 	}
 	if !s.State.RedrivenAs.IsZero() {
 		v.RedrivenAs = s.State.RedrivenAs.String()
@@ -120,8 +124,25 @@ func summaryOf(s job.Snapshot) summary {
 	return v
 }
 
+// shownKey returns a request's idempotency key, or "" if only its hash is known.
+func shownKey(r *job.Request) string {
+	if r.KeyHashed {
+		return ""
+	}
+	return r.KeyName
+}
+
+// latestStatus returns the response status of the latest attempt that has ended, or 0 if there is none.
+func latestStatus(s job.State) int {
+	if len(s.Attempts) == 0 {
+		return 0
+	}
+	return s.Attempts[len(s.Attempts)-1].Status
+}
+
 func detailOf(s job.Snapshot) detail {
 	v := detail{summary: summaryOf(s), Headers: s.Job.Request.Shown(), Attempts: make([]attemptView, len(s.State.Attempts))}
+	v.WebhookHeaders = s.Job.Request.ShownWebhookHeaders()
 	for i, a := range s.State.Attempts {
 		v.Attempts[i] = attemptView{
 			Number: a.Number, StartedAt: a.StartedAt, DurationMS: a.DurationMS, ResponseStatus: a.Status,

@@ -32,7 +32,7 @@ func shown(t *testing.T, s job.Snapshot) string {
 }
 
 func TestGetQueuedJob(t *testing.T) {
-	want := `{"job_id":"` + idOf(1).String() + `","status":"queued","user_id":"u","url":"http://target.example:81/x","method":"POST",` +
+	want := `{"job_id":"` + idOf(1).String() + `","status":"queued","user_id":"u","idempotent_key":"k","url":"http://target.example:81/x","method":"POST",` +
 		`"webhook_url":"http://receiver.example/hook","created_at":1000,"execute_before":0,"max_retries":4,` +
 		`"webhook":{"state":"none","attempts":0,"last_status":0},"headers":{},"attempts":[]}`
 	if got := shown(t, queuedJob(1, 1)); got != want {

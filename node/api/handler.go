@@ -34,8 +34,10 @@ func Routes(c Config) []mux.Route {
 	}
 	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: alarm.New(c.Logger, "request failed")}
 	h.redriving = make(chan struct{}, 1)
-	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveFailed)
+	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveByFilter)
 	redrive.AdminIf = listsAllUsers
+	cancel := h.forUsers("POST /jobs/cancel", mux.UserInHandler, h.cancelByFilter)
+	cancel.AdminIf = listsAllUsers
 	list := h.forUsers("GET /jobs", mux.UserParam, h.list)
 	list.AdminIf = listsAllUsers
 	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
@@ -44,16 +46,15 @@ func Routes(c Config) []mux.Route {
 	ready.Browser = mux.Public
 	all := []mux.Route{
 		h.forUsers("POST /jobs", mux.UserInHandler, h.submit),
-		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
 		h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch),
 		redrive,
-		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
+		cancel,
 		proxy,
 		list,
 		h.aboutJob("GET /jobs/{id}", lookup.getJob),
 		h.aboutJob("GET /jobs/{id}/stream", lookup.stream),
 		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
-		h.aboutJob("POST /jobs/{id}/redrive", lookup.redrive),
+		h.forUsers("POST /jobs/{id}/redrive", mux.UserInHandler, h.onlyOwnJob(h.redrive)),
 		h.aboutJob("POST /jobs/{id}/webhook/redrive", lookup.redeliver),
 		h.forUsers("GET /results", mux.UserParam, h.withSecondLookup(lookup.result)),
 		h.declare("GET /targets", mux.API, h.targets),
@@ -71,7 +72,18 @@ func Routes(c Config) []mux.Route {
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(all, h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+	return slices.Concat(all, h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+}
+
+// peerRoutes returns the routes that only other nodes use.
+func (h *handler) peerRoutes() []mux.Route {
+	return []mux.Route{
+		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
+		h.declare("POST "+HeadersPrefix+"/jobs", mux.Peer, h.submit),
+		h.declare("POST "+HeadersPrefix+"/proxy", mux.Peer, h.proxy),
+		h.declare("POST "+HeadersPrefix+"/jobs/{id}/redrive", mux.Peer, h.redrive),
+		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
+	}
 }
 
 // optionalRoutes returns the routes of the parts that Config may lack.

@@ -45,7 +45,7 @@ func TestListQuery(t *testing.T) {
 
 func TestListRejectsBadQueries(t *testing.T) {
 	for query, text := range map[string]string{
-		"unknown=1":               `a parameter must be one of [user_id status target webhook limit cursor], got "unknown"`,
+		"unknown=1":               `a parameter must be one of [user_id status target webhook response_status reason key_prefix since until redrivable scope limit cursor], got "unknown"`,
 		"limit=1&limit=2":         `limit must appear only once, got ["1" "2"]`,
 		"user_id=":                "user_id must not be empty",
 		"status=":                 "status must not be empty",
@@ -140,7 +140,7 @@ func TestListedJobsAreSummaries(t *testing.T) {
 		return store.Page{Jobs: []job.Snapshot{ended(queuedJob(1, 1), job.Result{Status: 200, Body: []byte("large")})}}, nil
 	}
 	_, body := doRequest(t, client.InProcess(f.handler()), http.MethodGet, "/jobs", nil)
-	want := `{"jobs":[{"job_id":"` + idOf(1).String() + `","status":"completed","user_id":"u","url":"http://target.example:81/x","method":"POST",` +
+	want := `{"jobs":[{"job_id":"` + idOf(1).String() + `","status":"completed","user_id":"u","idempotent_key":"k","url":"http://target.example:81/x","method":"POST",` +
 		`"webhook_url":"http://receiver.example/hook","created_at":1000,"execute_before":0,"max_retries":4,` +
 		`"response_status":200,"duration_ms":1000,"webhook":{"state":"pending","attempts":0,"last_status":0}}]}` + "\n"
 	if body != want {

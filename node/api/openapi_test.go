@@ -59,7 +59,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 	for name, bodies := range map[string][]any{
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
 		"Receipt": {receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {redelivery{}},
-		"Job": {detail{}}, "JobPage": {page{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
+		"Job": {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
 		"PoolList": {PoolList{}}, "Registration": {Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
 		"Readiness": {readiness{}}, "Stats": {Stats{}}, "RouteList": {routeList{}}, "Owner": {Owner{}}, "FileBatch": {batchwire.Batch{}},

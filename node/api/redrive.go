@@ -17,18 +17,24 @@ func idOf(r *http.Request) (job.ID, error) {
 }
 
 // redrive serves POST /jobs/{id}/redrive, which runs a finished job again as a new job.
-func (h lookup) redrive(w http.ResponseWriter, r *http.Request) int {
-	if err := h.drainingFault(); err != nil {
+func (h *handler) redrive(w http.ResponseWriter, r *http.Request) int {
+	d, err := h.readRedrive(w, r)
+	if err != nil {
 		return h.fail(w, r, err)
 	}
+	return h.withSecondLookup(d.serve)(w, r)
+}
+
+// serve redrives the job in the request's path, on this node or on the one that has the job.
+func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) int {
 	id, err := idOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	got, err := h.Intake.Redrive(r.Context(), id)
+	got, err := d.submit(r.Context(), h.Intake, id)
 	if err != nil {
 		setLoad(w.Header(), got.Load)
-		return h.forwardJobLookup(w, r, id, err)
+		return h.forwardJobLookup(w, d.forPeer(r), id, err)
 	}
 	return h.accepted(w, r, got)
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	// redrivenPath is where a node asks a peer which jobs the peer has redriven. After a handoff, several nodes have a copy of a
-	// failed job, and a redrive marks only one of the copies.
+	// finished job, and a redrive marks only one of the copies.
 	redrivenPath = "/internal/jobs/redriven"
 	// redrivenTimeout limits the time for asking all peers.
 	redrivenTimeout = 15 * time.Second
@@ -50,23 +50,39 @@ func (h *handler) redriven(w http.ResponseWriter, r *http.Request) int {
 		if err != nil {
 			return h.fail(w, r, fault.New(fault.Invalid, "ids must be job IDs, got %.64q", text))
 		}
-		if s, err := h.Jobs.Get(r.Context(), id); err == nil && !s.State.RedrivenAs.IsZero() {
+		if h.redrivenHere(r.Context(), id) {
 			found.JobIDs = append(found.JobIDs, text)
 		}
 	}
 	return writeJSON(w, http.StatusOK, found)
 }
 
+// notRedriven returns the IDs of the jobs that have not been redriven on any node.
+func (h *handler) notRedriven(ctx context.Context, jobs []selected) (ids []job.ID) {
+	byPeers := h.redrivenByPeers(ctx, jobs)
+	for _, j := range jobs {
+		if !byPeers[j.summary.JobID] && !h.redrivenHere(ctx, j.id) {
+			ids = append(ids, j.id)
+		}
+	}
+	return ids
+}
+
+func (h *handler) redrivenHere(ctx context.Context, id job.ID) bool {
+	s, err := h.Jobs.Get(ctx, id)
+	return err == nil && !s.State.RedrivenAs.IsZero()
+}
+
 // redrivenByPeers returns the IDs of the jobs that another node has redriven. It skips a peer that does not respond, because a
 // dead node must not block the redrive.
-func (h *handler) redrivenByPeers(ctx context.Context, jobs []job.Snapshot) map[string]bool {
+func (h *handler) redrivenByPeers(ctx context.Context, jobs []selected) map[string]bool {
 	peers, ok := h.Cluster.(fetcher)
 	if !ok || len(jobs) == 0 {
 		return nil
 	}
 	ids := make([]string, len(jobs))
 	for i, s := range jobs {
-		ids[i] = s.Job.ID.String()
+		ids[i] = s.summary.JobID
 	}
 	ctx, cancel := context.WithTimeout(ctx, redrivenTimeout)
 	defer cancel()

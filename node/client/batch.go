@@ -89,13 +89,11 @@ type RedrivePage struct {
 func (p *RedrivePage) valid() bool { return p.Redriven != nil }
 
 // RedriveFailed redrives one page of the node's failed jobs that match a filter, from newest to oldest. It skips jobs that have been
-// redriven before, so a caller may safely retry.
+// redriven before, so a caller may safely retry. RedriveMatching takes more filters and covers a cluster.
 func (c *Client) RedriveFailed(ctx context.Context, f RedriveFilter) (RedrivePage, error) {
-	params := queryOf(map[string]string{"user_id": f.UserID, "target": f.Target, "reason": f.Reason, "cursor": f.Cursor})
-	for name, at := range map[string]time.Time{"since": f.Since, "until": f.Until} {
-		if !at.IsZero() {
-			params.Set(name, strconv.FormatInt(at.UnixMilli(), 10))
-		}
+	params := Query{UserID: f.UserID, Target: f.Target, Reason: f.Reason, Since: f.Since, Until: f.Until}.params(ScopeNode)
+	if f.Cursor != "" {
+		params.Set("cursor", f.Cursor)
 	}
 	return fetch[RedrivePage](ctx, c, request{method: http.MethodPost, path: "/jobs/redrive", query: params})
 }

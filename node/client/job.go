@@ -13,6 +13,7 @@ type Job struct {
 	JobID             string            `json:"job_id"`
 	Status            job.Status        `json:"status"`
 	UserID            string            `json:"user_id"`
+	IdempotentKey     string            `json:"idempotent_key,omitzero"`
 	URL               string            `json:"url"`
 	PoolID            string            `json:"pool_id,omitzero"`
 	Method            string            `json:"method"`
@@ -35,6 +36,8 @@ type Job struct {
 	Waiting           *Waiting          `json:"waiting,omitzero"`  // nil in a list, or if the job is not waiting
 	Attempts          []Attempt         `json:"attempts,omitzero"` // nil in a list
 	Result            *Result           `json:"result,omitzero"`   // nil until the job has ended
+
+	WebhookHeaders map[string]string `json:"webhook_headers,omitzero"` // secrets redacted; nil in a list
 }
 
 func (j *Job) valid() bool { return j.JobID != "" }

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/base64"
-	"iter"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -38,6 +37,8 @@ type Submission struct {
 	StreamResponse bool `json:"stream_response,omitzero"`
 	// Priority orders the tenant's jobs at the target: "high", "normal" or "low". Empty means normal.
 	Priority string `json:"priority,omitzero"`
+	// WebhookHeaders are sent with each delivery of the webhook.
+	WebhookHeaders map[string]string `json:"webhook_headers,omitzero"`
 }
 
 // Receipt is the node's response to a submission.
@@ -82,6 +83,25 @@ func (c *Client) Submit(ctx context.Context, s Submission) (Receipt, error) {
 // Redrive runs a finished job again as a new job.
 func (c *Client) Redrive(ctx context.Context, id string) (Receipt, error) {
 	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive"})
+}
+
+// HeaderChanges are the headers that a redrive sets in the new job. Each replaces the header of the same name, if there is one.
+type HeaderChanges struct {
+	Headers        map[string]string `json:"headers,omitempty"`
+	WebhookHeaders map[string]string `json:"webhook_headers,omitempty"`
+}
+
+// body returns the body of a redrive, or nil if there are no changes.
+func (h HeaderChanges) body() any {
+	if len(h.Headers)+len(h.WebhookHeaders) == 0 {
+		return nil
+	}
+	return h
+}
+
+// RedriveWith is Redrive with other headers. If c leads to a v0.3.0 node, that node ignores them.
+func (c *Client) RedriveWith(ctx context.Context, id string, changes HeaderChanges) (Receipt, error) {
+	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive", body: changes.body()})
 }
 
 // RedriveWebhook schedules another delivery of a finished job's result to its webhook.
@@ -133,60 +153,4 @@ func pathOf(id string) string { return "/jobs/" + url.PathEscape(id) }
 // Get returns a job.
 func (c *Client) Get(ctx context.Context, id string) (Job, error) {
 	return fetch[Job](ctx, c, request{method: http.MethodGet, path: pathOf(id)})
-}
-
-// Query selects jobs to list. Zero fields select everything.
-type Query struct {
-	UserID  string
-	Status  job.Status
-	Target  string // host[:port] as in the URL
-	Webhook job.WebhookState
-	// PageSize is how many jobs to ask for at a time; 0 leaves it to the node.
-	PageSize int
-}
-
-// List iterates over jobs from newest to oldest. It fetches pages as needed and stops after an error. Listed jobs have no
-// headers, attempts or result.
-func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
-	params := q.params()
-	return func(yield func(Job, error) bool) {
-		cursor := ""
-		for {
-			page, err := c.page(ctx, params, cursor)
-			if err != nil {
-				yield(Job{}, err)
-				return
-			}
-			for _, j := range page.Jobs {
-				if !yield(j, nil) {
-					return
-				}
-			}
-			if cursor = page.NextCursor; cursor == "" {
-				return
-			}
-		}
-	}
-}
-
-type page struct {
-	Jobs       []Job  `json:"jobs"`
-	NextCursor string `json:"next_cursor"`
-}
-
-func (p *page) valid() bool { return p.Jobs != nil }
-
-func (c *Client) page(ctx context.Context, params url.Values, cursor string) (page, error) {
-	if cursor != "" {
-		params.Set("cursor", cursor)
-	}
-	return fetch[page](ctx, c, request{method: http.MethodGet, path: "/jobs", query: params})
-}
-
-func (q Query) params() url.Values {
-	params := queryOf(map[string]string{"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook)})
-	if q.PageSize != 0 {
-		params.Set("limit", strconv.Itoa(q.PageSize))
-	}
-	return params
 }

@@ -3,6 +3,7 @@ package handoff
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -43,6 +44,9 @@ func (p *pass) send(ctx context.Context, w *peerWorker, work []store.Handed) ([]
 	if !w.older.Load() {
 		verdicts, out, err := p.giver.send(ctx, w.peer, work)
 		if !errors.Is(err, errUnknownField) {
+			return verdicts, out, err
+		}
+		if slices.ContainsFunc(work, hasWebhookHeaders) { // a downgrade would not help them, and the other jobs may not need one
 			return verdicts, out, err
 		}
 		w.older.Store(true)

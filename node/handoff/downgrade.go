@@ -13,7 +13,7 @@ var errUnknownField = errors.New("the peer runs an older build")
 // downgrade returns the jobs without the fields that v0.1.0 rejects and that no client asked for. That peer
 // then runs a job as one of its own: throttled attempts count against max_retries, and the result has no headers.
 //
-// A job without a webhook, or with webhook_max_retries, is left as it is. The peer rejects it and it stays on disk.
+// A job without a webhook, or with webhook_max_retries or webhook_headers, is left as it is. The peer rejects it and it stays on disk.
 func downgrade(work []store.Handed) []store.Handed {
 	older := make([]store.Handed, len(work))
 	for i, h := range work {
@@ -38,3 +38,6 @@ func downgrade(work []store.Handed) []store.Handed {
 	}
 	return older
 }
+
+// hasWebhookHeaders reports whether a job has the field that v0.3.0 rejects and that its webhook cannot do without.
+func hasWebhookHeaders(h store.Handed) bool { return len(h.Job.Request.WebhookHeaders) > 0 }

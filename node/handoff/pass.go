@@ -119,6 +119,9 @@ func encodedSize(h store.Handed) int {
 	for _, hd := range r.Headers {
 		n += len(hd.Name) + len(hd.Value)
 	}
+	for _, hd := range r.WebhookHeaders {
+		n += len(hd.Name) + len(hd.Value)
+	}
 	if h.State.Result != nil {
 		n += len(h.State.Result.Body) + len(h.State.Result.Headers)
 	}

@@ -334,6 +334,9 @@ func size(r *job.Request) int64 {
 	for _, h := range r.Headers {
 		n += len(h.Name) + len(h.Value)
 	}
+	for _, h := range r.WebhookHeaders {
+		n += len(h.Name) + len(h.Value)
+	}
 	return int64(n)
 }
 

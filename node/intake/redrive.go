@@ -12,6 +12,11 @@ import (
 // Redrive reruns a finished job as a new job with the same request. It returns the same faults as Submit, and also NotFound if
 // the job does not exist and Conflict if it is unfinished or its payload was withheld.
 func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
+	return in.RedriveEdited(ctx, id, func(*job.Request) error { return nil })
+}
+
+// RedriveEdited is Redrive with a request that edit has changed. edit gets a shallow copy, and its error is returned as it is.
+func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.Request) error) (Receipt, error) {
 	if err := in.checkDraining(); err != nil {
 		return Receipt{}, err
 	}
@@ -28,6 +33,9 @@ func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
 	}
 	request := old.Job.Request
 	request.ExecuteBefore, request.ExecuteAfter = 0, 0 // the times applied only to the original job
+	if err := edit(&request); err != nil {
+		return Receipt{}, err
+	}
 	got, err := in.accept(ctx, Submission{Request: &request}, id)
 	if err == nil && in.Record != nil {
 		// The new job runs even if this write fails. The only effect is that a redrive by filter may rerun the old job once more.

@@ -58,7 +58,9 @@ func (d *Draft) Request(rules Rules) (*Request, error) {
 	if _, set := r.Header("Content-Type"); f.jsonBody && !set {
 		r.Headers = append(r.Headers, Header{Name: "Content-Type", Value: "application/json"})
 	}
+	r.WebhookHeaders = slices.Clone(f.webhookHeaders)
 	sortHeaders(r.Headers)
+	sortHeaders(r.WebhookHeaders)
 	if err := rules.check(r); err != nil {
 		return nil, err
 	}

@@ -22,9 +22,11 @@ func (r *Request) Header(name string) (string, bool) {
 }
 
 // Shown returns the request's headers for display, with secret values redacted.
-func (r *Request) Shown() map[string]string {
-	shown := make(map[string]string, len(r.Headers))
-	for _, h := range r.Headers {
+func (r *Request) Shown() map[string]string { return shownHeaders(r.Headers) }
+
+func shownHeaders(list []Header) map[string]string {
+	shown := make(map[string]string, len(list))
+	for _, h := range list {
 		shown[h.Name] = h.shown()
 	}
 	return shown

@@ -29,7 +29,8 @@ type Draft struct{ fields fields }
 type fields struct {
 	userID, key, url, poolID, method, webhookURL, scope string
 
-	headers    []Header
+	headers, webhookHeaders []Header
+
 	body       []byte
 	bodyBase64 *string
 	jsonBody   bool // body is the text of a JSON object or array
@@ -130,7 +131,9 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 	case "idempotency_scope":
 		f.scope, err = stringValue(name, v)
 	case "headers":
-		f.headers, err = headersValue(v)
+		f.headers, err = headersValue(name, v)
+	case "webhook_headers":
+		f.webhookHeaders, err = headersValue(name, v)
 	case "body":
 		f.jsonBody = v.Kind() != '"'
 		f.body, err = bodyValue(v)

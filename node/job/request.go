@@ -12,6 +12,8 @@ type Request struct {
 	Headers    []Header `cbor:"7,keyasint,omitempty"`
 	Body       []byte   `cbor:"8,keyasint,omitempty"` // byte for byte as sent; empty means no body at all
 	WebhookURL string   `cbor:"9,keyasint"`           // empty if the job has no webhook
+	// WebhookHeaders are sent with each delivery of the webhook. They are sorted like Headers.
+	WebhookHeaders []Header `cbor:"40,keyasint,omitempty"`
 	// ExecuteBefore is the deadline for sending the request, in Unix ms, or 0 for no deadline.
 	ExecuteBefore int64 `cbor:"10,keyasint,omitempty"`
 	MaxRetries    int   `cbor:"11,keyasint"` // -1: until success, bounded by the deadline

@@ -41,7 +41,13 @@ func (rules Rules) check(r *Request) error {
 			return err
 		}
 	}
-	return checkHeaders(r.Headers)
+	if r.WebhookURL == "" && len(r.WebhookHeaders) > 0 {
+		return fault.New(fault.Invalid, "webhook_headers requires webhook_url")
+	}
+	if err := checkHeaders("headers", r.Headers); err != nil {
+		return err
+	}
+	return checkWebhookHeaders(r.WebhookHeaders)
 }
 
 // maxHost is the maximum length of a URL's host: a DNS name (RFC 1035, 2.3.4) plus brackets and a port.
@@ -108,18 +114,18 @@ func hostAllowed(host string, domains []string) bool {
 // maxHeaders limits the number of headers in a request. Most targets accept far fewer.
 const maxHeaders = 200
 
-func checkHeaders(list []Header) error {
+func checkHeaders(field string, list []Header) error {
 	if len(list) > maxHeaders {
-		return fault.New(fault.Invalid, "headers must be at most %d, got %d", maxHeaders, len(list))
+		return fault.New(fault.Invalid, "%s must be at most %d, got %d", field, maxHeaders, len(list))
 	}
 	for i, h := range list {
 		switch {
 		case !httpguts.ValidHeaderFieldName(h.Name):
-			return fault.New(fault.Invalid, "headers must have valid names, got %q", h.Name)
+			return fault.New(fault.Invalid, "%s must have valid names, got %q", field, h.Name)
 		case !httpguts.ValidHeaderFieldValue(h.Value):
-			return fault.New(fault.Invalid, "headers[%q] must be a valid header value without control characters", h.Name)
+			return fault.New(fault.Invalid, "%s[%q] must be a valid header value without control characters", field, h.Name)
 		case i > 0 && canonical(list[i-1].Name) == canonical(h.Name):
-			return fault.New(fault.Invalid, "headers must name %q once, got %q and %q", canonical(h.Name), list[i-1].Name, h.Name)
+			return fault.New(fault.Invalid, "%s must name %q once, got %q and %q", field, canonical(h.Name), list[i-1].Name, h.Name)
 		}
 	}
 	return nil

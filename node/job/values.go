@@ -118,11 +118,11 @@ func bodyValue(v jsontext.Value) ([]byte, error) {
 }
 
 // headersValue accepts an object of strings, numbers and booleans. It skips nulls.
-func headersValue(v jsontext.Value) (list []Header, err error) {
+func headersValue(field string, v jsontext.Value) (list []Header, err error) {
 	if v.Kind() != '{' {
-		return nil, wrongType("headers", "an object of strings", v)
+		return nil, wrongType(field, "an object of strings", v)
 	}
-	err = readObject(v, "/headers", func(name string, v jsontext.Value) (err error) {
+	err = readObject(v, "/"+field, func(name string, v jsontext.Value) (err error) {
 		h := Header{Name: name}
 		switch v.Kind() {
 		case 'n':
@@ -132,7 +132,7 @@ func headersValue(v jsontext.Value) (list []Header, err error) {
 		case '"':
 			h.Value, err = stringValue(name, v)
 		default:
-			err = wrongType("headers/"+name, "a string, a number or a boolean", v)
+			err = wrongType(field+"/"+name, "a string, a number or a boolean", v)
 		}
 		list = append(list, h)
 		return err
@@ -141,7 +141,7 @@ func headersValue(v jsontext.Value) (list []Header, err error) {
 }
 
 func sortHeaders(list []Header) {
-	slices.SortFunc(list, func(a, b Header) int {
+	slices.SortStableFunc(list, func(a, b Header) int {
 		return cmp.Or(strings.Compare(canonical(a.Name), canonical(b.Name)), strings.Compare(a.Name, b.Name))
 	})
 }

@@ -19,7 +19,7 @@ func FieldNames() []string {
 	return []string{
 		"user_id", "idempotent_key", "idempotency_scope", "method", "url", "pool_id", "headers", "body", "body_base64", "webhook_url",
 		"max_retries", "webhook_max_retries", "timeout_ms", "cost", "execute_before", "execute_after", "delay_ms", "stream_response",
-		"priority",
+		"priority", "webhook_headers",
 	}
 }
 
@@ -64,6 +64,8 @@ func intendedField(name string) string {
 		return "method"
 	case "webhook", "callback", "callbackurl":
 		return "webhook_url"
+	case "callbackheaders":
+		return "webhook_headers"
 	case "retry", "retries", "maxattempts":
 		return "max_retries"
 	case "webhookretries":

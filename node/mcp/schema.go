@@ -62,6 +62,10 @@ func jobFields() map[string]schema {
 		"delay_ms":            integer("How long to wait before the request is sent, instead of execute_after. At most 30 days."),
 		"stream_response":     {Type: "boolean", Description: "Lets an HTTP client read the response as it arrives, at /jobs/{id}/response."},
 		"cost":                {Type: "number", Description: "How much of the API's budget the request uses, if the API is limited by cost."},
+		"webhook_headers": {
+			Type: "object", AdditionalProperties: schema{Type: "string"},
+			Description: "Headers to send with the webhook, such as Authorization.",
+		},
 		"priority": {
 			Type: "string", Enum: []string{"high", "normal", "low"},
 			Description: "The order among the user's waiting jobs for the same API. The default is normal.",

@@ -238,6 +238,9 @@ func size(s *job.Snapshot) int64 {
 	for i := range r.Headers {
 		n += len(r.Headers[i].Name) + len(r.Headers[i].Value)
 	}
+	for _, h := range r.WebhookHeaders {
+		n += len(h.Name) + len(h.Value)
+	}
 	if s.State.Result != nil {
 		n += len(s.State.Result.Body)
 	}

@@ -39,7 +39,7 @@ type Sender interface {
 type Call struct {
 	URL     string
 	ID      string       // the delivery ID, which Headers also contains
-	Headers []job.Header // content type, delivery ID and attempt number
+	Headers []job.Header // content type, delivery ID, attempt number and the job's webhook headers
 	Extra   []job.Header // from Turn.Headers
 	Body    []byte
 }
@@ -242,14 +242,14 @@ func (d *Deliverer) persist(ctx context.Context, id job.ID, step string, do func
 // DeliveryID returns the ID of a job's webhook delivery. It is the same for every attempt.
 func DeliveryID(id job.ID) string { return "webhook:" + id.String() }
 
-// headers returns the standard headers of the next delivery attempt.
+// headers returns the standard headers of the next delivery attempt, and the job's own.
 func headers(id string, s job.Snapshot) []job.Header {
 	attempt := strconv.Itoa(s.Webhook.Attempts + 1)
-	return []job.Header{
+	return append([]job.Header{
 		{Name: "Content-Type", Value: "application/json"},
 		{Name: "X-Aqueduct-Delivery-Id", Value: id},
 		{Name: "X-Aquifer-Delivery-Id", Value: id},
 		{Name: "X-Aqueduct-Delivery-Attempt", Value: attempt},
 		{Name: "X-Aquifer-Delivery-Attempt", Value: attempt},
-	}
+	}, s.Job.Request.WebhookHeaders...)
 }

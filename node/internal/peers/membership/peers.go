@@ -2,12 +2,18 @@ package membership
 
 import (
 	"context"
+	"io"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 )
 
 // PeerIDs returns the IDs of the other members.
 func (c *Cluster) PeerIDs() []string { return c.forwarder.PeerIDs() }
+
+// Get sends a signed GET to one member, and returns the result of read for the response.
+func (c *Cluster) Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error {
+	return c.forwarder.Get(ctx, id, path, read)
+}
 
 // Post sends a signed JSON request to one member and returns the body of its 200 response.
 func (c *Cluster) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {

@@ -60,7 +60,10 @@ func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request
 	if q.HasDelay() {
 		call.Feature = "delayed jobs"
 	}
-	if r.URL.Path == "/proxy" {
+	if len(q.WebhookHeaders) > 0 {
+		call.Feature = "webhook_headers"
+	}
+	if path.Base(r.URL.Path) == "proxy" {
 		call.ExtraWait = c.cfg.RedirectWait
 	}
 	return c.forwarder.ToOwner(w, r, call)
@@ -75,6 +78,9 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 		call.Feature = "cancellation"
 	case "response":
 		call.Feature, call.ExtraWait = "resumable responses", relay.MaxWait
+	}
+	if strings.HasPrefix(r.URL.Path, api.HeadersPrefix) {
+		call.Feature, call.Body = "a redrive with headers", cluster.ReplayableBody(r)
 	}
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return job.TagOf(member) == id.NodeTag() })
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -88,10 +89,22 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 		hash := j.Request.Key().Hash()
 		w.key = hex.EncodeToString(hash[:16])
 	}
-	if w.job, err = c.marshal(j.ID, "job", j); err == nil && hasPayload(h) {
+	if w.job, err = c.marshal(j.ID, "job", hideFromOlderNodes(j)); err == nil && hasPayload(h) {
 		w.payload, err = c.seal(j.ID, "payload", h.Payload)
 	}
 	return w, err
+}
+
+// arrayOfOne is the first byte of a CBOR array with one element.
+const arrayOfOne = 0x81
+
+// hideFromOlderNodes returns the value to encode for a job. A v0.3.0 node ignores unknown fields, so it would adopt a job without
+// its webhook headers. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
+func hideFromOlderNodes(j *job.Job) any {
+	if len(j.Request.WebhookHeaders) > 0 {
+		return [1]*job.Job{j}
+	}
+	return j
 }
 
 // hasPayload reports whether the store keeps a whole response body for the job's webhook.
@@ -110,7 +123,7 @@ func (c codec) marshal(id job.ID, field string, v any) ([]byte, error) {
 func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
 	plain, err := c.open(id, field, []byte(stored))
 	if err == nil {
-		err = c.dec.Unmarshal(plain, v)
+		err = c.dec.Unmarshal(bytes.TrimPrefix(plain, []byte{arrayOfOne}), v)
 	}
 	return err
 }

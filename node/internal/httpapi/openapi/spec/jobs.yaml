@@ -35,10 +35,17 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
-        - {name: status, in: query, schema: {$ref: "#/components/schemas/JobStatus"}}
-        - {name: webhook, in: query, schema: {$ref: "#/components/schemas/WebhookState"}}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
+        - {$ref: "#/components/parameters/StatusFilter"}
+        - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ResponseStatusFilter"}
+        - {$ref: "#/components/parameters/ReasonFilter"}
+        - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/Since"}
+        - {$ref: "#/components/parameters/Until"}
+        - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
       responses:
         "200":
           description: One page of jobs. An empty page may still have a cursor.
@@ -46,6 +53,36 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/JobPage"}
         "400": {$ref: "#/components/responses/Invalid"}
+        default: {$ref: "#/components/responses/Error"}
+  /jobs/cancel:
+    post:
+      operationId: cancelJobs
+      tags: [jobs]
+      summary: Cancel the unfinished jobs that match a filter
+      description: Without `user_id`, the request needs an admin token or a user token.
+      parameters:
+        - {$ref: "#/components/parameters/UserFilter"}
+        - {$ref: "#/components/parameters/TargetFilter"}
+        - {$ref: "#/components/parameters/StatusFilter"}
+        - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ResponseStatusFilter"}
+        - {$ref: "#/components/parameters/ReasonFilter"}
+        - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/Since"}
+        - {$ref: "#/components/parameters/Until"}
+        - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Scope"}
+        - {$ref: "#/components/parameters/Cursor"}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: all, in: query, description: Required for a filter that selects every unfinished job., schema: {type: boolean, enum: [true]}}
+      responses:
+        "200":
+          description: One page of cancelled jobs. An empty page may still have a cursor.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/CancelPage"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
   /jobs/{id}:
     get:
@@ -103,6 +140,31 @@ components:
     JobID: {name: id, in: path, required: true, schema: {$ref: "#/components/schemas/JobID"}}
     UserFilter: {name: user_id, in: query, description: Selects the jobs of one user., schema: {type: string, minLength: 1}}
     TargetFilter: {name: target, in: query, description: "Selects the jobs for one `host` or `host:port`.", schema: {type: string, minLength: 1}}
+    StatusFilter: {name: status, in: query, schema: {$ref: "#/components/schemas/JobStatus"}}
+    WebhookFilter: {name: webhook, in: query, schema: {$ref: "#/components/schemas/WebhookState"}}
+    ResponseStatusFilter:
+      name: response_status
+      in: query
+      description: Selects the jobs whose latest response had this status, such as `401`, or this class, such as `4xx`.
+      schema: {type: string, pattern: "^[1-9]([0-9]{2}|[xX]{2})$"}
+    ReasonFilter: {name: reason, in: query, description: Selects the jobs whose failure reason starts with this text., schema: {type: string, minLength: 1}}
+    KeyPrefixFilter: {name: key_prefix, in: query, description: Selects the jobs whose idempotency key starts with this text., schema: {type: string, minLength: 1}}
+    Since:
+      name: since
+      in: query
+      description: Selects the jobs that finished, or are unfinished and were accepted, at or after this time.
+      schema: {type: integer, format: int64}
+    Until: {name: until, in: query, description: "Like `since`, but before this time.", schema: {type: integer, format: int64}}
+    Redrivable:
+      name: redrivable
+      in: query
+      description: Selects the finished jobs that have their request and were not redriven. Cancelled jobs match only if `reason` selects them.
+      schema: {type: boolean, enum: [true]}
+    Scope:
+      name: scope
+      in: query
+      description: Whose jobs to select. The default is `cluster` for a cancellation, and otherwise `node`.
+      schema: {type: string, enum: [node, cluster]}
     Cursor: {name: cursor, in: query, description: The `next_cursor` of the previous page., schema: {type: string}}
   schemas:
     JobID:
@@ -125,14 +187,32 @@ components:
       properties:
         jobs: {type: array, items: {$ref: "#/components/schemas/Job"}}
         next_cursor: {type: string, description: Absent on the last page.}
+        skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+    CancelPage:
+      type: object
+      required: [cancelled]
+      properties:
+        cancelled: {type: array, items: {$ref: "#/components/schemas/JobID"}}
+        next_cursor: {type: string, description: Absent on the last page.}
+        skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+    SkippedNodes:
+      type: array
+      description: The nodes whose jobs the page lacks, because they did not respond or do not support the filter.
+      items:
+        type: object
+        required: [node_id, error]
+        properties:
+          node_id: {type: string}
+          error: {type: string}
     Job:
       type: object
-      description: A job. Lists omit `headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `webhook_url` and `headers` are redacted.
+      description: A job. Lists omit `headers`, `webhook_headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `webhook_url` and the headers are redacted.
       required: [job_id, status, user_id, url, method, webhook_url, created_at, execute_before, max_retries, webhook]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         status: {$ref: "#/components/schemas/JobStatus"}
         user_id: {type: string}
+        idempotent_key: {type: string}
         url: {type: string, description: "For a pool job empty, or the path and query of a route's call."}
         pool_id: {type: string}
         method: {type: string}
@@ -152,6 +232,7 @@ components:
         duration_ms: {type: integer, format: int64, description: The duration of that attempt.}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         headers: {$ref: "#/components/schemas/Headers"}
+        webhook_headers: {$ref: "#/components/schemas/Headers"}
         waiting: {$ref: "#/components/schemas/Waiting"}
         attempts:
           type: array

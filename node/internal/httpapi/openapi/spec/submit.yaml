@@ -29,22 +29,25 @@ paths:
     post:
       operationId: redriveFailedJobs
       tags: [jobs]
-      summary: Redrive the failed jobs that match a filter
-      description: Without `user_id`, the request needs an admin token or a user token.
+      summary: Redrive the finished jobs that match a filter
+      description: >-
+        Without `status` and `response_status`, the filter selects failed jobs. It always implies `redrivable`.
+        Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
-        - name: reason
-          in: query
-          description: Selects the jobs whose reason starts with this text. Cancelled jobs match only if this text selects them.
-          schema: {type: string, minLength: 1}
-        - {name: since, in: query, description: Selects the jobs that failed at or after this time., schema: {type: integer, format: int64}}
-        - {name: until, in: query, description: Selects the jobs that failed before this time., schema: {type: integer, format: int64}}
-        - name: limit
-          in: query
-          description: The number of failed jobs to examine.
-          schema: {type: integer, minimum: 1, maximum: 200, default: 200}
+        - {$ref: "#/components/parameters/StatusFilter"}
+        - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ResponseStatusFilter"}
+        - {$ref: "#/components/parameters/ReasonFilter"}
+        - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/Since"}
+        - {$ref: "#/components/parameters/Until"}
+        - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+      requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
       responses:
         "200":
           description: The new jobs.
@@ -62,8 +65,10 @@ paths:
       summary: Run a finished job again as a new job
       parameters:
         - {$ref: "#/components/parameters/JobID"}
+      requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
       responses:
         "201": {$ref: "#/components/responses/Accepted"}
+        "400": {$ref: "#/components/responses/Invalid"}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         "429": {$ref: "#/components/responses/Overloaded"}
@@ -102,6 +107,17 @@ components:
       description: The value `enabled` gives the tenant its own queue on a node where tenants share a queue.
       schema: {type: string}
   requestBodies:
+    HeaderChanges:
+      description: Headers to set in the new job. Each replaces the header of the same name.
+      content:
+        application/json:
+          schema:
+            type: object
+            additionalProperties: false
+            properties:
+              headers: {$ref: "#/components/schemas/Headers"}
+              webhook_headers: {$ref: "#/components/schemas/Headers"}
+          example: {headers: {Authorization: Bearer 7c1e}}
     Submission:
       required: true
       content:
@@ -159,6 +175,11 @@ components:
           description: A string, which is sent byte for byte, or an object or array, which is sent as JSON.
         body_base64: {type: string, contentEncoding: base64, description: A binary body instead of `body`.}
         webhook_url: {type: string, description: Where the node posts the result.}
+        webhook_headers:
+          type: object
+          description: Headers of the webhook, except those that frame, identify or sign it. They require `webhook_url`.
+          maxProperties: 200
+          additionalProperties: {type: [string, number, boolean]}
         max_retries:
           type: integer
           minimum: -1
@@ -227,3 +248,4 @@ components:
       properties:
         redriven: {type: array, items: {$ref: "#/components/schemas/Receipt"}}
         next_cursor: {type: string, description: Absent on the last page.}
+        skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}

@@ -90,6 +90,7 @@ function request(job) {
   return facts([
     ["Target", destination(job)],
     ["User", link(href("jobs", { user_id: job.user_id }), job.user_id)],
+    ["Idempotency key", job.idempotent_key && code(job.idempotent_key)],
     ["Accepted", time(job.created_at)],
     ["Not before", job.execute_after > 0 && time(job.execute_after)],
     ["Deadline", job.execute_before > 0 && time(job.execute_before)],

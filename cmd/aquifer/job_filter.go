@@ -1,0 +1,106 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// filterFlags select the jobs to list, cancel or redrive.
+type filterFlags struct {
+	User           nonEmpty       `help:"Only jobs of this tenant." placeholder:"NAME"`
+	Status         nonEmpty       `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
+	To             nonEmpty       `name:"target" help:"Only jobs for this target, as in their URL." placeholder:"HOST[:PORT]"`
+	ResponseStatus nonEmpty       `help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
+	Reason         nonEmpty       `help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
+	KeyPrefix      nonEmpty       `help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
+	Hook           nonEmpty       `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
+	Since          *time.Duration `help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
+	Local          bool           `help:"Only jobs of the node that --server names, not of its whole cluster."`
+}
+
+// narrows reports whether a flag other than --local is given.
+func (f filterFlags) narrows() bool { return f != filterFlags{Local: f.Local} }
+
+// query checks the flags and converts them.
+func (f filterFlags) query() (client.Query, error) {
+	q := client.Query{
+		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
+		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), Scope: client.ScopeCluster,
+	}
+	switch states := job.WebhookStates(); {
+	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():
+		return q, fail(exitUsage, "--status must be queued, completed or failed, got %q", f.Status)
+	case q.Webhook != "" && !slices.Contains(states, q.Webhook):
+		return q, fail(exitUsage, "--webhook must be one of %v, got %q", states, f.Hook)
+	}
+	if f.Since != nil {
+		q.Since = time.Now().Add(-*f.Since)
+	}
+	if f.Local {
+		q.Scope = client.ScopeNode
+	}
+	return q, nil
+}
+
+// withScopeFallback iterates over the results of run. A v0.3.0 node rejects the cluster scope, and is then asked for its own jobs.
+func withScopeFallback[T any](stderr io.Writer, q client.Query, run func(client.Query) iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for item, err := range run(q) {
+			if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "scope"`) {
+				_, _ = fmt.Fprintln(stderr, "warning: the node runs an older release, so only its own jobs are covered")
+				q.Scope = client.ScopeNode
+				run(q)(yield)
+				return
+			}
+			if !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
+// printAll prints the results of a cancellation or a redrive by filter, and then their number with verb. It waits out temporary
+// rejections.
+func printAll[T any](stderr io.Writer, verb string, results iter.Seq2[T, error], show func(T) error) error {
+	count := 0
+	for result, err := range results {
+		if rejection, ok := temporary(err); ok {
+			_, _ = fmt.Fprintf(stderr, "%s %s; waiting %s: %s\n", plural(count, "job"), verb, retryWait(rejection), printable(rejection.Detail))
+			<-time.After(retryWait(rejection))
+			continue
+		}
+		if err == nil {
+			err = show(result)
+		}
+		if err != nil {
+			if count > 0 {
+				_, _ = fmt.Fprintf(stderr, "%s %s so far\n", plural(count, "job"), verb)
+			}
+			return err
+		}
+		count++
+	}
+	_, err := fmt.Fprintf(stderr, "%s %s\n", plural(count, "job"), verb)
+	return err
+}
+
+// explainFilter is explain for a command with a filter.
+func (f nodeFlags) explainFilter(err error) error {
+	if skipped, ok := errors.AsType[*client.SkippedNodesError](err); ok {
+		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --local.", printable(skipped.Error()))
+	}
+	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
+		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.Server)
+	}
+	return f.explain(err)
+}

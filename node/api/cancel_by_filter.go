@@ -1,0 +1,99 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// cancelParallelism is the number of jobs that one request cancels at a time, so that they share a disk sync.
+const cancelParallelism = 64
+
+// cancelPage is the response to POST /jobs/cancel. An empty page may still have a cursor.
+type cancelPage struct {
+	Cancelled []string `json:"cancelled"`
+	pageEnd
+}
+
+// cancelByFilter serves POST /jobs/cancel, which cancels one page of the unfinished jobs that match a filter. If a job cannot be
+// cancelled now, the cursor leads to that job, or its rejection is the response if no other job was cancelled.
+func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
+	filter, err := cancelFilterOf(r)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	found, err := h.selectJobs(r.Context(), filter)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	outcomes := make([]jobOutcome, len(found.jobs))
+	var group errgroup.Group
+	group.SetLimit(cancelParallelism)
+	for i, j := range found.jobs {
+		group.Go(func() error {
+			outcomes[i] = h.actOnJob(r, j.id, "cancel", lookup.cancel)
+			return nil
+		})
+	}
+	_ = group.Wait() // errors are in outcomes
+	cancelled := []string{}
+	for i, o := range outcomes {
+		if o.status == http.StatusOK {
+			cancelled = append(cancelled, found.jobs[i].summary.JobID)
+		}
+	}
+	rejected := slices.IndexFunc(outcomes, func(o jobOutcome) bool { return o.status != http.StatusOK && !o.movedOn() })
+	if rejected >= 0 {
+		if len(cancelled) == 0 {
+			return outcomes[rejected].relay(w)
+		}
+		found.resumeAt(found.jobs[rejected].id)
+	}
+	return writeJSON(w, http.StatusOK, cancelPage{cancelled, found.end()})
+}
+
+// cancelFilterOf reads the filter from the query string, and confines it to the user of a user token.
+func cancelFilterOf(r *http.Request) (jobFilter, error) {
+	if n, _ := io.ReadFull(r.Body, make([]byte, 1)); n > 0 {
+		return jobFilter{}, fault.New(fault.Invalid, "the filter must be in the query string, such as ?user_id=alice, and the body must be empty")
+	}
+	params, err := paramsOf(r.URL.RawQuery, append(filterParams(), "all")...)
+	if err != nil {
+		return jobFilter{}, err
+	}
+	if err := checkCancelParams(params); err != nil {
+		return jobFilter{}, err
+	}
+	// The token check does not set user_id, because the token's user would then pass for a filter that the client has chosen.
+	if user := auth.User(r.Context()); user != "" {
+		if named := params.Get("user_id"); named != "" && named != user {
+			return jobFilter{}, &statusError{http.StatusForbidden, auth.OtherUser("user_id", user, named)}
+		}
+		params.Set("user_id", user)
+	}
+	params.Del("all")
+	params.Set("status", string(job.Queued))
+	return filterOf(params, maxLimit, scopeCluster)
+}
+
+// checkCancelParams rejects a filter that selects no unfinished job, or that selects all of them without saying so.
+func checkCancelParams(params url.Values) error {
+	all, err := flagParam(params, "all")
+	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until"}
+	switch status := job.Status(params.Get("status")); {
+	case err != nil:
+		return err
+	case status != "" && status != job.Queued:
+		return fault.New(fault.Invalid, "status must be queued or absent, because only unfinished jobs can be cancelled, got %q", status)
+	case !all && !slices.ContainsFunc(narrowing, params.Has):
+		return fault.New(fault.Invalid, "a cancellation needs one of %v, or all=true to cancel every unfinished job", narrowing)
+	}
+	return nil
+}

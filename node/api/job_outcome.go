@@ -1,0 +1,52 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// jobOutcome is the response to the cancellation or redrive of one of the jobs that a filter has selected.
+type jobOutcome struct {
+	status int
+	*bufferedResponse
+}
+
+// actOnJob serves POST /jobs/{id}/action on behalf of r. The job takes the path of a client's request, which finds its node even
+// during a handoff.
+func (h *handler) actOnJob(r *http.Request, id job.ID, action string, serve func(lookup, http.ResponseWriter, *http.Request) int) jobOutcome {
+	single := withPath(r, "/jobs/"+id.String()+"/"+action)
+	single.URL.RawQuery, single.Body, single.GetBody = "", http.NoBody, nil
+	single.SetPathValue("id", id.String())
+	w := &bufferedResponse{header: make(http.Header)}
+	return jobOutcome{h.withSecondLookup(serve)(w, single), w}
+}
+
+// movedOn reports whether the job has expired or changed its status since the filter selected it.
+func (o jobOutcome) movedOn() bool {
+	return o.status == http.StatusNotFound || o.status == http.StatusConflict
+}
+
+// relay makes a rejection the response to the whole request.
+func (o jobOutcome) relay(w http.ResponseWriter) int {
+	if o.status == statusClientClosed {
+		return o.status
+	}
+	for name, values := range o.header {
+		w.Header()[name] = values
+	}
+	w.WriteHeader(o.status)
+	_, _ = o.WriteTo(w) // a disconnected client cannot be sent an error
+	return o.status
+}
+
+// resumeAt ends the page before a job, so that the next page starts with that job.
+func (s *selection) resumeAt(id job.ID) {
+	for i := len(id) - 1; i >= 0; i-- { // a cursor excludes its own ID, so add one
+		id[i]++
+		if id[i] != 0 {
+			break
+		}
+	}
+	s.next = id
+}

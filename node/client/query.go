@@ -1,0 +1,168 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// The values of Query.Scope.
+const (
+	ScopeNode    = "node"    // the jobs of the node that gets the request
+	ScopeCluster = "cluster" // the jobs of every node of its cluster
+)
+
+// Query selects jobs to list, cancel or redrive. Zero fields select everything.
+type Query struct {
+	UserID  string
+	Status  job.Status
+	Target  string // host[:port] as in the URL
+	Webhook job.WebhookState
+	// PageSize is how many jobs to ask for at a time; 0 leaves it to the node.
+	PageSize int
+
+	ResponseStatus string // the status of the latest response, such as "401", or its class, such as "4xx"
+	Reason         string // a prefix of the failure reason
+	KeyPrefix      string // a prefix of the idempotency key
+	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
+	Since, Until time.Time
+	// Scope is ScopeNode or ScopeCluster. The default is ScopeNode for List, and ScopeCluster for the other methods.
+	Scope string
+	// All confirms that CancelMatching may cancel every unfinished job. Without it, the node rejects a query that selects them all.
+	All bool
+}
+
+// params returns the query string for a route. It omits the route's default scope, because a v0.3.0 node rejects that parameter.
+func (q Query) params(routeScope string) url.Values {
+	if q.Scope == routeScope {
+		q.Scope = ""
+	}
+	params := queryOf(map[string]string{
+		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook),
+		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "scope": q.Scope,
+	})
+	for name, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
+		if !at.IsZero() {
+			params.Set(name, strconv.FormatInt(at.UnixMilli(), 10))
+		}
+	}
+	if q.PageSize != 0 {
+		params.Set("limit", strconv.Itoa(q.PageSize))
+	}
+	return params
+}
+
+// SkippedNodesError ends an iteration that has not covered the jobs of every node. The results before it are valid.
+type SkippedNodesError struct {
+	// Nodes maps the ID of each such node to the reason.
+	Nodes map[string]string
+}
+
+// Error names the nodes and the reasons.
+func (e *SkippedNodesError) Error() string {
+	var parts []string
+	for _, id := range slices.Sorted(maps.Keys(e.Nodes)) {
+		parts = append(parts, fmt.Sprintf("the jobs of node %s were skipped: %s", id, e.Nodes[id]))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// List iterates over jobs from newest to oldest. It fetches pages as needed and stops after an error. Listed jobs have no
+// headers, attempts or result.
+func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
+	list := request{method: http.MethodGet, path: "/jobs", query: q.params(ScopeNode)}
+	return untilError(paginate(ctx, c, list, func(p page) []Job { return p.Jobs }))
+}
+
+// CancelMatching cancels the unfinished jobs that match q as the caller iterates, and yields their IDs.
+//
+// After a fault of kind Overloaded, Draining or Unavailable, the caller may wait for its RetryAfter and continue, which sends the
+// request again. Other errors end the iteration. A new call is always safe.
+func (c *Client) CancelMatching(ctx context.Context, q Query) iter.Seq2[string, error] {
+	params := q.params(ScopeCluster)
+	if q.All {
+		params.Set("all", "true")
+	}
+	return paginate(ctx, c, request{method: http.MethodPost, path: "/jobs/cancel", query: params}, func(p page) []string { return p.Cancelled })
+}
+
+// RedriveMatching redrives the finished jobs that match q as the caller iterates, and yields the receipts of the new jobs. Without
+// Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, and cancelled jobs unless Reason
+// selects them. Errors are as for CancelMatching.
+func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
+	q.Scope = cmp.Or(q.Scope, ScopeCluster)
+	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(ScopeNode), body: changes.body()}
+	return paginate(ctx, c, redrive, func(p page) []Receipt { return p.Redriven })
+}
+
+// page is a page of a list, a cancellation or a redrive.
+type page struct {
+	Jobs         []Job     `json:"jobs"`
+	Cancelled    []string  `json:"cancelled"`
+	Redriven     []Receipt `json:"redriven"`
+	NextCursor   string    `json:"next_cursor"`
+	SkippedNodes []struct {
+		NodeID string `json:"node_id"`
+		Error  string `json:"error"`
+	} `json:"skipped_nodes"`
+}
+
+func (p *page) valid() bool { return p.Jobs != nil || p.Cancelled != nil || p.Redriven != nil }
+
+// paginate yields the items of each page. If the caller continues after a temporary rejection, it requests the
+// same page again.
+func paginate[T any](ctx context.Context, c *Client, first request, items func(page) []T) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
+		q, skipped := first, make(map[string]string)
+		q.query = maps.Clone(q.query)
+		for more := true; more; {
+			p, err := fetch[page](ctx, c, q)
+			if err != nil {
+				if !yield(none, err) || !temporary(err) {
+					return
+				}
+				continue
+			}
+			for _, item := range items(p) {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			for _, n := range p.SkippedNodes {
+				skipped[n.NodeID] = n.Error
+			}
+			more = p.NextCursor != ""
+			q.query.Set("cursor", p.NextCursor)
+		}
+		if len(skipped) > 0 {
+			yield(none, &SkippedNodesError{Nodes: skipped})
+		}
+	}
+}
+
+func temporary(err error) bool {
+	return fault.Is(err, fault.Overloaded) || fault.Is(err, fault.Draining) || fault.Is(err, fault.Unavailable)
+}
+
+// untilError ends an iteration after its first error.
+func untilError[T any](all iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for item, err := range all {
+			if !yield(item, err) || err != nil {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package replication
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+func TestOnlyCurrentNodesReadACopyWithWebhookHeaders(t *testing.T) {
+	c, err := newCodec(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, headers := range [][]job.Header{nil, {{Name: "Authorization", Value: "secret"}}} {
+		j := &job.Job{ID: job.ID{1}, Request: job.Request{WebhookHeaders: headers}}
+		w, err := c.encode(opPut, store.Handed{Job: j}, stamp{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := c.decode([]string{j.ID.String(), "0", string(w.job), string(w.state), ""})
+		if err != nil || !slices.Equal(got.Job.Request.WebhookHeaders, headers) {
+			t.Errorf("the copy has the headers %v, want %v; error %v", got.Job.Request.WebhookHeaders, headers, err)
+		}
+		plain, _ := c.open(j.ID, "job", w.job)
+		if err := c.dec.Unmarshal(plain, new(job.Job)); (err == nil) != (headers == nil) {
+			t.Errorf("with the headers %v, v0.3.0 gets the error %v", headers, err)
+		}
+	}
+}

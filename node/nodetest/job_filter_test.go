@@ -1,0 +1,259 @@
+package nodetest_test
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// onBothStores plays a scene on a Pebble store and on a SQLite store.
+func onBothStores(t *testing.T, scene func(*testing.T, *stage), edit ...func(*node.Config)) {
+	t.Helper()
+	t.Run("pebble", func(t *testing.T) { play(t, scene, edit...) })
+	t.Run("sqlite", func(t *testing.T) { play(t, scene, append(edit, onSQLite(t))...) })
+}
+
+// crashUnlessSQLite kills and restarts the node. A simulated crash would not release the lock on a SQLite file.
+func (s *stage) crashUnlessSQLite() {
+	onPebble := true
+	s.node.Configure(func(c *node.Config) { onPebble = c.StoreBackend != "sqlite" })
+	if onPebble {
+		s.node.Kill(nodetest.ProcessDeath)
+		s.node.Start()
+	}
+}
+
+// untilFailure returns the results of an iteration, and the error that has ended it.
+func untilFailure[T any](results iter.Seq2[T, error]) (all []T, _ error) {
+	for result, err := range results {
+		if err != nil {
+			return all, err
+		}
+		all = append(all, result)
+	}
+	return all, nil
+}
+
+func (s *stage) cancelMatching(q client.Query) []string {
+	s.t.Helper()
+	ids, err := untilFailure(s.node.Client().CancelMatching(s.t.Context(), q))
+	if err != nil {
+		s.t.Fatalf("cancel: %v", err)
+	}
+	return ids
+}
+
+func (s *stage) redriveMatching(q client.Query, authorization string) []client.Receipt {
+	s.t.Helper()
+	changes := client.HeaderChanges{Headers: map[string]string{"authorization": authorization}}
+	receipts, err := untilFailure(s.node.Client().RedriveMatching(s.t.Context(), q, changes))
+	if err != nil {
+		s.t.Fatalf("redrive: %v", err)
+	}
+	return receipts
+}
+
+// acceptOnly makes a server respond with 401 to any other Authorization.
+func acceptOnly(server *nodetest.Server, authorization string) {
+	server.Answer(func(q nodetest.Request) nodetest.Reply {
+		if !slices.Equal(q.Header["Authorization"], []string{authorization}) {
+			return nodetest.Status(http.StatusUnauthorized)
+		}
+		return nodetest.Text("ok")
+	})
+}
+
+func withStaleKey(sub *client.Submission) {
+	sub.Headers = map[string]string{"Authorization": "stale", "X-Kept": "yes"}
+}
+
+func TestCancelByFilter(t *testing.T) {
+	onBothStores(t, func(t *testing.T, s *stage) {
+		s.settled(s.submit()) // key-1
+		s.target.Reply(nodetest.Hang())
+		early := s.submit(delayedBy(time.Hour))
+		<-time.After(time.Second)
+		since := time.Now()
+		running, waiting, delayed := s.submit(), s.submit(), s.submit(delayedBy(time.Hour))
+		bobs := s.submit(user("bob"), delayedBy(time.Hour))
+		for _, step := range []struct {
+			q    client.Query
+			want []string
+		}{
+			{client.Query{KeyPrefix: "key-1"}, nil},
+			{client.Query{Target: "other.test"}, nil},
+			{client.Query{UserID: "user", Since: since, PageSize: 2}, []string{delayed, waiting, running}},
+			{client.Query{KeyPrefix: "key-2"}, []string{early}},
+			{client.Query{All: true}, []string{bobs}},
+		} {
+			if got := s.cancelMatching(step.q); !slices.Equal(got, step.want) {
+				t.Errorf("%+v cancelled %v, want %v", step.q, got, step.want)
+			}
+		}
+		s.node.Stop()
+		s.node.Start()
+		if got := s.list(client.Query{Reason: job.ReasonCancelled}); len(got) != 5 {
+			t.Errorf("%d jobs are cancelled after a restart, want 5", len(got))
+		}
+	}, takes(100, 1))
+}
+
+func TestInvalidFiltersChangeNothing(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		id := s.submit(delayedBy(time.Hour))
+		for _, c := range [][3]string{ // the path, the body, and a part of the error
+			{"/jobs/cancel", "", "or all=true"},
+			{"/jobs/cancel?status=queued&webhook=none&scope=node&limit=5", "", "or all=true"},
+			{"/jobs/cancel?all=false", "", "all must be true or absent"},
+			{"/jobs/cancel?user_id=", "", "must not be empty"},
+			{"/jobs/cancel?all=true&user=bob", "", "a parameter must be one of"},
+			{"/jobs/cancel?all=true", `{"user_id":"bob"}`, "must be in the query string"},
+			{"/jobs/cancel?all=true&status=failed", "", "only unfinished jobs"},
+			{"/jobs/cancel?all=true&scope=region", "", "scope must be node or cluster"},
+			{"/jobs/redrive?status=queued", "", "only finished jobs"},
+			{"/jobs/redrive?response_status=40", "", "such as 401"},
+			{"/jobs/redrive?response_status=40x", "", "such as 401"},
+			{"/jobs/redrive?response_status=0xx", "", "such as 401"},
+			{"/jobs/redrive", `{"header":{"A":"b"}}`, "may have only"},
+			{"/jobs/redrive", `{"headers":{"A":"b\n"}}`, "valid header value"},
+			{"/jobs/" + id + "/redrive", `{"webhook_headers":{"Webhook-Signature":"v1,x"}}`, "sets or signs"},
+		} {
+			if status, _, got := s.send("POST", c[0], strings.NewReader(c[1]), nil); status != http.StatusBadRequest || !strings.Contains(got, c[2]) {
+				t.Errorf("%s with body %q: %d %s", c[0], c[1], status, got)
+			}
+		}
+		if j := s.get(id); j.Status != job.Queued {
+			t.Errorf("the job is %s", j.Status)
+		}
+		s.cancel(id)
+	})
+}
+
+func TestUserTokenCancelsOnlyItsOwnJobs(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		for i, n := range r.nodes {
+			r.node = n
+			body := fmt.Sprintf(`{"idempotent_key": "k%d", "method": "GET", "url": "http://target.test/", "delay_ms": 3600000}`, i)
+			adas := firstJobID.FindString(r.as("ada", "POST", "/jobs", body).want(t, 201, "").body)
+			bobs := firstJobID.FindString(r.as("bob", "POST", "/jobs", body).want(t, 201, "").body)
+			r.as("ada", "POST", "/jobs/cancel", "").want(t, 400, "all=true")
+			r.as("ada", "POST", "/jobs/cancel?all=true", "").want(t, 200, `{"cancelled":["`+adas+`"]}`)
+			r.as("bob", "POST", fmt.Sprint("/jobs/redrive?scope=cluster&reason=cancelled&key_prefix=k", i), "").want(t, 200, `{"redriven":[]}`)
+			r.as("bob", "GET", "/jobs?scope=cluster&status=queued", "").want(t, 200, bobs)
+			r.as("bob", "POST", "/jobs/cancel?user_id=bob", "").want(t, 200, bobs)
+		}
+	}, withUserTokens)
+}
+
+func TestRedriveByResponseStatusReplacesAHeader(t *testing.T) {
+	onBothStores(t, func(t *testing.T, s *stage) {
+		acceptOnly(s.target, "fresh")
+		good := s.submit(func(sub *client.Submission) { sub.Headers = map[string]string{"Authorization": "fresh"} })
+		for range 5 {
+			s.submit(withStaleKey)
+		}
+		s.node.WaitIdle()
+		for status, want := range map[string]int{"401": 5, "4xx": 5, "200": 1, "5XX": 0} {
+			if got := s.list(client.Query{ResponseStatus: status, PageSize: 2}); len(got) != want {
+				t.Errorf("%d jobs have the status %s, want %d", len(got), status, want)
+			}
+		}
+		if got := s.redriveMatching(client.Query{}, "fresh"); len(got) != 0 {
+			t.Errorf("a filter without a status redrove the completed jobs %v", got)
+		}
+		receipts := s.redriveMatching(client.Query{ResponseStatus: "401", PageSize: 2}, "fresh")
+		s.node.Stop()
+		s.node.Start()
+		for _, r := range receipts {
+			if j := s.settled(r.JobID); j.ResponseStatus != http.StatusOK || j.Headers["X-Kept"] != "yes" {
+				t.Errorf("the new job is %+v", j)
+			}
+		}
+		if again := s.redriveMatching(client.Query{ResponseStatus: "401"}, "fresh"); len(receipts) != 5 || len(again) != 0 {
+			t.Errorf("%d jobs were redriven, and then %d", len(receipts), len(again))
+		}
+		if key := s.get(good).IdempotentKey; key != "key-1" {
+			t.Errorf("the job shows the key %q", key)
+		}
+	}, takes(100, 10))
+}
+
+func TestFilterCoversEveryNodeOnce(t *testing.T) {
+	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+		acceptOnly(r.target, "fresh")
+		var finished, delayed []string
+		for i := range 12 {
+			tenant := user(r.tenantOf(r.nodes[i*i%7%3]))
+			finished = append(finished, r.settled(r.submit(tenant, withStaleKey)).JobID)
+			delayed = append(delayed, r.submit(tenant, delayedBy(time.Hour)))
+		}
+		for _, ids := range [][]string{finished, delayed} {
+			slices.Sort(ids)
+			slices.Reverse(ids)
+		}
+		r.nodes[1].Stop() // copies its finished jobs to the others
+		r.nodes[1].Start()
+		<-time.After(time.Minute)
+		r.node = r.nodes[2]
+		unauthorized := client.Query{ResponseStatus: "401", Scope: client.ScopeCluster, PageSize: 2}
+		if got := r.list(unauthorized); !slices.Equal(got, finished) {
+			t.Errorf("listed %v, want %v", got, finished)
+		}
+		if got := r.cancelMatching(client.Query{KeyPrefix: "key-", PageSize: 5}); !slices.Equal(got, delayed) {
+			t.Errorf("cancelled %v, want %v", got, delayed)
+		}
+		redriven := 0
+		for _, r.node = range slices.Backward(r.nodes) {
+			redriven += len(r.redriveMatching(unauthorized, "fresh"))
+		}
+		r.idle()
+		if got := r.list(client.Query{ResponseStatus: "200", Scope: client.ScopeCluster}); redriven != 12 || len(got) != 12 {
+			t.Errorf("%d jobs were redriven, and %d have succeeded", redriven, len(got))
+		}
+	})
+}
+
+func TestFilterReportsThePeersThatItSkips(t *testing.T) {
+	for want, reply := range map[string]nodetest.Reply{"older release": nodetest.Status(http.StatusBadRequest), "did not respond": nodetest.Hang()} {
+		pair(t, func(t *testing.T, r *testCluster, tenant string) {
+			id := r.submit(user(tenant), delayedBy(time.Hour))
+			r.nodes[1].Kill(nodetest.ProcessDeath)
+			r.Add(nodetest.NewServer(r.nodes[1].Machine, "80")).Reply(reply)
+			got, err := untilFailure(r.node.Client().CancelMatching(t.Context(), client.Query{KeyPrefix: "key-"}))
+			skipped, ok := errors.AsType[*client.SkippedNodesError](err)
+			if !slices.Equal(got, []string{id}) || !ok || !strings.Contains(skipped.Nodes["node-1"], want) {
+				t.Errorf("cancelled %v with the error %v, want %s and %q", got, err, id, want)
+			}
+		})
+	}
+}
+
+func TestRedriveCannotGiveARouteCallTheBackendsKeys(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		acceptOnly(s.target, "fresh")
+		id := s.startVia("Idempotency-Key", "k", "Authorization", "stale").id()
+		s.ended(id)
+		redrive := func(name string) (client.Receipt, error) {
+			return s.node.Client().RedriveWith(t.Context(), id, client.HeaderChanges{Headers: map[string]string{name: "fresh"}})
+		}
+		for _, name := range []string{"X-Aqueduct-Key-Places", "host"} {
+			if _, err := redrive(name); !fault.Is(err, fault.Invalid) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		if got, err := redrive("Authorization"); err != nil || s.ended(got.JobID).ResponseStatus != http.StatusOK {
+			t.Errorf("a new API key: %+v, %v", got, err)
+		}
+	}, route(0))
+}
