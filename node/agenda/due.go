@@ -18,13 +18,15 @@ func (a *Agenda) processAll(ctx context.Context, due []store.Due) (done, failed 
 	for _, deadlines := range []bool{false, true} {
 		var group errgroup.Group
 		group.SetLimit(maxParallel)
-		for i, d := range due {
-			if (d.Kind == store.DueDeadline) == deadlines && ctx.Err() == nil {
-				group.Go(func() error {
-					results[i] = a.process(ctx, d)
-					return nil
-				})
-			}
+		for _, run := range orderedRuns(due, deadlines) {
+			group.Go(func() error {
+				for _, i := range run {
+					if ctx.Err() == nil {
+						results[i] = a.process(ctx, due[i])
+					}
+				}
+				return nil
+			})
 		}
 		_ = group.Wait() // errors are in results
 	}
@@ -42,6 +44,26 @@ func (a *Agenda) processAll(ctx context.Context, due []store.Due) (done, failed 
 		a.logFailure("do", failed, first)
 	}
 	return done, failed
+}
+
+// orderedRuns returns the indexes of the deadlines or of the retries in due, grouped into runs that may be processed concurrently.
+// The jobs of one tenant queue form one run, so that they join the queue in the store's order: by due time, and then by ID.
+func orderedRuns(due []store.Due, deadlines bool) (runs [][]int) {
+	runOf := make(map[job.Lane]int)
+	for i, d := range due {
+		if (d.Kind == store.DueDeadline) != deadlines {
+			continue
+		}
+		if d.Kind == store.DueCall {
+			if run, ok := runOf[d.Lane]; ok {
+				runs[run] = append(runs[run], i)
+				continue
+			}
+			runOf[d.Lane] = len(runs)
+		}
+		runs = append(runs, []int{i})
+	}
+	return runs
 }
 
 // result is the outcome of processing one due item. The zero value means that the item must stay due for now.

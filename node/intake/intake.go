@@ -129,6 +129,7 @@ type Intake struct {
 	redelivering sync.Map
 	full         diskFullBackoff
 	accepted     atomic.Int64
+	sequence     idSequence
 }
 
 // New returns an intake.
@@ -348,7 +349,7 @@ func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*
 	if !redriveOf.IsZero() {
 		r.BatchLine = nil // the batch keeps the first result
 	}
-	id, err := in.IDs.New(now)
+	id, err := in.sequence.next(in.IDs, now)
 	if err != nil {
 		return nil, fault.Wrap(fault.Internal, err, "")
 	}

@@ -9,7 +9,8 @@ import (
 )
 
 // ID identifies a job. Its 16 bytes hold 48 bits of Unix milliseconds, the 24-bit tag of the node that accepted the job, and 56
-// random bits. IDs sort by acceptance time, to the millisecond.
+// random bits. IDs sort by acceptance time, to the millisecond. Package intake puts a counter into the first 12 of the random
+// bits, so that the IDs of one node also sort within a millisecond.
 type ID [16]byte
 
 // ParseID reads the 32 lower-case hexadecimal digits that String writes.
