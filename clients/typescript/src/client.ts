@@ -1,6 +1,6 @@
 import { Backoff } from "./backoff.js";
-import { AquiferError, checkStatus } from "./error.js";
-import type { Job, JobEvent, Outcome, Receipt, Submission } from "./job.js";
+import { AquiferError, checkStatus, SkippedNodesError } from "./error.js";
+import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.js";
 import { persist, resumable } from "./resume.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
@@ -30,10 +30,19 @@ interface BatchResult {
   retry_after_seconds?: number;
 }
 
+interface Page {
+  jobs?: Job[];
+  cancelled?: string[];
+  redriven?: Receipt[];
+  next_cursor?: string;
+  skipped_nodes?: { node_id: string; error: string }[];
+}
+
 /**
  * A client of a node's job API. An error response is thrown as an AquiferError.
  *
- * Only the methods that follow a job reconnect. The others send one request, and are safe to call again.
+ * The methods that follow a job or take a filter reconnect. The others send one request. All but `redrive` are safe to call again.
+ * A filter that has missed a node of the cluster ends with a SkippedNodesError.
  */
 export class Client {
   readonly #base: string;
@@ -73,6 +82,32 @@ export class Client {
   /** Cancels a job and returns it. A job that has finished in another way gives status 409. */
   async cancel(id: string, options: CallOptions = {}): Promise<Job> {
     return (await this.#send("POST", `${jobPath(id)}/cancel`, options)).json();
+  }
+
+  /** Runs a finished job again as a new job. */
+  async redrive(id: string, changes?: HeaderChanges, options: CallOptions = {}): Promise<Receipt> {
+    return (await this.#send("POST", `${jobPath(id)}/redrive`, options, changes)).json();
+  }
+
+  /** Yields the jobs that match a filter, from newest to oldest, without their headers, attempts and results. */
+  async *listJobs(filter: JobFilter = {}, options: CallOptions = {}): AsyncGenerator<Job, void> {
+    for await (const page of this.#pages("GET", "/jobs", filter, options)) yield* page.jobs ?? [];
+  }
+
+  /** Cancels the unfinished jobs that match a filter, and returns their IDs. An empty filter needs `all`. */
+  async cancelJobs(filter: JobFilter & { all?: true }, options: CallOptions = {}): Promise<string[]> {
+    const ids: string[] = [];
+    for await (const page of this.#pages("POST", "/jobs/cancel", filter, options)) ids.push(...(page.cancelled ?? []));
+    return ids;
+  }
+
+  /** Redrives each matching job once. A filter without `status` and `response_status` selects failed jobs. */
+  async redriveJobs(filter: JobFilter, changes?: HeaderChanges, options: CallOptions = {}): Promise<Receipt[]> {
+    const receipts: Receipt[] = [];
+    for await (const page of this.#pages("POST", "/jobs/redrive", filter, options, changes)) {
+      receipts.push(...(page.redriven ?? []));
+    }
+    return receipts;
   }
 
   /** Waits until a job has finished. A failed job is an outcome, not an exception. Like `events`, it can replace the webhook. */
@@ -135,6 +170,29 @@ export class Client {
     const first = await persist(() => reopen(""), backoff).finally(unlisten);
     const status = Number(first.headers.get("X-Aqueduct-Upstream-Status"));
     return resumable({ first, connections, reopen, signal, reconnectTimeoutMs }, status);
+  }
+
+  async *#pages(
+    method: string,
+    path: string,
+    filter: JobFilter,
+    options: CallOptions,
+    json?: object,
+  ): AsyncGenerator<Page, void> {
+    // The node rejects an empty value. Dropping an undefined one instead would select more jobs than the caller meant.
+    const query = new URLSearchParams({ scope: "cluster" });
+    for (const [name, value] of Object.entries(filter)) query.set(name, String(value ?? ""));
+    const skipped = new Map<string, string>();
+    for (;;) {
+      const backoff = new Backoff(this.#options.reconnectTimeoutMs, options.signal);
+      const response = await persist(() => this.#send(method, `${path}?${query}`, options, json), backoff);
+      const page: Page = await response.json();
+      yield page;
+      for (const { node_id, error } of page.skipped_nodes ?? []) skipped.set(node_id, error);
+      if (!page.next_cursor) break;
+      query.set("cursor", page.next_cursor);
+    }
+    if (skipped.size > 0) throw new SkippedNodesError(skipped);
   }
 
   async #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {

@@ -17,6 +17,18 @@ export class AquiferError extends Error {
   }
 }
 
+/** A filter was applied to the jobs of only some nodes of the cluster. */
+export class SkippedNodesError extends Error {
+  override name = "SkippedNodesError";
+  /** The reason for each other node, by its ID. */
+  readonly nodes: ReadonlyMap<string, string>;
+
+  constructor(nodes: ReadonlyMap<string, string>) {
+    super([...nodes].map(([id, why]) => `the jobs of node ${id} were skipped: ${why}`).join("; "));
+    this.nodes = nodes;
+  }
+}
+
 function isErrorBody(body: unknown): body is { error: string } {
   return typeof body === "object" && body !== null && "error" in body && typeof body.error === "string";
 }

@@ -10,7 +10,7 @@ export {
   Session,
 } from "../../../websocket/js/aquifer.mjs";
 export { type CallOptions, Client, type ClientOptions } from "./client.js";
-export { AquiferError } from "./error.js";
+export { AquiferError, SkippedNodesError } from "./error.js";
 export type * from "./job.js";
 export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";
 export { verifyWebhook, WebhookVerificationError } from "./webhook.js";

@@ -18,6 +18,8 @@ export interface Submission {
   /** A binary body, instead of `body`. */
   body_base64?: string;
   webhook_url?: string;
+  /** Sent with each delivery of the webhook. */
+  webhook_headers?: Record<string, string | number | boolean>;
   /** 0 to 100, or -1 to retry until success. */
   max_retries?: number;
   /** 0 to 100, or -1 to retry for 24 hours. */
@@ -35,6 +37,31 @@ export interface Submission {
   stream_response?: boolean;
 }
 
+/** Selects the jobs to list, cancel or redrive. The node rejects a field that is present but undefined or empty. */
+export interface JobFilter {
+  user_id?: string | number;
+  status?: JobStatus;
+  /** `host` or `host:port`, as in the URL. */
+  target?: string;
+  /** The status of the latest response, such as 401, or its class, such as "4xx". */
+  response_status?: number | string;
+  /** A prefix of the failure reason. */
+  reason?: string;
+  /** A prefix of the idempotency key. */
+  key_prefix?: string;
+  webhook?: WebhookStatus["state"];
+  /** Bounds of the time at which a job finished or, while it is unfinished, was accepted. */
+  since?: number;
+  until?: number;
+  /** The default is "cluster". */
+  scope?: "cluster" | "node";
+  /** The size of a page. */
+  limit?: number;
+}
+
+/** The headers that a redrive sets in the new job. Each replaces the header of the same name. */
+export type HeaderChanges = Pick<Submission, "headers" | "webhook_headers">;
+
 /** The node's response to a submission. */
 export interface Receipt {
   job_id: string;
@@ -44,6 +71,7 @@ export interface Receipt {
   /** The earlier job has a different request. */
   payload_mismatch?: boolean;
   result_key?: string;
+  redrive_of?: string;
   result?: Result;
   /** Likely mistakes in the submission. */
   warnings?: string[];
@@ -54,11 +82,13 @@ export interface Job {
   job_id: string;
   status: JobStatus;
   user_id: string;
+  idempotent_key?: string;
   url: string;
   pool_id?: string;
   method: string;
   headers?: Record<string, string>;
   webhook_url: string;
+  webhook_headers?: Record<string, string>;
   created_at: number;
   /** The deadline that the client set, or 0. */
   execute_before: number;

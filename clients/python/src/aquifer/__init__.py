@@ -1,10 +1,10 @@
 """Client for Aquifer, a durable, paced HTTP dispatcher."""
 
 from ._client import AsyncClient, Client
-from ._errors import APIError, InvalidSignatureError
+from ._errors import APIError, InvalidSignatureError, SkippedNodesError
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
-from ._schema import Attempt, Job, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._schema import Attempt, Job, JobFilter, Receipt, Result, Submission, Waiting, WebhookStatus
 from ._transport import AsyncResumingTransport, ResumingTransport
 from ._webhook import verify_webhook
 
@@ -18,10 +18,12 @@ __all__ = [
     "Event",
     "InvalidSignatureError",
     "Job",
+    "JobFilter",
     "JobResponse",
     "Receipt",
     "Result",
     "ResumingTransport",
+    "SkippedNodesError",
     "Submission",
     "Waiting",
     "WebhookStatus",

@@ -4,7 +4,7 @@ import base64
 import math
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, cast
 from urllib.parse import quote
 
@@ -12,12 +12,15 @@ import httpx2
 
 from ._errors import APIError, json_object, response_error
 from ._events import EventSource
+from ._pages import Pages
 from ._response import BodySource
 from ._retry import Backoff, is_transient
-from ._schema import Durability, Job, Receipt, Submission
+from ._schema import Durability, Job, JobFilter, Receipt, Submission
 
 # The node writes to an event stream every 15 s.
 _MAX_SILENCE = 45.0
+
+Headers = Mapping[str, str] | None
 
 
 class API:
@@ -46,11 +49,30 @@ class API:
         headers = self._headers | ({"X-Aqueduct-Durability": durability} if durability else {})
         return self._http.build_request("POST", self._base + path, json=body, headers=headers)
 
-    def job(self, method: str, job_id: str, suffix: str = "") -> httpx2.Request:
+    def job(self, method: str, job_id: str, suffix: str = "", body: object = None) -> httpx2.Request:
         if not job_id.strip("."):
             raise ValueError(f"job_id must be the ID of a job, got {job_id!r}")
         url = f"{self._base}/jobs/{quote(job_id, safe='')}{suffix}"
-        return self._http.build_request(method, url, headers=self._headers)
+        return self._http.build_request(method, url, json=body, headers=self._headers)
+
+    def redrive(self, job_id: str, headers: Headers, webhook_headers: Headers) -> httpx2.Request:
+        return self.job("POST", job_id, "/redrive", _header_changes(headers, webhook_headers))
+
+    def list_jobs(self, where: JobFilter) -> Pages[Job]:
+        return Pages(self._filtered("GET", "/jobs", where), "jobs", self.patience)
+
+    def cancel_jobs(self, where: JobFilter, every_job: bool) -> Pages[str]:
+        params = {**where, "all": "true"} if every_job else where
+        return Pages(self._filtered("POST", "/jobs/cancel", params), "cancelled", self.patience)
+
+    def redrive_jobs(self, where: JobFilter, headers: Headers, webhook_headers: Headers) -> Pages[Receipt]:
+        request = self._filtered("POST", "/jobs/redrive", where, _header_changes(headers, webhook_headers))
+        return Pages(request, "redriven", self.patience)
+
+    def _filtered(self, method: str, path: str, where: Mapping[str, object], body: object = None) -> httpx2.Request:
+        # The node rejects an empty value. Dropping a None instead would select more jobs than the caller meant.
+        params = {"scope": "cluster"} | {name: "" if value is None else str(value) for name, value in where.items()}
+        return self._http.build_request(method, self._base + path, params=params, json=body, headers=self._headers)
 
     def events(self, job_id: str, last_id: str | None) -> EventSource:
         request = self.job("GET", job_id, "/stream")
@@ -69,6 +91,11 @@ def _encode(job: Submission) -> dict[str, object]:
         del fields["body"]
         fields["body_base64"] = base64.b64encode(body).decode()
     return fields
+
+
+def _header_changes(headers: Headers, webhook_headers: Headers) -> dict[str, dict[str, str]] | None:
+    changes = {"headers": headers, "webhook_headers": webhook_headers}
+    return {field: dict(values) for field, values in changes.items() if values} or None
 
 
 def _decode(response: httpx2.Response, required: str) -> dict[str, Any]:

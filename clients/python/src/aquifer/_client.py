@@ -8,13 +8,14 @@ from typing import Self, Unpack
 import anyio
 import httpx2
 
-from ._api import API, Poll, decode_batch, decode_job, decode_receipt
+from ._api import API, Headers, Poll, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
+from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
-from ._schema import Durability, Job, Receipt, Submission
+from ._schema import Durability, Job, JobFilter, Receipt, Submission
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=5.0)
 # Each open stream holds a connection, so a limit would block other calls.
@@ -28,7 +29,9 @@ class Client:
     timeouts, TLS or proxy settings; close closes it too.
 
     Methods raise APIError for an error response, and httpx2.TransportError if the connection fails. wait, events and
-    response first reconnect for patience seconds without progress. The other methods do not retry.
+    response first reconnect for patience seconds without progress. list_jobs, cancel_jobs and redrive_jobs wait out
+    temporary rejections for as long, and end with SkippedNodesError if they missed a node of the cluster. The other
+    methods do not retry.
     """
 
     def __init__(
@@ -59,6 +62,24 @@ class Client:
     def cancel(self, job_id: str) -> Job:
         """End an unfinished job and return it. A job that has finished in another way gives status 409."""
         return decode_job(self._http.send(self._api.job("POST", job_id, "/cancel")))
+
+    def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
+        """Run a finished job again as a new job. The given headers replace those of the same names."""
+        return decode_receipt(self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
+
+    def list_jobs(self, **where: Unpack[JobFilter]) -> Generator[Job, None, None]:
+        """Yield the jobs that match a filter, from newest to oldest."""
+        return paginate(self._http, self._api.list_jobs(where))
+
+    def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
+        """Cancel the unfinished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
+        return list(paginate(self._http, self._api.cancel_jobs(where, all)))
+
+    def redrive_jobs(
+        self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
+    ) -> list[Receipt]:
+        """Redrive each matching job once. A filter without status and response_status selects failed jobs."""
+        return list(paginate(self._http, self._api.redrive_jobs(where, headers, webhook_headers)))
 
     def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
         """Return a job once it has completed or failed. After timeout seconds, raise TimeoutError; the job goes on."""
@@ -129,6 +150,24 @@ class AsyncClient:
     async def cancel(self, job_id: str) -> Job:
         """See Client.cancel."""
         return decode_job(await self._http.send(self._api.job("POST", job_id, "/cancel")))
+
+    async def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
+        """See Client.redrive."""
+        return decode_receipt(await self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
+
+    def list_jobs(self, **where: Unpack[JobFilter]) -> AsyncGenerator[Job, None]:
+        """See Client.list_jobs."""
+        return apaginate(self._http, self._api.list_jobs(where))
+
+    async def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
+        """See Client.cancel_jobs."""
+        return [job_id async for job_id in apaginate(self._http, self._api.cancel_jobs(where, all))]
+
+    async def redrive_jobs(
+        self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
+    ) -> list[Receipt]:
+        """See Client.redrive_jobs."""
+        return [r async for r in apaginate(self._http, self._api.redrive_jobs(where, headers, webhook_headers))]
 
     async def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
         """See Client.wait."""

@@ -22,6 +22,17 @@ class APIError(Exception):
         return f"status {self.status}: {self.message}"
 
 
+class SkippedNodesError(Exception):
+    """A filter was applied to the jobs of only some nodes. nodes maps the ID of each other node to the reason."""
+
+    def __init__(self, nodes: dict[str, str]) -> None:
+        super().__init__(nodes)
+        self.nodes = nodes
+
+    def __str__(self) -> str:
+        return "; ".join(f"the jobs of node {node} were skipped: {why}" for node, why in self.nodes.items())
+
+
 class InvalidSignatureError(Exception):
     """A webhook is unsigned, changed, too old or signed with another secret."""
 

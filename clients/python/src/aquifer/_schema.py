@@ -18,6 +18,7 @@ class Submission(TypedDict, total=False):
     headers: Mapping[str, str]
     body: str | bytes | Mapping[str, object] | Sequence[object]
     webhook_url: str
+    webhook_headers: Mapping[str, str]
     webhook_max_retries: int
     max_retries: int
     timeout_ms: int
@@ -28,6 +29,22 @@ class Submission(TypedDict, total=False):
     delay_ms: int
     idempotency_scope: Literal["user", "shared"]
     stream_response: bool
+
+
+class JobFilter(TypedDict, total=False):
+    """Selects the jobs to list, cancel or redrive."""
+
+    user_id: str | int
+    status: Status
+    target: str
+    response_status: int | str  # such as 401 or "4xx"
+    reason: str  # a prefix
+    key_prefix: str
+    webhook: str
+    since: int
+    until: int
+    scope: Literal["cluster", "node"]  # the default is cluster
+    limit: int  # the size of a page
 
 
 class Result(TypedDict):
@@ -51,6 +68,7 @@ class Receipt(TypedDict):
     duplicate: NotRequired[bool]
     payload_mismatch: NotRequired[bool]
     result_key: NotRequired[str]
+    redrive_of: NotRequired[str]
     result: NotRequired[Result]
     warnings: NotRequired[list[str]]
 
@@ -84,11 +102,12 @@ Waiting = TypedDict("Waiting", {"for": str, "since": int, "position": NotRequire
 
 
 class Job(TypedDict):
-    """A job. It has a result once it has finished."""
+    """A job. It has a result once it has finished. A listed job has no headers, attempts or result."""
 
     job_id: str
     status: Status
     user_id: str
+    idempotent_key: NotRequired[str]
     method: str
     url: str
     pool_id: NotRequired[str]
@@ -101,6 +120,7 @@ class Job(TypedDict):
     cost: NotRequired[float]
     priority: NotRequired[Literal["high", "low"]]
     webhook_url: str
+    webhook_headers: NotRequired[dict[str, str]]
     webhook_max_retries: NotRequired[int]
     webhook: WebhookStatus
     reason: NotRequired[str]

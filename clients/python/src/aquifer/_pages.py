@@ -1,0 +1,69 @@
+"""The pages of a list, a cancellation or a redrive by filter, without I/O."""
+
+import time
+from collections.abc import AsyncGenerator, Generator
+from typing import Any, Generic, TypeVar
+
+import anyio
+import httpx2
+
+from ._errors import APIError, SkippedNodesError, json_object, response_error
+from ._retry import Backoff, is_transient
+
+T = TypeVar("T")
+
+
+class Pages(Generic[T]):
+    """The position in a sequence of pages. field names the items of a page, and request is None after the last."""
+
+    def __init__(self, request: httpx2.Request, field: str, patience: float) -> None:
+        self.request: httpx2.Request | None = request
+        self._field = field
+        self._backoff = Backoff(patience)
+        self._skipped: dict[str, str] = {}
+
+    def read(self, response: httpx2.Response) -> list[T]:
+        """Return the items of the response to request, and move on to the next page."""
+        page: dict[str, Any] = json_object(response)
+        if not response.is_success or self._field not in page:
+            raise response_error(response)
+        self._backoff.reset()
+        self._skipped |= {node["node_id"]: node["error"] for node in page.get("skipped_nodes", [])}
+        if self.request and (cursor := page.get("next_cursor")):
+            self.request.url = self.request.url.copy_set_param("cursor", cursor)
+        else:
+            self.request = None
+        return list(page[self._field])
+
+    def delay(self, error: APIError) -> float:
+        """Return the seconds until the page is requested again. Raise to give up."""
+        if not is_transient(error):
+            raise error
+        return max(self._backoff.delay(error), error.retry_after or 0)
+
+    def check_complete(self) -> None:
+        if self._skipped:
+            raise SkippedNodesError(self._skipped)
+
+
+def paginate(http: httpx2.Client, pages: Pages[T]) -> Generator[T, None, None]:
+    while pages.request:
+        try:
+            items = pages.read(http.send(pages.request))
+        except APIError as error:
+            time.sleep(pages.delay(error))
+            continue
+        yield from items
+    pages.check_complete()
+
+
+async def apaginate(http: httpx2.AsyncClient, pages: Pages[T]) -> AsyncGenerator[T, None]:
+    while pages.request:
+        try:
+            items = pages.read(await http.send(pages.request))
+        except APIError as error:
+            await anyio.sleep(pages.delay(error))
+            continue
+        for item in items:
+            yield item
+    pages.check_complete()

@@ -1,0 +1,30 @@
+from typing import Any
+
+import pytest
+
+import aquifer
+from servers import Reply, Target
+
+
+def test_jobs_are_listed_and_cancelled_across_pages(client: aquifer.Client, job: aquifer.Submission) -> None:
+    job["delay_ms"] = 3_600_000
+    user = job["user_id"]
+    ids = [client.submit(**job | {"idempotent_key": key})["job_id"] for key in ("a-1", "a-2", "a-3", "b-1")]
+    assert [j["idempotent_key"] for j in client.list_jobs(user_id=user, limit=3)] == ["b-1", "a-3", "a-2", "a-1"]
+    assert client.cancel_jobs(user_id=user, key_prefix="a-", limit=2) == ids[2::-1]
+    assert [j["job_id"] for j in client.list_jobs(user_id=user, status="queued")] == ids[3:]
+
+
+def test_unset_filter_value_is_rejected(client: aquifer.Client, job: aquifer.Submission) -> None:
+    unset: Any = None
+    with pytest.raises(aquifer.APIError, match="key_prefix must not be empty"):
+        client.cancel_jobs(user_id=job["user_id"], key_prefix=unset)
+
+
+def test_redrive_replaces_a_header(client: aquifer.Client, job: aquifer.Submission, target: Target) -> None:
+    target.replies.append(Reply(status=401))
+    job["headers"] = {"X-Version": "1"}
+    old = client.wait(client.submit(**job)["job_id"])["job_id"]
+    (new,) = client.redrive_jobs(user_id=job["user_id"], response_status=401, headers={"X-Version": "2"})
+    assert (new["redrive_of"], client.wait(new["job_id"])["headers"]) == (old, {"X-Version": "2"})
+    assert client.wait(client.redrive(old, headers={"X-Version": "3"})["job_id"])["headers"] == {"X-Version": "3"}

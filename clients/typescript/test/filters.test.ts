@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { test } from "node:test";
+import { Client, type JobFilter, SkippedNodesError } from "aquifer-client";
+import { start, TOKEN } from "./harness.js";
+
+const { node, endpoint } = await start();
+const client = new Client(node, { token: TOKEN });
+
+async function keys(filter: JobFilter): Promise<(string | undefined)[]> {
+  const found = [];
+  for await (const job of client.listJobs(filter)) found.push(job.idempotent_key);
+  return found;
+}
+
+test("jobs are listed and cancelled across pages", async () => {
+  const user_id = randomUUID();
+  for (const idempotent_key of ["a-1", "a-2", "a-3", "b-1"]) {
+    await client.submit(endpoint().job({ user_id, idempotent_key, delay_ms: 3_600_000 }));
+  }
+  assert.deepEqual(await keys({ user_id, limit: 3 }), ["b-1", "a-3", "a-2", "a-1"]);
+  const unset = undefined as unknown as string;
+  await assert.rejects(client.cancelJobs({ user_id, key_prefix: unset }), { message: /key_prefix must not be empty/ });
+  assert.equal((await client.cancelJobs({ user_id, key_prefix: "a-", limit: 2 })).length, 3);
+  assert.deepEqual(await keys({ user_id, status: "queued" }), ["b-1"]);
+});
+
+test("a redrive replaces a header", async () => {
+  const target = endpoint();
+  const user_id = randomUUID();
+  const { job_id } = await client.submit(target.job({ user_id, headers: { Authorization: "old" } }));
+  (await target.next()).response.writeHead(401).end();
+  await client.wait(job_id);
+
+  const [receipt] = await client.redriveJobs({ user_id, response_status: 401 }, { headers: { Authorization: "new" } });
+  assert.equal(receipt?.redrive_of, job_id);
+  const { request, response } = await target.next();
+  response.end();
+  assert.equal(request.headers.authorization, "new");
+
+  await client.redrive(job_id, { headers: { Authorization: "newer" } });
+  assert.equal((await target.next()).request.headers.authorization, "newer");
+});
+
+test("a skipped node is an error", async () => {
+  const page = { cancelled: [], skipped_nodes: [{ node_id: "n2", error: "unreachable" }] };
+  const partial = new Client(node, { fetch: async () => Response.json(page) });
+  await assert.rejects(partial.cancelJobs({ all: true }), SkippedNodesError);
+});
