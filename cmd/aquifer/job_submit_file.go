@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"reflect"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -31,6 +30,9 @@ type fileSubmitter struct {
 	node *client.Client
 	file jobFile
 
+	overrides fileOverrides
+	results   resultPrinter // has no jobs without --wait
+
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
 	reported                       time.Time
@@ -38,8 +40,9 @@ type fileSubmitter struct {
 
 // submitFile submits the jobs in --file.
 func (c *submitCommand) submitFile(p *process, node *client.Client) error {
-	if c.From != "" || c.Wait || !reflect.ValueOf(c.Job).IsZero() {
-		return fail(exitUsage, "--file reads whole jobs and cannot be combined with -, --wait or job flags")
+	overrides, err := c.fileOverrides()
+	if err != nil {
+		return err
 	}
 	in, err := p.open(string(c.File))
 	if err != nil {
@@ -47,6 +50,7 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	}
 	defer in.Close()
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
+	f.overrides, f.results = overrides, resultPrinter{node: node, out: p.stdout}
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
 		return fail(exitUsage, "--file: %w", err)
 	}
@@ -55,8 +59,16 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 		return err
 	}
 	f.progress("done")
-	if f.rejected > 0 {
+	if c.Wait {
+		err = f.results.wait(p.stderr)
+	}
+	switch {
+	case err != nil:
+		return c.explain(err)
+	case f.rejected > 0:
 		return &exitError{code: exitUsage} // each rejection has been printed
+	case f.results.failed > 0:
+		return &exitError{code: exitJobFailed}
 	}
 	return nil
 }
@@ -88,12 +100,13 @@ func (f *fileSubmitter) submitLines() error {
 
 // appendJob adds the job on a line to the batch, or reports why the line is invalid.
 func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []fileJob {
-	r, err := readRequest(bytes.NewReader(text), f.stderr)
+	r, err := readRequest(bytes.NewReader(f.overrides.withUser(text)), f.stderr)
 	if err != nil {
 		f.reject(line, err)
 		return batch
 	}
 	s := submissionOf(r)
+	s.Headers = f.overrides.withHeaders(s.Headers)
 	if f.Sync {
 		s.WithDurability = "sync"
 	}
@@ -103,6 +116,9 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 // submitAll submits a batch until each job is accepted or rejected for good.
 func (f *fileSubmitter) submitAll(batch []fileJob) error {
 	for len(batch) > 0 {
+		if err := f.results.pollIfDue(); err != nil {
+			return f.explain(err)
+		}
 		results, err := f.send(batch)
 		if err != nil {
 			return f.explain(err)
@@ -169,6 +185,10 @@ func (f *fileSubmitter) record(line int, r client.BatchResult) error {
 		f.duplicates++
 	default:
 		f.accepted++
+	}
+	if f.Wait {
+		f.results.add(line, r.Receipt.JobID)
+		return nil
 	}
 	if f.JSON {
 		return printJSON(f.stdout, struct {

@@ -70,6 +70,12 @@ func submissionOf(r *job.Request) client.Submission {
 	for _, h := range r.Headers {
 		s.Headers[h.Name] = h.Value
 	}
+	if len(r.WebhookHeaders) > 0 {
+		s.WebhookHeaders = make(map[string]string, len(r.WebhookHeaders))
+	}
+	for _, h := range r.WebhookHeaders {
+		s.WebhookHeaders[h.Name] = h.Value
+	}
 	if r.Scope == job.ScopeShared {
 		s.Scope = "shared"
 	}
