@@ -80,6 +80,19 @@ type Usage struct {
 	InputTokens  int64 `json:"input_tokens"`
 	OutputTokens int64 `json:"output_tokens"`
 	TotalTokens  int64 `json:"total_tokens"`
+
+	InputDetails  InputDetails  `json:"input_tokens_details"`
+	OutputDetails OutputDetails `json:"output_tokens_details"`
+}
+
+// InputDetails counts a part of the input tokens.
+type InputDetails struct {
+	CachedTokens int64 `json:"cached_tokens"`
+}
+
+// OutputDetails counts a part of the output tokens.
+type OutputDetails struct {
+	ReasoningTokens int64 `json:"reasoning_tokens"`
 }
 
 // Details is what the node adds to OpenAI's batch object.

@@ -155,6 +155,16 @@ func TestBatchAPIRunsAFile(t *testing.T) {
 	}, localBatches, takes(100, 10))
 }
 
+func TestBatchUsageHasOpenAIsDetails(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Reply(nodetest.Status(200).With("Content-Type", "application/json").Body(`{"usage": {"prompt_tokens": 10, ` +
+			`"prompt_tokens_details": {"input_tokens": 1, "cached_tokens": 4}, "completion_tokens_details": {"reasoning_tokens": 3}, "completion_tokens": 5}}`))
+		c := s.batchCaller("/via/api/v1")
+		c.do("GET /batches/"+c.await(c.create(c.file(promptLines("a", "b"))).ID).ID, "").want(t, 200, `"input_tokens":20,"output_tokens":10,`+
+			`"total_tokens":30,"input_tokens_details":{"cached_tokens":8},"output_tokens_details":{"reasoning_tokens":6}`)
+	}, localBatches)
+}
+
 func TestBatchAPILeavesOtherRequestsToTheProvider(t *testing.T) {
 	large := strings.Repeat("training data\n", 20_000) // more than the node records in memory
 	play(t, func(t *testing.T, s *stage) {

@@ -98,7 +98,8 @@ func (d *driver) countLine(ctx context.Context, n int, r *result) error {
 	}
 	d.Open.remove(n)
 	d.count(r, int64(size))
-	d.InputTokens, d.OutputTokens = d.InputTokens+int64(usage.Input), d.OutputTokens+int64(usage.Output)
+	d.InputTokens, d.OutputTokens = d.InputTokens+usage.input, d.OutputTokens+usage.output
+	d.CachedTokens, d.ReasoningTokens = d.CachedTokens+usage.cached, d.ReasoningTokens+usage.reasoning
 	d.countedAt = time.Now()
 	return nil
 }

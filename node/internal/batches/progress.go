@@ -18,6 +18,9 @@ type progress struct {
 	OutputBytes  int64 `cbor:"7,keyasint,omitempty"` // the size of the output file
 	ErrorBytes   int64 `cbor:"8,keyasint,omitempty"`
 
+	CachedTokens    int64 `cbor:"17,keyasint,omitempty"`
+	ReasoningTokens int64 `cbor:"18,keyasint,omitempty"`
+
 	CancellingAt int64 `cbor:"9,keyasint,omitempty"`  // Unix ms
 	Overdue      bool  `cbor:"10,keyasint,omitempty"` // a line has failed because the completion window ended
 

@@ -90,21 +90,24 @@ func (r *result) failure() (kind, message string) {
 	return string(job.Internal), reason
 }
 
+// tokens is the usage of one line.
+type tokens struct{ input, output, cached, reasoning int64 }
+
 // writeResult writes a result as a line of JSON, and returns the tokens that its response reports.
-func (s *Service) writeResult(ctx context.Context, w io.Writer, r *result) (llm.Usage, error) {
+func (s *Service) writeResult(ctx context.Context, w io.Writer, r *result) (tokens, error) {
 	line := batchwire.Result{ID: r.id, CustomID: r.customID}
 	resp := r.response()
 	if resp == nil {
 		code, message := r.failure()
 		line.Error = &batchwire.ResultError{Code: code, Message: message}
 		_, err := w.Write(append(marshal(line), '\n'))
-		return llm.Usage{}, err
+		return tokens{}, err
 	}
 	requestID := cmp.Or(resp.Headers.Get("X-Request-Id"), resp.Headers.Get("Request-Id"))
 	line.Response = &batchwire.Response{StatusCode: resp.Status, RequestID: requestID, Body: jsontext.Value("0")}
 	const end = "}}" // the body is the last field of the last field
 	if _, err := w.Write(bytes.TrimSuffix(marshal(line), []byte("0"+end))); err != nil {
-		return llm.Usage{}, err
+		return tokens{}, err
 	}
 	content := io.NopCloser(io.MultiReader(bytes.NewReader(resp.Body), s.readBlob(ctx, restOf(resp))))
 	body := llm.NewReader(content, http.Header{"Content-Type": {resp.ContentType}}, false)
@@ -113,7 +116,8 @@ func (s *Service) writeResult(ctx context.Context, w io.Writer, r *result) (llm.
 		_, err = io.WriteString(w, end+"\n")
 	}
 	usage, _ := body.Usage()
-	return usage, err
+	cached, reasoning := body.Details()
+	return tokens{int64(usage.Input), int64(usage.Output), int64(cached), int64(reasoning)}, err
 }
 
 // marshal returns a value of package batchwire, or a string, in JSON. It replaces invalid UTF-8.

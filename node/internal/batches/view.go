@@ -31,7 +31,10 @@ func (o *object) batch() batchwire.Batch {
 		ID: o.ID, Object: "batch", Endpoint: o.Endpoint, Model: o.Model, InputFileID: o.InputFileID, CompletionWindow: o.WindowText,
 		Status: o.status(), CreatedAt: o.CreatedAt / msPerSecond, ExpiresAt: o.Deadline / msPerSecond, Metadata: o.Metadata,
 		RequestCounts: batchwire.Counts{Total: o.Lines, Completed: o.Completed, Failed: o.Failed},
-		Usage:         batchwire.Usage{InputTokens: o.InputTokens, OutputTokens: o.OutputTokens, TotalTokens: o.InputTokens + o.OutputTokens},
+		Usage: batchwire.Usage{
+			InputTokens: o.InputTokens, OutputTokens: o.OutputTokens, TotalTokens: o.InputTokens + o.OutputTokens,
+			InputDetails: batchwire.InputDetails{CachedTokens: o.CachedTokens}, OutputDetails: batchwire.OutputDetails{ReasoningTokens: o.ReasoningTokens},
+		},
 		Aquifer: batchwire.Details{
 			Route: o.Owner.Route, UserID: o.Owner.User, Limit: o.Limit, RPS: o.RPS, Waiting: o.Waiting, LastError: o.LastError, SameErrors: o.SameErrors,
 		},

@@ -125,3 +125,8 @@ func (r *Reader) Usage() (Usage, bool) {
 	}
 	return r.usage.tail.usage()
 }
+
+// Details returns how many of the input tokens of Usage were cached, and how many of its output tokens were for reasoning.
+func (r *Reader) Details() (cached, reasoning float64) {
+	return r.usage.cached, r.usage.reasoning + r.usage.thoughts
+}

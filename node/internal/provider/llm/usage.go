@@ -22,6 +22,7 @@ type scanner struct {
 	tail    tail
 
 	input, cacheWrite, output, thoughts float64
+	cached, reasoning                   float64 // parts of input and output
 	found                               bool
 }
 
@@ -78,6 +79,7 @@ func (s *scanner) capture(p []byte) []byte {
 			s.keep(&s.input, o.prompt, o.input)
 			s.keep(&s.output, o.completion, o.output)
 			s.keep(&s.thoughts, o.thoughts)
+			s.cached, s.reasoning = o.cached.tokens, o.reasoning.tokens
 			if !o.prompt.reported { // a gateway that sends both formats includes the cache in prompt_tokens
 				s.keep(&s.cacheWrite, o.cacheWrite)
 			}

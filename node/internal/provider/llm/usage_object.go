@@ -8,30 +8,33 @@ type count struct {
 	reported bool
 }
 
-// usageObject reads the counts of one usage object byte by byte, and skips the objects within it. It allocates nothing, because
-// some providers put one in every event.
+// usageObject reads the counts of one usage object byte by byte, and the details in the objects within it. It allocates nothing,
+// because some providers put one in every event.
 type usageObject struct {
 	size, depth int      // the bytes so far, and their open braces
 	member      [64]byte // the current name and value, without white space; a longer one is no count
 	memberSize  int
 
 	prompt, completion, input, output, cacheWrite, thoughts count
+	cached, reasoning                                       count
 }
 
 func (o *usageObject) add(c byte) {
 	o.size++
-	if o.depth == 1 && (c == ',' || c == '}') {
-		if o.memberSize <= len(o.member) {
+	if c == ',' || c == '}' {
+		if o.memberSize <= len(o.member) && o.depth == 1 {
 			o.parse(o.member[:o.memberSize])
+		} else if o.memberSize <= len(o.member) && o.depth == 2 {
+			o.parseDetail(o.member[:o.memberSize])
 		}
 		o.memberSize = 0
 	}
 	switch {
 	case c == '{':
-		o.depth++
+		o.depth, o.memberSize = o.depth+1, 0
 	case c == '}':
 		o.depth--
-	case o.depth == 1 && c > ' ' && c != ',':
+	case c > ' ' && c != ',':
 		if o.memberSize < len(o.member) {
 			o.member[o.memberSize] = c
 		}
@@ -63,5 +66,15 @@ func (o *usageObject) parse(member []byte) {
 	}
 	if !to.reported {
 		*to = parseCount(string(value))
+	}
+}
+
+// parseDetail is parse for a member of an object such as OpenAI's prompt_tokens_details.
+func (o *usageObject) parseDetail(member []byte) {
+	switch name, value, _ := bytes.Cut(member, []byte(":")); string(name) {
+	case `"cached_tokens"`:
+		o.cached = parseCount(string(value))
+	case `"reasoning_tokens"`:
+		o.reasoning = parseCount(string(value))
 	}
 }

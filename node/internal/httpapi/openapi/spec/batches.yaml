@@ -148,6 +148,8 @@ components:
             input_tokens: {type: integer, format: int64}
             output_tokens: {type: integer, format: int64}
             total_tokens: {type: integer, format: int64}
+            input_tokens_details: {type: object, required: [cached_tokens], properties: {cached_tokens: {type: integer, format: int64}}}
+            output_tokens_details: {type: object, required: [reasoning_tokens], properties: {reasoning_tokens: {type: integer, format: int64}}}
         metadata: {type: [object, "null"], additionalProperties: {type: string}}
         aquifer:
           type: object
