@@ -61,6 +61,7 @@ func (h *handler) batchRoutes() []mux.Route {
 			defer done()
 			status, err := serve(w, r)
 			if status == 0 {
+				r.SetPathValue("id", "") // the fault already names the batch
 				return h.fail(w, r, err)
 			}
 			return h.batchServed(r, status, err)

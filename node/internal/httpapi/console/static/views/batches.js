@@ -11,6 +11,7 @@ import { limitName } from "./bottleneck.js";
 import { shortUser } from "./job-summary.js";
 
 const pageSize = 50;
+const maxUserCharacters = 16;
 const tones = { in_progress: "info", cancelling: "warn", completed: "good", cancelled: "neutral", expired: "warn", failed: "bad" };
 
 export const title = "Batches";
@@ -50,6 +51,7 @@ function results({ data: batches, has_more: hasMore, last_id: last, error }, par
 }
 
 const clip = (...content) => h("span", { class: "clip" }, content);
+const shorten = (text) => (text.length > maxUserCharacters ? `${text.slice(0, maxUserCharacters - 1)}…` : text);
 const finished = ({ request_counts: { completed, failed } }) => completed + failed;
 const isRunning = ({ status }) => status === "in_progress" || status === "cancelling";
 
@@ -84,7 +86,7 @@ function progress(batch) {
 
 const columns = (now) => [
   { label: "Batch", kind: "wide", cell: summary },
-  { label: "User", cell: ({ aquifer }) => h("span", { title: aquifer.user_id }, clip(shortUser(aquifer.user_id))) },
+  { label: "User", kind: "short", cell: ({ aquifer: { user_id: id } }) => h("span", { title: id }, shorten(visible(shortUser(id)))) },
   { label: "Status", kind: "short", cell: status },
   { label: "Lines", kind: "short", cell: progress },
   { label: "Tokens", kind: "number", cell: ({ usage }) => (usage.total_tokens > 0 ? compact(usage.total_tokens) : muted("–")) },
