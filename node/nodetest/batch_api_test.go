@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,102 +16,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
-
-const formType = "multipart/form-data; boundary=BOUNDARY"
-
-// localBatches adds the route "api" with batches: local, and the route "plain" without it.
-func localBatches(c *node.Config) {
-	c.Routes = map[string]node.Route{
-		"api": {URL: "http://target.test", LocalBatches: true, MaxBodyBytes: 1 << 20}, "plain": {URL: "http://target.test"},
-	}
-}
-
-// formOf returns a form of the type formType. fields holds names and values in turn.
-func formOf(fields ...string) (form string) {
-	for pair := range slices.Chunk(fields, 2) {
-		filename := ""
-		if pair[0] == "file" {
-			filename = `; filename="in.jsonl"`
-		}
-		form += fmt.Sprintf("--BOUNDARY\r\nContent-Disposition: form-data; name=%q%s\r\n\r\n%s\r\n", pair[0], filename, pair[1])
-	}
-	return form + "--BOUNDARY--\r\n"
-}
-
-// promptLines returns an input file with a line for each custom ID.
-func promptLines(ids ...string) (lines string) {
-	for _, id := range ids {
-		lines += fmt.Sprintf(`{"custom_id": %q, "method": "POST", "url": "/v1/chat/completions", "body": {"model": "m", "say": %[1]q}}`+"\n", id)
-	}
-	return lines
-}
-
-// batchCaller calls the Files and Batches API under base, with headers that hold names and values in turn.
-type batchCaller struct {
-	*stage
-	base    string
-	headers []string
-}
-
-func (s *stage) batchCaller(base string, headers ...string) batchCaller {
-	return batchCaller{s, base, headers}
-}
-
-// do sends a request such as "GET /files".
-func (c batchCaller) do(line, body string, headers ...string) *viaCall {
-	method, path, _ := strings.Cut(line, " ")
-	return c.startViaRequest(method, c.base+path, body, slices.Concat(c.headers, headers)...).wait()
-}
-
-func (c batchCaller) upload(fields ...string) *viaCall {
-	return c.do("POST /files", formOf(fields...), "Content-Type", formType)
-}
-
-func (c batchCaller) file(content string) string {
-	c.t.Helper()
-	return okJSON[batchwire.File](c.t, c.upload("purpose", "batch", "file", content)).ID
-}
-
-// creationOf returns the body that creates a batch. more has further fields, each after a comma.
-func creationOf(fileID, more string) string {
-	return fmt.Sprintf(`{"input_file_id": %q, "endpoint": "/v1/chat/completions", "completion_window": "24h"%s}`, fileID, more)
-}
-
-func (c batchCaller) create(fileID string, headers ...string) batchwire.Batch {
-	c.t.Helper()
-	return okJSON[batchwire.Batch](c.t, c.do("POST /batches", creationOf(fileID, ""), headers...))
-}
-
-func (c batchCaller) await(id string) (b batchwire.Batch) {
-	c.t.Helper()
-	c.Until(time.Minute, "the end of the batch", func() bool {
-		time.Sleep(time.Second)
-		b = okJSON[batchwire.Batch](c.t, c.do("GET /batches/"+id, ""))
-		return b.Ended()
-	})
-	return b
-}
-
-// list returns the IDs on a page, and whether more follow.
-func (c batchCaller) list(path string) (ids []string, more bool) {
-	c.t.Helper()
-	page := okJSON[struct {
-		Data    []struct{ ID string }
-		HasMore bool `json:"has_more"`
-	}](c.t, c.do("GET "+path, ""))
-	for _, object := range page.Data {
-		ids = append(ids, object.ID)
-	}
-	return ids, page.HasMore
-}
-
-func okJSON[T any](t *testing.T, c *viaCall) (v T) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(c.wait().body), &v); err != nil || c.status != http.StatusOK {
-		t.Fatalf("got %d %.300s, errors %v and %v", c.status, c.body, c.err, err)
-	}
-	return v
-}
 
 func TestBatchAPIRunsAFile(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
@@ -322,79 +227,13 @@ func TestBatchAPIPaginates(t *testing.T) {
 	}, localBatches)
 }
 
-func TestOnlyTheOwnerReachesABatch(t *testing.T) {
-	withKeys := func(c *node.Config) {
-		c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test", APIKey: plantedKey}}, LocalBatches: true}}
-	}
-	for name, tt := range map[string]struct {
-		edit               []func(*node.Config)
-		owner, same, other string // headers
-	}{
-		"API key":    {nil, "Authorization|Bearer a", "Authorization|Bearer a|Cookie|new=1", "Authorization|Bearer b"},
-		"named user": {nil, "X-Aqueduct-User-ID|ada|X-Api-Key|a", "X-Aqueduct-User-ID|ada|X-Api-Key|a", "X-Aqueduct-User-ID|ada"},
-		"other key":  {nil, "Xi-Api-Key|a", "Xi-Api-Key|a", "Xi-Api-Key|b"},
-		"cookie":     {nil, "Cookie|session=a", "Cookie|session=a; AWSALB=1", "Cookie|session=b"},
-		"user token": {[]func(*node.Config){withUserTokens}, "X-Aqueduct-Token|" + adasToken, "X-Aqueduct-Token|" + adasToken, "X-Aqueduct-Token|" + bobsToken},
-		"own keys":   {[]func(*node.Config){withUserTokens, withKeys}, "Authorization|Bearer " + adasToken, "X-Api-Key|" + adasToken, "X-Api-Key|" + bobsToken},
-		"API tokens": {
-			[]func(*node.Config){withKeys, func(c *node.Config) { c.Auth.APITokens = []string{"token-a", "token-b"} }},
-			"Authorization|Bearer token-a", "Authorization|Bearer token-a", "Authorization|Bearer token-b",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *stage) {
-				with := func(headers string) batchCaller { return s.batchCaller("/via/api/v1", strings.Split(headers, "|")...) }
-				file := with(tt.owner).file(promptLines("a"))
-				b := with(tt.same).await(with(tt.owner).create(file).ID)
-				other := with(tt.other)
-				for _, line := range []string{
-					"GET /files/" + file, "GET /files/" + *b.OutputFileID + "/content", "DELETE /files/" + file,
-					"GET /batches/" + b.ID, "GET /batches/" + b.ID + "/results", "POST /batches/" + b.ID + "/cancel", "DELETE /batches/" + b.ID,
-				} {
-					other.do(line, "").want(t, 404, "aquifer_error")
-				}
-				other.do("POST /batches", creationOf(file, "")).want(t, 404, "aquifer_error")
-				other.do("GET /files", "").want(t, 200, `"data":[]`)
-				other.do("GET /batches", "").want(t, 200, `"data":[]`)
-			}, append([]func(*node.Config){localBatches}, tt.edit...)...)
-		})
-	}
-}
-
-func TestOperatorRoutesConfineUserTokensToTheirBatches(t *testing.T) {
+func TestBatchAPIFollowsAReload(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "routes.yaml")
 	play(t, func(t *testing.T, s *stage) {
-		s.target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Text("private").Late(10 * time.Second) })
-		with := func(token string) batchCaller { return s.batchCaller("", "X-Aqueduct-Token", token) }
-		sdk := s.batchCaller("/via/api/v1", "X-Aqueduct-Token", adasToken, "Authorization", "Bearer key")
-		id := sdk.create(sdk.file(promptLines("a", "b", "c"))).ID
-		time.Sleep(time.Second)
-		for _, line := range []string{"GET /batches/" + id, "POST /batches/" + id + "/cancel", "GET /batches/" + id + "/results", "DELETE /batches/" + id} {
-			with(bobsToken).do(line, "").want(t, 404, `{"error":"`)
-			with("api-token").do(line, "").want(t, 403, "admin token")
+		s.target.Reply(nodetest.Text("from the provider"))
+		for _, step := range [][2]string{{"local", `"data":[]`}, {"provider", "from the provider"}} {
+			s.loadYAML(path, "routes: {api: {url: 'http://target.test', batches: "+step[0]+"}}")
+			s.batchCaller("/via/api/v1").do("GET /batches", "").want(t, 200, step[1])
 		}
-		with(bobsToken).do("GET /batches", "").want(t, 200, `"data":[]`)
-		with(adasToken).do("GET /batches", "").want(t, 200, id)
-		with("admin-token").do("GET /batches", "").want(t, 200, id)
-		with(adasToken).do("DELETE /batches/"+id, "").want(t, 409, "")
-		with(adasToken).do("POST /batches/"+id+"/cancel", "").want(t, 200, `"status":"cancelling"`)
-		with(adasToken).await(id)
-		with(adasToken).do("GET /batches/"+id+"/results", "").want(t, 200, "private")
-		with("admin-token").do("DELETE /batches/"+id, "").want(t, 200, `"deleted":true`)
-	}, localBatches, withUserTokens, takes(100, 1), func(c *node.Config) {
-		c.Auth.APITokens, c.Auth.AdminTokens = []string{"api-token"}, []string{"admin-token"}
-	})
-}
-
-func TestBatchRunsAtTheOwnerOfItsTenant(t *testing.T) {
-	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
-		c := r.batchCaller("/via/api/v1", "X-Aqueduct-User-ID", "ada")
-		for _, r.node = range r.nodes {
-			c.do("POST /chat/completions", "{}").want(t, 200, "")
-			c.await(c.create(c.file(promptLines("a"))).ID)
-		}
-		all := r.target.Requests()
-		if len(all) != 4 || slices.ContainsFunc(all, func(q nodetest.Request) bool { return q.Conn != all[0].Conn }) {
-			t.Errorf("the calls and the lines have not come over one connection, and so from one node: %+v", all)
-		}
-	}, localBatches)
+	}, func(c *node.Config) { c.ConfigPath = path })
 }

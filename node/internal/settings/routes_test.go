@@ -20,7 +20,7 @@ func TestRoutesAreRead(t *testing.T) {
 	c, warnings, err := configWithRoutes(t, `
 routes:
   plain: {url: "https://a.example.com/"}
-  Own_2: {URL: "http://b.example.com:81/v1", maxWait: 2m, max_body: 25MB}`)
+  Own_2: {URL: "http://b.example.com:81/v1", maxWait: 2m, max_body: 25MB, batches: Local}`)
 	if err != nil || len(warnings) > 0 {
 		t.Fatal(err, warnings)
 	}
@@ -29,7 +29,7 @@ routes:
 		t.Fatal(err)
 	}
 	const want = `# Routes
-#   Own_2: {url: "http://b.example.com:81/v1", max_wait: 120, max_body: 26214400}
+#   Own_2: {url: "http://b.example.com:81/v1", max_wait: 120, max_body: 26214400, batches: local}
 #   plain: {url: "https://a.example.com", max_wait: 300, max_body: 33554432}
 `
 	if !strings.HasSuffix(printed.String(), want) {
