@@ -48,7 +48,7 @@ func (rt *Router) runHeartbeat(ctx context.Context) {
 			for _, n := range silent {
 				rt.markDown(n.region, n.url, errSilent)
 			}
-			rt.table.abortRequests(time.Now())
+			rt.table.abortRequests()
 			for _, n := range due {
 				probes.Go(func() { rt.backgroundProbe(ctx, n) })
 			}

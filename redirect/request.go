@@ -9,6 +9,8 @@ import (
 	"net/http/httptrace"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
 // errNotSent marks a request that never had a connection, so the other region certainly does not have it.
@@ -34,7 +36,7 @@ func (rt *Router) do(req *http.Request, n nodeAddr, wait patience) (*http.Respon
 	ctx, cancel := context.WithCancelCause(req.Context())
 	open := &openRequest{cancel: cancel}
 	open.impatient.Store(wait == untilDown)
-	open.waitingSince.Store(time.Now().UnixNano())
+	open.stall.Begin()
 	forget := rt.table.track(n, open)
 
 	var connected atomic.Bool
@@ -52,11 +54,12 @@ func (rt *Router) do(req *http.Request, n nodeAddr, wait patience) (*http.Respon
 		return nil, err
 	}
 	open.impatient.Store(false)
-	open.waitingSince.Store(0)
+	open.stall.End()
 	rt.table.update(n.region, n.url, func(e *endpoint) { e.heard, e.silence = time.Now(), 0 })
-	body := &trackedBody{ReadCloser: resp.Body, request: open, forget: forget}
+	conn, upgraded := resp.Body.(io.ReadWriteCloser)
+	body := &trackedBody{ReadCloser: open.stall.Watch(resp.Body), request: open, forget: forget}
 	resp.Body = body
-	if conn, upgraded := body.ReadCloser.(io.ReadWriteCloser); upgraded {
+	if upgraded {
 		context.AfterFunc(ctx, func() { _ = conn.Close() }) // The transport no longer watches the context.
 		resp.Body = struct {
 			*trackedBody
@@ -70,14 +73,7 @@ func (rt *Router) do(req *http.Request, n nodeAddr, wait patience) (*http.Respon
 type openRequest struct {
 	cancel    context.CancelCauseFunc
 	impatient atomic.Bool
-	// waitingSince is when the request began to wait for the node, in Unix nanoseconds. It is zero between reads of the
-	// body, so a response that keeps arriving, or that a slow client has yet to read, is never aborted.
-	waitingSince atomic.Int64
-}
-
-func (r *openRequest) stalled(now time.Time) bool {
-	since := r.waitingSince.Load()
-	return since != 0 && now.Sub(time.Unix(0, since)) >= lostAfter
+	stall     httpcopy.Stall
 }
 
 // trackedBody is the response body of an openRequest.
@@ -85,12 +81,6 @@ type trackedBody struct {
 	io.ReadCloser
 	request *openRequest
 	forget  func()
-}
-
-func (b *trackedBody) Read(p []byte) (int, error) {
-	b.request.waitingSince.Store(time.Now().UnixNano())
-	defer b.request.waitingSince.Store(0)
-	return b.ReadCloser.Read(p)
 }
 
 func (b *trackedBody) Close() error {
@@ -118,7 +108,7 @@ func (t *table) track(n nodeAddr, r *openRequest) (forget func()) {
 }
 
 // abortRequests cancels the requests that have waited long enough for a silent node.
-func (t *table) abortRequests(now time.Time) {
+func (t *table) abortRequests() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, nodes := range t.regions {
@@ -127,7 +117,7 @@ func (t *table) abortRequests(now time.Time) {
 				continue
 			}
 			for r := range e.requests {
-				if r.impatient.Load() || e.silence >= lostAfter && r.stalled(now) {
+				if r.impatient.Load() || e.silence >= lostAfter && r.stall.Exceeds(lostAfter) {
 					r.cancel(errSilent)
 				}
 			}
