@@ -52,6 +52,7 @@ type ForwarderConfig struct {
 type Forwarder struct {
 	ForwarderConfig
 	inFlight   inFlight
+	relays     openRelays
 	authChecks authChecks
 	logLimit   ratelog.Limiter // limits warnings about failing members
 	metrics    *forwarderMetrics

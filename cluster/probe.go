@@ -18,13 +18,15 @@ const probeInterval = time.Second
 // Run probes the readiness of pruned and missing members until ctx is canceled. A Forwarder also works without Run. It then skips
 // a pruned member for the whole PruneTTL, and detects a dead missing member only when it forwards a request.
 //
-// If OwnersConfig.Sealed is set, Run also checks that the other members accept this node's signature.
+// Run also aborts the relayed responses of a member that hangs. If OwnersConfig.Sealed is set, it checks that the other members
+// accept this node's signature.
 func (f *Forwarder) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	if f.Owners.auth.enabled {
 		watch.Go(func() { f.watchAuthStatus(ctx) })
 	}
+	watch.Go(func() { ctxtime.Every(ctx, probeInterval, f.abortHungRelays) })
 	ctxtime.Every(ctx, probeInterval, f.probe)
 	return nil
 }

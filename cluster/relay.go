@@ -23,6 +23,8 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 		_ = httpcopy.WebSocket(t.r.Context(), t.w, socket) // the client has gone
 		return resp.StatusCode
 	}
+	open := t.f.relays.add(m, resp)
+	defer t.f.relays.remove(open)
 	switch err := httpcopy.NewWriter(t.w, t.f.WriteTimeout).Copy(resp.Response); {
 	case err == nil:
 		t.f.metrics.relayed.Inc()

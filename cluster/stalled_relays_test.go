@@ -1,0 +1,47 @@
+package cluster_test
+
+import (
+	"io"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestSilentRelayEndsOnlyIfItsMemberHangs(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault   func(*host)
+		aborted bool
+	}{
+		"healthy":         {func(*host) {}, false},
+		"brief pause":     {func(h *host) { h.hold(8 * time.Second) }, false},
+		"closed listener": {func(h *host) { h.setDial(refuse) }, false},
+		"hung":            {func(h *host) { h.hold(time.Hour) }, true},
+	} {
+		withCluster(t, 2, func(t *testing.T, w *testCluster) {
+			ctx, cancel := contextOf(t)
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer cancel()
+			running.Go(func() { w.nodes["node-0"].forwarder.Run(ctx) })
+			w.nodes["node-1"].answerWith(func(rw http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/ready" {
+					return
+				}
+				http.NewResponseController(rw).Flush()
+				select {
+				case <-time.After(time.Minute):
+				case <-r.Context().Done():
+				}
+			})
+			resp := w.open(ctx, "http://node-0/jobs/x/stream", w.tenantRanked("node-1"))
+			defer resp.Body.Close()
+			c.fault(w.nodes["node-1"])
+			var err error
+			took := elapsed(func() { _, err = io.ReadAll(resp.Body) })
+			if aborted := err != nil; aborted != c.aborted || aborted && took > 12*time.Second {
+				t.Errorf("%s: %v after %v", name, err, took)
+			}
+		})
+	}
+}
