@@ -17,6 +17,7 @@ x-node: &node
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/targets.yaml
   AQUIFER_REGISTRY_URL: http://canalis:8080/register
+  AQUIFER_INBOUND_RPS_ENABLED: "true" # Canalis sends its backlog at the rate in X-Aqueduct-Rps, and otherwise at 2 a second
   AQUIFER_CLUSTER_ENABLED: "true"
   AQUIFER_CLUSTER_PROVIDER: valkey
   AQUIFER_VALKEY_URL: valkey://valkey:6379
