@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,8 +43,10 @@ func roundTrip(a, b endpoint) time.Duration {
 
 type fleetOptions struct {
 	node, dir string
-	// sharedClaims gives all regions one Valkey, located in iad, for their idempotency keys.
+	// sharedClaims gives all regions one Valkey, located in iad, for their idempotency keys and WebSocket transcripts.
 	sharedClaims bool
+	// binaries names another binary than node for some nodes, by ID.
+	binaries map[string]string
 }
 
 // regionalFleet is three regions of real nodes with a simulated Fly.io around them.
@@ -114,13 +117,15 @@ func (f *regionalFleet) build(ctx context.Context) (err error) {
 
 func (f *regionalFleet) addRegion(region endpoint) error {
 	for n := range nodesPerRegion {
-		m, err := newMember(endpoint(fmt.Sprint(region, "-", n+1)), f.node, f.dir)
+		id := fmt.Sprint(region, "-", n+1)
+		m, err := newMember(endpoint(id), cmp.Or(f.binaries[id], f.node), f.dir)
 		if err != nil {
 			return err
 		}
 		m.peers = m.Addr
 		m.setDefaults("")
 		m.Env["FLY_REGION"], m.Env["FLY_APP_NAME"] = string(region), flyApp
+		m.Env["AQUIFER_WS_PING_INTERVAL_SECONDS"] = "1"
 		f.nodes[region] = append(f.nodes[region], m)
 	}
 	for _, m := range f.nodes[region] {

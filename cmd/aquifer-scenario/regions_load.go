@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -32,6 +33,7 @@ const (
 type proxyRecord struct {
 	phase, method, user, key string
 	entered                  endpoint
+	intoPhase                time.Duration // from the start of the phase to that of the request
 
 	servedBy   endpoint
 	errors     []int // the status of each failed try; 0 if there was no complete response
@@ -41,14 +43,19 @@ type proxyRecord struct {
 	executions int
 }
 
+// jobJSON returns a job for a path of the target.
+func (f *regionalFleet) jobJSON(user, key, method, path string) []byte {
+	body, _ := json.Marshal(map[string]string{ // A map of strings always encodes.
+		"user_id": user, "idempotent_key": key, "method": method, "url": f.target.url + path, "webhook_url": f.target.url + "/webhook",
+	})
+	return body
+}
+
 // send sends the request to a node of its region, and repeats it with the same key after each error.
 func (f *regionalFleet) send(ctx context.Context, r *proxyRecord, node int) {
 	ctx, cancel := context.WithTimeout(ctx, giveUpAfter)
 	defer cancel()
-	body, _ := json.Marshal(map[string]string{ // A map of strings always encodes.
-		"user_id": r.user, "idempotent_key": r.key, "method": r.method,
-		"url": f.target.url + "/work/" + r.key, "webhook_url": f.target.url + "/webhook",
-	})
+	body := f.jobJSON(r.user, r.key, r.method, "/work/"+r.key)
 	url := "http://" + f.nodes[r.entered][node%nodesPerRegion].Addr + "/proxy"
 	start := time.Now()
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, repeatAfter) {
@@ -66,8 +73,38 @@ func (f *regionalFleet) send(ctx context.Context, r *proxyRecord, node int) {
 	r.took = time.Since(start)
 }
 
-// failover sends GET and POST jobs into all regions at a steady rate while it goes through the four phases.
-func (f *regionalFleet) failover(ctx context.Context, phaseLength time.Duration, rate float64) ([]proxyRecord, error) {
+// awaitClosedBreakers ends the target's failures, and waits until every region serves the requests of many users itself.
+func (f *regionalFleet) awaitClosedBreakers(ctx context.Context) error {
+	f.target.failFor()
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	const users = 12 // enough that each node owns one
+	for _, region := range allRegions() {
+		for user := 0; user < users && ctx.Err() == nil; {
+			r := proxyRecord{method: http.MethodGet, user: fmt.Sprint("user-", user), key: rand.Text(), entered: region}
+			f.send(ctx, &r, user)
+			if r.servedBy == region {
+				user++
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func (f *regionalFleet) beginPhase(ctx context.Context, phase string) error {
+	switch phase {
+	case phaseTargetDown:
+		f.target.failFor(ord)
+	case phaseCutOff:
+		return f.cutOff(iad)
+	case phaseHealed:
+		return f.heal(ctx)
+	}
+	return nil
+}
+
+// failover sends GET and POST jobs into all regions at a steady rate while it goes through the given phases.
+func (f *regionalFleet) failover(ctx context.Context, phaseLength time.Duration, rate float64, phases ...string) ([]proxyRecord, error) {
 	var sent []*proxyRecord
 	var clients sync.WaitGroup
 	defer clients.Wait()
@@ -76,23 +113,15 @@ func (f *regionalFleet) failover(ctx context.Context, phaseLength time.Duration,
 	tick := time.NewTicker(time.Duration(float64(time.Second) / rate))
 	defer tick.Stop()
 	n := 0
-	for _, phase := range []struct {
-		name  string
-		begin func() error
-	}{
-		{phaseHealthy, func() error { return nil }},
-		{phaseTargetDown, func() error { f.target.failFor(ord); return nil }},
-		{phaseCutOff, func() error { return f.cutOff(iad) }},
-		{phaseHealed, func() error { return f.heal(ctx) }},
-	} {
-		if err := phase.begin(); err != nil {
+	for _, phase := range phases {
+		if err := f.beginPhase(ctx, phase); err != nil {
 			return nil, err
 		}
-		for end := time.Now().Add(phaseLength); time.Now().Before(end) && ctx.Err() == nil; <-tick.C {
+		for start := time.Now(); time.Since(start) < phaseLength && ctx.Err() == nil; <-tick.C {
 			n++
 			for _, region := range allRegions() {
 				r, node := &proxyRecord{
-					phase: phase.name, method: []string{http.MethodGet, http.MethodPost}[n%2], entered: region,
+					phase: phase, intoPhase: time.Since(start), method: []string{http.MethodGet, http.MethodPost}[n%2], entered: region,
 					user: fmt.Sprint("user-", n%37), key: fmt.Sprint(region, "-", n),
 				}, n/2
 				sent = append(sent, r)

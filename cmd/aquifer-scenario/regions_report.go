@@ -64,6 +64,54 @@ func checkFailover(records []proxyRecord) error {
 	return errors.Join(faults[:min(len(faults), maxFaults)]...)
 }
 
+const (
+	// minNearest is the share of redirected requests that must go to the nearest healthy region.
+	minNearest = 0.95
+	// noticeWithin is the time after a cut from which requests must not wait for the lost region.
+	noticeWithin = 3 * time.Second
+	// undelayed is less than the shortest wait for a silent node.
+	undelayed = time.Second
+)
+
+// nearestShare counts the requests with one of the methods that ord redirected while iad was healthy, and those that iad served.
+func nearestShare(records []proxyRecord, methods ...string) (nearest, all int) {
+	for _, r := range records {
+		if r.phase != phaseTargetDown || r.entered != ord || !slices.Contains(methods, r.method) {
+			continue
+		}
+		all++
+		if r.servedBy == iad {
+			nearest++
+		}
+	}
+	return nearest, all
+}
+
+// reportNearest prints and checks where the requests went that are to try the nearest region first.
+func reportNearest(w io.Writer, records []proxyRecord, methods ...string) error {
+	nearest, all := nearestShare(records, methods...)
+	fmt.Fprintf(w, "%d of %d redirected requests %v went to the nearest region.\n\n", nearest, all, methods)
+	if all == 0 || float64(nearest) < minNearest*float64(all) {
+		return fmt.Errorf("only %d of %d requests %v went to the nearest region", nearest, all, methods)
+	}
+	return nil
+}
+
+// reportCutOff prints and checks the slowest request that started noticeWithin after the cut or later.
+func reportCutOff(w io.Writer, records []proxyRecord) error {
+	var slowest time.Duration
+	for _, r := range records {
+		if r.phase == phaseCutOff && r.entered == ord && r.intoPhase >= noticeWithin {
+			slowest = max(slowest, r.took)
+		}
+	}
+	fmt.Fprintf(w, "From %v after the cut, the slowest request into ord took %d ms.\n\n", noticeWithin, slowest.Milliseconds())
+	if slowest >= undelayed {
+		return fmt.Errorf("a request that started at least %v after the cut took %v", noticeWithin, slowest)
+	}
+	return nil
+}
+
 func writeSameKey(w io.Writer, results []sameKeyResult) {
 	fmt.Fprintln(w, "| One key | Shared claims | Clients | Acknowledged | Got an error first | Executions |")
 	fmt.Fprintln(w, "|---|---|--:|--:|--:|--:|")

@@ -30,6 +30,7 @@ func startRegionalTarget() (*regionalTarget, error) {
 	t := &regionalTarget{url: "http://" + ln.Addr().String(), executed: make(map[string]int)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/work/{key}", t.work)
+	mux.HandleFunc("/stream", t.stream)
 	mux.HandleFunc("/webhook", func(http.ResponseWriter, *http.Request) {})
 	t.stop = serve(ln, mux)
 	return t, nil
@@ -50,18 +51,40 @@ func (t *regionalTarget) executions(key string) int {
 	return t.executed[key]
 }
 
-func (t *regionalTarget) work(w http.ResponseWriter, r *http.Request) {
-	region, key := regionOf(r.Header.Get("X-Aqueduct-Node-Id")), r.PathValue("key")
+// rejects responds with 503 if the request comes from a failing region, and reports whether it did.
+func (t *regionalTarget) rejects(w http.ResponseWriter, r *http.Request) bool {
 	t.mu.Lock()
-	fails := slices.Contains(t.failing, region)
-	if !fails {
-		t.executed[key]++
-	}
-	t.mu.Unlock()
+	defer t.mu.Unlock()
+	fails := slices.Contains(t.failing, regionOf(r.Header.Get("X-Aqueduct-Node-Id")))
 	if fails {
 		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	return fails
+}
+
+// stream sends events for four seconds.
+func (t *regionalTarget) stream(w http.ResponseWriter, r *http.Request) {
+	if t.rejects(w, r) {
 		return
 	}
+	w.Header().Set("Content-Type", "text/event-stream")
+	for i := range 40 {
+		fmt.Fprintf(w, "data: %d\n\n", i)
+		if http.NewResponseController(w).Flush() != nil {
+			return
+		}
+		<-time.After(100 * time.Millisecond)
+	}
+}
+
+func (t *regionalTarget) work(w http.ResponseWriter, r *http.Request) {
+	if t.rejects(w, r) {
+		return
+	}
+	key := r.PathValue("key")
+	t.mu.Lock()
+	t.executed[key]++
+	t.mu.Unlock()
 	<-time.After(targetLatency)
 	fmt.Fprint(w, resultOf(key))
 }
