@@ -83,7 +83,7 @@ func TestTwoNodesBehindCanalis(t *testing.T) {
 			}
 			submitThroughCanalis(t, w, &testNode{t: t, url: gateway.URL}, func(user string) *testNode { return nodes[canalis.Assignment(user)] })
 			for _, n := range nodes {
-				if h := n.health(); !strings.Contains(h, `"members":2`) {
+				if h := n.health(); !strings.Contains(h, `"members":2`) || !strings.Contains(h, `"advertised_rps"`) {
 					t.Errorf("the health is %s", h)
 				}
 			}

@@ -72,7 +72,7 @@ func (t *table) tick(onTime bool) (due, silent []nodeAddr) {
 		// One late probe starts those of the whole region, so that its nodes are not found silent one after another.
 		suspect := slices.ContainsFunc(nodes, func(e *endpoint) bool { return e.live && e.silence > 2*e.latency })
 		for _, e := range nodes {
-			if e.silent() {
+			if e.silent() && e.err != errSilent.Error() {
 				silent = append(silent, nodeAddr{region, e.url})
 			}
 			if e.due(suspect || e == preferred) {

@@ -27,15 +27,12 @@ type hungResult struct {
 // hungNodes freezes each node of iad in turn while ord relays streams from that region. One of the two receives the hops,
 // and the other only owns some of the tenants.
 func (f *regionalFleet) hungNodes(ctx context.Context) (results []hungResult, err error) {
-	if err := f.awaitClosedBreakers(ctx); err != nil {
-		return nil, err
-	}
-	f.target.failFor(ord)
 	defer f.target.failFor()
 	for _, m := range f.nodes[iad] {
-		if err := f.awaitAllLive(ctx); err != nil {
+		if err := inOrder(f.awaitAllLive, f.awaitClosedBreakers)(ctx); err != nil {
 			return nil, err
 		}
+		f.target.failFor(ord)
 		result, err := f.freezeDuringStreams(ctx, m)
 		if err != nil {
 			return nil, err
@@ -49,16 +46,15 @@ func (f *regionalFleet) freezeDuringStreams(ctx context.Context, m *member) (hun
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	bodies, errs := make([]io.ReadCloser, hungStreams), make([]error, hungStreams)
-	var clients sync.WaitGroup
-	for i := range bodies {
-		clients.Go(func() { bodies[i], errs[i] = f.openStream(ctx, fmt.Sprint("stream-", m.id, "-", i), i) })
+	for i := range bodies { // One at a time, because ord would queue a burst while its target recovers.
+		bodies[i], errs[i] = f.openStream(ctx, fmt.Sprint("stream-", m.id, "-", i), i)
 	}
-	clients.Wait()
 	if err := errors.Join(append(errs, m.Freeze())...); err != nil {
 		return hungResult{}, err
 	}
 	start, limit := time.Now(), time.AfterFunc(hungLimit, cancel)
 	defer limit.Stop()
+	var clients sync.WaitGroup
 	for i, body := range bodies {
 		clients.Go(func() {
 			defer body.Close()
