@@ -21,7 +21,7 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 	if place := in.reserveDirect(s, j); place != nil {
 		return place, Load{}, nil
 	}
-	if s.DirectOnly {
+	if s.DirectOnly || s.Reroute != nil && s.Reroute() {
 		return nil, Load{}, ErrNotDirect
 	}
 	place, joined := in.Calls.Join(j.Lane(), j.ID)

@@ -151,6 +151,8 @@ type Submission struct {
 	DirectOnly bool
 	// Reroutable sets job.Job.Reroutable if the job gets a direct attempt. The caller must then call Void or Keep.
 	Reroutable bool
+	// Reroute is called if the job gets no direct attempt. If it returns true, the job is rejected with ErrNotDirect. It may be nil.
+	Reroute func() bool
 	// Stored is called right after the job is stored, before it can start. It may be nil.
 	Stored func(j *job.Job)
 

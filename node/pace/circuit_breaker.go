@@ -1,6 +1,7 @@
 package pace
 
 import (
+	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
@@ -14,6 +15,7 @@ import (
 // closed. A Breaker is not safe for concurrent use.
 type Breaker struct {
 	connectFailures int // connection failures since the last response, capped at maxConnectFailures
+	unrecovered     bool
 	kind            BreakerKind
 	reason          BreakerReason
 	since           time.Time // when it last opened
@@ -80,6 +82,9 @@ func (b *Breaker) Open(now time.Time) (kind BreakerKind, until time.Time) {
 // Why returns the latest reason that opened the breaker or kept it open, and the time when it opened.
 func (b *Breaker) Why() (reason BreakerReason, since time.Time) { return b.reason, b.since }
 
+// Unrecovered reports whether the breaker last opened with BreakerReroute, and every response since was a server error.
+func (b *Breaker) Unrecovered() bool { return b.unrecovered }
+
 // observe records the outcome of an attempt. It returns the new state if the attempt opened the breaker, and BreakerClosed
 // otherwise. An attempt that connected but got no response is ignored, because an unrelated limit or fault may have ended it.
 func (b *Breaker) observe(s *Signal, c Cooldown, now time.Time) BreakerKind {
@@ -90,6 +95,7 @@ func (b *Breaker) observe(s *Signal, c Cooldown, now time.Time) BreakerKind {
 		}
 	case s.Status != 0:
 		b.connectFailures = 0
+		b.unrecovered = b.unrecovered && s.Status >= http.StatusInternalServerError
 		if s.Overload.Kind != BreakerClosed {
 			return b.trip(s.Overload, c, now)
 		}
@@ -102,7 +108,7 @@ func (b *Breaker) trip(o Overload, c Cooldown, now time.Time) (opened BreakerKin
 	if !now.Before(b.until) {
 		b.since, opened = now, o.Kind
 	}
-	b.kind, b.reason = o.Kind, o.Reason
+	b.kind, b.reason, b.unrecovered = o.Kind, o.Reason, o.Kind == BreakerReroute
 	b.until = ratemath.Later(b.until, now.Add(c.duration(o.RetryAfter)))
 	return opened
 }

@@ -27,13 +27,12 @@ const maxHints = 8
 // client disconnects. After a disconnect the attempt continues, and its result is stored and delivered.
 func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	c := newDirectCall(p)
-	breakerOpen := false
-	switch {
-	case skipReason(s.Request) != Degraded:
-	case s.Reroutable && p.Rerouting(job.TargetOf(s.Request.URL)):
-		breakerOpen, s.DirectOnly = true, true // Without a runner, intake only looks for a duplicate.
-	default:
+	if skipReason(s.Request) == Degraded {
 		s.Direct = c
+	}
+	if s.Direct != nil && s.Reroutable {
+		target := job.TargetOf(s.Request.URL)
+		s.Reroute = func() bool { return p.Rerouting(target) }
 	}
 	var lane job.Lane
 	s.Stored = func(j *job.Job) { c.live, lane = p.Hub.Subscribe(j.ID), j.Lane() }
@@ -41,7 +40,7 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	switch {
 	case errors.Is(err, intake.ErrNotDirect):
 		c.close()
-		return Result{}, &NotDirectError{Reason: skipReason(s.Request), Reroute: breakerOpen}
+		return Result{}, &NotDirectError{Reason: skipReason(s.Request), Reroute: s.Reroute != nil}
 	case err != nil, got.Duplicate:
 		c.close()
 		return Result{Receipt: got}, err

@@ -34,13 +34,15 @@ func (q *Queue) Direct(l job.Lane, id job.ID) (*Place, Load) {
 // jobs.
 func (t *target) allowsDirect(now time.Time) bool {
 	wait, ok := t.pace.Budget().DirectWait(now)
-	return ok && wait == 0 && t.backlog == t.direct && t.directEnabled(now)
+	return ok && wait == 0 && t.backlog == t.direct && t.directEnabled(now, false)
 }
 
-// directEnabled reports whether the queue is running, the target is not paused and its breaker is closed.
-func (t *target) directEnabled(now time.Time) bool {
+// directEnabled reports whether the queue is running, the target is not paused and its breaker is closed. A
+// reroutable attempt that was reserved just before the breaker opened still starts, or its job would be queued here.
+func (t *target) directEnabled(now time.Time, reroutable bool) bool {
 	kind, _ := t.pace.Budget().Breaker().Open(now)
-	return kind == pace.BreakerClosed && t.q.run.Load() != nil && !t.paused
+	passes := kind == pace.BreakerClosed || kind == pace.BreakerReroute && reroutable
+	return passes && t.q.run.Load() != nil && !t.paused
 }
 
 // cancelDirect frees the slot of a direct attempt that will not start.

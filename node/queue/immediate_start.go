@@ -39,6 +39,7 @@ func (p *Place) Start(e job.Entry, held *job.Snapshot, r Runner) bool {
 	if p.state != reserved || run == nil {
 		return false
 	}
+	p.reroutable = held != nil && held.Job.Reroutable
 	slot, ok := t.acquireNow(p, time.Now())
 	if !ok {
 		return false
@@ -61,7 +62,7 @@ func (t *target) acquireNow(p *Place, now time.Time) (slot pace.Slot[*tenantQueu
 		return t.acquireMeteredDirect(p, now)
 	}
 	if p.direct {
-		return slot, t.directEnabled(now) && t.pace.Budget().DepartDirect(now)
+		return slot, t.directEnabled(now, p.reroutable) && t.pace.Budget().DepartDirect(now)
 	}
 	if !p.first() {
 		return slot, false

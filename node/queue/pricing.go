@@ -119,7 +119,10 @@ func (t *target) firstJobLeft(l *tenantQueue) {
 // acquireMeteredDirect is acquireNow for a direct attempt at a metered target. The limits of the job's API key apply, because the
 // target stated them. The cost budget is only charged.
 func (t *target) acquireMeteredDirect(p *Place, now time.Time) (slot pace.Slot[*tenantQueue], ok bool) {
-	if p.price == nil || !t.directEnabled(now) || !t.pace.KeyAllowsDirect(p.price, now) || !t.pace.Budget().DepartDirect(now) {
+	if p.price == nil || !t.directEnabled(now, p.reroutable) {
+		return slot, false
+	}
+	if !t.pace.KeyAllowsDirect(p.price, now) || !t.pace.Budget().DepartDirect(now) {
 		return slot, false
 	}
 	return t.pace.ChargeDirect(p.price, now), true

@@ -6,8 +6,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// Rerouting reports whether a target's breaker is open with kind pace.BreakerReroute. It is false for a paused target,
-// because a pause must not send the target's requests through another region.
+// Rerouting reports whether a target's breaker is open with kind pace.BreakerReroute. Queued jobs keep a direct
+// attempt from probing the target after the cooldown, so it then stays true until one of them succeeds. It is false for a
+// paused target, because a pause must not send the target's requests through another region.
 func (q *Queue) Rerouting(name string) bool {
 	t := q.find(name)
 	if t == nil {
@@ -15,6 +16,8 @@ func (q *Queue) Rerouting(name string) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	kind, _ := t.pace.Budget().Breaker().Open(time.Now())
-	return kind == pace.BreakerReroute && !t.paused
+	breaker := t.pace.Budget().Breaker()
+	kind, _ := breaker.Open(time.Now())
+	stillFails := t.backlog > t.direct && breaker.Unrecovered()
+	return (kind == pace.BreakerReroute || stillFails) && !t.paused
 }

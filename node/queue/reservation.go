@@ -24,6 +24,8 @@ type Place struct {
 	resumed bool
 	// direct marks a direct attempt, which already holds a slot and never waits.
 	direct bool
+	// reroutable marks a direct attempt whose job goes to another region if the target rejects it.
+	reroutable bool
 	// expectsStart marks a job that is being stored with its first attempt already started.
 	expectsStart bool
 }
