@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (w *wsRun) move(ctx context.Context) (took time.Duration, err error) {
 	lost := time.Now()
 	err = w.awaitEvents(ctx, lost)
 	took = time.Since(lost)
-	return took, errors.Join(err, w.eachNode(w.loss.after), pause(ctx, wsSettle))
+	return took, errors.Join(err, w.eachNode(w.loss.after), pause(ctx, wsSettle), w.awaitCommands(ctx))
 }
 
 func (w *wsRun) eachNode(do func(*member) error) (err error) {
@@ -122,15 +123,28 @@ func (w *wsRun) eachNode(do func(*member) error) (err error) {
 
 // awaitEvents waits until every session has an event from a backend connection that was opened after t.
 func (w *wsRun) awaitEvents(ctx context.Context, t time.Time) error {
+	return w.awaitAll(ctx, "got no event", func(s *feedSession) bool { return s.resumedSince(t) })
+}
+
+// awaitCommands waits until the backend has the command that is now the newest of each session.
+func (w *wsRun) awaitCommands(ctx context.Context) error {
+	newest := make(map[*feedSession]*string)
+	return w.awaitAll(ctx, "lost a command", func(s *feedSession) bool {
+		newest[s] = cmp.Or(newest[s], s.newest.Load())
+		return newest[s] != nil && w.backend.executions(*newest[s]) > 0
+	})
+}
+
+func (w *wsRun) awaitAll(ctx context.Context, failure string, done func(*feedSession) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for {
-		i := slices.IndexFunc(w.sessions, func(s *feedSession) bool { return !s.resumedSince(t) })
-		if i < 0 {
+	for waiting := slices.Clone(w.sessions); ; {
+		waiting = slices.DeleteFunc(waiting, done)
+		if len(waiting) == 0 {
 			return nil
 		}
 		if !ctxtime.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("session %s got no event in %v: %w", w.sessions[i].cfg.SessionID, w.entry.Load(), ctx.Err())
+			return fmt.Errorf("session %s %s in %v: %w", waiting[0].cfg.SessionID, failure, w.entry.Load(), ctx.Err())
 		}
 	}
 }
@@ -140,12 +154,20 @@ func (w *wsRun) verify(ctx context.Context, took time.Duration) wsResult {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	w.entry.Store(iad)
+	errs := make([]error, len(w.sessions))
+	var replays sync.WaitGroup
+	for i, s := range w.sessions {
+		replays.Go(func() {
+			recorded, err := s.transcript(ctx)
+			errs[i] = cmp.Or(s.err, err, s.checkEvents(recorded), s.checkCommands(w.backend))
+		})
+	}
+	replays.Wait()
 	result := wsResult{loss: w.loss.name, resumedWithin: took}
-	for _, s := range w.sessions {
+	for i, s := range w.sessions {
 		result.seen += len(s.seen)
-		recorded, err := s.transcript(ctx)
-		if err = errors.Join(s.err, err, s.checkEvents(recorded), s.checkCommands(w.backend)); err != nil {
-			result.faults = append(result.faults, fmt.Errorf("session %s: %w", s.cfg.SessionID, err))
+		if errs[i] != nil {
+			result.faults = append(result.faults, fmt.Errorf("session %s: %w", s.cfg.SessionID, errs[i]))
 		} else {
 			result.intact++
 		}

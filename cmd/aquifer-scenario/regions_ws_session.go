@@ -22,6 +22,8 @@ type feedSession struct {
 	kind string
 	// opened is when the backend connection of the newest event was opened.
 	opened atomic.Pointer[time.Time]
+	// newest is the payload of the newest command.
+	newest atomic.Pointer[string]
 
 	// The goroutine of run owns these until it returns.
 	seen     []protocol.Envelope // events and loss markers
@@ -60,6 +62,7 @@ func (s *feedSession) handle(ctx context.Context, c *wsclient.Client, e protocol
 	}
 	payload := fmt.Sprintf(`"%s/%d"`, s.cfg.SessionID, len(s.seen))
 	s.commands = append(s.commands, payload)
+	s.newest.Store(&payload)
 	_, err := c.Send(ctx, wsclient.Command{Payload: []byte(payload)})
 	return err
 }
@@ -118,21 +121,12 @@ func (s *feedSession) checkEvents(recorded []protocol.Envelope) error {
 	return nil
 }
 
-// checkCommands requires that no command has reached the backend twice, and that commands reach it again. The last one
-// may not have been sent.
+// checkCommands requires that no command has reached the backend twice.
 func (s *feedSession) checkCommands(backend *feed) error {
-	recent := 0
-	for i, payload := range s.commands {
-		n := backend.executions(payload)
-		if n > 1 {
+	for _, payload := range s.commands {
+		if n := backend.executions(payload); n > 1 {
 			return fmt.Errorf("the command %s arrived %d times", payload, n)
 		}
-		if i >= len(s.commands)-2 {
-			recent += n
-		}
-	}
-	if recent == 0 {
-		return errors.New("its last commands did not arrive")
 	}
 	return nil
 }
