@@ -6,6 +6,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+import bursts
 import conversations
 import from_zero
 import keys
@@ -16,6 +17,7 @@ SLOTS = 4  # calls that a llama.cpp server runs at once
 
 # A scenario prints its table and its goals, and returns whether they are met.
 SCENARIOS: dict[str, Callable[[rig.Programs], Awaitable[bool]]] = {
+    "bursts": bursts.run,
     "keys": keys.run,
     "spill": spill.run,
     "conversations": conversations.run,

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
@@ -28,6 +29,9 @@ type provider struct {
 	api     api
 	models  []string
 	latency time.Duration
+	slots   int64 // 0 means no limit
+	running atomic.Int64
+	full    atomic.Int64              // calls that found no slot
 	servers map[string]*llmsim.Server // by API key
 }
 
@@ -37,6 +41,7 @@ func main() {
 	dialect := flag.String("api", "openai", "openai, anthropic or vllm")
 	models := flag.String("models", "small", "the models, separated by commas")
 	flag.DurationVar(&p.latency, "latency", time.Second, "the duration of a call")
+	flag.Int64Var(&p.slots, "slots", 0, "the calls that run at once; others get 503")
 	flag.Parse()
 	p.models, p.api = strings.Split(*models, ","), llmsim.OpenAI{}
 	if *dialect == "anthropic" {
@@ -78,6 +83,13 @@ func (p *provider) call(w http.ResponseWriter, r *http.Request) {
 		respond(w, http.StatusUnauthorized, `{"error":{"type":"authentication_error","message":"Incorrect API key provided."}}`)
 		return
 	}
+	running := p.running.Add(1)
+	defer p.running.Add(-1) // before net/http sends a short response
+	if p.slots > 0 && running > p.slots {
+		p.full.Add(1)
+		respond(w, http.StatusServiceUnavailable, `{"error":{"type":"server_error","message":"All slots are busy."}}`)
+		return
+	}
 	server.ServeHTTP(w, r)
 }
 
@@ -90,7 +102,7 @@ func (p *provider) listModels(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (p *provider) counts(w http.ResponseWriter, _ *http.Request) {
-	var total llmsim.Counts
+	total := llmsim.Counts{Rejected: int(p.full.Load())}
 	for _, server := range p.servers {
 		for _, model := range server.Models {
 			counts := model.Counts()
