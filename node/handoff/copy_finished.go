@@ -110,8 +110,8 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	switch {
 	case out == responded:
 		c.copied.Add(int64(len(jobs)))
-	case errors.Is(err, errUnknownField) && slices.ContainsFunc(jobs, withheld): // the peer would redrive them without their payloads
-		whole := slices.DeleteFunc(slices.Clone(jobs), withheld)
+	case errors.Is(err, errUnknownField) && slices.ContainsFunc(jobs, notForOlderPeer):
+		whole := slices.DeleteFunc(slices.Clone(jobs), notForOlderPeer)
 		if c.skipped.Add(int64(len(jobs) - len(whole))); len(whole) > 0 {
 			return c.send(ctx, peer, whole)
 		}
@@ -128,6 +128,9 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	}
 	return nil
 }
+
+// notForOlderPeer reports whether a peer that has rejected a field cannot have a job. It would redrive a withheld one without its payload.
+func notForOlderPeer(h store.Handed) bool { return withheld(h) || needsCurrentPeer(h) }
 
 // post sends a batch, and retries connection errors within copyRetryWindow while the peer is a member.
 func (c *copier) post(ctx context.Context, peer Peer, jobs []store.Handed) (outcome, error) {

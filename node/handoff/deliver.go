@@ -46,7 +46,7 @@ func (p *pass) send(ctx context.Context, w *peerWorker, work []store.Handed) ([]
 		if !errors.Is(err, errUnknownField) {
 			return verdicts, out, err
 		}
-		if slices.ContainsFunc(work, hasWebhookHeaders) { // a downgrade would not help them, and the other jobs may not need one
+		if slices.ContainsFunc(work, needsCurrentPeer) { // a downgrade would not help them, and the other jobs may not need one
 			return verdicts, out, err
 		}
 		w.older.Store(true)

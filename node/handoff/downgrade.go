@@ -3,6 +3,7 @@ package handoff
 import (
 	"errors"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/oldnodes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -39,5 +40,4 @@ func downgrade(work []store.Handed) []store.Handed {
 	return older
 }
 
-// hasWebhookHeaders reports whether a job has the field that v0.3.0 rejects and that its webhook cannot do without.
-func hasWebhookHeaders(h store.Handed) bool { return len(h.Job.Request.WebhookHeaders) > 0 }
+func needsCurrentPeer(h store.Handed) bool { return oldnodes.CannotKeep(h.Job) }

@@ -27,6 +27,9 @@ func (j *Job) WithRetention(e End) End {
 // IsRecord reports whether the job only stores data of a batch. A record is never sent, and is listed only under its own user ID.
 func (j *Job) IsRecord() bool { return j.Request.RecordOwner != "" }
 
+// FirstRecordID returns the lowest ID of a record. Records have the highest time that an ID can hold.
+func FirstRecordID() ID { return ID{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} }
+
 // InLedger reports whether a job that ends in state s enters the ledger. The jobs of a batch do not, because drain mode deletes what
 // it has reported.
 func (j *Job) InLedger(s State) bool {

@@ -16,6 +16,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -132,6 +133,16 @@ type Query struct {
 	Webhook job.WebhookState // state of the webhook delivery
 	Limit   int              // maximum number of jobs; must be positive
 	Before  job.ID           // pagination cursor: selects only jobs older than this one
+}
+
+// UpperBound returns the ID below which the query's jobs are, or zero if there is no bound. Only a query for their own user ID selects
+// the records of batches, which are large and no client's jobs.
+func (q Query) UpperBound() job.ID {
+	first := job.FirstRecordID()
+	if q.UserID == "" && (q.Before.IsZero() || bytes.Compare(q.Before[:], first[:]) > 0) {
+		return first
+	}
+	return q.Before
 }
 
 // Page is one page of List results.

@@ -18,6 +18,9 @@ const (
 	partsUser   = "\x00parts"
 )
 
+// unsentURL is the URL of a job that is never sent.
+const unsentURL = "http://unsent.invalid/"
+
 // Records is the node's job store, with the operations that records need.
 type Records struct {
 	store.Store
@@ -31,18 +34,13 @@ type Records struct {
 	Changed func(ctx context.Context, ids []job.ID)
 }
 
-// derivedID returns the ID of a job that is stored without the intake. Its time is zero, so it comes last in a list of jobs.
-func derivedID(key job.Key) (id job.ID) {
-	sum := key.Hash()
-	copy(id[6:], sum[:])
-	return id
-}
-
-// newRecord returns a record. owner selects the node to which a handoff sends it.
+// newRecord returns a record, whose ID follows from its key. owner selects the node to which a handoff sends it.
 func newRecord(key job.Key, owner string, body []byte) *job.Job {
-	now := time.Now().UnixMilli()
-	return &job.Job{ID: derivedID(key), CreatedAt: now, Deadline: now, Request: job.Request{
-		UserID: key.UserID, KeyName: key.Name, RecordOwner: owner, Method: "GET", URL: "http://record.invalid/", Body: body,
+	const timeBytes = 6
+	now, id, sum := time.Now().UnixMilli(), job.FirstRecordID(), key.Hash()
+	copy(id[timeBytes:], sum[:])
+	return &job.Job{ID: id, CreatedAt: now, Deadline: now, Request: job.Request{
+		UserID: key.UserID, KeyName: key.Name, RecordOwner: owner, Method: "GET", URL: unsentURL, Body: body,
 	}}
 }
 

@@ -34,6 +34,7 @@ type Config struct {
 	Records Records
 	Routes  Routes
 	Peers   Peers // nil without a cluster
+	IDs     job.IDs
 	// Admit returns a fault if the node has no room for so many bytes.
 	Admit func(bytes int64) error
 	// Cancel cancels a job.

@@ -96,11 +96,15 @@ func (d *driver) submit(ctx context.Context, n int, line batchwire.Line) (*intak
 
 // refuse stores a failed job for a line.
 func (d *driver) refuse(ctx context.Context, q *job.Request, reason string) (*intake.Receipt, error) {
-	j := newRecord(q.Key(), "", nil)
-	q.URL = j.Request.URL
-	j.Request = *q
-	state, _ := job.State{}.Finish(j.WithRetention(job.End{Status: job.Failed, At: time.Now().UnixMilli(), Reason: reason}))
-	state.ExpiresAt = max(state.ExpiresAt, time.Now().Add(time.Hour).UnixMilli()) // long enough to be counted
+	now := time.Now()
+	id, err := d.service.IDs.New(now)
+	if err != nil {
+		return nil, err
+	}
+	q.URL = unsentURL
+	j := &job.Job{ID: id, Request: *q, CreatedAt: now.UnixMilli(), Deadline: d.Deadline}
+	state, _ := job.State{}.Finish(j.WithRetention(job.End{Status: job.Failed, At: j.CreatedAt, Reason: reason}))
+	state.ExpiresAt = max(state.ExpiresAt, now.Add(time.Hour).UnixMilli()) // long enough to be counted
 	if err := d.service.Records.put(ctx, store.Handed{Job: j, State: state}); err != nil {
 		return nil, err
 	}

@@ -75,14 +75,14 @@ func (s *Store) listIterator(q store.Query) (*pebble.Iterator, error) {
 		prefix = append([]byte{kindUser}, hash[:16]...)
 	}
 	upper := prefixEnd(prefix)
-	if !q.Before.IsZero() {
-		upper = append(prefix[:len(prefix):len(prefix)], q.Before[:]...)
+	if before := q.UpperBound(); !before.IsZero() {
+		upper = append(prefix[:len(prefix):len(prefix)], before[:]...)
 	}
 	return s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: upper})
 }
 
 func matches(x job.Snapshot, q store.Query) bool {
-	return (q.UserID == "" && !x.Job.IsRecord() || q.UserID == x.Job.Request.UserID) &&
+	return (q.UserID == "" || q.UserID == x.Job.Request.UserID) &&
 		(q.Status == "" || q.Status == x.State.Phase()) &&
 		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
 		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())

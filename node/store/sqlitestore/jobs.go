@@ -170,8 +170,9 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 }
 
 func (db *database) listIDs(q store.Query, limit int) ([]job.ID, error) {
-	before := q.Before[:]
-	if q.Before.IsZero() {
+	bound := q.UpperBound()
+	before := bound[:]
+	if bound.IsZero() {
 		before = bytes.Repeat([]byte{0xff}, len(q.Before)+1) // sorts after every ID
 	}
 	if q.UserID == "" {
@@ -181,8 +182,7 @@ func (db *database) listIDs(q store.Query, limit int) ([]job.ID, error) {
 }
 
 func matches(x job.Snapshot, q store.Query) bool {
-	return (q.UserID != "" || !x.Job.IsRecord()) &&
-		(q.Status == "" || q.Status == x.State.Phase()) &&
+	return (q.Status == "" || q.Status == x.State.Phase()) &&
 		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
 		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/valkey-io/valkey-go"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/oldnodes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -99,9 +100,9 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 const arrayOfOne = 0x81
 
 // hideFromOlderNodes returns the value to encode for a job. A v0.3.0 node ignores unknown fields, so it would adopt a job without
-// its webhook headers. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
+// its webhook headers or its batch. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
 func hideFromOlderNodes(j *job.Job) any {
-	if len(j.Request.WebhookHeaders) > 0 {
+	if oldnodes.CannotKeep(j) {
 		return [1]*job.Job{j}
 	}
 	return j
