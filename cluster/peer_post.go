@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,6 +21,7 @@ func (f *Forwarder) PeerIDs() []string {
 }
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
+// That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
 	m, ok := f.Owners.candidates.get().member(id)
 	if !ok {
@@ -49,8 +51,11 @@ func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []by
 		return nil, err
 	}
 	defer resp.discard()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("status %d", resp.StatusCode)
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return io.ReadAll(io.LimitReader(resp.Body, maxPostResponseBytes))
+	case http.StatusNotFound:
+		return nil, fmt.Errorf("status %d: %w", resp.StatusCode, errors.ErrUnsupported)
 	}
-	return io.ReadAll(io.LimitReader(resp.Body, maxPostResponseBytes))
+	return nil, fmt.Errorf("status %d", resp.StatusCode)
 }

@@ -34,7 +34,7 @@ func (s *Service) onPeers(do func(ask asker) error) error {
 	var all sync.WaitGroup
 	for i, id := range ids {
 		all.Go(func() {
-			if err := do(s.peer(id)); err != nil {
+			if err := do(s.peer(id)); err != nil && !errors.Is(err, errors.ErrUnsupported) { // an earlier release has no batches
 				errs[i] = fmt.Errorf("%w: %s: %w", errPeer, id, err)
 			}
 		})
