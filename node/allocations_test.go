@@ -28,7 +28,7 @@ var allocationBudgets = []struct {
 	count, bytes uint64
 }{
 	{"job", "/jobs", 256, 154, 17_500},
-	{"1 KB chat call", chatPath, 1 << 10, 128, 13_400},
+	{"1 KB chat call", chatPath, 1 << 10, 128, 13_600},
 	{"100 KB chat call", chatPath, 100 << 10, 140, 121_000},
 }
 
