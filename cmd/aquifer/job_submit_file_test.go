@@ -94,8 +94,8 @@ func TestJobFileForms(t *testing.T) {
 		"indented objects": {indented.Replace(a + b), "1\ta\n2\tb\n"},
 		"invalid element":  {"[[]," + b + "]", "job 1: invalid json: the body must be an object, got [\n2\tb\n"},
 		"truncated array":  {"[" + a + ",", "--file: job 2: "},
-		"UTF-16":           {"\xff\xfe[\x00]\x00", "the file must be encoded as UTF-8, got UTF-16"},
-		"UTF-16, no mark":  {"\x00{\x00}", "the file must be encoded as UTF-8, got UTF-16"},
+		"UTF-16":           {"\xff\xfe" + strings.Join(strings.Split(a, ""), "\x00") + "\x00", "1\ta\n"},
+		"wrapped array":    {`{"jobs": [` + a + ",\r" + b + "]}", "1\ta\n2\tb\n"},
 	} {
 		node, err := client.New("http://node.test", client.InProcess(&busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}))
 		if err != nil {

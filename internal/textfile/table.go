@@ -1,0 +1,136 @@
+package textfile
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"golang.org/x/text/transform"
+)
+
+// Table reads the rows of a CSV file. Every field stays text.
+type Table struct {
+	Header    []string
+	Separator rune
+
+	layout
+	rows     *csv.Reader
+	raw      *rowBuffer
+	fallback windows1252
+}
+
+// RowError is a fault in one row. The rows after it can still be read.
+type RowError struct{ error }
+
+// NewTable reads text from NewReader up to its header, which is the first row that has the given columns. It finds the separator,
+// and reads the bytes that are not UTF-8 as Windows-1252. A row may have limit bytes.
+func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
+	head, _ := text.Peek(headBytes) // the first read returns the error again
+	head, _, _ = transform.Bytes(&windows1252{}, head)
+	l, err := findLayout(head, columns)
+	if err != nil {
+		return nil, err
+	}
+	t := &Table{Header: l.header, Separator: l.separator, layout: l}
+	if l.separator == noSeparator {
+		t.Separator = ','
+	}
+	t.raw = &rowBuffer{source: transform.NewReader(text, &t.fallback), limit: limit}
+	t.rows = l.reader(t.raw)
+	for t.rows.InputOffset() < l.end {
+		if _, err := t.rows.Read(); err != nil {
+			return nil, err
+		}
+	}
+	t.raw.take(t.rows.InputOffset())
+	return t, nil
+}
+
+// Windows1252 reports whether the rows so far were read in that encoding.
+func (t *Table) Windows1252() bool { return t.fallback.used }
+
+// Column returns the index of a column, or -1.
+func (t *Table) Column(name string) int { return columnIndex(t.Header, name) }
+
+// Next returns the next row that is not empty, with one field for each column, and the line on which it starts. At the end it
+// returns io.EOF.
+func (t *Table) Next() (row []string, line int, err error) {
+	for !slices.ContainsFunc(row, hasText) {
+		if row, err = t.rows.Read(); err != nil {
+			return nil, t.raw.lines + 1, err
+		}
+		line, _ = t.rows.FieldPos(0)
+		if err := t.check(row, t.raw.take(t.rows.InputOffset())); err != nil {
+			return nil, line, err
+		}
+	}
+	fields := make([]string, len(t.Header))
+	copy(fields, row)
+	return fields, line, nil
+}
+
+func hasText(field string) bool { return strings.TrimSpace(field) != "" }
+
+func (t *Table) check(row []string, raw []byte) error {
+	switch {
+	case t.fallback.implausible:
+		return errors.New("the file must be encoded as UTF-8, UTF-16 or Windows-1252, got another code page; save it as CSV UTF-8")
+	case len(raw) > t.raw.limit:
+		return RowError{tooLong("the row", t.raw.limit)}
+	case t.misquoted(raw):
+		return RowError{errors.New("a field that starts with a quote must end with one, and each quote inside it must be doubled")}
+	case len(row) > len(t.Header) && slices.ContainsFunc(row[len(t.Header):], hasText):
+		return RowError{fmt.Errorf("the row must have the header's %d fields, got %d; put a field that contains %q in quotes",
+			len(t.Header), len(row), t.Separator)}
+	case len(row) < t.required && slices.ContainsFunc(row, hasText):
+		return RowError{fmt.Errorf("the row must have the header's %d fields, got %d", len(t.Header), len(row))}
+	}
+	return nil
+}
+
+// misquoted reports whether a row has a quoted field that does not end properly, and so may have swallowed other fields or rows. A
+// quote inside an unquoted field, as in 5" nail, is only text.
+func (t *Table) misquoted(raw []byte) bool {
+	if !bytes.Contains(raw, []byte(`"`)) {
+		return false
+	}
+	strict := t.reader(bytes.NewReader(raw))
+	strict.LazyQuotes = false
+	_, err := strict.Read()
+	if bare, ok := errors.AsType[*csv.ParseError](err); ok && errors.Is(err, csv.ErrBareQuote) { // check the fields after it
+		rest := bytes.SplitAfterN(raw, []byte("\n"), bare.Line)[bare.Line-1][bare.Column:]
+		_, rest, _ = bytes.Cut(rest, []byte{byte(t.separator)})
+		return t.misquoted(rest)
+	}
+	return errors.Is(err, csv.ErrQuote)
+}
+
+// rowBuffer keeps the text of the current row, and limits its size.
+type rowBuffer struct {
+	source io.Reader
+	limit  int
+	text   bytes.Buffer
+	offset int64 // of text in source
+	lines  int   // before offset
+}
+
+func (b *rowBuffer) Read(p []byte) (int, error) {
+	if b.text.Len() > b.limit+headBytes {
+		return 0, fmt.Errorf("%w; a closing quote may be missing", tooLong("the row", b.limit))
+	}
+	n, err := b.source.Read(p)
+	b.text.Write(p[:n])
+	return n, err
+}
+
+// take returns the text up to an offset, which is valid until the next read.
+func (b *rowBuffer) take(end int64) []byte {
+	text := b.text.Next(int(end - b.offset))
+	b.offset, b.lines = end, b.lines+bytes.Count(text, []byte("\n"))
+	return text
+}
