@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -99,6 +100,9 @@ type document struct {
 
 // decode reads a document, which may be empty. It reports the names and values that it cannot decode, and returns the rest.
 func decode(data []byte, r *Report) (doc document, err error) {
+	if data, err = textfile.Decode(data); err != nil {
+		return doc, err
+	}
 	root, err := loadDocument(data)
 	if root == nil {
 		return doc, err

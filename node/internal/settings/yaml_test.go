@@ -138,6 +138,7 @@ func TestTypedFilesEqualTheCleanOne(t *testing.T) {
 		"CRLF":           with("\n", "\r\n"),
 		"BOM":            "\ufeff" + clean,
 		"UTF-16":         string(wide),
+		"Windows-1252":   "# Gr\xf6\xdfe \x96 caf\xe9\n" + clean,
 		"trailing space": with("\n", "  \n"),
 		"markers":        "---\n" + clean + "---\n# end\n---\n",
 		"upper case":     strings.ToUpper(clean),

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 // routeDefaults apply to each route unless a command sets the key. A command has no other provider to fall back on, so its calls
@@ -24,6 +26,9 @@ func readDocument(path string) (document, error) {
 		return document{}, nil
 	}
 	text, err := os.ReadFile(path)
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)
 	}
