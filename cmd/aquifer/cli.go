@@ -17,6 +17,7 @@ type commands struct {
 	Serve serveCommand   `cmd:"" default:"1" help:"Run a node. This is the default command."`
 	Wrap  runCommand     `cmd:"" name:"run" help:"Run a program whose calls to OpenAI, Anthropic and Gemini wait for their quota."`
 	Runs  runsCommand    `cmd:"" help:"List and delete the responses that run --resume keeps."`
+	Batch batchCommand   `cmd:"" help:"Send a file of prompts to a model, and write a file of results."`
 	Demo  demoCommand    `cmd:"" help:"Watch a burst of jobs being accepted at once and dispatched at the rate limit."`
 	Pilot pilotCommand   `cmd:"" help:"Find out whether Aquifer helps a backend: send a burst directly and through a node."`
 	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`

@@ -24,7 +24,7 @@ const exitTable = `Exit codes:
   0    success, including a server's graceful shutdown
   1    failed
   2    wrong usage, bad configuration, or a job that the node rejects as invalid
-  3    the job failed (job watch, job submit --wait)
+  3    the job failed (job watch, job submit --wait), or a line of a batch
   4    there is no such job, or the node has no cluster or regions
   5    the node is unreachable or is not accepting jobs: try again later
   130  ended by Ctrl-C (143: by SIGTERM) before its work was done

@@ -13,6 +13,7 @@ const description = `Accepts HTTP jobs, stores them on disk, and sends them to e
 
 const firstSteps = `Start here:
   aquifer run -- python eval.py         pace a program's calls to OpenAI, Anthropic and Gemini
+  aquifer batch in.jsonl -o out.jsonl   send a file of prompts, and get a file of results
   aquifer demo                          see it work; needs nothing else
   aquifer                               run a node on port 8080, with its store in ./aquifer.db
   aquifer --port 9000 --db DIR --config FILE

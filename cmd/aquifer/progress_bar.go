@@ -36,14 +36,17 @@ func (r *progressReader) Read(p []byte) (int, error) {
 }
 
 func (r *progressReader) line() string {
-	const width = 30
 	done := min(r.done, r.total)
 	text := fmt.Sprintf("%s of %s", formatSize(done), formatSize(r.total))
 	if !r.live {
 		return text + "\n"
 	}
-	filled := int(float64(done) / float64(r.total) * width)
-	return "\r" + strings.Repeat("█", filled) + strings.Repeat("░", width-filled) + "  " + text
+	return "\r" + formatBar(done, r.total, 30) + "  " + text
+}
+
+func formatBar(done, total int64, width int) string {
+	filled := int(float64(done) / float64(total) * float64(width))
+	return strings.Repeat("█", filled) + strings.Repeat("░", width-filled)
 }
 
 // erase removes the bar.

@@ -11,10 +11,11 @@ type unixCommand struct {
 
 type (
 	runCommand     = unixCommand
+	batchCommand   = unixCommand
 	runsCommand    = unixCommand
 	runNodeCommand = unixCommand
 )
 
 func (unixCommand) Run() error {
-	return fail(exitUsage, "run and runs need Linux or macOS; use WSL, or aquifer serve with a route")
+	return fail(exitUsage, "run, runs and batch need Linux or macOS; use WSL, or aquifer serve with a route")
 }

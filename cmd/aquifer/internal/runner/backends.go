@@ -101,7 +101,7 @@ func respellBackends(entry document) (blocks []document) {
 // addPlaceholderKey sets NAME_API_KEY for a route whose backends have API keys, unless the command has that variable.
 func addPlaceholderKey(v provider, entry document, env environment) {
 	hasKey := func(b document) bool { return b["apikeyenv"] != nil || b["apikeyfile"] != nil }
-	variable := strings.ToUpper(strings.ReplaceAll(v.route, "-", "_")) + "_API_KEY"
+	variable := keyVariable(v.route)
 	if env[variable] == "" && slices.ContainsFunc(respellBackends(entry), hasKey) {
 		env[variable] = placeholderKey
 	}

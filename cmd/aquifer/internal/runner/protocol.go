@@ -24,6 +24,7 @@ type hello struct {
 	Unbound       string            // YAML that is only validated; see plan.checkUnbound
 	Rejoined      bool              // the command has outlived a node
 	Intercept     *interception     // nil without --intercept
+	Batch         *batchOwner       // set by aquifer batch, whose second descriptor is its journal
 }
 
 // poll asks for a report.

@@ -99,7 +99,10 @@ func newPlan(o Options, env environment) (*plan, error) {
 	written := config.section("routes")
 	config["routes"], p.written = document{}, written
 	p.apiKeys = takeAPIKeys(written, o.Config, env)
-	files := findProgramFiles(o.Command, env)
+	var files []programFile
+	if o.Command != nil {
+		files = findProgramFiles(o.Command, env)
+	}
 	p.launcher = isLauncher(files)
 	if o.Intercept { // it sets no base URL, so it hides no address
 		p.fileURLs, files = baseURLsIn(files), nil

@@ -4,6 +4,8 @@
 // its command and passes the listener to the node over a Unix socket. That connection is the command's session: when it closes, for
 // whatever reason, the node waits for the command's descendants (descendants.go), ends its calls, and exits if no other session is
 // left. Because aquifer run also holds the listener, the command's URLs stay valid if the node dies and is replaced.
+//
+// aquifer batch is a session too, without a command (batch.go).
 package runner
 
 import (
@@ -11,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"syscall"
 	"time"
@@ -55,14 +58,10 @@ func Run(o Options) (code int, err error) {
 	if err != nil {
 		return 0, ConfigError{err}
 	}
-	config, err := yaml.Marshal(p.config)
+	m, err := newMember(o, p, env)
 	if err != nil {
 		return 0, err
 	}
-	m := &member{setup: env.forNode(), hello: hello{
-		User: "run-" + rand.Text()[:8], ConsoleSecret: rand.Text(), Config: string(config), APIKeys: p.apiKeys, Origins: p.origins,
-		VersionPaths: p.versionPaths, MaxTokens: o.MaxTokens, Started: startTime(os.Getpid()), Unbound: p.checkUnbound(o.Intercept),
-	}}
 	env[IDVariable] = m.hello.User
 	if o.Resume != "" { // first, because the run that holds the lock also holds the address
 		f, err := o.Responses.Lock(o.Resume, func() {
@@ -84,20 +83,28 @@ func Run(o Options) (code int, err error) {
 		return 0, fmt.Errorf("--intercept: %w", err)
 	}
 	defer release()
-	warnings, err := m.join()
-	if invalid, ok := errors.AsType[ConfigError](err); ok {
-		return 0, ConfigError{errors.New(o.nameFlags(invalid.Error()))}
-	} else if err != nil {
+	if err := o.start(m, p, listener.Addr()); err != nil {
 		return 0, err
 	}
 	defer func() { _ = m.conn.Close() }()
+	return o.supervise(m, env.list(), p.launcher), nil
+}
+
+// start joins the node, and prints the warnings and the console's address.
+func (o Options) start(m *member, p *plan, address net.Addr) error {
+	warnings, err := m.join()
+	if invalid, ok := errors.AsType[ConfigError](err); ok {
+		return ConfigError{errors.New(o.nameFlags(invalid.Error()))}
+	} else if err != nil {
+		return err
+	}
 	for _, w := range append(p.warnings, warnings...) {
 		o.printf("warning: %s", w)
 	}
 	if o.Console {
-		o.printf("console at http://%s/%s/console/", listener.Addr(), m.hello.ConsoleSecret)
+		o.printf("console at http://%s/%s/console/", address, m.hello.ConsoleSecret)
 	}
-	return o.supervise(m, env.list(), p.launcher), nil
+	return nil
 }
 
 func (o Options) printf(format string, args ...any) {
@@ -112,6 +119,17 @@ type member struct {
 	conn  *conn
 	// unusualAddress is why the command has not got the user's first address, or nil.
 	unusualAddress error
+}
+
+func newMember(o Options, p *plan, env environment) (*member, error) {
+	config, err := yaml.Marshal(p.config)
+	if err != nil {
+		return nil, err
+	}
+	return &member{setup: env.forNode(), hello: hello{
+		User: "run-" + rand.Text()[:8], ConsoleSecret: rand.Text(), Config: string(config), APIKeys: p.apiKeys, Origins: p.origins,
+		VersionPaths: p.versionPaths, MaxTokens: o.MaxTokens, Started: startTime(os.Getpid()), Unbound: p.checkUnbound(o.Intercept),
+	}}, nil
 }
 
 func (m *member) join() (warnings []string, err error) {

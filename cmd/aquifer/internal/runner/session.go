@@ -76,6 +76,11 @@ func (n *sharedNode) serve(c *conn) {
 	for r := (report{Warnings: warnings}); c.send(r) == nil && c.receive(&p) == nil && !p.Exited; {
 		r = s.report()
 	}
+	if s.Batch != nil {
+		s.stop() // first, so that no request creates another batch
+		s.drainBatches(files[1])
+		return
+	}
 	s.awaitDescendants(c)
 	finishing := s.stop()
 	last := s.report()
@@ -85,7 +90,7 @@ func (n *sharedNode) serve(c *conn) {
 }
 
 func (s *session) start(files []*os.File) error {
-	if len(files) > 1 {
+	if len(files) > 1 && s.Batch == nil {
 		log, err := replay.Open(files[1])
 		if err != nil {
 			return fmt.Errorf("--resume: %w", err)

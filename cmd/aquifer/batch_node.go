@@ -1,0 +1,91 @@
+//go:build unix
+
+package main
+
+import (
+	"cmp"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// temporaryFlags configure the node that aquifer batch shares with aquifer run.
+type temporaryFlags struct {
+	Provider      nonEmpty `placeholder:"NAME" help:"Provider, such as groq, or a route of --config (default: by the format and the model)."`
+	RPS           nonEmpty `name:"rps" placeholder:"RATE" help:"Limit the API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
+	TPM           nonEmpty `name:"tpm" placeholder:"TOKENS" help:"Limit the API to this many tokens a minute."`
+	MaxConcurrent nonEmpty `placeholder:"N" help:"Limit the API to this many calls in flight (default for a local server: auto)."`
+	Config        nonEmpty `placeholder:"FILE" help:"YAML file with more routes and limits."`
+	Console       bool     `help:"Print the address of the web console."`
+}
+
+// remoteFlags select a route of a running node.
+type remoteFlags struct {
+	Route  nonEmpty `placeholder:"NAME" help:"Route of the node. Add its API's path if that is not v1, as in llm/api/v1."`
+	Server nonEmpty `placeholder:"URL" help:"Address of the node (default: AQUIFER_SERVER, or http://localhost:8080)."`
+}
+
+func (c *batchCommand) checkNodeFlags() error {
+	switch {
+	case c.Remote.Route == "" && c.Remote.Server != "":
+		return fail(exitUsage, "--server requires --route")
+	case c.Remote.Route != "" && c.Temporary != temporaryFlags{}:
+		return fail(exitUsage, "--route uses the node's own limits, and cannot be combined with the flags of a temporary node\nSee aquifer batch --help.")
+	}
+	return nil
+}
+
+// route returns the route of the running node, or else the provider.
+func (c *batchCommand) route(p *process, api batchrun.API) string {
+	provider := string(api)
+	if api == batchrun.OpenAI {
+		provider = runner.ProviderOf(string(c.CSV.Model), p.environ)
+	}
+	return cmp.Or(strings.Trim(string(c.Remote.Route), "/"), string(c.Temporary.Provider), provider)
+}
+
+// batchNode is the node of a run.
+type batchNode struct {
+	*batchCommand
+	process *process
+	leave   func()
+}
+
+func (n *batchNode) connect(api batchrun.API, tag string, journal *os.File) (*batchrun.Client, error) {
+	p, f := n.process, n.Temporary
+	if n.Remote.Route != "" {
+		return n.remoteClient(api, tag)
+	}
+	c, leave, err := runner.OpenBatch(runner.Options{
+		Environ: p.environ, Stderr: p.stderr, Config: string(f.Config), Console: f.Console,
+		RPS: string(f.RPS), TPM: string(f.TPM), MaxConcurrent: string(f.MaxConcurrent),
+	}, api, n.route(p, api), tag, journal)
+	if err == nil {
+		n.leave = leave
+	}
+	return c, err
+}
+
+func (n *batchNode) remoteClient(api batchrun.API, tag string) (*batchrun.Client, error) {
+	p := n.process
+	server := nodeFlags{Server: cmp.Or(string(n.Remote.Server), p.env(serverVar), "http://localhost:8080")}
+	if _, err := server.client(); err != nil {
+		return nil, err
+	}
+	path := n.route(p, api)
+	name, _, hasPath := strings.Cut(path, "/")
+	if !hasPath {
+		path += runner.VersionPath(name)
+	}
+	header := runner.RouteHeader(name, api, p.environ)
+	if token := strings.TrimSpace(p.env(client.TokenVariable)); token != "" {
+		header.Set("X-Aqueduct-Token", token)
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: 5 * time.Minute}
+	return &batchrun.Client{BaseURL: server.url() + "/via/" + path, Header: header, Transport: transport, Tag: tag}, nil
+}

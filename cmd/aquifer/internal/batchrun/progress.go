@@ -1,0 +1,112 @@
+package batchrun
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"time"
+)
+
+const (
+	// maxSameErrors is how many lines in a row may fail alike.
+	maxSameErrors = 20
+	// maxStall is how long the first lines may wait for a target that has never responded.
+	maxStall = 5 * time.Second
+	// meterWindow is the time over which the pace is measured.
+	meterWindow = time.Minute
+)
+
+// lineFault matches the statuses with which a provider rejects one request for its content.
+var lineFault = regexp.MustCompile(`\b(400|413|422)\b`)
+
+// Progress is the state of the whole input.
+type Progress struct {
+	Total, Done, Failed int // Done counts the successes
+	Tokens              int64
+	Limit               string        // the limit that binds, or ""
+	Waiting             string        // why nothing finishes, or ""
+	Left                time.Duration // 0 if it is not known
+}
+
+// counts returns the progress without the time left, and the rate that the limit allows.
+func (s *sender) counts() (p Progress, rps float64) {
+	p = Progress{Total: len(s.journal.offsets), Done: s.journal.succeeded, Failed: s.journal.failed, Tokens: s.tokens}
+	for _, b := range s.running {
+		p.Tokens += b.Usage.TotalTokens
+		if !b.gone {
+			p.Done += max(b.RequestCounts.Completed-b.copied.Completed, 0)
+			p.Failed += max(b.RequestCounts.Failed-b.copied.Failed, 0)
+			p.Limit, p.Waiting, rps = cmp.Or(p.Limit, b.Aquifer.Limit), cmp.Or(p.Waiting, b.Aquifer.Waiting), cmp.Or(rps, b.Aquifer.RPS)
+		}
+	}
+	return p, rps
+}
+
+func (s *sender) progress() Progress {
+	p, rps := s.counts()
+	measured, settled := s.meter.rate(time.Now(), p.Done+p.Failed)
+	if settled || rps == 0 {
+		rps = measured
+	}
+	if rps > 0 && p.Waiting == "" {
+		p.Left = time.Duration(float64(p.Total-p.Done-p.Failed) / rps * float64(time.Second))
+	}
+	return p
+}
+
+func (s *sender) showOutage(err error) {
+	p, _ := s.counts()
+	p.Waiting = fmt.Sprint("the node is unavailable: ", err)
+	s.Show(p)
+}
+
+// reasonToStop returns an error if the remaining lines should not be sent.
+func (s *sender) reasonToStop() error {
+	p, _ := s.counts()
+	if p.Waiting == "" || p.Done > s.reused {
+		s.stalled = time.Time{}
+	} else if s.stalled.IsZero() {
+		s.stalled = time.Now()
+	}
+	switch {
+	case p.Done+p.Failed == p.Total:
+		return nil
+	case s.MaxTokens > 0 && p.Tokens >= s.MaxTokens:
+		return fmt.Errorf("this run has used the %d tokens that --max-tokens allows", s.MaxTokens)
+	case s.KeepGoing:
+		return nil
+	case !s.stalled.IsZero() && time.Since(s.stalled) > maxStall:
+		return fmt.Errorf("no call has got through: %s\nAdd --keep-going to wait for the target", p.Waiting)
+	}
+	for _, b := range s.running {
+		// Once a line has succeeded, a series of invalid ones does not predict the rest.
+		if d := b.Aquifer; d.SameErrors >= maxSameErrors && (p.Done == 0 || !lineFault.MatchString(d.LastError)) {
+			return fmt.Errorf("%d calls in a row failed alike: %s\nAdd --keep-going to send the other lines anyway", d.SameErrors, d.LastError)
+		}
+	}
+	return nil
+}
+
+// meter measures how fast lines finish.
+type meter struct{ samples []sample }
+
+type sample struct {
+	at       time.Time
+	finished int
+}
+
+// rate returns the lines a second, and reports whether the measurement is old enough to exclude a quota's first burst.
+func (m *meter) rate(now time.Time, finished int) (rps float64, settled bool) {
+	if len(m.samples) == 0 || now.Sub(m.samples[len(m.samples)-1].at) >= time.Second {
+		m.samples = append(m.samples, sample{now, finished})
+	}
+	for len(m.samples) > 1 && now.Sub(m.samples[1].at) >= meterWindow {
+		m.samples = m.samples[1:]
+	}
+	first := m.samples[0]
+	elapsed := now.Sub(first.at)
+	if elapsed < time.Second {
+		return 0, false
+	}
+	return float64(finished-first.finished) / elapsed.Seconds(), elapsed >= meterWindow
+}

@@ -1,0 +1,243 @@
+package batchrun
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	// linesAhead is how many unfinished lines keep a route busy. Below it, the next batch starts.
+	linesAhead = 4096
+	// temporaryLines is the size of a batch on a temporary node. That node's results are copied while the batch runs, and each copy
+	// reads all of them.
+	temporaryLines = 1000
+	// copyShare makes those copies take at most a tenth of the time.
+	copyShare = 10
+	// cancelTimeout bounds the cancellation of a run's batches when it stops.
+	cancelTimeout = 5 * time.Second
+)
+
+// sender sends the requests that lack a result.
+type sender struct {
+	Options
+	input   *input
+	journal *journal
+	state   *state
+	client  *Client
+
+	cursor   *cursor // nil after the last request
+	running  []*part // oldest first
+	lost     bool    // the node has lost a batch since the cursor was at the start
+	nextCopy time.Time
+
+	reused  int
+	tokens  int64 // of the batches that are no longer running
+	meter   meter
+	stalled time.Time // since when the node has reported that the first lines wait
+}
+
+// part is a batch of this run.
+type part struct {
+	batchwire.Batch
+	copied batchwire.Counts // the results that are in the journal
+	gone   bool             // from the node
+}
+
+func (s *sender) run(ctx context.Context) (err error) {
+	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil { // stop spending
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+			defer cancel()
+			s.client.onRetry = nil
+			if _, err := s.client.cancelAll(ctx); err != nil && !s.client.Temporary {
+				s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
+			}
+		}
+	}()
+	for s.cursor = s.input.cursor(); s.journal.pending() > 0 || len(s.running) > 0; {
+		if err := s.step(ctx); err != nil {
+			return err
+		}
+	}
+	return s.client.removeFiles(ctx)
+}
+
+// connect takes over from earlier runs. Their batches are not continued, because the input may have changed.
+func (s *sender) connect(ctx context.Context) error {
+	tag, err := s.state.tag()
+	if err != nil {
+		return err
+	}
+	if s.client, err = s.Connect(s.input.format.api(), tag, s.journal.file); err == nil {
+		s.client.onRetry = s.showOutage
+		err = s.client.Drain(ctx, s.journal.file) // also finds a node that is too old, before it passes an upload on
+	}
+	if err != nil {
+		s.state.needed = s.state.resumed
+		return err
+	}
+	err = s.journal.load()
+	s.reused = s.journal.succeeded
+	return err
+}
+
+// step starts a batch or waits, and then updates the running ones.
+func (s *sender) step(ctx context.Context) error {
+	var err error
+	switch {
+	case s.cursor != nil && s.unfinished() < linesAhead:
+		err = s.startPart(ctx)
+	case len(s.running) > 0:
+		ctxtime.Sleep(ctx, pollInterval)
+	case s.lost:
+		s.cursor, s.lost = s.input.cursor(), false
+	default:
+		err = fmt.Errorf("the node has returned no result for %d lines", s.journal.pending())
+	}
+	if err != nil {
+		return err
+	}
+	for _, p := range s.running {
+		if err := s.update(ctx, p); hasStatus(err, http.StatusNotFound) {
+			p.gone, s.lost = true, true
+		} else if err != nil {
+			return err
+		}
+	}
+	s.Show(s.progress())
+	if err := s.reasonToStop(); err != nil {
+		return fmt.Errorf("%w, because %w", ErrStopped, err)
+	}
+	s.forgetGone()
+	return ctx.Err()
+}
+
+func (s *sender) forgetGone() {
+	for _, p := range s.running {
+		if p.gone {
+			s.tokens += p.Usage.TotalTokens
+		}
+	}
+	s.running = slices.DeleteFunc(s.running, func(p *part) bool { return p.gone })
+}
+
+func (s *sender) unfinished() (lines int) {
+	for _, p := range s.running {
+		lines += p.RequestCounts.Total - p.RequestCounts.Completed - p.RequestCounts.Failed
+	}
+	return lines
+}
+
+// startPart starts a batch with the next requests, if there are any.
+func (s *sender) startPart(ctx context.Context) error {
+	file, err := s.state.scratch()
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	maxLines := batchwire.MaxLines
+	if s.client.Temporary {
+		maxLines = temporaryLines
+	}
+	size, err := s.writePart(file, maxLines, batchwire.MaxFileBytes)
+	if err != nil || size == 0 {
+		return err
+	}
+	b, err := s.client.create(ctx, io.NewSectionReader(file, 0, size), s.input.endpoint)
+	switch {
+	case hasStatus(err, http.StatusNotFound):
+		s.lost = true
+		return nil
+	case err != nil:
+		return err
+	case b.Errors != nil && len(b.Errors.Data) > 0:
+		return fmt.Errorf("the node rejected a request: %s", b.Errors.Data[0].Message)
+	}
+	s.running = append(s.running, &part{Batch: b})
+	return nil
+}
+
+// writePart writes the next requests that lack a result as an input file, and returns its size.
+func (s *sender) writePart(file io.Writer, maxLines int, maxBytes int64) (size int64, err error) {
+	w := bufio.NewWriter(file)
+	for lines := 0; lines < maxLines; {
+		r, err := s.cursor.next()
+		if errors.Is(err, io.EOF) {
+			s.cursor = nil
+			break
+		} else if err != nil {
+			return 0, err
+		}
+		if !s.journal.lacks(r.Key) {
+			continue
+		}
+		line, err := json.Marshal(batchwire.Line{CustomID: r.Key, Method: http.MethodPost, URL: s.input.endpoint, Body: r.Body})
+		if err != nil {
+			return 0, err
+		}
+		if size+int64(len(line)) >= maxBytes {
+			s.cursor.unread = &r
+			break
+		}
+		n, _ := w.Write(append(line, '\n')) // Flush returns the error
+		size, lines = size+int64(n), lines+1
+	}
+	return size, w.Flush()
+}
+
+// update reads the state of a batch. Once it has ended, its results move to the journal.
+func (s *sender) update(ctx context.Context, p *part) error {
+	b, err := s.client.get(ctx, p.ID)
+	if err != nil {
+		return err
+	}
+	p.Batch = b
+	fresh := b.RequestCounts.Completed > p.copied.Completed
+	switch {
+	case b.Status == batchwire.Cancelling, b.Status == batchwire.Cancelled:
+		return fmt.Errorf("%w, because batch %s was cancelled at the node", ErrStopped, b.ID)
+	case b.Ended():
+		if err := s.copyResults(ctx, p); err != nil {
+			return err
+		}
+		p.gone = true
+		return errors.Join(s.client.remove(ctx, "/batches/"+b.ID), s.client.remove(ctx, "/files/"+b.InputFileID))
+	case s.client.Temporary && fresh && !time.Now().Before(s.nextCopy):
+		start := time.Now()
+		err = s.copyResults(ctx, p)
+		s.nextCopy = start.Add(copyShare * time.Since(start))
+	}
+	return err
+}
+
+func (s *sender) copyResults(ctx context.Context, p *part) error {
+	succeeded, failed := s.journal.succeeded, s.journal.failed
+	err := s.client.results(ctx, p.ID, func(line []byte) error {
+		var r batchwire.Result
+		if err := json.Unmarshal(line, &r, lenient); err != nil {
+			return fmt.Errorf("the results of batch %s: %w", p.ID, err)
+		}
+		return s.journal.add(r)
+	})
+	p.copied.Completed += s.journal.succeeded - succeeded
+	p.copied.Failed += s.journal.failed - failed
+	if err != nil || !p.Ended() {
+		return err
+	}
+	return s.journal.file.Sync()
+}
