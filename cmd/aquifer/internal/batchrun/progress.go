@@ -4,20 +4,23 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 )
 
 const (
 	// maxSameErrors is how many lines in a row may fail alike.
 	maxSameErrors = 20
 	// maxStall is how long the first lines may wait for a target that has never responded.
-	maxStall = 5 * time.Second
+	maxStall = 3 * time.Second
 	// meterWindow is the time over which the pace is measured.
 	meterWindow = time.Minute
 )
 
 // lineFault matches the statuses with which a provider rejects one request for its content.
-var lineFault = regexp.MustCompile(`\b(400|413|422)\b`)
+var lineFault = regexp.MustCompile(`^(400|413|422) `)
 
 // Progress is the state of the whole input.
 type Progress struct {
@@ -63,7 +66,7 @@ func (s *sender) showOutage(err error) {
 // reasonToStop returns an error if the remaining lines should not be sent.
 func (s *sender) reasonToStop() error {
 	p, _ := s.counts()
-	if p.Waiting == "" || p.Done > s.reused {
+	if !strings.HasPrefix(p.Waiting, batchwire.Unreachable) || p.Done > s.reused {
 		s.stalled = time.Time{}
 	} else if s.stalled.IsZero() {
 		s.stalled = time.Now()

@@ -51,8 +51,9 @@ type sender struct {
 // part is a batch of this run.
 type part struct {
 	batchwire.Batch
-	copied batchwire.Counts // the results that are in the journal
-	gone   bool             // from the node
+	copied  batchwire.Counts // the results that are in the journal
+	flowing bool             // the last copy found new results, so the next need not wait for the counts, which lag
+	gone    bool             // from the node
 }
 
 func (s *sender) run(ctx context.Context) (err error) {
@@ -207,7 +208,7 @@ func (s *sender) update(ctx context.Context, p *part) error {
 		return err
 	}
 	p.Batch = b
-	fresh := b.RequestCounts.Completed > p.copied.Completed
+	fresh := p.flowing || b.RequestCounts.Completed > p.copied.Completed
 	switch {
 	case b.Status == batchwire.Cancelling, b.Status == batchwire.Cancelled:
 		return fmt.Errorf("%w, because batch %s was cancelled at the node", ErrStopped, b.ID)
@@ -235,6 +236,7 @@ func (s *sender) copyResults(ctx context.Context, p *part) error {
 		return s.journal.add(r)
 	})
 	p.copied.Completed += s.journal.succeeded - succeeded
+	p.flowing = s.journal.succeeded > succeeded
 	p.copied.Failed += s.journal.failed - failed
 	if err != nil || !p.Ended() {
 		return err
