@@ -16,7 +16,7 @@ func (n *Node) addBatches(p *parts) {
 	c := batches.Config{
 		Records: batches.Records{Store: p.store, Delayer: p.delayer, Delayed: p.delayed},
 		IDs:     job.IDs{Tag: n.cfg.nodeTag(), Rand: n.deps.Rand},
-		Routes:  n.via.Load(), Admit: p.gate.Admit, Cancel: p.canceller.Cancel, Forecast: p.jobs.Forecast, Logger: n.deps.Logger,
+		Routes:  n.via.Load(), Admit: p.gate.Admit, Cancel: p.canceller.CancelWaiting, Forecast: p.jobs.Forecast, Logger: n.deps.Logger,
 	}
 	c.Records.Importer, _ = p.local.(handoff.Importer)
 	c.Records.Deleter, _ = p.local.(store.Deleter)

@@ -37,7 +37,7 @@ type Config struct {
 	IDs     job.IDs
 	// Admit returns a fault if the node has no room for so many bytes.
 	Admit func(bytes int64) error
-	// Cancel cancels a job.
+	// Cancel cancels a job unless it is running.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	// Forecast predicts how the backlog of a target drains.
 	Forecast func(target string) pace.Forecast

@@ -74,7 +74,7 @@ func (c *Canceller) Cancel(ctx context.Context, id job.ID) (job.Snapshot, error)
 func (c *Canceller) CancelWithReason(ctx context.Context, id job.ID, reason string) (job.Snapshot, error) {
 	ctx, deadline := context.WithoutCancel(ctx), time.Now().Add(timeout)
 	for pause := firstPause; ; pause = backoff.Next(pause, firstPause, maxPause) {
-		s, ended, err := c.try(ctx, id, reason)
+		s, ended, err := c.try(ctx, id, reason, c.Worker.Abort)
 		switch {
 		case err != nil:
 			return job.Snapshot{}, err
@@ -89,8 +89,15 @@ func (c *Canceller) CancelWithReason(ctx context.Context, id job.ID, reason stri
 	}
 }
 
-// try takes one step toward cancelling a job, and reports whether the returned job has ended.
-func (c *Canceller) try(ctx context.Context, id job.ID, reason string) (s job.Snapshot, ended bool, err error) {
+// CancelWaiting tries once to cancel a job that is not running. It never cuts an attempt, which the target may charge for. It does
+// not wait for the disk.
+func (c *Canceller) CancelWaiting(ctx context.Context, id job.ID) (job.Snapshot, error) {
+	s, _, err := c.try(context.WithoutCancel(ctx), id, job.ReasonCancelled, func(job.ID, string) bool { return false })
+	return s, err
+}
+
+// try takes one step toward cancelling a job, and reports whether the returned job has ended. abort is like Worker.Abort.
+func (c *Canceller) try(ctx context.Context, id job.ID, reason string, abort func(job.ID, string) bool) (s job.Snapshot, ended bool, err error) {
 	if !c.Scheduler.TryLock(id) {
 		return s, false, nil
 	}
@@ -107,7 +114,7 @@ func (c *Canceller) try(ctx context.Context, id job.ID, reason string) (s job.Sn
 		return s, true, nil
 	case offered:
 		return s, false, retryLater("job %s is being handed off to another node", id)
-	case c.Worker.Abort(id, reason), s.State.Open():
+	case abort(id, reason), s.State.Open():
 		return s, false, nil
 	}
 	if removed, err := c.finishWaiting(s, reason); !removed || err != nil {
