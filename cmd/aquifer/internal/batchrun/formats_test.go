@@ -104,7 +104,8 @@ func TestKeysDependOnTheRequestAndItsRepetition(t *testing.T) {
 	respelled := `{"body": {"input": "x", "model": "m"}, "url": "/v1/chat/completions", "custom_id": "other"}` + "\n"
 	first := prepare(t, optionsFor(t, openAILine("a", "x")+openAILine("b", "x"), Prompt{})).requests()
 	second := prepare(t, optionsFor(t, openAILine("a", "y")+respelled, Prompt{})).requests()
-	got, want := []string{first[0].Key, first[1].Key, second[1].Key}, []string{"KEY0", "KEY1", "KEY0"}
+	const once, twice = "batch_req_fe809e6061177d047992cb68", "batch_req_c28b9d4a55d5e22417721099"
+	got, want := []string{first[0].Key, first[1].Key, second[1].Key}, []string{once, twice, once}
 	if fmt.Sprint(got) != fmt.Sprint(want) || second[0].Key == first[0].Key {
 		t.Errorf("got %q, want %q as in the outputs of earlier releases", got, want)
 	}
