@@ -23,7 +23,7 @@ func openJobFile(in io.Reader) (jobFile, error) {
 	if err != nil {
 		return jobFile{}, err
 	}
-	jobs := textfile.NewValues(text, "jobs", maxJobBytes)
+	jobs := textfile.NewValues(text, maxJobBytes, "jobs")
 	if jobs.Lines() {
 		return jobFile{"line", jobs.Next}, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -27,14 +28,12 @@ type Values struct {
 var lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
 
 // NewValues reads text from NewReader. It recognizes JSON Lines, an array, a sequence of indented objects such as jq prints, and an
-// object that has the array under the name wrapper. A value may have limit bytes.
-func NewValues(text *bufio.Reader, wrapper string, limit int) *Values {
+// object that has the array under one of the names in wrappers. A value may have limit bytes.
+func NewValues(text *bufio.Reader, limit int, wrappers ...string) *Values {
 	v := &Values{in: text, limit: limit}
 	head, _ := text.Peek(4096) // the first read returns the error again
 	head = bytes.TrimSpace(head)
-	if hasArray(head, wrapper) {
-		v.wrapper = wrapper
-	}
+	v.wrapper = findWrapper(head, wrappers)
 	if v.wrapper != "" || bytes.HasPrefix(head, []byte("[")) || spansLines(head) {
 		v.unread = &io.LimitedReader{R: text}
 		v.dec = jsontext.NewDecoder(v.unread, lenient...)
@@ -42,21 +41,22 @@ func NewValues(text *bufio.Reader, wrapper string, limit int) *Values {
 	return v
 }
 
-// hasArray reports whether head starts with an object that has an array under a name.
-func hasArray(head []byte, name string) bool {
+// findWrapper returns the name under which the first object in head has an array, if that is one of names.
+func findWrapper(head []byte, names []string) string {
 	dec := jsontext.NewDecoder(bytes.NewReader(head), lenient...)
 	if start, err := dec.ReadToken(); err != nil || start.Kind() != '{' {
-		return false
+		return ""
 	}
 	for dec.PeekKind() == '"' {
-		if member, _ := dec.ReadToken(); member.String() == name && dec.PeekKind() == '[' {
-			return true
+		member, _ := dec.ReadToken() // SkipValue fails too
+		if name := member.String(); slices.Contains(names, name) && dec.PeekKind() == '[' {
+			return name
 		}
 		if dec.SkipValue() != nil {
 			break
 		}
 	}
-	return false
+	return ""
 }
 
 // spansLines reports whether head starts with an object that continues on the next line.

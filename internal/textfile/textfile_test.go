@@ -70,7 +70,7 @@ func TestValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got strings.Builder
-		for values := NewValues(text, "jobs", 100); err == nil; {
+		for values := NewValues(text, 100, "jobs"); err == nil; {
 			var value []byte
 			if value, err = values.Next(); err == nil {
 				got.WriteString(string(value) + "|")

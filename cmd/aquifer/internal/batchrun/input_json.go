@@ -38,10 +38,10 @@ type jsonSource struct {
 
 func newJSONSource(text *bufio.Reader) (*jsonSource, error) {
 	head, _ := text.Peek(4096) // the first read returns the error again
-	if head = bytes.TrimSpace(head); len(head) > 0 && head[0] != '[' && !bytes.Contains(head, []byte(`{`)) {
-		return nil, fmt.Errorf("the file must have JSON requests, got %.32q; a CSV file needs --model and --prompt", head)
+	if head = bytes.TrimSpace(head); len(head) > 0 && head[0] != '[' && head[0] != '{' {
+		return nil, fmt.Errorf("the file must start with a JSON request, got %.32q; a CSV file needs --model and --prompt", head)
 	}
-	return &jsonSource{values: textfile.NewValues(text, "requests", maxLineBytes), ids: make(map[[8]byte]int32)}, nil
+	return &jsonSource{values: textfile.NewValues(text, maxLineBytes, "requests", "jobs"), ids: make(map[[8]byte]int32)}, nil
 }
 
 func (s *jsonSource) describe() (format, string) { return s.format, s.endpoint }

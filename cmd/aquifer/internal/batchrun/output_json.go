@@ -104,7 +104,7 @@ func writeJSONLine(w io.Writer, v any) error {
 
 // readJSONLines implements format.read for lines of type T.
 func readJSONLines[T any](text *bufio.Reader, add func(batchwire.Result) error, convert func(T) batchwire.Result) error {
-	values := textfile.NewValues(text, "results", maxResultBytes)
+	values := textfile.NewValues(text, maxResultBytes)
 	for n := 1; ; n++ {
 		value, err := values.Next()
 		switch {
