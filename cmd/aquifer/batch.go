@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 
@@ -135,6 +136,8 @@ func (n *batchNode) explain(err error) error {
 		return err
 	case response != nil && needsToken(response.Status):
 		return explainToken(response.Message)
+	case response != nil && response.Status == http.StatusNotFound: // there is no such route
+		code = exitUsage
 	case errors.Is(err, batchrun.ErrUnavailable):
 		code = exitTryLater
 	case errors.As(err, new(batchrun.InputError)), errors.As(err, new(runner.ConfigError)), errors.Is(err, batchrun.ErrTooOld):

@@ -39,7 +39,7 @@ type Client struct {
 	// Temporary is set for a node whose store ends with its process.
 	Temporary bool
 
-	reached bool        // the node has responded, so a failure to connect is an outage and not a wrong address
+	reached bool        // a call has succeeded, so a failure is an outage and not a wrong address
 	onRetry func(error) // may be nil
 }
 
@@ -113,7 +113,7 @@ func (c *Client) try(ctx context.Context, q call) (temporary bool, err error) {
 		return true, err
 	}
 	defer resp.Body.Close()
-	c.reached = true
+	c.reached = c.reached || resp.StatusCode == http.StatusOK
 	body := &watchedReader{Reader: resp.Body}
 	switch {
 	case resp.Header.Get("X-Aqueduct-Job-Id") != "": // the node has passed the request to the provider
