@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/go-json-experiment/json"
 
@@ -121,7 +122,7 @@ func errorMessage(body []byte) string {
 		}
 	}
 	if text, ok := parsed.(string); ok {
-		return fmt.Sprintf("%.1000s", text)
+		return fmt.Sprintf("%.1000s", strings.TrimSpace(text))
 	}
 	return fmt.Sprintf("%.300s", body)
 }

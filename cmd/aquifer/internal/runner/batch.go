@@ -23,6 +23,7 @@ type batchOwner struct {
 // OpenBatch joins the user's node for aquifer batch, and returns a client of a provider's route. It replaces a node that dies. After
 // leave, or the death of this process, the node drains the client's batches into journal.
 func OpenBatch(o Options, api batchrun.API, provider, tag string, journal *os.File) (c *batchrun.Client, leave func(), err error) {
+	o.batch = true
 	env := newEnvironment(o.Environ)
 	p, err := newPlan(o, env)
 	if err != nil {

@@ -33,7 +33,8 @@ func apiKey(route string, env environment) string {
 func ProviderOf(model string, environ []string) string {
 	env := newEnvironment(environ)
 	usable := func(route string) bool {
-		return apiKey(route, env) != "" || slices.ContainsFunc(providers, func(v provider) bool { return v.route == route && env[v.variable] != "" })
+		hasURL := slices.ContainsFunc(providers, func(v provider) bool { return v.route == route && env[v.variable] != "" })
+		return hasURL || apiKey(route, env) != ""
 	}
 	for prefix, route := range map[string]string{"claude-": "anthropic", "gemini-": "gemini"} {
 		if strings.HasPrefix(model, prefix) && (usable(route) || env["OPENAI_BASE_URL"]+env["OPENAI_API_BASE"] == "") {

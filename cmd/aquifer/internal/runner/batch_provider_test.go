@@ -27,7 +27,7 @@ func TestBatchFindsTheProvidersAPI(t *testing.T) {
 			c.provider = ProviderOf(c.model, environ)
 		}
 		env := newEnvironment(environ)
-		p, _ := newPlan(Options{}, env)
+		p, _ := newPlan(Options{batch: true}, env)
 		got, err := p.batchPath(c.provider, env)
 		for name := range p.config.section("routes") {
 			got += fmt.Sprint(" ", p.config.section("routes").section(name)["maxconcurrent"])

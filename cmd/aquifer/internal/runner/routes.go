@@ -100,7 +100,7 @@ func newPlan(o Options, env environment) (*plan, error) {
 	config["routes"], p.written = document{}, written
 	p.apiKeys = takeAPIKeys(written, o.Config, env)
 	var files []programFile
-	if o.Command != nil {
+	if !o.batch {
 		files = findProgramFiles(o.Command, env)
 	}
 	p.launcher = isLauncher(files)

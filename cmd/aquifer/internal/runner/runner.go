@@ -46,6 +46,8 @@ type Options struct {
 	Responses      replay.Dir
 	Quiet, Console bool
 	Intercept      bool
+
+	batch bool // there is no command, so no file can hold its address
 }
 
 // ConfigError is an invalid flag or YAML file.
