@@ -138,7 +138,8 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 	if r.Withheld == nil {
 		return h.Store.Finish(ctx, f)
 	}
-	if p := h.get(r); p.held && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {
+	crossed := r.Call != nil && r.Call.Crossed // only the job in the call's own region can be redriven
+	if p := h.get(r); p.held && !crossed && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {
 		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {
 				return job.Entry{}, err
