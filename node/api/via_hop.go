@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -64,11 +66,20 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	}
 	if !got.NotExecuted(err) {
 		h.markServed(header)
+		err = withoutRetry(err)
 	}
 	if err != nil {
 		return h.viaError(w, r, err)
 	}
 	return writeViaResponse(w, r, got)
+}
+
+// withoutRetry replaces the error of a call that may have been executed, if the sender could take it for a rejection.
+func withoutRetry(err error) error {
+	if _, ok := errors.AsType[*routes.TargetError](err); ok || err == nil || fault.Is(err, fault.Conflict) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &routes.TargetError{Detail: asFault(err).Detail, MaybeExecuted: true}
 }
 
 // markServed replaces the mark of a declined hop. The nil entry keeps out a backend's header of that name.

@@ -59,6 +59,8 @@ func TestViaCancelsACallInAnotherRegion(t *testing.T) {
 			t.Errorf("iad still has %v calls, and its backend %d", open, s.gpus["iad"].Open())
 		}
 		s.wantExecuted("ord 0, iad 1, ams 0")
+		iad := s.at("iad")
+		iad.startViaRequest(http.MethodPost, "/jobs/"+iad.jobIDs()[0]+"/redrive", "").want(t, http.StatusConflict, "")
 	}, func(c *node.Config) {
 		if c.Regions.Self == "iad" { // only the first node resumes a call
 			c.Routes["api"] = node.Route{Backends: c.Routes["api"].Backends, ResumeFor: time.Minute}
@@ -132,6 +134,33 @@ func TestViaFindsAModelThatOnlyAnotherRegionHas(t *testing.T) {
 		s.startModelCall("none").want(t, http.StatusNotFound, "model_not_found")
 	}, func(c *node.Config) {
 		(*c.Routes["api"].Backends)[0].Models = map[string]string{c.Regions.Self: c.Regions.Self}
+	})
+}
+
+func TestViaRunsNoOtherModelInAnotherRegion(t *testing.T) {
+	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		s.gpus["iad"].Reply(nodetest.Status(200).Body(`{"object":"list","data":[{"id":"other","object":"model","owned_by":"llamacpp"}]}`))
+		s.nodes["iad"].Stop()
+		s.nodes["iad"].Start() // reads the model list again
+		time.Sleep(3 * time.Second)
+		s.startModelCall("m").wantFrom(t, "ams")
+		s.wantExecuted("ord 0, iad 0, ams 1")
+	})
+}
+
+func TestViaLosesNoCallWhileANodeOfAnotherRegionStops(t *testing.T) {
+	playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		started := s.steadily(3, 8*time.Second)
+		time.Sleep(2100 * time.Millisecond)
+		s.nodes["iad-1"].Stop()
+		s.nodes["iad-1"].Start()
+		time.Sleep(3 * time.Second)
+		s.nodes["iad-2"].Stop()
+		if calls := <-started; countCrossed(t, calls) != len(s.executed("iad")) {
+			t.Errorf("%d calls were executed %d times", len(calls), len(s.executed("iad")))
+		}
 	})
 }
 

@@ -84,6 +84,22 @@ func TestViaSpillsIntoTheSpareCapacityOfIdleRegions(t *testing.T) {
 	}
 }
 
+func TestViaKeepsASlotForTheFirstCallOfAnIdleRegion(t *testing.T) {
+	playSpill(t, []string{"ord", "iad"}, func(t *testing.T, s *spillFleet) {
+		for region := range s.gpus {
+			s.answer(region, nodetest.Text(region).Late(10*time.Second))
+		}
+		hot := s.startCalls(2 * gpuSlots)
+		time.Sleep(4 * time.Second)
+		if c := s.at("iad").startVia().want(t, 200, "iad"); c.took != 10*time.Second {
+			t.Errorf("the call took %v", c.took)
+		}
+		if crossed := countCrossed(t, hot); crossed != gpuSlots-1 {
+			t.Errorf("%d calls crossed", crossed)
+		}
+	})
+}
+
 func TestViaKeepsItsWorkIfAllRegionsAreOverloaded(t *testing.T) {
 	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
 		var started []<-chan []*viaCall

@@ -50,7 +50,8 @@ type Call struct {
 	Priority job.Priority
 	// MayCross is set if the call may go to another region: it has not come from one, and its own route lists the pool's members.
 	MayCross bool
-	Spilled  bool // job.Call.Spilled
+	// Crossed and Spilled are those of job.Call.
+	Crossed, Spilled bool
 	History
 
 	// Demand and Stalled are those of the latest Reserve.
@@ -89,7 +90,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	}
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {
-		c.Affinity, c.Object, c.Spilled = r.Call.Affinity, r.Call.Object, r.Call.Spilled
+		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, r.Call.Object, r.Call.Crossed, r.Call.Spilled
 		if r.Call.StartBy != 0 {
 			c.StartBy = time.UnixMilli(r.Call.StartBy)
 		}

@@ -43,12 +43,15 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if l.adaptive {
 		l.ticket = m.slots.auto.Start(c.now)
 	}
+	if !isLocal(m) || m.health.down() {
+		p.regionsWantedAt = c.now
+	}
 	if !isLocal(m) {
 		l.cross(o.failsOver(), c.now)
 		return l
 	}
 	if want.Call == nil || !want.Call.Spilled {
-		m.own = ownDemand{startedAt: c.now}
+		m.blockedAt = time.Time{}
 	}
 	l.probe = !m.health.healthy() && !m.health.probing
 	if l.probe {

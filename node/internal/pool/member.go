@@ -35,7 +35,8 @@ type member struct {
 	calls   int64 // the calls of routes that got a status below 400
 
 	region *region // nil unless the member stands for another region
-	own    ownDemand
+	// blockedAt is when a call that has not spilled last found no room, unless such a call has started since.
+	blockedAt time.Time
 
 	discovery discovery
 	probe     probeState

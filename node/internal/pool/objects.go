@@ -95,7 +95,9 @@ func (r *Registry) Locate(q *job.Request) error {
 	if e == nil {
 		e = new(entry)
 	}
-	mayServe := func(m *member) bool { return m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q)) }
+	mayServe := func(m *member) bool {
+		return m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q)) && (!call.Crossed || !m.substitutes(call.Model))
+	}
 	if len(e.members) > 0 && !slices.ContainsFunc(e.members, mayServe) {
 		return fault.New(fault.NotFound, "no backend of route %q lists the model %q; they list %.500s", q.Route, call.Model, e.configuredModels())
 	}

@@ -22,7 +22,7 @@ type pool struct {
 	ready        []*member // the buffer of options.ready
 
 	serviceTime     time.Duration // moving average at the local members; 0 before the first success
-	regionsWantedAt time.Time     // when a call last waited for another region or went to one
+	regionsWantedAt time.Time     // when a call last found no local member that is up and has room
 }
 
 // index returns the position of a member, or the position at which to insert it.

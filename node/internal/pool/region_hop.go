@@ -28,6 +28,8 @@ const (
 type crossing struct {
 	hop.Call
 	node *regionNode // nil if the region is down
+	// declined and hasLoad describe the head of the response.
+	declined, hasLoad bool
 }
 
 // cross chooses the node of the lease's region.
@@ -48,7 +50,7 @@ func (l *lease) cross(failover bool, now time.Time) {
 		x.To = x.node.Node
 		x.node.inFlight++
 	}
-	l.crossing, l.pool.regionsWantedAt = x, now
+	l.crossing = x
 }
 
 // prepareHop has the call sent to the lease's region. It keeps routing.KeyPlacesHeader, because that region adds its own API key.
@@ -59,24 +61,25 @@ func (l *lease) prepareHop(c *dispatch.Call) {
 	c.Exchange = func(ctx context.Context, r egress.Request) (*http.Response, error) {
 		resp, err := l.registry.fleet.client.Do(ctx, &l.crossing.Call, r)
 		if err == nil {
-			l.learnLoad(resp)
+			l.observeHop(resp)
 		}
 		return resp, err
 	}
 }
 
-// learnLoad takes the load out of the response to a hop.
-func (l *lease) learnLoad(resp *http.Response) {
-	loads := hop.ParseLoads(resp.Header.Get(redirect.LoadHeader))
+// observeHop takes the headers that are meant for this node out of the response to a hop.
+func (l *lease) observeHop(resp *http.Response) {
+	x, loads := l.crossing, hop.ParseLoads(resp.Header.Get(redirect.LoadHeader))
+	x.declined, x.hasLoad = hop.Declined(resp.StatusCode, resp.Header), loads != nil
 	resp.Header.Del(redirect.LoadHeader)
-	if loads == nil {
+	resp.Header.Del(hop.DeclinedHeader)
+	if !x.hasLoad {
 		return
 	}
 	l.registry.update(l.want.Pool, func(*pool, time.Time) {
-		n := l.crossing.node
-		n.report(loads, l.crossing.Route)
+		x.node.report(loads, x.Route)
 		if resp.ContentLength >= 0 { // the call has already left its slot
-			n.reported--
+			x.node.reported--
 		}
 	})
 }
@@ -85,23 +88,20 @@ func (l *lease) learnLoad(resp *http.Response) {
 // signal for the pool has no hints.
 func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pace.Signal {
 	whole := pace.Signal{Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, Usage: sig.Usage}
-	declined := out.Class == "" && (hop.Declined(out.Status, out.Header) || l.keyRefused(out))
+	declined := out.Class == "" && (l.crossing.declined || l.keyRefused(out))
 	broken := out.Class != "" && out.Status == 0 && !out.Canceled()
 	refusal := modelapi.NoRefusal
 	if !declined {
 		refusal = l.refusalIn(out)
 	}
-	out.Header.Del(hop.DeclinedHeader)
 	r.update(l.want.Pool, func(p *pool, now time.Time) {
-		m, x, call := l.member, l.crossing, l.want.Call
+		m, x := l.member, l.crossing
 		l.release(adaptive.Sample{}, now)
 		switch {
 		case broken && x.node != nil: // until its next probe
 			x.node.load.Down = true
-		case declined && (!x.Spilled || x.node.load.Spare > 0):
-			m.quotas.use(call, now).declinedUntil = now.Add(declinePause)
 		case declined:
-			x.node.reported = min(x.node.reported, x.node.inFlight)
+			l.noteDecline(out.Status, now)
 		case out.Class == "" && !sig.Failed:
 			p.work.add(m, out.Took)
 		}
@@ -116,6 +116,19 @@ func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pa
 		}
 	})
 	return whole
+}
+
+// noteDecline keeps the next calls from meeting the same decline. The caller holds Registry.mu.
+func (l *lease) noteDecline(status int, now time.Time) {
+	switch x := l.crossing; {
+	case !x.hasLoad && status != http.StatusRequestEntityTooLarge: // the node is draining, or has lost the route
+		x.node.load.Down = true
+	case x.node.load.Down:
+	case x.Spilled && x.node.load.Spare == 0:
+		x.node.reported = min(x.node.reported, x.node.inFlight)
+	default:
+		l.member.quotas.use(l.want.Call, now).declinedUntil = now.Add(declinePause)
+	}
 }
 
 // keyRefused reports whether the API keys of the other region's backends do not work.

@@ -8,36 +8,28 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 )
 
-const (
-	// contendedFor is how long a member has no spare capacity after a call could not start. A waiting call asks again within maxRecheck.
-	contendedFor = maxRecheck * 3 / 2
-	// headroomFor is how long after its region's latest call a member keeps slots free for the next.
-	headroomFor = time.Minute
-)
+// contendedFor is how long a member has no spare capacity after a call could not start. A waiting call asks again within maxRecheck.
+const contendedFor = maxRecheck * 3 / 2
 
-// ownDemand records the calls that have a claim to a local member: all but those that have spilled from other regions.
-type ownDemand struct{ startedAt, blockedAt time.Time }
-
-// noteBlocked records that none of a call's candidates could start it.
+// noteBlocked records that none of a call's candidates could start it. A call that has spilled from another region has no claim to them.
 func (p *pool) noteBlocked(call *placement.Call, candidates []*member, now time.Time) {
+	if call.Spilled {
+		return
+	}
+	p.regionsWantedAt = now
 	for _, m := range candidates {
-		switch {
-		case !isLocal(m):
-			p.regionsWantedAt = now
-		case !call.Spilled:
-			m.own.blockedAt = now
-		}
+		m.blockedAt = now
 	}
 }
 
 // spare returns the number of calls that may spill to a local member. About an eighth of its slots stay free, so that the region's
 // own calls do not wait for spilled ones.
 func (m *member) spare(c *conditions) int {
-	if c.now.Sub(m.own.blockedAt) < contendedFor {
+	if c.now.Sub(m.blockedAt) < contendedFor {
 		return 0
 	}
 	free := m.room(c, true)
-	if limit := m.maxConcurrent(c.share); limit != unlimited && c.now.Sub(m.own.startedAt) < headroomFor {
+	if limit := m.maxConcurrent(c.share); limit != unlimited {
 		free -= (limit + 3) / 8
 	}
 	return max(free, 0)
@@ -66,7 +58,7 @@ func (r *Registry) Load(id string, backlog int) hop.Load {
 		room := min(m.room(&c, true), hop.MaxSpare)
 		load.Down = load.Down && m.health.down() && room == 0
 		busy += m.slots.inFlight
-		if m.backend.SpillAfter == 0 && c.now.Sub(m.own.blockedAt) >= contendedFor {
+		if m.backend.SpillAfter == 0 && c.now.Sub(m.blockedAt) >= contendedFor {
 			free += room
 			load.Spare += min(m.spare(&c), hop.MaxSpare)
 		}

@@ -118,12 +118,12 @@ func (r *Registry) FollowRegions(ctx context.Context) {
 	}
 }
 
-// regionsInDemand reports whether a call has lately waited for another region or gone to one.
+// regionsInDemand reports whether a call has lately had use for another region.
 func (r *Registry) regionsInDemand(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.pools {
-		if now.Sub(e.regionsWantedAt) < 2*maxRecheck {
+		if now.Sub(e.regionsWantedAt) < 2*maxRecheck && slices.ContainsFunc(e.members, func(m *member) bool { return !isLocal(m) }) {
 			return true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-const regionsRule = "all, or a list of region names such as [fra, ams]"
+const regionsRule = "all, or a list of region names in lower case, such as [fra, ams]"
 
 var errRegionsOutsideBackends = errors.New("a route that uses other regions must list them and its own URLs under backends, " +
 	`as in backends: [{url: "https://api.example.com"}, {regions: all, spill_after: 2s}]`)
