@@ -44,18 +44,19 @@ func (s *Service) Loads() hop.Loads {
 // Load returns what the node can do for the calls of other regions on a route.
 func (s *Service) Load(route *routing.Route) (load hop.Load) {
 	target := route.Target()
+	queued := s.cfg.Queue.Load(job.Lane{Target: target})
+	backlog := queued.TargetBacklog - queued.BatchBacklog // a call does not wait for a batch to finish
 	if route.Pool != "" {
-		load = s.cfg.Pools.Load(route.Pool, s.cfg.Queue.Load(job.Lane{Target: target}).TargetBacklog)
+		load = s.cfg.Pools.Load(route.Pool, backlog)
 	} else {
-		load = s.loadOfTarget(target)
+		load = s.loadOfTarget(target, backlog)
 	}
 	load.HasKeys = route.HasKeys
 	return load
 }
 
 // loadOfTarget is Load for a route with one URL. The node does not know whether such a target is up until a call tries it.
-func (s *Service) loadOfTarget(target string) hop.Load {
-	backlog := s.cfg.Queue.Load(job.Lane{Target: target}).TargetBacklog
+func (s *Service) loadOfTarget(target string, backlog int) hop.Load {
 	if b := s.cfg.Queue.Forecast(target).Bottleneck; b.Limit != "" {
 		return hop.Load{Slots: backlog, Queued: backlog, IntervalUS: b.Drain.Microseconds() / int64(max(backlog, 1))}
 	}
