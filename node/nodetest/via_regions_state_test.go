@@ -176,6 +176,17 @@ func TestJobsOfARouteSpillWithoutAWaitingClient(t *testing.T) {
 	})
 }
 
+func TestLinesOfABatchCrossLikeCalls(t *testing.T) {
+	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		c := s.batchCaller("/via/api/v1/_aquifer")
+		if b := c.await(c.create(c.file(promptLines("one", "two", "three"))).ID); b.RequestCounts.Completed != 3 {
+			t.Errorf("the batch is %+v", b)
+		}
+		s.wantExecuted("ord 0, iad 3, ams 0")
+	})
+}
+
 func TestReloadAddsAndRemovesTheRegionsOfARoute(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "aquifer.yaml")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
