@@ -182,6 +182,8 @@ e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valk
 e2e-regions: build ## Fail over between three regions of real nodes; no request may be lost, and no POST executed twice.
 	.ci/valkey
 	bin/aquifer-scenario regions $(if $(LONG),--seconds 60)
+	.ci/e2e-deps
+	bin/aquifer-scenario route-regions $(if $(OLD),--old $(OLD))
 
 e2e-compose: ## Kill containers of compose.yaml under load; does nothing without a Docker engine.
 	.ci/e2e-compose

@@ -15,12 +15,13 @@ import (
 
 // commands is the command line.
 type commands struct {
-	Chaos       chaosCmd       `cmd:"" help:"Inject faults into a cluster under load, and check the outcome of every job."`
-	Replication replicationCmd `cmd:"" help:"Inject seeded faults into a cluster with replication; no replicated job may be lost."`
-	Maintenance maintenanceCmd `cmd:"" help:"Deploy nodes and maintain Valkey; no replicated job may be lost, and none may run twice."`
-	DiskLoss    diskLossCmd    `cmd:"" help:"Delete the disk of one node with a backlog, and measure how its jobs return from Valkey."`
-	Regions     regionsCmd     `cmd:"" help:"Fail over between three regions under load, and count the executions of one key."`
-	Pools       poolsCmd       `cmd:"" default:"withargs" help:"Send jobs to simulated workers, through a pool or by round robin. This is the default command."`
+	Chaos        chaosCmd        `cmd:"" help:"Inject faults into a cluster under load, and check the outcome of every job."`
+	Replication  replicationCmd  `cmd:"" help:"Inject seeded faults into a cluster with replication; no replicated job may be lost."`
+	Maintenance  maintenanceCmd  `cmd:"" help:"Deploy nodes and maintain Valkey; no replicated job may be lost, and none may run twice."`
+	DiskLoss     diskLossCmd     `cmd:"" help:"Delete the disk of one node with a backlog, and measure how its jobs return from Valkey."`
+	Regions      regionsCmd      `cmd:"" help:"Fail over between three regions under load, and count the executions of one key."`
+	RouteRegions routeRegionsCmd `cmd:"" help:"Stream with OpenAI's SDK through a route that has other regions among its backends."`
+	Pools        poolsCmd        `cmd:"" default:"withargs" help:"Send jobs to simulated workers, through a pool or by round robin. This is the default command."`
 }
 
 func program() commandline.Program {

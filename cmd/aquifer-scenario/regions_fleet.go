@@ -47,6 +47,8 @@ type fleetOptions struct {
 	sharedClaims bool
 	// binaries names another binary than node for some nodes, by ID.
 	binaries map[string]string
+	// routes returns the routes of a node in YAML. It may be nil.
+	routes func(nodeID string) string
 }
 
 // regionalFleet is three regions of real nodes with a simulated Fly.io around them.
@@ -121,6 +123,11 @@ func (f *regionalFleet) addRegion(region endpoint) error {
 		m, err := newMember(endpoint(id), cmp.Or(f.binaries[id], f.node), f.dir)
 		if err != nil {
 			return err
+		}
+		if f.routes != nil {
+			if err := m.WriteConfig(f.routes(id)); err != nil {
+				return err
+			}
 		}
 		m.peers = m.Addr
 		m.setDefaults("")
