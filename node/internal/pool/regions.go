@@ -114,7 +114,9 @@ func (r *Registry) FollowRegions(ctx context.Context) {
 				probes.Go(func() { r.fleet.client.Refresh(ctx) })
 			}
 		}
+		r.dns.mu.Lock()
 		r.syncRegions()
+		r.dns.mu.Unlock()
 	}
 }
 
@@ -130,10 +132,8 @@ func (r *Registry) regionsInDemand(now time.Time) bool {
 	return false
 }
 
-// syncRegions copies the router's table to the pools.
+// syncRegions copies the router's table to the pools. The caller holds r.dns.mu.
 func (r *Registry) syncRegions() {
-	r.dns.mu.Lock()
-	defer r.dns.mu.Unlock()
 	table := r.fleet.client.Nodes()
 	names := slices.Sorted(maps.Keys(table))
 	discovered := !slices.Equal(names, r.fleet.names)

@@ -27,7 +27,9 @@ func (r *Registry) SetRoutes(table routing.Table) {
 			r.discoverModels(route)
 		}
 	}
-	r.RegionsChanged()
+	if r.fleet.client != nil { // a region that a reload adds must take the next call
+		r.syncRegions()
+	}
 }
 
 // setBackends replaces the static members of a pool with those of a route, which may be nil. A member that stays keeps its state. The

@@ -59,7 +59,7 @@ type body struct {
 
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if err != nil && err != io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off
+	if err != nil && err != io.EOF { // a wrapped io.EOF is a body that broke off
 		return n, b.lifetime.failure(b.region, true, err)
 	}
 	return n, err
