@@ -86,12 +86,16 @@ type routeRun struct {
 // play starts the backends and a fleet, and makes the calls.
 func (c *routeRegionsCmd) play(ctx context.Context, run *routeRun, dir string) error {
 	run.backends = make(map[endpoint]*modelBackend)
+	defer func() {
+		for _, b := range run.backends {
+			b.close()
+		}
+	}()
 	for _, region := range allRegions() {
 		b, err := startModelBackend()
 		if err != nil {
 			return err
 		}
-		defer b.close()
 		run.backends[region] = b
 	}
 	options := fleetOptions{node: c.Node, dir: dir, binaries: make(map[string]string), routes: run.routes}
