@@ -63,6 +63,9 @@ func (t *target) view(now time.Time) View {
 }
 
 func (t *target) tenantViews(most int) []LaneView {
+	if most == 0 {
+		return []LaneView{}
+	}
 	t.mu.Lock()
 	all := make([]LaneView, 0, len(t.tenantQueues))
 	for l := range t.branches {

@@ -66,8 +66,9 @@ type call struct {
 // attempt is the response of one attempt.
 type attempt struct {
 	id      job.ID
-	relayed bool        // job.Job.Relayed
-	keep    bool        // the spool keeps the response for later readers
+	relayed bool // job.Job.Relayed
+	keep    bool // the spool keeps the response for later readers
+	sink    *sink.Attempt
 	spool   *sink.Spool // nil if no client can take a stream
 	head    *sink.Head  // set once the response is a stream
 	trailer http.Header // set before the spool ends
@@ -146,9 +147,9 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 			hints = w.Hints
 		}
 	}
-	s := sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) })
-	s.WebSocket = webSocket
-	return s, ""
+	a.sink = sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) })
+	a.sink.WebSocket = webSocket
+	return a.sink, ""
 }
 
 // committed gives the waiters the stream of an attempt, or lets them know that they get none.

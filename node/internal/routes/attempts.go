@@ -12,7 +12,6 @@ import (
 // Began implements relay.Observer.
 func (w *waiter) Began() {
 	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Sent})
-	w.stats.AttemptBegan()
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
 	w.began = time.Now()

@@ -47,6 +47,7 @@ type Queue interface {
 	HintsPerTenant(target string) bool
 	Forecast(target string) pace.Forecast
 	Load(l job.Lane) queue.Load
+	View(target string, most int) (queue.View, []queue.LaneView, bool)
 	Quotas(target string, key job.Tenant) []pace.QuotaView
 }
 

@@ -21,6 +21,8 @@ type Stats struct {
 	Keys  []KeyStats // sorted by Key and Model
 	// Backends holds the members of the route's pool, with their quotas for Keys.
 	Backends []stats.Backend
+	// InFlight counts all requests in flight to the route's target, also those of jobs and batches. It is 0 in the view of one user.
+	InFlight int
 }
 
 // KeyStats is the state of one API key and model on a route.
@@ -37,13 +39,17 @@ func (s *Service) Stats(user string) []Stats {
 	for l := range s.waitlists.all {
 		l.addWaiting(waiting)
 	}
-	table := s.Routes()
+	inFlight, table := s.callsInFlight(), s.Routes()
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		route := Stats{Route: table[name]}
 		target := route.Route.Target()
 		forecast := s.cfg.Queue.Forecast(target)
-		rows := s.recorders.of(name).Rows(user, waiting[name])
+		rows := s.recorders.of(name).Rows(user, stats.Active{Waiting: waiting[name], InFlight: inFlight[name]})
+		if user == "" {
+			view, _, _ := s.cfg.Queue.View(target, 0) // zero for an unused target
+			route.InFlight = view.InFlight
+		}
 		if pool := route.Route.Pool; pool != "" {
 			route.Backends = s.cfg.Pools.Backends(pool, rows)
 		}
@@ -57,6 +63,17 @@ func (s *Service) Stats(user string) []Stats {
 		all = append(all, route)
 	}
 	return all
+}
+
+// callsInFlight returns one call for each request in flight, by route.
+func (s *Service) callsInFlight() map[string][]stats.Call {
+	byRoute := make(map[string][]stats.Call)
+	for _, o := range s.cfg.Clients.InFlight() {
+		if w, ok := o.(*waiter); ok {
+			byRoute[w.route.Name] = append(byRoute[w.route.Name], w.stats)
+		}
+	}
+	return byRoute
 }
 
 // addWaiting adds the calls that wait for an attempt to byRoute.

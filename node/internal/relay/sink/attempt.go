@@ -19,6 +19,7 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -54,6 +55,8 @@ type Attempt struct {
 	hints     chan<- http.Header
 	committed func(State, *Head)
 	flowing   bool // the state is no longer Pending; the writer owns this field
+	// settled is set, under mu, when the exchange is over. Settled reads it without mu, which is held while committed runs.
+	settled atomic.Bool
 
 	mu        sync.Mutex // guards what follows, so that exactly one state is chosen
 	rules     Rules
@@ -62,7 +65,6 @@ type Attempt struct {
 	state     State
 	connected bool   // the request may have been written
 	head      *Head  // nil until there is a response that may be relayed
-	settled   bool   // the exchange is over
 	opening   bool   // the offered response has had no output yet
 	held      []byte // the body, while the state is Pending
 }
@@ -189,7 +191,7 @@ func (a *Attempt) expireAfter(d time.Duration) {
 	a.timer = time.AfterFunc(d, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if a.head == head && !a.settled { // the response may have been withdrawn while the timer fired
+		if a.head == head && !a.settled.Load() { // the response may have been withdrawn while the timer fired
 			a.stream()
 		}
 	})
@@ -200,7 +202,7 @@ func (a *Attempt) Expire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
-	case a.settled || a.state != Pending:
+	case a.settled.Load() || a.state != Pending:
 	case a.head != nil:
 		a.stream()
 	case a.connected && !a.rules.Idempotent:
@@ -247,6 +249,9 @@ func (a *Attempt) stopTimer() {
 	}
 }
 
+// Settled reports whether the exchange is over.
+func (a *Attempt) Settled() bool { return a.settled.Load() }
+
 // Settle ends the exchange and returns the state, which no longer changes. A nil Attempt is Pending.
 func (a *Attempt) Settle() State {
 	if a == nil {
@@ -254,7 +259,7 @@ func (a *Attempt) Settle() State {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.settled = true
+	a.settled.Store(true)
 	a.release()
 	a.stopTimer()
 	if a.cancel != nil {

@@ -30,9 +30,6 @@ func (c Call) update(change func(*tally)) {
 	}
 }
 
-// AttemptBegan counts an attempt as in flight.
-func (c Call) AttemptBegan() { c.update(func(t *tally) { t.InFlight++ }) }
-
 // attemptID identifies an attempt of a job.
 type attemptID struct {
 	job    job.ID
@@ -44,13 +41,11 @@ func (c Call) AttemptEnded(id job.ID, a worker.Answer) {
 	r, attempt := c.recorder, attemptID{id, a.Attempt}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	repeated := r.counted == attempt // the waiters of one job get its attempt one after another
+	if r.counted == attempt { // the waiters of one job get its attempt one after another
+		return
+	}
 	r.counted = attempt
 	for _, t := range c.tallies {
-		t.InFlight--
-		if repeated {
-			continue
-		}
 		if !a.RetryAt.IsZero() && a.Class == "" {
 			t.Throttled++
 		}

@@ -41,7 +41,6 @@ type tally struct {
 type Counts struct {
 	// Key is a short hash of the API key and the account, or "" without either. Model is a path if the calls name no model.
 	Key, Model string
-	InFlight   int
 	// OpenSockets counts the WebSockets that are open. Their handshakes count as calls.
 	OpenSockets int
 	// Calls counts the requests whose wait is over. Failed counts those that got an error, also inside a 200, or a status of 400 or more.
@@ -77,22 +76,35 @@ func (r *Recorder) tallyOf(key tallyKey, q *job.Request) *tally {
 type Row struct {
 	Counts
 	LimitKey                  job.Tenant
-	Waiting                   int
+	Waiting, InFlight         int
 	WaitP50, WaitP90, WaitP99 time.Duration
 }
 
-// Rows returns the rows of one user, or of all if user is "", sorted by Key and Model. waiting holds the route's calls that wait
-// for an attempt.
-func (r *Recorder) Rows(user string, waiting []Call) []Row {
+// Active holds the unfinished calls of a route.
+type Active struct {
+	Waiting  []Call // the calls that wait for an attempt
+	InFlight []Call // one call for each request in flight
+}
+
+// Rows returns the rows of one user, or of all if user is "", sorted by Key and Model.
+func (r *Recorder) Rows(user string, active Active) []Row {
 	var hash job.Tenant
 	if user != "" {
 		hash = job.TenantOfUser(user)
 	}
-	tallies, waiters := r.copyTallies(hash, waiting)
+	tallies := map[tallyKey]tally{}
+	r.mu.Lock()
+	waiting, inFlight := countCalls(active.Waiting, hash, tallies), countCalls(active.InFlight, hash, tallies)
+	for key, t := range r.tallies {
+		if key.user == hash {
+			tallies[key] = *t
+		}
+	}
+	r.mu.Unlock()
 	rows := make([]Row, 0, len(tallies))
 	for key, t := range tallies {
 		rows = append(rows, Row{
-			Counts: t.Counts, LimitKey: key.limit, Waiting: waiters[key],
+			Counts: t.Counts, LimitKey: key.limit, Waiting: waiting[key], InFlight: inFlight[key],
 			WaitP50: t.waits.quantile(0.5), WaitP90: t.waits.quantile(0.9), WaitP99: t.waits.quantile(0.99),
 		})
 	}
@@ -100,26 +112,20 @@ func (r *Recorder) Rows(user string, waiting []Call) []Row {
 	return rows
 }
 
-// copyTallies returns copies of a user's tallies, and the number of calls that wait for each.
-func (r *Recorder) copyTallies(user job.Tenant, waiting []Call) (tallies map[tallyKey]tally, waiters map[tallyKey]int) {
-	tallies, waiters = map[tallyKey]tally{}, map[tallyKey]int{}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, c := range waiting {
+// countCalls counts a user's calls by tally. It also copies those tallies, because the recorder may have evicted them during the
+// calls. The caller holds the recorder's lock.
+func countCalls(calls []Call, user job.Tenant, copies map[tallyKey]tally) map[tallyKey]int {
+	counts := map[tallyKey]int{}
+	for _, c := range calls {
 		for _, t := range c.tallies {
 			if t.key.user != user {
 				continue
 			}
-			waiters[t.key]++
-			if r.tallies[t.key] == nil { // the tally was replaced while the call waited
-				tallies[t.key] = *t
+			if counts[t.key] == 0 {
+				copies[t.key] = *t
 			}
+			counts[t.key]++
 		}
 	}
-	for key, t := range r.tallies {
-		if key.user == user {
-			tallies[key] = *t
-		}
-	}
-	return tallies, waiters
+	return counts
 }

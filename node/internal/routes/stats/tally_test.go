@@ -28,7 +28,6 @@ func TestCountingACallAllocatesNothing(t *testing.T) {
 	s, q := new(Recorder), &job.Request{Call: &job.Call{Resource: "m"}}
 	if n := testing.AllocsPerRun(100, func() {
 		c := s.NewCall(q, job.Tenant{})
-		c.AttemptBegan()
 		c.AttemptEnded(job.ID{}, worker.Answer{})
 		c.Finished(Outcome{})
 	}); n != 0 {
