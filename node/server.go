@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/console"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
@@ -30,7 +29,7 @@ func (n *Node) addServer(p *parts) error {
 	direct := n.newProxy(p, in)
 	n.addRoutes(p, in)
 	n.addBatches(p)
-	p.addConsole(in)
+	n.addConsole(p, in)
 	if err := n.addFleet(p, in); err != nil {
 		return err
 	}
@@ -193,20 +192,4 @@ func newDebugServer() *http.Server {
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	return &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
-}
-
-// addConsole registers the web console, and GET /stats, which feeds the console's charts.
-func (p *parts) addConsole(in *intake.Intake) {
-	startedAt := time.Now().UnixMilli()
-	stats := func() api.Stats {
-		jobs := p.jobs.Stats()
-		failed, failedAttempts := p.metrics.Failures()
-		return api.Stats{
-			StartedAt: startedAt, Accepted: in.Accepted(), Released: p.jobs.Released(), Failed: failed, FailedAttempts: failedAttempts,
-			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
-		}
-	}
-	p.register(feature{
-		name: "console", routes: []mux.Route{console.Route(), console.RootRoute()}, configure: func(c *api.Config) { c.Stats = stats },
-	})
 }

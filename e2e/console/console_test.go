@@ -43,7 +43,7 @@ func TestStatsAndTopTargets(t *testing.T) {
 	n.keys.Store(0)
 	n.submit(1, client.Submission{UserID: "ada", URL: "http://a.example.com"}) // a duplicate
 	n.submit(1, client.Submission{UserID: "bob", URL: "http://a.example.com", DelayMS: 3_600_000})
-	n.expect("GET", "/stats", `"accepted":7,"released":0,"failed":0,"failed_attempts":0,"backlog":6,"delayed":1,"in_flight":0,"pending_webhooks":0}`)
+	n.expect("GET", "/stats", `"accepted":7,"released":0,"failed":0,"failed_attempts":0,"backlog":6,"delayed":1,"in_flight":0,"pending_webhooks":0,`)
 
 	n.expect("GET", "/targets?top=1", `{"targets":[{"target":"http://b.example.com"`)
 	n.expect("GET", "/targets?top=1", `"backlog":3,"in_flight":0,"active_queues":1}],"total":3}`)

@@ -121,6 +121,8 @@ type Config struct {
 	Health func() Health
 	// Stats returns the body of GET /stats; nil for no such route. The handler fills in Time and Draining.
 	Stats func() Stats
+	// StatsHistory returns the samples of GET /stats/history, oldest first; nil for no such route.
+	StatsHistory func() []Stats
 	// RetryAfter returns the default Retry-After, for rejections that have no value of their own.
 	RetryAfter func() time.Duration
 	// Metrics serves GET /metrics; nil for no such route.

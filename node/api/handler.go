@@ -112,6 +112,9 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Stats != nil {
 		all = append(all, h.declare("GET /stats", mux.API, h.stats))
 	}
+	if h.StatsHistory != nil {
+		all = append(all, h.declare("GET /stats/history", mux.API, h.statsHistory))
+	}
 	if h.Metrics != nil {
 		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Open, Handler: h.Metrics})
 	}

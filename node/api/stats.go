@@ -21,6 +21,9 @@ type Stats struct {
 	Delayed         int `json:"delayed"` // jobs that wait for their execute_after
 	InFlight        int `json:"in_flight"`
 	PendingWebhooks int `json:"pending_webhooks"`
+
+	Completed int64 `json:"completed"` // jobs that have completed
+	Cancelled int64 `json:"cancelled"` // jobs that were cancelled
 }
 
 // stats serves GET /stats.
@@ -28,4 +31,14 @@ func (h *handler) stats(w http.ResponseWriter, _ *http.Request) int {
 	s := h.Stats()
 	s.Time, s.Draining = time.Now().UnixMilli(), h.Draining()
 	return writeJSON(w, http.StatusOK, s)
+}
+
+// statsHistory serves GET /stats/history.
+func (h *handler) statsHistory(w http.ResponseWriter, _ *http.Request) int {
+	return writeJSON(w, http.StatusOK, statsSamples{h.StatsHistory()})
+}
+
+// statsSamples is the body of GET /stats/history.
+type statsSamples struct {
+	Samples []Stats `json:"samples"`
 }

@@ -16,9 +16,9 @@ import (
 
 // Recorder holds the metrics of a node's jobs. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
-	failures failures
-	targets  *labelCache[Target]
-	tenants  *labelCache[tenant] // nil without tenant labels
+	totals  totals
+	targets *labelCache[Target]
+	tenants *labelCache[tenant] // nil without tenant labels
 }
 
 // Target holds the series of one value of the target label. A nil Target records nothing.
@@ -30,15 +30,19 @@ type Target struct {
 	durations [len(outcomes)]func() prometheus.Observer
 	fairness  fairness
 	tenants   *labelCache[tenant] // the Recorder's
-	failures  *failures           // likewise
+	totals    *totals             // likewise
 }
 
-// failures holds the totals of all targets, which GET /stats reads in constant time.
-type failures struct{ jobs, attempts atomic.Int64 }
+// totals holds the counters of all targets, which GET /stats reads in constant time.
+type totals struct{ completed, cancelled, failed, failedAttempts atomic.Int64 }
 
-// Failures returns the number of jobs that have failed without being cancelled, and of attempts without a status below 400.
-func (r *Recorder) Failures() (jobs, attempts int64) {
-	return r.failures.jobs.Load(), r.failures.attempts.Load()
+// Totals counts the finished jobs of all targets, and the attempts without a status below 400.
+type Totals struct{ Completed, Cancelled, Failed, FailedAttempts int64 }
+
+// Totals returns the current totals.
+func (r *Recorder) Totals() Totals {
+	t := &r.totals
+	return Totals{Completed: t.completed.Load(), Cancelled: t.cancelled.Load(), Failed: t.failed.Load(), FailedAttempts: t.failedAttempts.Load()}
 }
 
 type tenant struct {
@@ -87,7 +91,7 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 		Help: "Time from a job's acceptance to its end, including any delay, the wait in the queue and retries.",
 	}, []string{"target", "outcome"})
 	m.targets = newLabelCache(func(label string) *Target {
-		t := &Target{label: label, tenants: m.tenants, failures: &m.failures}
+		t := &Target{label: label, tenants: m.tenants, totals: &m.totals}
 		for i, class := range statusClasses {
 			t.attempts[i] = attempts.WithLabelValues(label, class)
 		}
@@ -127,7 +131,7 @@ func (t *Target) Attempted(a *job.Attempt) {
 	}
 	class := statusClass(a)
 	if t.attempts[class].Inc(); class >= class4xx {
-		t.failures.attempts.Add(1)
+		t.totals.failedAttempts.Add(1)
 	}
 }
 
@@ -161,8 +165,13 @@ func (t *Target) Finished(j *job.Job, end *job.End) {
 	case end.Reason == string(job.DeadlineExceeded):
 		outcome = expired
 	}
-	if outcome != completed && end.Reason != job.ReasonCancelled {
-		t.failures.jobs.Add(1)
+	switch {
+	case outcome == completed:
+		t.totals.completed.Add(1)
+	case end.Reason == job.ReasonCancelled:
+		t.totals.cancelled.Add(1)
+	default:
+		t.totals.failed.Add(1)
 	}
 	seconds := float64(max(end.At-j.CreatedAt, 0)) / 1000 // the job may come from a node whose clock is ahead
 	t.jobs[outcome].Inc()

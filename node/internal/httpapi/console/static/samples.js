@@ -1,14 +1,20 @@
-// Keeps the recent responses of GET /stats, with their rates. They survive a reload of the tab.
+// Keeps the last hour of the node's totals, with their rates: the node's own history, and then each response of GET /stats.
 
-export const retentionMS = 15 * 60_000;
-const rateWindowMS = 5000; // a shorter one shows 50 calls a minute as spikes between 0 and 1
-const storageKey = "aquifer.samples";
+import { get } from "./api.js";
+
+const retentionMS = 60 * 60_000;
+const rateWindowMS = 4500; // a shorter one shows 50 calls a minute as spikes between 0 and 1
 const counters = { acceptedRate: "accepted", releasedRate: "released", failedRate: "failed", failedAttemptRate: "failed_attempts" };
 
 /** The samples, oldest first. Each sample but the first has the rates in counters, per second. */
-export const samples = JSON.parse(sessionStorage.getItem(storageKey)) ?? [];
+export const samples = [];
 
-addEventListener("pagehide", () => sessionStorage.setItem(storageKey, JSON.stringify(samples)));
+/** Replaces the samples with the node's history. */
+export async function loadHistory() {
+  const history = await get("stats/history");
+  samples.length = 0;
+  history.samples.forEach(addSample);
+}
 
 export function addSample(stats) {
   if (samples.at(-1)?.started_at !== stats.started_at) samples.length = 0; // the counters belong to another process

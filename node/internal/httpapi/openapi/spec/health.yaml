@@ -37,6 +37,18 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Stats"}
         default: {$ref: "#/components/responses/Error"}
+  /stats/history:
+    get:
+      operationId: getStatsHistory
+      tags: [node]
+      summary: Get the totals of the last hour
+      responses:
+        "200":
+          description: One sample for every 5 seconds, oldest first. A restart clears them.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/StatsHistory"}
+        default: {$ref: "#/components/responses/Error"}
   /metrics:
     get:
       operationId: getMetrics
@@ -95,6 +107,13 @@ components:
         delayed: {type: integer}
         in_flight: {type: integer}
         pending_webhooks: {type: integer}
+        completed: {type: integer, format: int64, description: Jobs that have completed.}
+        cancelled: {type: integer, format: int64, description: Jobs that were cancelled.}
+    StatsHistory:
+      type: object
+      required: [samples]
+      properties:
+        samples: {type: array, items: {$ref: "#/components/schemas/Stats"}}
     Health:
       type: object
       description: An optional section is present only if its feature is on.

@@ -6,21 +6,28 @@ import { card, heading, link, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
-import { samples } from "../samples.js";
+import { loadHistory, samples } from "../samples.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 
 export const title = "Overview";
 
-export async function load() {
-  const [list, health] = await Promise.all([get("targets", { top: 5 }), get("health")]);
-  return { ...list, health };
+const maxGapMS = 10_000; // a hidden tab or a sleeping computer misses samples
+const ranges = [{ label: "5 min", minutes: "5" }, { label: "15 min", minutes: "15" }, { label: "1 h" }];
+
+export async function load(_, last) {
+  const hasSamples = last && Date.now() - last.loadedAt < maxGapMS;
+  const [list, health] = await Promise.all([get("targets", { top: 5 }), get("health"), hasSamples || loadHistory()]);
+  return { ...list, health, loadedAt: Date.now() };
 }
 
-export function view({ targets, total, health }, { stats }) {
+export function view({ targets, total, health }, { stats, parameters }) {
+  const range = ranges.find(({ minutes }) => minutes === parameters.minutes) ?? ranges.at(-1);
+  const charted = range.minutes ? samples.filter((sample) => sample.time >= stats.time - range.minutes * 60_000) : samples;
   const { acceptedRate, releasedRate } = samples.at(-1);
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
   return [
-    heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · ")),
+    heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · "),
+      ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
     replicationNotice(health.replication),
     tiles(
@@ -33,12 +40,12 @@ export function view({ targets, total, health }, { stats }) {
       chart("Jobs per second", [
         { name: "accepted", label: "Accepted", field: "acceptedRate" },
         { name: "released", label: "Released", field: "releasedRate" },
-      ], samples),
-      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], samples),
+      ], charted),
+      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], charted),
       chart("Failures per second", [
         { name: "failed-attempts", label: "Attempts", field: "failedAttemptRate" },
         { name: "failed-jobs", label: "Jobs", field: "failedRate" },
-      ], samples)),
+      ], charted)),
     targets.length === 0 ? noTargets() : card(
       { title: "Largest backlogs", aside: link(href("targets"), `All targets (${count(total)})`) },
       table(targetColumns, targets, targetKey)),
