@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -30,6 +31,10 @@ type summary struct {
 	ResponseStatus    int         `json:"response_status,omitzero"` // of the latest attempt that has ended; absent without a response
 	DurationMS        *int64      `json:"duration_ms,omitempty"`    // of that attempt
 	Webhook           webhookView `json:"webhook"`
+
+	Route           string `json:"route,omitempty"`
+	Model           string `json:"model,omitempty"`
+	RequestWithheld bool   `json:"request_withheld,omitempty"` // the job cannot be redriven
 }
 
 // detail is the JSON form of a job in GET /jobs/{id}.
@@ -62,6 +67,8 @@ type attemptView struct {
 	RetryAfter     string         `json:"retry_after,omitempty"` // as the target sent it
 	RetryWaitMS    int64          `json:"retry_wait_ms,omitempty"`
 	MemberID       string         `json:"member_id,omitempty"` // the pool member that got the request
+	InputTokens    int            `json:"input_tokens,omitempty"`
+	OutputTokens   int            `json:"output_tokens,omitempty"`
 }
 
 type resultView struct {
@@ -106,6 +113,7 @@ func summaryOf(s job.Snapshot) summary {
 		},
 	}
 	v.IdempotentKey, v.ResponseStatus = shownKey(r), latestStatus(s.State)
+	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS
 	}
@@ -147,7 +155,7 @@ func detailOf(s job.Snapshot) detail {
 		v.Attempts[i] = attemptView{
 			Number: a.Number, StartedAt: a.StartedAt, DurationMS: a.DurationMS, ResponseStatus: a.Status,
 			Error: a.Error, Late: a.Late, MaybeExecuted: a.MaybeExecuted, RetryAfter: a.RetryAfter, RetryWaitMS: a.RetryWaitMS,
-			MemberID: a.Member,
+			MemberID: a.Member, InputTokens: a.InputTokens, OutputTokens: a.OutputTokens,
 		}
 	}
 	if s.State.Phase().Ended() {

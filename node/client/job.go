@@ -38,6 +38,10 @@ type Job struct {
 	Result            *Result           `json:"result,omitzero"`   // nil until the job has ended
 
 	WebhookHeaders map[string]string `json:"webhook_headers,omitzero"` // secrets redacted; nil in a list
+
+	Route           string `json:"route,omitzero"`            // the route through which the call arrived
+	Model           string `json:"model,omitzero"`            // the model that such a call names
+	RequestWithheld bool   `json:"request_withheld,omitzero"` // the request was not stored, so the job cannot be redriven
 }
 
 func (j *Job) valid() bool { return j.JobID != "" }
@@ -61,7 +65,9 @@ type Attempt struct {
 	MaybeExecuted  bool           `json:"maybe_executed,omitzero"`
 	RetryAfter     string         `json:"retry_after,omitzero"` // as the target sent it
 	RetryWaitMS    int64          `json:"retry_wait_ms,omitzero"`
-	MemberID       string         `json:"member_id,omitzero"` // the pool member that got the request
+	MemberID       string         `json:"member_id,omitzero"`    // the pool member that got the request
+	InputTokens    int            `json:"input_tokens,omitzero"` // as a model's response reports them
+	OutputTokens   int            `json:"output_tokens,omitzero"`
 }
 
 // Webhook is the delivery state of a job's webhook.

@@ -74,8 +74,18 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 			work[i].Job = new(*h.Job)
 			work[i].Job.Request.Call = nil
 		}
+		work[i].State.Attempts = withoutTokens(h.State.Attempts)
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work, HasPoolJobs: pooled})
+}
+
+// withoutTokens returns a copy of attempts without their token counts. v0.3.0 would reject them, and cause a downgrade that loses more.
+func withoutTokens(attempts []job.Attempt) []job.Attempt {
+	attempts = slices.Clone(attempts)
+	for i := range attempts {
+		attempts[i].InputTokens, attempts[i].OutputTokens = 0, 0
+	}
+	return attempts
 }
 
 func (w codec) encodeResponse(verdicts []Verdict) ([]byte, error) {

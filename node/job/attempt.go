@@ -54,4 +54,7 @@ type Attempt struct {
 	Asked bool `cbor:"10,keyasint,omitempty"`
 	// Member is the ID of the pool member that got the request. It is empty for a job with a URL.
 	Member string `cbor:"11,keyasint,omitempty"`
+	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
+	InputTokens  int `cbor:"12,keyasint,omitempty"`
+	OutputTokens int `cbor:"13,keyasint,omitempty"`
 }

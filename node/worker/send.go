@@ -41,7 +41,16 @@ func (w *Worker) send(run *abortable, t *queue.Turn, s job.Snapshot) (decision, 
 	if t.HeldWhileDown() && !out.NoRetry {
 		return w.Policy.held(s, out, sig.RetryAfter).byMember(run.member), out
 	}
-	return run.mode.decide(s, out, sig, state).byMember(run.member), out
+	return run.mode.decide(s, out, sig, state).byMember(run.member).withUsage(run.usage), out
+}
+
+// withUsage records the tokens of the attempt.
+func (d decision) withUsage(u pace.Usage) decision {
+	d.attempt.InputTokens, d.attempt.OutputTokens = int(u.Input), int(u.Output)
+	if d.end != nil {
+		d.end.Last.InputTokens, d.end.Last.OutputTokens = d.attempt.InputTokens, d.attempt.OutputTokens
+	}
+	return d
 }
 
 // runsModel reports whether a request that is sent to url is one to a model API.

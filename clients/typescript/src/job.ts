@@ -103,6 +103,11 @@ export interface Job {
   reason?: string;
   redrive_of?: string;
   redriven_as?: string;
+  /** The route through which the call arrived, and the model that it names. */
+  route?: string;
+  model?: string;
+  /** The request was not stored, so the job cannot be redriven. */
+  request_withheld?: boolean;
   /** The status and the duration of the latest attempt that has ended. */
   response_status?: number;
   duration_ms?: number;
@@ -136,6 +141,8 @@ export interface Attempt {
   retry_after?: string;
   retry_wait_ms?: number;
   member_id?: string;
+  input_tokens?: number;
+  output_tokens?: number;
 }
 
 /** The stored part of the target's final response. */

@@ -86,6 +86,8 @@ class Attempt(TypedDict):
     retry_after: NotRequired[str]
     retry_wait_ms: NotRequired[int]
     member_id: NotRequired[str]
+    input_tokens: NotRequired[int]
+    output_tokens: NotRequired[int]
 
 
 class WebhookStatus(TypedDict):
@@ -126,6 +128,9 @@ class Job(TypedDict):
     reason: NotRequired[str]
     redrive_of: NotRequired[str]
     redriven_as: NotRequired[str]
+    route: NotRequired[str]
+    model: NotRequired[str]
+    request_withheld: NotRequired[bool]
     response_status: NotRequired[int]
     duration_ms: NotRequired[int]
     waiting: NotRequired[Waiting]

@@ -88,6 +88,18 @@ func Labels(q *job.Request) (key, model string) {
 	return key, strings.Clone(strings.TrimSuffix(q.Call.Resource, acct))
 }
 
+// ModelOf returns the model that a route's call names, or "" if it names none. c may be nil.
+func ModelOf(c *job.Call) string {
+	switch {
+	case c == nil:
+		return ""
+	case c.Model != "" || strings.HasPrefix(c.Resource, "/"):
+		return c.Model
+	}
+	model, _, _ := strings.Cut(c.Resource, " ") // the service tier and the account may follow
+	return model
+}
+
 // account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: OpenAI's
 // project and organization, and any other credential in the headers or the query of a request without an API key.
 func account(q *job.Request) string {

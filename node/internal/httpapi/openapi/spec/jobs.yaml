@@ -225,6 +225,9 @@ components:
         timeout_ms: {type: integer, format: int64}
         cost: {type: number, format: double}
         priority: {type: string, enum: [high, low], description: Absent for `normal`.}
+        route: {type: string, description: The route through which the call arrived.}
+        model: {type: string, description: The model that a route's call names.}
+        request_withheld: {type: boolean, description: "The body and the credentials were not stored, so the job cannot be redriven."}
         reason: {type: string, description: Why the job failed.}
         redrive_of: {$ref: "#/components/schemas/JobID"}
         redriven_as: {$ref: "#/components/schemas/JobID"}
@@ -264,6 +267,8 @@ components:
         retry_after: {type: string, description: "The wait that the target asked for, as the target wrote it."}
         retry_wait_ms: {type: integer, format: int64, description: How long the job waited after this attempt.}
         member_id: {type: string, description: The pool member that got the request.}
+        input_tokens: {type: integer, description: "The usage in a model's response, if the node has read it."}
+        output_tokens: {type: integer}
     Result:
       type: object
       description: The target's final response. Present once the job has finished.

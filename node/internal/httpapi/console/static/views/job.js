@@ -2,7 +2,7 @@
 
 import { actionButton, openDialog } from "../actions.js";
 import { get, post } from "../api.js";
-import { badge, card, code, empty, facts, heading, link, muted, note, notice, table } from "../components.js";
+import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { count, duration, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
@@ -38,18 +38,31 @@ export const isLive = (job) => job !== null && (!isFinished(job) || job.webhook.
 
 const isFinished = (job) => job.status === "completed" || job.status === "failed";
 
-export function view(job) {
+export function view(job, { stats }) {
   if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired. ", link(href("jobs"), "List the jobs")]);
   return [
     heading([title, " ", statusBadge(job)], code(job.job_id), buttons(job)),
     job.waiting && waiting(job.waiting),
     job.reason && job.reason !== "cancelled" && notice("bad", "Failed:", maskURLs(job.reason)),
+    job.model && modelCall(job, stats.time),
     h("div", { class: "columns" }, card({ title: "Request" }, request(job)), card({ title: "Request headers" }, headers(job.headers))),
     card({ title: "Attempts" }, job.attempts.length > 0
       ? table(attemptColumns, job.attempts, (attempt) => attempt.number)
       : h("p", { class: "muted" }, "No attempt has ended.")),
     job.result?.response_status > 0 && response(job.result),
   ];
+}
+
+function modelCall(job, now) {
+  const last = job.attempts.at(-1);
+  const sum = (name) => job.attempts.reduce((total, attempt) => total + (attempt[name] ?? 0), 0);
+  const [input, output] = [sum("input_tokens"), sum("output_tokens")];
+  const waitEnd = job.waiting ? now : isFinished(job) && last?.started_at;
+  return tiles(
+    ["Model", job.model, `route ${job.route}`],
+    input + output > 0 ? ["Tokens", count(input + output), `${count(input)} in, ${count(output)} out`] : ["Tokens", "–", "none reported"],
+    waitEnd ? ["Wait", duration(waitEnd - job.created_at), job.waiting ? "so far" : `then ${duration(last.duration_ms)} to respond`] : ["Wait", "–"],
+    ["Backend", job.pool_id ? maskURLs(last?.member_id ?? "–") : URL.parse(job.url)?.host]);
 }
 
 function waiting({ for: reason, position, eta_ms: eta }) {
@@ -80,7 +93,7 @@ function buttons(job) {
   return [
     ["failed", "rejected"].includes(job.webhook.state) &&
       actionButton("Redeliver webhook", () => post(`${path}/webhook/redrive`).then(() => "The webhook is pending again.")),
-    h("button", { class: dialog.danger && "danger", onclick: () => openDialog(dialog) }, dialog.submit),
+    (dialog === cancel || !job.request_withheld) && h("button", { class: dialog.danger && "danger", onclick: () => openDialog(dialog) }, dialog.submit),
   ];
 }
 
@@ -90,13 +103,14 @@ function request(job) {
   return facts([
     ["Target", destination(job)],
     ["User", link(href("jobs", { user_id: job.user_id }), job.user_id)],
-    ["Idempotency key", job.idempotent_key && code(job.idempotent_key)],
+    ["Idempotency key", !job.request_withheld && job.idempotent_key && code(job.idempotent_key)],
     ["Accepted", time(job.created_at)],
     ["Not before", job.execute_after > 0 && time(job.execute_after)],
     ["Deadline", job.execute_before > 0 && time(job.execute_before)],
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
+    ["Not stored", job.request_withheld && "The body and the credentials. To run a call again from here, send it with an Idempotency-Key."],
     ["Redrive of", jobLink(job.redrive_of)],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],
