@@ -2,10 +2,11 @@
 
 import { openDialog } from "../actions.js";
 import { get, post, query } from "../api.js";
-import { actions, badge, card, choice, code, empty, field, filters, heading, link, muted, note, table } from "../components.js";
+import { actions, badge, card, choice, code, empty, field, filters, heading, link, muted, note, table, tiles } from "../components.js";
 import { h } from "../dom.js";
-import { ago, duration, plural, time } from "../format.js";
-import { href, navigate, reload } from "../router.js";
+import { ago, count, duration, plural, time } from "../format.js";
+import { href, navigate } from "../router.js";
+import { samples } from "../samples.js";
 import { maskURLs } from "../secrets.js";
 import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
 
@@ -15,7 +16,29 @@ const maxRequests = 10;
 
 export const title = "Jobs";
 
+// A filter may read thousands of jobs, so the list rests for this multiple of the time that its search took.
+const restFactor = 30;
+const minRestMS = 1500;
+
 export async function load({ parameters }) {
+  const [start, totals] = [Date.now(), currentTotals()];
+  const found = await search(parameters);
+  const took = Date.now() - start;
+  return { ...found, totals, restUntil: Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0) };
+}
+
+export const isLive = ({ error, totals, restUntil }) => !error && Date.now() >= restUntil && !isBeingRead() && (!totals || totals !== currentTotals());
+
+/** Returns a text that changes when any job does, or undefined for a user token, which cannot read the totals. */
+function currentTotals() {
+  const s = samples.at(-1);
+  return s && [s.started_at, s.accepted, s.released, s.completed, s.failed, s.cancelled, s.backlog, s.delayed, s.pending_webhooks].join();
+}
+
+/** Rows must not move away under the mouse or a selection. */
+const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
+
+async function search(parameters) {
   const { user_id, status, target, webhook } = parameters;
   const jobs = [];
   let cursor = parameters.cursor;
@@ -30,17 +53,15 @@ export async function load({ parameters }) {
     if (error.status !== 400 && error.status !== 403) throw error;
     return { jobs: [], error };
   }
-  return { jobs, cursor, loadedAt: Date.now() };
+  return { jobs, cursor, searched: Boolean(user_id || status || target || webhook) };
 }
-
-// The list is a snapshot: rows would move too fast to read, and a filter may read thousands of jobs.
-export const isLive = () => false;
 
 export function view(data, { parameters, stats }) {
   return [
-    heading(title, `The jobs on this node, newest first${data.loadedAt ? `, as of ${time(data.loadedAt)}` : ""}.`,
+    heading(title, `The jobs on this node, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
       h("button", { onclick: () => redriveFailed(parameters) }, "Redrive failed jobs"),
-      h("button", { onclick: openByID }, "Open by ID"), h("button", { onclick: reload }, "Refresh")),
+      h("button", { onclick: openByID }, "Open by ID")),
+    stats.started_at && counts(stats),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Target", { name: "target", value: parameters.target ?? "", placeholder: "host or host:port" }),
@@ -48,6 +69,16 @@ export function view(data, { parameters, stats }) {
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook)),
     results(data, parameters, stats.time),
   ];
+}
+
+/** Shows the node's counters, so that the counts need no scan of the store. They ignore the filters. */
+function counts(stats) {
+  return tiles(
+    ["Waiting", count(Math.max(stats.backlog - stats.in_flight, 0)), stats.delayed > 0 ? `and ${count(stats.delayed)} delayed` : "on this node"],
+    ["In flight", count(stats.in_flight), "on this node"],
+    ["Completed", count(stats.completed), "since start"],
+    ["Failed", count(stats.failed), "since start"],
+    ["Cancelled", count(stats.cancelled), "since start"]);
 }
 
 function results({ jobs, cursor, error }, parameters, now) {
@@ -61,7 +92,7 @@ function results({ jobs, cursor, error }, parameters, now) {
   if (jobs.length === 0) {
     return Object.keys(parameters).length > 0
       ? empty("No job matches", link(href("jobs"), "Clear the filters"))
-      : empty("No jobs yet", ["Submit a job with ", code("POST /jobs"), ", and then refresh this list."]);
+      : empty("No jobs yet", ["Submit a job with ", code("POST /jobs"), "."]);
   }
   const footer = h("div", { class: "heading" }, plural(jobs.length, "job"),
     actions(parameters.cursor && pageLink("Newest"), cursor && pageLink("Older", cursor)));
@@ -72,7 +103,7 @@ const clip = (...content) => h("span", { class: "clip" }, content);
 
 const columns = (now) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
-  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), job.reason && clip(note(maskURLs(job.reason)))] },
+  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(job.model), job.reason && clip(note(maskURLs(job.reason)))] },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
