@@ -104,6 +104,8 @@ func (c *submitCommand) printReceipt(p *process, r client.Receipt) error {
 		note = fmt.Sprintf("nothing new accepted: the key belongs to this job, which is %s", r.Status)
 	case c.Wait:
 		note = "accepted"
+	case c.Job.Webhook != "":
+		note += " --observe"
 	}
 	if _, err := fmt.Fprintln(p.stderr, note); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -24,12 +25,19 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	observe, err := observeParam(r)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
 	live := h.Hub.Subscribe(id) // subscribe before reading the job, so that no event is missed
 	defer live.Close()
 	s, err := h.Jobs.Get(r.Context(), id)
 	if err != nil {
 		live.Close()
 		return h.forwardJobLookup(w, r, id, err)
+	}
+	if observe {
+		w.Header().Set("X-Aqueduct-Observe", "true") // an older node ignores the parameter
 	}
 	lastID := r.Header.Get("Last-Event-ID")
 	if at := events.CursorAt(s); at.Ended && lastID == strconv.Itoa(at.Seq) {
@@ -42,9 +50,19 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 	}
 	js := jobStream{
 		handler: h.handler, live: live, source: events.Follow(live, s, lastID), tracker: newQueueTracker(s),
-		replayed: s.State.Phase().Ended(),
+		replayed: s.State.Phase().Ended(), observe: observe,
 	}
 	return js.serve(w, r)
+}
+
+// observeParam reports whether the client only observes the job.
+func observeParam(r *http.Request) (bool, error) {
+	params := r.URL.Query()
+	value := params.Get("observe")
+	if params.Has("observe") && value != "true" && value != "false" {
+		return false, fault.New(fault.Invalid, "observe must be true or false, got %q", value)
+	}
+	return value == "true", nil
 }
 
 // jobStream streams the events of one job to one client. The request's goroutine owns it.
@@ -57,6 +75,8 @@ type jobStream struct {
 	// replayed is set if the job finished before the stream began. The client then gets the stored result, which may be
 	// truncated, so the stream does not confirm delivery.
 	replayed bool
+	// observe is set if the stream must neither replace nor delay the job's webhook.
+	observe bool
 	// first, if not nil, is sent before the job's events.
 	first *events.Event
 }
@@ -84,6 +104,9 @@ func (js *jobStream) run(ctx context.Context) {
 		switch {
 		case err == nil:
 			js.tracker.update(e)
+			if js.observe && e.Terminal() {
+				js.live.Close() // the webhook waits for the job's subscribers
+			}
 			if err = js.out.event(e); err == nil && e.Terminal() {
 				js.confirm(ctx)
 				return
@@ -117,7 +140,7 @@ func (js *jobStream) next(ctx context.Context, wake time.Time) (events.Event, er
 
 // confirm marks the result as delivered once the client's TCP stack has acknowledged the terminal event.
 func (js *jobStream) confirm(ctx context.Context) {
-	if !js.replayed && waitAcked(ctx, js.out.conn) {
+	if !js.replayed && !js.observe && waitAcked(ctx, js.out.conn) {
 		js.live.Confirm()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"mime"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
@@ -46,9 +47,20 @@ func (e Event) Terminal() bool { return events.Event{Name: e.Name}.Terminal() }
 // Watch resumes a broken stream after the last event received. It yields an error and stops when ctx ends, when the first
 // request fails, when a later request is rejected permanently, or when Reconnects consecutive attempts yield no event. A gap
 // event means that some events were lost. Closing events are not yielded.
+//
+// The node skips the webhook of a job whose result Watch receives as the job finishes. Observe leaves the webhook alone.
 func (c *Client) Watch(ctx context.Context, id, lastID string) iter.Seq2[Event, error] {
+	return c.jobEvents(ctx, id, lastID, nil)
+}
+
+// Observe is like Watch, but the job's webhook is still delivered, unless the job is on a node of v0.3.0 or earlier.
+func (c *Client) Observe(ctx context.Context, id, lastID string) iter.Seq2[Event, error] {
+	return c.jobEvents(ctx, id, lastID, url.Values{"observe": {"true"}})
+}
+
+func (c *Client) jobEvents(ctx context.Context, id, lastID string, query url.Values) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		w := watch{client: c, id: id, yield: yield, dec: newDecoder(c.MaxBytes)}
+		w := watch{client: c, id: id, query: query, yield: yield, dec: newDecoder(c.MaxBytes)}
 		w.dec.id = lastID
 		if err := w.run(ctx); err != nil {
 			yield(Event{}, err)
@@ -60,6 +72,7 @@ func (c *Client) Watch(ctx context.Context, id, lastID string) iter.Seq2[Event, 
 type watch struct {
 	client   *Client
 	id       string
+	query    url.Values
 	yield    func(Event, error) bool
 	dec      *decoder
 	opened   bool // a request has returned a stream
@@ -92,7 +105,7 @@ func (w *watch) follow(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	q := request{
-		method: http.MethodGet, path: pathOf(w.id) + "/stream",
+		method: http.MethodGet, path: pathOf(w.id) + "/stream", query: w.query,
 		header: http.Header{"Accept": {"text/event-stream"}},
 	}
 	if w.dec.id != "" {

@@ -24,6 +24,11 @@ export interface CallOptions {
   headers?: Record<string, string> | undefined;
 }
 
+export interface WatchOptions extends CallOptions {
+  /** Leaves the job's webhook alone. Otherwise the node skips the webhook if this call receives the result as the job finishes. */
+  observe?: boolean | undefined;
+}
+
 interface BatchResult {
   http_status: number;
   response: unknown;
@@ -110,8 +115,12 @@ export class Client {
     return receipts;
   }
 
-  /** Waits until a job has finished. A failed job is an outcome, not an exception. Like `events`, it can replace the webhook. */
-  async wait(id: string, options: CallOptions = {}): Promise<Outcome> {
+  /**
+   * Waits until a job has finished. A failed job is an outcome, not an exception.
+   *
+   * Like `events`, it can replace the job's webhook, unless `observe` is set.
+   */
+  async wait(id: string, options: WatchOptions = {}): Promise<Outcome> {
     for await (const { event, data } of this.events(id, options)) {
       if (event === "completed") return { ...data, status: event };
       if (event === "failed") return { ...data, status: event };
@@ -122,10 +131,10 @@ export class Client {
   /**
    * Yields a job's events after `lastEventId`, up to `completed` or `failed`. A broken stream is resumed.
    *
-   * The node skips the job's webhook if an open stream receives the final event.
+   * The node skips the job's webhook if an open stream receives the final event, unless `observe` is set.
    */
-  async *events(id: string, options: CallOptions & { lastEventId?: string } = {}): AsyncGenerator<JobEvent, void> {
-    const path = `${jobPath(id)}/stream`;
+  async *events(id: string, options: WatchOptions & { lastEventId?: string } = {}): AsyncGenerator<JobEvent, void> {
+    const path = `${jobPath(id)}/stream${options.observe ? "?observe=true" : ""}`;
     const backoff = new Backoff(this.#options.reconnectTimeoutMs, options.signal);
     let last = options.lastEventId ?? "";
     for (;;) {

@@ -9,7 +9,7 @@ export {
   rawPayload,
   Session,
 } from "../../../websocket/js/aquifer.mjs";
-export { type CallOptions, Client, type ClientOptions } from "./client.js";
+export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.js";
 export { AquiferError, SkippedNodesError } from "./error.js";
 export type * from "./job.js";
 export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";

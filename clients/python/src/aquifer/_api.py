@@ -74,8 +74,8 @@ class API:
         params = {"scope": "cluster"} | {name: "" if value is None else str(value) for name, value in where.items()}
         return self._http.build_request(method, self._base + path, params=params, json=body, headers=self._headers)
 
-    def events(self, job_id: str, last_id: str | None) -> EventSource:
-        request = self.job("GET", job_id, "/stream")
+    def events(self, job_id: str, last_id: str | None, observe: bool) -> EventSource:
+        request = self.job("GET", job_id, "/stream?observe=true" if observe else "/stream")
         request.extensions["timeout"]["read"] = _MAX_SILENCE
         return EventSource(request, last_id, self.patience)
 

@@ -93,9 +93,14 @@ class Client:
                 error = caught
             time.sleep(poll.delay(error))
 
-    def events(self, job_id: str, *, last_event_id: str | None = None) -> Generator[Event, None, None]:
-        """Yield a job's events up to the final one. The node skips the webhook of a job whose result it streams."""
-        return follow(self._http, self._api.events(job_id, last_event_id))
+    def events(
+        self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
+    ) -> Generator[Event, None, None]:
+        """Yield a job's events up to the final one.
+
+        The node skips the webhook of a job whose result it streams, unless observe is set. wait never affects it.
+        """
+        return follow(self._http, self._api.events(job_id, last_event_id, observe))
 
     @contextmanager
     def response(self, job_id: str, *, offset: int = 0, attempt: int | None = None) -> Iterator[JobResponse]:
@@ -181,9 +186,11 @@ class AsyncClient:
                 error = caught
             await anyio.sleep(poll.delay(error))
 
-    def events(self, job_id: str, *, last_event_id: str | None = None) -> AsyncGenerator[Event, None]:
+    def events(
+        self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
+    ) -> AsyncGenerator[Event, None]:
         """See Client.events."""
-        return afollow(self._http, self._api.events(job_id, last_event_id))
+        return afollow(self._http, self._api.events(job_id, last_event_id, observe))
 
     @asynccontextmanager
     async def response(

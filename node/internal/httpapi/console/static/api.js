@@ -32,6 +32,10 @@ export const post = (path) => request("POST", path);
 export const put = (path, body) => request("PUT", path, JSON.stringify(body));
 export const remove = (path) => request("DELETE", path);
 
+export const openStream = (path, signal) => fetch(apiURL(path), { headers: tokenHeader(), cache: "no-store", signal });
+
+const tokenHeader = () => (token.get() ? { "X-Aqueduct-Token": token.get() } : {});
+
 /** Saves a response as a file. It fails, and saves nothing, if the response is cut off. */
 export async function download(path, filename) {
   const url = URL.createObjectURL(await request("GET", path, undefined, "blob"));
@@ -41,10 +45,9 @@ export async function download(path, filename) {
 
 async function request(method, path, body, format = "json") {
   const signal = format === "blob" ? undefined : AbortSignal.timeout(timeoutMS); // a download may take minutes
-  const headers = token.get() ? { "X-Aqueduct-Token": token.get() } : {};
   let response;
   try {
-    response = await fetch(apiURL(path), { method, headers, body, cache: "no-store", signal });
+    response = await fetch(apiURL(path), { method, headers: tokenHeader(), body, cache: "no-store", signal });
   } catch {
     throw new APIError(0, "the node did not respond");
   }

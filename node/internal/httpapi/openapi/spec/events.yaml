@@ -7,10 +7,16 @@ paths:
       summary: Stream a job's events
       parameters:
         - {$ref: "#/components/parameters/JobID"}
+        - name: observe
+          in: query
+          description: Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result.
+          schema: {type: boolean}
         - {name: Last-Event-ID, in: header, description: Resumes the stream after this event., schema: {type: string}}
       responses:
         "200":
           description: Server-sent events. The final event is `completed` or `failed`.
+          headers:
+            X-Aqueduct-Observe: {description: "`true` if the stream only observes. A node of v0.3.0 or earlier ignores `observe`.", schema: {type: string}}
           content:
             text/event-stream:
               schema: {$ref: "#/components/schemas/EventStream"}

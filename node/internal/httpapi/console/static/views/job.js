@@ -5,6 +5,7 @@ import { get, post } from "../api.js";
 import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { count, duration, plural, time } from "../format.js";
+import { observe } from "../job-events.js";
 import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
 import { destination, statusBadge, statusCode } from "./job-summary.js";
@@ -27,7 +28,9 @@ export const title = "Job";
 
 export async function load({ id }) {
   try {
-    return /^[0-9a-f]{32}$/.test(id) ? await get(`jobs/${id}`) : null;
+    const job = /^[0-9a-f]{32}$/.test(id) ? await get(`jobs/${id}`) : null;
+    if (job && !isFinished(job)) observe(id);
+    return job;
   } catch (error) {
     if (error.status === 404) return null;
     throw error;
