@@ -69,6 +69,7 @@ func TestRedriveFailedJobsInBulk(t *testing.T) {
 	p.waitFor(tile("Failed") + `.startsWith("3")`)
 	const charted = `["failed-jobs", "failed-attempts"].every((name) => document.querySelector("g." + name + " .line")?.getBBox().y < 100)`
 	p.waitFor(charted)
+	p.waitFor(`(await (await fetch("/stats/history")).json()).samples.at(-1).failed === 3`)
 	check(t, chromedp.Do(p.ctx, chromedp.Reload()))
 	p.waitFor(charted) // the history survives a reload
 

@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "aquifer-client";
+import { start, TOKEN } from "./harness.js";
+
+const { node, endpoint } = await start();
+const client = new Client(node, { token: TOKEN });
+
+test("an observer leaves the webhook alone", async () => {
+  const [target, receiver] = [endpoint(), endpoint()];
+  const { job_id } = await client.submit(target.job({ webhook_url: receiver.url }));
+  for await (const { event } of client.events(job_id, { observe: true })) {
+    if (event === "queued") (await target.next()).response.end("done");
+  }
+  const { body, response } = await receiver.next();
+  response.end();
+  assert.equal(JSON.parse(body).job_id, job_id);
+});
