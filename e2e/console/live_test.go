@@ -15,7 +15,7 @@ func TestJobListUpdatesItselfAndShowsAModelCall(t *testing.T) {
 	p.waitFor(tile("Completed") + `.startsWith("1")`)
 	p.waitFor(`document.querySelector('td[data-label="Status"]')?.innerText === "completed"`)
 	p.press("tbody a")
-	p.see("route llm", "30 in, 12 out", "to respond", "Not stored")
+	p.see("route llm", "30 in, 12 out", "to respond", "its request was not stored")
 	if evaluate[bool](p, `Boolean(document.querySelector("#view .heading button"))`) {
 		t.Error("the page offers to redrive a call whose request was not stored")
 	}

@@ -33,7 +33,7 @@ func TestObservingKeepsTheWebhookAtAnyNode(t *testing.T) {
 			r.observe(observed)
 			wantStory(t, r.settled(observed), "completed 200: 200; delivered after 1")
 			watched := r.submit(user(tenant), delayedBy(time.Minute))
-			r.watch(watched)
+			r.stage.watch(watched)
 			if got := r.settled(watched).Webhook.State; got != job.WebhookSkipped {
 				t.Errorf("after Watch, the webhook is %s", got)
 			}

@@ -2,7 +2,7 @@
 
 import { card } from "./components.js";
 import { h } from "./dom.js";
-import { compact, duration } from "./format.js";
+import { compact } from "./format.js";
 
 const minSpanMS = 30_000;
 
@@ -12,6 +12,9 @@ function axisMaximum(value) {
   const magnitude = 10 ** Math.floor(Math.log10(value));
   return [1, 2, 3, 4, 5, 6, 8, 10].map((step) => step * magnitude).find((top) => top >= value && top % 2 === 0);
 }
+
+/** Labels a point on the time axis. There is room for only one unit. */
+const age = (ms) => (ms < 150_000 ? `${Math.round(ms / 1000)} s ago` : `${Math.round(ms / 60_000)} min ago`);
 
 /** Returns a card with a chart. Each series has a label, a CSS class name, and the field of a sample that it shows. */
 export function chart(title, series, samples) {
@@ -32,5 +35,5 @@ export function chart(title, series, samples) {
     axis("y-axis", [top, top / 2, 0].map(compact)),
     h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${latest}` },
       h("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), series.map(draw)),
-    axis("x-axis", [`${duration(span)} ago`, `${duration(span / 2)} ago`, "now"])));
+    axis("x-axis", [age(span), age(span / 2), "now"])));
 }

@@ -6,6 +6,7 @@ import { compact, duration } from "../format.js";
 const names = {
   paused: "paused",
   rps: "target's rate",
+  quota: "learned limit",
   max_concurrent: "concurrency limit",
   cost_per_minute: "cost budget",
   slowdown: "slowed by rejections",

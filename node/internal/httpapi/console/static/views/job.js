@@ -62,10 +62,10 @@ function modelCall(job, now) {
   const [input, output] = [sum("input_tokens"), sum("output_tokens")];
   const waitEnd = job.waiting ? now : isFinished(job) && last?.started_at;
   return tiles(
-    ["Model", job.model, `route ${job.route}`],
+    ["Model", code(job.model), `route ${job.route}`],
     input + output > 0 ? ["Tokens", count(input + output), `${count(input)} in, ${count(output)} out`] : ["Tokens", "–", "none reported"],
     waitEnd ? ["Wait", duration(waitEnd - job.created_at), job.waiting ? "so far" : `then ${duration(last.duration_ms)} to respond`] : ["Wait", "–"],
-    ["Backend", job.pool_id ? maskURLs(last?.member_id ?? "–") : URL.parse(job.url)?.host]);
+    ["Backend", code(job.pool_id ? maskURLs(last?.member_id ?? "–") : new URL(job.url).host)]);
 }
 
 function waiting({ for: reason, position, eta_ms: eta }) {
@@ -113,7 +113,7 @@ function request(job) {
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
-    ["Not stored", job.request_withheld && "The body and the credentials. To run a call again from here, send it with an Idempotency-Key."],
+    ["Redrive", job.request_withheld && isFinished(job) && "Not possible: the call had no Idempotency-Key, so its request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],

@@ -103,7 +103,7 @@ const clip = (...content) => h("span", { class: "clip" }, content);
 
 const columns = (now) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
-  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(job.model), job.reason && clip(note(maskURLs(job.reason)))] },
+  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(job.model && `model ${job.model}`), job.reason && clip(note(maskURLs(job.reason)))] },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },

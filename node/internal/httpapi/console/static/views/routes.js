@@ -24,7 +24,7 @@ export async function load({ parameters }) {
 }
 
 export function view({ routes, forbidden }, { parameters, stats }) {
-  const top = heading(title, "The calls of SDKs since the node started, by API key and model.");
+  const top = heading(title, "The calls of SDKs since the node started, by API key and model. The rows omit jobs and batches.");
   if (routes?.length === 0) {
     return [top, empty("No routes", "A route puts the node between an SDK and its API. Name one in the YAML file:",
       'routes:\n  openai: {url: "https://api.openai.com"}')];
@@ -40,13 +40,19 @@ function route({ name, url, pool_id: pool, in_flight: inFlight, keys, backends =
   const listed = keys.length > maxRows ? keys.toSorted((a, b) => b.waiting - a.waiting || b.calls - a.calls).slice(0, maxRows) : keys;
   return card({
     title: name,
-    aside: muted([code(`/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && ` · ${count(inFlight)} in flight`]),
+    aside: muted([code(`/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys)]),
     footer: keys.length + backends.length > 0 && [link(href("jobs", { target: pool ? `pool@${pool}` : new URL(url).host }), "Show jobs"),
       keys.length > maxRows && ` · The ${maxRows} busiest of ${count(keys.length)} keys and models.`,
       backends.length > maxRows && ` · ${maxRows} of ${count(backends.length)} backends.`],
   },
   keys.length > 0 ? table(columns(now, pool), listed, (k) => `${k.key} ${k.model}`) : h("p", { class: "muted" }, "No calls yet."),
   backends.length > 0 && backendTable(backends, now));
+}
+
+/** The rows count only the calls of waiting clients, and the total is the one on the targets page. */
+function inFlightNote(total, keys) {
+  const others = keys.reduce((rest, k) => rest - k.in_flight, total);
+  return ` · ${count(total)} in flight${others > 0 ? `, ${count(others)} of them not listed below` : ""}`;
 }
 
 function backendTable(backends, now) {
