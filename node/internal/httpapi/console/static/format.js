@@ -8,7 +8,8 @@ const clock = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-d
 export const count = (n) => whole.format(n);
 export const compact = (n) => short.format(n);
 /** The node reports a billion a second for a pool without a rate limit. */
-export const rate = (perSecond) => (perSecond >= 1e9 ? "unlimited" : `${compact(perSecond)}/s`);
+export const isUnlimited = (perSecond) => perSecond >= 1e9;
+export const rate = (perSecond) => (isUnlimited(perSecond) ? "unlimited" : `${compact(perSecond)}/s`);
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const time = (unixMS) => dateTime.format(unixMS);
 export const timeOfDay = (unixMS) => clock.format(unixMS);

@@ -3,7 +3,7 @@
 import { get } from "../api.js";
 import { badge, card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
-import { compact, count, duration, plural } from "../format.js";
+import { compact, count, duration, isUnlimited, plural } from "../format.js";
 import { href } from "../router.js";
 import { maskURLs } from "../secrets.js";
 import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
@@ -109,7 +109,10 @@ function quota(q, now) {
     note([quotaName(q), q.model && ` for ${q.model}`, q.remaining < q.limit && `, reset in ${duration(Math.max(q.reset_at - now, 1000))}`]));
 }
 
-const pace = (bottleneck) => [note(bottleneck.rps && `at ${perMinute(bottleneck.rps)}`), note(limitName(bottleneck))];
+function pace(bottleneck) {
+  if (isUnlimited(bottleneck.rps)) return note("waits for a backend");
+  return [note(bottleneck.rps && `at ${perMinute(bottleneck.rps)}`), note(limitName(bottleneck))];
+}
 
 function tokens({ input_tokens: input, output_tokens: output }) {
   return input + output > 0 ? [compact(input + output), note(`${compact(input)} in`), note(`${compact(output)} out`)] : muted("–");
