@@ -155,7 +155,7 @@ func detailOf(s job.Snapshot) detail {
 		v.Attempts[i] = attemptView{
 			Number: a.Number, StartedAt: a.StartedAt, DurationMS: a.DurationMS, ResponseStatus: a.Status,
 			Error: a.Error, Late: a.Late, MaybeExecuted: a.MaybeExecuted, RetryAfter: a.RetryAfter, RetryWaitMS: a.RetryWaitMS,
-			MemberID: a.Member, InputTokens: a.InputTokens, OutputTokens: a.OutputTokens,
+			MemberID: a.Member, InputTokens: int(a.InputTokens), OutputTokens: int(a.OutputTokens),
 		}
 	}
 	if s.State.Phase().Ended() {

@@ -48,13 +48,13 @@ type Attempt struct {
 	RetryWaitMS int64 `cbor:"7,keyasint,omitempty"`
 	// MaybeExecuted marks a failed attempt whose request the target may have read.
 	MaybeExecuted bool `cbor:"8,keyasint,omitempty"`
-	// RetryAfter is the retry delay exactly as the target sent it, or empty if the target sent none.
-	RetryAfter string `cbor:"9,keyasint,omitempty"`
 	// Asked is set if RetryWaitMS is the delay that the target requested rather than the node's own backoff.
 	Asked bool `cbor:"10,keyasint,omitempty"`
+	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
+	InputTokens  int32 `cbor:"12,keyasint,omitempty"`
+	OutputTokens int32 `cbor:"13,keyasint,omitempty"`
+	// RetryAfter is the retry delay exactly as the target sent it, or empty if the target sent none.
+	RetryAfter string `cbor:"9,keyasint,omitempty"`
 	// Member is the ID of the pool member that got the request. It is empty for a job with a URL.
 	Member string `cbor:"11,keyasint,omitempty"`
-	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
-	InputTokens  int `cbor:"12,keyasint,omitempty"`
-	OutputTokens int `cbor:"13,keyasint,omitempty"`
 }

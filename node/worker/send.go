@@ -46,7 +46,7 @@ func (w *Worker) send(run *abortable, t *queue.Turn, s job.Snapshot) (decision, 
 
 // withUsage records the tokens of the attempt.
 func (d decision) withUsage(u pace.Usage) decision {
-	d.attempt.InputTokens, d.attempt.OutputTokens = int(u.Input), int(u.Output)
+	d.attempt.InputTokens, d.attempt.OutputTokens = int32(u.Input), int32(u.Output)
 	if d.end != nil {
 		d.end.Last.InputTokens, d.end.Last.OutputTokens = d.attempt.InputTokens, d.attempt.OutputTokens
 	}
