@@ -4,6 +4,7 @@ from ._client import AsyncClient, Client
 from ._errors import APIError, InvalidSignatureError, SkippedNodesError
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
+from ._run import Run, RunOptions, run, start
 from ._schema import Attempt, Job, JobFilter, Receipt, Result, Submission, Waiting, WebhookStatus
 from ._transport import AsyncResumingTransport, ResumingTransport
 from ._webhook import verify_webhook
@@ -23,9 +24,13 @@ __all__ = [
     "Receipt",
     "Result",
     "ResumingTransport",
+    "Run",
+    "RunOptions",
     "SkippedNodesError",
     "Submission",
     "Waiting",
     "WebhookStatus",
+    "run",
+    "start",
     "verify_webhook",
 ]

@@ -3,10 +3,10 @@
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, closing, contextmanager
-from typing import Self, Unpack
 
 import anyio
 import httpx2
+from typing_extensions import Self, Unpack
 
 from ._api import API, Headers, Poll, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
