@@ -10,6 +10,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
+// version is set by the linker in packages and images. Go records none if it builds without the repository, or with -buildvcs=false.
+var version string
+
 // versionCommand prints the version.
 type versionCommand struct{}
 
@@ -43,7 +46,7 @@ func versionLine(info *debug.BuildInfo) string {
 	for _, s := range info.Settings {
 		stamp[s.Key] = s.Value
 	}
-	return fmt.Sprintf("aquifer %s (commit %s of %s, %s %s/%s)", cmp.Or(info.Main.Version, "(devel)"),
+	return fmt.Sprintf("aquifer %s (commit %s of %s, %s %s/%s)", cmp.Or(version, info.Main.Version, "(devel)"),
 		cmp.Or(stamp["vcs.revision"], "unknown"), cmp.Or(stamp["vcs.time"], "unknown date"),
 		runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }
