@@ -22,7 +22,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /image/root/usr/bin/ ./cmd/aquifer
+RUN .ci/binary /image/root/usr/bin/aquifer
 RUN install -Dm644 /etc/ssl/certs/ca-certificates.crt -t /image/root/etc/ssl/certs && mkdir /image/data
 
 FROM node
