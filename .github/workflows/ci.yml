@@ -1,0 +1,51 @@
+# This workflow is checked with actionlint, and has not run on GitHub.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # .ci/run installs Debian's packages as root. An init process reaps the nodes that tests detach.
+    container:
+      image: golang:1.26-bookworm
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # make compat reads the released commits
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6 # Debian 12's is too old for the SDKs
+        with:
+          node-version: 20
+      - run: .ci/run
+
+  python:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    strategy:
+      matrix:
+        python: ["3.10", "3.x"] # the oldest that the OpenAI SDK supports, and the newest
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: .ci/binary bin/aquifer
+      - run: pip install ./clients/python anthropic openai pytest
+      - run: AQUIFER_BIN=$GITHUB_WORKSPACE/bin/aquifer python -m pytest
+        working-directory: clients/python
