@@ -47,7 +47,7 @@ image: image-files ## Build the container image from a locally compiled binary, 
 	$(IMAGE_BUILD) --build-arg NODE=$(IMAGE)-node --file deploy/local.Dockerfile --tag $(IMAGE) .
 
 image-files:
-	CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o bin/image/root/usr/bin/ ./cmd/aquifer
+	.ci/binary bin/image/root/usr/bin/aquifer
 	install -D -m 644 /etc/ssl/certs/ca-certificates.crt -t bin/image/root/etc/ssl/certs
 	mkdir -p bin/image/data
 
@@ -191,5 +191,6 @@ e2e-compose: ## Kill containers of compose.yaml under load; does nothing without
 e2e-deploy: ## Check the deployment recipes with Kubernetes' API server, buildah and linters; needs Linux, root and micromamba.
 	.ci/e2e-deploy
 
-e2e-install: dist ## Run the README's first job from the archive, the wheel and the npm package, and after go install.
+e2e-install: dist ## Run the README's first job from each package, and a batch and a notebook after pip install from git; needs Linux.
 	.ci/install-check
+	.ci/install-source
