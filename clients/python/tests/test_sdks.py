@@ -5,6 +5,7 @@ import json
 import random
 import threading
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 import anthropic
@@ -135,7 +136,7 @@ def test_cancelled_task_cancels_its_job(cancel_with: str, target: Target, proxy:
         async with new_async_openai(proxy) as llm, aquifer.AsyncClient(proxy.url) as jobs:
             chunks = await llm.chat.completions.create(model="m", messages=PROMPT, stream=True)
             await anext(chunks)
-            with pytest.raises(TimeoutError):
+            with pytest.raises((TimeoutError, asyncio.TimeoutError)):  # they differ in Python 3.10
                 if cancel_with == "asyncio":
                     await asyncio.wait_for(anext(chunks), 0.01)
                 else:
@@ -158,9 +159,9 @@ def test_stream_left_open_at_the_end_of_the_loop_logs_nothing(
         await anext(chunks)
         return chunks
 
-    with asyncio.Runner() as runner:
-        chunks = runner.run(abandon())
-        runner.run(runner.get_loop().shutdown_asyncgens())
-        runner.run(llm.close())
+    with closing(asyncio.new_event_loop()) as loop:
+        chunks = loop.run_until_complete(abandon())
+        loop.run_until_complete(loop.shutdown_asyncgens())
+        loop.run_until_complete(llm.close())
     assert chunks.response.is_closed
     assert not caplog.records
