@@ -174,6 +174,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 	}
 	p.local = p.store
 	n.addBackup(p)
+	n.addReload(p)
 	p.attempts, p.abortAttempts = context.WithCancel(context.Background())
 	p.gate = n.newGate(p)
 	p.register(feature{name: "admission", ready: p.checkFreeSpace})

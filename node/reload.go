@@ -45,12 +45,12 @@ func newReloads() *reloads {
 type reloadSource struct {
 	name       string // the metric label
 	configured bool
-	load       func() error
+	load       func() ([]settings.Warning, error)
 }
 
 func (n *Node) reloadSources() []reloadSource {
 	return []reloadSource{
-		{sourceCertificate, n.cfg.TLS.enabled(), n.loadCertificate},
+		{sourceCertificate, n.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, n.loadCertificate() }},
 		{sourceTokens, n.cfg.Auth.hasFiles(), n.reloadTokens},
 		{sourceConfig, n.cfg.ConfigPath != "", n.reloadTargets},
 	}
@@ -60,23 +60,30 @@ func (n *Node) reloadSources() []reloadSource {
 // node. Overrides and the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported
 // as a *ConfigError that lists every problem.
 func (n *Node) Reload() error {
+	_, _, err := n.reload()
+	return err
+}
+
+// reload is Reload that also returns the names of the sources that it has read, and its warnings about them.
+func (n *Node) reload() (sources []string, warnings []settings.Warning, _ error) {
 	n.reloads.mu.Lock()
 	defer n.reloads.mu.Unlock()
 	var results []error
 	for _, s := range n.reloadSources() {
 		if s.configured {
-			err := s.load()
+			found, err := s.load()
+			n.logWarnings(found)
 			n.reloads.record(s.name, err)
-			results = append(results, err)
+			sources, warnings, results = append(sources, s.name), append(warnings, found...), append(results, err)
 		}
 	}
 	switch len(results) {
 	case 0:
-		return errNoFile
+		return nil, nil, errNoFile
 	case 1:
-		return results[0]
+		return sources, warnings, results[0]
 	}
-	return errors.Join(results...)
+	return sources, warnings, errors.Join(results...)
 }
 
 func (r *reloads) record(source string, err error) {
@@ -109,31 +116,29 @@ func (n *Node) loadTokens() ([]settings.Warning, error) {
 	return r.Warnings, nil
 }
 
-func (n *Node) reloadTokens() error {
+func (n *Node) reloadTokens() ([]settings.Warning, error) {
 	warnings, err := n.loadTokens()
 	if err == nil {
-		n.logWarnings(warnings)
 		n.deps.Logger.Info("reloaded the tokens", "tokens", n.tokens.Load().Len())
 	}
-	return err
+	return warnings, err
 }
 
-func (n *Node) reloadTargets() error {
+func (n *Node) reloadTargets() ([]settings.Warning, error) {
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
 	var r settings.Report
 	fresh.readFile(&r)
 	if err := errorOf(r); err != nil {
-		return err
+		return nil, err
 	}
 	service, routes := n.targets.Load(), n.via.Load()
 	if service == nil || routes == nil {
-		return errStarting
+		return nil, errStarting
 	}
-	n.logWarnings(r.Warnings)
 	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
 	routes.SetRoutes(fresh.viaRoutes())
 	fresh.file().LogRoutes(n.deps.Logger)
-	return nil
+	return r.Warnings, nil
 }
 
 func (n *Node) logWarnings(warnings []settings.Warning) {

@@ -34,6 +34,9 @@ type commands struct {
 	Conf  configCommand  `cmd:"" name:"config" help:"Print the settings that a node would run with."`
 	Vers  versionCommand `cmd:"" name:"version" help:"Print the version."`
 
+	Reload     reloadCommand     `cmd:"" help:"Make a node read its YAML file, certificate and token files again."`
+	Completion completionCommand `cmd:"" help:"Print the script that sets up Tab completion in bash, zsh or fish."`
+
 	RunNode runNodeCommand `cmd:"" hidden:""`
 
 	DemoNode demoNodeCommand `cmd:"" hidden:""`
@@ -54,6 +57,9 @@ func run(p *process) exitCode {
 	)
 	if err != nil {
 		return report(p.stderr, err)
+	}
+	if p.env(completionVar) != "" {
+		return complete(parser)
 	}
 	ctx, err := parser.Parse(normalizeArgs(p.args))
 	switch {

@@ -107,8 +107,8 @@ them. Often used:
 
 The first SIGINT or SIGTERM starts a graceful shutdown: the node rejects new jobs, finishes running and
 due work, and leaves the rest on disk for the next start. A second signal exits immediately. No job is
-lost, but requests in flight are sent again. SIGHUP reloads the YAML file, the TLS certificate and the
-token files. If a file is invalid, the node logs the reason and keeps the file's previous contents.
+lost, but requests in flight are sent again. aquifer reload or SIGHUP reloads the YAML file, the TLS
+certificate and the token files. If a file is invalid, the node keeps its previous contents.
 
 Try next: aquifer status, or the console at http://localhost:8080
 `
