@@ -117,7 +117,7 @@ func (d document) check(r *Report) {
 	d.Defaults.check("defaults", r)
 	d.Webhooks.check("webhooks", r)
 	if b := d.Webhooks; b.Cost != nil || b.CostPerMinute != nil || b.Weights != nil || b.LearnLimits != nil {
-		r.AddError("webhooks", errors.New("cost, cost_per_minute, weights and learn_limits apply to targets only"))
+		r.AddError("webhooks", errors.New("tpm, cost, cost_per_minute, weights and learn_limits apply to targets only"))
 	}
 	if d.Webhooks.HoldWhileDown != nil {
 		r.AddError("webhooks", errors.New("hold_while_down applies to targets only"))
@@ -188,9 +188,13 @@ func checkTarget(t targets.Target, path string, r *Report) {
 	r.Check(t.Timeout >= 0 && t.Timeout <= MaxTimeout, path+".timeout", timeoutRule, t.Timeout.Seconds())
 	r.Check(t.HoldWhileDown >= 0 && t.HoldWhileDown <= MaxTimeout, path+".hold_while_down", timeoutRule, t.HoldWhileDown.Seconds())
 	budget, start := t.Metering.CostPerMinute, t.Metering.StartRPS
-	r.Check(budget == 0 || budget >= minCostPerMinute && budget <= maxCostPerMinute, path+".cost_per_minute", costPerMinuteRule, budget)
+	r.Check(validBudget(budget), path+".cost_per_minute", costPerMinuteRule, budget)
 	r.Check(start == 0 || start >= minRPS && start <= maxRPS, path+".StartRPS", "0 or "+rpsRule, start)
 	for user, weight := range sorted(t.Metering.Weights.Map()) {
 		r.Check(weight >= minWeight && weight <= maxWeight, path+".weights."+user, weightRule, weight)
 	}
+}
+
+func validBudget(perMinute float64) bool {
+	return perMinute == 0 || perMinute >= minCostPerMinute && perMinute <= maxCostPerMinute
 }

@@ -66,6 +66,7 @@ func (f *File) parse(data []byte) (Report, error) {
 		return Report{}, err
 	}
 	doc.fillRegion(f.Region, &decoded)
+	doc.expandPerMinute(&decoded)
 	f.setLimits(doc)
 	doc.check(&checked)
 	before := len(checked.Problems)

@@ -21,6 +21,10 @@ type block struct {
 	Weights       map[string]float64 `yaml:"weights"`
 	LearnLimits   *bool              `yaml:"learn_limits"`
 	HoldWhileDown *int               `yaml:"hold_while_down"`
+
+	// These are nil after expandPerMinute.
+	RPM *float64 `yaml:"rpm"`
+	TPM *float64 `yaml:"tpm"`
 }
 
 // key describes a field of block or routeBlock.
@@ -46,6 +50,8 @@ var (
 		{"learn_limits", boolRule, "", normalizeBool},
 		{"hint_scope", hintScopeRule, "", normalizeWord},
 		{"hold_while_down", timeoutRule, "s", normalizeWhole},
+		{"rpm", rpmRule, "", normalizeFloat},
+		{"tpm", costPerMinuteRule, "", normalizeFloat},
 	}
 	allKeys = slices.Concat(routeKeys, blockKeys)
 )
@@ -87,6 +93,7 @@ const (
 
 	maxMaxConcurrent, maxConcurrentRule = 65_536, `"auto", "auto up to N" or N, a whole number, 1 to 65536`
 
+	rpmRule       = "a number from 0.06 to 60000000000"
 	timeoutRule   = "whole seconds from 0 to 86400"
 	boolRule      = "true or false"
 	shareByRule   = shareByDispatch + " or " + shareByUse

@@ -68,10 +68,18 @@ func (d document) section(key string) document {
 	return m
 }
 
+// sameLimit maps a key to the other key that sets the same limit. The node rejects an entry with both.
+var sameLimit = map[string]string{"rps": "rpm", "rpm": "rps", "costperminute": "tpm", "tpm": "costperminute"}
+
 // with returns a copy of d with the values of other. Mappings are merged.
 func (d document) with(other document) document {
 	merged := make(document, len(d))
 	maps.Copy(merged, d)
+	for key, alternative := range sameLimit {
+		if other[key] != nil {
+			delete(merged, alternative)
+		}
+	}
 	for key, value := range other {
 		if section := other.section(key); section != nil {
 			value = d.section(key).with(section)
