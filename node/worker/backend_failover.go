@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -47,7 +48,7 @@ func (w *Worker) sendToMember(
 	if c.URL == "" {
 		c.URL = run.member.Address
 	} else {
-		c.URL = job.JoinURL(run.member.Address, c.URL)
+		c.URL = job.JoinURL(run.member.Address, modelapi.PathUnder(run.member.Address, c.URL))
 	}
 	c.Address = run.member.IP
 	lease, _ := run.member.Lease.(exchange)

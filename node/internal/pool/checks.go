@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -68,7 +69,7 @@ func (s *sampleCall) pathOrEmpty() string {
 
 // send sends a request of a check. The URL of request is relative to the member's.
 func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (dispatch.Outcome, pace.Signal) {
-	request.URL, request.Address = job.JoinURL(c.address, request.URL), c.backend.Address
+	request.URL, request.Address = job.JoinURL(c.address, modelapi.PathUnder(c.address, request.URL)), c.backend.Address
 	if c.call != nil {
 		request.URL, request.Headers = job.JoinURL(request.URL, "?"+c.call.query), c.call.headers
 	}

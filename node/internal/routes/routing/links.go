@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -104,7 +105,8 @@ func (w *linkWriter) reference(text string) string {
 	rewritten, under := text, false
 	for _, address := range w.pools.Addresses(w.route.Pool) {
 		base, _, _ := strings.Cut(address, "?")
-		rewritten, under = w.resolve(text, strings.TrimRight(base, "/"), job.JoinURL(base, w.target))
+		target := job.JoinURL(base, modelapi.PathUnder(base, w.target))
+		rewritten, under = w.resolve(text, strings.TrimRight(base, "/"), target)
 		if under {
 			break
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -105,11 +106,12 @@ func (routes Table) Resolve(path, query string) (_ *Route, url string, err error
 	if err := checkPath(rest); err != nil {
 		return nil, "", err
 	}
+	url = route.URL + modelapi.PathUnder(route.URL, rest)
 	if query == "" {
-		return route, route.URL + rest, nil
+		return route, url, nil
 	}
 	if strings.ContainsFunc(query, endsQuery) {
 		return nil, "", fault.New(fault.Invalid, "the query must not contain a space, a control character or #")
 	}
-	return route, route.URL + rest + "?" + query, nil
+	return route, url + "?" + query, nil
 }
