@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // hello starts a session. It follows the descriptors of the command's listener and, with --resume, of its file of responses.
@@ -40,6 +42,7 @@ type report struct {
 	Waiting, InFlight        int
 	Calls, Failed, Throttled int64
 	WaitMS, DrainMS          int64
+	Bottleneck               client.Bottleneck // of the API key and model with the longest DrainMS
 	Tokens                   map[string]tokens // by model
 
 	Replayed  int64

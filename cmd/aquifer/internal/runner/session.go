@@ -176,8 +176,9 @@ func (s *session) report() report {
 		for _, k := range route.Keys {
 			r.Waiting, r.InFlight = r.Waiting+k.Waiting, r.InFlight+k.InFlight
 			r.Calls, r.Failed, r.Throttled = r.Calls+k.Calls, r.Failed+k.Failed, r.Throttled+k.Throttled
-			if r.WaitMS += k.WaitTotalMS; k.Waiting > 0 {
-				r.DrainMS = max(r.DrainMS, k.DrainMS)
+			r.WaitMS += k.WaitTotalMS
+			if k.Waiting > 0 && k.DrainMS >= r.DrainMS {
+				r.DrainMS, r.Bottleneck = k.DrainMS, k.Bottleneck
 			}
 			if t := r.Tokens[k.Model]; k.InputTokens+k.OutputTokens > 0 {
 				r.Tokens[k.Model] = tokens{t.Input + k.InputTokens, t.Output + k.OutputTokens}

@@ -19,14 +19,14 @@ func (r report) status() string {
 		return ""
 	}
 	text := fmt.Sprintf("aquifer: %d waiting, %d in flight, %d done", r.Waiting, r.InFlight, r.done())
-	if r.DrainMS >= 1000 {
-		text += fmt.Sprintf(", queue empty in %v", (time.Duration(r.DrainMS) * time.Millisecond).Round(time.Second))
-	}
 	if r.GaveUp > 0 {
 		text += fmt.Sprintf(", %d given up", r.GaveUp)
 	}
+	if pace := formatPace(r.Bottleneck); pace != "" {
+		text += "; " + pace
+	}
 	if r.Throttled > 0 {
-		text += fmt.Sprint(", 429s absorbed: ", r.Throttled)
+		text += fmt.Sprint("; 429s absorbed: ", r.Throttled)
 	}
 	return text
 }
