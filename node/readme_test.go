@@ -183,7 +183,7 @@ func TestReferenceOfEvents(t *testing.T) {
 // The description of the breaker field lists every kind and every reason.
 func TestReferenceOfBreakers(t *testing.T) {
 	var row string
-	for _, cells := range rowsOf(t, "guides/pace.md", "| Target field | Meaning |") {
+	for _, cells := range rowsOf(t, "reference/pacing.md", "| Target field | Meaning |") {
 		if cells[0] == "`breaker`" {
 			row = cells[1]
 		}

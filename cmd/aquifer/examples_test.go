@@ -35,6 +35,7 @@ var examplePages = []string{
 	"docs/operate/security.md",
 	"docs/reference/errors.md",
 	"docs/reference/metrics.md",
+	"docs/reference/pacing.md",
 	"docs/reference/target-headers.md",
 }
 

@@ -44,7 +44,7 @@
 //	X-Aqueduct-Account-Queue   whether each tenant gets its own queue; if so, the first two headers limit only that tenant
 //	X-Aqueduct-Max-Backlog     the backlog limit; only stored for the caller
 //	X-Aqueduct-No-Retry        the job must not be retried
-//	Retry-After and similar    when the tenant may send again; read from failures only, see docs/guides/pace.md
+//	Retry-After and similar    when the tenant may send again; read from failures only, see docs/reference/pacing.md
 //
 // Only ReadOverload reads the headers that affect later direct attempts.
 //

@@ -36,7 +36,7 @@ func (r RetryAfter) UpTo(limit time.Duration) RetryAfter {
 }
 
 // ParseRetryAfter returns the wait that the headers of a 429 state: Retry-After (RFC 9110, 10.2.3), or else the reset of the rate limit
-// that is exhausted. docs/guides/pace.md lists the headers.
+// that is exhausted. docs/reference/pacing.md lists the headers.
 //
 // Fractions of a second are rounded up. A point in time is measured from the response's Date header, or from now if there is
 // none. Only "Retry-After: 0" gives a wait below MinBackoff.

@@ -2,7 +2,7 @@
 // success, throttled, transient or permanent. Queued jobs, direct attempts and webhooks all use it.
 //
 // The knowledge about providers is in three tables: rules, waits and buckets. They match the form of a response and never its
-// host, so they also work through gateways and for APIs that imitate a provider. docs/guides/pace.md summarizes the forms for users.
+// host, so they also work through gateways and for APIs that imitate a provider. docs/reference/pacing.md summarizes the forms for users.
 package ratelimit
 
 import (

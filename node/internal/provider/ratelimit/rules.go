@@ -14,7 +14,7 @@ type rule struct {
 }
 
 // rules lists the responses whose status alone does not say what they mean. The first match wins. To teach the node another
-// provider, add a row here, a row to TestProviderForms, and a line to docs/guides/pace.md.
+// provider, add a row here, a row to TestProviderForms, and a line to docs/reference/pacing.md.
 var rules = []rule{
 	// OpenAI: no credit, a spend limit, or a request that is larger than the whole limit.
 	{[]int{429}, field("error.code", "insufficient_quota", "credit_balance_exhausted", "organization_usage_limit_exceeded",
