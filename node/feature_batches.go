@@ -21,7 +21,7 @@ func (n *Node) addBatches(p *parts) {
 	c.Records.Importer, _ = p.local.(handoff.Importer)
 	c.Records.Deleter, _ = p.local.(store.Deleter)
 	if p.replicator != nil {
-		c.Records.Changed = p.replicator.Changed
+		c.Records.Changed, c.Records.Copy = p.replicator.Changed, p.replicator.Get
 	}
 	if p.cluster != nil {
 		c.Peers = p.cluster

@@ -124,6 +124,30 @@ func (s *Service) lookUp(ctx context.Context, q query) ([]located, error) {
 	return found[:complete], err
 }
 
+// lookUpHeader is lookUp for a query whose last key is that of a header. It returns an entry for each key.
+//
+// After the loss of a disk, no node has the header until a takeover or the node's return. The records are then read from their
+// copies, because a client would take a 404 as final.
+func (s *Service) lookUpHeader(ctx context.Context, q query) ([]located, error) {
+	found, err := s.lookUp(ctx, q)
+	if found[len(found)-1].Job == nil && s.Peers != nil { // a handoff may have moved it to this node meanwhile
+		found, err = s.lookUp(ctx, q)
+	}
+	found = append(found, make([]located, len(q.Keys)-len(found))...)
+	if found[len(found)-1].Job != nil || s.Records.Copy == nil {
+		return found, err
+	}
+	for i, key := range q.Keys {
+		switch record, copyErr := s.Records.Copy(ctx, recordID(key)); {
+		case copyErr == nil:
+			found[i].Snapshot = record
+		case !errors.Is(copyErr, store.ErrNotFound):
+			return found, copyErr
+		}
+	}
+	return found, err
+}
+
 // find returns a file's or a batch's header, and those of the given IDs that are deleted. cancelBatch is query.CancelBatch.
 func (s *Service) find(ctx context.Context, owner Owner, id, cancelBatch string) (o *object, deleted map[string]bool, err error) {
 	ids := []string{id}
@@ -135,11 +159,7 @@ func (s *Service) find(ctx context.Context, owner Owner, id, cancelBatch string)
 		q.Keys = append(q.Keys, tombstoneKey(id))
 	}
 	q.Keys = append(q.Keys, headerKey(id)) // last, so that its size does not end the reply
-	found, err := s.lookUp(ctx, q)
-	if found[len(found)-1].Job == nil && s.Peers != nil { // a handoff may have moved it to this node meanwhile
-		found, err = s.lookUp(ctx, q)
-	}
-	found = append(found, make([]located, len(q.Keys)-len(found))...)
+	found, err := s.lookUpHeader(ctx, q)
 	deleted = make(map[string]bool)
 	for i, id := range ids {
 		deleted[id] = found[i].Job != nil

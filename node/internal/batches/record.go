@@ -32,14 +32,22 @@ type Records struct {
 	Delayed *atomic.Int64
 	// Changed is called with the jobs that Importer or Deleter has changed. It may be nil.
 	Changed func(ctx context.Context, ids []job.ID)
+	// Copy returns a job from its replicated copy, or store.ErrNotFound. It is nil without replication.
+	Copy func(ctx context.Context, id job.ID) (job.Snapshot, error)
 }
 
-// newRecord returns a record, whose ID follows from its key. owner selects the node to which a handoff sends it.
-func newRecord(key job.Key, owner string, body []byte) *job.Job {
+// recordID returns the ID of the record with the given key.
+func recordID(key job.Key) job.ID {
 	const timeBytes = 6
-	now, id, sum := time.Now().UnixMilli(), job.FirstRecordID(), key.Hash()
+	id, sum := job.FirstRecordID(), key.Hash()
 	copy(id[timeBytes:], sum[:])
-	return &job.Job{ID: id, CreatedAt: now, Deadline: now, Request: job.Request{
+	return id
+}
+
+// newRecord returns a record. owner selects the node to which a handoff sends it.
+func newRecord(key job.Key, owner string, body []byte) *job.Job {
+	now := time.Now().UnixMilli()
+	return &job.Job{ID: recordID(key), CreatedAt: now, Deadline: now, Request: job.Request{
 		UserID: key.UserID, KeyName: key.Name, RecordOwner: owner, Method: "GET", URL: unsentURL, Body: body,
 	}}
 }
