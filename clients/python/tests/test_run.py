@@ -114,7 +114,11 @@ def test_an_address_in_the_program_is_not_hidden(kind: str, target: Target, monk
     Path("eval.py").write_text(line)
     escaped = line.replace('"', '\\"')
     Path("eval.ipynb").write_text(f'{{"cells": [{{"cell_type": "code", "source": ["{escaped}"]}}]}}')
-    names = {"script": {"__file__": "eval.py"}, "cell": {"_ih": [line]}, "notebook": {"__session__": "eval.ipynb"}}
+    names: dict[str, dict[str, object]] = {
+        "script": {"__file__": "eval.py"},
+        "cell": {"_ih": [line]},
+        "notebook": {"__session__": "eval.ipynb"},
+    }
     monkeypatch.setitem(sys.modules, "__main__", type(sys)("__main__"))
     vars(sys.modules["__main__"]).update(names[kind])
     with aquifer.run():
