@@ -5,6 +5,7 @@ package main
 import (
 	"flag"
 	"fmt"
+	"io"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -18,13 +19,13 @@ const apiKey = "test-key"
 func main() {
 	calls := flag.Int("calls", 0, "number of calls that the API must execute")
 	flag.Parse()
-	if err := run(*calls, flag.Args()); err != nil {
+	if err := run(os.Stdout, *calls, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e-install:", err)
 		os.Exit(1)
 	}
 }
 
-func run(calls int, command []string) error {
+func run(out io.Writer, calls int, command []string) error {
 	if len(command) == 0 {
 		return fmt.Errorf("usage: %s -calls N COMMAND", os.Args[0])
 	}
@@ -38,7 +39,7 @@ func run(calls int, command []string) error {
 
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), "OPENAI_BASE_URL="+server.URL+"/v1", "OPENAI_API_KEY="+apiKey)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout, cmd.Stderr = out, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", cmd, err)
 	}
@@ -46,6 +47,6 @@ func run(calls int, command []string) error {
 	if counts.Executed != calls {
 		return fmt.Errorf("%s: the API executed %d calls, want %d", cmd, counts.Executed, calls)
 	}
-	fmt.Printf("ok: the API executed %d calls and rejected %d\n", counts.Executed, counts.Rejected)
+	fmt.Fprintf(out, "ok: the API executed %d calls and rejected %d\n", counts.Executed, counts.Rejected)
 	return nil
 }
