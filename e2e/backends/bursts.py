@@ -5,6 +5,7 @@ import contextlib
 import json
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 import openai
 
@@ -66,14 +67,15 @@ async def measure(programs: rig.Programs, burst: Burst, *, routed: bool) -> Resu
     progress(f"{burst.name}, {'through a route' if routed else 'direct'}")
     address, node = servers.free_address(), servers.free_address()
     backend = rig.Provider(f"http://{address}")
-    command = [programs.provider, f"-listen={address}", f"-slots={SLOTS}", f"person={rig.AMPLE}"]
+    command: list[str | Path] = [programs.provider, f"-listen={address}", f"-slots={SLOTS}", f"person={rig.AMPLE}"]
     async with contextlib.AsyncExitStack() as stack:
         process = await stack.enter_async_context(servers.running(command, f"{backend.url}/counts"))
         base_url = f"{backend.url}/v1"
         if routed:
             config = json.dumps({"routes": {"llm": {"url": backend.url} | ROUTE}})
-            aquifer = [programs.aquifer, "--config", "config"]
-            await stack.enter_async_context(servers.running(aquifer, f"http://{node}/ready", config, AQUIFER_LISTEN=node))
+            aquifer: list[str | Path] = [programs.aquifer, "--config", "config"]
+            running = servers.running(aquifer, f"http://{node}/ready", config, AQUIFER_LISTEN=node)
+            await stack.enter_async_context(running)
             base_url = f"http://{node}/via/llm/v1"
         client = await stack.enter_async_context(openai.AsyncOpenAI(base_url=base_url, api_key="person", timeout=600))
         heavy = asyncio.gather(*(call(client, "heavy", n / burst.per_second) for n in range(burst.calls)))
