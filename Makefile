@@ -26,7 +26,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -114,7 +114,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install
+	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -156,6 +156,11 @@ e2e-realtime: build ## Run real WebSocket peers through routes and recorded sess
 
 e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route; downloads a small model.
 	.ci/e2e-inference $(if $(LONG),--duration 180)
+
+e2e-batch: build ## Run batches through kills, restarts, a lost disk and a restore, and on a real inference server beside a chat.
+	.ci/valkey
+	bin/aquifer-scenario batches
+	.ci/e2e-batch
 
 e2e-backends: ## Run routes over several API keys, models and prices, beside LiteLLM's proxy; needs Linux.
 	.ci/e2e-backends

@@ -19,6 +19,7 @@ type commands struct {
 	Replication  replicationCmd  `cmd:"" help:"Inject seeded faults into a cluster with replication; no replicated job may be lost."`
 	Maintenance  maintenanceCmd  `cmd:"" help:"Deploy nodes and maintain Valkey; no replicated job may be lost, and none may run twice."`
 	DiskLoss     diskLossCmd     `cmd:"" help:"Delete the disk of one node with a backlog, and measure how its jobs return from Valkey."`
+	Batches      batchesCmd      `cmd:"" help:"Run batches through kills, restarts, a lost disk and a restore; every line must have one result."`
 	Regions      regionsCmd      `cmd:"" help:"Fail over between three regions under load, and count the executions of one key."`
 	RouteRegions routeRegionsCmd `cmd:"" help:"Stream with OpenAI's SDK through a route that has other regions among its backends."`
 	Pools        poolsCmd        `cmd:"" default:"withargs" help:"Send jobs to simulated workers, through a pool or by round robin. This is the default command."`

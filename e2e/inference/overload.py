@@ -95,7 +95,7 @@ class Load:
                 self.counts.completed += 1
                 self.counts.delivered += response.usage.completion_tokens if response.usage else 0
 
-    async def chat(self, delay: float) -> tuple[float, bool]:
+    async def chat(self, delay: float, topic: int) -> tuple[float, bool]:
         """Streams one chat after a delay. Returns the time until its first token or its failure, and its success."""
         await asyncio.sleep(delay)
         start = time.monotonic()
@@ -104,7 +104,7 @@ class Load:
         try:
             async for chunk in await self.person.chat.completions.create(
                 model="model",
-                messages=[{"role": "user", "content": f"Tell me about the number {delay:.0f}."}],
+                messages=[{"role": "user", "content": f"Tell me about the number {topic}."}],
                 max_tokens=CHAT_TOKENS,
                 stream=True,
                 stream_options={"include_usage": True},
@@ -135,7 +135,7 @@ class Comparison:
             await asyncio.sleep(self.workload.warm_up)
             before = await server.generated_tokens()
             load.counts, start = Counts(), time.monotonic()
-            chats = [tasks.create_task(load.chat(delay)) for delay in range(0, max(int(seconds), 1), CHAT_INTERVAL)]
+            chats = [tasks.create_task(load.chat(at, topic=at)) for at in range(0, max(int(seconds), 1), CHAT_INTERVAL)]
             await asyncio.sleep(seconds)
             generated = await server.generated_tokens() - before
             result = Result(name, time.monotonic() - start, load.counts, generated)

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+)
+
+const (
+	batchAPIKey, batchModel = "sk-batch", "model"
+	// A call's latency is random, so that lines finish out of order.
+	minLatency, maxLatency = 100 * time.Millisecond, 300 * time.Millisecond
+	// recordingTime is how long a call still counts as in flight after its response was sent, because the node has to store it.
+	recordingTime = 250 * time.Millisecond
+)
+
+// period is a span of time.
+type period struct{ from, to time.Time }
+
+func (p period) overlaps(q period) bool { return p.from.Before(q.to) && q.from.Before(p.to) }
+
+// batchProvider simulates OpenAI with a limit on requests. It responds with the prompt, and records each call that it charges for.
+type batchProvider struct {
+	llmsim.Model
+	quota llmsim.Quota
+	url   string
+	stop  func() error
+
+	mu      sync.Mutex          // guards the following fields
+	calls   map[string][]period // by the prompt's first word
+	excused []period            // a call that was in flight during one of these may be repeated
+}
+
+// newBatchProvider starts a provider whose token bucket is full.
+func newBatchProvider(rpm int) (*batchProvider, error) {
+	ln, err := listen("127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	p := &batchProvider{url: "http://" + ln.Addr().String(), calls: make(map[string][]period)}
+	p.quota = llmsim.Quota{Style: llmsim.OpenAI{}, Requests: llmsim.PerMinute(rpm), Tokens: llmsim.PerMinute(1000 * rpm)}
+	p.Limiter, p.Generate = &p.quota, p.generate
+	p.stop = serve(ln, &llmsim.Server{Format: llmsim.OpenAI{}, APIKey: batchAPIKey, Models: map[string]*llmsim.Model{batchModel: &p.Model}})
+	return p, nil
+}
+
+func (p *batchProvider) generate(c *llmsim.Call) {
+	c.Text, c.InputTokens, c.OutputTokens = []string{c.Prompt}, len(c.Prompt)/4, len(c.Prompt)/4
+	c.Delay = minLatency + rand.N(maxLatency-minLatency)
+	line, _, _ := strings.Cut(c.Prompt, " ")
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.calls[line] = append(p.calls[line], period{time.Now(), time.Now().Add(c.Delay + recordingTime)})
+}
+
+// excuse allows a repeat of the calls that have been in flight since the given time, and of those that are still arriving.
+func (p *batchProvider) excuse(since time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.excused = append(p.excused, period{since, time.Now().Add(recordingTime)})
+}
+
+// repeats returns the number of calls that were repeated, and the lines of those that have no excuse.
+func (p *batchProvider) repeats() (n int, unexcused []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for line, calls := range p.calls {
+		for _, call := range calls[:len(calls)-1] {
+			n++
+			if !slices.ContainsFunc(p.excused, call.overlaps) {
+				unexcused = append(unexcused, line)
+			}
+		}
+	}
+	return n, unexcused
+}
