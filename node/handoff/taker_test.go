@@ -332,7 +332,7 @@ func fill(v reflect.Value) {
 		v.SetString("text\xff")
 	case reflect.Bool:
 		v.SetBool(true)
-	case reflect.Int, reflect.Int8, reflect.Int64:
+	case reflect.Int, reflect.Int8, reflect.Int32, reflect.Int64:
 		v.SetInt(7)
 	case reflect.Float64:
 		v.SetFloat(7)

@@ -138,14 +138,14 @@ func (d *driver) stopped() bool { return d.CancellingAt != 0 || time.Now().UnixM
 // save stores the progress if it has changed.
 func (d *driver) save(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
-	now, err := d.service.Records.Get(ctx, d.object.record.Job.ID)
+	now, err := d.service.Records.Get(ctx, d.record.Job.ID)
 	switch {
-	case errors.Is(err, store.ErrNotFound), err == nil && (now.Job.Moves != d.object.record.Job.Moves || now.State.Phase().Ended()):
+	case errors.Is(err, store.ErrNotFound), err == nil && (now.Job.Moves != d.record.Job.Moves || now.State.Phase().Ended()):
 		return errMoved
 	case err != nil:
 		return err
 	}
-	state := &d.object.record.State
+	state := &d.record.State
 	if state.Progress = encode(&d.progress); bytes.Equal(state.Progress, now.State.Progress) {
 		return nil
 	}
@@ -166,8 +166,8 @@ func (d *driver) finish(ctx context.Context) error {
 		d.Overdue = true
 	}
 	d.Limit, d.RPS, d.Waiting = "", 0, ""
-	d.object.record.State.Progress = encode(&d.progress)
-	if err := d.service.Records.unpark(ctx, d.object.record, Retention); err != nil {
+	d.record.State.Progress = encode(&d.progress)
+	if err := d.service.Records.unpark(ctx, d.record, Retention); err != nil {
 		return err
 	}
 	d.service.Logger.InfoContext(ctx, "batch ended", "batch_id", d.id, "lines", d.Lines, "completed", d.Completed, "failed", d.Failed)

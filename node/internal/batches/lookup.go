@@ -51,7 +51,8 @@ func (s *Service) peer(id string) asker {
 		if err != nil {
 			return r, err
 		}
-		return r, decode(body, &r)
+		err = decode(body, &r)
+		return r, err
 	}
 }
 

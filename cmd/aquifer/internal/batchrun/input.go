@@ -33,14 +33,14 @@ type request struct {
 
 // source reads the requests of one input format.
 type source interface {
-	// next returns a request and where it is, as in "line 7". It returns io.EOF at the end, and a badLine if it can go on.
+	// next returns a request and where it is, as in "line 7". It returns io.EOF at the end, and a badLineError if it can go on.
 	next() (r request, position string, err error)
 	// describe returns the format of the output, and the url of every request. They are known after the first request.
 	describe() (f format, endpoint string)
 }
 
-// badLine is a fault that concerns one line.
-type badLine struct{ error }
+// badLineError is a fault that concerns one line.
+type badLineError struct{ error }
 
 // input is a checked input file. The run never reads the file again, so it may be a pipe, and an edit cannot affect the run.
 type input struct {
@@ -95,7 +95,7 @@ func (in *input) fill(ctx context.Context, src source) (problems []string, err e
 	enc := jsontext.NewEncoder(w)
 	for ctx.Err() == nil {
 		r, position, err := src.next()
-		switch recoverable := errors.As(err, new(badLine)); {
+		switch recoverable := errors.As(err, new(badLineError)); {
 		case err == nil:
 			in.format, in.endpoint = src.describe()
 			if err := json.MarshalEncode(enc, in.withKey(r)); err != nil {

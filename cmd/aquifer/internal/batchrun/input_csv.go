@@ -67,13 +67,13 @@ func (s *csvSource) next() (request, string, error) {
 	row, line, err := s.table.Next()
 	r, position := request{Fields: row}, fmt.Sprint("line ", line)
 	if errors.As(err, new(textfile.RowError)) {
-		err = badLine{err}
+		err = badLineError{err}
 	}
 	if err != nil || s.isBlank(row) {
 		return r, position, err
 	}
 	if r.Body, err = s.body(row); len(r.Body) > maxLineBytes {
-		err = badLine{fmt.Errorf("the request must have at most %d bytes, got %d", maxLineBytes, len(r.Body))}
+		err = badLineError{fmt.Errorf("the request must have at most %d bytes, got %d", maxLineBytes, len(r.Body))}
 	}
 	return r, position, err
 }

@@ -65,7 +65,7 @@ func (s *jsonSource) next() (request, string, error) {
 		}
 		r, err := s.parse(text)
 		if err != nil {
-			err = badLine{err}
+			err = badLineError{err}
 		}
 		return r, s.position(s.count), err
 	}

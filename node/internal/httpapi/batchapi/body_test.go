@@ -18,9 +18,10 @@ func TestFailedDownloadIsNeverAWholeResponse(t *testing.T) {
 			})
 			if status == 0 {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
+				return
 			}
 		}))
-		defer server.Close()
+		t.Cleanup(server.Close)
 		resp, err := server.Client().Get(server.URL)
 		if err != nil {
 			t.Fatal(err)
