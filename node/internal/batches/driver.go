@@ -155,7 +155,7 @@ func (d *driver) save(ctx context.Context) error {
 // finish ends a batch that has no open line. The lines that it has not reached count as failed.
 func (d *driver) finish(ctx context.Context) error {
 	before := d.progress
-	err := d.service.eachUnsent(ctx, d.object, func(r *result) error { return d.countLine(ctx, d.Lines, r) })
+	err := d.service.eachUnsent(ctx, d.object, func(r *result) error { return d.countResult(ctx, r) })
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -82,21 +82,23 @@ func (d *driver) note(ctx context.Context, n int, line located) error {
 			d.missing = slices.Insert(d.missing, at, n)
 		}
 	case line.State.Phase().Ended():
-		return d.countLine(ctx, n, d.resultOf(n, line.Snapshot))
+		if err := d.countResult(ctx, d.resultOf(n, line.Snapshot)); err != nil {
+			return err
+		}
+		d.Open.remove(n)
 	case !line.local:
 		d.unseen = append(d.unseen, n)
 	}
 	return nil
 }
 
-// countLine adds a line's result to the progress.
-func (d *driver) countLine(ctx context.Context, n int, r *result) error {
+// countResult adds a line's result to the progress.
+func (d *driver) countResult(ctx context.Context, r *result) error {
 	var size byteCounter
 	usage, err := d.service.writeResult(ctx, &size, r)
 	if err != nil {
 		return err
 	}
-	d.Open.remove(n)
 	d.count(r, int64(size))
 	d.InputTokens, d.OutputTokens = d.InputTokens+usage.input, d.OutputTokens+usage.output
 	d.CachedTokens, d.ReasoningTokens = d.CachedTokens+usage.cached, d.ReasoningTokens+usage.reasoning

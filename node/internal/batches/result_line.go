@@ -137,8 +137,8 @@ func isJSON(resp *job.Result) bool {
 }
 
 // writeBody writes a body without line ends, which in JSON can only be white space. It writes any other body as a string.
-func writeBody(w io.Writer, body io.Reader, isJSON bool) error {
-	if isJSON {
+func writeBody(w io.Writer, body io.Reader, asJSON bool) error {
+	if asJSON {
 		return eachPiece(body, func(piece []byte) error {
 			_, err := w.Write(slices.DeleteFunc(piece, func(c byte) bool { return c == '\n' || c == '\r' }))
 			return err
