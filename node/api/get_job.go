@@ -132,9 +132,9 @@ func summaryOf(s job.Snapshot) summary {
 	return v
 }
 
-// shownKey returns a request's idempotency key, or "" if only its hash is known.
+// shownKey returns a request's idempotency key, or "" if only its hash is known or the client has sent none.
 func shownKey(r *job.Request) string {
-	if r.KeyHashed {
+	if r.KeyHashed || r.Attached {
 		return ""
 	}
 	return r.KeyName

@@ -197,6 +197,9 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	if err := in.checkDraining(); err != nil {
 		return Receipt{}, err
 	}
+	if s.Request.Attached { // its key is random, so no job has it
+		return in.checkAndAccept(ctx, s)
+	}
 	holder, err := store.FindKey(ctx, in.Store, s.Request.Key())
 	switch {
 	case err == nil:
@@ -204,7 +207,7 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	case !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
 	}
-	if in.FindOnPeers != nil && !s.Request.Attached { // an attached job has a random key
+	if in.FindOnPeers != nil {
 		found, done, err := in.FindOnPeers(ctx, s.Request)
 		defer done()
 		switch {
@@ -216,6 +219,11 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 			return in.peerDuplicate(ctx, s.Request, found)
 		}
 	}
+	return in.checkAndAccept(ctx, s)
+}
+
+// checkAndAccept submits a request whose key no job was found to have.
+func (in *Intake) checkAndAccept(ctx context.Context, s Submission) (Receipt, error) {
 	if in.Check != nil {
 		if err := in.Check(ctx, s.Request); err != nil {
 			return Receipt{}, err
@@ -298,51 +306,6 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 	}, nil
 }
 
-// insert stores a new job and reports whether the job is in the store. If stored is true and err is not nil, the job may be
-// less durable than requested. It then runs, but is not acknowledged to the client.
-func (in *Intake) insert(ctx context.Context, held *job.Snapshot, d store.Durability) (done store.Inserted, stored bool, err error) {
-	j := held.Job
-	unsure := store.Certain(ctx, in.Store, j.ID,
-		func(ctx context.Context) error {
-			began := time.Now()
-			switch {
-			case held.State.Open():
-				done, err = in.Store.InsertBegun(ctx, j, began, d)
-			case held.State.Delayed():
-				done, err = in.Delayer.InsertDelayed(ctx, j, held.State.DueAt, d)
-			default:
-				done, err = in.Store.Insert(ctx, j, d)
-			}
-			if err == nil && done.Holder == nil && in.Inserted != nil {
-				in.Inserted(time.Since(began))
-			}
-			return err
-		},
-		func(s job.Snapshot) bool {
-			done.Entry = job.Entry{Lane: j.Lane(), Order: s.State.Order, ID: j.ID}
-			return true
-		})
-	if stored = unsure == nil && done.Holder == nil; stored {
-		in.accepted.Add(1)
-		if in.Queued != nil {
-			in.Queued(j)
-		}
-	}
-	return done, stored, err
-}
-
-// size estimates the size of a request's stored record in bytes.
-func size(r *job.Request) int64 {
-	n := 256 + len(r.URL) + len(r.WebhookURL) + len(r.Body)
-	for _, h := range r.Headers {
-		n += len(h.Name) + len(h.Value)
-	}
-	for _, h := range r.WebhookHeaders {
-		n += len(h.Name) + len(h.Value)
-	}
-	return int64(n)
-}
-
 func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*job.Job, error) {
 	now, r := time.Now(), *s.Request
 	if err := r.ResolveDelay(now); err != nil {
@@ -367,49 +330,4 @@ func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*
 		ID: id, Request: r, CreatedAt: now.UnixMilli(), Deadline: deadline, RedriveOf: redriveOf, Trace: trace,
 		Shared: in.Shared != nil && in.Shared(r.Target(), s.Isolate),
 	}, nil
-}
-
-// duplicate returns the receipt of the job that already has the key. If that job is being removed right now, duplicate returns
-// a fault that asks the client to retry once the key is free.
-func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder) (Receipt, error) {
-	mismatch := h.Payload != r.Payload()
-	if mismatch && in.Strict {
-		return Receipt{}, mismatchFault(r, h.ID)
-	}
-	s, err := in.Store.Get(ctx, h.ID)
-	if errors.Is(err, store.ErrNotFound) && in.Copies != nil {
-		s, err = in.Copies.Get(ctx, h.ID)
-	}
-	if errors.Is(err, store.ErrNotFound) {
-		return Receipt{}, &fault.Error{
-			Kind: fault.Unavailable, Detail: "the job with this idempotent_key is being deleted", RetryAfter: time.Second,
-		}
-	}
-	if err != nil {
-		return Receipt{}, storeFault(err)
-	}
-	if s.Job.Tentative(s.State) && !s.State.Phase().Ended() || s.Job.Voided(s.State) { // the job may be discarded, so do not return its ID
-		return Receipt{}, &fault.Error{
-			Kind: fault.Unavailable, Detail: "the job with this idempotent_key has a direct attempt in progress", RetryAfter: time.Second,
-		}
-	}
-	return Receipt{ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch, Cancelled: s.State.Cancelled()}, nil
-}
-
-// storeFault converts a store error to a fault for the client.
-func storeFault(err error) error {
-	detail := "the store cannot take the job now"
-	switch {
-	case fault.Is(err, fault.Unavailable), fault.Is(err, fault.Invalid): // from replication
-		return err
-	case errors.Is(err, store.ErrNotFound):
-		return fault.New(fault.NotFound, "job not found")
-	case errors.Is(err, store.ErrClosed):
-		return fault.Wrap(fault.Draining, err, "the node is draining")
-	case errors.Is(err, store.ErrCorrupt): // a retry would not help
-		return fault.Wrap(fault.Internal, err, "")
-	case errors.Is(err, store.ErrFull):
-		return diskFull(err, diskFullRetryAfter)
-	}
-	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: 5 * time.Second, Err: err}
 }

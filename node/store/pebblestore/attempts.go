@@ -9,12 +9,15 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
 // attempts mirrors the open attempts on disk, so that a transition can check its attempt number without a database read.
 type attempts struct {
 	mu   sync.RWMutex // guards open
 	open map[job.ID]openAttempt
+	// deferred has a token if an insert was deferred since writeDeferredLoop last looked.
+	deferred chan struct{}
 }
 
 type openAttempt struct {
@@ -23,6 +26,8 @@ type openAttempt struct {
 	deadline int64     // the job's deadline; used only if Unqueued is set
 	// interrupted is true if a previous process began the attempt.
 	interrupted bool
+	// unwritten is the job, while neither it nor the attempt is on disk. See deferInsert.
+	unwritten *job.Job
 }
 
 // open returns the in-memory form of the attempt record.
@@ -30,7 +35,16 @@ func (a *attempt) open(place job.Entry, deadline int64) openAttempt {
 	return openAttempt{attempt: *a, entry: place, deadline: deadline}
 }
 
-func newAttempts() *attempts { return &attempts{open: make(map[job.ID]openAttempt)} }
+// applyTo returns the state of a job in which the attempt has begun.
+func (o *openAttempt) applyTo(before job.State) job.State {
+	state := openattempt.Record(o.attempt).Apply(before)
+	state.DueAt, state.Order = 0, o.entry.Order
+	return state
+}
+
+func newAttempts() *attempts {
+	return &attempts{open: make(map[job.ID]openAttempt), deferred: make(chan struct{}, 1)}
+}
 
 func (a *attempts) get(id job.ID) (openAttempt, bool) {
 	a.mu.RLock()

@@ -122,8 +122,8 @@ func (c *change) stampRecord() { c.seqOffsets = append(c.seqOffsets, c.buf.Len()
 // nextSeq makes the entries that are added from now on use the next sequence number.
 func (c *change) nextSeq() { c.seqBoundaries = append(c.seqBoundaries, len(c.seqOffsets)) }
 
-// assignSeqs writes the change's sequence numbers, starting at order, and returns the next unused number.
-func (c *change) assignSeqs(order job.Order) (next job.Order) {
+// assignSeqs writes the change's sequence numbers, starting at order.
+func (c *change) assignSeqs(order job.Order) {
 	c.firstSeq = order
 	steps := c.seqBoundaries
 	for i, at := range c.seqOffsets {
@@ -132,7 +132,6 @@ func (c *change) assignSeqs(order job.Order) (next job.Order) {
 		}
 		binary.BigEndian.PutUint64(c.buf.Bytes()[at:], uint64(order))
 	}
-	return order + 1
 }
 
 // withSeq returns e with the first sequence number assigned to the change.

@@ -48,11 +48,13 @@ type committer struct {
 	closed bool
 	wake   chan struct{} // capacity 1; signals that the queue has changes or is closed
 
-	// run owns these fields: the next sequence number, the highest number reserved on disk, and scratch space for merge.
-	nextSeq, reservedSeq job.Order
-	writes               []write
-	sorted               []sortKey
-	deletesContent       bool // the batch that merge has returned needs a purge
+	lastSeq atomic.Uint64 // the highest sequence number that was taken
+
+	// run owns these fields: the highest sequence number reserved on disk, and scratch space for merge.
+	reservedSeq    job.Order
+	writes         []write
+	sorted         []sortKey
+	deletesContent bool // the batch that merge has returned needs a purge
 	// run calls flushMemtable after requestFlush. See Store.flushFailedWALs.
 	flushMemtable  func()
 	flushRequested atomic.Bool
@@ -207,7 +209,7 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 	size := 0
 	for _, ch := range changes {
 		if len(ch.seqOffsets) > 0 {
-			c.nextSeq = ch.assignSeqs(c.nextSeq)
+			ch.assignSeqs(c.takeSeqs(len(ch.seqBoundaries) + 1))
 		}
 		for _, key := range ch.keys {
 			c.filter.add(key)
@@ -226,8 +228,8 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 	}
 	c.deletesContent = slices.ContainsFunc(c.writes, write.deletesContent)
 	clear(c.writes)
-	if c.nextSeq > c.reservedSeq+1 {
-		c.reservedSeq = c.nextSeq + seqReserveStep
+	if last := job.Order(c.lastSeq.Load()); last > c.reservedSeq {
+		c.reservedSeq = last + 1 + seqReserveStep
 		return batch, setMeta(batch, metaSequence, uint64(c.reservedSeq))
 	}
 	if batch.Empty() { // Sync submits no writes, and Pebble does not sync an empty batch
@@ -235,6 +237,11 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 		return batch, err
 	}
 	return batch, nil
+}
+
+// takeSeqs returns the first of n unused sequence numbers. The next batch reserves them on disk.
+func (c *committer) takeSeqs(n int) job.Order {
+	return job.Order(c.lastSeq.Add(uint64(n))) - job.Order(n) + 1
 }
 
 // sortKey holds the first eight bytes of a write's key as a number. Comparing these numbers usually decides the order.

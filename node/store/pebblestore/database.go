@@ -185,6 +185,7 @@ func (s *Store) checkVersion() error {
 // loadSequence makes the committer continue above every sequence number that an earlier process may have assigned.
 func (s *Store) loadSequence() error {
 	taken, err := s.meta(metaSequence)
-	s.committer.nextSeq, s.committer.reservedSeq = job.Order(taken)+1, job.Order(taken)
+	s.committer.lastSeq.Store(taken)
+	s.committer.reservedSeq = job.Order(taken)
 	return err
 }

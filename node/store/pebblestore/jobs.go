@@ -22,6 +22,9 @@ func (s *Store) Insert(ctx context.Context, j *job.Job, d store.Durability) (sto
 // InsertBegun adds a job and starts its first attempt. It implements store.Jobs.
 func (s *Store) InsertBegun(ctx context.Context, j *job.Job, startedAt time.Time, d store.Durability) (store.Inserted, error) {
 	first := attempt(openattempt.First(j, startedAt))
+	if s.mayDefer(j, d) {
+		return s.deferInsert(j, first), nil
+	}
 	return s.add(ctx, j, start{begun: &first}, d)
 }
 
@@ -33,8 +36,9 @@ type start struct {
 
 // add inserts a job.
 func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durability) (store.Inserted, error) {
-	hash := j.Request.Key().Hash()
-	if j.RedriveOf.IsZero() {
+	var hash job.KeyHash
+	if indexesKey(j) {
+		hash = j.Request.Key().Hash()
 		if err := s.keyLocks.lock(ctx, hash); err != nil {
 			return store.Inserted{}, s.wrapIfFull(err)
 		}
@@ -63,6 +67,9 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 	return store.Inserted{Entry: entry, Durability: got}, err
 }
 
+// indexesKey reports whether a new job enters the index of idempotency keys. No request can repeat the random key of an attached job.
+func indexesKey(j *job.Job) bool { return j.RedriveOf.IsZero() && !j.Request.Attached }
+
 // effectiveDurability returns the durability that the store provides to a caller that requests d.
 func (s *Store) effectiveDurability(d store.Durability) store.Durability {
 	if s.wal.syncMode || d == store.Sync {
@@ -74,18 +81,15 @@ func (s *Store) effectiveDurability(d store.Durability) store.Durability {
 // buildInsert builds the change that inserts a job. It takes over the caller's lock on the idempotency key.
 func (s *Store) buildInsert(j *job.Job, entry job.Entry, hash job.KeyHash, at start) (*change, error) {
 	c := s.newChange()
-	keyed := j.RedriveOf.IsZero()
+	keyed := indexesKey(j)
 	if keyed {
 		c.unlock = func() { s.keyLocks.unlock(hash) }
 	}
 	if s.volume.full() {
 		return nil, s.abort(c, store.ErrFull)
 	}
-	c.buf.Grow(len(j.Request.Body) + spareBytes)
-	var buf [128]byte
-	err := s.setRecord(c, appendID(buf[:0], kindJob, j.ID), j, 0)
+	err := s.setJob(c, j, 0)
 	c.stampRecord()
-	c.set(appendUser(buf[:0], j.Request.UserID, j.ID), nil)
 	if keyed {
 		c.setHolder(j, hash)
 	}
@@ -101,6 +105,14 @@ func (s *Store) buildInsert(j *job.Job, entry job.Entry, hash job.KeyHash, at st
 		return nil, s.abort(c, err)
 	}
 	return c, nil
+}
+
+// setJob adds a job's entry in the index of users to c, and then its record.
+func (s *Store) setJob(c *change, j *job.Job, order job.Order) error {
+	var buf [128]byte
+	c.buf.Grow(len(j.Request.Body) + spareBytes)
+	c.set(appendUser(buf[:0], j.Request.UserID, j.ID), nil)
+	return s.setRecord(c, appendID(buf[:0], kindJob, j.ID), j, order)
 }
 
 // enqueueNew adds the queue entry and the deadline of a new job to c.
@@ -198,6 +210,9 @@ func (s *Store) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
 // job record still exists, the job had not been deleted when its state was read.
 func (s *Store) snapshot(id job.ID) (job.Snapshot, error) {
 	open, _ := s.attempts.get(id)
+	if open.unwritten != nil {
+		return job.Snapshot{Job: open.unwritten, State: open.applyTo(job.State{})}, nil
+	}
 	state, webhook, err := s.readState(id)
 	if err != nil {
 		return job.Snapshot{}, err
@@ -210,8 +225,7 @@ func (s *Store) snapshot(id job.ID) (job.Snapshot, error) {
 		state.Order = accepted
 	}
 	if open.Number > state.Tried && !state.Phase().Ended() {
-		state = openattempt.Record(open.attempt).Apply(state)
-		state.DueAt, state.Order = 0, open.entry.Order
+		state = open.applyTo(state)
 	}
 	return job.Snapshot{Job: j, State: state, Webhook: webhook}, nil
 }

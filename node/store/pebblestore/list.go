@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"iter"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -25,37 +27,58 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		return store.Page{}, err
 	}
 	defer leave()
+	unwritten := s.attempts.unwritten(q.UserID) // first, so that the iterator has each job that is written meanwhile
+	if before := q.UpperBound(); !before.IsZero() {
+		unwritten = slices.DeleteFunc(unwritten, func(id job.ID) bool { return compareIDs(id, before) >= 0 })
+	}
 	it, err := s.listIterator(q)
 	if err != nil {
 		return store.Page{}, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	looked, bytes := 0, 0
-	for ok := it.Last(); ok; ok = it.Prev() {
-		if !s.validKey(it.Key()) {
-			continue
+	looked, bytes, last := 0, 0, job.ID{}
+	for id := range s.newestFirst(it, unwritten) {
+		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes
+		if looked > 0 && (full || ctx.Err() != nil) {
+			page.Next = last
+			return page, context.Cause(ctx)
 		}
-		id := keyID(it.Key())
 		snapshot, err := s.snapshot(id)
 		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 			return store.Page{}, err
 		}
-		looked++
+		looked, last = looked+1, id
 		if err == nil {
 			bytes += bodyBytes(snapshot)
 			if matches(snapshot, q) {
 				page.Jobs = append(page.Jobs, snapshot)
 			}
 		}
-		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes
-		if full || ctx.Err() != nil {
-			if it.Prev() {
-				page.Next = id
-			}
-			return page, context.Cause(ctx)
-		}
 	}
 	return page, it.Error()
+}
+
+// newestFirst merges the job IDs of an iterator with others, which are in ascending order. It yields each ID once.
+func (s *Store) newestFirst(it *pebble.Iterator, others []job.ID) iter.Seq[job.ID] {
+	return func(yield func(job.ID) bool) {
+		yieldOthersAbove := func(floor job.ID) bool {
+			for ; len(others) > 0 && compareIDs(others[len(others)-1], floor) >= 0; others = others[:len(others)-1] {
+				if id := others[len(others)-1]; id != floor && !yield(id) {
+					return false
+				}
+			}
+			return true
+		}
+		for ok := it.Last(); ok; ok = it.Prev() {
+			if !s.validKey(it.Key()) {
+				continue
+			}
+			if id := keyID(it.Key()); !yieldOthersAbove(id) || !yield(id) {
+				return
+			}
+		}
+		yieldOthersAbove(job.ID{})
+	}
 }
 
 // bodyBytes returns the combined size of a job's request and response bodies.

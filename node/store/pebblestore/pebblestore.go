@@ -2,6 +2,7 @@
 //
 // An acknowledged write has reached the operating system, so it survives a process crash. Power loss can lose only the writes
 // within the SyncLag that Usage reports. If FlushInterval is 0, a new job is synced to disk before it is acknowledged.
+// Otherwise a job that ends with its client, and that a restart would therefore cancel, may stay in memory for a second.
 //
 // A full disk never ends the process. The store rejects new jobs with store.ErrFull and releases reserved space (the ballast), so
 // that accepted jobs can continue. Any other failed write to the write-ahead log stops all writes until the store is reopened.
@@ -218,6 +219,7 @@ func (s *Store) start() {
 	signal(s.reclaimer.wake) // the previous process may have left garbage
 	s.readers.Go(s.reclaim)
 	s.readers.Go(s.purgeLoop)
+	s.readers.Go(s.writeDeferredLoop)
 }
 
 // flushFailedWALs flushes the memtable. After the flush, the WAL files that could not be synced are no longer needed.

@@ -10,11 +10,21 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
-// transition locks a job, calls build to fill a change, and commits the change. build may read the database. It returns the
-// change's onCommit callback, which may be nil.
-func (s *Store) transition(
-	ctx context.Context, id job.ID, build func(*change) (func(job.Order), error),
-) (job.Order, error) {
+// buildFunc fills a change, and may read the database. It returns the change's onCommit callback, which may be nil.
+type buildFunc func(*change) (func(job.Order), error)
+
+// transition locks a job, calls build, and commits the change.
+func (s *Store) transition(ctx context.Context, id job.ID, build buildFunc) (job.Order, error) {
+	if open, _ := s.attempts.get(id); open.unwritten != nil {
+		if err := s.writeDeferred(ctx, id); err != nil {
+			return 0, err
+		}
+	}
+	return s.lockAndCommit(ctx, id, build)
+}
+
+// lockAndCommit is transition for a build that can handle an unwritten job.
+func (s *Store) lockAndCommit(ctx context.Context, id job.ID, build buildFunc) (job.Order, error) {
 	if err := s.jobLocks.lock(ctx, id); err != nil {
 		return 0, s.wrapIfFull(err)
 	}
@@ -112,6 +122,9 @@ func (s *Store) Retry(ctx context.Context, e job.Entry, next job.State) error {
 
 // closeAttempt deletes the attempt record and the job's queue entry.
 func (c *change) closeAttempt(open openAttempt) {
+	if open.unwritten != nil {
+		return
+	}
 	var buf [1 + idLen]byte
 	c.singleDelete(appendID(buf[:0], kindAttempt, open.entry.ID))
 	if !open.Unqueued {
@@ -127,13 +140,14 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	if hasWebhook {
 		lane = f.Job.WebhookLane()
 	}
-	order, err := s.transition(ctx, id, func(c *change) (func(job.Order), error) {
-		if err := s.dequeueJob(c, f); err != nil {
+	order, err := s.lockAndCommit(ctx, id, func(c *change) (func(job.Order), error) {
+		open, isOpen := s.attempts.get(id)
+		if err := s.dequeueJob(c, f, open, isOpen); err != nil {
 			return nil, err
 		}
 		err := s.setFinalState(c, f, lane)
-		if f.ReplaceJob {
-			err = errors.Join(err, s.setRecord(c, appendID(nil, kindJob, id), f.Job, 0))
+		if f.ReplaceJob || open.unwritten != nil {
+			err = errors.Join(err, s.setJob(c, f.Job, 0))
 		}
 		entered := s.ledger.enabled && f.Job.InLedger(f.Next)
 		if entered {
@@ -181,8 +195,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 }
 
 // dequeueJob deletes the deadline of an ending job, along with its open attempt, queue entry or scheduled retry.
-func (s *Store) dequeueJob(c *change, f store.Finish) error {
-	open, isOpen := s.attempts.get(f.Job.ID)
+func (s *Store) dequeueJob(c *change, f store.Finish, open openAttempt, isOpen bool) error {
 	if !open.Unqueued {
 		var buf [64]byte
 		c.singleDelete(appendTimed(buf[:0], kindDeadline, f.Job.Deadline, f.Job.ID))
