@@ -91,7 +91,7 @@ type Call struct {
 // the target. The returned Signal is the feedback for the target's rate limiter. It is empty if the failure was local.
 func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	o := Outcome{StartedAt: time.Now()}
-	err := d.exchange(ctx, c, &o)
+	err := d.exchange(ctx, &c, &o)
 	o.Took = time.Since(o.StartedAt)
 	if err != nil && c.MaskError != nil {
 		err = c.MaskError(err)
@@ -111,13 +111,13 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 }
 
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
-func (d *Dispatcher) exchange(ctx context.Context, c Call, o *Outcome) error {
+func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
 	r.Address, r.WebSocket = c.Address, c.Sink != nil && c.Sink.WebSocket
 	if c.Timeout > 0 {
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}
-	resp, err := d.send(ctx, &c, r) //nolint:bodyclose // ReadBody closes it
+	resp, err := d.send(ctx, c, r) //nolint:bodyclose // ReadBody closes it
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (d *Dispatcher) send(ctx context.Context, c *Call, r egress.Request) (*http
 }
 
 // read reads the body of a response into o. relayed is set if c.Sink has taken the response.
-func (d *Dispatcher) read(resp *http.Response, c Call, mem reserver, o *Outcome, relayed bool) (err error) {
+func (d *Dispatcher) read(resp *http.Response, c *Call, mem reserver, o *Outcome, relayed bool) (err error) {
 	switch overflow := c.Overflow; {
 	case relayed:
 		err = d.readRelayed(resp, c, mem, o)

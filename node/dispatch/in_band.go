@@ -14,7 +14,7 @@ import (
 var errRejected = errors.New("the body is a rejection")
 
 // readInference reads the 200 of a model API into o. It runs after Observe, whose wrappers may mask an API key that an error quotes.
-func (d *Dispatcher) readInference(resp *http.Response, c Call, mem reserver, o *Outcome) error {
+func (d *Dispatcher) readInference(resp *http.Response, c *Call, mem reserver, o *Outcome) error {
 	events, ok := resp.Body.(*llm.Reader) // Observe adds one if the caller needs the usage
 	if !ok {
 		events = llm.NewReader(resp.Body, resp.Header, true)

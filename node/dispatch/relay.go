@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -23,7 +25,7 @@ func relayable(resp *http.Response) bool {
 
 // readRelayed streams a response body to the clients that wait for it. The client gets the whole body, whatever its size.
 // o keeps as much as the job needs.
-func (d *Dispatcher) readRelayed(resp *http.Response, c Call, mem reserver, o *Outcome) (err error) {
+func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *Outcome) (err error) {
 	stored := max(c.KeepBytes, sink.Window) // a response that is not streamed is relayed from o
 	limit := d.limit
 	if !c.KeepWhole || limit >= 0 && max(resp.ContentLength, stored) > limit {
@@ -32,6 +34,9 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c Call, mem reserver, o *O
 	body := resp.Body
 	defer func() { _ = body.Close() }() // the outcome is known by then
 	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: c.Sink}
+	if 0 <= limit && limit <= sink.Window && resp.ContentLength < 0 && llm.FormatOf(resp.Header) != llm.Document {
+		return d.readEvents(src, int(limit), o)
+	}
 	resp.Body = src
 	if o.Body, o.Truncated, err = egress.ReadBody(resp, limit, mem.reserve); err != nil || !o.Truncated {
 		return err
@@ -40,11 +45,22 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c Call, mem reserver, o *O
 		o.Body = append([]byte(nil), o.Body[:stored]...)
 		mem.lease.Keep(stored)
 	}
-	if err := src.drain(d.limit); err != nil {
+	if err := src.drain(d.limit, new(packedBody)); err != nil {
 		o.Body, o.Truncated = nil, false
 		return err
 	}
 	return nil
+}
+
+// readEvents reads an event stream, and keeps up to limit bytes in o. So few need no reservation of memory.
+func (d *Dispatcher) readEvents(src *tee, limit int, o *Outcome) error {
+	start := packedBody{room: limit + 1} // the last byte shows whether the body goes on
+	if err := src.drain(d.limit, &start); err != nil {
+		return err
+	}
+	body, err := start.bytes()
+	o.Body, o.Truncated = job.Cut(body, limit)
+	return err
 }
 
 // tee reads a response body and copies it to the client until the client disconnects.
@@ -82,12 +98,13 @@ func (*tee) Close() error { return nil }
 // drainBytes is the first size of drain's buffer. It suits the events of a stream, and grows for a download.
 const drainBytes = 1 << 10
 
-// drain reads the rest of the body. Once the client has disconnected, it stops after limit bytes in total, as the attempt of
-// a queued job does.
-func (t *tee) drain(limit int64) error {
+// drain reads the rest of the body, and adds it to kept. Once the client has disconnected and kept is full, it stops after limit
+// bytes in total, as the attempt of a queued job does.
+func (t *tee) drain(limit int64, kept *packedBody) error {
 	buf := make([]byte, drainBytes)
-	for !t.disconnected || limit < 0 || t.read <= limit {
+	for !t.disconnected || kept.room > 0 || limit < 0 || t.read <= limit {
 		n, err := t.Read(buf)
+		kept.add(buf[:n])
 		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off
 			return nil
 		}

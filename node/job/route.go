@@ -30,7 +30,8 @@ type Withheld struct {
 
 // Withhold reduces a request that has a Call to what the API shows of it. Its tenant, its queue and its LimitKey stay the same.
 func (r *Request) Withhold() {
-	r.Withheld = &Withheld{Tenant: TenantOf(r), Queue: r.queue(), Limit: r.LimitKey(r.Call.Resource)}
+	tenant := TenantOf(r)
+	r.Withheld = &Withheld{Tenant: tenant, Queue: r.queueOf(tenant), Limit: r.LimitKey(r.Call.Resource)}
 	shown := make([]Header, len(r.Headers))
 	for i, h := range r.Headers {
 		shown[i] = Header{Name: h.Name, Value: h.shown()}

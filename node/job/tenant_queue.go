@@ -60,6 +60,11 @@ func (r *Request) queue() Tenant {
 	if r.Withheld != nil {
 		return r.Withheld.Queue
 	}
+	return r.queueOf(TenantOf(r))
+}
+
+// queueOf is queue for a caller that has the request's tenant.
+func (r *Request) queueOf(t Tenant) Tenant {
 	var branch [3]byte
 	if r.Call != nil && r.Call.Class != 0 {
 		sum := crc32.ChecksumIEEE([]byte(r.Call.Resource + r.Call.Issuer))
@@ -68,7 +73,7 @@ func (r *Request) queue() Tenant {
 	if r.BatchLine != nil {
 		branch[0] |= batchClass
 	}
-	return TenantOf(r).queue(branch, r.Priority)
+	return t.queue(branch, r.Priority)
 }
 
 // LimitKey identifies the requests that share a target's rate limits: those with the same API key for the same resource.
@@ -109,7 +114,7 @@ type Lane struct {
 }
 
 // Order is a sequence number that sorts the entries of a tenant queue. It increases across all queues of a store: an entry that is
-// committed later has a higher Order.
+// accepted later has a higher Order.
 type Order uint64
 
 // AppendKey appends o in big-endian form, so that keys sort in numeric order.

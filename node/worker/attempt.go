@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -36,29 +37,42 @@ type Answer struct {
 	Usage pace.Usage
 }
 
-// attempt sends the request and records the outcome. It describes the outcome in answer, which the clients get even after a panic.
-func (w *Worker) attempt(ctx context.Context, run *abortable, t *queue.Turn, s job.Snapshot, answer *Answer) queue.Verdict {
-	w.Ending.Listeners.Publish(s.Job.ID, events.Dispatching(s))
+// announce reports that the attempt begins.
+func (w *Worker) announce(ctx context.Context, run *jobRun) {
+	w.Ending.Listeners.Publish(run.Job.ID, events.Dispatching(run.Snapshot))
 	if w.Ending.Dispatched != nil {
-		w.Ending.Dispatched(s)
+		w.Ending.Dispatched(run.Snapshot)
 	}
 	crashpoint.Reach(crashpoint.Begun)
-	w.logBegun(ctx, s)
-	d, out := w.send(run, t, s)
+	w.logBegun(ctx, run)
+}
+
+// decide determines the job's next state after an attempt. state says how much of the response the client has received.
+func (w *Worker) decide(run *jobRun, state sink.State) decision {
+	if run.turn.HeldWhileDown() && !run.outcome.NoRetry {
+		return w.Policy.held(run.Snapshot, run.outcome, run.signal.RetryAfter).byMember(run.member)
+	}
+	return run.mode.decide(run, state).byMember(run.member).withUsage(run.usage)
+}
+
+// record records the outcome of an attempt. It describes the outcome in answer, which the clients get even after a panic.
+func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answer *Answer) queue.Verdict {
+	s, t, out := &run.Snapshot, run.turn, &run.outcome
+	d := w.decide(run, state)
 	if reason := run.reason(); reason != "" {
-		d = w.Policy.cancelled(d, out, reason)
+		d = w.Policy.cancelled(d, *out, reason)
 	}
 	w.metrics.attempt(d)
 	series := w.Ending.Metrics.Target(t.Entry.Lane.Target)
 	series.Attempted(&d.attempt)
 	w.logEnded(ctx, s.Job, &d.attempt)
 	if w.Ending.traces(s.Job) {
-		w.Ending.Tracer.AttemptEnded(s, d.attempt, out.StartedAt)
+		w.Ending.Tracer.AttemptEnded(*s, d.attempt, out.StartedAt)
 	}
-	tried := Answer{Outcome: out, Attempt: s.State.Tried, Tried: true}
+	tried := Answer{Outcome: *out, Attempt: s.State.Tried, Tried: true}
 	if d.end == nil {
 		*answer = tried
-		return w.scheduleRetry(ctx, t.Entry, s, &d, answer)
+		return w.scheduleRetry(ctx, t.Entry, *s, &d, answer)
 	}
 	f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
 	v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })

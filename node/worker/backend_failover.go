@@ -18,33 +18,29 @@ const (
 	maxFailoverWait = time.Minute
 )
 
-// sendWithFailover sends a call to the job's member, and returns also the part of the signal that applies to the whole pool. The call of
+// sendWithFailover sends the call to the job's member, and returns the part of the signal that applies to the whole pool. The call of
 // a route moves on to other members for as long as they turn it away. It keeps its permit meanwhile, and so takes the next free slot.
-func (w *Worker) sendWithFailover(
-	run *abortable, s job.Snapshot, c dispatch.Call, do func(dispatch.Call) (dispatch.Outcome, pace.Signal),
-) (out dispatch.Outcome, sig, feedback pace.Signal) {
+func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 	var tried []string
-	for {
-		var refused bool
-		out, sig, feedback, refused = w.sendToMember(run, c, do)
-		if s.Job.Request.Route == "" || !refused && !turnedAway(out) || len(tried) == maxFailovers {
-			return out, sig, feedback
+	for call := run.call; ; run.call = call {
+		feedback, refused := w.sendToMember(run)
+		if run.Job.Request.Route == "" || !refused && !turnedAway(run.outcome) || len(tried) == maxFailovers {
+			return feedback
 		}
 		tried = append(tried, run.member.ID)
-		ctx, cancel := context.WithTimeout(run, min(maxFailoverWait, time.Until(time.UnixMilli(s.Job.Deadline))))
-		moved := w.acquireMember(ctx, run, s, tried)
+		ctx, cancel := context.WithTimeout(run, min(maxFailoverWait, time.Until(time.UnixMilli(run.Job.Deadline))))
+		moved := w.acquireMember(ctx, run, tried)
 		cancel()
 		if !moved {
-			return out, sig, feedback
+			return feedback
 		}
 		w.metrics.failovers.Inc()
 	}
 }
 
-// sendToMember sends a call, whose URL is a path or empty, to the job's member and reports the outcome to the pool.
-func (w *Worker) sendToMember(
-	run *abortable, c dispatch.Call, do func(dispatch.Call) (dispatch.Outcome, pace.Signal),
-) (out dispatch.Outcome, sig, feedback pace.Signal, refused bool) {
+// sendToMember sends the call, whose URL is a path or empty, to the job's member and reports the outcome to the pool.
+func (w *Worker) sendToMember(run *jobRun) (feedback pace.Signal, refused bool) {
+	c, out, sig := &run.call, &run.outcome, &run.signal
 	if c.URL == "" {
 		c.URL = run.member.Address
 	} else {
@@ -54,26 +50,26 @@ func (w *Worker) sendToMember(
 	lease, _ := run.member.Lease.(exchange)
 	routed := lease != nil && run.placement != nil
 	if lease != nil {
-		lease.MarkForwarded(&c)
+		lease.MarkForwarded(c)
 	}
 	if routed {
-		lease.Prepare(&c)
+		lease.Prepare(c)
 	}
-	out, sig = do(c)
+	w.request(run)
 	if out.Class == job.BlockedTarget && !out.MaybeExecuted {
 		// The member's address is at fault and not the job, so another member may succeed.
 		out.Class, sig.Failed = job.ConnectRefused, true
 	}
-	feedback = w.Pools.Report(*run.member, out, sig)
+	feedback = w.Pools.Report(*run.member, *out, *sig)
 	run.leased = false
 	if !routed {
-		return out, sig, feedback, false
+		return feedback, false
 	}
 	sig.RetryAfter = lease.RetryAfter(sig.RetryAfter)
 	if lease.Refused() { // the call is retried like a throttled one if it cannot move at once
 		out.Throttled, out.NoRetry = true, false
 	}
-	return out, sig, feedback, lease.Refused()
+	return feedback, lease.Refused()
 }
 
 // turnedAway reports whether a member has not executed a request, and no client has seen a part of its response.

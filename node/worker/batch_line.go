@@ -5,11 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
@@ -23,23 +19,23 @@ type batchLineMode struct {
 	restBytes int64
 }
 
-func (m *batchLineMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
+func (m *batchLineMode) request(run *jobRun) {
 	if m.w.StoreRest != nil {
-		c.KeepBytes = lineResultBytes
-		c.Overflow = func(ctx context.Context, rest io.Reader) (err error) {
-			m.rest, m.restBytes, err = m.w.StoreRest(ctx, s.Job, rest)
+		run.call.KeepBytes = lineResultBytes
+		run.call.Overflow = func(ctx context.Context, rest io.Reader) (err error) {
+			m.rest, m.restBytes, err = m.w.StoreRest(ctx, run.Job, rest)
 			return err
 		}
 	}
-	return m.queuedMode.request(run, t, s, c)
+	m.queuedMode.request(run)
 }
 
 // decide treats an unreachable target like one that throttles, so that an outage delays a batch instead of failing its lines.
-func (m *batchLineMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, _ sink.State) decision {
-	p := m.w.Policy
+func (m *batchLineMode) decide(run *jobRun, _ sink.State) decision {
+	p, out := m.w.Policy, run.outcome
 	p.ResultMaxBytes = lineResultBytes
 	out.Throttled = out.Throttled || out.Class != "" && !out.MaybeExecuted
-	d := p.decide(retry.Policy.Next, s, out, sig.RetryAfter, rand.Float64())
+	d := p.decide(retry.Policy.Next, run.Snapshot, out, run.signal.RetryAfter, rand.Float64())
 	if d.end != nil && d.end.Result != nil && m.rest != "" {
 		r := d.end.Result
 		r.Truncated, r.Rest, r.Length = true, m.rest, int64(len(r.Body))+m.restBytes

@@ -3,61 +3,33 @@ package worker
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// abortable is the context of the steps of a run that a cancellation cuts short: the waits before the request, and the request.
-// Store writes do not use it, because a cancelled job must still record its outcome.
-type abortable struct {
-	context.Context
-	cancel    context.CancelFunc
-	aborted   atomic.Pointer[string] // the reason given to Worker.Abort; a shutdown does not set it
-	member    *Member                // set for a pool job once its member is picked
-	placement *placement.Call        // set for a route's call to a pool
-	leased    bool                   // the run holds a slot of member
-	sink      *sink.Attempt          // nil unless clients may wait for the response
-	mode      mode                   // set once the job is read
-	usage     pace.Usage             // of the response
-}
-
-// reason returns the reason for the cancellation, or "" if the job has not been cancelled.
-func (a *abortable) reason() string {
-	if reason := a.aborted.Load(); reason != nil {
-		return *reason
-	}
-	return ""
-}
-
-// repeats reports whether the request repeats one that failed at the same backend. A pool's retry may go to another member.
-func (a *abortable) repeats(s job.State) bool { return a.member == nil && s.Retries() > 0 }
-
 // runningJobs indexes the runs in progress. The queue runs a job at most once at a time.
 type runningJobs struct {
 	mu   sync.Mutex // guards runs
-	runs map[job.ID]*abortable
+	runs map[job.ID]*jobRun
 }
 
-func (r *runningJobs) add(ctx context.Context, id job.ID) *abortable {
-	run := new(abortable)
+func (r *runningJobs) add(ctx context.Context, id job.ID) *jobRun {
+	run := new(jobRun)
 	run.Context, run.cancel = context.WithCancel(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.runs == nil {
-		r.runs = make(map[job.ID]*abortable)
+		r.runs = make(map[job.ID]*jobRun)
 	}
 	r.runs[id] = run
 	return run
 }
 
-func (r *runningJobs) remove(id job.ID, run *abortable) {
+func (r *runningJobs) remove(id job.ID, run *jobRun) {
 	run.cancel()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,9 +59,9 @@ func (w *Worker) Cancel(ctx context.Context, s job.Snapshot, reason string) erro
 }
 
 // cancelUnsent ends a job that was aborted before its request was sent.
-func (w *Worker) cancelUnsent(ctx context.Context, t *queue.Turn, s job.Snapshot, reason string) queue.Verdict {
-	t.Release(pace.Signal{})
-	if err := w.Cancel(ctx, s, reason); err != nil {
+func (w *Worker) cancelUnsent(ctx context.Context, run *jobRun, reason string) queue.Verdict {
+	run.turn.Release(pace.Signal{})
+	if err := w.Cancel(ctx, run.Snapshot, reason); err != nil {
 		return w.verdictAfterError("cancel", err)
 	}
 	return queue.Ended

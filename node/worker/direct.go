@@ -37,20 +37,20 @@ func (m directMode) openSink(j *job.Job) (*sink.Attempt, string) {
 	return m.w.Clients.Begin(j)
 }
 
-func (m directMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
-	ctx := c.Sink.Begin(run, m.rules(run, s, c.Timeout))
-	out, sig, _ := m.w.do(ctx, t, c, false)
-	if out.Class == job.Timeout && out.MaybeExecuted && !s.Job.Request.Idempotent() {
-		c.Sink.Expire() // The request is slow, also if the job's own timeout was the shorter one.
+func (m directMode) request(run *jobRun) {
+	ctx := run.sink.Begin(run, m.rules(run, run.Snapshot, run.call.Timeout))
+	m.w.do(ctx, run, false)
+	out, sig := &run.outcome, &run.signal
+	if out.Class == job.Timeout && out.MaybeExecuted && !run.Job.Request.Idempotent() {
+		run.sink.Expire() // The request is slow, also if the job's own timeout was the shorter one.
 	}
-	state := c.Sink.Settle()
+	state := run.sink.Settle()
 	if state == sink.Cut && (out.Class == job.Timeout || out.Class == job.ConnectTimeout) {
 		out.Err = fmt.Errorf("no response within %v", m.w.DirectTimeout)
 	}
 	if sig.Status != 0 {
 		sig.Overload = sig.ReadOverload(out.Header, out.StartedAt.Add(out.Took))
 	}
-	return out, sig
 }
 
 // rules returns the terms of a direct attempt whose own limit is timeout.
@@ -70,7 +70,8 @@ func (m directMode) rules(ctx context.Context, s job.Snapshot, timeout time.Dura
 	return rules
 }
 
-func (m directMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision {
+func (m directMode) decide(run *jobRun, state sink.State) decision {
+	s, out, sig := run.Snapshot, run.outcome, run.signal
 	committed := state == sink.Streaming || state == sink.Overdue
 	if committed {
 		s.State.Committed = s.Job.DirectOnly
@@ -97,7 +98,7 @@ func (m directMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal
 }
 
 // report does nothing, because the caller of Direct reports the outcome.
-func (directMode) report(*abortable, job.ID, Answer) {}
+func (directMode) report(*jobRun, Answer) {}
 
 // unrepeatable reports whether a direct attempt that broke off must not be repeated: the client has seen a part of the response, or
 // the request was slow and the target may have executed it.

@@ -10,9 +10,9 @@ import (
 // Each step of a job is logged at debug level. A failed attempt is logged by its error class, because the error text may
 // contain data from the target. Each function checks the level first, because building the attributes allocates.
 
-func (w *Worker) logBegun(ctx context.Context, s job.Snapshot) {
+func (w *Worker) logBegun(ctx context.Context, run *jobRun) {
 	if w.Logger.Enabled(ctx, slog.LevelDebug) {
-		w.Logger.LogAttrs(ctx, slog.LevelDebug, "attempt begun", append(jobAttrs(s.Job), slog.Int("attempt", s.State.Tried))...)
+		w.Logger.LogAttrs(ctx, slog.LevelDebug, "attempt begun", append(jobAttrs(run.Job), slog.Int("attempt", run.State.Tried))...)
 	}
 }
 

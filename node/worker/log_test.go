@@ -13,10 +13,11 @@ func TestDisabledLoggingDoesNotAllocate(t *testing.T) {
 	e := NewEnding(EndingConfig{Logger: logger})
 	w := New(Config{Logger: logger, Ending: e})
 	s := job.Snapshot{Job: &job.Job{Request: job.Request{URL: "http://target.test/"}}, State: job.State{Tried: 1}}
+	run := &jobRun{Snapshot: s}
 	a := job.Attempt{Number: 1, Status: 503}
 	ctx := t.Context()
 	if n := testing.AllocsPerRun(100, func() {
-		w.logBegun(ctx, s)
+		w.logBegun(ctx, run)
 		w.logEnded(ctx, s.Job, &a)
 		w.logRetry(ctx, s.Job, &a)
 		e.logEnded(ctx, Final{Job: s.Job, End: job.End{Last: &a}}, s.State)

@@ -4,23 +4,23 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// do makes an attempt. At a metered target, it also passes the response's rate-limit headers to the queue as soon as they arrive,
-// and adds the response's token usage to the signal if the queue needs it. With countTokens, do reads the usage at any target.
-// It also measures the response for the adaptive concurrency limit of a target or a pool member.
-func (w *Worker) do(ctx context.Context, t *queue.Turn, c dispatch.Call, countTokens bool) (dispatch.Outcome, pace.Signal, pace.Usage) {
+// do sends the run's call, and sets the run's outcome, signal and usage. At a metered target, it also passes the response's rate-limit
+// headers to the queue as soon as they arrive, and adds the token usage to the signal if the queue needs it. With countTokens, do reads
+// the usage at any target. It also measures the response for the adaptive concurrency limit of a target or a pool member.
+func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
+	t, c, out, sig := run.turn, &run.call, &run.outcome, &run.signal
+	run.usage = pace.Usage{}
 	_, pooled := job.PoolOfTarget(t.Entry.Lane.Target)
 	measured := pooled || t.Adaptive()
 	readUsage := countTokens || measured
 	if !t.Metered() && !readUsage {
-		out, sig := w.Sender.Do(ctx, c)
-		return out, sig, pace.Usage{}
+		*out, *sig = w.Sender.Do(ctx, *c)
+		return
 	}
 	var seen struct { // one variable, because the closure moves it to the heap
 		body       *llm.Reader
@@ -41,19 +41,17 @@ func (w *Worker) do(ctx context.Context, t *queue.Turn, c dispatch.Call, countTo
 			resp.Body = seen.body // outermost, so that the dispatcher uses it too
 		}
 	}
-	out, sig := w.Sender.Do(ctx, c)
-	var usage pace.Usage
+	*out, *sig = w.Sender.Do(ctx, *c)
 	if seen.body != nil && out.Status < http.StatusBadRequest { // a rejection inside a 200 has used no tokens
 		u, ok := seen.body.Usage()
-		usage = pace.Usage{Input: u.Input, Output: u.Output, Reported: ok, Partial: !seen.body.Ended()}
+		run.usage = pace.Usage{Input: u.Input, Output: u.Output, Reported: ok, Partial: !seen.body.Ended()}
 		out.Silent = out.Class != "" && seen.body.Opening()
 	}
 	if seen.queueNeeds {
-		sig.Usage = usage
+		sig.Usage = run.usage
 	}
 	if measured {
 		sig.Tenant = t.Entry.Lane.Tenant.Name().Owner
-		describeWork(&sig, &out, usage, seen.stream)
+		describeWork(sig, out, run.usage, seen.stream)
 	}
-	return out, sig, usage
 }

@@ -3,11 +3,8 @@ package worker
 import (
 	"math/rand/v2"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
@@ -29,24 +26,24 @@ type mode interface {
 	// openSink returns the sink for the response, or nil if no client may ask for it. If the job must not be sent, openSink returns
 	// the reason with which it fails.
 	openSink(j *job.Job) (_ *sink.Attempt, reason string)
-	// request sends one request. An attempt at a pool may send several.
-	request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal)
+	// request sends the run's call once. An attempt at a pool may send several.
+	request(run *jobRun)
 	// decide determines whether the job finishes or is retried. state says how much of the response the client has received.
-	decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision
+	decide(run *jobRun, state sink.State) decision
 	// report passes the recorded outcome to the clients of the sink.
-	report(run *abortable, id job.ID, a Answer)
+	report(run *jobRun, a Answer)
 }
 
 // chooseMode returns the mode of a job's next attempt. It returns nil for a direct-only job that has reached the queue.
-func (w *Worker) chooseMode(s job.Snapshot, direct bool) mode {
+func (w *Worker) chooseMode(run *jobRun, direct bool) mode {
 	switch {
 	case direct:
 		return directMode{w}
-	case s.Job.Tentative(s.State):
+	case run.Job.Tentative(run.State):
 		return nil
-	case s.Job.Relayed() && w.Clients != nil:
+	case run.Job.Relayed() && w.Clients != nil:
 		return relayedMode{queuedMode{w}}
-	case s.Job.Request.BatchLine != nil:
+	case run.Job.Request.BatchLine != nil:
 		return &batchLineMode{queuedMode: queuedMode{w}}
 	default:
 		return queuedMode{w}
@@ -65,21 +62,19 @@ func (m queuedMode) openSink(j *job.Job) (*sink.Attempt, string) {
 	return m.w.Clients.Begin(j)
 }
 
-func (m queuedMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
-	c.KeepWhole = c.Sink != nil // the job's events carry the whole body
-	out, sig, usage := m.w.do(run, t, c, false)
-	run.usage = usage
-	sig.Repeated = run.repeats(s.State)
-	return out, sig
+func (m queuedMode) request(run *jobRun) {
+	run.call.KeepWhole = run.sink != nil // the job's events carry the whole body
+	m.w.do(run, run, false)
+	run.signal.Repeated = run.repeats()
 }
 
-func (m queuedMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, _ sink.State) decision {
-	return m.w.Policy.decide(retry.Policy.Next, s, out, sig.RetryAfter, rand.Float64())
+func (m queuedMode) decide(run *jobRun, _ sink.State) decision {
+	return m.w.Policy.decide(retry.Policy.Next, run.Snapshot, run.outcome, run.signal.RetryAfter, rand.Float64())
 }
 
-func (m queuedMode) report(run *abortable, id job.ID, a Answer) {
+func (m queuedMode) report(run *jobRun, a Answer) {
 	if run.sink != nil {
 		a.Usage = run.usage
-		m.w.Clients.End(id, a)
+		m.w.Clients.End(run.Job.ID, a)
 	}
 }

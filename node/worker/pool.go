@@ -6,7 +6,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -63,10 +62,10 @@ type exchange interface {
 }
 
 // acquireMember picks the member for a pool job's next request, and reports whether there is one.
-func (w *Worker) acquireMember(ctx context.Context, run *abortable, s job.Snapshot, tried []string) bool {
-	h := placement.HistoryOf(&s.State)
-	c := Choice{Pool: s.Job.Request.PoolID, Tried: tried, Avoid: h.Avoid, Suspect: h.Suspect, Call: run.placement}
-	if call := s.Job.Request.Call; call != nil {
+func (w *Worker) acquireMember(ctx context.Context, run *jobRun, tried []string) bool {
+	h := placement.HistoryOf(&run.State)
+	c := Choice{Pool: run.Job.Request.PoolID, Tried: tried, Avoid: h.Avoid, Suspect: h.Suspect, Call: run.placement}
+	if call := run.Job.Request.Call; call != nil {
 		c.Affinity = call.Affinity
 	}
 	var m Member
@@ -82,7 +81,7 @@ func (w *Worker) acquireMember(ctx context.Context, run *abortable, s job.Snapsh
 }
 
 // releaseMember frees the member's slot if no request was reported.
-func (w *Worker) releaseMember(run *abortable) {
+func (w *Worker) releaseMember(run *jobRun) {
 	if b, ok := w.Pools.(Balancer); ok && run.leased {
 		run.leased = false
 		b.Release(*run.member)

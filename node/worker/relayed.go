@@ -4,11 +4,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
@@ -17,19 +14,17 @@ type relayedMode struct{ queuedMode }
 
 func (m relayedMode) openSink(j *job.Job) (*sink.Attempt, string) { return m.w.Clients.Begin(j) }
 
-func (m relayedMode) request(run *abortable, t *queue.Turn, s job.Snapshot, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
-	call := s.Job.Request.Call
+func (m relayedMode) request(run *jobRun) {
+	call := run.Job.Request.Call
 	countTokens := call != nil && call.InputTokens > 0
-	out, sig, usage := m.w.do(run, t, c, countTokens)
-	run.usage = usage
-	sig.Repeated = run.repeats(s.State)
-	return out, sig
+	m.w.do(run, run, countTokens)
+	run.signal.Repeated = run.repeats()
 }
 
 // decide retries only a request that the target has not executed. Every other outcome goes to the client, which has a retry policy
 // of its own.
-func (m relayedMode) decide(s job.Snapshot, out dispatch.Outcome, sig pace.Signal, state sink.State) decision {
-	p := m.w.Policy
+func (m relayedMode) decide(run *jobRun, state sink.State) decision {
+	p, s, out, sig := m.w.Policy, run.Snapshot, run.outcome, &run.signal
 	responded := out.Class == ""
 	rejected := responded && state == sink.Pending && (out.Throttled || out.Status == http.StatusTooManyRequests)
 	switch {

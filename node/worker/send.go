@@ -7,41 +7,38 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// send makes an attempt, releases its slot and decides the job's next state.
-func (w *Worker) send(run *abortable, t *queue.Turn, s job.Snapshot) (decision, dispatch.Outcome) {
-	c := w.call(t, s)
-	if run.sink != nil {
+// send makes an attempt and releases its slot. It returns how much of the response the client has received.
+func (w *Worker) send(run *jobRun) sink.State {
+	w.buildCall(run)
+	if c := &run.call; run.sink != nil {
 		defer run.sink.Settle() // also after a panic
-		run.sink.Number = s.State.Tried
-		c.Sink, c.KeepBytes, c.KeepWhole = run.sink, int64(w.Policy.ResultMaxBytes), s.Job.HasWebhook()
+		run.sink.Number = run.State.Tried
+		c.Sink, c.KeepBytes, c.KeepWhole = run.sink, int64(w.Policy.ResultMaxBytes), run.Job.HasWebhook()
 	}
-	do := func(c dispatch.Call) (dispatch.Outcome, pace.Signal) {
-		c.Inference = runsModel(&s.Job.Request, c.URL)
-		out, sig := run.mode.request(run, t, s, c)
-		sig.RetryAfter = sig.RetryAfter.UpTo(w.Policy.RetryAfterMax)
-		return out, sig
-	}
-	var out dispatch.Outcome
-	var sig, feedback pace.Signal
+	feedback := &run.signal
 	if run.member != nil {
-		out, sig, feedback = w.sendWithFailover(run, s, c, do)
+		feedback = new(w.sendWithFailover(run))
 	} else {
-		out, sig = do(c)
-		feedback = sig
+		w.request(run)
 	}
 	state := run.sink.Settle()
-	dispatch.LeaseOf(run).Keep(int64(cap(out.Body))) // frees the memory that the response does not need
-	t.Release(feedback)
+	dispatch.LeaseOf(run).Keep(int64(cap(run.outcome.Body))) // frees the memory that the response does not need
+	run.turn.Release(*feedback)
 	crashpoint.Reach(crashpoint.Answered)
-	if t.HeldWhileDown() && !out.NoRetry {
-		return w.Policy.held(s, out, sig.RetryAfter).byMember(run.member), out
-	}
-	return run.mode.decide(s, out, sig, state).byMember(run.member).withUsage(run.usage), out
+	return state
+}
+
+// request sends the run's call once, and sets the run's outcome and signal.
+func (w *Worker) request(run *jobRun) {
+	run.call.Inference = runsModel(&run.Job.Request, run.call.URL)
+	run.mode.request(run)
+	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)
 }
 
 // withUsage records the tokens of the attempt.
@@ -64,28 +61,24 @@ func runsModel(r *job.Request, url string) bool {
 	})
 }
 
-// call builds the request to the target.
-func (w *Worker) call(t *queue.Turn, s job.Snapshot) dispatch.Call {
-	r := &s.Job.Request
+// buildCall sets the run's call to the target.
+func (w *Worker) buildCall(run *jobRun) {
+	t, r, c := run.turn, &run.Job.Request, &run.call
 	timeout := time.Duration(r.TimeoutMS) * time.Millisecond
 	if r.TimeoutMS == job.UnsetTimeout {
 		timeout = w.Timeout(t.Entry.Lane.Host())
 	}
+	*c = dispatch.Call{Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout, Verbatim: r.Route != ""}
 	if r.Route != "" {
-		c := dispatch.Call{Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout, Verbatim: true}
-		w.Payloads.Fill(&c, r)
-		return c
+		w.Payloads.Fill(c, r)
+		return
 	}
-	c := dispatch.Call{
-		Method: r.Method, URL: r.URL, Headers: r.Headers, Body: r.Body, Timeout: timeout,
-		Extra: dispatch.Headers(dispatch.Identity{
-			NodeID: w.NodeID, JobID: s.Job.ID.String(), Attempt: s.State.Tried, KeyHash: r.Key().WireHash(),
-		}, LoadOf(t)),
+	c.Extra = dispatch.Headers(dispatch.Identity{
+		NodeID: w.NodeID, JobID: run.Job.ID.String(), Attempt: run.State.Tried, KeyHash: r.Key().WireHash(),
+	}, LoadOf(t))
+	if w.Ending.traces(run.Job) {
+		c.Extra = append(c.Extra, w.Ending.Tracer.AttemptHeaders(run.Snapshot)...)
 	}
-	if w.Ending.traces(s.Job) {
-		c.Extra = append(c.Extra, w.Ending.Tracer.AttemptHeaders(s)...)
-	}
-	return c
 }
 
 // LoadOf returns the queue load to report to the target in the request's headers.

@@ -92,6 +92,7 @@ func (w *Worker) run(ctx context.Context, t *queue.Turn, direct bool) (a Answer,
 	started := time.Now()
 	run := w.running.add(ctx, t.Entry.ID)
 	defer w.running.remove(t.Entry.ID, run)
+	run.turn = t
 	defer func() {
 		if cause := recover(); cause != nil {
 			w.Logger.Error("attempt panicked", "job_id", t.Entry.ID.String(), "panic", cause, "stack", string(debug.Stack()))
@@ -99,54 +100,54 @@ func (w *Worker) run(ctx context.Context, t *queue.Turn, direct bool) (a Answer,
 			v = w.failAfterPanic(ctx, t.Entry.ID, started)
 		}
 	}()
-	v = w.process(ctx, run, t, direct, &a)
+	v = w.process(ctx, run, direct, &a)
 	return a, v
 }
 
 // process takes a job through the steps before its request, and makes the attempt unless one of them ends or requeues the job.
-func (w *Worker) process(ctx context.Context, run *abortable, t *queue.Turn, direct bool, answer *Answer) queue.Verdict {
-	s, err := w.snapshot(ctx, t)
-	if err != nil {
+func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *Answer) queue.Verdict {
+	t := run.turn
+	if err := w.load(ctx, run); err != nil {
 		return w.verdictAfterError("read", err)
 	}
-	if suspect(s.State) {
-		leave := w.quarantine.enter(run, s.Job.Deadline)
+	if suspect(run.State) {
+		leave := w.quarantine.enter(run, run.Job.Deadline)
 		defer leave()
 	}
-	if s.Job.Expired(time.Now()) {
-		return w.expire(ctx, t, s)
+	if run.Job.Expired(time.Now()) {
+		return w.expire(ctx, run)
 	}
-	run.mode = w.chooseMode(s, direct)
+	run.mode = w.chooseMode(run, direct)
 	if run.mode == nil {
-		return w.discardTentative(ctx, t, s)
+		return w.discardTentative(ctx, run)
 	}
 	if !alreadyStarted(t) {
-		s.State, err = w.begin(ctx, t.Entry, s.State, run.mode)
-		if err != nil {
+		if err := w.begin(ctx, run); err != nil {
 			return w.verdictAfterError("begin", err)
 		}
 	}
 	maySend := t.Depart(run)
-	if maySend && s.Job.Request.PoolID != "" {
+	if maySend && run.Job.Request.PoolID != "" {
 		run.placement = t.Placement()
-		maySend = w.acquireMember(run, run, s, nil)
+		maySend = w.acquireMember(run, run, nil)
 		defer w.releaseMember(run) // also after a panic
 	}
 	switch {
 	case run.reason() != "":
-		return w.cancelUnsent(ctx, t, s, run.reason())
-	case s.Job.Expired(time.Now()): // the deadline passed while the store was slow
-		return w.expire(ctx, t, s)
+		return w.cancelUnsent(ctx, run, run.reason())
+	case run.Job.Expired(time.Now()): // the deadline passed while the store was slow
+		return w.expire(ctx, run)
 	case !maySend:
-		return w.requeueUnsent(ctx, s.Job)
+		return w.requeueUnsent(ctx, run.Job)
 	}
 	var reason string
-	run.sink, reason = run.mode.openSink(s.Job)
+	run.sink, reason = run.mode.openSink(run.Job)
 	if reason != "" {
-		return w.cancelUnsent(ctx, t, s, reason)
+		return w.cancelUnsent(ctx, run, reason)
 	}
-	defer func() { run.mode.report(run, s.Job.ID, *answer) }() // also after a panic
-	return w.attempt(ctx, run, t, s, answer)
+	defer func() { run.mode.report(run, *answer) }() // also after a panic
+	w.announce(ctx, run)
+	return w.record(ctx, run, w.send(run), answer)
 }
 
 // requeueUnsent returns a job that may not be sent now to the queue. It undoes the recorded start, so that the start counts
@@ -161,20 +162,22 @@ func (w *Worker) requeueUnsent(ctx context.Context, j *job.Job) queue.Verdict {
 }
 
 // expire fails a job whose deadline passed before it could be sent.
-func (w *Worker) expire(ctx context.Context, t *queue.Turn, s job.Snapshot) queue.Verdict {
-	t.Release(pace.Signal{})
-	return w.finalStep(ctx, "expire", s.Job.ID, func() error { return w.Ending.Expire(ctx, s, w.Policy.FailedTTL) })
+func (w *Worker) expire(ctx context.Context, run *jobRun) queue.Verdict {
+	run.turn.Release(pace.Signal{})
+	return w.finalStep(ctx, "expire", run.Job.ID, func() error { return w.Ending.Expire(ctx, run.Snapshot, w.Policy.FailedTTL) })
 }
 
 // alreadyStarted reports whether the job was stored with its first attempt already started.
 func alreadyStarted(t *queue.Turn) bool { return t.Held != nil && t.Held.State.Open() }
 
-// snapshot returns the job from the queue's cache, or else from the store.
-func (w *Worker) snapshot(ctx context.Context, t *queue.Turn) (job.Snapshot, error) {
-	if t.Held != nil {
-		return *t.Held, nil
+// load gets the run's job from the queue's cache, or else from the store.
+func (w *Worker) load(ctx context.Context, run *jobRun) (err error) {
+	if held := run.turn.Held; held != nil {
+		run.Snapshot = *held
+		return nil
 	}
-	return w.read(ctx, t.Entry.ID)
+	run.Snapshot, err = w.read(ctx, run.turn.Entry.ID)
+	return err
 }
 
 // read reads a job from the store, and retries transient errors.
@@ -186,16 +189,18 @@ func (w *Worker) read(ctx context.Context, id job.ID) (s job.Snapshot, err error
 	return s, err
 }
 
-// begin records the start of the job's next attempt and returns the new state.
-func (w *Worker) begin(ctx context.Context, e job.Entry, now job.State, m mode) (job.State, error) {
-	next, ok := m.begin(now)
+// begin records the start of the job's next attempt, and updates the run's state.
+func (w *Worker) begin(ctx context.Context, run *jobRun) error {
+	next, ok := run.mode.begin(run.State)
 	if !ok {
-		return now, store.ErrStale
+		return store.ErrStale
 	}
 	if ctx.Err() != nil {
-		return now, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
-	return next, w.Ending.storeRetry.Do(ctx, "begin", e.ID, func() error {
+	run.State = next
+	e := run.turn.Entry
+	return w.Ending.storeRetry.Do(ctx, "begin", e.ID, func() error {
 		return store.Certain(ctx, w.Store, e.ID,
 			func(ctx context.Context) error { return w.Store.Begin(ctx, e, next, time.Now()) },
 			func(s job.Snapshot) bool { return s.State.Tried == next.Tried })
@@ -204,12 +209,12 @@ func (w *Worker) begin(ctx context.Context, e job.Entry, now job.State, m mode) 
 
 // discardTentative fails a direct-only job that reached the queue, because it got no direct attempt or a restart interrupted
 // that attempt.
-func (w *Worker) discardTentative(ctx context.Context, t *queue.Turn, s job.Snapshot) queue.Verdict {
-	t.Release(pace.Signal{})
-	f := Final{Job: s.Job, From: s.State, End: job.End{
+func (w *Worker) discardTentative(ctx context.Context, run *jobRun) queue.Verdict {
+	run.turn.Release(pace.Signal{})
+	f := Final{Job: run.Job, From: run.State, End: job.End{
 		Status: job.Failed, At: time.Now().UnixMilli(), Reason: string(job.CrashedWorker),
 	}}
-	return w.finalStep(ctx, "give up", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
+	return w.finalStep(ctx, "give up", run.Job.ID, func() error { return w.Ending.End(ctx, f) })
 }
 
 // failAfterPanic fails a job whose attempt panicked, because a retry would panic again.

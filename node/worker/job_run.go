@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+)
+
+// jobRun is the state of one run. The steps share it instead of passing its large values, which would double the stack of every
+// request in flight.
+//
+// It is also the context of the steps that a cancellation cuts short: the waits before the request, and the request. Store writes do
+// not use it, because a cancelled job must still record its outcome.
+type jobRun struct {
+	context.Context
+	cancel  context.CancelFunc
+	aborted atomic.Pointer[string] // the reason given to Worker.Abort; a shutdown does not set it
+
+	// The run's goroutine owns the other fields.
+	turn *queue.Turn
+	job.Snapshot
+	mode      mode            // set once the job is read
+	member    *Member         // set for a pool job once its member is picked
+	placement *placement.Call // set for a route's call to a pool
+	leased    bool            // the run holds a slot of member
+	sink      *sink.Attempt   // nil unless clients may wait for the response
+
+	// The latest request and what came of it.
+	call    dispatch.Call
+	outcome dispatch.Outcome
+	signal  pace.Signal
+	usage   pace.Usage
+}
+
+// reason returns the reason for the cancellation, or "" if the job has not been cancelled.
+func (r *jobRun) reason() string {
+	if reason := r.aborted.Load(); reason != nil {
+		return *reason
+	}
+	return ""
+}
+
+// repeats reports whether the request repeats one that failed at the same backend. A pool's retry may go to another member.
+func (r *jobRun) repeats() bool { return r.member == nil && r.State.Retries() > 0 }
