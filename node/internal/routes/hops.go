@@ -29,7 +29,10 @@ func (r Result) NotExecuted(err error) bool {
 // better place for it.
 func (w *waiter) returnsToSender(o *outlook, held bool) bool {
 	e := w.client.hop
-	return e != nil && (held || o.failure != nil || e.Spilled && o.rejection != nil)
+	if e == nil {
+		return false
+	}
+	return held || o.failure != nil || o.rejection != nil && (e.Spilled || w.service.Load(w.route).Down)
 }
 
 // Loads returns the Load of each route.
