@@ -92,6 +92,7 @@ func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now tim
 		if out.Status != 0 && out.Status < http.StatusMultipleChoices {
 			l.served(now)
 		}
+		l.refused = l.leavesAfter503(out, now)
 		return
 	case modelapi.UnknownModel:
 		m.quotas.use(call, now).refusedUntil = now.Add(refusalTTL)

@@ -18,6 +18,10 @@ const maxQueuedHops = 16
 
 func isLocal(m *member) bool { return m.region == nil }
 
+func (p *pool) hasRegions() bool {
+	return slices.ContainsFunc(p.members, func(m *member) bool { return !isLocal(m) })
+}
+
 // reachable returns the members that a call may use: the local ones, and the regions that are up and have not just declined such a call.
 func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
 	return only(p.members, func(m *member) bool {

@@ -125,7 +125,7 @@ func (r *Registry) regionsInDemand(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.pools {
-		if now.Sub(e.regionsWantedAt) < 2*maxRecheck && slices.ContainsFunc(e.members, func(m *member) bool { return !isLocal(m) }) {
+		if now.Sub(e.regionsWantedAt) < 2*maxRecheck && e.hasRegions() {
 			return true
 		}
 	}

@@ -1,0 +1,30 @@
+package pool
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// promptRejection is the time within which a 503 that states no reason counts as a rejection. A later one may come from a gateway
+// that has given up on a call that still runs.
+const promptRejection = time.Second
+
+// leavesAfter503 reports whether a call moves on after a 503 that states no reason. It does only in a fleet, as a request to /proxy
+// does, and only in its first attempt, because a call that causes the 503 would otherwise keep every backend resting. The caller holds
+// Registry.mu.
+func (l *lease) leavesAfter503(out dispatch.Outcome, now time.Time) bool {
+	call := l.want.Call
+	if out.Status != http.StatusServiceUnavailable || out.Class != "" || out.Throttled || out.NoRetry {
+		return false
+	}
+	if call.Attempts > 0 || out.Took >= promptRejection || !pace.ReadOverload(out.Status, out.Header, now).Rejects() {
+		return false
+	}
+	if call.Crossed { // its own region decides where it goes next
+		return true
+	}
+	return call.MayCross && l.pool.hasRegions() && !l.lastResort(now)
+}
