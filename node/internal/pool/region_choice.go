@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -67,24 +68,69 @@ func (o *options) hopDelay(m *member, c *conditions) time.Duration {
 	return delay
 }
 
+// staleProbe is how much older than the latest probe of its region a node's probe may be before other nodes are preferred. The node
+// may have hung meanwhile.
+const staleProbe = 2 * sweepInterval
+
+// nodeRank orders the nodes of a region that can take a call. The lowest is the best.
+type nodeRank struct {
+	wait     time.Duration
+	age      time.Duration // of the node's probe, in whole multiples of staleProbe
+	inFlight int
+}
+
+func (a nodeRank) compare(b nodeRank) int {
+	return cmp.Or(cmp.Compare(a.wait, b.wait), cmp.Compare(a.age, b.age), cmp.Compare(a.inFlight, b.inFlight))
+}
+
 // soonest returns the node at which a call would start first, and the time until then. It returns nil and never if no node can take it.
 func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) {
-	delay = never
+	all := g.summarize()
+	least := nodeRank{wait: never}
 	for _, n := range g.nodes {
 		since := n.inFlight - n.reported
-		d := max(n.RoundTrip, time.Nanosecond)
+		r := nodeRank{age: all.probed.Sub(n.Probed).Truncate(staleProbe), inFlight: n.inFlight}
 		switch {
 		case !g.serves(n):
 			continue
 		case since < n.load.Spare:
 		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
-			d += n.load.Wait(since)
+			r.wait = time.Duration(n.load.Ahead(since)) * all.interval
 		default:
 			continue
 		}
-		if d < delay {
-			best, delay = n, d
+		if r.compare(least) < 0 {
+			best, least = n, r
 		}
 	}
-	return best, delay
+	if best == nil {
+		return nil, never
+	}
+	return best, max(all.roundTrip, time.Nanosecond) + least.wait
+}
+
+// regionSummary describes the nodes of a region that serve a route. They are equally far and share their backends, so the differences
+// between their own figures are noise, which would pile the calls up at one node.
+type regionSummary struct {
+	roundTrip time.Duration // the shortest
+	interval  time.Duration // the mean of hop.Load.IntervalUS
+	probed    time.Time     // the latest
+}
+
+func (g *region) summarize() regionSummary {
+	s := regionSummary{roundTrip: never}
+	var count time.Duration
+	for _, n := range g.nodes {
+		if !g.serves(n) {
+			continue
+		}
+		count++
+		s.roundTrip = min(s.roundTrip, n.RoundTrip)
+		s.interval += time.Duration(n.load.IntervalUS) * time.Microsecond
+		if n.Probed.After(s.probed) {
+			s.probed = n.Probed
+		}
+	}
+	s.interval /= max(count, 1)
+	return s
 }

@@ -1,9 +1,6 @@
 package hop
 
-import (
-	"encoding/json"
-	"time"
-)
+import "encoding/json"
 
 // MaxSpare limits Load.Spare for a backend without a concurrency limit, which may still run out of quota. Each response brings a new
 // report, so the number of hops grows quickly while they are served.
@@ -24,10 +21,8 @@ type Load struct {
 	IntervalUS int64 `json:"interval_us,omitzero"`
 }
 
-// Wait returns the expected wait of a call, if the node has got a number of other calls since its report.
-func (l Load) Wait(since int) time.Duration {
-	return time.Duration(int64(max(l.Queued+since+1, 0))*l.IntervalUS) * time.Microsecond
-}
+// Ahead returns the number of intervals that a call waits, if the node has got a number of other calls since its report.
+func (l Load) Ahead(since int) int { return max(l.Queued+since+1, 0) }
 
 // Loads holds a node's Load for each route. It is the value of redirect.LoadHeader.
 type Loads map[string]Load

@@ -1,0 +1,33 @@
+package nodetest_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func TestViaQueuesEvenlyAtTheNodesOfAnotherRegion(t *testing.T) {
+	playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		s.answer("iad", nodetest.Text("iad").Late(10*time.Millisecond))
+		s.startVia().wantFrom(t, "iad") // one node now expects its calls to be short
+		s.answer("iad", nodetest.Text("iad").Late(gpuTime))
+		if took := slowest(t, s.startCalls(3*gpuSlots)); took > 3*gpuTime+gpuTime/2 {
+			t.Errorf("three rounds of calls took %v", took)
+		}
+	})
+}
+
+func TestViaSpreadsCallsOverTheNodesOfAnotherRegion(t *testing.T) {
+	playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		countCrossed(t, <-s.steadily(6, 4*time.Second))
+		for _, name := range []string{"iad-1", "iad-2"} {
+			if served := s.nodes[name].Gauge("aquifer_route_requests_total"); served < 8 {
+				t.Errorf("%s served %v of 24 calls", name, served)
+			}
+		}
+	}, func(c *node.Config) { (*c.Routes["api"].Backends)[0].MaxConcurrent = 100 })
+}
