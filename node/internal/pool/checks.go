@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -28,6 +29,8 @@ type check struct {
 	backend  routing.Backend
 	listPath string
 	call     *sampleCall // may be nil
+	// hop sends the request if the member is a region, which adds its own API key.
+	hop func(context.Context, egress.Request) (*http.Response, error)
 }
 
 func newCheck(pool string, m *member, call *sampleCall) *check {
@@ -77,7 +80,11 @@ func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (d
 	if request.Method == http.MethodPost {
 		request.Extra = append(request.Extra, job.Header{Name: "Content-Type", Value: "application/json"})
 	}
-	authorize(&request, &c.backend)
+	if c.hop != nil {
+		request.Exchange = c.hop
+	} else {
+		authorize(&request, &c.backend)
+	}
 	return r.cfg.Send(ctx, request)
 }
 

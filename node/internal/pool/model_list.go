@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -20,7 +21,7 @@ func (r *Registry) Models(ctx context.Context, q *job.Request) []modelapi.Model 
 		wg.Go(func() {
 			res := r.fetchList(ctx, c)
 			fetched[i] = res.models.list
-			if ctx.Err() == nil {
+			if ctx.Err() == nil && c.hop == nil { // a region's list depends on which of its backends are up
 				r.finish(c, func(m *member, now time.Time) { m.applyList(&res, c, now) })
 			}
 		})
@@ -43,6 +44,11 @@ func (r *Registry) knownModels(q *job.Request) (known []modelapi.Model, checks [
 		d := &m.discovery
 		hasNone := (d.absent || d.unreachable) && now.Before(d.dueAt)
 		switch {
+		case !isLocal(m) && !placement.MayCross(q):
+		case !isLocal(m) && m.backend.Models == nil:
+			if c := r.regionCheck(m, q); c != nil {
+				checks = append(checks, c)
+			}
 		case !m.learnsModels():
 			for name := range m.backend.Models {
 				known = append(known, modelapi.Model{ID: name})

@@ -92,6 +92,7 @@ func Open(r *http.Request) (*http.Request, Envelope, error) {
 // Apply completes the job that routing.NewRequest has built from the result of Open.
 func (e Envelope) Apply(q *job.Request) {
 	q.UserID, q.Priority, q.Relayed, q.Attached = e.User, e.Priority, true, true
+	q.Call = &job.Call{Crossed: true} // a request for the model list never gets the rest of its Call
 	for _, name := range replayHeaders {
 		for _, value := range e.replay[name] {
 			q.Headers = append(q.Headers, job.Header{Name: name, Value: value})
