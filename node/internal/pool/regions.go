@@ -73,6 +73,9 @@ func (r *Registry) expand(route *routing.Route) (members []routing.Backend) {
 			if name == r.fleet.self || slices.Contains(listed, name) { // the first entry for a region applies
 				continue
 			}
+			if len(r.fleet.names) > 0 && !slices.Contains(r.fleet.names, name) { // it may be misspelled, or not yet deployed
+				r.cfg.Logger.Warn("route lists an unknown region", "route", route.Name, "region", name, "known", r.fleet.names)
+			}
 			listed = append(listed, name)
 			r.fleet.client.Declare(route.Name, name)
 			b.Name, b.Region, b.URL = routing.RegionPrefix+name, name, hop.MemberURL(route.Name)
