@@ -148,7 +148,7 @@ export function rawMessage(payload) {
  */
 
 /** @typedef {{ statusCode: number, headers: { "retry-after"?: string } }} Rejection */
-/** @typedef {{ handler: (message: Message) => void, resolve: () => void, reject: (error: unknown) => void, failures: number }} Run */
+/** @typedef {{ handler: (message: Message) => unknown, resolve: () => void, reject: (error: unknown) => void, failures: number }} Run */
 /** @typedef {{ run: Run, socket?: Socket, openedAt: number, healthy: boolean, notBefore: number, failure: string }} Connection */
 
 export class Session {
@@ -169,6 +169,11 @@ export class Session {
   #connection = null; // the current attempt
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer; // the one timer: backoff, handshake timeout or confirmation timeout
+  /** @type {(() => void)[]} */
+  #tasks = []; // socket events and timeouts that wait for the handler, oldest first
+  #busy = false; // a task is running, or the promise of its handler is pending
+  /** @type {Promise<void> | null} */
+  #handling = null; // settles after the promise of the current task's handler
 
   /** @param {Options} options */
   constructor(options) {
@@ -205,12 +210,13 @@ export class Session {
 
   /**
    * Connects and calls handler for each message, reconnecting as often as needed. Acks, events and loss markers arrive
-   * once each, in order. The cursor advances when the handler returns; a promise that it returns is not awaited.
+   * once each, in order. The cursor advances when the handler returns, or when its promise resolves. Until then, later
+   * messages wait in memory, so the handler must not wait for one of them.
    *
    * The result resolves after close, or when the backend ends the session with code 1000. It rejects with a GapError,
    * a CloseError, a HandshakeError, a RefusedError or what the handler throws. After that, run may be called again.
    *
-   * @param {(message: Message) => void} handler
+   * @param {(message: Message) => unknown} handler
    * @returns {Promise<void>}
    */
   run(handler) {
@@ -252,18 +258,62 @@ export class Session {
   }
 
   /**
-   * Ends run. The node passes the codes 1000 and 4000 to 4999 to the backend. Without a code the backend sees 1001.
+   * Ends run once the handler has finished. The node passes the codes 1000 and 4000 to 4999 to the backend. Without a
+   * code the backend sees 1001.
    *
    * @param {number} [code]
    */
   close(code) {
     if (code !== undefined && !endsSession(code)) throw new RangeError(`code must be 1000 or 4000 to 4999, got ${code}`);
-    this.#finish(code)?.resolve();
+    const run = this.#finish(code);
+    if (run) this.#enqueue(run.resolve);
+  }
+
+  /**
+   * Runs task after all earlier tasks and their handlers have finished, which is at once unless a handler is asynchronous.
+   *
+   * @param {() => void} task
+   */
+  #enqueue(task) {
+    this.#tasks.push(task);
+    if (!this.#busy) this.#runTasks();
+  }
+
+  async #runTasks() {
+    this.#busy = true;
+    while (this.#tasks.length > 0) {
+      try {
+        this.#tasks.shift()?.();
+      } catch (error) {
+        this.#finish()?.reject(error);
+      }
+      if (this.#handling) await this.#handling;
+      this.#handling = null;
+    }
+    this.#busy = false;
+  }
+
+  /**
+   * Calls the handler, and then onHandled unless the handler fails.
+   *
+   * @param {Run} run
+   * @param {Message} message
+   * @param {() => void} [onHandled]
+   */
+  #deliver(run, message, onHandled) {
+    const { handler } = run;
+    const result = /** @type {Partial<PromiseLike<unknown>> | undefined} */ (handler(message));
+    if (typeof result?.then !== "function") return onHandled?.();
+    this.#handling = Promise.resolve(result)
+      .then(() => onHandled?.())
+      .catch((error) => {
+        if (this.#run === run) this.#finish();
+        run.reject(error);
+      });
   }
 
   /** @param {Run} run */
   #connect(run) {
-    this.#url.searchParams.set("after", this.#cursor);
     /** @type {Connection} */
     const connection = { run, openedAt: 0, healthy: false, notBefore: 0, failure: "" };
     /**
@@ -272,15 +322,13 @@ export class Session {
      * @type {<Args extends unknown[]>(listener: (...args: Args) => void) => (...args: Args) => void}
      */
     const guard = (listener) => (...args) => {
-      if (this.#connection !== connection) return;
-      try {
-        listener(...args);
-      } catch (error) {
-        this.#fail(error);
-      }
+      this.#enqueue(() => {
+        if (this.#connection === connection) listener(...args);
+      });
     };
     this.#connection = connection;
     guard(() => {
+      this.#url.searchParams.set("after", this.#cursor);
       const socket = this.#createSocket(this.#url.href, this.#protocol);
       connection.socket = socket;
       socket.onopen = guard(() => this.#opened(connection));
@@ -305,22 +353,28 @@ export class Session {
    * @param {Message} message
    */
   #receive(connection, message) {
-    const { handler } = connection.run;
+    const { run } = connection;
     if (message.type === "ack" || message.type === "event" || message.type === "loss") {
       const cursor = /** @type {string} */ (message.stream_id); // the handler may change the message
       if (isAfter(cursor, this.#cursor)) {
-        handler(message);
-        this.#cursor = cursor;
-        connection.healthy = true;
+        this.#deliver(run, message, () => {
+          this.#cursor = cursor;
+          connection.healthy = true;
+        });
       }
     } else if (message.type === "error" && message.reason === "maybe_executed") {
       if (!this.#reported.has(message.stream_id)) {
-        handler(message);
-        this.#reported.add(message.stream_id);
-        if (this.#reported.size > MAX_REPORTS) this.#reported.delete(this.#reported.values().next().value);
+        this.#deliver(run, message, () => {
+          this.#reported.add(message.stream_id);
+          if (this.#reported.size > MAX_REPORTS) this.#reported.delete(this.#reported.values().next().value);
+        });
       }
+    } else if (message.type === "error" && message.reason === "backend_refused") {
+      this.#deliver(run, message, () => {
+        throw new RefusedError(message.code ?? 0);
+      });
     } else if (this.#apply(connection, message)) {
-      handler(message);
+      this.#deliver(run, message);
     }
     if (this.#connection === connection) this.#awaitConfirmation(connection);
   }
@@ -345,9 +399,6 @@ export class Session {
         break;
       case "error replay_gap":
         throw new GapError(this.#cursor, message);
-      case "error backend_refused":
-        connection.run.handler(message);
-        throw new RefusedError(message.code ?? 0);
       case "error server_draining":
         return false; // the command stays queued for the next connection
       case "error invalid_message":
@@ -407,7 +458,7 @@ export class Session {
    */
   #awaitConfirmation(connection) {
     if (this.#pending.size > 0) this.#expireIn(connection, this.#options.confirmTimeoutMs, "no response to a command");
-    else clearTimeout(this.#timer);
+    else this.#clearTimer();
   }
 
   /**
@@ -424,13 +475,17 @@ export class Session {
    * @param {() => void} callback
    */
   #setTimer(ms, callback) {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(callback, Math.min(ms, 2 ** 31 - 1)); // a longer timeout would fire at once
+    this.#clearTimer();
+    const expire = () => {
+      if (this.#timer === timer) callback(); // a message that waited for the handler may have cleared it
+    };
+    const timer = setTimeout(() => this.#enqueue(expire), Math.min(ms, 2 ** 31 - 1)); // a longer timeout would fire at once
+    this.#timer = timer;
   }
 
-  /** @param {unknown} error */
-  #fail(error) {
-    this.#finish()?.reject(error);
+  #clearTimer() {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
   }
 
   /**
@@ -447,7 +502,7 @@ export class Session {
 
   /** @param {number} [code] */
   #disconnect(code) {
-    clearTimeout(this.#timer);
+    this.#clearTimer();
     const socket = this.#connection?.socket;
     this.#connection = null;
     if (code === undefined) socket?.close();

@@ -270,3 +270,64 @@ test("a raw backend gets subprotocols, text and bytes", (t) => {
   for (const message of ["", "hi", Uint8Array.of(0, 255)]) assert.deepEqual(rawMessage(rawPayload(message)), message);
   for (const json of ["null", '"hi"', '{"a":1,"$text":"b"}']) assert.equal(rawMessage(JSON.parse(json)), json);
 });
+
+// startAsync runs a session whose handler's promises the test settles.
+function startAsync(t) {
+  const f = start(t);
+  f.session.close();
+  f.calls = [];
+  f.result = f.session.run((m) => new Promise((resolve, reject) => f.calls.push({ id: m.message_id, resolve, reject })));
+  f.seen = () => f.calls.map((call) => call.id);
+  f.resolve = () => {
+    f.calls.at(-1).resolve();
+    return new Promise(setImmediate);
+  };
+  f.open();
+  return f;
+}
+
+test("an async handler finishes before the cursor moves, the next message arrives or the run ends", async (t) => {
+  const f = startAsync(t);
+  f.receive(event("a", "7-1"), event("b", "7-2"));
+  f.drop(1000);
+  assert.deepEqual([f.seen(), f.session.cursor], [["a"], "0-0"]);
+  await f.resolve();
+  assert.deepEqual([f.seen(), f.session.cursor], [["a", "b"], "7-1"]);
+  f.resolve();
+  await f.result;
+  assert.equal(f.session.cursor, "7-2");
+});
+
+test("an async handler's error ends the run, and the next run gets the message again", async (t) => {
+  const f = startAsync(t);
+  f.receive(event("a", "7-1"), event("b", "7-2"));
+  await f.resolve();
+  f.receive(event("c", "7-3"));
+  f.calls[1].reject(new Error("database down"));
+  await assert.rejects(f.result, /database down/);
+  f.run();
+  await new Promise(setImmediate);
+  assert.deepEqual([f.seen(), f.after()], [["a", "b"], "7-1"]);
+});
+
+test("close waits for an async handler, and delivers nothing more", async (t) => {
+  const f = startAsync(t);
+  f.receive(event("a", "7-1"), event("b", "7-2"));
+  f.session.close();
+  const cursorAtEnd = f.result.then(() => f.session.cursor);
+  await new Promise(setImmediate);
+  await f.resolve();
+  assert.deepEqual([f.seen(), await cursorAtEnd], [["a"], "7-1"]);
+});
+
+test("a confirmation that waits for a slow handler does not time out", async (t) => {
+  const f = startAsync(t);
+  f.receive(event("a", "7-1"));
+  f.session.send(1, "c");
+  f.receive(recorded("c", "7-2"));
+  f.fire(60_000, 60_000);
+  await f.resolve();
+  await f.resolve();
+  assert.deepEqual([f.session.pending, f.socket.closedWith], [[], undefined]);
+  assert.ok(f.idle());
+});
