@@ -58,8 +58,8 @@ func run(p *process) exitCode {
 	if err != nil {
 		return report(p.stderr, err)
 	}
-	if p.env(completionVar) != "" {
-		return complete(parser)
+	if line := p.env(completionVar); line != "" {
+		return complete(parser, line)
 	}
 	ctx, err := parser.Parse(normalizeArgs(p.args))
 	switch {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"strings"
 
 	"github.com/alecthomas/kong"
 	"github.com/willabides/kongplete"
@@ -47,8 +48,13 @@ Try next: aquifer job <Tab>
 `
 }
 
-// complete prints the words that can follow the command line in completionVar.
-func complete(parser *kong.Kong) (code exitCode) {
+// complete prints the words that can follow line, the value of completionVar.
+func complete(parser *kong.Kong, line string) (code exitCode) {
+	// A flag in place of a command belongs to the default command, which kongplete does not know.
+	if words := strings.Fields(line); len(words) > 1 && strings.HasPrefix(words[1], "-") {
+		root := parser.Model.Node
+		root.Flags, root.Children = append(root.Flags, root.DefaultCmd.Flags...), nil
+	}
 	kongplete.Complete(parser, kongplete.WithExitFunc(func(c int) { code = exitCode(c) }))
 	return code
 }
