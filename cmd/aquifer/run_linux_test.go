@@ -31,6 +31,9 @@ func TestRunReplacesANodeThatWasKilled(t *testing.T) {
 	if nodes := w.nodes(); len(nodes) == 1 && nodes[0] == dead {
 		t.Error("the first node still serves")
 	}
+	if out := c.end(); !strings.Contains(out, "warning: the node died and was replaced") {
+		t.Errorf("printed %q", out)
+	}
 }
 
 func TestRunOnATerminalShowsAStatusLineAndPassesOnCtrlC(t *testing.T) {

@@ -86,6 +86,9 @@ func (o Options) summarize(m *member, interrupted bool) {
 	if r.KeepError != "" {
 		o.printf("warning: --resume has not kept every response: %s", r.KeepError)
 	}
+	if err == nil && m.nodeDied {
+		o.printf("warning: the node died and was replaced; the summary omits earlier calls, and --resume replayed no later ones")
+	}
 	if err == nil && !o.Quiet {
 		for _, line := range r.summary() {
 			o.printf("%s", line)

@@ -116,7 +116,13 @@ func (o Options) nameFlags(problems string) string {
 			problems = regexp.MustCompile(`(?m)^  routes\.\S+\.`+f.key).ReplaceAllLiteralString(problems, "  "+f.flag)
 		}
 	}
-	return strings.Join(slices.Compact(strings.Split(problems, "\n")), "\n")
+	var distinct []string
+	for line := range strings.SplitSeq(problems, "\n") {
+		if !slices.Contains(distinct, line) {
+			distinct = append(distinct, line)
+		}
+	}
+	return strings.Join(distinct, "\n")
 }
 
 // limits returns the keys that the flags set for every route.

@@ -24,6 +24,7 @@ type hello struct {
 	APIKeys       environment       // the variables that Config names, which are never written to disk
 	Origins       map[string]string // by route
 	Unbound       string            // YAML that is only validated; see plan.checkUnbound
+	UsedTokens    int64             // the part of MaxTokens that the command has used at earlier nodes
 	Rejoined      bool              // the command has outlived a node
 	Intercept     *interception     // nil without --intercept
 	Batch         *batchOwner       // set by aquifer batch, whose second descriptor is its journal
@@ -52,6 +53,7 @@ type report struct {
 
 	GaveUp      int64 // calls that the program abandoned while they waited, and that no retry has taken over
 	PatienceMS  int64 // the longest that one of them waited
+	UsedTokens  int64 // counted against --max-tokens, also at earlier nodes
 	OverLimit   int64 // calls that --max-tokens has rejected
 	CachesByURL bool  // a call came from a program that has the URL in the keys of its cache
 	Descendant  int   // the ID of a process for which the session goes on after the command's exit, or 0

@@ -115,10 +115,11 @@ func (o Options) printf(format string, args ...any) {
 
 // member is aquifer run's side of a session.
 type member struct {
-	hello hello
-	files []syscall.Conn
-	setup nodeSetup
-	conn  *conn
+	hello    hello
+	files    []syscall.Conn
+	setup    nodeSetup
+	conn     *conn
+	nodeDied bool // another node has replaced the first
 	// unusualAddress is why the command has not got the user's first address, or nil.
 	unusualAddress error
 }
@@ -167,9 +168,11 @@ func (m *member) watch(exited <-chan struct{}, show func(string)) error {
 		}
 		r, err := m.conn.ask(poll{})
 		if show(r.status()); err == nil {
+			m.hello.UsedTokens = r.UsedTokens
 			continue
 		}
 		_ = m.conn.Close()
+		m.nodeDied = true
 		if _, err := m.join(); err != nil {
 			return err
 		}

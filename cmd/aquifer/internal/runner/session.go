@@ -171,12 +171,14 @@ func (s *session) report() report {
 	}
 	s.mu.Unlock()
 	r.CachesByURL, r.OverLimit = s.cachesByURL.Load(), s.rejected.Load()
+	r.UsedTokens = s.UsedTokens + s.estimated.Load()
 	routes, _ := s.node.Client().Routes(context.Background(), s.User) // fails only if the node has stopped
 	for _, route := range routes {
 		for _, k := range route.Keys {
 			r.Waiting, r.InFlight = r.Waiting+k.Waiting, r.InFlight+k.InFlight
 			r.Calls, r.Failed, r.Throttled = r.Calls+k.Calls, r.Failed+k.Failed, r.Throttled+k.Throttled
 			r.WaitMS += k.WaitTotalMS
+			r.UsedTokens += k.InputTokens + k.OutputTokens
 			if k.Waiting > 0 && k.DrainMS >= r.DrainMS {
 				r.DrainMS, r.Bottleneck = k.DrainMS, k.Bottleneck
 			}

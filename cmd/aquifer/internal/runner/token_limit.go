@@ -24,11 +24,7 @@ func (s *session) limitReached() bool {
 	if s.overLimit.Load() {
 		return true
 	}
-	used := s.estimated.Load()
-	for _, t := range s.report().Tokens {
-		used += t.Input + t.Output
-	}
-	if used < s.MaxTokens {
+	if s.report().UsedTokens < s.MaxTokens {
 		return false
 	}
 	if s.overLimit.CompareAndSwap(false, true) {
