@@ -20,10 +20,11 @@ type submitCommand struct {
 	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line, or is a JSON array; - is standard input." placeholder:"PATH"`
 	FromLine int      `help:"Skip the lines of --file before this one." placeholder:"N"`
 
-	Job  jobFlags `embed:"" group:"The job:"`
-	Sync bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
-	Wait bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
-	JSON bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
+	Job     jobFlags `embed:"" group:"The job:"`
+	Sync    bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
+	Wait    bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
+	Observe bool     `help:"With --wait, leave the job's webhook alone. Without this flag, the node skips the webhook once the result is printed here."`
+	JSON    bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
 	nodeFlags
 }
 
@@ -75,6 +76,10 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 		return &exitError{code: exitUsage} // the key belongs to a different job, which printReceipt has reported
 	case !c.Wait:
 		return nil
+	case c.Observe:
+		return follow(p.stdout, node.Observe(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
+	case s.WebhookURL != "":
+		_, _ = fmt.Fprintln(p.stderr, "note: --wait replaces the job's webhook; to keep the webhook, add --observe")
 	}
 	return follow(p.stdout, node.Watch(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
 }
