@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,7 +22,8 @@ const runTargetsVar, runIDVar = runner.TargetsVariable, runner.IDVariable
 // runCommand runs a program whose API calls go through a node.
 type runCommand struct {
 	Resume        runName    `placeholder:"NAME" help:"Keep successful responses under this name, and replay those of earlier runs."`
-	RPS           nonEmpty   `name:"rps" placeholder:"RATE" help:"Limit each API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
+	RPS           nonEmpty   `name:"rps" xor:"rate" placeholder:"RATE" help:"Limit each API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
+	RPM           rpmFlag    `name:"rpm" xor:"rate" placeholder:"N" help:"Limit each API to this many requests a minute."`
 	TPM           nonEmpty   `name:"tpm" placeholder:"TOKENS" help:"Limit each API to this many tokens a minute."`
 	MaxTokens     tokenCount `placeholder:"TOKENS" help:"Reject further calls once the command has used this many input and output tokens."`
 	MaxConcurrent nonEmpty   `placeholder:"N" help:"Limit each API to this many calls in flight."`
@@ -51,7 +53,7 @@ func (c runCommand) Run(p *process) error {
 	code, err := runner.Run(runner.Options{
 		TPM: string(c.TPM), MaxTokens: int64(c.MaxTokens), StateDir: stateDir,
 		Command: c.Command, Environ: p.environ, Stderr: p.stderr,
-		Config: string(c.Config), RPS: string(c.RPS), MaxConcurrent: string(c.MaxConcurrent), MaxWait: string(c.MaxWait),
+		Config: string(c.Config), RPS: cmp.Or(c.RPM.rate, string(c.RPS)), MaxConcurrent: string(c.MaxConcurrent), MaxWait: string(c.MaxWait),
 		Resume: string(c.Resume), Responses: dir, Quiet: c.Quiet, Console: c.Console, Intercept: c.Intercept,
 	})
 	switch {

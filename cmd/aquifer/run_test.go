@@ -198,6 +198,8 @@ func TestRunPassesOnStreamsAndExitCode(t *testing.T) {
 		{[]string{"--", "no-such-command"}, 127, "not found"},
 		{[]string{"--"}, 2, "command"},
 		{[]string{"--rps", "fast", "true"}, 2, "valid:\n  --rps must be a number"},
+		{[]string{"--rpm", "5/s", "true"}, 2, `--rpm: must be a positive number of requests a minute, got "5/s"`},
+		{[]string{"--rpm", "60", "--rps", "1", "true"}, 2, "--rps and --rpm can't be used together"},
 		{[]string{"--resume", "../x", "true"}, 2, "--resume: must be 1 to 100 letters"},
 	} {
 		cmd := w.command(append([]string{"run"}, c.args...)...)

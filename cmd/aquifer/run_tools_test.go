@@ -157,7 +157,7 @@ func TestMaxTokensRejectsLaterCalls(t *testing.T) {
 func TestMaxTokensCountsAStreamWithoutUsageAndRejectsWaitingCalls(t *testing.T) {
 	w := newRunWorld(t)
 	console := w.console()
-	c := w.start("--max-tokens", "5", "--rps", "1/min")
+	c := w.start("--max-tokens", "5", "--rpm", "1")
 	stream, err := c.send(t.Context(), "POST", "/stream")
 	if err != nil {
 		t.Fatal(err)

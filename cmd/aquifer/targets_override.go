@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -62,6 +61,7 @@ func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 // limitCommand replaces or removes the limit override of a host.
 type limitCommand struct {
 	RPS           *rateFlag      `name:"rps" xor:"rps" placeholder:"RATE" help:"Requests a second, or a rate such as 300/min."`
+	RPM           *rpmFlag       `name:"rpm" xor:"rps" placeholder:"N" help:"Requests a minute."`
 	MaxConcurrent *int           `xor:"concurrent" placeholder:"N" help:"Requests in flight."`
 	For           *time.Duration `xor:"for" placeholder:"TIME" help:"Remove the override after this long, such as 30m (default: never)."`
 	Clear         bool           `xor:"rps,concurrent,for" help:"Remove the override."`
@@ -69,6 +69,9 @@ type limitCommand struct {
 }
 
 func (c *limitCommand) Run(p *process, remote *client.Client) error {
+	if c.RPM != nil {
+		c.RPS = &c.RPM.rps
+	}
 	if c.RPS == nil && c.MaxConcurrent == nil && !c.Clear {
 		return fail(exitUsage, "give --rps, --max-concurrent or --clear")
 	}
@@ -82,16 +85,6 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	return c.apply(p, remote, func(ctx context.Context, host string) ([]client.Target, error) {
 		return remote.LimitTarget(ctx, host, limits)
 	})
-}
-
-// rateFlag is a rate in requests a second.
-type rateFlag float64
-
-// UnmarshalText accepts the forms of the YAML file.
-func (f *rateFlag) UnmarshalText(text []byte) error {
-	rps, err := node.ParseRate(string(text))
-	*f = rateFlag(rps)
-	return err
 }
 
 const overrideScope = `An override survives restarts and applies only to the node at --server. With tokens, it needs an
@@ -114,7 +107,7 @@ func (*resumeCommand) examples() string {
 
 func (*limitCommand) examples() string {
 	return `Examples:
-  aquifer targets limit api.example.com --rps 300/min --max-concurrent 4
+  aquifer targets limit api.example.com --rpm 300 --max-concurrent 4
   aquifer targets limit api.example.com --rps 1 --for 30m
   aquifer targets limit api.example.com --clear
 
