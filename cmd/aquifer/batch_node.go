@@ -17,7 +17,8 @@ import (
 // temporaryFlags configure the node that aquifer batch shares with aquifer run.
 type temporaryFlags struct {
 	Provider      nonEmpty `placeholder:"NAME" help:"Provider, such as groq, or a route of --config (default: by the format and the model)."`
-	RPS           nonEmpty `name:"rps" placeholder:"RATE" help:"Limit the API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
+	RPS           nonEmpty `name:"rps" xor:"rate" placeholder:"RATE" help:"Limit the API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
+	RPM           rpmFlag  `name:"rpm" xor:"rate" placeholder:"N" help:"Limit the API to this many requests a minute."`
 	TPM           nonEmpty `name:"tpm" placeholder:"TOKENS" help:"Limit the API to this many tokens a minute."`
 	MaxConcurrent nonEmpty `placeholder:"N" help:"Limit the API to this many calls in flight (default for a local server: auto)."`
 	Config        nonEmpty `placeholder:"FILE" help:"YAML file with more routes and limits."`
@@ -63,7 +64,7 @@ func (n *batchNode) connect(api batchrun.API, tag string, journal *os.File) (*ba
 	}
 	c, leave, err := runner.OpenBatch(runner.Options{
 		Environ: p.environ, Stderr: p.stderr, Config: string(f.Config), Console: f.Console,
-		RPS: string(f.RPS), TPM: string(f.TPM), MaxConcurrent: string(f.MaxConcurrent),
+		RPS: cmp.Or(f.RPM.rate, string(f.RPS)), TPM: string(f.TPM), MaxConcurrent: string(f.MaxConcurrent),
 	}, api, n.route(p, api), tag, journal)
 	if err == nil {
 		n.leave = leave
