@@ -4,7 +4,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import openai
@@ -53,7 +53,39 @@ def test_run_routes_new_clients_and_restores_the_environment(
         raise KeyError
     assert dict(os.environ) == before
     assert len(target.calls) == 2
-    assert "an existing OpenAI client bypasses this run; create it again\naquifer: 1 call," in capsys.readouterr().err
+    messages = capsys.readouterr().err
+    assert ("an existing OpenAI client bypasses this run" in messages) == intercept
+    assert f"aquifer: {'1 call' if intercept else '2 calls'}," in messages
+
+
+def test_an_existing_client_follows_nested_runs_and_works_afterwards(
+    target: Target, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with openai.OpenAI(max_retries=0) as llm:
+        with aquifer.run():
+            with aquifer.run():
+                ask(llm)
+            ask(llm)
+            ask(llm)
+        ask(llm)
+    assert len(target.calls) == 4
+    assert re.findall(r"aquifer: (\d) call", capsys.readouterr().err) == ["1", "2"]
+
+
+@pytest.mark.parametrize("kind", ["another address", "a proxy", "the module's"])
+def test_a_client_that_cannot_be_routed_stays_unchanged(
+    kind: str, target: Target, capsys: pytest.CaptureFixture[str]
+) -> None:
+    clients: dict[str, Callable[[], openai.OpenAI]] = {
+        "another address": lambda: openai.OpenAI(base_url=target.url + "/other/v1"),
+        "a proxy": lambda: openai.OpenAI(http_client=openai.DefaultHttpxClient(proxy=target.url)),
+        "the module's": openai._ModuleClient,
+    }
+    with clients[kind]() as llm:
+        address = llm.base_url
+        with aquifer.run():
+            assert llm.base_url == address
+    assert "client bypasses this run" in capsys.readouterr().err
 
 
 def test_start_replaces_its_run_and_keeps_clients_working(target: Target, capsys: pytest.CaptureFixture[str]) -> None:

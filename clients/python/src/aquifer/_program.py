@@ -1,15 +1,11 @@
 """Inspects the program that calls run or start."""
 
-import gc
 import json
 import os
 import sys
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
-
-_SDK_CLIENTS = {"openai": ("OpenAI", "AsyncOpenAI"), "anthropic": ("Anthropic", "AsyncAnthropic")}
 
 
 @contextmanager
@@ -31,20 +27,3 @@ def _saved_cells(notebook: str) -> list[str]:
     with suppress(OSError, ValueError, KeyError), open(notebook, encoding="utf-8") as file:
         return ["".join(cell["source"]) for cell in json.load(file)["cells"] if cell["cell_type"] == "code"]
     return []
-
-
-def earlier_clients(base_urls: Collection[str]) -> list[str]:
-    """Return the class names of the OpenAI and Anthropic clients that have none of these base URLs."""
-    classes = tuple(
-        getattr(sys.modules[module], name)
-        for module, names in _SDK_CLIENTS.items()
-        for name in names
-        if hasattr(sys.modules.get(module), name)
-    )
-    if not classes:
-        return []
-    gc.collect()  # an unused client has reference cycles
-    # isinstance would evaluate lazy proxies.
-    clients: list[Any] = [value for value in gc.get_objects() if issubclass(type(value), classes)]
-    routed = tuple(url.rstrip("/") for url in base_urls)
-    return sorted({type(c).__name__ for c in clients if not str(getattr(c, "base_url", "")).startswith(routed)})

@@ -11,16 +11,21 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, Literal, TypedDict, cast
 
 from typing_extensions import Self, Unpack
 
 from ._command import find_command
-from ._program import earlier_clients, source_file
+from ._program import source_file
+from ._sdk_clients import route_clients
 
 _PLACEHOLDER = "import json, os; print(json.dumps(dict(os.environ)), flush=True); os.read(0, 1)"
 _EXIT_USAGE = 2
+_BYPASS_WARNING = (
+    "aquifer: warning: an existing {} client bypasses this run; "
+    "create it again, and pass intercept=True if it has its own base_url"
+)
 
 
 class RunOptions(TypedDict, total=False):
@@ -28,6 +33,7 @@ class RunOptions(TypedDict, total=False):
 
     resume: str | None
     rps: float | str | None  # such as 5 or "300/min"
+    rpm: float | None
     tpm: int | str | None
     max_tokens: int | None
     max_concurrent: int | Literal["auto"] | None
@@ -46,6 +52,7 @@ class Run:
         if self._resume and any(other._resume == self._resume for other in _active):
             raise ValueError(f"resume must differ from that of an enclosing run, got {self._resume!r}")
         before = dict(os.environ)
+        self._routed_clients = ExitStack()
         with source_file() as source:
             placeholder = [sys.executable, "-I", "-S", "-c", _PLACEHOLDER, source]
             self._process = subprocess.Popen(
@@ -61,9 +68,10 @@ class Run:
             self._output = cast(IO[bytes], self._process.stdout)
             try:
                 after = self._read_environment()
-                _warn_of_earlier_clients(options, after)
+                for name in route_clients(before, after, self._routed_clients):
+                    print(_BYPASS_WARNING.format(name), file=sys.stderr)
             except BaseException:
-                with self._process:
+                with self._process, self._routed_clients:
                     self._process.kill()
                 raise
         names = before.keys() | after.keys()
@@ -89,6 +97,7 @@ class Run:
                 _active.pop()._close()
 
     def _close(self) -> None:
+        self._routed_clients.close()
         for name, (earlier, ours) in self._changes.items():
             if os.environ.get(name) == ours:  # otherwise the program has set it since
                 _set_variable(name, earlier)
@@ -117,7 +126,9 @@ _started: Run | None = None  # by the latest call of start
 
 @contextmanager
 def run(**options: Unpack[RunOptions]) -> Iterator[Run]:
-    """Send the calls of SDK clients that are created in the block through a temporary node.
+    """Send the calls of SDK clients through a temporary node.
+
+    That covers the clients that are created in the block, and the existing ones of OpenAI's and Anthropic's SDKs.
 
     The options are the flags of aquifer run, and an invalid value raises ValueError. The run changes os.environ, so it
     applies to all threads and to new child processes.
@@ -152,12 +163,6 @@ def _flags(options: RunOptions) -> list[str]:
         elif value is not None and value is not False:
             flags.append(f"{flag}={os.fspath(value) if isinstance(value, os.PathLike) else value}")
     return flags
-
-
-def _warn_of_earlier_clients(options: RunOptions, environment: dict[str, str]) -> None:
-    base_urls = [] if options.get("intercept") else json.loads(environment["AQUIFER_RUN_TARGETS"])
-    for name in earlier_clients(base_urls):
-        print(f"aquifer: warning: an existing {name} client bypasses this run; create it again", file=sys.stderr)
 
 
 def _set_variable(name: str, value: str | None) -> None:
