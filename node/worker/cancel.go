@@ -13,12 +13,18 @@ import (
 
 // runningJobs indexes the runs in progress. The queue runs a job at most once at a time.
 type runningJobs struct {
+	spare sync.Pool // of *runState
+
 	mu   sync.Mutex // guards runs
 	runs map[job.ID]*jobRun
 }
 
 func (r *runningJobs) add(ctx context.Context, id job.ID) *jobRun {
-	run := new(jobRun)
+	state, ok := r.spare.Get().(*runState)
+	if !ok {
+		state = new(runState)
+	}
+	run := &jobRun{runState: state}
 	run.Context, run.cancel = context.WithCancel(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -31,6 +37,9 @@ func (r *runningJobs) add(ctx context.Context, id job.ID) *jobRun {
 
 func (r *runningJobs) remove(id job.ID, run *jobRun) {
 	run.cancel()
+	*run.runState = runState{}
+	r.spare.Put(run.runState)
+	run.runState = nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.runs, id)

@@ -12,17 +12,19 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// jobRun is the state of one run. The steps share it instead of passing its large values, which would double the stack of every
-// request in flight.
-//
-// It is also the context of the steps that a cancellation cuts short: the waits before the request, and the request. Store writes do
-// not use it, because a cancelled job must still record its outcome.
+// jobRun is one run of a job. It is the context of the steps that a cancellation cuts short: the waits before the request, and the
+// request. Store writes do not use it, because a cancelled job must still record its outcome.
 type jobRun struct {
 	context.Context
 	cancel  context.CancelFunc
 	aborted atomic.Pointer[string] // the reason given to Worker.Abort; a shutdown does not set it
 
-	// The run's goroutine owns the other fields.
+	*runState // nil once the run has ended
+}
+
+// runState is what the steps of a run share. Passing its large values instead would double the stack of every request in flight.
+// The run's goroutine owns it, and the next run reuses it.
+type runState struct {
 	turn *queue.Turn
 	job.Snapshot
 	mode      mode            // set once the job is read

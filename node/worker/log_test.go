@@ -13,7 +13,7 @@ func TestDisabledLoggingDoesNotAllocate(t *testing.T) {
 	e := NewEnding(EndingConfig{Logger: logger})
 	w := New(Config{Logger: logger, Ending: e})
 	s := job.Snapshot{Job: &job.Job{Request: job.Request{URL: "http://target.test/"}}, State: job.State{Tried: 1}}
-	run := &jobRun{Snapshot: s}
+	run := &jobRun{runState: &runState{Snapshot: s}}
 	a := job.Attempt{Number: 1, Status: 503}
 	ctx := t.Context()
 	if n := testing.AllocsPerRun(100, func() {
