@@ -59,6 +59,8 @@ type Limit struct {
 	// backend's time.
 	clock float64
 
+	rejections rejections
+
 	current   window  // the measurement in progress
 	reference window  // during a probe, the measurement of the base
 	tokens    float64 // moving average, for the responses that report none
@@ -86,14 +88,17 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 	cost := l.clock - t.clock
 	switch s.Outcome {
 	case Served:
+		l.rejections.served(t.inFlight)
 		if l.tenants.served(s.Tenant); t.quiet {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
 		l.served(response{work: l.work(s.Tokens), sized: s.Tokens > 0, cost: cost, took: now.Sub(t.started), firstByte: s.FirstByte})
 	case Overloaded:
 		// Requests that start together arrive in any order, so those that started later count too.
-		if !l.tenants.singledOut(s.Tenant) {
-			l.overloaded(max(t.inFlight, l.inFlight))
+		inFlight := max(t.inFlight, l.inFlight)
+		singledOut, sporadic := l.tenants.singledOut(s.Tenant), l.rejections.sporadic(inFlight)
+		if !singledOut && !sporadic {
+			l.overloaded(inFlight)
 		}
 	case Unknown:
 		if l.measuring() {
