@@ -36,6 +36,15 @@ func (n *Node) addBatches(p *parts) {
 
 // The service submits jobs, so it is built after the parts that call the following methods.
 
+// delayedUserJobs returns the number of delayed jobs without the headers of running batches, which are stored as such.
+func (p *parts) delayedUserJobs() int {
+	delayed := p.delayedJobs()
+	if delayed == 0 { // also while the node is being assembled
+		return 0
+	}
+	return max(delayed-p.batches.Running(), 0)
+}
+
 func (p *parts) jobJoined(j *job.Job) { p.batches.Joined(j) }
 
 func (p *parts) jobFinished(s job.Snapshot) {

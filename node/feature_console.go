@@ -25,7 +25,7 @@ func (n *Node) addConsole(p *parts, in *intake.Intake) {
 		return api.Stats{
 			StartedAt: startedAt, Accepted: in.Accepted(), Released: p.jobs.Released(),
 			Completed: finished.Completed, Cancelled: finished.Cancelled, Failed: finished.Failed, FailedAttempts: finished.FailedAttempts,
-			Backlog: jobs.Backlog, Delayed: p.delayedJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
+			Backlog: jobs.Backlog, Delayed: p.delayedUserJobs(), InFlight: jobs.InFlight, PendingWebhooks: p.webhooks.Stats().Backlog,
 		}
 	}, draining: n.draining.Load}
 	p.register(feature{

@@ -119,6 +119,13 @@ func (s *Service) drive(d *driver) {
 	}
 }
 
+// Running returns the number of batches that this node runs.
+func (s *Service) Running() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.drivers)
+}
+
 // driver returns the driver of a batch, or nil.
 func (s *Service) driver(id string) *driver {
 	s.mu.Lock()
