@@ -8,6 +8,9 @@ const (
 	MaxFileBytes = 200 << 20
 )
 
+// MaxOpenLines is how many lines of a batch a node queues at a time.
+const MaxOpenLines = 4096
+
 // The statuses of a batch that the node uses. It checks a file before it responds, and builds the output when that is read, so no
 // batch is "validating" or "finalizing".
 const (
@@ -100,9 +103,10 @@ type Details struct {
 	Route  string `json:"route"`
 	UserID string `json:"user_id"`
 	// Limit is the limit that delays the waiting lines, as in the bottleneck of GET /routes. RPS is the rate that it allows, or 0
-	// if that is not known. Both are set only while the batch runs.
-	Limit string  `json:"limit,omitempty"`
-	RPS   float64 `json:"rps,omitzero"`
+	// if that is not known. DrainMS is the time until the API key's last queued line starts. They are set only while the batch runs.
+	Limit   string  `json:"limit,omitempty"`
+	RPS     float64 `json:"rps,omitzero"`
+	DrainMS int64   `json:"drain_ms,omitzero"`
 	// Waiting says why a running batch makes no progress, as when its target is unreachable.
 	Waiting string `json:"waiting,omitempty"`
 	// LastError describes the line that failed last. SameErrors counts the lines in a row that failed with its status or code.

@@ -37,7 +37,7 @@ func (d *driver) describe(ctx context.Context) {
 	if q.Call != nil {
 		limit = cmp.Or(forecast.Keys[q.LimitKey(q.Call.Resource)], limit)
 	}
-	d.Limit, d.RPS = limit.Limit, limit.RPS
+	d.Limit, d.RPS, d.DrainMS = limit.Limit, limit.RPS, limit.Drain.Round(time.Second).Milliseconds()
 	attempts := oldest.State.Attempts
 	if len(attempts) == 0 || d.problem != nil || time.Since(d.countedAt) < stalledAfter {
 		return

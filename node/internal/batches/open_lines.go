@@ -6,13 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
 	// maxOpen is how many lines of a batch are unfinished jobs at most. It is above the concurrency of any one target, and bounds
 	// what a cancellation or a handoff has to move.
-	maxOpen = 4096
+	maxOpen = batchwire.MaxOpenLines
 	// openStep is how many lines are opened at a time.
 	openStep = 256
 	// reviewInterval is how often a driver looks at all open lines. Only a line that a takeover has removed needs that.

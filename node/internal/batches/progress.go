@@ -28,6 +28,7 @@ type progress struct {
 
 	Limit         string  `cbor:"11,keyasint,omitempty"`
 	RPS           float64 `cbor:"12,keyasint,omitzero"`
+	DrainMS       int64   `cbor:"23,keyasint,omitempty"`
 	Waiting       string  `cbor:"13,keyasint,omitempty"`
 	LastError     string  `cbor:"14,keyasint,omitempty"`
 	LastErrorKind string  `cbor:"15,keyasint,omitempty"`

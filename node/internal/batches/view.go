@@ -39,6 +39,9 @@ func (o *object) batch() batchwire.Batch {
 			Route: o.Owner.Route, UserID: o.Owner.User, Limit: o.Limit, RPS: o.RPS, Waiting: o.Waiting, LastError: o.LastError, SameErrors: o.SameErrors,
 		},
 	}
+	if o.Limit != "" {
+		b.Aquifer.DrainMS = o.DrainMS
+	}
 	endedAt := new(o.record.State.EndedAt / msPerSecond)
 	b.InProgressAt = new(b.CreatedAt)
 	if o.CancellingAt != 0 {

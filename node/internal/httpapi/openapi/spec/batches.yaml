@@ -159,6 +159,7 @@ components:
             user_id: {type: string}
             limit: {type: string, description: "The limit that delays the waiting lines, as in a Bottleneck."}
             rps: {type: number, format: double, description: The rate that the limit allows.}
+            drain_ms: {type: integer, format: int64, description: "The time until the API key's last queued line starts."}
             waiting: {type: string, description: Why a running batch makes no progress.}
             last_error: {type: string, description: Describes the line that failed last.}
             same_errors: {type: integer, description: The lines in a row that failed like the last one.}
