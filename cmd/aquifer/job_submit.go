@@ -64,6 +64,8 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 	if c.Sync {
 		s.WithDurability = "sync"
 	}
+	printsBody := c.Wait && c.JSON
+	s.StreamResponse = s.StreamResponse || printsBody
 	receipt, err := c.submit(node, s)
 	if err != nil {
 		return c.explain(err)
@@ -81,7 +83,11 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 	case s.WebhookURL != "":
 		_, _ = fmt.Fprintln(p.stderr, "note: --wait replaces the job's webhook; to keep the webhook, add --observe")
 	}
-	return follow(p.stdout, node.Watch(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
+	stream := node.Watch(context.Background(), receipt.JobID, fromStart)
+	if printsBody {
+		stream = bodyReader{node, p.stderr}.completeEvents(receipt.JobID, stream)
+	}
+	return follow(p.stdout, stream, c.JSON, c.nodeFlags)
 }
 
 // submit sends the job. A job from flags without --user belongs to the user cli, unless the token has a user of its own.

@@ -50,7 +50,7 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	}
 	defer in.Close()
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
-	f.overrides, f.results = overrides, resultPrinter{node: node, out: p.stdout}
+	f.overrides, f.results = overrides, resultPrinter{node: node, bodies: bodyReader{node, p.stderr}, out: p.stdout}
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
 		return fail(exitUsage, "--file: %w", err)
 	}
@@ -107,6 +107,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 	}
 	s := submissionOf(r)
 	s.Headers = f.overrides.withHeaders(s.Headers)
+	s.StreamResponse = s.StreamResponse || f.Wait // see bodyReader
 	if f.Sync {
 		s.WithDurability = "sync"
 	}

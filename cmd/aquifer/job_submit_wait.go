@@ -32,8 +32,9 @@ type pendingJob struct {
 
 // resultPrinter prints the jobs of a file as they finish. It polls, because a stream would replace a job's webhook.
 type resultPrinter struct {
-	node *client.Client
-	out  io.Writer
+	node   *client.Client
+	bodies bodyReader
+	out    io.Writer
 
 	pending           []pendingJob
 	completed, failed int
@@ -109,6 +110,7 @@ func (w *resultPrinter) print(p pendingJob, j client.Job, readErr error) (done b
 	default:
 		w.failed++
 	}
+	w.bodies.completeResult(p.id, j.Result)
 	return true, printJSON(w.out, struct {
 		Line int `json:"line"`
 		client.Job
