@@ -17,6 +17,8 @@ const (
 	noSeparator = '\x1f'
 	// maxTitleRows is how many rows may precede the header.
 	maxTitleRows = 30
+	// minTableWidth is the number of fields from which a row is no title. Two may be a label and its value.
+	minTableWidth = 3
 )
 
 // layout describes how a CSV file is written.
@@ -27,6 +29,7 @@ type layout struct {
 	line      int   // of the header
 	end       int64 // the offset after the header
 	required  int   // how many fields a row needs to reach the caller's columns
+	regular   bool  // the header has several names, and the first rows match it
 }
 
 func (l layout) reader(text io.Reader) *csv.Reader {
@@ -60,37 +63,84 @@ func findLayout(head []byte, columns []string) (best layout, err error) {
 		return best, errors.New("the file is empty")
 	}
 	missing := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return columnIndex(widest, name) >= 0 })
+	missing = append(missing, columns[0]) // the widest row may have them all, and yet be no header
 	return best, fmt.Errorf("the header must have the column %q, got %.40q", missing[0], widest[:min(len(widest), 20)])
 }
 
-// findHeader reports whether one of the first rows has the columns. If none has, it leaves the row with the most fields in l.header.
-func (l *layout) findHeader(head []byte, columns []string) bool {
-	rows := l.reader(bytes.NewReader(head))
-	for range maxTitleRows + 1 {
-		row, err := rows.Read()
+// record is a row at the start of a file.
+type record struct {
+	fields []string
+	line   int
+	end    int64 // the offset after the row
+}
+
+// firstRows returns the rows that may be the header, and one more.
+func (l layout) firstRows(head []byte) (all []record) {
+	for rows := l.reader(bytes.NewReader(head)); len(all) < maxTitleRows+2; {
+		fields, err := rows.Read()
 		if err != nil {
 			break
 		}
-		if slices.ContainsFunc(columns, func(name string) bool { return columnIndex(row, name) < 0 }) {
-			if len(row) > len(l.header) {
-				l.header = row
+		line, _ := rows.FieldPos(0)
+		all = append(all, record{fields, line, rows.InputOffset()})
+	}
+	return all
+}
+
+// findHeader reports whether one of the first rows has the columns. If none has, it leaves the row with the most fields in l.header.
+func (l *layout) findHeader(head []byte, columns []string) (found bool) {
+	rows := l.firstRows(head)
+	for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
+		lacks := func(name string) bool { return columnIndex(row.fields, name) < 0 }
+		if slices.ContainsFunc(columns, lacks) || i > 0 && row.continues(rows[i-1]) {
+			if !found && len(row.fields) > len(l.header) {
+				l.header = row.fields
 			}
 			continue
 		}
-		l.header, l.end = row, rows.InputOffset()
-		l.line, _ = rows.FieldPos(0)
+		candidate := layout{separator: l.separator, spaced: l.spaced, header: row.fields, line: row.line, end: row.end}
+		candidate.regular = row.heads(rows[i+1:])
 		for _, name := range columns {
-			l.required = max(l.required, columnIndex(row, name)+1)
+			candidate.required = max(candidate.required, columnIndex(row.fields, name)+1)
 		}
-		return true
+		if !found || candidate.betterThan(*l) {
+			*l, found = candidate, true
+		}
 	}
-	return false
+	return found
+}
+
+// continues reports whether r is a row of the same table as the row above it. It is then no header, even if it has a column's name.
+func (r record) continues(above record) bool {
+	return r.line == above.line+1 && countText(above.fields) >= max(countText(r.fields), minTableWidth)
+}
+
+// heads reports whether r has several names, and each of the rows below it has a field for each.
+func (r record) heads(below []record) bool {
+	differs := func(row record) bool { return len(row.fields) != len(r.fields) }
+	return countText(r.fields) > 1 && len(below) > 0 && !slices.ContainsFunc(below, differs)
+}
+
+func countText(fields []string) (n int) {
+	for _, field := range fields {
+		if hasText(field) {
+			n++
+		}
+	}
+	return n
+}
+
+// isTitleOf reports whether the header of l is only a title, which is named like a column of the table below it.
+func (l layout) isTitleOf(table layout) bool {
+	return countText(l.header) == 1 && table.regular && l.line < table.line
 }
 
 func (l layout) betterThan(other layout) bool {
 	switch {
-	case other.header == nil:
+	case other.header == nil, other.isTitleOf(l):
 		return true
+	case l.isTitleOf(other):
+		return false
 	case l.line != other.line:
 		return l.line < other.line
 	case l.separator == other.separator && l.spaced:

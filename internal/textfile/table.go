@@ -40,9 +40,13 @@ func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
 	if l.separator == noSeparator {
 		t.Separator = ','
 	}
-	t.raw = &rowBuffer{source: transform.NewReader(text, &t.fallback), limit: limit}
+	var source io.Reader = transform.NewReader(text, &t.fallback)
+	if l.isUnquoted(head) {
+		source = quoteFields(source, l.separator)
+	}
+	t.raw = &rowBuffer{source: source, limit: limit}
 	t.rows = l.reader(t.raw)
-	for t.rows.InputOffset() < l.end {
+	for line := 0; line < l.line; line, _ = t.rows.FieldPos(0) {
 		if _, err := t.rows.Read(); err != nil {
 			return nil, err
 		}
@@ -54,13 +58,16 @@ func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
 // Windows1252 reports whether the rows so far were read in that encoding.
 func (t *Table) Windows1252() bool { return t.fallback.used }
 
+// HeaderLine returns the line of the header.
+func (t *Table) HeaderLine() int { return t.line }
+
 // Column returns the index of a column, or -1.
 func (t *Table) Column(name string) int { return columnIndex(t.Header, name) }
 
 // Next returns the next row that is not empty, with one field for each column, and the line on which it starts. At the end it
-// returns io.EOF.
+// returns io.EOF. It skips a repetition of the header, which files that were joined have.
 func (t *Table) Next() (row []string, line int, err error) {
-	for !slices.ContainsFunc(row, hasText) {
+	for !slices.ContainsFunc(row, hasText) || t.isHeader(row) {
 		if row, err = t.rows.Read(); err != nil {
 			return nil, t.raw.lines + 1, err
 		}
@@ -72,6 +79,10 @@ func (t *Table) Next() (row []string, line int, err error) {
 	fields := make([]string, len(t.Header))
 	copy(fields, row)
 	return fields, line, nil
+}
+
+func (t *Table) isHeader(row []string) bool {
+	return len(row) > 1 && strings.TrimPrefix(row[0], ByteOrderMark) == t.Header[0] && slices.Equal(row[1:], t.Header[1:])
 }
 
 func hasText(field string) bool { return strings.TrimSpace(field) != "" }
@@ -91,23 +102,6 @@ func (t *Table) check(row []string, raw []byte) error {
 		return RowError{fmt.Errorf("the row must have the header's %d fields, got %d", len(t.Header), len(row))}
 	}
 	return nil
-}
-
-// misquoted reports whether a row has a quoted field that does not end properly, and so may have swallowed other fields or rows. A
-// quote inside an unquoted field, as in 5" nail, is only text.
-func (t *Table) misquoted(raw []byte) bool {
-	if !bytes.Contains(raw, []byte(`"`)) {
-		return false
-	}
-	strict := t.reader(bytes.NewReader(raw))
-	strict.LazyQuotes = false
-	_, err := strict.Read()
-	if bare, ok := errors.AsType[*csv.ParseError](err); ok && errors.Is(err, csv.ErrBareQuote) { // check the fields after it
-		rest := bytes.SplitAfterN(raw, []byte("\n"), bare.Line)[bare.Line-1][bare.Column:]
-		_, rest, _ = bytes.Cut(rest, []byte{byte(t.separator)})
-		return t.misquoted(rest)
-	}
-	return errors.Is(err, csv.ErrQuote)
 }
 
 // rowBuffer keeps the text of the current row, and limits its size.
