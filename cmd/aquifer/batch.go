@@ -117,6 +117,9 @@ func (c *batchCommand) summarize(screen *batchScreen, s batchrun.Summary) error 
 	if !c.Quiet {
 		screen.note(fmt.Sprintf("%s, %d failed, %d tokens used", strings.Join(parts, ", "), s.Failed, s.Tokens))
 	}
+	if s.CutOff > 0 {
+		screen.note(fmt.Sprintf("the token limit has cut off %s; raise it with --body", plural(s.CutOff, "answer")))
+	}
 	if s.Failed > 0 {
 		return fail(exitJobFailed, "%s failed, the first with %s\nRun the same command to retry.", plural(s.Failed, "line"), printable(s.FirstError))
 	}

@@ -45,6 +45,7 @@ type Summary struct {
 	Lines, Failed int
 	Reused        int // the lines whose results earlier runs have paid for
 	Skipped       int // the CSV rows that have no text for the prompt
+	CutOff        int // the new CSV answers that end at the token limit, which no column shows
 	Tokens        int64
 	FirstError    string
 }

@@ -72,8 +72,8 @@ func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 	if err != nil {
 		return nil, errors.Join(err, in.spool.Close())
 	}
-	if rows, ok := src.(*csvSource); ok && rows.table.Windows1252() {
-		o.Note(o.InputName + " is not UTF-8, and was read as Windows-1252")
+	if rows, ok := src.(*csvSource); ok {
+		rows.noteGuesses(o)
 	}
 	return in, nil
 }

@@ -49,11 +49,22 @@ func newCSVSource(text *bufio.Reader, p Prompt) (*csvSource, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &csvSource{Prompt: p, table: table, columns: make(map[string]int), format: &csvFormat{p.API, table.Header, table.Separator}}
+	f := &csvFormat{requests: p.API, header: table.Header, separator: table.Separator}
+	s := &csvSource{Prompt: p, table: table, columns: make(map[string]int), format: f}
 	for _, name := range names {
 		s.columns["{"+name+"}"] = table.Column(name)
 	}
 	return s, nil
+}
+
+// noteGuesses reports how the file was read, where another reading is possible.
+func (s *csvSource) noteGuesses(o Options) {
+	if s.table.Windows1252() {
+		o.Note(o.InputName + " is not UTF-8, and was read as Windows-1252")
+	}
+	if line := s.table.HeaderLine(); line > 1 {
+		o.Note(fmt.Sprintf("the header of %s is on line %d, and the lines above it are not sent", o.InputName, line))
+	}
 }
 
 func (s *csvSource) describe() (format, string) {

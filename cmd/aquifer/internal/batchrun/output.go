@@ -67,6 +67,9 @@ func writeOutput(ctx context.Context, st *state, in *input, j *journal) (Summary
 	if err := cmp.Or(err, w.Flush(), f.Sync(), f.Close()); err != nil {
 		return Summary{}, err
 	}
+	if rows, ok := in.format.(*csvFormat); ok {
+		summary.CutOff = rows.cutOff
+	}
 	return summary, os.Rename(f.Name(), st.output)
 }
 

@@ -31,6 +31,7 @@ type csvFormat struct {
 	requests  API
 	header    []string
 	separator rune
+	cutOff    int // the written answers that end at the request's token limit
 }
 
 func (f *csvFormat) api() API { return f.requests }
@@ -65,6 +66,9 @@ func (f *csvFormat) write(w io.Writer, req request, r batchwire.Result) (string,
 		_ = json.Unmarshal(r.Response.Body, &c, lenient) // then it has no text
 		answer, failure = c.text()
 		input, output = c.tokens()
+		if answer != "" && c.isCutOff() {
+			f.cutOff++
+		}
 	}
 	return failure, f.writeRow(w, append(req.Fields, answer, input, output, failure, req.Key))
 }
@@ -159,6 +163,10 @@ func (c completion) text() (answer, failure string) {
 		return "", strings.TrimSuffix("the response has no text: "+reason, ": ")
 	}
 	return answer, ""
+}
+
+func (c completion) isCutOff() bool {
+	return c.StopReason == "max_tokens" || len(c.Choices) > 0 && c.Choices[0].FinishReason == "length"
 }
 
 func (c completion) tokens() (input, output string) {

@@ -15,8 +15,8 @@ const (
 	maxSameErrors = 20
 	// maxStall is how long the first lines may wait for a target that has never responded.
 	maxStall = 3 * time.Second
-	// meterWindow is the time over which the pace is measured.
-	meterWindow = time.Minute
+	// recentResult is how long a result shows that the run is not waiting.
+	recentResult = 2 * time.Second
 )
 
 // lineFault matches the statuses with which a provider rejects one request for its content.
@@ -31,41 +31,42 @@ type Progress struct {
 	Left                time.Duration // 0 if it is not known
 }
 
-// counts returns the progress without the time left, and the rate that the limit allows.
-func (s *sender) counts() (p Progress, rps float64) {
-	p = Progress{Total: len(s.journal.offsets), Done: s.journal.succeeded, Failed: s.journal.failed, Tokens: s.tokens}
+// counts returns the progress without the time left.
+func (s *sender) counts() Progress {
+	p := Progress{Total: len(s.journal.offsets), Done: s.journal.succeeded, Failed: s.journal.failed, Tokens: s.tokens}
 	for _, b := range s.running {
 		p.Tokens += b.Usage.TotalTokens
 		if !b.gone {
 			p.Done += max(b.RequestCounts.Completed-b.copied.Completed, 0)
 			p.Failed += max(b.RequestCounts.Failed-b.copied.Failed, 0)
-			p.Limit, p.Waiting, rps = cmp.Or(p.Limit, b.Aquifer.Limit), cmp.Or(p.Waiting, b.Aquifer.Waiting), cmp.Or(rps, b.Aquifer.RPS)
+			p.Limit, p.Waiting = cmp.Or(p.Limit, b.Aquifer.Limit), cmp.Or(p.Waiting, b.Aquifer.Waiting)
 		}
 	}
-	return p, rps
+	return p
 }
 
 func (s *sender) progress() Progress {
-	p, rps := s.counts()
-	measured, settled := s.meter.rate(time.Now(), p.Done+p.Failed)
-	if settled || rps == 0 {
-		rps = measured
+	p := s.counts()
+	finished := p.Done + p.Failed
+	s.meter.add(time.Now(), finished-s.reused)
+	if time.Since(s.meter.grown) < recentResult { // one batch of the run may wait while the others go on
+		p.Waiting = ""
 	}
-	if rps > 0 && p.Waiting == "" {
-		p.Left = time.Duration(float64(p.Total-p.Done-p.Failed) / rps * float64(time.Second))
+	if p.Waiting == "" {
+		p.Left = s.timeLeft(p.Total - finished)
 	}
 	return p
 }
 
 func (s *sender) showOutage(err error) {
-	p, _ := s.counts()
+	p := s.counts()
 	p.Waiting = fmt.Sprint("the node is unavailable: ", err)
 	s.Show(p)
 }
 
 // reasonToStop returns an error if the remaining lines should not be sent.
 func (s *sender) reasonToStop() error {
-	p, _ := s.counts()
+	p := s.counts()
 	if !strings.HasPrefix(p.Waiting, batchwire.Unreachable) || p.Done > s.reused {
 		s.stalled = time.Time{}
 	} else if s.stalled.IsZero() {
@@ -88,28 +89,4 @@ func (s *sender) reasonToStop() error {
 		}
 	}
 	return nil
-}
-
-// meter measures how fast lines finish.
-type meter struct{ samples []sample }
-
-type sample struct {
-	at       time.Time
-	finished int
-}
-
-// rate returns the lines a second, and reports whether the measurement is old enough to exclude a quota's first burst.
-func (m *meter) rate(now time.Time, finished int) (rps float64, settled bool) {
-	if len(m.samples) == 0 || now.Sub(m.samples[len(m.samples)-1].at) >= time.Second {
-		m.samples = append(m.samples, sample{now, finished})
-	}
-	for len(m.samples) > 1 && now.Sub(m.samples[1].at) >= meterWindow {
-		m.samples = m.samples[1:]
-	}
-	first := m.samples[0]
-	elapsed := now.Sub(first.at)
-	if elapsed < time.Second {
-		return 0, false
-	}
-	return float64(finished-first.finished) / elapsed.Seconds(), elapsed >= meterWindow
 }

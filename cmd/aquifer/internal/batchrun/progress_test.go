@@ -48,17 +48,3 @@ func TestRunStopsOnlyIfTheOtherLinesWouldFailToo(t *testing.T) {
 		})
 	}
 }
-
-func TestTimeLeftCoversTheWholeInput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := senderOf(10, 0, batchwire.Details{Limit: "quota", RPS: 2})
-		if p := s.progress(); p.Left != 45*time.Second || p.Limit != "quota" {
-			t.Errorf("by the limit: got %+v", p)
-		}
-		time.Sleep(meterWindow)
-		s.running[0].RequestCounts.Completed = 40
-		if p := s.progress(); p.Left != 2*time.Minute {
-			t.Errorf("by the measured pace: got %+v", p)
-		}
-	})
-}

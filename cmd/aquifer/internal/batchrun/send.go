@@ -19,7 +19,7 @@ import (
 const (
 	pollInterval = 100 * time.Millisecond
 	// linesAhead is how many unfinished lines keep a route busy. Below it, the next batch starts.
-	linesAhead = 4096
+	linesAhead = batchwire.MaxOpenLines
 	// temporaryLines is the size of a batch on a temporary node. That node's results are copied while the batch runs, and each copy
 	// reads all of them.
 	temporaryLines = 1000
@@ -27,6 +27,8 @@ const (
 	copyShare = 10
 	// cancelTimeout bounds the cancellation of a run's batches when it stops.
 	cancelTimeout = 5 * time.Second
+	// lastCopyTimeout bounds the copy of their results that follows.
+	lastCopyTimeout = time.Minute
 )
 
 // sender sends the requests that lack a result.
@@ -56,18 +58,17 @@ type part struct {
 	gone    bool             // from the node
 }
 
+func (p *part) unfinished() int {
+	return p.RequestCounts.Total - p.RequestCounts.Completed - p.RequestCounts.Failed
+}
+
 func (s *sender) run(ctx context.Context) (err error) {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
 	defer func() {
-		if err != nil { // stop spending
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
-			defer cancel()
-			s.client.onRetry = nil
-			if _, err := s.client.cancelAll(ctx); err != nil && !s.client.Temporary {
-				s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
-			}
+		if err != nil {
+			s.stop(context.WithoutCancel(ctx))
 		}
 	}()
 	for s.cursor = s.input.cursor(); s.journal.pending() > 0 || len(s.running) > 0; {
@@ -76,6 +77,32 @@ func (s *sender) run(ctx context.Context) (err error) {
 		}
 	}
 	return s.client.removeFiles(ctx)
+}
+
+// stop cancels the run's batches, and copies their results so far. A node shows them only to the same API key, and the next run may
+// have another. A temporary node copies them itself.
+func (s *sender) stop(ctx context.Context) {
+	s.client.onRetry = nil
+	cancelCtx, cancel := context.WithTimeout(ctx, cancelTimeout)
+	defer cancel()
+	_, err := s.client.cancelAll(cancelCtx)
+	if s.client.Temporary {
+		return
+	}
+	if err != nil {
+		s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
+		return
+	}
+	copyCtx, cancel := context.WithTimeout(ctx, lastCopyTimeout)
+	defer cancel()
+	for _, p := range s.running {
+		if !p.gone {
+			err = errors.Join(err, s.copyResults(copyCtx, p))
+		}
+	}
+	if err := errors.Join(err, s.journal.file.Sync()); err != nil {
+		s.Note(fmt.Sprint("some results are only at the node, so continue with the same route and API key: ", err))
+	}
 }
 
 // connect takes over from earlier runs. Their batches are not continued, because the input may have changed.
@@ -139,7 +166,7 @@ func (s *sender) forgetGone() {
 
 func (s *sender) unfinished() (lines int) {
 	for _, p := range s.running {
-		lines += p.RequestCounts.Total - p.RequestCounts.Completed - p.RequestCounts.Failed
+		lines += p.unfinished()
 	}
 	return lines
 }
