@@ -27,9 +27,9 @@ var allocationBudgets = []struct {
 	bodyBytes    int
 	count, bytes uint64
 }{
-	{"job", "/jobs", 256, 154, 17_500},
-	{"1 KB chat call", chatPath, 1 << 10, 128, 13_600},
-	{"100 KB chat call", chatPath, 100 << 10, 140, 121_000},
+	{"job", "/jobs", 256, 153, 17_500},
+	{"1 KB chat call", chatPath, 1 << 10, 122, 13_400},
+	{"100 KB chat call", chatPath, 100 << 10, 135, 121_000},
 }
 
 const chatPath = "/via/llm/v1/chat/completions"
