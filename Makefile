@@ -13,6 +13,7 @@ APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 # make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
 RELEASED := 6f613e6
 EARLIER  := 9262bc6 18ecc2a
+RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
 FUZZ      := $(if $(LONG),60s,5000x)
@@ -121,10 +122,18 @@ fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 
 BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(if $(LONG),,--rounds 1 --duration 2s)
 
-bench: build ## Run the Go benchmarks, then check throughput, pacing, /proxy, routes and WebSockets against their goals.
+$(RELEASED_NODE):
+	rm -rf $@.src
+	mkdir -p $@.src
+	git archive $(RELEASED) | tar -x -C $@.src
+	go -C $@.src build -buildvcs=false -o $(CURDIR)/$@ ./cmd/aquifer
+	rm -rf $@.src
+
+bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time against the last release, and throughput, pacing, /proxy, routes and WebSockets against their peers.
 	.ci/valkey
 	.ci/haproxy
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) ./...
+	bin/aquifer-bench cost --old $(RELEASED_NODE) $(if $(LONG),,--rounds 1)
 	go -C e2e/jetstream build -o $(CURDIR)/bin/ .
 	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 1 --jobs $(E2E_JOBS))
 	bin/aquifer-bench pace $(if $(LONG),,--quick)

@@ -34,6 +34,9 @@ type spread struct {
 	Max    float64 `json:"max"`
 }
 
+// asRatio formats the median and the range.
+func (s spread) asRatio() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", s.Median, s.Min, s.Max) }
+
 func spreadOf(values []float64) spread {
 	if len(values) == 0 {
 		return spread{}
@@ -53,8 +56,8 @@ func (o nodeOptions) runRounds(ctx context.Context, candidates []candidate, w wo
 			}
 			res.Round = round + 1
 			all = append(all, res)
-			fmt.Fprintf(progress, "round %d/%d  %-12s %8.0f jobs/s  %.3f CPU s/1000  core to core %v  %s\n",
-				round+1, rounds, who.name, res.JobsPerSecond, res.CPUSeconds, res.CoreToCore, res.Refusal)
+			fmt.Fprintf(progress, "round %d/%d  %-12s %8.0f jobs/s  %.3f CPU s/1000  %s\n",
+				round+1, rounds, who.name, res.JobsPerSecond, res.CPUSeconds, res.Refusal)
 		}
 	}
 	return all, nil

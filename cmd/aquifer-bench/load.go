@@ -15,6 +15,7 @@ import (
 // load submits jobs over a number of connections, one request at a time on each.
 type load struct {
 	template requestTemplate
+	oddHost  string // gets the jobs with odd numbers, unless it is empty
 	ledger   *ledger
 	clk      clock
 	arrivals arrivals
@@ -35,8 +36,13 @@ func (l *load) run(ctx context.Context) (rejection error) {
 }
 
 func (l *load) work(ctx context.Context) (rejection error) {
-	c := &conn{addr: l.template.host}
-	defer c.close()
+	conns := []conn{{addr: l.template.host}}
+	if l.oddHost != "" {
+		conns = append(conns, conn{addr: l.oddHost})
+	}
+	for i := range conns {
+		defer conns[i].close()
+	}
 	var request, json []byte
 	for {
 		seq, start, ok := l.arrivals.next(ctx)
@@ -45,7 +51,7 @@ func (l *load) work(ctx context.Context) (rejection error) {
 		}
 		l.ledger.Update(seq, func(sent *int64) { *sent = start })
 		request, json = l.template.append(request[:0], json, seq)
-		if err := l.submit(ctx, c, seq, request); err != nil {
+		if err := l.submit(ctx, &conns[seq%len(conns)], seq, request); err != nil {
 			l.ledger.refused.Add(1)
 			l.arrivals.rejected()
 			if rejection == nil {

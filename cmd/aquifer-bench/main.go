@@ -16,6 +16,7 @@ import (
 type commands struct {
 	E2E     e2eCmd     `cmd:"" name:"e2e" help:"Measure the whole path against the relay."`
 	Gate    gateCmd    `cmd:"" help:"Measure both durability modes and compare the figures with their goals."`
+	Cost    costCmd    `cmd:"" help:"Compare the CPU time of a job and of a chat call between two builds."`
 	Backlog backlogCmd `cmd:"" help:"Measure restart time and accept rate with a large backlog."`
 	Delayed delayedCmd `cmd:"" help:"Measure how memory use depends on the number of delayed jobs."`
 	Soak    soakCmd    `cmd:"" help:"Run a long test with restarts, and check that resource use does not grow."`

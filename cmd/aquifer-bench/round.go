@@ -15,18 +15,17 @@ import (
 
 // result is the outcome of one run against one candidate.
 type result struct {
-	Contender     string        `json:"contender"`
-	Round         int           `json:"round"`
-	JobsPerSecond float64       `json:"jobs_per_second"`
-	CPUSeconds    float64       `json:"cpu_seconds_per_1000_jobs"` // of the dispatcher
-	HarnessMicros float64       `json:"harness_cpu_us_per_job"`    // of generator, target and receiver
-	PeakRSS       int64         `json:"peak_rss_bytes"`            // of the dispatcher
-	Goroutines    int           `json:"goroutines,omitempty"`      // of the dispatcher, when the work was done
-	CoreToCore    time.Duration `json:"core_to_core_ns"`           // right after the run; 0 if unknown
-	Accept        quantiles     `json:"accept"`
-	EndToEnd      quantiles     `json:"end_to_end"`
-	Tally         tally         `json:"tally"`
-	Refusal       string        `json:"refusal,omitempty"` // why the first job was rejected
+	Contender     string    `json:"contender"`
+	Round         int       `json:"round"`
+	JobsPerSecond float64   `json:"jobs_per_second"`
+	CPUSeconds    float64   `json:"cpu_seconds_per_1000_jobs"` // of the dispatcher
+	HarnessMicros float64   `json:"harness_cpu_us_per_job"`    // of generator, target and receiver
+	PeakRSS       int64     `json:"peak_rss_bytes"`            // of the dispatcher
+	Goroutines    int       `json:"goroutines,omitempty"`      // of the dispatcher, when the work was done
+	Accept        quantiles `json:"accept"`
+	EndToEnd      quantiles `json:"end_to_end"`
+	Tally         tally     `json:"tally"`
+	Refusal       string    `json:"refusal,omitempty"` // why the first job was rejected
 
 	latencies latencies
 }
@@ -46,7 +45,6 @@ func (o nodeOptions) measure(ctx context.Context, who candidate, w workload) (re
 	if err != nil {
 		return result{}, err
 	}
-	res.CoreToCore = coreToCore()
 	// The ledger is complete only after the sinks have closed.
 	res.Tally = r.ledger.tally(nil)
 	res.latencies = r.ledger.latencies(w.Warmup, w.Warmup+w.Jobs)

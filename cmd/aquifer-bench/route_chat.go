@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -10,7 +12,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
-const chatPath = "/v1/chat/completions"
+const (
+	chatPath  = "/v1/chat/completions"
+	routePath = "/via/openai" + chatPath // at a node
+)
 
 // chatHead takes the path, the host and the body's length. It has the headers of OpenAI's Python SDK, and ends with the API key, whose
 // last digits setKey replaces.
@@ -33,6 +38,24 @@ func newChatRequest(host, path, body string) chatRequest {
 }
 
 func (r chatRequest) setKey(n int) { putDigits(r.key, int64(n)) }
+
+// chatCaller makes chat calls on one connection.
+type chatCaller struct {
+	conn
+	request chatRequest
+	want    []byte // the response's body
+}
+
+func (c *chatCaller) call(ctx context.Context) error {
+	got, err := c.exchange(ctx, c.request.bytes)
+	if err != nil {
+		return err
+	}
+	if got.status() != http.StatusOK || !bytes.Equal(got.body, c.want) {
+		return fmt.Errorf("got %s: %.400s", got.start, got.body)
+	}
+	return nil
+}
 
 // putDigits fills dst with the last decimal digits of n.
 func putDigits(dst []byte, n int64) {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -76,11 +75,12 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 		clients, client = l.Streams, l.stream
 	}
 	body := chatBody(l.BodyKB*1000, l.Streams > 0)
+	want := chatCompletion(l.BodyKB*1000, l.outputTokens())
 	for range clients {
 		group.Go(func() error {
-			c := &conn{addr: proxy.Addr}
+			c := &chatCaller{conn: conn{addr: proxy.Addr}, request: newChatRequest(proxy.Addr, l.path, body), want: want}
 			defer c.close()
-			return client(groupCtx, c, newChatRequest(proxy.Addr, l.path, body))
+			return client(groupCtx, c)
 		})
 	}
 	group.Go(func() error {
@@ -153,17 +153,12 @@ func (l *routeLoad) count() int {
 func (l *routeLoad) nextKey() int { return int(l.started.Add(1)) % l.Keys }
 
 // call makes one call after the other until the run stops.
-func (l *routeLoad) call(ctx context.Context, c *conn, request chatRequest) error {
-	want := chatCompletion(l.BodyKB*1000, l.outputTokens())
+func (l *routeLoad) call(ctx context.Context, c *chatCaller) error {
 	for first := true; !l.stop.Load(); first = false {
-		request.setKey(l.nextKey())
+		c.request.setKey(l.nextKey())
 		sent := l.clock.now()
-		got, err := c.exchange(ctx, request.bytes)
-		if err != nil {
+		if err := c.call(ctx); err != nil {
 			return err
-		}
-		if got.status() != http.StatusOK || !bytes.Equal(got.body, want) {
-			return fmt.Errorf("got %s: %.400s", got.start, got.body)
 		}
 		l.saw(sent)
 		if first {
@@ -174,12 +169,12 @@ func (l *routeLoad) call(ctx context.Context, c *conn, request chatRequest) erro
 }
 
 // stream reads one stream to its end.
-func (l *routeLoad) stream(ctx context.Context, c *conn, request chatRequest) error {
+func (l *routeLoad) stream(ctx context.Context, c *chatCaller) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
-	request.setKey(l.nextKey())
-	if _, err := c.nc.Write(request.bytes); err != nil {
+	c.request.setKey(l.nextKey())
+	if _, err := c.nc.Write(c.request.bytes); err != nil {
 		return err
 	}
 	resp, err := http.ReadResponse(c.in, nil) //nolint:bodyclose // Close would read the rest, and the caller closes the connection

@@ -28,8 +28,8 @@ func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, wh
 	}
 	switch who {
 	case contenderNode:
-		l.path = "/via/openai" + chatPath
-		err = r.startNode(ctx)
+		l.path = routePath
+		r.proxy, err = servers.startNode(ctx, nodeName, r.nodeSetup())
 	case contenderPeer:
 		err = r.startPeer(ctx, c.Peer, max(c.C, w.Streams))
 	}
@@ -70,18 +70,16 @@ func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (e
 	return err
 }
 
-// startNode starts a node whose route has only a URL.
-func (r *routeRig) startNode(ctx context.Context) (err error) {
+// nodeSetup describes a node whose route has only a URL.
+func (r *routeRig) nodeSetup() nodeSetup {
 	scheme := "http"
 	if r.certificate != "" {
 		scheme = "https"
 	}
-	setup := nodeSetup{
+	return nodeSetup{
 		targets: fmt.Sprintf("routes: {openai: {url: \"%s://%s\"}}\n", scheme, r.upstream),
 		env:     map[string]string{"SSL_CERT_FILE": r.certificate, "AQUIFER_MAX_PENDING_PER_UPSTREAM": ""}, // default admission control
 	}
-	r.proxy, err = r.servers.startNode(ctx, nodeName, setup)
-	return err
 }
 
 func (r *routeRig) startPeer(ctx context.Context, peer string, clients int) (err error) {

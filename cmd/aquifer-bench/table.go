@@ -62,8 +62,8 @@ func ratiosTable(list []summary) table {
 		row := []string{s.Contender}
 		for _, other := range list {
 			cell := "-"
-			if r := s.Ratios[other.Contender]; other.Contender != s.Contender {
-				cell = fmt.Sprintf("%.2f (%.2f-%.2f)", r.Median, r.Min, r.Max)
+			if other.Contender != s.Contender {
+				cell = s.Ratios[other.Contender].asRatio()
 			}
 			row = append(row, cell)
 		}

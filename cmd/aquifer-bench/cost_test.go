@@ -1,0 +1,62 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
+)
+
+// countingBuilds returns two servers that respond with body, and the number of requests that each has got.
+func countingBuilds(t *testing.T, body string) (b builds, counts *[2]atomic.Int64) {
+	t.Helper()
+	counts = new([2]atomic.Int64)
+	for i := range b {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			counts[i].Add(1)
+			io.WriteString(w, body)
+		}))
+		t.Cleanup(server.Close)
+		b[i] = &dispatcher{Supervisor: &harness.Supervisor{Addr: server.Listener.Addr().String()}}
+	}
+	return b, counts
+}
+
+func TestBothBuildsGetHalfOfTheJobs(t *testing.T) {
+	b, counts := countingBuilds(t, "{}")
+	clk, err := newClock()
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := load{
+		template: requestTemplate{host: b[0].Addr, targets: []string{"target"}, tenants: 1}, oddHost: b[1].Addr,
+		ledger: newLedger(20), clk: clk, arrivals: newClosedLoop(clk, nil, 0, 20), conns: 3,
+	}
+	if err := l.run(t.Context()); err != nil || counts[0].Load() != 10 || counts[1].Load() != 10 {
+		t.Errorf("%d and %d jobs, %v", counts[0].Load(), counts[1].Load(), err)
+	}
+}
+
+func TestBothBuildsGetHalfOfTheCalls(t *testing.T) {
+	b, counts := countingBuilds(t, "{}")
+	var n int
+	err := b.callInTurn(t.Context(), "{}", []byte("{}"), func() (int, bool) {
+		n++
+		return n, n <= 20
+	})
+	if err != nil || counts[0].Load() != 10 || counts[1].Load() != 10 {
+		t.Errorf("%d and %d calls, %v", counts[0].Load(), counts[1].Load(), err)
+	}
+}
+
+func TestCostFailsIfOneBuildDoesNotStart(t *testing.T) {
+	broken := script(t, "#!/bin/sh\necho no such setting\nexit 3\n")
+	code, _, errs := bench(t, "cost", "--old="+broken, "--node="+standIn(t))
+	if code != 1 || !strings.Contains(errs, "no such setting") {
+		t.Errorf("exit code %d\n%s", code, errs)
+	}
+}
