@@ -120,7 +120,9 @@ release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, bench
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
 
-BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(if $(LONG),,--rounds 1 --duration 2s)
+BENCH_SHORT = $(if $(LONG),,--rounds 1 --duration 2s)
+BENCH_WS    = $(BENCH_SHORT) $(if $(LONG),,--idle-for 5s)
+BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(BENCH_SHORT)
 
 $(RELEASED_NODE):
 	rm -rf $@.src
@@ -137,12 +139,14 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	go -C e2e/jetstream build -o $(CURDIR)/bin/ .
 	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 1 --jobs $(E2E_JOBS))
 	bin/aquifer-bench pace $(if $(LONG),,--quick)
-	bin/aquifer-bench proxy $(if $(LONG),,--rounds 1 --duration 2s)
+	bin/aquifer-bench proxy $(BENCH_SHORT)
 	$(BENCH_ROUTE)
 	$(BENCH_ROUTE) --streams $(if $(LONG),2000,200)
 	$(BENCH_ROUTE) --http2 --sizes 1
 	$(if $(LONG),$(BENCH_ROUTE) --scale)
-	bin/aquifer-bench ws $(if $(LONG),,--rounds 1 --duration 2s --idle-for 5s)
+	.ci/bench-peers bin/aquifer-bench route --peer haproxy,vllm-router,litellm,portkey --sizes 1 $(BENCH_SHORT)
+	bin/aquifer-bench ws $(BENCH_WS)
+	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
 
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)

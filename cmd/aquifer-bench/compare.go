@@ -34,8 +34,8 @@ type spread struct {
 	Max    float64 `json:"max"`
 }
 
-// asRatio formats the median and the range.
-func (s spread) asRatio() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", s.Median, s.Min, s.Max) }
+// withRange formats the median and the range.
+func (s spread) withRange() string { return fmt.Sprintf("%.2f (%.2f-%.2f)", s.Median, s.Min, s.Max) }
 
 func spreadOf(values []float64) spread {
 	if len(values) == 0 {

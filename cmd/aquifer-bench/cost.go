@@ -95,7 +95,7 @@ func (c *costCmd) series(ctx context.Context, name string, measure func(context.
 func (r costReport) write(w io.Writer) error {
 	t := table{head: []string{"workload", "old CPU µs", "new CPU µs", "new to old"}}
 	add := func(name string, f costFigures) {
-		t.add(name, fmt.Sprintf("%.0f", f.Old.Median), fmt.Sprintf("%.0f", f.New.Median), f.Ratio.asRatio())
+		t.add(name, fmt.Sprintf("%.0f", f.Old.Median), fmt.Sprintf("%.0f", f.New.Median), f.Ratio.withRange())
 	}
 	add("jobs", r.Jobs)
 	add("calls", r.Calls)

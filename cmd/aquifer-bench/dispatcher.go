@@ -17,6 +17,7 @@ type dispatcher struct {
 	debug      string      // host:port of the debug listener; empty if there is none
 	data       string      // directory of a node's store
 	forwardsTo *dispatcher // the node that this one forwards to; nil if it runs the jobs itself
+	workers    []int       // the IDs of a peer's subprocesses
 }
 
 // cpuLimit limits the CPUs of each candidate, including the relay.

@@ -128,7 +128,7 @@ func TestChecks(t *testing.T) {
 		return gateReport{
 			Closed: []summary{
 				{Contender: nodeDefault, PeakRSS: spread{Median: 100}, Ratios: map[string]spread{
-					jetStreamName: {Median: 1.2 - miss}, relayName: {Median: 0.95 - miss}, nodeLong: {Median: 1.2 + miss},
+					jetStreamName: {Median: 1 - miss}, relayName: {Median: 0.95 - miss}, nodeLong: {Median: 1.2 + miss},
 				}},
 				{Contender: nodeSync, Ratios: map[string]spread{nodeDefault: {Median: 0.8 - miss}}},
 				{Contender: nodeLong, PeakRSS: spread{Median: 1200 + miss}},

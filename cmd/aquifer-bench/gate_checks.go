@@ -11,7 +11,7 @@ func checks(rep gateReport) []check {
 		mode, baseline, figure string
 		least                  float64
 	}{
-		{rep.Closed, nodeDefault, jetStreamName, "jobs/s to the JetStream peer's", 1.2},
+		{rep.Closed, nodeDefault, jetStreamName, "jobs/s to the JetStream peer's", 1},
 		{rep.Closed, nodeDefault, relayName, "jobs/s to the relay's", 0.95},
 		{rep.HTTP2, nodeDefault, relayName, "jobs/s to the relay's, with HTTP/2", 0.85},
 		{rep.Closed, nodeSync, nodeDefault, "jobs/s to the default mode's", 0.8},

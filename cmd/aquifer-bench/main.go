@@ -22,8 +22,8 @@ type commands struct {
 	Soak    soakCmd    `cmd:"" help:"Run a long test with restarts, and check that resource use does not grow."`
 	Pace    paceCmd    `cmd:"" help:"Measure the accuracy of rate limits and the fairness between tenants."`
 	Proxy   proxyCmd   `cmd:"" help:"Measure POST /proxy against a reverse proxy that stores nothing."`
-	Route   routeCmd   `cmd:"" help:"Measure chat calls and streams through a named route against HAProxy or a reverse proxy."`
-	WS      wsCmd      `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing."`
+	Route   routeCmd   `cmd:"" help:"Measure chat calls and streams through a named route against other proxies."`
+	WS      wsCmd      `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`
 
 	Sinks sinksCmd `cmd:"" hidden:"" help:"The target and the webhook receiver, as e2e starts them."`
 	Relay relayCmd `cmd:"" hidden:"" help:"The relay, as e2e starts it."`

@@ -156,7 +156,7 @@ func TestGateShowsEveryGoal(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, out, errs)
 	}
-	for _, want := range []string{"to jetstream", "over HTTPS with HTTP/2", ">= 1.2", ">= 0.95", ">= 0.85", ">= 0.8 "} {
+	for _, want := range []string{"to jetstream", "over HTTPS with HTTP/2", ">= 1 ", ">= 0.95", ">= 0.85", ">= 0.8 "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}

@@ -6,16 +6,17 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 )
 
-// routeCmd measures OpenAI chat calls through a named route against another proxy.
+// routeCmd measures OpenAI chat calls through a named route against other proxies.
 type routeCmd struct {
 	nodeOptions
-	Peer     string        `help:"The other proxy: go (the standard library's) or haproxy (from PATH)." enum:"go,haproxy" default:"go"`
-	Only     string        `help:"Measure only the node or only the peer." enum:"both,node,peer" default:"both"`
+	Peer     []string      `help:"The other proxies: go (the standard library's), haproxy, vllm-router, litellm or portkey." enum:"go,haproxy,vllm-router,litellm,portkey" default:"go"`
+	Only     string        `help:"Measure only the node or only the peers." enum:"both,node,peer" default:"both"`
 	C        int           `name:"c" help:"Clients, each with one call in flight." default:"64"`
 	Sizes    []int         `help:"Sizes of the request body in KB." default:"1,100,1000"`
 	Keys     int           `help:"API keys over which the calls are spread." default:"1"`
@@ -30,8 +31,9 @@ type routeCmd struct {
 
 // Help returns the command's detailed help.
 func (routeCmd) Help() string {
-	return `Sends OpenAI chat calls through a route with default settings and through a peer, in alternating rounds.
-Reports the rate, latency, CPU time and memory of both. The goals apply with --peer haproxy or --scale.
+	return `Sends OpenAI chat calls through a route with default settings and through each peer, in alternating rounds.
+Reports the rate, latency, CPU time and memory of each. The goals apply to haproxy, vllm-router and --scale.
+haproxy must be in PATH. Run vllm-router, litellm and portkey under .ci/bench-peers.
 The exit code is 1 only if the measurement failed, a response was wrong or the node did not count the tokens.`
 }
 
@@ -43,8 +45,16 @@ func (c *routeCmd) Validate() error {
 	if c.Streams < 0 {
 		return fmt.Errorf("--streams must not be negative, got %d", c.Streams)
 	}
-	if c.Scale && (c.Streams > 0 || c.Keys > 1 || c.Only == contenderPeer) {
+	if c.Scale && (c.Streams > 0 || c.Keys > 1 || c.Only == "peer") {
 		return errors.New("--scale cannot be combined with --streams, --keys or --only peer")
+	}
+	for i, peer := range c.Peer {
+		if slices.Contains(c.Peer[:i], peer) {
+			return fmt.Errorf("--peer names %s twice", peer)
+		}
+		if _, isGateway := gateways[peer]; isGateway && (c.Streams > 0 || c.Keys > 1 || c.HTTP2) {
+			return fmt.Errorf("--peer %s cannot be combined with --streams, --keys or --http2", peer)
+		}
 	}
 	for _, size := range c.Sizes {
 		if size < 1 || size > maxBody/1000 {
@@ -54,11 +64,10 @@ func (c *routeCmd) Validate() error {
 	return nil
 }
 
-// The contenders of the route command.
+// The contenders of the route command, beside its peers.
 const (
 	contenderDirect = "direct" // no proxy
 	contenderNode   = "node"
-	contenderPeer   = "peer"
 )
 
 // routeWorkload is a closed loop of calls, or a number of streams.
@@ -100,22 +109,39 @@ func (c *routeCmd) workloads() (list []routeWorkload) {
 
 func (c *routeCmd) contenders() []string {
 	switch {
-	case c.Scale:
+	case c.Scale || c.Only == contenderNode:
 		return []string{contenderNode}
-	case c.Only != "both":
-		return []string{c.Only}
+	case c.Only == "peer":
+		return c.Peer
 	case c.Streams > 0:
-		return []string{contenderDirect, contenderNode, contenderPeer}
+		return append([]string{contenderDirect, contenderNode}, c.Peer...)
 	}
-	return []string{contenderNode, contenderPeer}
+	return append([]string{contenderNode}, c.Peer...)
+}
+
+// checkPeers returns an error if a peer cannot run.
+func (c *routeCmd) checkPeers() error {
+	for _, peer := range c.Peer {
+		if _, err := exec.LookPath(haproxy); peer == haproxy && err != nil {
+			return fmt.Errorf("--peer haproxy needs HAProxy (Debian installs it in /usr/sbin): %w", err)
+		}
+		g, isGateway := gateways[peer]
+		if !isGateway {
+			continue
+		}
+		if err := g.check(); err != nil {
+			return fmt.Errorf("--peer %s: %w", peer, err)
+		}
+	}
+	return nil
 }
 
 // Run measures and reports.
 func (c *routeCmd) Run(ctx context.Context, s commandline.Streams) error {
-	if _, err := exec.LookPath(haproxy); c.Peer == haproxy && err != nil {
-		return fmt.Errorf("--peer haproxy needs HAProxy (Debian installs it in /usr/sbin): %w", err)
+	if err := c.checkPeers(); err != nil {
+		return err
 	}
-	rep := routeReport{Machine: thisMachine(), Peer: c.Peer, HTTP2: c.HTTP2}
+	rep := routeReport{Machine: thisMachine(), Contenders: c.contenders(), HTTP2: c.HTTP2}
 	samples, err := c.runRounds(ctx, s.Err)
 	if err != nil {
 		return err
@@ -125,8 +151,8 @@ func (c *routeCmd) Run(ctx context.Context, s commandline.Streams) error {
 	}
 	if c.Scale {
 		rep.Checks = scaleChecks(rep.Workloads)
-	} else if c.Peer == haproxy {
-		rep.Checks = haproxyChecks(rep.Workloads)
+	} else {
+		rep.Checks = peerChecks(rep.Workloads)
 	}
 	if c.JSON {
 		return writeIndented(s.Out, rep)

@@ -17,13 +17,16 @@ const (
 	routePath = "/via/openai" + chatPath // at a node
 )
 
-// chatHead takes the path, the host and the body's length. It has the headers of OpenAI's Python SDK, and ends with the API key, whose
-// last digits setKey replaces.
+// chatHead takes the path, the host, further headers, the body's length and the API key. It has the headers of OpenAI's Python SDK,
+// and ends with the API key, whose last digits setKey replaces.
 const chatHead = "POST %s HTTP/1.1\r\nHost: %s\r\nAccept-Encoding: gzip, deflate\r\nConnection: keep-alive\r\n" +
 	"Accept: application/json\r\nContent-Type: application/json\r\nUser-Agent: OpenAI/Python 2.8.1\r\nX-Stainless-Lang: python\r\n" +
 	"X-Stainless-Package-Version: 2.8.1\r\nX-Stainless-OS: Linux\r\nX-Stainless-Arch: x64\r\nX-Stainless-Runtime: CPython\r\n" +
 	"X-Stainless-Runtime-Version: 3.12.3\r\nX-Stainless-Async: false\r\nx-stainless-retry-count: 0\r\n" +
-	"x-stainless-read-timeout: 600\r\nContent-Length: %d\r\nAuthorization: Bearer sk-bench-%0155d\r\n\r\n"
+	"x-stainless-read-timeout: 600\r\n%sContent-Length: %d\r\nAuthorization: Bearer %s\r\n\r\n"
+
+// firstAPIKey is as long as a project key of OpenAI.
+var firstAPIKey = "sk-bench-" + strings.Repeat("0", 155)
 
 // chatRequest is an HTTP/1.1 request whose API key can be changed in place.
 type chatRequest struct {
@@ -31,8 +34,12 @@ type chatRequest struct {
 	key   []byte // the last digits of the key, within bytes
 }
 
-func newChatRequest(host, path, body string) chatRequest {
-	request := append(fmt.Appendf(nil, chatHead, path, host, len(body), 0), body...)
+func newChatRequest(host, path, body string, headers ...string) chatRequest {
+	var lines strings.Builder
+	for _, line := range headers {
+		lines.WriteString(line + "\r\n")
+	}
+	request := append(fmt.Appendf(nil, chatHead, path, host, &lines, len(body), firstAPIKey), body...)
 	end := len(request) - len(body) - len("\r\n\r\n")
 	return chatRequest{bytes: request, key: request[end-10 : end]}
 }
@@ -42,8 +49,9 @@ func (r chatRequest) setKey(n int) { putDigits(r.key, int64(n)) }
 // chatCaller makes chat calls on one connection.
 type chatCaller struct {
 	conn
-	request chatRequest
-	want    []byte // the response's body
+	request   chatRequest
+	want      []byte // the response's body
+	reencoded bool   // the body need only contain want
 }
 
 func (c *chatCaller) call(ctx context.Context) error {
@@ -51,7 +59,8 @@ func (c *chatCaller) call(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if got.status() != http.StatusOK || !bytes.Equal(got.body, c.want) {
+	intact := bytes.Equal(got.body, c.want) || c.reencoded && bytes.Contains(got.body, c.want)
+	if got.status() != http.StatusOK || !intact {
 		return fmt.Errorf("got %s: %.400s", got.start, got.body)
 	}
 	return nil
@@ -134,8 +143,11 @@ func chatCall(bodySize, outputTokens int, text ...string) *llmsim.Call {
 	}
 }
 
+// completionText returns the model's message, as it appears inside a JSON string.
+func completionText() string { return chatText(rand.New(rand.NewPCG(2, 2)), 600) }
+
 // chatCompletion returns a response body of about 1 KB.
 func chatCompletion(bodySize, outputTokens int) []byte {
-	text, _ := strconv.Unquote(`"` + chatText(rand.New(rand.NewPCG(2, 2)), 600) + `"`) // Go has the same escapes
+	text, _ := strconv.Unquote(`"` + completionText() + `"`) // Go has the same escapes
 	return []byte(llmsim.OpenAI{}.Body(chatCall(bodySize, outputTokens, text)))
 }

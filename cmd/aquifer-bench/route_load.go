@@ -23,14 +23,17 @@ type routeSample struct {
 	peakRSS   float64
 	addedRSS  float64 // growth of the proxy's RSS under the load
 	latency   quantiles
+	alone     quantiles // latency of a single caller
 }
 
 // routeLoad is one run of a workload.
 type routeLoad struct {
 	routeWorkload
-	clients  int // of calls
-	duration time.Duration
-	path     string
+	clients   int // of calls
+	duration  time.Duration
+	path      string
+	headers   []string // further lines of each request
+	reencoded bool     // the proxy encodes the bodies again
 
 	clock   clock
 	started atomic.Int64 // calls and streams; selects the API key
@@ -75,10 +78,9 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 		clients, client = l.Streams, l.stream
 	}
 	body := chatBody(l.BodyKB*1000, l.Streams > 0)
-	want := chatCompletion(l.BodyKB*1000, l.outputTokens())
 	for range clients {
 		group.Go(func() error {
-			c := &chatCaller{conn: conn{addr: proxy.Addr}, request: newChatRequest(proxy.Addr, l.path, body), want: want}
+			c := l.newCaller(proxy.Addr, body)
 			defer c.close()
 			return client(groupCtx, c)
 		})
@@ -98,6 +100,32 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 		err = context.Cause(ctx)
 	}
 	return s, err
+}
+
+func (l *routeLoad) newCaller(addr, body string) *chatCaller {
+	c := &chatCaller{conn: conn{addr: addr}, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
+	c.want = chatCompletion(l.BodyKB*1000, l.outputTokens())
+	if l.reencoded {
+		c.want = []byte(completionText())
+	}
+	return c
+}
+
+// oneCaller returns the latency of a single caller, for a fifth of the duration. It follows run, which has warmed the proxy up.
+func (l *routeLoad) oneCaller(ctx context.Context, proxy *dispatcher) (quantiles, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.duration+routeStall)
+	defer cancel()
+	c := l.newCaller(proxy.Addr, chatBody(l.BodyKB*1000, false))
+	defer c.close()
+	l.latency.Reset()
+	for start := time.Now(); time.Since(start) < l.duration/5; {
+		sent := l.clock.now()
+		if err := c.call(ctx); err != nil {
+			return quantiles{}, fmt.Errorf("one caller: %w", err)
+		}
+		l.saw(sent)
+	}
+	return quantilesOf(l.latency), nil
 }
 
 // watch cancels a run that has stalled.

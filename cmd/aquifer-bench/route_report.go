@@ -3,23 +3,20 @@ package main
 import (
 	"fmt"
 	"io"
-	"slices"
 )
 
 type routeReport struct {
-	Machine   machine        `json:"machine"`
-	Peer      string         `json:"peer"`
-	HTTP2     bool           `json:"http2"`
-	Workloads []routeSummary `json:"workloads"`
-	Checks    []check        `json:"checks"`
+	Machine    machine        `json:"machine"`
+	Contenders []string       `json:"contenders"`
+	HTTP2      bool           `json:"http2"`
+	Workloads  []routeSummary `json:"workloads"`
+	Checks     []check        `json:"checks"`
 }
 
 // routeSummary holds all rounds of one workload.
 type routeSummary struct {
 	routeWorkload
 	Contenders map[string]routeFigures `json:"contenders"`
-	// Ratio compares the node with the peer, round by round: calls a second, or for streams, events per CPU second.
-	Ratio spread `json:"ratio,omitzero"`
 }
 
 // routeFigures are one contender's figures. They count calls, or the events of streams.
@@ -32,6 +29,9 @@ type routeFigures struct {
 	P99       spread `json:"p99_ms"`
 	AddedP50  spread `json:"added_p50_ms,omitzero"` // over the direct run of the same round
 	AddedP99  spread `json:"added_p99_ms,omitzero"`
+	AloneP50  spread `json:"one_caller_p50_ms,omitzero"`
+	// NodeRatio compares the node with this contender, round by round: calls a second, or for streams, events per CPU second.
+	NodeRatio spread `json:"node_ratio,omitzero"`
 }
 
 func summarizeRoute(w routeWorkload, samples map[string][]routeSample) routeSummary {
@@ -61,15 +61,19 @@ func summarizeRoute(w routeWorkload, samples map[string][]routeSample) routeSumm
 			P99:       of(func(s routeSample) float64 { return s.latency.P99 }),
 			AddedP50:  against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P50 - direct.latency.P50 }),
 			AddedP99:  against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P99 - direct.latency.P99 }),
+			AloneP50:  of(func(s routeSample) float64 { return s.alone.P50 }),
+			NodeRatio: against(contenderNode, who, w.ratio),
 		}
 	}
-	sum.Ratio = against(contenderNode, contenderPeer, func(node, peer routeSample) float64 {
-		if w.Streams > 0 {
-			return quotient(peer.cpuMicros, node.cpuMicros)
-		}
-		return quotient(node.rate, peer.rate)
-	})
 	return sum
+}
+
+// ratio is above 1 if the node does better than the peer.
+func (w routeWorkload) ratio(node, peer routeSample) float64 {
+	if w.Streams > 0 {
+		return quotient(peer.cpuMicros, node.cpuMicros)
+	}
+	return quotient(node.rate, peer.rate)
 }
 
 // quotient returns a/b, or 0 if b is 0. A very short run can end before a response arrives or the CPU time ticks.
@@ -80,16 +84,21 @@ func quotient(a, b float64) float64 {
 	return a / b
 }
 
-// haproxyChecks compares the node's ratios to HAProxy with their goals.
-func haproxyChecks(list []routeSummary) (checks []check) {
-	goals := map[int]float64{1: 0.5, 100: 0.4} // by the body's size in KB
+// peerChecks compares the node's ratios to its peers with their goals.
+func peerChecks(list []routeSummary) (checks []check) {
 	for _, s := range list {
+		var peer, figure string
+		var goal float64
 		switch {
-		case len(s.Contenders) == 1:
 		case s.Streams > 0:
-			checks = append(checks, atLeast(s.String(), "events per CPU second to HAProxy's", s.Ratio.Median, 0.5))
-		case goals[s.BodyKB] > 0:
-			checks = append(checks, atLeast(s.String(), "calls/s to HAProxy's", s.Ratio.Median, goals[s.BodyKB]))
+			peer, figure, goal = haproxy, "events per CPU second to HAProxy's", 0.5
+		case s.BodyKB == 1:
+			peer, figure, goal = vllmRouter, "calls/s to vllm-router's", 1.05
+		case s.BodyKB == 100:
+			peer, figure, goal = haproxy, "calls/s to HAProxy's", 0.4
+		}
+		if ratio := s.Contenders[peer].NodeRatio.Median; ratio > 0 {
+			checks = append(checks, atLeast(s.String(), figure, ratio, goal))
 		}
 	}
 	return checks
@@ -113,32 +122,27 @@ func scaleChecks(list []routeSummary) (checks []check) {
 
 func (r routeReport) write(w io.Writer) error {
 	calls := table{head: []string{
-		"workload", "contender", "calls/s", "CPU µs/call", "peak RSS MB", "KB/key", "p50 ms", "p99 ms", "calls/s to peer",
+		"workload", "contender", "calls/s", "CPU µs/call", "peak RSS MB", "KB/key", "p50 ms", "p99 ms", "node to it", "one caller's p50 ms",
 	}}
 	streams := table{head: []string{
-		"workload", "contender", "events/s", "CPU µs/event", "peak RSS MB", "KB/stream", "p50 ms", "p99 ms", "events/CPU s to peer",
+		"workload", "contender", "events/s", "CPU µs/event", "peak RSS MB", "KB/stream", "p50 ms", "p99 ms", "node to it, events/CPU s",
 	}}
 	for _, s := range r.Workloads {
 		t := &calls
 		if s.Streams > 0 {
 			t = &streams
 		}
-		for _, who := range []string{contenderDirect, contenderNode, contenderPeer} {
-			if _, ran := s.Contenders[who]; ran {
-				t.add(s.row(who)...)
-			}
+		for _, who := range r.Contenders {
+			t.add(s.row(who)...)
 		}
 	}
-	goals := table{head: []string{"workload", "figure", "measured", "goal", "verdict"}}
-	for _, c := range r.Checks {
-		goals.add(c.Mode, c.Figure, fmt.Sprintf("%.2f", c.Got), c.limit(), c.verdict())
-	}
+	goals := checksTable("workload", r.Checks)
 	protocol := "HTTP/1.1"
 	if r.HTTP2 {
 		protocol = "TLS and HTTP/2"
 	}
-	fmt.Fprintf(w, "%s\npeer: %s; target: %s\n", r.Machine, r.Peer, protocol)
-	return writeTables(w, slices.DeleteFunc([]table{calls, streams, goals}, func(t table) bool { return len(t.rows) == 0 })...)
+	fmt.Fprintf(w, "%s\ntarget: %s\n", r.Machine, protocol)
+	return writeTables(w, calls, streams, goals)
 }
 
 // row returns a contender's medians. Latencies with a sign are relative to the direct run.
@@ -155,8 +159,12 @@ func (s routeSummary) row(who string) []string {
 			p50, p99 = fmt.Sprintf("%+.2f", f.AddedP50.Median), fmt.Sprintf("%+.2f", f.AddedP99.Median)
 		}
 	}
-	if who == contenderNode && len(s.Contenders) > 1 {
-		ratio = fmt.Sprintf("%.2f (%.2f-%.2f)", s.Ratio.Median, s.Ratio.Min, s.Ratio.Max)
+	if who != contenderNode && f.NodeRatio.Median > 0 {
+		ratio = f.NodeRatio.withRange()
 	}
-	return []string{s.String(), who, fmt.Sprintf("%.0f", f.Rate.Median), cpu, peak, each, p50, p99, ratio}
+	row := []string{s.String(), who, fmt.Sprintf("%.0f", f.Rate.Median), cpu, peak, each, p50, p99, ratio}
+	if s.Streams == 0 {
+		row = append(row, millis(f.AloneP50.Median))
+	}
+	return row
 }

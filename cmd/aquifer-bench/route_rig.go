@@ -22,22 +22,34 @@ type routeRig struct {
 // measure runs a workload once, in an empty rig.
 func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, who string) (s routeSample, err error) {
 	r := routeRig{servers: servers}
-	l := &routeLoad{routeWorkload: w, clients: c.C, duration: c.Duration, path: chatPath}
+	g, isGateway := gateways[who]
+	l := &routeLoad{routeWorkload: w, clients: c.C, duration: c.Duration, path: chatPath, reencoded: isGateway}
 	if err := r.startTarget(ctx, l, c.HTTP2); err != nil {
 		return s, err
 	}
-	switch who {
-	case contenderNode:
+	switch {
+	case who == contenderNode:
 		l.path = routePath
 		r.proxy, err = servers.startNode(ctx, nodeName, r.nodeSetup())
-	case contenderPeer:
-		err = r.startPeer(ctx, c.Peer, max(c.C, w.Streams))
+	case isGateway:
+		r.proxy, err = g.start(ctx, servers, r.upstream)
+	case who != contenderDirect:
+		err = r.startPeer(ctx, who, max(c.C, w.Streams))
 	}
 	if err != nil {
 		return s, err
 	}
+	defer r.proxy.killWorkers()
+	if g.headers != nil {
+		l.headers = g.headers(r.upstream)
+	}
 	if s, err = l.run(ctx, r.proxy); err != nil {
 		return s, err
+	}
+	if w.Streams == 0 {
+		if s.alone, err = l.oneCaller(ctx, r.proxy); err != nil {
+			return s, err
+		}
 	}
 	switch who {
 	case contenderDirect:
@@ -51,7 +63,7 @@ func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, wh
 func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (err error) {
 	args := []string{
 		fmt.Sprint("--body=", l.BodyKB*1000), fmt.Sprint("--streams=", l.Streams),
-		fmt.Sprint("--events=", l.Events), fmt.Sprint("--tokens=", l.outputTokens()),
+		fmt.Sprint("--events=", l.Events), fmt.Sprint("--tokens=", l.outputTokens()), fmt.Sprint("--reencoded=", l.reencoded),
 	}
 	if http2 {
 		r.certificate = filepath.Join(r.servers.Dir, "certificate.pem")

@@ -24,6 +24,7 @@ type routeTargetCmd struct {
 	Tokens      int    `required:"" help:"Output tokens of a response. A stream has one event for each."`
 	Streams     int    `help:"Respond with streams, which start when this many are open."`
 	Events      int    `help:"Events a second in each stream."`
+	Reencoded   bool   `help:"Accept a body of up to twice the size, or a tenth less, because the proxy encodes it again."`
 
 	opened chan chatStream
 }
@@ -95,9 +96,9 @@ func (c *routeTargetCmd) serveConn(nc net.Conn, response []byte) {
 	var m message
 	for in := bufio.NewReader(nc); m.read(in) == nil; {
 		switch {
-		case is(m.path(), "/ready"):
+		case is(m.path(), "/ready"), is(m.path(), "/health"): // vllm-router checks the second
 			_, _ = io.WriteString(nc, okResponse)
-		case !is(m.path(), chatPath) || len(m.body) != c.Body:
+		case !is(m.path(), chatPath) || !c.accepts(len(m.body)):
 			_, _ = io.WriteString(nc, "HTTP/1.1 400 Wrong path or body length\r\nContent-Length: 0\r\n\r\n")
 		default:
 			_, _ = nc.Write(response)
@@ -106,6 +107,10 @@ func (c *routeTargetCmd) serveConn(nc net.Conn, response []byte) {
 			}
 		}
 	}
+}
+
+func (c *routeTargetCmd) accepts(size int) bool {
+	return size == c.Body || c.Reencoded && size >= c.Body*9/10 && size <= 2*c.Body
 }
 
 // chunkedStream sends each chunk with one write.

@@ -128,12 +128,13 @@ func TestUncountedTokensFail(t *testing.T) {
 func TestRouteGoals(t *testing.T) {
 	calls := map[string][]routeSample{
 		contenderNode: {{rate: 45}, {rate: 10}, {rate: 90}},
-		contenderPeer: {{rate: 100}, {rate: 50}, {rate: 100}},
+		haproxy:       {{rate: 100}, {rate: 50}, {rate: 100}},
+		vllmRouter:    {{rate: 50}, {rate: 50}, {rate: 50}},
 	}
 	streams := summarizeRoute(routeWorkload{BodyKB: 1, Streams: 10}, map[string][]routeSample{
 		contenderDirect: {{latency: quantiles{P50: 1, P99: 2}}},
 		contenderNode:   {{rate: 1, cpuMicros: 10, addedRSS: 500, latency: quantiles{P50: 3, P99: 7}}},
-		contenderPeer:   {{rate: 9, cpuMicros: 6}},
+		haproxy:         {{rate: 9, cpuMicros: 6}},
 	})
 	if f := streams.Contenders[contenderNode]; f.AddedP50.Median != 2 || f.AddedP99.Median != 5 || f.RSSEach.Median != 50 {
 		t.Errorf("%+v", f)
@@ -144,10 +145,10 @@ func TestRouteGoals(t *testing.T) {
 	}
 	alone := summarizeRoute(routeWorkload{BodyKB: 1, Streams: 100}, map[string][]routeSample{contenderNode: {{cpuMicros: 15, addedRSS: 5000}}})
 	var got []string
-	for _, c := range slices.Concat(haproxyChecks(append(list, alone)), scaleChecks([]routeSummary{streams, alone})) {
+	for _, c := range slices.Concat(peerChecks(append(list, alone)), scaleChecks([]routeSummary{streams, alone})) {
 		got = append(got, fmt.Sprint(c.Got, " ", c.limit(), " ", c.verdict()))
 	}
-	if want := []string{"0.6 >= 0.5 ok", "0.45 >= 0.5 MISS", "0.45 >= 0.4 ok", "1.5 <= 1.2 MISS", "1 <= 1.2 ok"}; !slices.Equal(got, want) {
+	if want := []string{"0.6 >= 0.5 ok", "0.9 >= 1.05 MISS", "0.45 >= 0.4 ok", "1.5 <= 1.2 MISS", "1 <= 1.2 ok"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -158,7 +159,7 @@ func TestRouteRunsThroughThePeer(t *testing.T) {
 			t.Parallel()
 			code, out, errs := bench(t, strings.Fields("route --only=peer --c=2 --rounds=1 --duration=100ms --json "+flags)...)
 			var rep routeReport
-			if err := json.Unmarshal([]byte(out), &rep); code != 0 || err != nil || rep.Workloads[0].Contenders[contenderPeer].PeakRSS.Min == 0 {
+			if err := json.Unmarshal([]byte(out), &rep); code != 0 || err != nil || rep.Workloads[0].Contenders["go"].PeakRSS.Min == 0 {
 				t.Errorf("exit code %d, %v\n%s%s", code, err, out, errs)
 			}
 		})

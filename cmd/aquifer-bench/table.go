@@ -63,7 +63,7 @@ func ratiosTable(list []summary) table {
 		for _, other := range list {
 			cell := "-"
 			if other.Contender != s.Contender {
-				cell = s.Ratios[other.Contender].asRatio()
+				cell = s.Ratios[other.Contender].withRange()
 			}
 			row = append(row, cell)
 		}
@@ -72,9 +72,12 @@ func ratiosTable(list []summary) table {
 	return t
 }
 
-// writeTables writes each table after an empty line.
+// writeTables writes each table that has rows, after an empty line.
 func writeTables(w io.Writer, tables ...table) error {
 	for _, t := range tables {
+		if len(t.rows) == 0 {
+			continue
+		}
 		fmt.Fprintln(w)
 		if err := t.write(w); err != nil {
 			return err

@@ -5,17 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
-// wsCmd measures WebSocket sessions through a node against a proxy that records nothing.
+// wsCmd measures WebSocket sessions through a node against a proxy that records nothing, or against Centrifugo.
 type wsCmd struct {
 	nodeOptions
 	cpuLimit
+	Peer     string        `help:"The baseline: bare, or centrifugo, which needs .ci/bench-peers." enum:"bare,centrifugo" default:"bare"`
 	Stores   []string      `help:"Transcript stores to measure." enum:"pebble,valkey" default:"pebble,valkey"`
 	Idle     int           `help:"Idle sessions. A tenth of them is measured first." default:"5000"`
 	IdleFor  time.Duration `help:"How long they idle. A multiple of the node's ping interval counts all pings alike." default:"40s"`
@@ -28,8 +28,9 @@ type wsCmd struct {
 // Help returns the command's detailed help.
 func (wsCmd) Help() string {
 	return `Measures the memory and CPU of idle sessions and the rate of recorded messages, for a node with each
-transcript store, through a route, which records nothing, and for a bare proxy on the same library. The
-exit code is 1 only if the measurement failed or a message was lost, repeated or reordered.`
+transcript store, through a route, which records nothing, and for a bare proxy on the same library.
+With --peer centrifugo, it compares the stores with Centrifugo, and also times how all sessions reconnect.
+The exit code is 1 only if the measurement failed or a message was lost, repeated or reordered.`
 }
 
 // Validate checks the flags.
@@ -39,6 +40,8 @@ func (c *wsCmd) Validate() error {
 		return fmt.Errorf("--idle must be at least 10, got %d", c.Idle)
 	case c.C < 1 || c.Rounds < 1:
 		return errors.New("--c and --rounds must be at least 1")
+	case c.Peer == wsCentrifugo && c.Processors != 0:
+		return errors.New("--peer centrifugo cannot be combined with --processors")
 	case c.IdleFor <= 0 || c.Duration <= 0:
 		return errors.New("--idle-for and --duration must be positive")
 	}
@@ -48,7 +51,13 @@ func (c *wsCmd) Validate() error {
 // Run measures and reports.
 func (c *wsCmd) Run(ctx context.Context, s commandline.Streams) error {
 	rep := wsReport{Machine: thisMachine()}
-	for _, name := range slices.Concat([]string{wsBare}, c.Stores, []string{wsRoute}) {
+	proxies := append([]string{c.Peer}, c.Stores...)
+	if c.Peer == wsBare {
+		proxies = append(proxies, wsRoute)
+	} else if err := centrifugo.check(); err != nil {
+		return fmt.Errorf("--peer centrifugo: %w", err)
+	}
+	for _, name := range proxies {
 		result := wsResult{Proxy: name}
 		fmt.Fprintf(s.Err, "%s: %d idle sessions\n", name, c.Idle)
 		if err := c.withProxy(ctx, name, func(stage *wsRig) error { return c.measureIdle(ctx, stage, &result) }); err != nil {
@@ -96,11 +105,14 @@ func (c *wsCmd) measureIdle(ctx context.Context, s *wsRig, result *wsResult) err
 		})
 	}
 	_, _, err = s.load.saturate(ctx, 0) // every session must have survived
+	if err == nil && c.Peer == wsCentrifugo {
+		result.Reconnect, err = c.measureReconnects(ctx, s)
+	}
 	return err
 }
 
 // measureRounds loads the proxies in turn, so that a drift of the machine's speed affects all alike.
-// The first result is the bare proxy's.
+// The first result is the baseline's.
 func (c *wsCmd) measureRounds(ctx context.Context, results []wsResult, progress io.Writer) error {
 	rates, ratios, costs := make([][]float64, len(results)), make([][]float64, len(results)), make([][]float64, len(results))
 	for round := range c.Rounds {
@@ -113,7 +125,7 @@ func (c *wsCmd) measureRounds(ctx context.Context, results []wsResult, progress 
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(progress, "round %d, %s: %.0f messages/s\n", round+1, r.Proxy, rate)
+			fmt.Fprintf(progress, "round %d, %s: %.0f messages/s, CPU %.1f µs each\n", round+1, r.Proxy, rate, cost)
 			rates[i], costs[i] = append(rates[i], rate), append(costs[i], cost)
 			ratios[i] = append(ratios[i], rate/rates[0][round])
 		}

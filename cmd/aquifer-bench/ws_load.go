@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -24,17 +23,19 @@ const wsStall = time.Minute
 
 // wsLoad is a set of client sessions at one proxy.
 type wsLoad struct {
-	proxy, backend string // host:port
-	route          bool   // connect through the route "bench"
-	sessions       []*wsSession
+	protocol wsProtocol
+	sessions []*wsSession
 }
 
 // wsSession is one client. Its reader runs for as long as the socket is open, so that pings get their pongs.
 type wsSession struct {
-	conn    *websocket.Conn
-	sent    int
-	replies chan wsReply // closed when the socket has ended
-	err     error        // why it ended; valid once replies is closed
+	protocol wsProtocol
+	number   int
+	conn     *websocket.Conn
+	epoch    string // of the proxy's history; valid once a reply has arrived
+	sent     int
+	replies  chan wsReply // closed when the socket has ended
+	err      error        // why it ended; valid once replies is closed
 }
 
 // wsReply is an ack or an event, with the number of the command that it responds to.
@@ -47,16 +48,23 @@ type wsReply struct {
 func (l *wsLoad) grow(ctx context.Context, n int) error {
 	from := len(l.sessions)
 	l.sessions = append(l.sessions, make([]*wsSession, n-from)...)
+	return l.each(ctx, from, 32, func(ctx context.Context, i int) (err error) {
+		if l.sessions[i], err = l.open(ctx, i, "", 0); err != nil {
+			return err
+		}
+		return l.sessions[i].roundTrip(ctx)
+	})
+}
+
+// each calls do for every session number from from on, at most limit at a time.
+func (l *wsLoad) each(ctx context.Context, from, limit int, do func(ctx context.Context, i int) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(32)
-	for i := from; i < n; i++ {
-		group.Go(func() (err error) {
+	group.SetLimit(limit)
+	for i := from; i < len(l.sessions); i++ {
+		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, wsStall)
 			defer cancel()
-			if l.sessions[i], err = l.dial(ctx, i); err == nil {
-				err = l.sessions[i].roundTrip(ctx)
-			}
-			if err != nil {
+			if err := do(ctx, i); err != nil {
 				return fmt.Errorf("session %d: %w", i, err)
 			}
 			return nil
@@ -65,19 +73,13 @@ func (l *wsLoad) grow(ctx context.Context, n int) error {
 	return group.Wait()
 }
 
-func (l *wsLoad) dial(ctx context.Context, i int) (*wsSession, error) {
-	url := fmt.Sprintf("ws://%s/websocket?session_id=bench-%d", l.proxy, i)
-	if l.route {
-		url = "ws://" + l.proxy + "/via/bench/echo"
-	}
-	conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // Dial closes it
-		Subprotocols: []string{wsSubprotocol},
-		HTTPHeader:   http.Header{wsUpstreamHeader: {"ws://" + l.backend + "/echo"}},
-	})
+// open connects a session. One that resumes has an epoch, and has already sent commands.
+func (l *wsLoad) open(ctx context.Context, i int, epoch string, sent int) (*wsSession, error) {
+	conn, err := l.protocol.dial(ctx, i, epoch)
 	if err != nil {
 		return nil, err
 	}
-	s := &wsSession{conn: conn, replies: make(chan wsReply, 2)}
+	s := &wsSession{protocol: l.protocol, number: i, conn: conn, epoch: epoch, sent: sent, replies: make(chan wsReply, 2*max(sent, 1))}
 	go func() {
 		s.err = s.read()
 		close(s.replies)
@@ -116,15 +118,20 @@ func (l *wsLoad) saturate(ctx context.Context, d time.Duration) (commands int64,
 	return total.Load(), time.Since(start), err
 }
 
-// roundTrip sends a command and requires its ack and its event, once each and in that order.
+// roundTrip sends a command and waits for its responses.
 func (s *wsSession) roundTrip(ctx context.Context) error {
 	s.sent++
 	command := fmt.Appendf(nil, `{"type":"command","message_id":"%d","payload":%s}`, s.sent, wsPayload)
 	// The library starts a timer for each write under a context that can end. One small write never blocks.
-	if err := s.conn.Write(context.WithoutCancel(ctx), websocket.MessageText, command); err != nil {
+	if err := s.conn.Write(context.WithoutCancel(ctx), websocket.MessageText, s.protocol.encode(s.number, command)); err != nil {
 		return err
 	}
-	for _, want := range []wsReply{{command: s.sent}, {command: s.sent, event: true}} {
+	return s.expect(ctx, s.sent)
+}
+
+// expect requires a command's ack and its event, once each and in that order.
+func (s *wsSession) expect(ctx context.Context, command int) error {
+	for _, want := range []wsReply{{command: command}, {command: command, event: true}} {
 		select {
 		case got, open := <-s.replies:
 			if !open {
@@ -134,7 +141,7 @@ func (s *wsSession) roundTrip(ctx context.Context) error {
 				return fmt.Errorf("a message was lost, repeated or reordered: got %+v, want %+v", got, want)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("no response to command %d: %w", s.sent, ctx.Err())
+			return fmt.Errorf("no response to command %d: %w", command, ctx.Err())
 		}
 	}
 	return nil
@@ -142,26 +149,40 @@ func (s *wsSession) roundTrip(ctx context.Context) error {
 
 func (s *wsSession) read() error {
 	for {
-		_, message, err := s.conn.Read(context.Background())
+		_, frame, err := s.conn.Read(context.Background())
 		if err != nil {
 			return err
 		}
-		var reply wsReply
-		idField := "message_id"
-		switch string(field(message, "type")) {
-		case "ack":
-		case "event":
-			reply.event, idField = true, "caused_by"
-		case "error":
-			return fmt.Errorf("the node sent %s", message)
-		default:
-			continue
+		if s.epoch == "" {
+			s.epoch = string(field(frame, "epoch"))
 		}
-		reply.command, _ = strconv.Atoi(string(field(message, idField))) // 0 matches no command
-		select {
-		case s.replies <- reply:
-		default:
-			return fmt.Errorf("more responses than commands: %s", message)
+		messages, err := s.protocol.decode(s.conn, frame)
+		for i := 0; i < len(messages) && err == nil; i++ {
+			err = s.receive(messages[i])
 		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *wsSession) receive(message []byte) error {
+	var reply wsReply
+	idField := "message_id"
+	switch string(field(message, "type")) {
+	case "ack":
+	case "event":
+		reply.event, idField = true, "caused_by"
+	case "error":
+		return fmt.Errorf("the node sent %s", message)
+	default:
+		return nil
+	}
+	reply.command, _ = strconv.Atoi(string(field(message, idField))) // 0 matches no command
+	select {
+	case s.replies <- reply:
+		return nil
+	default:
+		return fmt.Errorf("more responses than commands: %s", message)
 	}
 }

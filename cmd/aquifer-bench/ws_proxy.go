@@ -68,6 +68,7 @@ type wsBackendCmd struct {
 func (c *wsBackendCmd) Run(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /echo", echoSession)
+	mux.HandleFunc("GET /subscribe", subscribeBackend)
 	return serveWithReady(ctx, c.Listen, mux)
 }
 
@@ -78,22 +79,30 @@ func echoSession(w http.ResponseWriter, r *http.Request) {
 	}
 	defer conn.CloseNow() //nolint:errcheck // the session is over
 	ctx := context.Background()
-	var out []byte
+	backend := echoBackend{send: func(message []byte) error { return conn.Write(ctx, websocket.MessageText, message) }}
 	for {
 		_, command, err := conn.Read(ctx)
-		if err != nil {
-			return
-		}
-		id := field(command, "message_id")
-		out = fmt.Appendf(out[:0], `{"type":"ack","message_id":"%s"}`, id)
-		if conn.Write(ctx, websocket.MessageText, out) != nil {
-			return
-		}
-		out = fmt.Appendf(out[:0], `{"type":"event","message_id":"e%s","caused_by":"%s","payload":%s}`, id, id, wsPayload)
-		if conn.Write(ctx, websocket.MessageText, out) != nil {
+		if err != nil || backend.respond(command) != nil {
 			return
 		}
 	}
+}
+
+// echoBackend is the backend of one session.
+type echoBackend struct {
+	send    func(message []byte) error
+	message []byte // reused
+}
+
+// respond sends a command's ack, and then its event.
+func (b *echoBackend) respond(command []byte) error {
+	id := field(command, "message_id")
+	b.message = fmt.Appendf(b.message[:0], `{"type":"ack","message_id":"%s"}`, id)
+	if err := b.send(b.message); err != nil {
+		return err
+	}
+	b.message = fmt.Appendf(b.message[:0], `{"type":"event","message_id":"e%s","caused_by":"%s","payload":%s}`, id, id, wsPayload)
+	return b.send(b.message)
 }
 
 // serveWithReady serves mux and GET /ready until ctx ends.

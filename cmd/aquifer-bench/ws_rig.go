@@ -12,19 +12,21 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
-// The proxies that the ws command compares: the baseline, a node with either transcript store, and a named route.
+// The proxies that the ws command compares: two baselines, a node with either transcript store, and a named route.
 const (
-	wsBare   = "bare"
-	wsPebble = "pebble"
-	wsValkey = "valkey"
-	wsRoute  = "route"
+	wsBare       = "bare"
+	wsCentrifugo = "centrifugo"
+	wsPebble     = "pebble"
+	wsValkey     = "valkey"
+	wsRoute      = "route"
 )
 
 // wsRig holds the processes of one measurement and the clients that load them.
 type wsRig struct {
-	load   wsLoad
-	proxy  *dispatcher
-	valkey *harness.Supervisor // nil unless the proxy records there
+	load    wsLoad
+	backend string // host:port
+	proxy   *dispatcher
+	valkey  *harness.Supervisor // nil unless the proxy records there
 }
 
 // withProxy starts a backend and the named proxy with empty data, calls measure, and cleans up.
@@ -34,12 +36,15 @@ func (c *wsCmd) withProxy(ctx context.Context, name string, measure func(*wsRig)
 		if err != nil {
 			return err
 		}
-		s := &wsRig{load: wsLoad{backend: backend.Addr, route: name == wsRoute}}
+		s := &wsRig{backend: backend.Addr}
 		s.proxy, err = c.startProxy(ctx, servers, s, name)
 		if err != nil {
 			return err
 		}
-		s.load.proxy = s.proxy.Addr
+		s.load.protocol = nodeProtocol{proxy: s.proxy.Addr, backend: backend.Addr, route: name == wsRoute}
+		if name == wsCentrifugo {
+			s.load.protocol = centrifugoProtocol{server: s.proxy.Addr, backend: backend.Addr}
+		}
 		defer s.load.close()
 		if err := measure(s); err != nil {
 			return fmt.Errorf("%s: %w\n%s", name, err, s.proxy.Process().Tail())
@@ -65,7 +70,12 @@ func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name stri
 		return servers.startSelf(ctx, "ws-proxy", c.env())
 	case wsRoute:
 		delete(env, "AQUIFER_WS_STORE")
-		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+s.load.backend)
+		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+s.backend)
+	case wsCentrifugo:
+		if s.valkey, err = servers.startValkey(ctx); err != nil {
+			return nil, err
+		}
+		return centrifugo.start(ctx, servers, s.valkey.Addr)
 	case wsValkey:
 		s.valkey, err = servers.startValkey(ctx)
 		if errors.Is(err, harness.ErrNoValkey) {

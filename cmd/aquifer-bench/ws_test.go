@@ -69,7 +69,7 @@ func TestWSLoadRejectsWrongResponses(t *testing.T) {
 				}
 			}))
 			defer proxy.Close()
-			load := wsLoad{proxy: proxy.Listener.Addr().String()}
+			load := wsLoad{protocol: nodeProtocol{proxy: proxy.Listener.Addr().String()}}
 			defer load.close()
 			if err := load.grow(t.Context(), 1); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)

@@ -2,6 +2,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -27,7 +28,10 @@ type Supervisor struct {
 	Dir  string            // the working directory, which Start creates
 	Addr string            // the host:port at which the server listens
 
-	ready   func(ctx context.Context, addr string) bool // nil means GET /ready
+	// ReadyPath responds with a success once the server is ready. Empty means /ready.
+	ReadyPath string
+
+	ready   func(ctx context.Context, addr string) bool // nil means GET ReadyPath
 	process atomic.Pointer[child.Process]
 }
 
@@ -61,7 +65,7 @@ func (s *Supervisor) Ready(ctx context.Context) bool {
 	if s.ready != nil {
 		return s.ready(ctx, s.Addr)
 	}
-	resp, err := Get(ctx, "http://"+s.Addr+"/ready")
+	resp, err := Get(ctx, "http://"+s.Addr+cmp.Or(s.ReadyPath, "/ready"))
 	return err == nil && resp.OK()
 }
 
