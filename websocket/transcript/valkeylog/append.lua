@@ -1,4 +1,5 @@
 -- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
+-- They are followed by Valkey's maxmemory and the time at which INFO found half of it free, or 0.
 -- ARGV: the fifteen values below, the reported IDs, and seven fields for each entry.
 -- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short}.
 -- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
@@ -15,10 +16,14 @@ end
 local claim, unique, swap = flag('c'), flag('u'), flag('w')
 -- pin_ms is how long a writer has to read the commands that it has claimed.
 local pin_ms = 30000
+-- In recheck_ms, a Valkey can record a few megabytes in batches of at most small_batch bytes.
+local recheck_ms, small_batch = 100, 1024
 
 local previous = redis.call('GET', KEYS[6])
+local max, half_free_at = 0, 0
 if previous then
-  local previous_number, reply = cmsgpack.unpack(previous)
+  local previous_number, reply
+  previous_number, reply, max, half_free_at = cmsgpack.unpack(previous)
   if previous_number >= number then -- if it is higher, this is a delayed copy whose reply nobody reads
     return reply
   end
@@ -62,8 +67,14 @@ for i = first_entry, #ARGV, 7 do
   end
 end
 
+-- INFO would be a sixth of an append's work, so small batches skip it for a moment after it has found half of maxmemory free.
+local used = 0
+if math.abs(now - half_free_at) >= recheck_ms or incoming > small_batch then
+  used, max = memory()
+  half_free_at = used <= max / 2 and now or 0
+end
+
 -- One transcript gets an eighth of maxmemory. In the last quarter it gets a small share of what is left before the last eighth.
-local used, max = memory()
 local tight = used > max * 3 / 4
 local limit = max > 0 and math.min(max_bytes, max / 8) or max_bytes
 limit = math.max(1, math.floor(tight and math.min(limit, (max * 7 / 8 - used) / 256) or limit))
@@ -169,5 +180,5 @@ if head.newest > newest_before then
   extend(ttl)
 end
 local reply = reply_with(waiting and 1 or 0, outcomes, claimed)
-redis.call('SET', KEYS[6], cmsgpack.pack(number, reply), 'PX', math.max(1, math.min(receipt_ttl, redis.call('PTTL', meta))))
+redis.call('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', math.max(1, math.min(receipt_ttl, redis.call('PTTL', meta))))
 return finish(reply)
