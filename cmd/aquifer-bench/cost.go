@@ -52,8 +52,8 @@ type costFigures struct {
 // costSample is the CPU time of one job or call in microseconds: the old build's, then the new one's.
 type costSample [2]float64
 
-// costTolerance is the highest ratio that two runs of one build reach.
-const costTolerance = 1.02
+// costTolerance is just above the 2 % by which a build can differ from itself.
+const costTolerance = 1.03
 
 // Run measures and reports.
 func (c *costCmd) Run(ctx context.Context, s commandline.Streams) (err error) {

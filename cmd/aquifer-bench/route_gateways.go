@@ -14,8 +14,8 @@ type gateway struct {
 	headers func(target string) []string // that a client adds to its requests; may be nil
 }
 
-// gateways are keyed by their names in --peer. Each has the settings that its documentation advises for production, and logs no
-// requests. .ci/bench-peers pins their versions.
+// gateways are keyed by their names in --peer. Each is set up for production, and logs no requests. .ci/bench-peers installs
+// pinned versions.
 var gateways = map[string]gateway{
 	vllmRouter: {thirdParty: thirdParty{program: "vllm-router", readyPath: "/health", configure: configureVLLMRouter}},
 	"litellm":  {thirdParty: thirdParty{program: "litellm", readyPath: "/health/liveliness", configure: configureLiteLLM}},
@@ -40,7 +40,10 @@ litellm_settings: {set_verbose: false}
 // configureLiteLLM runs a worker for each CPU, and no database.
 func configureLiteLLM(port, target string) settings {
 	return settings{
-		args: []string{"--host=127.0.0.1", "--port=" + port, "--config=" + configFile, "--num_workers=" + strconv.Itoa(runtime.NumCPU())},
+		args: []string{
+			"--host=127.0.0.1", "--port=" + port, "--config=" + configFile, "--num_workers=" + strconv.Itoa(runtime.NumCPU()),
+			"--timeout_worker_healthcheck=120", // by default, it kills a worker that starts slowly
+		},
 		env: map[string]string{
 			"LITELLM_MODE": "PRODUCTION", "LITELLM_LOG": "ERROR", "LITELLM_MASTER_KEY": firstAPIKey,
 			"LITELLM_LOCAL_MODEL_COST_MAP": "True", // otherwise it downloads its price list

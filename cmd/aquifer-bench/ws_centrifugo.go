@@ -19,7 +19,7 @@ var centrifugo = thirdParty{program: wsCentrifugo, readyPath: "/health", configu
 }}
 
 // centrifugoConfig takes the port and Valkey's address. Its history keeps as much as a transcript does. Like the node, it checks no
-// tokens. The buffer pool is what its documentation advises for many connections.
+// tokens. The buffer pool saves it allocations.
 const centrifugoConfig = `http_server: {address: 127.0.0.1, port: %s}
 engine: {type: redis, redis: {address: "%s"}}
 client: {insecure: true}
