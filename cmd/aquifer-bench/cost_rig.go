@@ -118,8 +118,9 @@ func (b builds) callInTurn(ctx context.Context, body string, want []byte, next f
 	var callers [2]chatCaller
 	for i, node := range b {
 		callers[i] = chatCaller{conn: conn{addr: node.Addr}, request: newChatRequest(node.Addr, routePath, body), want: want}
-		defer callers[i].close()
 	}
+	defer callers[0].close()
+	defer callers[1].close()
 	for n, ok := next(); ok; n, ok = next() {
 		if err := callers[n%2].call(ctx); err != nil {
 			return err

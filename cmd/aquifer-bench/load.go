@@ -40,9 +40,11 @@ func (l *load) work(ctx context.Context) (rejection error) {
 	if l.oddHost != "" {
 		conns = append(conns, conn{addr: l.oddHost})
 	}
-	for i := range conns {
-		defer conns[i].close()
-	}
+	defer func() {
+		for i := range conns {
+			conns[i].close()
+		}
+	}()
 	var request, json []byte
 	for {
 		seq, start, ok := l.arrivals.next(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -70,7 +71,8 @@ func (t thirdParty) start(ctx context.Context, r rig, upstream string) (*dispatc
 	if err := os.WriteFile(filepath.Join(r.Dir, configFile), []byte(s.config), 0o600); err != nil {
 		return nil, fmt.Errorf("configuration of %s: %w", t.program, err)
 	}
-	env := nodeSetup{env: s.env}.withDefaults(map[string]string{"PATH": os.Getenv("PATH"), "HOME": r.Dir}).env
+	env := map[string]string{"HOME": r.Dir, "PATH": os.Getenv("PATH")} //nolint:forbidigo // a script finds its interpreter there
+	maps.Copy(env, s.env)
 	d := &dispatcher{debug: addr, Supervisor: &harness.Supervisor{
 		Name: t.program, Path: t.program, Args: s.args, Env: env, Dir: r.Dir, Addr: addr, ReadyPath: t.readyPath,
 	}}
@@ -81,7 +83,11 @@ func (t thirdParty) start(ctx context.Context, r rig, upstream string) (*dispatc
 		return nil, err
 	}
 	// The first worker reports readiness. It would get every connection while the others still start.
-	return d, d.awaitIdle(ctx)
+	if err := d.awaitIdle(ctx); err != nil {
+		d.killWorkers()
+		return nil, err
+	}
+	return d, nil
 }
 
 // descendants returns the IDs of a process's children, and of theirs.

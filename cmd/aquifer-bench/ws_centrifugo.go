@@ -57,7 +57,8 @@ func (p centrifugoProtocol) subscribe(ctx context.Context, channel, epoch string
 		return nil, err
 	}
 	const commands = `{"id":1,"connect":{}}` + "\n" + `{"id":2,"subscribe":{"channel":%q,"recover":%t,"epoch":%q}}`
-	return conn, conn.Write(ctx, websocket.MessageText, fmt.Appendf(nil, commands, channel, epoch != "", epoch))
+	err = conn.Write(ctx, websocket.MessageText, fmt.Appendf(nil, commands, channel, epoch != "", epoch))
+	return conn, err
 }
 
 func (centrifugoProtocol) encode(session int, command []byte) []byte {

@@ -180,5 +180,6 @@ if head.newest > newest_before then
   extend(ttl)
 end
 local reply = reply_with(waiting and 1 or 0, outcomes, claimed)
-redis.call('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', math.max(1, math.min(receipt_ttl, redis.call('PTTL', meta))))
+local receipt = cmsgpack.pack(number, reply, max, half_free_at)
+redis.call('SET', KEYS[6], receipt, 'PX', math.max(1, math.min(receipt_ttl, redis.call('PTTL', meta))))
 return finish(reply)
