@@ -141,13 +141,13 @@ func (c *routeCmd) Run(ctx context.Context, s commandline.Streams) error {
 	if err := c.checkPeers(); err != nil {
 		return err
 	}
-	rep := routeReport{Machine: thisMachine(), Contenders: c.contenders(), HTTP2: c.HTTP2}
+	rep := routeReport{Machine: thisMachine(), Peer: c.Peer[0], Contenders: c.contenders(), HTTP2: c.HTTP2}
 	samples, err := c.runRounds(ctx, s.Err)
 	if err != nil {
 		return err
 	}
 	for i, w := range c.workloads() {
-		rep.Workloads = append(rep.Workloads, summarizeRoute(w, samples[i]))
+		rep.Workloads = append(rep.Workloads, summarizeRoute(w, samples[i]).withFirstPeer(rep.Peer))
 	}
 	if c.Scale {
 		rep.Checks = scaleChecks(rep.Workloads)

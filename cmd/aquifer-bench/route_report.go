@@ -7,6 +7,7 @@ import (
 
 type routeReport struct {
 	Machine    machine        `json:"machine"`
+	Peer       string         `json:"peer"` // the first
 	Contenders []string       `json:"contenders"`
 	HTTP2      bool           `json:"http2"`
 	Workloads  []routeSummary `json:"workloads"`
@@ -17,6 +18,15 @@ type routeReport struct {
 type routeSummary struct {
 	routeWorkload
 	Contenders map[string]routeFigures `json:"contenders"`
+	Ratio      spread                  `json:"ratio,omitzero"` // the NodeRatio of the first peer
+}
+
+// withFirstPeer also lists the figures of one contender as "peer", where programs that know only one peer read them.
+func (s routeSummary) withFirstPeer(name string) routeSummary {
+	if f, ran := s.Contenders[name]; ran {
+		s.Contenders["peer"], s.Ratio = f, f.NodeRatio
+	}
+	return s
 }
 
 // routeFigures are one contender's figures. They count calls, or the events of streams.

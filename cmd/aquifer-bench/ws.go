@@ -132,6 +132,9 @@ func (c *wsCmd) measureRounds(ctx context.Context, results []wsResult, progress 
 	}
 	for i := range results {
 		results[i].Rate, results[i].Ratio, results[i].CPUMicros = spreadOf(rates[i]), spreadOf(ratios[i]), spreadOf(costs[i])
+		if c.Peer == wsBare {
+			results[i].ToBare = results[i].Ratio
+		}
 	}
 	return nil
 }

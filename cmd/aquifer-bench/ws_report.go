@@ -18,6 +18,7 @@ type wsResult struct {
 	Idle      []wsIdle    `json:"idle"` // at a tenth of the sessions, and at all
 	Rate      spread      `json:"messages_per_second"`
 	Ratio     spread      `json:"to_baseline"`
+	ToBare    spread      `json:"to_bare,omitzero"` // Ratio, if the baseline is the bare proxy
 	CPUMicros spread      `json:"cpu_us_per_message"`
 	Reconnect wsReconnect `json:"reconnect,omitzero"` // only with Centrifugo
 }
