@@ -43,7 +43,9 @@ func (n *Node) addCluster(p *parts) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	p.targets.SetNodes(p.cluster.Nodes())
-	p.keys = keylookup.New(keylookup.Config{SelfID: c.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger})
+	p.keys = keylookup.New(keylookup.Config{
+		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger, Registerer: n.deps.Registry,
+	})
 	p.register(feature{
 		name:      "cluster",
 		configure: func(c *api.Config) { c.Cluster = p.cluster },

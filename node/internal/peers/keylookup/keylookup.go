@@ -18,6 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -45,6 +48,8 @@ type Config struct {
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
 	Logger   *slog.Logger
+	// Registerer registers the metrics; nil disables them.
+	Registerer prometheus.Registerer
 }
 
 // Service sends a node's lookups and serves those of its peers at Path. It is safe for concurrent use.
@@ -53,6 +58,7 @@ type Service struct {
 	started     int64 // in Unix ms; identifies the process
 	submissions *submissions
 	summary     *summary
+	lookups     prometheus.Counter
 
 	mu    sync.Mutex // guards peers
 	peers map[string]*peer
@@ -62,6 +68,9 @@ type Service struct {
 func New(c Config) *Service {
 	return &Service{
 		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), peers: make(map[string]*peer),
+		lookups: promauto.With(c.Registerer).NewCounter(prometheus.CounterOpts{
+			Name: "aquifer_cluster_key_lookups_total", Help: "Requests to other nodes for the job of an idempotency key.",
+		}),
 	}
 }
 
@@ -153,6 +162,7 @@ func (s *Service) ask(ctx context.Context, l lookup) (got round) {
 
 func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.Duration) round {
 	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name)}
+	s.lookups.Inc()
 	resp, o := s.post(context.Background(), p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
 	s.record(ctx, p, o, false)
 	switch {
