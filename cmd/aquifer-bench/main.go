@@ -24,6 +24,7 @@ type commands struct {
 	Proxy   proxyCmd   `cmd:"" help:"Measure POST /proxy against a reverse proxy that stores nothing."`
 	Route   routeCmd   `cmd:"" help:"Measure chat calls and streams through a named route against other proxies."`
 	WS      wsCmd      `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`
+	Fleet   fleetCmd   `cmd:"" help:"Measure how the cost of jobs, calls and membership grows with the number of nodes."`
 
 	Sinks sinksCmd `cmd:"" hidden:"" help:"The target and the webhook receiver, as e2e starts them."`
 	Relay relayCmd `cmd:"" hidden:"" help:"The relay, as e2e starts it."`

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/harness"
+)
+
+// fleetNode is a member of a cluster, with the clients' connections to it.
+type fleetNode struct {
+	*dispatcher
+	id    string
+	conns connPool
+}
+
+// fleetCluster is a running cluster.
+type fleetCluster struct {
+	provider   string
+	replicated bool
+	valkey     *harness.Supervisor // nil if the cluster needs none
+	nodes      []*fleetNode
+}
+
+// startCluster starts the given number of nodes, and waits until each lists them all.
+func (r *fleetRig) startCluster(ctx context.Context, c *fleetCluster, size int) (err error) {
+	if c.replicated || c.provider == "valkey" {
+		if c.valkey, err = r.servers.startValkey(ctx); err != nil {
+			return err
+		}
+	}
+	for range size {
+		if _, err := r.addNode(c); err != nil {
+			return err
+		}
+	}
+	if err := c.nodes[0].Start(ctx); err != nil { // the seed
+		return err
+	}
+	var starting errgroup.Group
+	starting.SetLimit(10)
+	for _, n := range c.nodes[1:] {
+		starting.Go(func() error { return n.Start(ctx) })
+	}
+	if err := starting.Wait(); err != nil {
+		return err
+	}
+	return c.awaitMembers(ctx)
+}
+
+// addNode prepares a further node of a cluster. The caller must start it.
+func (r *fleetRig) addNode(c *fleetCluster) (*fleetNode, error) {
+	listen, gossip, err := port.Pair()
+	if err != nil {
+		return nil, err
+	}
+	id := fmt.Sprint("node-", len(c.nodes)+1)
+	env := map[string]string{
+		"AQUIFER_LISTEN": listen, "AQUIFER_CLUSTER_ENABLED": "true", "AQUIFER_CLUSTER_PROVIDER": c.provider,
+		"AQUIFER_CLUSTER_SELF_ID": id, "AQUIFER_CLUSTER_SELF_ADDR": "http://" + listen, "AQUIFER_PEER_SECRET": "secret of the benchmark",
+	}
+	if c.provider == "gossip" {
+		env["AQUIFER_CLUSTER_GOSSIP_BIND"] = gossip
+	}
+	if c.provider == "gossip" && len(c.nodes) > 0 {
+		env["AQUIFER_CLUSTER_JOIN"] = c.nodes[0].Env["AQUIFER_CLUSTER_GOSSIP_BIND"]
+	}
+	if c.valkey != nil {
+		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkey.Addr
+	}
+	if c.replicated {
+		env["AQUIFER_REPLICATION"], env["AQUIFER_REPLICATION_KEYS"] = "valkey", strings.Repeat("k", 32)
+	}
+	targets := rates("") + fmt.Sprintf("routes: {openai: {url: \"http://%s\"}}\n", r.routeTo)
+	d, err := r.newNode(filepath.Join(r.servers.Dir, strconv.Itoa(len(r.started))), nodeSetup{targets: targets, env: env})
+	if err != nil {
+		return nil, err
+	}
+	n := &fleetNode{dispatcher: d, id: id}
+	r.started, c.nodes = append(r.started, n), append(c.nodes, n)
+	return n, nil
+}
+
+// awaitMembers waits until each node lists as many members as the cluster has. It polls one node at a time, so that
+// it adds little load.
+func (c *fleetCluster) awaitMembers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, fleetPatience)
+	defer cancel()
+	for _, n := range c.nodes {
+		for listed := n.members(ctx); listed != len(c.nodes); listed = n.members(ctx) {
+			if !ctxtime.Sleep(ctx, 100*time.Millisecond) {
+				return fmt.Errorf("%s lists %d of %d members: %w", n.id, listed, len(c.nodes), ctx.Err())
+			}
+		}
+	}
+	return nil
+}
+
+// members returns how many members the node lists, or 0 if it does not respond.
+func (n *fleetNode) members(ctx context.Context) int {
+	var health struct {
+		Cluster cluster.Status `json:"cluster"`
+	}
+	resp, err := harness.Get(ctx, "http://"+n.Addr+"/health")
+	if err != nil || json.Unmarshal(resp.Body, &health) != nil {
+		return 0
+	}
+	return health.Cluster.Members
+}
+
+// ownerOf returns the index of the node that ranks first for a user.
+func (c *fleetCluster) ownerOf(user string) int {
+	members := make([]cluster.Member, len(c.nodes))
+	for i, n := range c.nodes {
+		members[i] = cluster.Member{ID: n.id, State: cluster.Active}
+	}
+	return slices.Index(members, cluster.Rank(members, user)[0])
+}
+
+// fleetUsage is the resource use of a number of nodes and of their Valkey, since they started.
+type fleetUsage struct {
+	cpu, valkeyCPU time.Duration
+	rss, valkeyRSS int64
+}
+
+func usageOf(clusters ...*fleetCluster) (sum fleetUsage, _ error) {
+	for _, c := range clusters {
+		for _, n := range c.nodes {
+			u, err := n.Usage()
+			if err != nil {
+				return sum, err
+			}
+			sum.cpu, sum.rss = sum.cpu+u.CPU, sum.rss+u.RSS
+		}
+		if c.valkey != nil {
+			u, err := c.valkey.Usage()
+			if err != nil {
+				return sum, err
+			}
+			sum.valkeyCPU, sum.valkeyRSS = sum.valkeyCPU+u.CPU, sum.valkeyRSS+u.RSS
+		}
+	}
+	return sum, nil
+}
+
+func (u fleetUsage) minus(before fleetUsage) fleetUsage {
+	return fleetUsage{u.cpu - before.cpu, u.valkeyCPU - before.valkeyCPU, u.rss - before.rss, u.valkeyRSS - before.valkeyRSS}
+}
+
+// peerRequests counts the requests that nodes have sent to each other on behalf of clients.
+type peerRequests struct {
+	Forwards   float64 `json:"forwards"`
+	KeyLookups float64 `json:"key_lookups"`
+}
+
+func peerRequestsOf(ctx context.Context, clusters ...*fleetCluster) (sum peerRequests, _ error) {
+	for _, c := range clusters {
+		for _, n := range c.nodes {
+			resp, err := harness.Get(ctx, "http://"+n.Addr+"/metrics")
+			if err != nil {
+				return sum, fmt.Errorf("metrics of %s: %w", n.id, err)
+			}
+			sum.Forwards += sampleOf(string(resp.Body), "aquifer_cluster_forward_seconds_count")
+			sum.KeyLookups += sampleOf(string(resp.Body), "aquifer_cluster_key_lookups_total")
+		}
+	}
+	return sum, nil
+}
+
+// since returns the growth of the counts for each of n client requests.
+func (p peerRequests) since(before peerRequests, n int) peerRequests {
+	return peerRequests{(p.Forwards - before.Forwards) / float64(n), (p.KeyLookups - before.KeyLookups) / float64(n)}
+}
+
+// sampleOf returns the value of a series without labels, or 0 if the metrics lack it.
+func sampleOf(metrics, name string) float64 {
+	_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
+	text, _, _ := strings.Cut(rest, "\n")
+	value, _ := strconv.ParseFloat(text, 64)
+	return value
+}
