@@ -41,7 +41,7 @@ func (v *View) Place(ctx context.Context, key string, rank func() []cluster.Memb
 		}
 		return last, there
 	}
-	named, ok, err := v.assign(ctx, key, rank(), now)
+	named, ok, err := v.assign(ctx, key, rank, there, now)
 	switch {
 	case err != nil:
 		v.recordFailure(ctx, "assign", err)
@@ -67,12 +67,12 @@ func (v *View) claim(key string, ranked []cluster.Member, now time.Time) {
 	v.cache.put(key, hashOf(key), v.cfg.Self.ID, now)
 }
 
-// assign asks Valkey for the owner and caches the result as of now.
-func (v *View) assign(ctx context.Context, key string, ranked []cluster.Member, now time.Time) (cluster.Member, bool, error) {
+// assign asks Valkey for the owner and caches the result as of now. hadOwner is true if the tenant probably has one.
+func (v *View) assign(ctx context.Context, key string, rank func() []cluster.Member, hadOwner bool, now time.Time) (cluster.Member, bool, error) {
 	v.placeMu.RLock()
 	defer v.placeMu.RUnlock()
 	hash := hashOf(key)
-	a, err := v.choose(ctx, key, hash, ranked)
+	a, err := v.choose(ctx, key, hash, rank, hadOwner)
 	if a.found && v.lease.state(time.Now()) == leaseFrozen {
 		return cluster.Member{}, false, errPromised
 	}
@@ -87,8 +87,15 @@ func (v *View) assign(ctx context.Context, key string, ranked []cluster.Member, 
 
 // choose asks Valkey to pick the owner among the ranked members and any that joined since the last heartbeat. Without the new
 // members, the first nodes to start would get all tenants.
-func (v *View) choose(ctx context.Context, key, hash string, ranked []cluster.Member) (assignReply, error) {
+func (v *View) choose(ctx context.Context, key, hash string, rank func() []cluster.Member, hadOwner bool) (assignReply, error) {
 	t := assignment{hash, v.cfg.assignmentTTL()}
+	if hadOwner { // a call without candidates assigns no new owner, and costs the same in a cluster of any size
+		a, err := v.store.assign(ctx, t, nil, nil)
+		if a.found || err != nil {
+			return a, err
+		}
+	}
+	ranked := rank()
 	a, err := v.store.assign(ctx, t, ranked, ids(v.active(), ranked))
 	if !a.hasUnknown {
 		return a, err
