@@ -16,6 +16,8 @@ type candidateSet struct {
 	// members is sorted by ID.
 	members []Member
 	missing []missingMember
+	// peerIDs has the IDs of the other members that are not offline.
+	peerIDs []string
 	// departures lists former members. Other nodes may still consider them members.
 	departures []departure
 	// expires is when the set must be rebuilt even if the roster is unchanged. Zero means never.
@@ -98,6 +100,11 @@ func (s *candidateTracker) rebuild(aliveID string) *candidateSet {
 			if next.expires.IsZero() || m.until.Before(next.expires) {
 				next.expires = m.until
 			}
+		}
+	}
+	for _, m := range next.members {
+		if m.ID != r.Self.ID && m.State != Offline {
+			next.peerIDs = append(next.peerIDs, m.ID)
 		}
 	}
 	next.departures = updateDepartures(last, next, now)

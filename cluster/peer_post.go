@@ -6,19 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 )
 
 // maxPostResponseBytes is how much of a response Post reads.
 const maxPostResponseBytes = 1 << 20
 
 // PeerIDs returns the IDs of the other members that are not offline.
-func (f *Forwarder) PeerIDs() []string {
-	var ids []string
-	for _, m := range f.holders(f.Owners.candidates.get(), nil) {
-		ids = append(ids, m.ID)
-	}
-	return ids
-}
+func (f *Forwarder) PeerIDs() []string { return slices.Clone(f.Owners.candidates.get().peerIDs) }
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
 // That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported.
