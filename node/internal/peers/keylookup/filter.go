@@ -1,8 +1,13 @@
 package keylookup
 
 import (
+	"bytes"
+	"compress/flate"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/binary"
+	"errors"
+	"io"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -58,4 +63,29 @@ func (f filter) merge(other filter) {
 	for i, b := range other {
 		f[i] |= b
 	}
+}
+
+func (f filter) intersect(other filter) {
+	for i, b := range other {
+		f[i] &= b
+	}
+}
+
+// MarshalText compresses the filter, which is mostly empty. Each peer fetches it again whenever tenants have left it.
+func (f filter) MarshalText() ([]byte, error) {
+	var packed bytes.Buffer
+	w, err := flate.NewWriter(&packed, flate.BestSpeed)
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(f)
+	err = errors.Join(err, w.Close())
+	return base64.StdEncoding.AppendEncode(nil, packed.Bytes()), err
+}
+
+// UnmarshalText reads what MarshalText wrote.
+func (f *filter) UnmarshalText(text []byte) error {
+	*f = newFilter()
+	_, err := io.ReadFull(flate.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(text))), *f)
+	return err
 }

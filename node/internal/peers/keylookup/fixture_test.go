@@ -24,8 +24,9 @@ import (
 type testNode struct {
 	t       *testing.T
 	id      string
-	other   *testNode
-	service atomic.Pointer[Service] // nil while the node is stopped
+	network map[string]*testNode     // all nodes, by ID
+	view    atomic.Pointer[[]string] // the IDs of its peers
+	service atomic.Pointer[Service]  // nil while the node is stopped
 	stop    func()
 
 	delay      atomic.Int64 // of each request to the node, as a time.Duration; a request that times out is lost
@@ -40,15 +41,37 @@ type testNode struct {
 // pair runs a test on two nodes that have exchanged their summaries.
 func pair(t *testing.T, test func(t *testing.T, a, b *testNode)) {
 	t.Helper()
+	group(t, 2, func(t *testing.T, nodes []*testNode) { test(t, nodes[0], nodes[1]) })
+}
+
+// group runs a test on nodes named a, b, c and so on, which have exchanged their summaries.
+func group(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		a, b := &testNode{t: t, id: "a"}, &testNode{t: t, id: "b"}
-		a.other, b.other = b, a
-		a.start()
-		b.start()
-		defer func() { a.stop(); b.stop() }()
+		nodes, network := make([]*testNode, size), make(map[string]*testNode)
+		for i := range nodes {
+			nodes[i] = &testNode{t: t, id: string(rune('a' + i)), network: network}
+			network[nodes[i].id] = nodes[i]
+		}
+		for _, n := range nodes {
+			n.see(nodes...)
+			n.start()
+			t.Cleanup(func() { n.stop() })
+		}
 		time.Sleep(time.Second + time.Millisecond)
-		test(t, a, b)
+		test(t, nodes)
 	})
+}
+
+// see sets the node's member list.
+func (n *testNode) see(members ...*testNode) {
+	var ids []string
+	for _, m := range members {
+		if m != n {
+			ids = append(ids, m.id)
+		}
+	}
+	n.view.Store(&ids)
 }
 
 func (n *testNode) start() {
@@ -69,10 +92,10 @@ func (n *testNode) restart() {
 func (n *testNode) hang()   { n.delay.Store(int64(time.Hour)) }
 func (n *testNode) resume() { n.delay.Store(0) }
 
-func (n *testNode) PeerIDs() []string { return []string{n.other.id} }
+func (n *testNode) PeerIDs() []string { return *n.view.Load() }
 
-func (n *testNode) Post(ctx context.Context, _, path string, body []byte) ([]byte, error) {
-	to := n.other
+func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
+	to := n.network[id]
 	deadline, _ := ctx.Deadline()
 	delay, limit := time.Duration(to.delay.Load()), time.Until(deadline)-time.Microsecond // like a connection, it times out before ctx
 	if ctxtime.Sleep(ctx, min(delay, limit)); delay >= limit || ctx.Err() != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -29,6 +30,8 @@ type request struct {
 	Summary *cursor `json:"summary,omitempty"`
 	// CopyOf asks for the receiver's copy of the summary of the member with this ID.
 	CopyOf string `json:"copy_of,omitempty"`
+	// WitnessFor is the digest of the sender's member list, if the receiver is a witness of the key's tenant.
+	WitnessFor uint64 `json:"witness_for,omitempty"`
 }
 
 // response is the JSON body of the response to a lookup.
@@ -46,6 +49,8 @@ type response struct {
 	Summary *update `json:"summary,omitempty"`
 	// Copy is the response to request.CopyOf, if the node has one.
 	Copy filter `json:"copy,omitempty"`
+	// Report is the response to request.WitnessFor, if the node has the same member list.
+	Report *witnessReport `json:"report,omitempty"`
 }
 
 type foundJob struct {
@@ -66,18 +71,25 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if key.Name != "" {
 		q.Tenants = append(q.Tenants, tenantOf(key))
 	}
-	// The tenants are recorded first, so a concurrent submission either is seen by this lookup or asks the sender.
-	if p := s.knownPeer(q.From); p != nil {
-		p.addTenants(q.Tenants...)
-		p.markSeen()
+	// The tenants are recorded first, so a concurrent submission either is seen by this lookup or asks the sender. Likewise, of two
+	// concurrent announcements to a witness, at least one is reported to the sender of the other.
+	m := s.members()
+	sender := m.byID[q.From]
+	if sender != nil {
+		sender.addTenants(q.Tenants...)
+		sender.markSeen()
 	}
 	resp, err := s.lookUp(r.Context(), key)
 	if err != nil {
 		resp = response{Unreadable: true, Busy: true}
 	} else if q.Summary != nil {
 		resp.Summary = s.summary.since(*q.Summary)
+		resp.Summary.Members = m.digest
 	}
-	if p := s.knownPeer(q.CopyOf); p != nil {
+	if q.WitnessFor == m.digest {
+		resp.Report = m.report(tenantOf(key), sender, time.Now())
+	}
+	if p := m.byID[q.CopyOf]; p != nil {
 		resp.Copy = p.cloneTenants()
 	}
 	httpjson.Write(w, http.StatusOK, resp) // the peer retries if the write fails

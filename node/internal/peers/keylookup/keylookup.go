@@ -60,14 +60,14 @@ type Service struct {
 	summary     *summary
 	lookups     prometheus.Counter
 
-	mu    sync.Mutex // guards peers
-	peers map[string]*peer
+	mu   sync.Mutex // guards list
+	list *memberList
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	return &Service{
-		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), peers: make(map[string]*peer),
+		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), list: new(memberList),
 		lookups: promauto.With(c.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "aquifer_cluster_key_lookups_total", Help: "Requests to other nodes for the job of an idempotency key.",
 		}),
@@ -81,12 +81,16 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	key := r.Key()
 	done = s.submissions.begin(key)
 	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
-	l.announce = s.summary.add(l.tenant)
-	got := s.ask(ctx, l)
+	var got round
+	if unannounced := s.summary.add(l.tenant); unannounced {
+		got = s.askAboutNewTenant(ctx, l)
+	} else {
+		got = s.ask(ctx, l, s.members().peers)
+	}
 	// Jobs move while a node drains. They may have moved to a peer that was not asked, or that had already responded.
 	if got.job == nil && got.leaving && got.silent == "" {
 		l.announce = true
-		got = s.ask(ctx, l)
+		got = s.ask(ctx, l, s.members().peers)
 	}
 	switch {
 	case got.job != nil:
@@ -109,6 +113,9 @@ type lookup struct {
 	tenant   tenant
 	deadline time.Time
 	announce bool // also ask the peers that cannot hold the key
+	// witnesses are asked for a report, which they give if their member list has the given digest.
+	witnesses []*peer
+	digest    uint64
 }
 
 // round is the combined response of the peers.
@@ -117,7 +124,8 @@ type round struct {
 	busy      bool
 	leaving   bool   // a peer is draining, or has just closed its port
 	silent    string // the ID of a peer that can hold the key and has not responded
-	responses int
+	responded []*peer
+	reports   []*witnessReport
 }
 
 func (r *round) merge(other round) {
@@ -125,43 +133,44 @@ func (r *round) merge(other round) {
 		r.job = other.job
 	}
 	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving
-	r.silent, r.responses = max(r.silent, other.silent), r.responses+other.responses
+	r.silent = max(r.silent, other.silent)
+	r.responded, r.reports = append(r.responded, other.responded...), append(r.reports, other.reports...)
 }
 
-// ask looks up a key at the peers in parallel.
-func (s *Service) ask(ctx context.Context, l lookup) (got round) {
-	ids, now := s.Peers.PeerIDs(), time.Now()
+// ask looks up a key, in parallel, at those of the given peers that need to be asked.
+func (s *Service) ask(ctx context.Context, l lookup, peers []*peer) (got round) {
+	now := time.Now()
 	var rounds chan round
 	pending := 0
-	for _, id := range ids {
-		p, timeout := s.peer(id), announceTimeout
+	for _, p := range peers {
+		timeout := announceTimeout
 		switch p.stepFor(l.tenant, l.announce, now) {
 		case skip:
 			continue
 		case unknown:
-			got.silent = id
+			got.silent = p.id
 			continue
 		case require:
 			timeout = max(timeout, l.deadline.Sub(now))
 		case inform:
 		}
 		if rounds == nil {
-			rounds = make(chan round, len(ids))
+			rounds = make(chan round)
 		}
 		pending++
-		go func(result chan<- round, timeout time.Duration) { result <- s.askPeer(ctx, p, l, timeout) }(rounds, timeout)
+		go func(result chan<- round, l lookup, timeout time.Duration) { result <- s.askPeer(ctx, p, l, timeout) }(rounds, l, timeout)
 	}
 	for range pending {
 		got.merge(<-rounds)
-	}
-	if l.announce && got.responses == len(ids) {
-		s.summary.markAnnounced(l.tenant)
 	}
 	return got
 }
 
 func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.Duration) round {
 	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name)}
+	if slices.Contains(l.witnesses, p) {
+		q.WitnessFor = l.digest
+	}
 	s.lookups.Inc()
 	resp, o := s.post(context.Background(), p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
 	s.record(ctx, p, o, false)
@@ -176,7 +185,24 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	if resp.Holder != 0 || resp.Job != nil { // this node may have missed the peer's announcement
 		p.addTenants(l.tenant)
 	}
-	return round{job: resp.Job, busy: resp.Busy, leaving: resp.Draining, responses: 1}
+	got := round{job: resp.Job, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
+	if resp.Report != nil {
+		got.reports = []*witnessReport{resp.Report}
+	}
+	return got
+}
+
+// NonHolders returns a function that reports whether a member has no job of the key's tenant, as of this node's last probe of it.
+func (s *Service) NonHolders(key job.Key) func(id string) bool {
+	m, t, now := s.members(), tenantOf(key), time.Now()
+	return func(id string) bool {
+		p := m.byID[id]
+		if p == nil {
+			return false
+		}
+		has, valid := p.copyHas(t, now)
+		return valid && !has
+	}
 }
 
 // Announce adds the tenants of the given jobs to the node's summary, and sends the new ones to the peers. The node must call it
@@ -194,11 +220,11 @@ func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
 	}
 	slices.Sort(tenants)
 	tenants = slices.Compact(tenants)
-	ids := s.Peers.PeerIDs()
+	peers := s.members().peers
 	var responses atomic.Int64
 	var sending sync.WaitGroup
-	for _, id := range ids {
-		if p := s.peer(id); p.worthInforming(time.Now()) {
+	for _, p := range peers {
+		if p.worthInforming(time.Now()) {
 			sending.Go(func() {
 				_, o := s.post(context.WithoutCancel(ctx), p, request{Scope: job.ScopeShared, Tenants: tenants}, announceTimeout)
 				s.record(ctx, p, o, false)
@@ -209,7 +235,7 @@ func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
 		}
 	}
 	sending.Wait()
-	if int(responses.Load()) == len(ids) {
+	if int(responses.Load()) == len(peers) {
 		s.summary.markAnnounced(tenants...)
 	}
 }

@@ -126,7 +126,7 @@ func TestExpiredCopySavesNoLookup(t *testing.T) {
 	pair(t, func(_ *testing.T, a, b *testNode) {
 		a.submit(keyOf("ada", "1"), "accepted", 0)
 		b.add(keyOf("ada", "2"))
-		p := a.service.Load().peer("b")
+		p := a.service.Load().members().byID["b"]
 		p.mu.Lock()
 		p.validUntil = time.Now().Add(-time.Second)
 		p.mu.Unlock()
@@ -181,7 +181,7 @@ func TestSummaryOfManyTenants(t *testing.T) {
 		time.Sleep(probeInterval)
 		count := func(prefix string) (n int) {
 			for i := range tenants {
-				if a.service.Load().peer("b").canHold(tenantOf(job.Key{Scope: job.ScopeUser, UserID: fmt.Sprint(prefix, i)})) {
+				if a.service.Load().members().byID["b"].canHold(tenantOf(job.Key{Scope: job.ScopeUser, UserID: fmt.Sprint(prefix, i)})) {
 					n++
 				}
 			}

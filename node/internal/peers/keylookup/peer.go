@@ -47,6 +47,8 @@ type peer struct {
 	tenants    filter
 	at         cursor
 	validUntil time.Time
+	// agreed is this node's member list at the last probe, if the peer had the same one.
+	agreed *memberList
 	// announced lists the tenants that the peer has announced since the last probe began. That probe's update may lack them.
 	announced []tenant
 
@@ -94,6 +96,21 @@ func (p *peer) canHold(t tenant) bool {
 
 func (p *peer) canHoldLocked(t tenant) bool { return p.tenants == nil || p.tenants.has(t) }
 
+// copyHas reports whether there is a copy that has the tenant, and whether the copy is valid.
+func (p *peer) copyHas(t tenant, now time.Time) (has, valid bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tenants != nil && p.tenants.has(t), !now.After(p.validUntil)
+}
+
+// agreesOn reports whether the peer responds, and had the member list m when it last updated the copy. The copy then has all tenants
+// that the peer announced to the witnesses of an earlier list.
+func (p *peer) agreesOn(m *memberList, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.agreed == m && p.health == responsive && !now.After(p.validUntil)
+}
+
 func (p *peer) worthInforming(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,8 +141,9 @@ func (p *peer) beginProbe() cursor {
 	return p.at
 }
 
-// apply updates the copy with the response to a probe that started at began. It reports whether the copy is now valid.
-func (p *peer) apply(u *update, began time.Time) bool {
+// apply updates the copy with the response to a probe that started at began, with the member list m. It reports whether the copy is
+// now valid.
+func (p *peer) apply(u *update, began time.Time, m *memberList) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -142,6 +160,10 @@ func (p *peer) apply(u *update, began time.Time) bool {
 		return false
 	}
 	p.at, p.validUntil = u.At, began.Add(copyTTL)
+	p.agreed = nil
+	if u.Members == m.digest {
+		p.agreed = m
+	}
 	return true
 }
 

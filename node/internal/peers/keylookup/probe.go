@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -26,55 +25,24 @@ func (s *Service) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { s.scan(ctx) })
-	for watched := make(map[string]context.CancelFunc); ctx.Err() == nil; ctxtime.Sleep(ctx, retryInterval) {
-		s.summary.expireUnannounced(time.Now())
-		ids := s.Peers.PeerIDs()
-		for _, id := range ids {
-			if watched[id] == nil {
+	for watched := make(map[*peer]context.CancelFunc); ctx.Err() == nil; ctxtime.Sleep(ctx, retryInterval) {
+		s.summary.settle(time.Now())
+		m := s.members()
+		for _, p := range m.peers {
+			if watched[p] == nil {
 				watch, stop := context.WithCancel(ctx)
-				watched[id] = stop
-				p := s.peer(id)
+				watched[p] = stop
 				running.Go(func() { s.watch(watch, p) })
 			}
 		}
-		for _, id := range s.forgetAllBut(ids) {
-			if stop := watched[id]; stop != nil {
+		for p, stop := range watched {
+			if m.byID[p.id] != p {
 				stop()
-				delete(watched, id)
+				delete(watched, p)
 			}
 		}
 	}
 	return nil
-}
-
-// peer returns the state of a member.
-func (s *Service) peer(id string) *peer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.peers[id] == nil {
-		s.peers[id] = newPeer(id)
-	}
-	return s.peers[id]
-}
-
-// knownPeer returns the state of a member, or nil if it has none.
-func (s *Service) knownPeer(id string) *peer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.peers[id]
-}
-
-// forgetAllBut deletes the state of former members, and returns their IDs.
-func (s *Service) forgetAllBut(members []string) (former []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for id := range s.peers {
-		if !slices.Contains(members, id) {
-			delete(s.peers, id)
-			former = append(former, id)
-		}
-	}
-	return former
 }
 
 // watch probes a peer until ctx ends.
@@ -95,7 +63,7 @@ func (s *Service) watch(ctx context.Context, p *peer) {
 // probe checks a peer's health and updates the copy of its summary. It reports whether the copy is now valid. A probe is a lookup
 // of the empty key, which every release with lookups serves.
 func (s *Service) probe(ctx context.Context, p *peer) bool {
-	began, at := time.Now(), p.beginProbe()
+	began, at, m := time.Now(), p.beginProbe(), s.members()
 	if !p.hasCopy() {
 		var borrowing sync.WaitGroup
 		defer borrowing.Wait()
@@ -107,7 +75,7 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	valid := o.health == responsive && p.apply(resp.Summary, began)
+	valid := o.health == responsive && p.apply(resp.Summary, began, m)
 	s.record(ctx, p, o, true)
 	return valid
 }
@@ -116,8 +84,8 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 // hangs would reject the new keys of all tenants.
 func (s *Service) borrowCopy(ctx context.Context, of *peer) {
 	ctxtime.Sleep(ctx, announceTimeout)
-	for _, id := range s.Peers.PeerIDs() {
-		if p := s.peer(id); p != of && ctx.Err() == nil && !of.hasCopy() {
+	for _, p := range s.members().peers {
+		if p != of && ctx.Err() == nil && !of.hasCopy() {
 			resp, _ := s.post(ctx, p, request{Scope: job.ScopeShared, CopyOf: of.id}, time.Second)
 			of.setBorrowed(resp.Copy)
 		}

@@ -3,7 +3,6 @@ package keylookup
 import (
 	"bytes"
 	"context"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -34,6 +33,8 @@ type update struct {
 	// Filter replaces the copy. Without it, Added extends the copy.
 	Filter filter   `json:"filter,omitempty"`
 	Added  []tenant `json:"added,omitempty"`
+	// Members is the digest of the node's member list from before it read the summary.
+	Members uint64 `json:"members,omitempty"`
 }
 
 // summary is the set of tenants whose jobs this node can hold. A tenant enters it before its job is stored, and leaves it when a
@@ -48,26 +49,39 @@ type summary struct {
 	added      []tenant
 	// used holds the tenants that were passed to add since the last scan began.
 	used filter
-	// unannounced holds the new tenants that a peer's valid copy may lack, and the time at which all such copies have expired.
-	unannounced map[tenant]time.Time
+	// recent holds the new tenants that a peer's valid copy may lack, and settled holds the others. Only a match in settled saves the
+	// announcement: a false match in tenants may be due to bits that some copies lack.
+	recent  map[tenant]newTenant
+	settled filter
+}
+
+// newTenant is the state of a tenant that has just entered the summary.
+type newTenant struct {
+	announced bool
+	until     time.Time // when all copies without the tenant have expired
 }
 
 func newSummary() *summary {
-	return &summary{scanned: make(chan struct{}), tenants: newFilter(), used: newFilter(), unannounced: make(map[tenant]time.Time)}
+	return &summary{
+		scanned: make(chan struct{}), tenants: newFilter(), used: newFilter(), recent: make(map[tenant]newTenant), settled: newFilter(),
+	}
 }
 
-// add adds a tenant, and reports whether the peers have yet to learn of it.
+// add adds a tenant, and reports whether it has yet to be announced.
 func (s *summary) add(t tenant) (unannounced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.used.add(t)
-	if !s.tenants.has(t) {
-		s.tenants.add(t)
-		s.unannounced[t] = time.Now().Add(copyTTL)
-		s.logAdded(t)
+	if state, ok := s.recent[t]; ok {
+		return !state.announced
 	}
-	_, unannounced = s.unannounced[t]
-	return unannounced
+	if s.settled.has(t) {
+		return false
+	}
+	s.tenants.add(t)
+	s.recent[t] = newTenant{until: time.Now().Add(copyTTL)}
+	s.logAdded(t)
+	return true
 }
 
 func (s *summary) logAdded(t tenant) {
@@ -82,20 +96,27 @@ func (s *summary) logAdded(t tenant) {
 
 func (s *summary) nextGeneration() { s.generation, s.added = rand.Uint64()|1, nil }
 
-// markAnnounced records that every peer has learned of the tenants.
+// markAnnounced records that every peer knows of the tenants, or can learn of them from their witnesses.
 func (s *summary) markAnnounced(tenants ...tenant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range tenants {
-		delete(s.unannounced, t)
+		if state, ok := s.recent[t]; ok {
+			s.recent[t] = newTenant{announced: true, until: state.until}
+		}
 	}
 }
 
-// expireUnannounced forgets the new tenants that every valid copy has by now.
-func (s *summary) expireUnannounced(now time.Time) {
+// settle moves the new tenants that every valid copy has by now to settled.
+func (s *summary) settle(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.unannounced, func(_ tenant, until time.Time) bool { return now.After(until) })
+	for t, state := range s.recent {
+		if now.After(state.until) {
+			s.settled.add(t)
+			delete(s.recent, t)
+		}
+	}
 }
 
 // since returns the update for a copy at the given version. It waits briefly for the first scan, so that peers get a small
@@ -137,7 +158,9 @@ func (s *summary) rebuild(ctx context.Context, jobs Store) error {
 	next.merge(s.used)
 	if s.generation == 0 {
 		close(s.scanned)
+		s.settled.merge(next)
 	}
+	s.settled.intersect(next)
 	if s.generation == 0 || !bytes.Equal(next, s.tenants) {
 		s.tenants = next
 		s.nextGeneration()
