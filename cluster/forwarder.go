@@ -83,6 +83,8 @@ type Call struct {
 	Header http.Header
 	// Since is the creation time of the requested item if the item may have been handed off between nodes, and zero otherwise.
 	Since time.Time
+	// Skip reports whether a member cannot have the requested item, so that ToHolder need not ask it. It may be nil.
+	Skip func(id string) bool
 	// ExtraWait is added to ForwarderConfig.AnswerTimeout for this request.
 	ExtraWait time.Duration
 	// Feature names what the request's route does, if an older release lacks that route. The client then gets a 503 that names the
@@ -183,6 +185,9 @@ func (f *Forwarder) ToHolder(w http.ResponseWriter, r *http.Request, c Call, lik
 	}
 	t := &forwarding{f: f, w: w, r: r, call: c}
 	for _, m := range f.holders(set, likely) {
+		if c.Skip != nil && c.Skip(m.ID) {
+			continue
+		}
 		if status := t.toHolder(m); status != 0 {
 			return status
 		}

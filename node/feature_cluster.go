@@ -35,6 +35,7 @@ func (n *Node) addCluster(p *parts) error {
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), Dial: n.deps.Dial, MaxIdleConns: n.idleConns(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		NonHolders: func(key job.Key) func(string) bool { return p.keys.NonHolders(key) }, // p.keys is set below
 	}
 	if p.regions != nil {
 		cfg.RedirectWait = p.regions.MaxWait()

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 const (
@@ -43,6 +44,8 @@ type Config struct {
 	RedirectWait time.Duration
 	// MaxBodyBytes is the largest request body that a peer may send.
 	MaxBodyBytes int64
+	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
+	NonHolders func(job.Key) func(id string) bool
 	// Dial and MaxIdleConns configure the connections to peers.
 	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	MaxIdleConns int

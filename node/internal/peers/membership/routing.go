@@ -86,15 +86,17 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 }
 
 // ToKeyHolder is like ToHolder for a request about an idempotency key. The key's current owner is tried first, but a previous
-// owner may have the job.
+// owner may have the job. Members without jobs of the tenant are skipped, because clients poll for results that no node has yet.
 func (c *Cluster) ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Key) int {
 	if cluster.Forwarded(r.Context()) {
 		return 0 // a request makes only one hop, so skip the owner lookup
 	}
 	route := routingKey(key)
 	owner, _ := c.owners.Of(r.Context(), route, nil) // after an error, no member is preferred
-	return c.forwarder.ToHolder(w, r, cluster.Call{Key: route, Header: cluster.Carried(r.Header)},
-		func(member string) bool { return member == owner.ID })
+	isOwner := func(member string) bool { return member == owner.ID }
+	isNonHolder := c.cfg.NonHolders(key)
+	skip := func(member string) bool { return !isOwner(member) && isNonHolder(member) }
+	return c.forwarder.ToHolder(w, r, cluster.Call{Key: route, Header: cluster.Carried(r.Header), Skip: skip}, isOwner)
 }
 
 // WebSocketRouting returns the hooks with which the WebSocket proxy bridges a session to the node that stores its transcript.
