@@ -78,6 +78,7 @@ func (r *fleetRig) addNode(c *fleetCluster) (*fleetNode, error) {
 	}
 	if c.valkey != nil {
 		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkey.Addr
+		env["AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"] = "2000" // Valkey shares the CPUs with all nodes
 	}
 	if c.replicated {
 		env["AQUIFER_REPLICATION"], env["AQUIFER_REPLICATION_KEYS"] = "valkey", strings.Repeat("k", 32)

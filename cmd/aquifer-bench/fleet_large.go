@@ -59,13 +59,14 @@ func (r *fleetRig) measureLarge(ctx context.Context, provider string) (largeClus
 	}
 	for _, step := range []func(context.Context) error{l.idle, l.steady, l.join, l.kill} {
 		if err := step(ctx); err != nil {
-			return l.figures, err
+			return l.figures, fmt.Errorf("%w; figures so far: %+v", err, l.figures)
 		}
 	}
 	return l.figures, nil
 }
 
 func (l *largeRun) idle(ctx context.Context) error {
+	fmt.Fprintf(l.log, "%s: all nodes list each other\n", l.cluster.provider)
 	ctxtime.Sleep(ctx, settleTime)
 	var used []fleetUsage
 	sent, err := loopbackBytesDuring(func() (err error) {

@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// probeInterval is the time between two probes of a peer. It is retryInterval while the peer's summary is missing.
+	// probeInterval is the time between two probes of a peer in a small cluster. It is retryInterval while the peer's summary is missing.
 	probeInterval = 2 * time.Second
 	retryInterval = 500 * time.Millisecond
+	// probeSpacing is the mean time between a node's probes in a large cluster, where they are most of its idle work.
+	probeSpacing = 100 * time.Millisecond
 	// lookupTries allows for pooled connections that the peer has just closed, as it does when it drains.
 	lookupTries = 3
 )
@@ -50,7 +52,7 @@ func (s *Service) watch(ctx context.Context, p *peer) {
 	for ctx.Err() == nil {
 		began, interval := time.Now(), retryInterval
 		if valid := s.probe(ctx, p); valid {
-			interval = probeInterval
+			interval = intervalFor(len(s.members().peers))
 		}
 		select {
 		case <-time.After(interval - time.Since(began)):
@@ -58,6 +60,11 @@ func (s *Service) watch(ctx context.Context, p *peer) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// intervalFor returns the time between two probes of one of that many peers. It leaves a probe half of copyTTL to renew the copy.
+func intervalFor(peers int) time.Duration {
+	return min(max(time.Duration(peers)*probeSpacing, probeInterval), copyTTL/2)
 }
 
 // probe checks a peer's health and updates the copy of its summary. It reports whether the copy is now valid. A probe is a lookup

@@ -196,3 +196,11 @@ func TestFilterOfFewTenantsIsSmallOnTheWire(t *testing.T) {
 		t.Error("a short filter is accepted")
 	}
 }
+
+func TestLargeClusterProbesLessOftenButKeepsItsCopiesValid(t *testing.T) {
+	for peers, want := range map[int]time.Duration{1: 2 * time.Second, 20: 2 * time.Second, 40: 4 * time.Second, 1000: 5 * time.Second} {
+		if got := intervalFor(peers); got != want || got+lookupTimeout > copyTTL {
+			t.Errorf("%d peers: %v, want %v", peers, got, want)
+		}
+	}
+}
