@@ -14,7 +14,7 @@ import (
 type fleetCmd struct {
 	nodeOptions
 	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,replicated,gossip,valkey" default:"cost,replicated,gossip,valkey"`
-	Requests int           `help:"Jobs or calls that each cluster gets in a round." default:"3000"`
+	Requests int           `help:"Jobs or calls that each cluster gets in a round." default:"2000"`
 	Rounds   int           `help:"Rounds of each workload." default:"3"`
 	C        int           `short:"c" help:"Jobs or calls in flight, in all clusters together." default:"256"`
 	Users    int           `help:"Number of users, used round-robin." default:"288"`

@@ -93,12 +93,14 @@ func (r *fleetRig) measureWork(ctx context.Context, w fleetWork, fleets []*fleet
 		if err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(r.log, "%s, round %d: %.0f a second in each fleet\n", w.name, round+1, perSecond(r.Requests, time.Since(began)))
+		progress := fmt.Sprintf("%s, round %d: %.0f a second in each fleet", w.name, round+1, perSecond(r.Requests, time.Since(began)))
 		for i, u := range used {
 			costs[i].CPU = append(costs[i].CPU, float64(u.cpu.Microseconds())/float64(r.Requests))
 			costs[i].ValkeyCPU += float64(u.valkeyCPU.Microseconds()) / float64(all)
 			costs[i].ValkeyBytes += float64(u.valkeyRSS) / float64(all)
+			progress += fmt.Sprintf(", %s: %.0f µs", fleets[i].name, costs[i].CPU[round])
 		}
+		fmt.Fprintln(r.log, progress)
 	}
 	for i, f := range fleets {
 		after, err := peerRequestsOf(ctx, f.clusters...)
