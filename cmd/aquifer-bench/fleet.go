@@ -50,19 +50,20 @@ type fleetReport struct {
 	Large   []largeCluster `json:"large_clusters,omitempty"`
 }
 
-// Run measures and reports.
-func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) error {
+// Run measures and reports. If a part fails, the report has the figures up to the failure.
+func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 	report := fleetReport{Machine: thisMachine()}
 	for _, part := range c.Only {
-		err := c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
+		err = c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
 		if err != nil {
-			return fmt.Errorf("%s: %w", part, err)
+			err = fmt.Errorf("%s: %w", part, err)
+			break
 		}
 	}
 	if c.JSON {
-		return writeIndented(s.Out, report)
+		return errors.Join(err, writeIndented(s.Out, report))
 	}
-	return report.write(s.Out)
+	return errors.Join(err, report.write(s.Out))
 }
 
 // fleetRig holds the clusters of one part of the command, and the targets that they share.
@@ -72,7 +73,6 @@ type fleetRig struct {
 	log     io.Writer
 	run     *run
 	routeTo string // host:port of the route's target
-	started []*fleetNode
 	// watchdog ends the measurement if the clients make no progress.
 	watchdog *time.Timer
 	// nextUser is the number of the first user who has had no job.
@@ -103,9 +103,6 @@ func (c *fleetCmd) withFleetRig(ctx context.Context, log io.Writer, use func(con
 			return err
 		}
 		err = use(ctx, r)
-		for _, n := range r.started {
-			n.Kill()
-		}
 		if err := errors.Join(context.Cause(ctx), err, r.run.sinks.close()); err != nil {
 			return err
 		}

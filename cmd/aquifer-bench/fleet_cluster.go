@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -40,30 +38,27 @@ func (r *fleetRig) startCluster(ctx context.Context, c *fleetCluster, size int) 
 			return err
 		}
 	}
-	for range size {
-		if _, err := r.addNode(c); err != nil {
+	for i := range size {
+		if err := r.addNode(ctx, c); err != nil {
 			return err
 		}
-	}
-	if err := c.nodes[0].Start(ctx); err != nil { // the seed
-		return err
-	}
-	var starting errgroup.Group
-	starting.SetLimit(10)
-	for _, n := range c.nodes[1:] {
-		starting.Go(func() error { return n.Start(ctx) })
-	}
-	if err := starting.Wait(); err != nil {
-		return err
+		if c.provider == "gossip" && i%joinsAtOnce == 0 {
+			if err := c.awaitMembers(ctx); err != nil {
+				return err
+			}
+		}
 	}
 	return c.awaitMembers(ctx)
 }
 
-// addNode prepares a further node of a cluster. The caller must start it.
-func (r *fleetRig) addNode(c *fleetCluster) (*fleetNode, error) {
+// joinsAtOnce limits the nodes that join by gossip together. A joining node syncs with many members, and all share the CPUs here.
+const joinsAtOnce = 10
+
+// addNode starts a further node of a cluster. It does not wait until the node has joined.
+func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 	listen, gossip, err := port.Pair()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	id := fmt.Sprint("node-", len(c.nodes)+1)
 	env := map[string]string{
@@ -84,13 +79,13 @@ func (r *fleetRig) addNode(c *fleetCluster) (*fleetNode, error) {
 		env["AQUIFER_REPLICATION"], env["AQUIFER_REPLICATION_KEYS"] = "valkey", strings.Repeat("k", 32)
 	}
 	targets := rates("") + fmt.Sprintf("routes: {openai: {url: \"http://%s\"}}\n", r.routeTo)
-	d, err := r.newNode(filepath.Join(r.servers.Dir, strconv.Itoa(len(r.started))), nodeSetup{targets: targets, env: env})
+	d, err := r.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	n := &fleetNode{dispatcher: d, id: id}
-	r.started, c.nodes = append(r.started, n), append(c.nodes, n)
-	return n, nil
+	d.ReadyPath = "/health"
+	c.nodes = append(c.nodes, &fleetNode{dispatcher: d, id: id})
+	return r.servers.Start(ctx, d.Supervisor)
 }
 
 // awaitMembers waits until each node lists as many members as the cluster has. It polls one node at a time, so that
@@ -108,13 +103,13 @@ func (c *fleetCluster) awaitMembers(ctx context.Context) error {
 	return nil
 }
 
-// members returns how many members the node lists, or 0 if it does not respond.
+// members returns how many members the node lists, or 0 if it does not respond or has not joined.
 func (n *fleetNode) members(ctx context.Context) int {
 	var health struct {
 		Cluster cluster.Status `json:"cluster"`
 	}
 	resp, err := harness.Get(ctx, "http://"+n.Addr+"/health")
-	if err != nil || json.Unmarshal(resp.Body, &health) != nil {
+	if err != nil || json.Unmarshal(resp.Body, &health) != nil || health.Cluster.Unsettled != "" {
 		return 0
 	}
 	return health.Cluster.Members

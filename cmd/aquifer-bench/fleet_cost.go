@@ -48,7 +48,7 @@ func (r *fleetRig) measureCosts(ctx context.Context, replicated bool) (costs []f
 		able := slices.DeleteFunc(slices.Clone(fleets), func(f *fleet) bool { return w.at == atOtherNode && len(f.clusters[0].nodes) == 1 })
 		got, err := r.measureWork(ctx, w, able)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", w.name, err)
+			return costs, fmt.Errorf("%s: %w", w.name, err)
 		}
 		costs = append(costs, got...)
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// settleTime lets the nodes exchange their summaries after a change of the membership.
-	settleTime = 4 * time.Second
+	// settleTime lets every node probe every other after a change of the membership.
+	settleTime = 6 * time.Second
 	// largeReads is how many requests measure each kind of read.
 	largeReads = 20
 )
@@ -39,7 +39,6 @@ type largeCluster struct {
 type largeCost struct {
 	Work string `json:"work"`
 	peerRequests
-	ValkeyCPU float64 `json:"valkey_cpu_us"`
 }
 
 // largeRun measures one large cluster.
@@ -54,19 +53,20 @@ func (r *fleetRig) measureLarge(ctx context.Context, provider string) (largeClus
 	c := &fleetCluster{provider: provider}
 	l := &largeRun{fleetRig: r, cluster: c, fleet: &fleet{clusters: []*fleetCluster{c}}, figures: largeCluster{Provider: provider, Nodes: r.Nodes}}
 	fmt.Fprintf(r.log, "%s: starting %d nodes\n", provider, r.Nodes)
+	began := time.Now()
 	if err := r.startCluster(ctx, c, r.Nodes); err != nil {
 		return l.figures, err
 	}
+	fmt.Fprintf(r.log, "%s: all nodes list each other after %.0f s\n", provider, time.Since(began).Seconds())
 	for _, step := range []func(context.Context) error{l.idle, l.steady, l.join, l.kill} {
 		if err := step(ctx); err != nil {
-			return l.figures, fmt.Errorf("%w; figures so far: %+v", err, l.figures)
+			return l.figures, err
 		}
 	}
 	return l.figures, nil
 }
 
 func (l *largeRun) idle(ctx context.Context) error {
-	fmt.Fprintf(l.log, "%s: all nodes list each other\n", l.cluster.provider)
 	ctxtime.Sleep(ctx, settleTime)
 	var used []fleetUsage
 	sent, err := loopbackBytesDuring(func() (err error) {
@@ -96,12 +96,8 @@ func (l *largeRun) steady(ctx context.Context) error {
 }
 
 func (l *largeRun) join(ctx context.Context) error {
-	n, err := l.addNode(l.cluster)
-	if err != nil {
-		return err
-	}
 	began := time.Now()
-	if err := n.Start(ctx); err != nil {
+	if err := l.addNode(ctx, l.cluster); err != nil {
 		return err
 	}
 	if err := l.cluster.awaitMembers(ctx); err != nil {
@@ -145,18 +141,17 @@ func (l *largeRun) reads(ctx context.Context, name, path string) error {
 	})
 }
 
-// count records what each of the n requests that send makes causes.
+// count calls send, which makes n requests, and records the requests between nodes that each causes.
 func (l *largeRun) count(ctx context.Context, name string, n int, send func() error) error {
 	before, err := peerRequestsOf(ctx, l.cluster)
 	if err != nil {
 		return err
 	}
-	used, err := usageDuring([]*fleet{l.fleet}, send)
-	if err != nil {
+	if err := send(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	after, err := peerRequestsOf(ctx, l.cluster)
-	l.figures.Requests = append(l.figures.Requests, largeCost{name, after.since(before, n), float64(used[0].valkeyCPU.Microseconds()) / float64(n)})
+	l.figures.Requests = append(l.figures.Requests, largeCost{name, after.since(before, n)})
 	return err
 }
 

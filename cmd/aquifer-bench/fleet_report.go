@@ -11,17 +11,7 @@ const forwardedGoal = 1.1
 
 func (r fleetReport) write(w io.Writer) error {
 	fmt.Fprintln(w, r.Machine)
-	var tables []table
-	if len(r.Costs) > 0 {
-		tables = append(tables, r.costsTable())
-	}
-	if checks := r.checks(); len(checks) > 0 {
-		tables = append(tables, checksTable("work", checks))
-	}
-	if len(r.Large) > 0 {
-		tables = append(tables, r.largeTable(), r.requestsTable())
-	}
-	return writeTables(w, tables...)
+	return writeTables(w, r.costsTable(), checksTable("work", r.checks()), r.largeTable(), r.requestsTable())
 }
 
 // ratio returns the ratios of two fleets' CPU times in the rounds of one kind of request. It returns false if either has none.
@@ -58,7 +48,7 @@ func (r fleetReport) costsTable() table {
 			if !ok || c.Nodes == to {
 				return "-"
 			}
-			return fmt.Sprintf("%.2f (%.2f-%.2f)", s.Median, s.Min, s.Max)
+			return s.withRange()
 		}
 		t.add(c.Work, c.Nodes, fmt.Sprintf("%.0f", spreadOf(c.CPU).Median), ratio(threeNodes), ratio(threeOfThree),
 			fmt.Sprintf("%.2f", c.Forwards), fmt.Sprintf("%.2f", c.KeyLookups), fmt.Sprintf("%.0f", c.ValkeyCPU), fmt.Sprintf("%.0f", c.ValkeyBytes))
@@ -78,10 +68,10 @@ func (r fleetReport) largeTable() table {
 }
 
 func (r fleetReport) requestsTable() table {
-	t := table{head: []string{"membership", "each", "forwards", "key lookups", "Valkey µs"}}
+	t := table{head: []string{"membership", "each", "forwards", "key lookups"}}
 	for _, l := range r.Large {
 		for _, c := range l.Requests {
-			t.add(l.Provider, c.Work, fmt.Sprintf("%.2f", c.Forwards), fmt.Sprintf("%.2f", c.KeyLookups), fmt.Sprintf("%.0f", c.ValkeyCPU))
+			t.add(l.Provider, c.Work, fmt.Sprintf("%.2f", c.Forwards), fmt.Sprintf("%.2f", c.KeyLookups))
 		}
 	}
 	return t
