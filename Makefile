@@ -147,6 +147,7 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	.ci/bench-peers bin/aquifer-bench route --peer haproxy,vllm-router,litellm,portkey --sizes 1 $(BENCH_SHORT)
 	bin/aquifer-bench ws $(BENCH_WS)
 	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
+	bin/aquifer-bench fleet $(if $(LONG),,--only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s)
 
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)
