@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
 )
 
 // Each success adds rampStep to the ramp's rate, or carefulStep once the target has throttled a job. A factor per success would
@@ -37,16 +38,40 @@ func (p *ramp) step() float64 {
 	return carefulStep
 }
 
-// SpeedUp raises the ramp's rate when a successful response starts. An owner that did not use its rate keeps it.
+// SpeedUp raises the ramp's rate when a successful response starts. An owner that did not use its rate keeps it. Until a job is
+// throttled, the rate is at least the one that the target reports, so that a restart of the node wastes no quota.
 func (s *State) SpeedUp(t *Ticket, r Ramp, now time.Time) {
 	p := &s.ramp
 	rate := p.rate(r)
-	unused := !t.Waited && rate >= r.Start
-	if rate == 0 || unused || t.at.Before(p.cutAt) {
+	if rate == 0 || t.at.Before(p.cutAt) {
 		return
 	}
-	p.starts.Advance(rate, now)
-	p.reached = min(rate+p.step(), max(r.Max, r.Start))
+	next := rate
+	if t.Waited || rate < r.Start {
+		next += p.step()
+	}
+	if p.cutAt.IsZero() {
+		next = max(next, s.requestRefill())
+	}
+	if next > rate {
+		p.starts.Advance(rate, now)
+		p.reached = min(next, max(r.Max, r.Start))
+	}
+}
+
+// requestRefill returns the lowest rate at which a reported bucket of requests refills. It returns 0 if there is none, or if a
+// limit on requests is a fixed window, which says nothing about a safe rate.
+func (s *State) requestRefill() float64 {
+	lowest := math.Inf(1)
+	for i := range s.limits {
+		if q := &s.limits[i]; q.unit == ratelimit.Requests {
+			lowest = min(lowest, q.refill)
+		}
+	}
+	if math.IsInf(lowest, 1) {
+		return 0
+	}
+	return lowest
 }
 
 // halve lowers the rate after a rejection. Attempts that were in flight together halve it once.
