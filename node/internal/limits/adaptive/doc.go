@@ -13,6 +13,8 @@
 // A small server gives few responses, so the first probe takes a shortcut. If the responses look as if they had waited in a queue, it
 // removes that queue in one step.
 //
+// Background requests, such as the lines of a batch, start at a limit of one and rise from there (background.go).
+//
 // Throughput alone cannot show a queue that other clients of the backend share, because more concurrency then wins a larger part
 // of the backend. The time to the first byte of a stream shows it. The longer streams wait, the more a higher value must gain.
 //

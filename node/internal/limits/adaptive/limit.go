@@ -41,11 +41,13 @@ type Ticket struct {
 	clock    float64 // Limit.clock at the start
 	inFlight int     // at the start, with this request
 	quiet    bool    // the limit was mostly unused at the start
+
+	background int // like inFlight, for a background request; otherwise 0
 }
 
 // Limit is the concurrency limit of one backend. The zero Limit is ready for use. A Limit is not safe for concurrent use.
 type Limit struct {
-	base  int // the limit between probes; 0 means Initial
+	base  int // the limit between probes; 0 means Initial, or more during the startup
 	probe int // the limit under test, or 0
 	plan  plan
 	// probed is false until the first probe after the start, and after the backend has slowed down.
@@ -53,8 +55,9 @@ type Limit struct {
 	// upProbes is the number of higher limits to probe before the next lower one.
 	upProbes int
 
-	inFlight int
-	updated  time.Time
+	inFlight   int
+	background int // the part of inFlight from StartBackground
+	updated    time.Time
 	// clock runs at one second a second, divided by inFlight. Its advance during a request is that request's share of the
 	// backend's time.
 	clock float64
@@ -67,12 +70,13 @@ type Limit struct {
 	delays    delays
 	tenants   tenants
 	last      finding
+	startup   startup
 }
 
 // Value returns the number of requests that may be in flight.
 func (l *Limit) Value() int { return cmp.Or(l.probe, l.baseValue()) }
 
-func (l *Limit) baseValue() int { return cmp.Or(l.base, Initial) }
+func (l *Limit) baseValue() int { return cmp.Or(l.base, max(Initial, l.startup.limit)) }
 
 // Start records that a request is sent. The caller must pass the result to Done exactly once.
 func (l *Limit) Start(now time.Time) Ticket {
@@ -92,7 +96,12 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 		if l.tenants.served(s.Tenant); t.quiet {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
-		l.served(response{work: l.work(s.Tokens), sized: s.Tokens > 0, cost: cost, took: now.Sub(t.started), firstByte: s.FirstByte})
+		r := response{work: l.work(s.Tokens), sized: s.Tokens > 0, cost: cost, took: now.Sub(t.started), firstByte: s.FirstByte}
+		if t.background > 0 && l.startingUp() {
+			l.servedInStartup(r, t.background)
+		} else {
+			l.served(r)
+		}
 	case Overloaded:
 		// Requests that start together arrive in any order, so those that started later count too.
 		inFlight := max(t.inFlight, l.inFlight)
@@ -106,6 +115,9 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 		}
 	}
 	l.inFlight--
+	if t.background > 0 {
+		l.background--
+	}
 }
 
 // advance accounts for the time since the last change of inFlight.
