@@ -127,10 +127,11 @@ async def run(args: argparse.Namespace) -> bool:
         ([ARMS[n].name, f"{r.seconds:.0f}", f"{r.median:.1f} s", f"{max(r.waits):.1f} s"] for n, r in results.items()),
     )
     met = goal(all(r.succeeded for r in results.values()), "every line and every chat gets its response")
-    if {"single", "batch"} <= results.keys():
-        ratio = results["batch"].median / results["single"].median
-        text = f"a chat waits at most {MAX_WAIT_RATIO} times as long as behind a single call (median {ratio:.2f})"
-        met &= goal(ratio <= MAX_WAIT_RATIO, text)
+    for name, result in results.items():
+        if ARMS[name].send is as_batch and "single" in results:
+            ratio = result.median / results["single"].median
+            text = f"a chat waits at most {MAX_WAIT_RATIO} times as long as behind a single call (median {ratio:.2f})"
+            met &= goal(ratio <= MAX_WAIT_RATIO, f"{ARMS[name].name}: {text}")
     return met
 
 

@@ -31,21 +31,31 @@ func (s *Signal) Sample() adaptive.Sample {
 type trial struct {
 	limit  *adaptive.Limit
 	ticket adaptive.Ticket
+	// countsRejections is set if the operator has asked for the limit. Otherwise a rejection may be that of one API key's quota.
+	countsRejections bool
 }
 
-// startTrial returns nil unless the concurrency limit is adaptive.
-func (b *Budget) startTrial(now time.Time) *trial {
-	if b.adaptive == nil {
-		return nil
+// startTrial returns nil unless an adaptive limit applies to the dispatch.
+func (b *Budget) startTrial(background bool, now time.Time) *trial {
+	switch {
+	case background && b.limitsBackground():
+		return &trial{b.adaptive, b.adaptive.StartBackground(now), b.settings.Adaptive}
+	case b.settings.Adaptive:
+		return &trial{b.adaptive, b.adaptive.Start(now), true}
 	}
-	return &trial{b.adaptive, b.adaptive.Start(now)}
+	return nil
 }
 
 // end does nothing if t is nil.
 func (t *trial) end(sig *Signal, now time.Time) {
-	if t != nil {
-		t.limit.Done(t.ticket, sig.Sample(), now)
+	if t == nil {
+		return
 	}
+	var sample adaptive.Sample
+	if t.countsRejections || !sig.Throttled {
+		sample = sig.Sample()
+	}
+	t.limit.Done(t.ticket, sample, now)
 }
 
 // Adaptive reports whether the target's concurrency limit learns from the dispatch.

@@ -16,7 +16,8 @@
 //   - Requests are also sent at that rate, with twice the Slack, no matter how long they stalled after their dispatches
 //     started.
 //   - No dispatch starts while MaxConcurrent or more are in flight.
-//   - An adaptive concurrency limit (Settings.Adaptive) never exceeds the configured one or one from a response header.
+//   - An adaptive concurrency limit (Settings.Adaptive) never exceeds the configured one or one from a response header. While
+//     background flows hold all its slots, one dispatch of another flow may start beyond it.
 //   - If the configured limits are divided among nodes (Parts), a Budget uses one share, adjusted by a Loan. Limits from
 //     response headers are not divided, because the target addressed them to this node.
 //   - Response headers can only lower the configured limits, and not below MinRPS and one dispatch in flight. Such a limit

@@ -34,6 +34,11 @@ func (s *Share[T]) Add(f *Flow[T]) {
 	if len(s.waiting) == 0 { // no flow is waiting, so earlier usage is forgiven
 		s.now = max(s.now, s.last)
 	}
+	s.push(f)
+}
+
+// push adds a flow that is not waiting, and forgives no usage.
+func (s *Share[T]) push(f *Flow[T]) {
 	s.removeIdle(f)
 	f.waiting = true
 	f.setFinish(max(s.now, f.finish))

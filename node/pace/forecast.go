@@ -83,6 +83,7 @@ func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now ti
 	backlogs := map[[16]byte]*keyBacklog{}
 	for f, jobs := range flows {
 		own := f.slowdown(float64(jobs), now)
+		own.consider(t.backgroundBottleneck(f, float64(jobs)))
 		slowdown.consider(own)
 		if !m.Enabled() {
 			continue

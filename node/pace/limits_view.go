@@ -47,7 +47,7 @@ func (b *Budget) Limits(now time.Time) Limits {
 		AccountQueue:  k.accountQueue,
 	}
 	l.MaxBacklog, _ = k.backlog(now)
-	if slots := &l.MaxConcurrent; b.adaptive != nil {
+	if slots := &l.MaxConcurrent; b.settings.Adaptive {
 		if value := float64(b.adaptive.Value()); value < slots.Value {
 			*slots = Level{Value: value, Configured: slots.Configured, Source: SourceAuto, Said: value}
 		}

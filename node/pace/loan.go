@@ -3,6 +3,7 @@ package pace
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
@@ -51,12 +52,12 @@ func (b *Budget) keptSlots() int { return max(b.settings.MaxConcurrent-b.lent.sl
 // usableRate is Rate, capped by what the node has not lent and by an outage.
 func (b *Budget) usableRate() float64 { return b.outage.Limit(b.learned.rps(b.keptRPS())) }
 
-// usableSlots is MaxConcurrent, capped by what the node has not lent. It may be 0.
+// usableSlots is MaxConcurrent with the spare slot beside background flows, capped by what the node has not lent. It may be 0.
 func (b *Budget) usableSlots() int {
 	if b.lent.unknown {
 		return 0
 	}
-	return min(b.MaxConcurrent(), b.keptSlots())
+	return min(b.slots((*adaptive.Limit).ValueWithSpare), b.keptSlots())
 }
 
 // debtLimit converts a limit on the cost debt at the node's whole share to the same cost at the current rate.

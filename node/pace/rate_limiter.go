@@ -18,11 +18,13 @@ type Budget struct {
 	settings Settings
 	lent     lentPart
 	learned  learnedLimits
-	adaptive *adaptive.Limit // nil without Settings.Adaptive
+	adaptive *adaptive.Limit // nil without Settings.Adaptive and AdaptiveBackground
 	starts   ratemath.Bucket
 	sends    ratemath.Bucket // counts the requests that were actually sent
 	inFlight int
 	lastUsed time.Time // when a dispatch last started or ended; zero if none has
+
+	reportsQuota bool // the target has stated a rate limit for some API key
 
 	breaker Breaker
 	outage  hold.State
@@ -40,7 +42,7 @@ func NewBudget(s Settings) *Budget {
 func (b *Budget) Configure(s Settings) {
 	b.settings, b.lent = s.Own().withDefaults(), s.lent()
 	b.sends.ExtraSlack = Slack // a request that is sent slightly late must not delay the next one
-	if !s.Adaptive {
+	if !s.Adaptive && !s.AdaptiveBackground {
 		b.adaptive = nil
 	} else if b.adaptive == nil {
 		b.adaptive = new(adaptive.Limit)
@@ -96,7 +98,7 @@ func (b *Budget) Follow(others int, now time.Time) {
 // asked for and an adaptive limit apply; the configured limits do not.
 func (b *Budget) DirectWait(now time.Time) (wait time.Duration, ok bool) {
 	k := &b.learned
-	if k.concurrency.value > 0 && float64(b.inFlight) >= k.concurrency.value || b.adaptive != nil && b.inFlight >= b.MaxConcurrent() {
+	if k.concurrency.value > 0 && float64(b.inFlight) >= k.concurrency.value || b.settings.Adaptive && b.inFlight >= b.MaxConcurrent() {
 		return 0, false
 	}
 	return b.requestedRateWait(&b.starts, now), true
@@ -163,10 +165,13 @@ func (b *Budget) InFlight() int { return b.inFlight }
 func (b *Budget) Rate() float64 { return b.learned.rps(b.settings.RPS) }
 
 // MaxConcurrent returns the current concurrency limit.
-func (b *Budget) MaxConcurrent() int {
+func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limit).Value) }
+
+// slots returns the lowest of the concurrency limits. value reads the adaptive one.
+func (b *Budget) slots(value func(*adaptive.Limit) int) int {
 	configured := b.settings.MaxConcurrent
-	if b.adaptive != nil {
-		configured = min(configured, b.adaptive.Value())
+	if b.settings.Adaptive {
+		configured = min(configured, value(b.adaptive))
 	}
 	if learned := b.learned.concurrency.value; learned > 0 && learned < float64(configured) {
 		return int(learned)

@@ -15,6 +15,8 @@ type Settings struct {
 
 	// Adaptive lowers the concurrency limit to the least that keeps the target at full throughput. MaxConcurrent is the maximum.
 	Adaptive bool
+	// AdaptiveBackground is like Adaptive, but limits only the flows with Background, and only until the target reports a quota.
+	AdaptiveBackground bool
 	// SlowStart makes a new or idle target, and each new flow, begin at SlowStartRPS. The target's Slow-Start header overrides it.
 	SlowStart bool
 	// Fairness selects the quantity that is divided equally among the target's flows.

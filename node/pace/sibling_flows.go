@@ -48,7 +48,7 @@ func (f *Flow[T]) siblingsFinishAt(k *apiKey[T]) (latest float64) {
 // CanLend reports whether the flow that Next just returned can give its dispatch to a job of its sibling f. p is the price of
 // that job, and own the price of the job that the flow would otherwise start. Either is nil if it is unknown.
 func (t *Target[T]) CanLend(f *Flow[T], p, own *Price, now time.Time) bool {
-	if f.wait(now).For > 0 {
+	if f.wait(now).For > 0 || t.backgroundFull(f) {
 		return false
 	}
 	return !t.metering().Enabled() || p == nil || own != nil && p.Key == own.Key || t.KeyAllows(p, now)
@@ -63,6 +63,10 @@ func (t *Target[T]) Lend(s Slot[T], f *Flow[T], now time.Time) Slot[T] {
 	s.flow.throttle.undo()
 	if s.charge != nil {
 		f.metered().tenant, f.Weight = s.charge.price.Tenant, s.flow.Weight
+	}
+	if s.flow.Background != f.Background {
+		s.trial.end(&Signal{}, now)
+		s.trial = t.budget.startTrial(f.Background, now)
 	}
 	s.flow = f
 	t.beginFlow(f, now)

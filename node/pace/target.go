@@ -18,8 +18,9 @@ type Target[T any] struct {
 	share   Share[T]
 	timers  timerHeap[T]
 	latency movingAverage
-	done    int       // dispatches that have ended
-	meter   *meter[T] // nil if the target never had Settings.Metering
+	done    int        // dispatches that have ended
+	meter   *meter[T]  // nil if the target never had Settings.Metering
+	held    []*Flow[T] // background flows that may wait for a slot
 }
 
 // Slot is the concurrency slot of one dispatch in flight.
@@ -45,6 +46,7 @@ func (t *Target[T]) Configure(s Settings) {
 	t.budget.Configure(s)
 	t.configureMeter(before)
 	t.backendsChanged()
+	t.releaseBackground()
 }
 
 // Budget returns the target's rate and concurrency limiter. The caller may use it to account for direct attempts and for sent
@@ -73,16 +75,24 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		if wait > 0 {
 			return nil, Wait{wait, WaitRate}
 		}
-		delay := f.wait(now)
-		if delay.For == 0 {
+		switch delay := f.wait(now); {
+		case delay.For > 0:
+			t.delay(f, now.Add(delay.For))
+		case t.backgroundFull(f):
+			t.holdBackground(f, now)
+		default:
 			return f, Wait{}
 		}
-		t.share.pop()
-		f.delayed = true
-		t.timers.schedule(f, now.Add(delay.For))
-		t.leaveKey(f)
 	}
 	return nil, t.nextTimer(now)
+}
+
+// delay takes f from the top of the fair queue until the given time.
+func (t *Target[T]) delay(f *Flow[T], until time.Time) {
+	t.share.pop()
+	f.delayed = true
+	t.timers.schedule(f, until)
+	t.leaveKey(f)
 }
 
 // nextTimer returns the time until the first throttled flow wakes.
@@ -124,7 +134,7 @@ func (t *Target[T]) fireTimers(now time.Time) {
 // cost of the dispatch; pass 1 if all are equal.
 func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s := Slot[T]{flow: f, started: now, cost: cost, trial: t.budget.startTrial(now)}
+	s := Slot[T]{flow: f, started: now, cost: cost, trial: t.budget.startTrial(f.Background, now)}
 	took := f.latency
 	if took == 0 {
 		took = t.latency
@@ -143,7 +153,7 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 // throttled.
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	t.fireTimers(now)
-	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || f.full(f.inFlight) || t.meterIsBusy(now) {
+	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || f.full(f.inFlight) || t.backgroundFull(f) || t.meterIsBusy(now) {
 		return 0
 	}
 	return t.budget.Room(now)
@@ -185,6 +195,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 		f.throttle.learn(&sig, t.budget.Rate(), t.budget.settings.RPS, s.started, now)
 	}
 	t.reschedule(f, now)
+	t.releaseBackground()
 	return opened
 }
 
@@ -206,6 +217,7 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 	s.flow.throttle.undo()
 	t.share.Charge(s.flow, -s.charged, s.flow.weight())
 	t.reschedule(s.flow, now)
+	t.releaseBackground()
 }
 
 // usage returns the cost of a dispatch in units of the rate limit. With ByUse, a dispatch that holds its concurrency slot for

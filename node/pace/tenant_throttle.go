@@ -13,11 +13,14 @@ type Flow[T any] struct {
 	Lane T
 	// Weight is the flow's share of the target relative to other flows; 0 means 1.
 	Weight float64
+	// Background marks work that no client waits for, and that must leave room at the target. Set it before the first Add.
+	Background bool
 
-	finish     float64 // virtual finish time of the last dispatch; for a waiting flow, the start of its next
+	held       bool    // the flow is in Target.held
 	waiting    bool    // the flow is in Share.waiting
 	delayed    bool    // the flow has work but is throttled, so it is in Target.timers
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent
+	finish     float64 // virtual finish time of the last dispatch; for a waiting flow, the start of its next
 	inFlight   int     // dispatches in flight that Target.Start began
 	wakeAt     time.Time
 	prev, next *Flow[T]

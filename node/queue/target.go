@@ -196,7 +196,7 @@ func (t *target) load(l *tenantQueue) Load {
 func (t *target) configure(renew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, paused := t.q.cfg.Settings(t.host), t.q.paused(t.host)
+	s, paused := t.q.settingsOf(t.name, t.host), t.q.paused(t.host)
 	t.pace.Configure(s)
 	if renew || s.Whole() != t.settings.Whole() {
 		t.pace.ClearSlowDowns()

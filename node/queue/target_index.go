@@ -50,7 +50,7 @@ func (q *Queue) addTarget(name string) *target {
 		q.pruneAt = max(maxIdleTargets, 2*len(q.targets))
 	}
 	host := job.Lane{Target: name}.Host()
-	settings, paused := q.cfg.Settings(host), q.paused(host) // under q.mu, so a concurrent change is read here or Reconfigure finds the target
+	settings, paused := q.settingsOf(name, host), q.paused(host) // under q.mu, so a concurrent change is read here or Reconfigure finds the target
 	t := &target{
 		q: q, name: name, host: host, idleSince: time.Now(),
 		pace: pace.NewTarget[*tenantQueue](settings), settings: settings, paused: paused,

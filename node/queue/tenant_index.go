@@ -101,7 +101,7 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 		return l
 	}
 	l = &tenantQueue{target: t, tenant: tenant}
-	l.ownFlow.Lane = l
+	l.ownFlow.Lane, l.ownFlow.Background = l, tenant.Name().HoldsBatchLines()
 	owner := tenant.Name().Owner
 	first := t.tenantQueues[owner]
 	if first == nil {

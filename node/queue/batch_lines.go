@@ -1,0 +1,21 @@
+package queue
+
+import (
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// unlimited is the concurrency limit of a route that sets none.
+const unlimited = 4096
+
+// settingsOf returns the settings of the target with the given name and host.
+//
+// An inference server queues any number of a batch's lines, so they need a limit even if none is configured. A provider needs none,
+// and the search for one would slow its batches. Before the first response, only the scheme distinguishes the two: no provider
+// serves plain HTTP.
+func (q *Queue) settingsOf(name, host string) pace.Settings {
+	s := q.cfg.Settings(host)
+	s.AdaptiveBackground = s.MaxConcurrent == unlimited && strings.HasPrefix(name, "http://")
+	return s
+}
