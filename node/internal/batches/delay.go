@@ -17,6 +17,9 @@ const stalledAfter = 2 * time.Second
 // describe notes in the progress what delays the batch. The oldest open line stands for all.
 func (d *driver) describe(ctx context.Context) {
 	d.Limit, d.RPS, d.Waiting = "", 0, ""
+	if d.absent {
+		d.Waiting = "some lines are on a node that has stopped"
+	}
 	if d.problem != nil {
 		d.logProblem(ctx, d.problem)
 		d.Waiting = "the node cannot continue the batch now"

@@ -17,7 +17,7 @@
 //
 // The driver saves that a line is open before it submits the line, under an idempotency key made of the batch's ID and the line's
 // number. A driver that starts from any saved progress, on any node, therefore only has to look for the jobs of the open lines. It
-// submits those that no node has.
+// submits those that no node has, unless a node that has stopped may still have them (handoff.go).
 //
 // A result stays in its line's job. The output files are not stored, but are written from the jobs when they are read (results.go).
 //

@@ -38,6 +38,7 @@ type driver struct {
 	input      *lineReader // nil until a line is needed
 	unseen     []int       // open lines to look at, because their jobs are on other nodes or may have ended
 	missing    []int       // open lines that need a job, in ascending order
+	absent     bool        // an awaited line is on no node that responds
 	reviewedAt time.Time
 	countedAt  time.Time // when a line last finished
 	problem    error     // what has failed since the progress was last saved
@@ -116,6 +117,7 @@ func (d *driver) work(ctx context.Context, ticks <-chan time.Time) error {
 				return err
 			}
 		case <-ctx.Done():
+			d.awaitSubmitted()
 			return d.save(ctx)
 		}
 	}
@@ -165,7 +167,7 @@ func (d *driver) finish(ctx context.Context) error {
 		d.Failed = d.Lines - d.Completed
 		d.Overdue = true
 	}
-	d.Limit, d.RPS, d.Waiting = "", 0, ""
+	d.Limit, d.RPS, d.Waiting, d.Awaited = "", 0, "", nil
 	d.record.State.Progress = encode(&d.progress)
 	if err := d.service.Records.unpark(ctx, d.record, Retention); err != nil {
 		return err

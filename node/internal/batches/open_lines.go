@@ -26,7 +26,7 @@ func (d *driver) review(ctx context.Context) error {
 	if d.CancellingAt != 0 || time.Since(d.reviewedAt) >= reviewInterval {
 		lines, d.reviewedAt = d.Open.numbers(), time.Now()
 	}
-	d.unseen = nil
+	d.unseen, d.absent = nil, false
 	return d.inspect(ctx, lines, d.CancellingAt != 0)
 }
 
@@ -78,6 +78,8 @@ func (d *driver) inspect(ctx context.Context, lines []int, cancel bool) error {
 // note applies what a lookup has found of the open line n.
 func (d *driver) note(ctx context.Context, n int, line located) error {
 	switch {
+	case line.Job == nil && d.awaits(n):
+		d.unseen, d.absent = append(d.unseen, n), true
 	case line.Job == nil:
 		if at, found := slices.BinarySearch(d.missing, n); !found {
 			d.missing = slices.Insert(d.missing, at, n)
@@ -89,6 +91,7 @@ func (d *driver) note(ctx context.Context, n int, line located) error {
 		d.Open.remove(n)
 	case !line.local:
 		d.unseen = append(d.unseen, n)
+		d.extendWait()
 	}
 	return nil
 }

@@ -24,6 +24,10 @@ type progress struct {
 	CancellingAt int64 `cbor:"9,keyasint,omitempty"`  // Unix ms
 	Overdue      bool  `cbor:"10,keyasint,omitempty"` // a line has failed because the completion window ended
 
+	// Awaited holds the lines that had a job when a driver last stopped. Until AwaitUntil, in Unix ms, they get no other (handoff.go).
+	Awaited    lineSet `cbor:"19,keyasint,omitempty"`
+	AwaitUntil int64   `cbor:"20,keyasint,omitempty"`
+
 	// The following fields are those of batchwire.Details. LastErrorKind is the status or code of LastError.
 
 	Limit         string  `cbor:"11,keyasint,omitempty"`

@@ -1,0 +1,32 @@
+package batches
+
+import (
+	"slices"
+	"time"
+)
+
+// A node that runs out of time in its shutdown may hand off a batch and keep some of the lines' jobs, finished or not. The next driver
+// cannot see those jobs, and would pay for their lines again. It therefore waits for the node to return.
+
+// patience is how long a driver waits. It is that of a handoff for a peer that may have received jobs.
+const patience = 10 * time.Minute
+
+// awaitSubmitted notes in the progress which open lines have a job, before the driver stops.
+func (d *driver) awaitSubmitted() {
+	submitted := slices.Clone(d.Open)
+	for _, n := range slices.Concat(d.missing, d.unseen) {
+		if !d.awaits(n) {
+			submitted.remove(n)
+		}
+	}
+	d.Awaited = submitted
+	d.extendWait()
+}
+
+// extendWait starts the wait again. A driver calls it for as long as a peer has a line, because that peer may stop too.
+func (d *driver) extendWait() { d.AwaitUntil = time.Now().Add(patience).UnixMilli() }
+
+// awaits reports whether a line whose job no node has returned must not be submitted yet.
+func (d *driver) awaits(n int) bool {
+	return d.service.Peers != nil && d.Awaited.has(n) && time.Now().UnixMilli() < d.AwaitUntil && !d.stopped()
+}
