@@ -13,6 +13,10 @@ import (
 // TestRampFindsALimitThatNoHeaderStates in package pace measures against a simulated limit.
 const rampStep, carefulStep = 0.5, 0.05
 
+// burstRate is the rate at which the ramp stops if the target reports a bucket, unless twice its refill rate is more. A faster backlog
+// only empties the bucket sooner. It also saturates a small node, whose responses then wait in memory, where a crash loses them.
+const burstRate = 1000
+
 // Ramp bounds the rate of an owner's queued jobs, in jobs per second. If Start is 0, there is no ramp.
 type Ramp struct{ Start, Min, Max float64 }
 
@@ -50,8 +54,8 @@ func (s *State) SpeedUp(t *Ticket, r Ramp, now time.Time) {
 	if t.Waited || rate < r.Start {
 		next += p.step()
 	}
-	if p.cutAt.IsZero() {
-		next = max(next, s.requestRefill())
+	if refill := s.requestRefill(); refill > 0 && p.cutAt.IsZero() {
+		next = min(max(next, refill), max(burstRate, 2*refill))
 	}
 	if next > rate {
 		p.starts.Advance(rate, now)

@@ -36,3 +36,19 @@ func TestRampStartsAtTheReportedRateOfRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestRampStopsOnlyIfABucketIsReported(t *testing.T) {
+	r := Ramp{Start: 10, Min: 1, Max: 5000}
+	for perMinute, want := range map[float64]float64{0: r.Max, 15_000: burstRate, 60_000: 2000} {
+		var s State
+		if perMinute > 0 {
+			report(&s, ratelimit.Quota{Name: "limit", Limit: perMinute, Remaining: perMinute - 1, Window: time.Minute})
+		}
+		for range 10_000 {
+			s.SpeedUp(&Ticket{Waited: true, at: at(1)}, r, at(1))
+		}
+		if got := s.ramp.rate(r); got != want {
+			t.Errorf("with %v requests a minute the rate is %v, want %v", perMinute, got, want)
+		}
+	}
+}
