@@ -15,7 +15,7 @@ func TestLowMemoryLimitShrinksTheCacheAndWarns(t *testing.T) {
 		cache int64
 		warns bool
 	}{
-		0: {64, false}, 1000: {64, false}, 100: {25, false}, 80: {20, false}, 60: {15, true},
+		0: {24, false}, 1000: {24, false}, 88: {22, false}, 80: {20, false}, 60: {15, true},
 	} {
 		var log bytes.Buffer
 		cfg := mustConfig(t)
