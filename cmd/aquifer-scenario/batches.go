@@ -107,7 +107,6 @@ func (c *batchesCmd) run(ctx context.Context, dir string, scenario batchScenario
 	s := setup{node: c.Node, dir: dir, provider: c.Provider, size: scenario.nodes, env: map[string]string{"AQUIFER_ADMIN_TOKENS": adminToken}}
 	if scenario.nodes == 1 {
 		s.provider = standalone
-		s.env["AQUIFER_PEBBLE_CACHE_MB"] = "8" // the baseline does not fill the default cache, whose size would look like growth
 	}
 	maps.Copy(s.env, c.Env)
 	if scenario.replicated {
