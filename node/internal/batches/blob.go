@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	// partBytes is the size of each part of a blob but the last. It is part of the stored format.
-	partBytes = 256 << 10
+	// partBytes is the size of each part of a blob but the last. It is part of the stored format. Larger parts make the
+	// buffers of a compaction grow.
+	partBytes = 32 << 10
 	// partsPerWrite is how many parts share a sync.
-	partsPerWrite = 4
+	partsPerWrite = 32
 )
 
 // blob names stored content of any size.
