@@ -10,6 +10,9 @@ import (
 // Checkpoint creates a directory that Open accepts, with every write that was acknowledged before the call and no deleted record.
 // The store keeps working meanwhile.
 func (s *Store) Checkpoint(ctx context.Context, dir string) error {
+	if err := s.writeDeferred(ctx, s.attempts.unwritten("")...); err != nil {
+		return err
+	}
 	if err := s.Sync(ctx); err != nil {
 		return err
 	}

@@ -144,3 +144,21 @@ func TestListMergesUnwrittenJobs(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckpointHasAnUnwrittenJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		s := openOn(t, flushMode, fs)
+		defer s.Close()
+		j, _ := beginCall(t, s, 1, true, store.Default)
+		if err := s.Checkpoint(t.Context(), "copy"); err != nil {
+			t.Fatal(err)
+		}
+		restored, err := pebblestore.Open(t.Context(), pebblestore.Options{Dir: "copy", FS: fs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer restored.Close()
+		expectOnlyJob(t, restored, j, job.Queued, 1)
+	})
+}
