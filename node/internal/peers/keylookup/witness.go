@@ -44,17 +44,25 @@ func (m *memberList) report(t tenant, asker *peer, now time.Time) *witnessReport
 	return &r
 }
 
-// split divides the peers into those that must get the first lookup of a new tenant, and those that can rely on its witnesses. A
-// peer can if it chooses the same witnesses, and all of them work.
-func (m *memberList) split(l lookup, now time.Time) (first, rest []*peer) {
-	if slices.ContainsFunc(l.witnesses, func(w *peer) bool { return !w.agreesOn(m, now) }) {
+// witnessesNow returns the witnesses of a tenant while all peers respond and agree on the member list. Otherwise every peer is a
+// witness, because a holder that is silent now may have announced the tenant to the witnesses of another list.
+func (m *memberList) witnessesNow(t tenant, now time.Time) []*peer {
+	if slices.ContainsFunc(m.peers, func(p *peer) bool { return !p.agreesOn(m, now) }) {
+		return m.peers
+	}
+	return m.witnessesOf(t)
+}
+
+// split divides the peers into those that must get the first lookup of a new tenant, and those that can rely on its witnesses.
+func (m *memberList) split(l lookup) (first, rest []*peer) {
+	if len(l.witnesses) == len(m.peers) {
 		return m.peers, nil
 	}
 	for _, p := range m.peers {
-		if p.agreesOn(m, now) && !slices.Contains(l.witnesses, p) && !p.canHold(l.tenant) {
-			rest = append(rest, p)
-		} else {
+		if slices.Contains(l.witnesses, p) || p.canHold(l.tenant) {
 			first = append(first, p)
+		} else {
+			rest = append(rest, p)
 		}
 	}
 	return first, rest
@@ -64,8 +72,8 @@ func (m *memberList) split(l lookup, now time.Time) (first, rest []*peer) {
 // members that they name. If a witness fails, it asks all peers.
 func (s *Service) askAboutNewTenant(ctx context.Context, l lookup) round {
 	m := s.members()
-	l.announce, l.witnesses, l.digest = true, m.witnessesOf(l.tenant), m.digest
-	first, rest := m.split(l, time.Now())
+	l.announce, l.witnesses, l.digest = true, m.witnessesNow(l.tenant, time.Now()), m.digest
+	first, rest := m.split(l)
 	got := s.ask(ctx, l, first)
 
 	var holders, unsure []string

@@ -118,6 +118,25 @@ func TestKeyOfANewTenantIsFoundBeforeTheNextProbe(t *testing.T) {
 	}
 }
 
+// The witnesses of the new member list know nothing of the holder, but the former ones do.
+func TestHungHolderIsKnownAfterTheMembersChange(t *testing.T) {
+	for i := range 20 {
+		group(t, 9, func(_ *testing.T, nodes []*testNode) {
+			key := keyOf(fmt.Sprint("user-", i), "1")
+			_, others := roles(nodes, key)
+			holder, second, leaver := others[0], others[1], others[2]
+			holder.submit(key, "accepted", 0)
+			holder.hang()
+			rest := slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == leaver })
+			for _, n := range rest {
+				n.see(rest...)
+			}
+			time.Sleep(2 * probeInterval)
+			second.submit(key, "unknown", lookupTimeout)
+		})
+	}
+}
+
 func TestHungWitnessThatHoldsTheKeyMakesItUnknown(t *testing.T) {
 	group(t, 5, func(_ *testing.T, nodes []*testNode) {
 		key := keyOf("ada", "1")
