@@ -37,7 +37,7 @@ var packBuffers = sync.Pool{New: func() any { return new([2 * packedBlockBytes]b
 func pack(block []byte) []byte {
 	buf, _ := packBuffers.Get().(*[2 * packedBlockBytes]byte)
 	defer packBuffers.Put(buf)
-	return slices.Clone(s2.Encode(buf[:], block))
+	return slices.Clone(s2.Encode(buf[:], block)) //nolint:staticcheck // on arm64, its successor MinLZ would grow the stack
 }
 
 // bytes returns what was added.

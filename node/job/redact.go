@@ -40,6 +40,9 @@ func Secret(name string) bool {
 // RedactURL returns a URL for display. It redacts the user information, and the values of the parameters that usually hold a
 // credential. raw may be malformed, or only a query.
 func RedactURL(raw string) string {
+	if strings.IndexByte(raw, '=') < 0 && strings.IndexByte(raw, '@') < 0 { // as in most header values
+		return raw
+	}
 	end := strings.IndexAny(raw, "?#")
 	if end < 0 {
 		return redactUserinfo(raw)

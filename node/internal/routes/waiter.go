@@ -178,6 +178,9 @@ func (w *waiter) poll(ctx context.Context, ahead int) (*relay.Response, error) {
 		timer.Reset(next)
 		select {
 		case <-w.relay.Changed():
+			if resp := w.relay.State().Response; resp != nil { // the usual case needs no check
+				return resp, nil
+			}
 		case <-draining:
 			draining = nil
 		case <-ctx.Done():
