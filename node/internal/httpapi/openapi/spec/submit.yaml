@@ -115,8 +115,8 @@ components:
             type: object
             additionalProperties: false
             properties:
-              headers: {$ref: "#/components/schemas/Headers"}
-              webhook_headers: {$ref: "#/components/schemas/Headers"}
+              headers: {$ref: "#/components/schemas/SubmittedHeaders"}
+              webhook_headers: {$ref: "#/components/schemas/SubmittedHeaders"}
           example: {headers: {Authorization: Bearer 7c1e}}
     Submission:
       required: true
@@ -154,6 +154,11 @@ components:
       type: string
       enum: [user, shared]
       description: The scope `shared` uses one key across all users, and requires `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`.
+    SubmittedHeaders:
+      type: [object, "null"]
+      description: A header whose value is `null` counts as absent.
+      maxProperties: 200
+      additionalProperties: {type: [string, number, boolean, "null"]}
     Submission:
       type: object
       description: A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores unknown fields with a warning.
@@ -167,19 +172,14 @@ components:
         method: {type: string, description: Any HTTP method except `CONNECT`.}
         url: {type: string, description: An absolute `http` or `https` URL without credentials.}
         pool_id: {type: string, description: The pool whose members receive the job.}
-        headers:
-          type: object
-          maxProperties: 200
-          additionalProperties: {type: [string, number, boolean]}
+        headers: {$ref: "#/components/schemas/SubmittedHeaders"}
         body:
           description: A string, which is sent byte for byte, or an object or array, which is sent as JSON.
         body_base64: {type: string, contentEncoding: base64, description: A binary body instead of `body`.}
         webhook_url: {type: string, description: Where the node posts the result.}
         webhook_headers:
-          type: object
+          $ref: "#/components/schemas/SubmittedHeaders"
           description: Headers of the webhook, except those that frame, identify or sign it. They require `webhook_url`.
-          maxProperties: 200
-          additionalProperties: {type: [string, number, boolean]}
         max_retries:
           type: integer
           minimum: -1
