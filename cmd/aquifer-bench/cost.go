@@ -83,11 +83,14 @@ func (c *costCmd) series(ctx context.Context, name string, measure func(context.
 			got, err = measure(ctx, servers)
 			return err
 		})
+		if err == nil && min(got[0], got[1]) == 0 {
+			err = fmt.Errorf("--requests %d is too few to measure: Linux counts CPU time in steps of 10 ms", c.Requests)
+		}
 		if err != nil {
 			return costFigures{}, fmt.Errorf("round %d, %s: %w", round+1, name, err)
 		}
 		fmt.Fprintf(progress, "round %d, %s: old %.0f µs, new %.0f µs\n", round+1, name, got[0], got[1])
-		olds, news, ratios = append(olds, got[0]), append(news, got[1]), append(ratios, quotient(got[1], got[0]))
+		olds, news, ratios = append(olds, got[0]), append(news, got[1]), append(ratios, got[1]/got[0])
 	}
 	return costFigures{Old: spreadOf(olds), New: spreadOf(news), Ratio: spreadOf(ratios)}, nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -58,5 +59,13 @@ func TestCostFailsIfOneBuildDoesNotStart(t *testing.T) {
 	code, _, errs := bench(t, "cost", "--old="+broken, "--node="+standIn(t))
 	if code != 1 || !strings.Contains(errs, "no such setting") {
 		t.Errorf("exit code %d\n%s", code, errs)
+	}
+}
+
+func TestCostFailsIfABuildUsedNoMeasurableTime(t *testing.T) {
+	c := costCmd{nodeOptions: nodeOptions{Dir: t.TempDir()}, Requests: 1, Rounds: 1}
+	_, err := c.series(t.Context(), "jobs", func(context.Context, rig) (costSample, error) { return costSample{10_000, 0}, nil }, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "--requests 1 is too few") {
+		t.Errorf("got %v", err)
 	}
 }
