@@ -6,6 +6,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
+// RouteMaxConcurrent is the MaxConcurrent of a route that sets none.
+const RouteMaxConcurrent = 4096
+
 // Settings configures the limits of a target. RPS and MaxConcurrent must be positive. For the other fields the zero value
 // selects the default.
 type Settings struct {

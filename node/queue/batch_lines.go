@@ -6,9 +6,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// unlimited is the concurrency limit of a route that sets none.
-const unlimited = 4096
-
 // settingsOf returns the settings of the target with the given name and host.
 //
 // An inference server queues any number of a batch's lines, so they need a limit even if none is configured. A provider needs none,
@@ -16,6 +13,6 @@ const unlimited = 4096
 // serves plain HTTP.
 func (q *Queue) settingsOf(name, host string) pace.Settings {
 	s := q.cfg.Settings(host)
-	s.AdaptiveBackground = s.MaxConcurrent == unlimited && strings.HasPrefix(name, "http://")
+	s.AdaptiveBackground = s.MaxConcurrent == pace.RouteMaxConcurrent && strings.HasPrefix(name, "http://")
 	return s
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // The limits of a route's target if the file sets none. They are above what one program's burst needs, so that only the target's
@@ -16,7 +17,7 @@ import (
 const (
 	routeStartRPS      = 10
 	routeRPS           = 10_000
-	routeMaxConcurrent = 4096
+	routeMaxConcurrent = pace.RouteMaxConcurrent
 	// routeTimeout is the least default timeout. A model may take minutes to respond.
 	routeTimeout = 10 * time.Minute
 )
