@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"sort"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/provider/ratelimit"
@@ -29,10 +30,19 @@ func (r *recentStarts) add(now time.Time) (earlier float64) {
 	return earlier
 }
 
-// doubt corrects the latest report, which lacks the requests that its own request has overtaken. A burst would otherwise seem to have
-// left room for another. Up to that many, the node's own count from before the report applies. Its count of tokens is too inexact for that.
-func (q *reportedLimit) doubt(overtaken, counted float64) {
+// overtakers returns how many of the later dispatches may have reached the target before t.
+func (t *Ticket) overtakers(later []*Ticket) float64 {
+	end := t.at.Add(overtakeWindow)
+	return float64(sort.Search(len(later), func(i int) bool { return !later[i].at.Before(end) }))
+}
+
+// reconcile corrects the latest report for the order in which a burst reaches the target. The report lacks the requests that its own
+// request has overtaken, so the burst would seem to have left room for another. It includes those that have overtaken its request,
+// which would count twice. Within these bounds, the node's own count from before the report applies. Its count of tokens is too
+// inexact for that.
+func (q *reportedLimit) reconcile(counted, overtaken, overtakers float64) {
 	if q.unit == ratelimit.Requests {
-		q.left = max(min(q.left, counted), q.left-overtaken)
+		least := max(q.left-overtaken, min(q.left, 0)) // a target rejects what would overdraw its limit
+		q.left = min(max(counted, least), q.left+overtakers)
 	}
 }

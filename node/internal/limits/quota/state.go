@@ -154,9 +154,11 @@ func (s *State) Learn(t *Ticket, reports []ratelimit.Quota, now time.Time) {
 			since += other.Amounts[r.Unit]
 		}
 		q := &s.limits[at]
-		counted := q.at(now).left
+		known, counted := q.name != "", q.at(now).left
 		q.report(r, since, now.Sub(t.at), now)
-		q.doubt(t.mayOvertake, counted)
+		if known {
+			q.reconcile(counted, t.mayOvertake, t.overtakers(later))
+		}
 		s.reported = t.number
 	}
 	s.limits = slices.DeleteFunc(s.limits, func(q reportedLimit) bool { return now.Sub(q.reportedAt) > q.window })
