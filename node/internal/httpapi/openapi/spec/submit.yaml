@@ -112,7 +112,7 @@ components:
       content:
         application/json:
           schema:
-            type: object
+            type: [object, "null"]
             additionalProperties: false
             properties:
               headers: {$ref: "#/components/schemas/SubmittedHeaders"}
