@@ -114,12 +114,11 @@ func TestBatchContinuesAfterASignalAndAnEdit(t *testing.T) {
 		t.Run(signal.String(), func(t *testing.T) {
 			w := newBatchWorld(t)
 			first := w.batch("hold hold", "--max-concurrent", "1")
-			<-w.held
+			w.await(w.held)
 			w.expectExit(w.batch("a"), 1, "another aquifer batch is writing out.csv")
 			_ = first.Process.Signal(signal)
 			w.expectExit(first, code, "")
-			w.proceed <- struct{}{} // the node may start the second line before it cancels it
-			w.proceed <- struct{}{}
+			close(w.proceed)
 			w.expectExit(w.batch("hold new hold"), 0, " from earlier runs")
 			w.expectOutput("HOLD NEW HOLD", "hold hold new")
 		})
@@ -145,12 +144,12 @@ func TestBatchRidesOutARestartOfItsNode(t *testing.T) {
 	w.expectExit(w.batch("hold", flags...), 2, "Set AQUIFER_TOKEN")
 	w.env = append(w.env, "AQUIFER_TOKEN=the-token-of-ada")
 	cmd := w.batch("hold", flags...)
-	<-w.held
+	w.await(w.held)
 	address := strings.TrimPrefix(node.url, "http://")
 	node.kill()
 	node.begin("AQUIFER_LISTEN=" + address)
-	<-w.held
-	w.proceed <- struct{}{}
+	w.await(w.held)
+	close(w.proceed)
 	w.expectExit(cmd, 0, "0 failed")
 	w.expectOutput("HOLD", "hold hold")
 }

@@ -70,7 +70,7 @@ func TestResumeKeepsTheCallsInFlightWhenRunIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-w.held
+	w.await(w.held)
 	_ = c.cmd.Process.Kill()
 	rest := bufio.NewReader(resp.Body)
 	for err == nil { // until the node has closed the connection
@@ -96,7 +96,7 @@ func TestResumeDropsAStreamThatTheProgramHasClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	<-w.aborted
+	w.await(w.aborted)
 	c.end()
 	w.proceed <- struct{}{}
 	w.start("--resume", "eval").expect("POST", "/stream", "200 data: first\nanswer 2")

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
@@ -110,8 +111,21 @@ func (w *runWorld) awaitNoNode() {
 	}
 }
 
+// await waits for a report of the provider.
+func (w *runWorld) await(report <-chan struct{}) {
+	w.t.Helper()
+	select {
+	case <-report:
+	case <-time.After(patience):
+		w.t.Fatalf("the provider has reported nothing for %v", patience)
+	}
+}
+
+// command returns a command that is killed if it hangs.
 func (w *runWorld) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(w.t.Context(), "aquifer", args...)
+	ctx, cancel := context.WithTimeout(w.t.Context(), 4*patience)
+	w.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, "aquifer", args...)
 	cmd.Env, cmd.Dir = w.env, w.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // away from the developer's terminal
 	return cmd
@@ -290,13 +304,13 @@ func TestRunCancelsAClosedStreamAndTheCallsOfAnExitedCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-w.held
+	w.await(w.held)
 	resp.Body.Close()
-	<-w.aborted
+	w.await(w.aborted)
 
 	w.abandon(c)
 	summary := c.end()
-	<-w.aborted
+	w.await(w.aborted)
 	if !strings.Contains(summary, "1 call, 1 hang-up,") {
 		t.Errorf("summary: %q", summary)
 	}

@@ -200,7 +200,7 @@ func TestResumeKeepsASignedCallThatIsAbandonedTwice(t *testing.T) {
 	go c.send(t.Context(), "POST", "/b/hold", signed("2")...)
 	awaitWaiting(t, console, 1)
 	w.proceed <- struct{}{}
-	<-w.held
+	w.await(w.held)
 	c.end()
 	w.proceed <- struct{}{}
 	w.proceed <- struct{}{} // a call that runs again must not block

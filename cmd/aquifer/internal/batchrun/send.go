@@ -85,13 +85,18 @@ func (s *sender) stop(ctx context.Context) {
 	s.client.onRetry = nil
 	cancelCtx, cancel := context.WithTimeout(ctx, cancelTimeout)
 	defer cancel()
-	_, err := s.client.cancelAll(cancelCtx)
+	batches, err := s.client.cancelAll(cancelCtx)
 	if s.client.Temporary {
 		return
 	}
 	if err != nil {
 		s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
 		return
+	}
+	for _, b := range batches { // the run may have stopped before the response to the creation of one
+		if !slices.ContainsFunc(s.running, func(p *part) bool { return p.ID == b.ID }) {
+			s.running = append(s.running, &part{Batch: b})
+		}
 	}
 	copyCtx, cancel := context.WithTimeout(ctx, lastCopyTimeout)
 	defer cancel()
