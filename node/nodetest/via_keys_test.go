@@ -43,6 +43,7 @@ func TestBackendKeyTakesThePlaceOfTheToken(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		for _, tt := range []struct{ path, headers, want string }{
 			{"/api/x", "Authorization|Bearer TOKEN|OpenAI-Organization|o|OpenAI-Project|p", "/x map[Authorization:[Bearer KEY]]"},
+			{"/api/x", "X-Api-Key|TOKEN|Anthropic-Workspace-Id|w", "/x map[X-Api-Key:[KEY]]"},
 			{"/alias/x", "Authorization|Token TOKEN", "/x map[Authorization:[Token KEY]]"},
 			{"/api/x", "Authorization|TOKEN", "/x map[Authorization:[KEY]]"},
 			{"/api/x", "X-Api-Key|TOKEN", "/x map[X-Api-Key:[KEY]]"},

@@ -70,6 +70,10 @@ type Call struct {
 	reserved Reservation
 }
 
+// NamesState reports whether the call names something that only one backend or account has, such as a file or a reasoning item. Its
+// refusal then says nothing about the backend's other calls.
+func (c *Call) NamesState() bool { return c.Object != 0 }
+
 // History is what a job's earlier attempts say about the choice of a member.
 type History struct {
 	Attempts int

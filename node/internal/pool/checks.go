@@ -52,10 +52,10 @@ func newSampleCall(url string, headers []job.Header) *sampleCall {
 		return name != "api-version" && name != "key" && !job.Secret(name)
 	})
 	headers = slices.DeleteFunc(slices.Clone(headers), func(h job.Header) bool {
-		switch h.Name {
-		case "Openai-Organization", "Openai-Project", routing.KeyPlacesHeader:
+		switch {
+		case routing.SelectsAccount(h.Name), routing.IsKeyPlaces(h):
 			return false
-		case "Idempotency-Key", "Sec-Websocket-Key":
+		case h.Name == "Idempotency-Key", h.Name == "Sec-Websocket-Key":
 			return true
 		}
 		return !job.Secret(h.Name)

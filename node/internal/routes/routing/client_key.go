@@ -29,9 +29,12 @@ var (
 	// keyParameters are the query parameters for an API key, of Google and of Azure.
 	keyParameters = []string{"key", "api-key"}
 	// The headers and subprotocols that select an account. A provider rejects them with the API key of another account.
-	accountHeaders      = []string{"Openai-Organization", "Openai-Project", "X-Goog-User-Project"}
+	accountHeaders      = []string{"Openai-Organization", "Openai-Project", "Anthropic-Workspace-Id", "X-Goog-User-Project"}
 	accountSubprotocols = []string{"openai-organization.", "openai-project."}
 )
+
+// SelectsAccount reports whether a header, in canonical form, selects an account besides the API key.
+func SelectsAccount(name string) bool { return slices.Contains(accountHeaders, name) }
 
 // UsesBackendKeys reports whether a request has KeyPlacesHeader.
 func UsesBackendKeys(q *job.Request) bool { return slices.ContainsFunc(q.Headers, IsKeyPlaces) }

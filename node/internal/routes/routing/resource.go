@@ -100,8 +100,8 @@ func ModelOf(c *job.Call) string {
 	return model
 }
 
-// account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: OpenAI's
-// project and organization, and any other credential in the headers or the query of a request without an API key.
+// account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: a project,
+// organization or workspace, and any other credential in the headers or the query of a request without an API key.
 func account(q *job.Request) string {
 	if UsesBackendKeys(q) {
 		return ""
@@ -112,7 +112,7 @@ func account(q *job.Request) string {
 	for _, h := range q.Headers {
 		conversation := q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
 		credential := keyless && !conversation && !isNonce(h.Name) && job.Secret(h.Name)
-		if credential || h.Name == "Openai-Project" || h.Name == "Openai-Organization" {
+		if credential || SelectsAccount(h.Name) {
 			parts = append(parts, h.Value)
 		}
 	}
