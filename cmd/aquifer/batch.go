@@ -11,7 +11,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
@@ -19,24 +19,19 @@ import (
 
 // batchCommand sends a file of requests, and writes a file of results.
 type batchCommand struct {
-	File   nonEmpty `arg:"" help:"OpenAI's batch lines, Anthropic's batch requests, or a CSV file; - is standard input."`
-	Output nonEmpty `short:"o" required:"" placeholder:"FILE" help:"File for the results. The successes that it already has are not sent again."`
+	File   nonEmpty `arg:"" help:"A table (CSV, .xlsx, JSON or JSON lines), or the batch requests of OpenAI, Azure or Anthropic; - is standard input."`
+	Output nonEmpty `short:"o" required:"" placeholder:"FILE" help:"File for the results. What earlier runs with this output have paid for is not sent again."`
 
-	CSV       csvFlags       `embed:"" group:"For a CSV file:"`
+	Rows      promptFlags    `embed:"" group:"For a table:"`
 	Temporary temporaryFlags `embed:"" group:"On a temporary node, which aquifer run shares:"`
 	Remote    remoteFlags    `embed:"" group:"On a running node:"`
 
-	MaxTokens tokenCount `placeholder:"TOKENS" help:"Stop once this run has used this many input and output tokens."`
+	DryRun    bool       `help:"Print the first request, the lines to send and their estimated tokens, and send nothing."`
+	Limit     tokenCount `placeholder:"N" help:"Send only the first N lines. A later run reuses their results."`
+	Header    []string   `sep:"none" placeholder:"'NAME: VALUE'" help:"Header of each request. May be repeated."`
+	MaxTokens tokenCount `placeholder:"TOKENS" help:"Stop once this whole run has used this many input and output tokens."`
 	KeepGoing bool       `help:"Do not stop when all calls fail alike, or the target is unreachable."`
 	Quiet     bool       `short:"q" help:"Print no progress and no summary."`
-}
-
-// csvFlags turn a row into a request.
-type csvFlags struct {
-	Model  nonEmpty `placeholder:"NAME" help:"Model to ask."`
-	Prompt nonEmpty `placeholder:"TEXT" help:"Message for each row, in which {name} stands for the column of that name."`
-	System nonEmpty `placeholder:"TEXT" help:"System prompt, which may name columns too."`
-	Body   nonEmpty `placeholder:"JSON" help:"More fields of each request, such as '{\"max_tokens\": 200}'."`
 }
 
 func (c *batchCommand) Run(p *process) error {
@@ -53,12 +48,26 @@ func (c *batchCommand) Run(p *process) error {
 	}
 	defer in.Close()
 	node, screen := &batchNode{batchCommand: c, process: p, leave: func() {}}, newBatchScreen(p, c.Quiet)
+	if node.header, err = c.header(); err != nil {
+		return err
+	}
+	for _, warning := range c.warnings(prompt) {
+		screen.note(warning)
+	}
+	o := batchrun.Options{
+		Input: in, InputName: string(c.File), Output: string(c.Output), Prompt: prompt, Connect: node.connect,
+		Limit: int(c.Limit), MaxTokens: int64(c.MaxTokens), KeepGoing: c.KeepGoing, Note: screen.note, Show: screen.show,
+	}
 	defer func() { node.leave() }()
 	return p.interruptible(func(ctx context.Context) error {
-		summary, err := batchrun.Run(ctx, batchrun.Options{
-			Input: in, InputName: string(c.File), Output: string(c.Output), Prompt: prompt, Connect: node.connect,
-			MaxTokens: int64(c.MaxTokens), KeepGoing: c.KeepGoing, Note: screen.note, Show: screen.show,
-		})
+		if c.DryRun {
+			plan, err := batchrun.DryRun(ctx, o)
+			if err != nil {
+				return node.explain(err)
+			}
+			return printPlan(p.stdout, plan)
+		}
+		summary, err := batchrun.Run(ctx, o)
 		screen.erase()
 		switch {
 		case err == nil:
@@ -83,27 +92,20 @@ func (c *batchCommand) open(p *process) (io.ReadCloser, error) {
 	return in, nil
 }
 
-func (c *batchCommand) prompt(p *process) (prompt batchrun.Prompt, err error) {
-	f := c.CSV
-	switch {
-	case f == csvFlags{}:
-		return prompt, nil
-	case f.Model == "" || f.Prompt == "":
-		return prompt, fail(exitUsage, "a CSV file needs both --model and --prompt, and a JSON file takes neither")
+func printPlan(w io.Writer, p batchrun.Plan) error {
+	var text string
+	if p.First != nil {
+		_ = p.First.Indent(jsontext.WithIndent("  ")) // it is valid
+		text = fmt.Sprintf("POST %s\n%s\n", p.Endpoint, p.First)
 	}
-	prompt = batchrun.Prompt{API: batchrun.OpenAI, Model: string(f.Model), Template: string(f.Prompt), System: string(f.System)}
-	if route, _, _ := strings.Cut(c.route(p, batchrun.OpenAI), "/"); route == string(batchrun.Anthropic) {
-		prompt.API = batchrun.Anthropic
+	text += fmt.Sprintf("%s to send, %d from earlier runs, about %d input tokens", plural(p.Lines, "line"), p.Reused, p.InputTokens)
+	if p.Unlimited {
+		text += " and no limit on output tokens"
+	} else {
+		text += fmt.Sprintf(" and at most %d output tokens", p.OutputTokens)
 	}
-	if f.Body != "" && json.Unmarshal([]byte(f.Body), &prompt.Body) != nil {
-		return prompt, fail(exitUsage, "--body must be a JSON object, got %q", f.Body)
-	}
-	for _, name := range []string{"model", "messages", "stream"} {
-		if prompt.Body[name] != nil {
-			return prompt, fail(exitUsage, "--body must not set %s", name)
-		}
-	}
-	return prompt, nil
+	_, err := fmt.Fprintln(w, text)
+	return err
 }
 
 func (c *batchCommand) summarize(screen *batchScreen, s batchrun.Summary) error {
@@ -114,11 +116,27 @@ func (c *batchCommand) summarize(screen *batchScreen, s batchrun.Summary) error 
 	if s.Skipped > 0 {
 		parts = append(parts, fmt.Sprint(s.Skipped, " empty and not sent"))
 	}
+	if s.Omitted > 0 {
+		parts = append(parts, fmt.Sprint(s.Omitted, " more past --limit"))
+	}
 	if !c.Quiet {
 		screen.note(fmt.Sprintf("%s, %d failed, %d tokens used", strings.Join(parts, ", "), s.Failed, s.Tokens))
 	}
+	if s.Spare > 0 && !c.Quiet {
+		screen.note(fmt.Sprintf("%s also keeps %s to other requests, until you delete %s", s.Journal, plural(s.Spare, "answer"), c.Output))
+	}
+	for _, note := range s.Copies {
+		screen.note(note)
+	}
 	if s.CutOff > 0 {
-		screen.note(fmt.Sprintf("the token limit has cut off %s; raise it with --body", plural(s.CutOff, "answer")))
+		limit := "--max-output-tokens"
+		if c.Rows.Model == "" {
+			limit = "limit in the input"
+		}
+		screen.note(fmt.Sprintf("the token limit has cut off %s; a higher %s pays only for those", plural(s.CutOff, "answer"), limit))
+	}
+	if s.Mismatched > 0 {
+		screen.note(fmt.Sprintf("the model broke the schema in %s; the error column says how", plural(s.Mismatched, "row")))
 	}
 	if s.Empty > 0 {
 		screen.note(fmt.Sprintf("the model wrote no text for %s; the error column says why", plural(s.Empty, "row")))
@@ -156,10 +174,11 @@ func (n *batchNode) explain(err error) error {
 
 func (*batchCommand) examples() string {
 	return `Examples:
-  aquifer batch prompts.jsonl -o results.jsonl
-  aquifer batch reviews.csv -o answers.csv --model gpt-4o-mini --prompt 'Summarize: {text}'
-  OPENAI_BASE_URL=http://localhost:8000/v1 aquifer batch prompts.jsonl -o results.jsonl
-  aquifer batch prompts.jsonl -o results.jsonl --server http://localhost:8080 --route openai
+  aquifer batch prompts.jsonl -o results.jsonl --model gpt-4o-mini
+  aquifer batch reviews.csv -o answers.csv --model gpt-4o-mini --prompt 'Summarize: {text}' --dry-run
+  aquifer batch reviews.xlsx -o answers.xlsx --model qwen3 --base-url http://localhost:8000/v1 \
+      --prompt-file prompt.txt --schema schema.json --limit 5
+  aquifer batch requests.jsonl -o results.jsonl --server http://localhost:8080 --route openai
 
 The API key and the base URL come from the SDKs' variables, such as OPENAI_API_KEY. After Ctrl-C, a
 crash or an edit of the input, the same command sends only the lines that have no successful result.

@@ -4,19 +4,24 @@ package main
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
+	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // temporaryFlags configure the node that aquifer batch shares with aquifer run.
 type temporaryFlags struct {
 	Provider      nonEmpty `placeholder:"NAME" help:"Provider, such as groq, or a route of --config (default: by the format and the model)."`
+	BaseURL       nonEmpty `name:"base-url" placeholder:"URL" help:"Address of the API, such as http://localhost:8000/v1 (default: OPENAI_BASE_URL, or the provider's variable)."`
 	RPS           nonEmpty `name:"rps" xor:"rate" placeholder:"RATE" help:"Limit the API to this rate, such as 5 or 300/min. By default, its own limits set the pace."`
 	RPM           rpmFlag  `name:"rpm" xor:"rate" placeholder:"N" help:"Limit the API to this many requests a minute."`
 	TPM           nonEmpty `name:"tpm" placeholder:"TOKENS" help:"Limit the API to this many tokens a minute."`
@@ -38,22 +43,47 @@ func (c *batchCommand) checkNodeFlags() error {
 	case c.Remote.Route != "" && c.Temporary != temporaryFlags{}:
 		return fail(exitUsage, "--route uses the node's own limits, and cannot be combined with the flags of a temporary node\nSee aquifer batch --help.")
 	}
+	base := string(c.Temporary.BaseURL)
+	if u, err := url.Parse(base); base != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		return fail(exitUsage, "--base-url must be an http or https URL, such as http://localhost:8000/v1, got %q", base)
+	}
 	return nil
+}
+
+func (c *batchCommand) header() (http.Header, error) {
+	fields, err := parseHeaders(c.Header)
+	header := make(http.Header)
+	for name, value := range fields {
+		header.Set(name, value)
+	}
+	return header, err
 }
 
 // route returns the route of the running node, or else the provider.
 func (c *batchCommand) route(p *process, api batchrun.API) string {
 	provider := string(api)
-	if api == batchrun.OpenAI {
-		provider = runner.ProviderOf(string(c.CSV.Model), p.environ)
+	if api != batchrun.Anthropic {
+		provider = runner.ProviderOf(string(c.Rows.Model), c.environ(p, string(batchrun.OpenAI)))
+	}
+	if api == batchrun.Azure && p.env(catalog.SDKOf(string(api)).Variable) != "" {
+		provider = string(api)
 	}
 	return cmp.Or(strings.Trim(string(c.Remote.Route), "/"), string(c.Temporary.Provider), provider)
+}
+
+// environ returns the environment, with --base-url in the variable of a provider.
+func (c *batchCommand) environ(p *process, provider string) []string {
+	if c.Temporary.BaseURL == "" {
+		return p.environ
+	}
+	return append(slices.Clip(p.environ), runner.BaseURLVariable(provider)+"="+string(c.Temporary.BaseURL))
 }
 
 // batchNode is the node of a run.
 type batchNode struct {
 	*batchCommand
 	process *process
+	header  http.Header // of --header
 	leave   func()
 }
 
@@ -62,10 +92,11 @@ func (n *batchNode) connect(api batchrun.API, tag string, journal *os.File) (*ba
 	if n.Remote.Route != "" {
 		return n.remoteClient(api, tag)
 	}
+	route := n.route(p, api)
 	c, leave, err := runner.OpenBatch(runner.Options{
-		Environ: p.environ, Stderr: p.stderr, Config: string(f.Config), Console: f.Console,
+		Environ: n.environ(p, route), BatchHeader: n.header, Stderr: p.stderr, Config: string(f.Config), Console: f.Console,
 		RPS: cmp.Or(f.RPM.rate, string(f.RPS)), TPM: string(f.TPM), MaxConcurrent: string(f.MaxConcurrent),
-	}, api, n.route(p, api), tag, journal)
+	}, api, route, tag, journal)
 	if err == nil {
 		n.leave = leave
 	}
@@ -84,6 +115,7 @@ func (n *batchNode) remoteClient(api batchrun.API, tag string) (*batchrun.Client
 		path += runner.VersionPath(name)
 	}
 	header := runner.RouteHeader(name, api, p.environ)
+	maps.Copy(header, n.header)
 	if token := strings.TrimSpace(p.env(client.TokenVariable)); token != "" {
 		header.Set("X-Aqueduct-Token", token)
 	}

@@ -80,7 +80,7 @@ func (w *batchWorld) expectExit(cmd *exec.Cmd, code int, message string) {
 	}
 }
 
-// expectOutput checks the answers in the output, and the prompts that were sent since the last check. No state may be left.
+// expectOutput checks the answers in the output, and the prompts that were sent since the last check.
 func (w *batchWorld) expectOutput(answers, sent string) {
 	w.t.Helper()
 	text, _ := os.ReadFile(filepath.Join(w.dir, "out.csv"))
@@ -91,9 +91,8 @@ func (w *batchWorld) expectOutput(answers, sent string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	slices.Sort(w.prompts)
-	state, _ := filepath.Glob(filepath.Join(w.dir, ".out*"))
-	if strings.Join(got, " ") != "answer "+answers || strings.Join(w.prompts, " ") != sent || state != nil {
-		w.t.Fatalf("got the answers %q for the prompts %q, and the state %q; want %q for %q", got, w.prompts, state, answers, sent)
+	if strings.Join(got, " ") != "answer "+answers || strings.Join(w.prompts, " ") != sent {
+		w.t.Fatalf("got the answers %q for the prompts %q; want %q for %q", got, w.prompts, answers, sent)
 	}
 	w.prompts = nil
 }

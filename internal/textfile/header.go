@@ -62,7 +62,7 @@ func findLayout(head []byte, columns []string) (best layout, err error) {
 	case widest == nil:
 		return best, errors.New("the file is empty")
 	}
-	missing := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return columnIndex(widest, name) >= 0 })
+	missing := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return ColumnIndex(widest, name) >= 0 })
 	missing = append(missing, columns[0]) // the widest row may have them all, and yet be no header
 	return best, fmt.Errorf("the header must have the column %q, got %.40q", missing[0], widest[:min(len(widest), 20)])
 }
@@ -91,7 +91,7 @@ func (l layout) firstRows(head []byte) (all []record) {
 func (l *layout) findHeader(head []byte, columns []string) (found bool) {
 	rows := l.firstRows(head)
 	for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
-		lacks := func(name string) bool { return columnIndex(row.fields, name) < 0 }
+		lacks := func(name string) bool { return ColumnIndex(row.fields, name) < 0 }
 		if slices.ContainsFunc(columns, lacks) || i > 0 && row.continues(rows[i-1]) {
 			if !found && len(row.fields) > len(l.header) {
 				l.header = row.fields
@@ -101,7 +101,7 @@ func (l *layout) findHeader(head []byte, columns []string) (found bool) {
 		candidate := layout{separator: l.separator, spaced: l.spaced, header: row.fields, line: row.line, end: row.end}
 		candidate.regular = row.heads(rows[i+1:])
 		for _, name := range columns {
-			candidate.required = max(candidate.required, columnIndex(row.fields, name)+1)
+			candidate.required = max(candidate.required, ColumnIndex(row.fields, name)+1)
 		}
 		if !found || candidate.betterThan(*l) {
 			*l, found = candidate, true
@@ -151,15 +151,15 @@ func (l layout) betterThan(other layout) bool {
 
 func (l layout) checkUnique(columns []string) error {
 	for _, name := range columns {
-		if i := columnIndex(l.header, name); slices.Contains(l.header[i+1:], l.header[i]) {
+		if i := ColumnIndex(l.header, name); slices.Contains(l.header[i+1:], l.header[i]) {
 			return fmt.Errorf("the header must have the column %q once, got it twice", name)
 		}
 	}
 	return nil
 }
 
-// columnIndex returns the index of a column, or -1. Unless a name matches exactly, case and surrounding space do not count.
-func columnIndex(header []string, name string) int {
+// ColumnIndex returns the index of a column, or -1. Unless a name matches exactly, case and surrounding space do not count.
+func ColumnIndex(header []string, name string) int {
 	if i := slices.Index(header, name); i >= 0 {
 		return i
 	}

@@ -62,7 +62,7 @@ func (t *Table) Windows1252() bool { return t.fallback.used }
 func (t *Table) HeaderLine() int { return t.line }
 
 // Column returns the index of a column, or -1.
-func (t *Table) Column(name string) int { return columnIndex(t.Header, name) }
+func (t *Table) Column(name string) int { return ColumnIndex(t.Header, name) }
 
 // Next returns the next row that is not empty, with one field for each column, and the line on which it starts. At the end it
 // returns io.EOF. It skips a repetition of the header, which files that were joined have.

@@ -2,7 +2,8 @@
 //
 // A run checks the input and converts it into a spool of requests (input.go). Each request has a key, which is its hash (key.go).
 // The run sends those that have no successful result as batches (send.go), and appends their results to a journal (journal.go).
-// It then writes the output and removes its state. Each line of the output has its key, so the next run takes its results from there.
+// It then writes the output from the journal (output.go). The journal stays until the user deletes the output. It also takes in the
+// user's edits of the output (import.go, edits.go), so no rerun loses a result or an edit.
 package batchrun
 
 import (
@@ -18,17 +19,20 @@ type Options struct {
 	Input     io.Reader
 	InputName string // for messages
 	Output    string // a path
-	Prompt    Prompt // the zero value unless the input is a CSV file
+	Prompt    Prompt // the zero value if the input has whole requests
 
 	// Connect returns a client of the node. The run calls it once, unless it has nothing to send. A temporary node gets the journal,
 	// so that it can call Drain after the run has ended.
 	Connect func(api API, tag string, journal *os.File) (*Client, error)
 
+	Limit     int   // send at most the first Limit requests; 0 for all
 	MaxTokens int64 // 0 for no limit
 	KeepGoing bool  // do not stop when all calls fail alike
 
 	Note func(text string)
 	Show func(Progress)
+
+	dry bool
 }
 
 // API is a family of request formats.
@@ -38,15 +42,21 @@ type API string
 const (
 	OpenAI    API = "openai"
 	Anthropic API = "anthropic"
+	Azure     API = "azure" // OpenAI's requests, in the lines of Azure's Batch API
 )
 
 // Summary describes a finished run.
 type Summary struct {
 	Lines, Failed int
-	Reused        int // the lines whose results earlier runs have paid for
-	Skipped       int // the CSV rows that have no text for the prompt
-	CutOff        int // the new CSV answers that end at the token limit, which no column shows
-	Empty         int // the CSV rows whose response is a result without text, such as a refusal
+	Reused        int      // the lines whose results earlier runs have paid for
+	Skipped       int      // the rows that have no text for the prompt
+	Omitted       int      // the lines past Options.Limit that have no result
+	CutOff        int      // the answers that end at the token limit
+	Empty         int      // the rows whose response is a result without text, such as a refusal
+	Mismatched    int      // the rows whose answer breaks the schema
+	Spare         int      // the results in the journal that the output does not show
+	Journal       string   // its directory
+	Copies        []string // notes on the copies of edited files
 	Tokens        int64
 	FirstError    string
 }
@@ -56,38 +66,78 @@ type InputError struct{ error }
 
 func invalid(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// Run sends the lines that lack a result, and writes the output. After an error, the output is unchanged.
+// Run sends the lines that lack a result, and writes the output. After an error, the output is unchanged, and a file beside it has
+// the lines that have finished.
 func Run(ctx context.Context, o Options) (Summary, error) {
-	st, err := openState(o.Output)
+	s, err := open(ctx, o)
 	if err != nil {
 		return Summary{}, err
 	}
-	defer st.close()
-	in, err := readInput(ctx, o, st)
-	if err != nil {
-		return Summary{}, err
-	}
-	defer in.spool.Close()
-	j, err := openJournal(ctx, st, in, o.Note)
-	if err != nil {
-		return Summary{}, err
-	}
-	defer j.file.Close()
-	if err := importOutput(st.output, in.format, j); err != nil {
-		return Summary{}, err
-	}
-	s := &sender{Options: o, input: in, journal: j, state: st, reused: j.succeeded}
-	if j.pending() > 0 || st.resumed {
+	defer s.close()
+	if s.journal.pending() > 0 || s.state.resumed {
 		if err := s.run(ctx); err != nil {
+			s.showFinished(context.WithoutCancel(ctx))
 			return Summary{}, err
 		}
 	}
-	summary, err := writeOutput(ctx, st, in, j)
+	summary, err := writeOutput(ctx, s.state, s.input, s.journal)
 	if err != nil {
 		return Summary{}, fmt.Errorf("write %s: %w", o.Output, err)
 	}
-	summary.Reused, summary.Tokens, st.needed = s.reused, s.tokens, false
+	summary.Reused += s.reused
+	summary.Tokens = s.tokens
 	return summary, nil
+}
+
+// open checks the input, and finds the results that earlier runs have paid for. The caller must close the sender.
+func open(ctx context.Context, o Options) (_ *sender, err error) {
+	s := &sender{Options: o}
+	if s.state, err = openState(o.Output); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			s.close()
+		}
+	}()
+	if s.input, err = readInput(ctx, o, s.state); err != nil {
+		return nil, err
+	}
+	if s.journal, err = openJournal(ctx, s.state, s.input, o); err != nil {
+		return nil, err
+	}
+	if err := importOutput(s.state, s.input, s.journal); err != nil {
+		return nil, err
+	}
+	if err := reuseEquivalents(s.input, s.journal); err != nil {
+		return nil, err
+	}
+	s.reused = s.journal.succeeded
+	return s, nil
+}
+
+func (s *sender) close() {
+	if s.journal != nil {
+		_ = s.journal.file.Close()
+	}
+	if s.input != nil {
+		_ = s.input.spool.Close()
+	}
+	s.state.close()
+}
+
+// showFinished writes the partial output, if the run has reached a node and has any results.
+func (s *sender) showFinished(ctx context.Context) {
+	if s.client == nil || s.journal.succeeded == 0 {
+		return
+	}
+	notes, err := writePartial(ctx, s.state, s.input, s.journal)
+	if err != nil {
+		notes = []string{fmt.Sprintf("the finished lines are kept, but %s could not be written: %v", s.state.partial(), err)}
+	}
+	for _, note := range notes {
+		s.Note(note)
+	}
 }
 
 // ErrStopped wraps the reason why a run has stopped before its last line.

@@ -28,21 +28,13 @@ func optionsFor(t *testing.T, file string, p Prompt) Options {
 // prepare does what Run does before it sends.
 func prepare(t *testing.T, o Options) *sender {
 	t.Helper()
-	st, err := openState(o.Output)
+	s, err := open(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(st.close)
-	in, err := readInput(t.Context(), o, st)
-	if err != nil {
-		t.Fatal(err)
-	}
-	j, err := openJournal(t.Context(), st, in, o.Note)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = in.spool.Close(), j.file.Close() })
-	return &sender{Options: o, input: in, journal: j, state: st, cursor: in.cursor()}
+	t.Cleanup(s.close)
+	s.cursor = s.input.cursor()
+	return s
 }
 
 func (s *sender) requests() (all []request) {
@@ -78,7 +70,7 @@ func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		{`{"custom_id":"b","url":"https://example.com/v1/x","body":{}}`, Prompt{}, "url must be a path"},
 		{good + strings.Repeat(" ", maxLineBytes+1), Prompt{}, "line 2: the line must have at most 33554432 bytes"},
 		{"id,text\n1,a,b\n2,c\n3\n", summarize, "got 3; put a field that contains ',' in quotes\n  line 4: "},
-		{"text\na\n", Prompt{Template: "{{text}}"}, "--prompt must name a column"},
+		{"text\na\n", Prompt{Model: "m", Template: "{{text}}"}, "--prompt must name a column"},
 	} {
 		o := optionsFor(t, c.file, c.prompt)
 		_, err := Run(t.Context(), o) // a nil Connect would panic
@@ -134,7 +126,7 @@ func TestOutputsHaveTheirFormatAndAreReadBack(t *testing.T) {
 			s := prepare(t, optionsFor(t, c.file, c.prompt))
 			again := prepare(t, optionsFor(t, c.file, c.prompt))
 			for i, run := range []*sender{s, again} {
-				if err := importOutput(s.Output, run.input.format, run.journal); err != nil || run.journal.pending() != 2-i {
+				if err := importOutput(s.state, run.input, run.journal); err != nil || run.journal.pending() != 2-i {
 					t.Fatalf("run %d has %d lines to send, %v", i, run.journal.pending(), err)
 				}
 				want := c.want
@@ -186,7 +178,7 @@ func TestLongInputIsSplitByLinesAndBytes(t *testing.T) {
 		var got []int
 		for s := prepare(t, optionsFor(t, file, Prompt{})); s.cursor != nil; {
 			var part bytes.Buffer
-			if _, err := s.writePart(&part, c.lines, c.bytes); err != nil {
+			if _, err := s.writePart(&part, s.allowance(), c.lines, c.bytes); err != nil {
 				t.Fatal(err)
 			}
 			got = append(got, strings.Count(part.String(), "\n"))

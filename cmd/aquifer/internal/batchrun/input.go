@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/go-json-experiment/json"
@@ -25,18 +26,24 @@ const (
 
 // request is a line of the input, as the spool stores it.
 type request struct {
-	Key      string         `json:"key,omitempty"` // empty if Body is
-	Body     jsontext.Value `json:"body,omitzero"` // empty for a row that is not sent
-	CustomID string         `json:"id,omitempty"`  // of a JSON line
-	Fields   []string       `json:"row,omitempty"` // of a CSV row
+	Key       string         `json:"key,omitempty"` // empty if Body is
+	Body      jsontext.Value `json:"body,omitzero"` // empty for a row that is not sent
+	CustomID  string         `json:"id,omitempty"`  // of a whole request
+	Row       []cell         `json:"row,omitempty"`
+	Line      int            `json:"line,omitzero"`    // of Row
+	Repeat    uint32         `json:"repeat,omitzero"`  // how often the request has occurred before
+	Former    string         `json:"former,omitempty"` // the key of its first occurrence in v0.4.0, if that may differ
+	OverLimit bool           `json:"over,omitzero"`    // it is past Options.Limit
 }
 
 // source reads the requests of one input format.
 type source interface {
 	// next returns a request and where it is, as in "line 7". It returns io.EOF at the end, and a badLineError if it can go on.
 	next() (r request, position string, err error)
-	// describe returns the format of the output, and the url of every request. They are known after the first request.
-	describe() (f format, endpoint string)
+	// describe returns the API and the url of every request. They are known after the first request.
+	describe() (api API, endpoint string)
+	// notes returns warnings about the whole file. Each text follows the file's name.
+	notes() []string
 }
 
 // badLineError is a fault that concerns one line.
@@ -45,10 +52,16 @@ type badLineError struct{ error }
 // input is a checked input file. The run never reads the file again, so it may be a pipe, and an edit cannot affect the run.
 type input struct {
 	format   format
+	native   format // the provider's own, or nil for a table
+	api      API
 	endpoint string
 	spool    *os.File
+	lines    int
+	limit    int            // Options.Limit
 	keys     map[key]int64  // the journal's offsets
-	repeats  map[key]uint32 // of the requests that occur more than once
+	repeats  map[key]uint32 // of the requests that occur more than once, or past the limit
+	limits   []tokenLimit   // the first few that differ
+	rows     []key          // of each line, for the user's columns; nil if there are none
 }
 
 // readInput checks the whole input, and spools its requests.
@@ -57,7 +70,7 @@ func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 	if err != nil {
 		return nil, invalid("%s: %w", o.InputName, err)
 	}
-	in := &input{keys: make(map[key]int64), repeats: make(map[key]uint32)}
+	in := &input{limit: o.Limit, keys: make(map[key]int64), repeats: make(map[key]uint32)}
 	if in.spool, err = st.scratch(); err != nil {
 		return nil, err
 	}
@@ -68,23 +81,31 @@ func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 		err = invalid("%s is invalid, and nothing was sent:\n  %s", o.InputName, strings.Join(problems, "\n  "))
 	case len(in.keys) == 0:
 		err = invalid("%s has no requests", o.InputName)
+	default:
+		err = in.chooseFormat(src, o)
 	}
 	if err != nil {
 		return nil, errors.Join(err, in.spool.Close())
 	}
-	if rows, ok := src.(*csvSource); ok {
-		rows.noteGuesses(o)
+	for _, note := range src.notes() {
+		o.Note(o.InputName + " " + note)
 	}
 	return in, nil
 }
 
 func openSource(o Options) (source, error) {
-	text, err := textfile.NewReader(o.Input)
+	file := bufio.NewReader(o.Input)
+	switch {
+	case startsWith(file, "PAR1\x15"):
+		return nil, errors.New("the file must be CSV, JSON or .xlsx, got Parquet; pandas converts it with read_parquet and to_csv")
+	case o.Prompt.Model != "":
+		return newTableSource(file, o.Prompt)
+	case isWorkbook(file):
+		return nil, errors.New("a workbook needs --model and --prompt")
+	}
+	text, err := textfile.NewReader(file)
 	if err != nil {
 		return nil, err
-	}
-	if o.Prompt.Template != "" {
-		return newCSVSource(text, o.Prompt)
 	}
 	return newJSONSource(text)
 }
@@ -97,8 +118,8 @@ func (in *input) fill(ctx context.Context, src source) (problems []string, err e
 		r, position, err := src.next()
 		switch recoverable := errors.As(err, new(badLineError)); {
 		case err == nil:
-			in.format, in.endpoint = src.describe()
-			if err := json.MarshalEncode(enc, in.withKey(r)); err != nil {
+			in.api, in.endpoint = src.describe()
+			if err := json.MarshalEncode(enc, in.register(r)); err != nil {
 				return nil, err
 			}
 		case errors.Is(err, io.EOF):
@@ -117,17 +138,45 @@ func (in *input) fill(ctx context.Context, src source) (problems []string, err e
 	return nil, ctx.Err()
 }
 
-func (in *input) withKey(r request) request {
-	if r.Body == nil {
+// register gives a request its key, and adds it to those that the run asks for.
+func (in *input) register(r request) request {
+	in.lines++
+	if r.OverLimit = in.limit > 0 && len(in.keys) >= in.limit; r.Body == nil {
 		return r
 	}
 	k := keyOf(in.endpoint, r.Body)
-	if _, seen := in.keys[k]; seen {
-		in.repeats[k]++
-		k = k.repeat(in.repeats[k])
+	_, wanted := in.keys[k]
+	switch repeats, seen := in.repeats[k]; {
+	case wanted || seen:
+		r.Repeat = repeats + 1
+		in.repeats[k] = r.Repeat
+	case r.OverLimit:
+		in.repeats[k] = 0
 	}
-	in.keys[k], r.Key = noResult, k.String()
+	k = k.occurrence(r.Repeat)
+	if r.Key = k.String(); r.OverLimit {
+		return r
+	}
+	in.keys[k] = noResult
+	if limit, _ := cutLimit(r.Body); limit.Tokens > 0 && len(in.limits) < maxLimits && !slices.Contains(in.limits, limit) {
+		in.limits = append(in.limits, limit)
+	}
 	return r
+}
+
+// each passes the lines of the spool to f.
+func (in *input) each(f func(request) error) error {
+	for c := in.cursor(); ; {
+		r, err := c.next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := f(r); err != nil {
+			return err
+		}
+	}
 }
 
 // cursor reads the spool.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -25,13 +26,19 @@ const (
 	messagesEndpoint = "/v1/messages"
 )
 
-var plainEndpoint = regexp.MustCompile(`^/v1(/[\w-]+)+$`)
+var (
+	plainEndpoint = regexp.MustCompile(`^/v1(/[\w-]+)+$`)
+	// azureEndpoint matches a url without the version. Its groups are a deployment, which may be missing, and the operation.
+	azureEndpoint = regexp.MustCompile(
+		`^(?:/openai(?:/v1)?)?(?:/deployments/([\w.-]+))?(/chat/completions|/completions|/embeddings|/responses)(?:\?api-version=[\w-]+)?$`)
+)
 
 // jsonSource reads OpenAI's batch lines or Anthropic's batch requests. The first request decides which.
 type jsonSource struct {
 	values   *textfile.Values
 	count    int
 	format   format
+	api      API
 	endpoint string
 	ids      map[[8]byte]int32 // the position of each custom_id, by its hash
 }
@@ -44,7 +51,8 @@ func newJSONSource(text *bufio.Reader) (*jsonSource, error) {
 	return &jsonSource{values: textfile.NewValues(text, maxLineBytes, "requests", "jobs"), ids: make(map[[8]byte]int32)}, nil
 }
 
-func (s *jsonSource) describe() (format, string) { return s.format, s.endpoint }
+func (s *jsonSource) describe() (API, string) { return s.api, s.endpoint }
+func (s *jsonSource) notes() []string         { return nil }
 
 func (s *jsonSource) position(n int) string {
 	if s.values.Lines() {
@@ -85,12 +93,18 @@ func (s *jsonSource) parse(text []byte) (request, error) {
 	if err != nil {
 		return request{}, err
 	}
+	isAzure := l.fromAzure()
 	line, f, err := l.convert()
 	if err != nil {
 		return request{}, err
 	}
 	if s.format == nil {
-		s.format, s.endpoint = f, line.URL
+		s.format, s.endpoint, s.api = f, line.URL, OpenAI
+		if f == (anthropicFormat{}) {
+			s.api = Anthropic
+		} else if isAzure {
+			s.api = Azure
+		}
 	}
 	if f != s.format {
 		return request{}, errors.New("all requests must have OpenAI's body or all Anthropic's params, got both")
@@ -106,24 +120,44 @@ func (s *jsonSource) parse(text []byte) (request, error) {
 		return request{}, fmt.Errorf("custom_id must be unique, got %.64q as in %s", line.CustomID, s.position(int(first)))
 	}
 	s.ids[[8]byte(sum[:])] = int32(s.count) //nolint:gosec // only for the message
-	return request{CustomID: line.CustomID, Body: line.Body}, nil
+	return request{CustomID: line.CustomID, Body: line.Body, Row: []cell{textCell(line.CustomID)}}, nil
 }
 
 func decodeLine(text []byte) (l jsonLine, err error) {
 	err = json.Unmarshal(text, &l)
-	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
-	wrong, isWrong := errors.AsType[*json.SemanticError](err)
-	switch {
-	case !utf8.Valid(text):
-		return l, errors.New("JSON must be encoded as UTF-8 or UTF-16, got another encoding")
-	case isSyntax:
-		return l, fmt.Errorf("invalid JSON at byte %d: %w", syntax.ByteOffset+1, syntax.Err)
-	case isWrong && wrong.JSONPointer == "":
+	switch wrong, isWrong := errors.AsType[*json.SemanticError](err); {
+	case !isWrong || !utf8.Valid(text):
+		return l, explainJSON(text, err)
+	case wrong.JSONPointer == "":
 		return l, fmt.Errorf("a request must be a JSON object, got %.32q", text)
-	case isWrong:
+	default:
 		return l, fmt.Errorf("%s must be a string", wrong.JSONPointer.LastToken())
 	}
-	return l, err
+}
+
+// explainJSON rewords the error of decoding text, which may be nil.
+func explainJSON(text []byte, err error) error {
+	if !utf8.Valid(text) {
+		return errors.New("JSON must be encoded as UTF-8 or UTF-16, got another encoding")
+	}
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return fmt.Errorf("invalid JSON at byte %d: %w", syntax.ByteOffset+1, syntax.Err)
+	}
+	return err
+}
+
+// fromAzure rewrites a line of Azure's for its v1 API, which takes the deployment as the model. It reports whether the line is one.
+func (l *jsonLine) fromAzure() bool {
+	match := azureEndpoint.FindStringSubmatch(l.URL)
+	if match == nil {
+		return false
+	}
+	l.URL = "/v1" + match[2]
+	if members, err := membersOf(l.Body); err == nil && match[1] != "" {
+		members = slices.DeleteFunc(members, func(m member) bool { return m.name == "model" })
+		l.Body = objectOf(append(members, member{"model", []byte(textCell(match[1]))}))
+	}
+	return true
 }
 
 // convert returns a request of either format as OpenAI's line.
@@ -136,7 +170,8 @@ func (l jsonLine) convert() (line batchwire.Line, f format, err error) {
 		line.URL, line.Body = messagesEndpoint, l.Params
 		return line, anthropicFormat{}, nil
 	case l.Body == nil:
-		return line, nil, errors.New("a request must have custom_id, url and body (OpenAI), or custom_id and params (Anthropic)")
+		return line, nil, errors.New("a request must have custom_id, url and body (OpenAI), or custom_id and params (Anthropic); " +
+			"other lines need --model")
 	case !plainEndpoint.MatchString(l.URL):
 		return line, nil, fmt.Errorf("url must be a path such as %s, got %.128q", chatEndpoint, l.URL)
 	}

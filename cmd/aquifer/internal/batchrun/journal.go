@@ -25,19 +25,36 @@ const noResult = -1
 // lenient accepts whatever JSON a provider responds with.
 var lenient = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
 
-// journal is an append-only file of batchwire.Result lines, whose custom IDs are keys. A line that a crash has cut is ignored.
+// journal is an append-only file with every result that was paid for under one output. Its lines are batchwire.Results whose custom
+// IDs are keys, and annotations. A later line replaces an earlier one with its key. A line that a crash has cut is ignored.
 type journal struct {
 	file     *os.File
 	size     int64
 	endpoint string // of every request
-	// offsets has an entry for each request of the input. It is all that a run keeps in memory for a line.
-	offsets           map[key]int64
-	succeeded, failed int
+	// offsets has an entry for each request that the run asks for, and others for each other success. They are all that a run keeps
+	// in memory for a line.
+	offsets, others   map[key]int64
+	succeeded, failed int // of offsets
+	edits             map[key]int64
+	limits            []tokenLimit // of earlier runs, oldest first
 	reader            *bufio.Reader
 }
 
+// annotation is a line of the journal that is no result: the cells that the user has edited under a key, or a token limit.
+type annotation struct {
+	Edited string      `json:"edited,omitempty"`
+	Cells  record      `json:"cells,omitempty"`
+	Limit  *tokenLimit `json:"limit,omitzero"`
+}
+
+// entry is any line of the journal.
+type entry struct {
+	batchwire.Result
+	annotation
+}
+
 // openJournal locks and loads the journal. The temporary node of an interrupted run holds the lock until its last calls have ended.
-func openJournal(ctx context.Context, st *state, in *input, note func(string)) (*journal, error) {
+func openJournal(ctx context.Context, st *state, in *input, o Options) (*journal, error) {
 	f, err := os.OpenFile(st.path(journalFile), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
@@ -48,35 +65,85 @@ func openJournal(ctx context.Context, st *state, in *input, note func(string)) (
 			break
 		}
 		if attempt == attemptsBeforeNote {
-			note("waiting for the calls that the previous run left in flight")
+			o.Note("waiting for the calls that the previous run left in flight")
 		}
 		if !ctxtime.Sleep(ctx, interval) {
 			return nil, errors.Join(ctx.Err(), f.Close())
 		}
 	}
-	j := &journal{file: f, endpoint: in.endpoint, offsets: in.keys, reader: bufio.NewReader(nil)}
+	j := &journal{
+		file: f, endpoint: in.endpoint, offsets: in.keys, others: make(map[key]int64), edits: make(map[key]int64),
+		reader: bufio.NewReader(nil),
+	}
+	if err == nil && o.dry {
+		err = j.detach(st)
+	}
+	if err == nil && st.outputWasDeleted() {
+		err = j.startOver(st, o)
+	}
 	if err == nil {
 		err = j.load()
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close())
+		return nil, errors.Join(err, j.file.Close())
 	}
 	return j, nil
 }
 
-// load indexes the successes that others have appended. Their failed lines are sent again.
-func (j *journal) load() error {
-	if _, err := j.file.WriteString("\n"); err != nil { // ends a line that was cut
+// detach replaces the file with a temporary copy.
+func (j *journal) detach(st *state) error {
+	scratch, err := st.scratch()
+	if err != nil {
 		return err
 	}
-	return eachLine(io.NewSectionReader(j.file, j.size, math.MaxInt64-j.size), func(line []byte) error {
-		var r batchwire.Result
-		if json.Unmarshal(line, &r, lenient) == nil && j.failureOf(r) == "" {
-			j.index(r, true)
+	defer j.file.Close()
+	if !st.outputWasDeleted() {
+		_, err = io.Copy(scratch, j.file)
+	}
+	j.file = scratch
+	return err
+}
+
+func (j *journal) startOver(st *state, o Options) error {
+	o.Note(o.Output + " was deleted, so this run starts over")
+	if o.dry {
+		return nil
+	}
+	if err := j.file.Truncate(0); err != nil {
+		return err
+	}
+	st.startedOver, st.written.Output = true, ""
+	return st.saveWritten()
+}
+
+// load indexes what others have appended. Their failed lines are sent again.
+func (j *journal) load() error {
+	err := eachLine(io.NewSectionReader(j.file, j.size, math.MaxInt64-j.size), func(line []byte) error {
+		var e entry
+		if json.Unmarshal(line, &e, lenient) == nil {
+			j.indexEntry(e)
 		}
 		j.size += int64(len(line))
 		return nil
 	})
+	if !errors.Is(err, io.ErrUnexpectedEOF) {
+		return err
+	}
+	if _, err := j.file.WriteString("\n"); err != nil { // ends a line that was cut
+		return err
+	}
+	return j.load()
+}
+
+func (j *journal) indexEntry(e entry) {
+	switch edited, isEdit := parseKey(e.Edited); {
+	case isEdit:
+		j.edits[edited] = j.size
+	case e.Limit != nil:
+		j.limits = append(j.limits, *e.Limit)
+	case j.failureOf(e.Result) == "":
+		j.index(e.CustomID, j.size, true)
+	}
 }
 
 // eachLine passes each line with its line end to f. A last line without one is an error.
@@ -132,44 +199,78 @@ func (j *journal) lacks(id string) bool {
 	return ok && j.offsets[k] == noResult
 }
 
-// index records that r is at the end of the file, unless its request has a result or has left the input.
-func (j *journal) index(r batchwire.Result, succeeded bool) {
-	if !j.lacks(r.CustomID) {
-		return
-	}
-	k, _ := parseKey(r.CustomID)
-	j.offsets[k] = j.size
-	if succeeded {
-		j.succeeded++
-	} else {
-		j.failed++
-	}
+// has reports whether id is the key of a result. Only a failure of this run counts as one.
+func (j *journal) has(id string) bool {
+	k, ok := parseKey(id)
+	offset, wanted := j.offsets[k]
+	return ok && (wanted && offset != noResult || j.isSpare(k))
 }
 
-// add appends a result, if its request lacks one.
+// index records where the result of a request is.
+func (j *journal) index(id string, offset int64, succeeded bool) {
+	k, ok := parseKey(id)
+	previous, wanted := j.offsets[k]
+	switch {
+	case !ok:
+		return
+	case !wanted:
+		j.others[k] = offset
+		return
+	case previous == noResult && succeeded:
+		j.succeeded++
+	case previous == noResult:
+		j.failed++
+	}
+	j.offsets[k] = offset
+}
+
+// append writes a line, and returns its offset.
+func (j *journal) append(v any) (offset int64, err error) {
+	line, err := json.Marshal(v, lenient)
+	if err != nil {
+		return 0, err
+	}
+	n, err := j.file.Write(append(line, '\n'))
+	offset, j.size = j.size, j.size+int64(n)
+	return offset, err
+}
+
+// put appends a result, which replaces any other of its request.
+func (j *journal) put(r batchwire.Result) error {
+	if _, ok := parseKey(r.CustomID); !ok {
+		return nil
+	}
+	offset, err := j.append(r)
+	if err == nil {
+		j.index(r.CustomID, offset, j.failureOf(r) == "")
+	}
+	return err
+}
+
+// add appends a result, if the run's request lacks one.
 func (j *journal) add(r batchwire.Result) error {
 	if !j.lacks(r.CustomID) {
 		return nil
 	}
-	line, err := json.Marshal(r, lenient)
-	if err != nil {
-		return err
-	}
-	n, err := j.file.Write(append(line, '\n'))
-	if err == nil {
-		j.index(r, j.failureOf(r) == "")
-	}
-	j.size += int64(n)
-	return err
+	return j.put(r)
 }
 
 // get returns the result of a request that has one.
-func (j *journal) get(id string) (r batchwire.Result, err error) {
+func (j *journal) get(id string) (batchwire.Result, error) {
 	k, _ := parseKey(id)
-	j.reader.Reset(io.NewSectionReader(j.file, j.offsets[k], j.size))
+	offset, wanted := j.offsets[k]
+	if !wanted {
+		offset = j.others[k]
+	}
+	e, err := j.entryAt(offset)
+	return e.Result, err
+}
+
+func (j *journal) entryAt(offset int64) (e entry, err error) {
+	j.reader.Reset(io.NewSectionReader(j.file, offset, j.size))
 	line, err := j.reader.ReadBytes('\n')
 	if err == nil {
-		err = json.Unmarshal(line, &r, lenient)
+		err = json.Unmarshal(line, &e, lenient)
 	}
-	return r, err
+	return e, err
 }

@@ -28,6 +28,14 @@ func (k key) repeat(n uint32) key {
 	return key(sum[:])
 }
 
+// occurrence returns the key of a request that has occurred n times before.
+func (k key) occurrence(n uint32) key {
+	if n == 0 {
+		return k
+	}
+	return k.repeat(n)
+}
+
 func (k key) String() string { return keyPrefix + hex.EncodeToString(k[:]) }
 
 func parseKey(text string) (key, bool) {

@@ -1,11 +1,11 @@
 package batchrun
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 
 	"github.com/go-json-experiment/json"
@@ -22,19 +22,19 @@ const maxResultBytes = 1<<31 - 1<<20
 // openAIFormat is OpenAI's batch output, with successes and failures in one file. The id of a line is its key.
 type openAIFormat struct{}
 
-func (openAIFormat) api() API                    { return OpenAI }
-func (openAIFormat) writeHeader(io.Writer) error { return nil }
-
-func (openAIFormat) write(w io.Writer, req request, r batchwire.Result, failure string) error {
-	r.ID, r.CustomID = req.Key, req.CustomID
-	if failure != "" && r.Response != nil && llm.HoldsResult(r.Response.StatusCode) { // the status does not show it
-		r.Error = &batchwire.ResultError{Code: batchwire.CodeFailedResponse, Message: failure}
-	}
-	return writeJSONLine(w, r)
+func (openAIFormat) write(w io.Writer, lines iter.Seq[outputLine]) error {
+	return writeJSONLines(w, lines, func(l outputLine) any {
+		r := l.result
+		r.ID, r.CustomID = l.Key, l.CustomID
+		if l.failure != "" && r.Response != nil && llm.HoldsResult(r.Response.StatusCode) { // the status does not show it
+			r.Error = &batchwire.ResultError{Code: batchwire.CodeFailedResponse, Message: l.failure}
+		}
+		return r
+	})
 }
 
-func (openAIFormat) read(text *bufio.Reader, add func(batchwire.Result) error) error {
-	return readJSONLines(text, add, func(r batchwire.Result) batchwire.Result {
+func (openAIFormat) read(m *importer) error {
+	return readJSONLines(m, func(r batchwire.Result) batchwire.Result {
 		r.CustomID = r.ID
 		return r
 	})
@@ -53,20 +53,19 @@ type anthropicLine struct {
 	Key string `json:"request_hash"` // not Anthropic's
 }
 
-func (anthropicFormat) api() API                    { return Anthropic }
-func (anthropicFormat) writeHeader(io.Writer) error { return nil }
-
-func (anthropicFormat) write(w io.Writer, req request, r batchwire.Result, failure string) error {
-	line := anthropicLine{CustomID: req.CustomID, Key: req.Key}
-	switch {
-	case failure == "":
-		line.Result.Type, line.Result.Message = "succeeded", r.Response.Body
-	case r.Error != nil && r.Error.Code == batchwire.CodeExpired:
-		line.Result.Type = "expired"
-	default:
-		line.Result.Type, line.Result.Error = "errored", anthropicError(r, failure)
-	}
-	return writeJSONLine(w, line)
+func (anthropicFormat) write(w io.Writer, lines iter.Seq[outputLine]) error {
+	return writeJSONLines(w, lines, func(l outputLine) any {
+		line := anthropicLine{CustomID: l.CustomID, Key: l.Key}
+		switch r := l.result; {
+		case l.failure == "":
+			line.Result.Type, line.Result.Message = "succeeded", r.Response.Body
+		case r.Error != nil && r.Error.Code == batchwire.CodeExpired:
+			line.Result.Type = "expired"
+		default:
+			line.Result.Type, line.Result.Error = "errored", anthropicError(r, l.failure)
+		}
+		return line
+	})
 }
 
 // anthropicError returns the response if that is one of Anthropic's errors, and otherwise describes the failure in their form.
@@ -85,8 +84,8 @@ func anthropicError(r batchwire.Result, failure string) any {
 	return e
 }
 
-func (anthropicFormat) read(text *bufio.Reader, add func(batchwire.Result) error) error {
-	return readJSONLines(text, add, func(line anthropicLine) batchwire.Result {
+func (anthropicFormat) read(m *importer) error {
+	return readJSONLines(m, func(line anthropicLine) batchwire.Result {
 		if line.Result.Type != "succeeded" {
 			return batchwire.Result{CustomID: line.Key}
 		}
@@ -98,16 +97,25 @@ func success(id string, body []byte) batchwire.Result {
 	return batchwire.Result{CustomID: id, Response: &batchwire.Response{StatusCode: http.StatusOK, Body: body}}
 }
 
-func writeJSONLine(w io.Writer, v any) error {
-	line, err := json.Marshal(v, lenient)
-	if err == nil {
-		_, err = w.Write(append(line, '\n'))
+func writeJSONLines(w io.Writer, lines iter.Seq[outputLine], convert func(outputLine) any) error {
+	for l := range lines {
+		text, err := json.Marshal(convert(l), lenient)
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(append(text, '\n')); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // readJSONLines implements format.read for lines of type T.
-func readJSONLines[T any](text *bufio.Reader, add func(batchwire.Result) error, convert func(T) batchwire.Result) error {
+func readJSONLines[T any](m *importer, convert func(T) batchwire.Result) error {
+	text, err := textfile.NewReader(m.file)
+	if err != nil {
+		return err
+	}
 	values := textfile.NewValues(text, maxResultBytes)
 	for n := 1; ; n++ {
 		value, err := values.Next()
@@ -125,7 +133,7 @@ func readJSONLines[T any](text *bufio.Reader, add func(batchwire.Result) error, 
 		if _, ok := parseKey(r.CustomID); err != nil || !ok {
 			return fmt.Errorf("line %d is not a result of aquifer batch", n)
 		}
-		if err := add(r); err != nil {
+		if err := m.update(r); err != nil {
 			return err
 		}
 	}

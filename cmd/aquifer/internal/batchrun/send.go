@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"time"
 
@@ -53,9 +54,10 @@ type sender struct {
 // part is a batch of this run.
 type part struct {
 	batchwire.Batch
-	copied  batchwire.Counts // the results that are in the journal
-	flowing bool             // the last copy found new results, so the next need not wait for the counts, which lag
-	gone    bool             // from the node
+	copied   batchwire.Counts // the results that are in the journal
+	flowing  bool             // the last copy found new results, so the next need not wait for the counts, which lag
+	estimate float64          // the mean tokens of a line, under Options.MaxTokens
+	gone     bool             // from the node
 }
 
 func (p *part) unfinished() int {
@@ -80,17 +82,16 @@ func (s *sender) run(ctx context.Context) (err error) {
 }
 
 // stop cancels the run's batches, and copies their results so far. A node shows them only to the same API key, and the next run may
-// have another. A temporary node copies them itself.
+// have another. A temporary node adds those of the calls in flight itself.
 func (s *sender) stop(ctx context.Context) {
 	s.client.onRetry = nil
 	cancelCtx, cancel := context.WithTimeout(ctx, cancelTimeout)
 	defer cancel()
 	batches, err := s.client.cancelAll(cancelCtx)
-	if s.client.Temporary {
-		return
-	}
 	if err != nil {
-		s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
+		if !s.client.Temporary {
+			s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
+		}
 		return
 	}
 	for _, b := range batches { // the run may have stopped before the response to the creation of one
@@ -105,7 +106,7 @@ func (s *sender) stop(ctx context.Context) {
 			err = errors.Join(err, s.copyResults(copyCtx, p))
 		}
 	}
-	if err := errors.Join(err, s.journal.file.Sync()); err != nil {
+	if err := errors.Join(err, s.journal.file.Sync()); err != nil && !s.client.Temporary {
 		s.Note(fmt.Sprint("some results are only at the node, so continue with the same route and API key: ", err))
 	}
 }
@@ -116,12 +117,21 @@ func (s *sender) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.client, err = s.Connect(s.input.format.api(), tag, s.journal.file); err == nil {
+	earlier := s.journal.file
+	if s.state.startedOver {
+		if earlier, err = s.state.scratch(); err != nil {
+			return err
+		}
+		defer earlier.Close()
+	}
+	if s.client, err = s.Connect(s.input.api, tag, s.journal.file); err == nil {
 		s.client.onRetry = s.showOutage
-		err = s.client.Drain(ctx, s.journal.file) // also finds a node that is too old, before it passes an upload on
+		err = s.client.Drain(ctx, earlier) // also finds a node that is too old, before it passes an upload on
 	}
 	if err != nil {
-		s.state.needed = s.state.resumed
+		if !s.state.resumed {
+			_ = os.Remove(s.state.path(tagFile))
+		}
 		return err
 	}
 	err = s.journal.load()
@@ -132,9 +142,9 @@ func (s *sender) connect(ctx context.Context) error {
 // step starts a batch or waits, and then updates the running ones.
 func (s *sender) step(ctx context.Context) error {
 	var err error
-	switch {
-	case s.cursor != nil && s.unfinished() < linesAhead:
-		err = s.startPart(ctx)
+	switch a := s.allowance(); {
+	case s.cursor != nil && s.unfinished() < linesAhead && a.lines > 0:
+		err = s.startPart(ctx, a)
 	case len(s.running) > 0:
 		ctxtime.Sleep(ctx, pollInterval)
 	case s.lost:
@@ -177,7 +187,7 @@ func (s *sender) unfinished() (lines int) {
 }
 
 // startPart starts a batch with the next requests, if there are any.
-func (s *sender) startPart(ctx context.Context) error {
+func (s *sender) startPart(ctx context.Context, a *allowance) error {
 	file, err := s.state.scratch()
 	if err != nil {
 		return err
@@ -187,9 +197,15 @@ func (s *sender) startPart(ctx context.Context) error {
 	if s.client.Temporary {
 		maxLines = temporaryLines
 	}
-	size, err := s.writePart(file, maxLines, batchwire.MaxFileBytes)
-	if err != nil || size == 0 {
+	size, err := s.writePart(file, a, maxLines, batchwire.MaxFileBytes)
+	if err != nil {
 		return err
+	}
+	if size == 0 { // no line is left, or the next one has to wait for the budget
+		if s.cursor != nil {
+			ctxtime.Sleep(ctx, pollInterval)
+		}
+		return nil
 	}
 	b, err := s.client.create(ctx, io.NewSectionReader(file, 0, size), s.input.endpoint)
 	switch {
@@ -201,14 +217,14 @@ func (s *sender) startPart(ctx context.Context) error {
 	case b.Errors != nil && len(b.Errors.Data) > 0:
 		return fmt.Errorf("the node rejected a request: %s", b.Errors.Data[0].Message)
 	}
-	s.running = append(s.running, &part{Batch: b})
+	s.running = append(s.running, &part{Batch: b, estimate: a.estimate / float64(max(a.taken, 1))})
 	return nil
 }
 
 // writePart writes the next requests that lack a result as an input file, and returns its size.
-func (s *sender) writePart(file io.Writer, maxLines int, maxBytes int64) (size int64, err error) {
+func (s *sender) writePart(file io.Writer, a *allowance, maxLines int, maxBytes int64) (size int64, err error) {
 	w := bufio.NewWriter(file)
-	for lines := 0; lines < maxLines; {
+	for lines := 0; lines < min(maxLines, a.lines); {
 		r, err := s.cursor.next()
 		if errors.Is(err, io.EOF) {
 			s.cursor = nil
@@ -223,7 +239,7 @@ func (s *sender) writePart(file io.Writer, maxLines int, maxBytes int64) (size i
 		if err != nil {
 			return 0, err
 		}
-		if size+int64(len(line)) >= maxBytes {
+		if size+int64(len(line)) >= maxBytes || !a.take(s.input.endpoint, r.Body) {
 			s.cursor.unread = &r
 			break
 		}

@@ -7,6 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"github.com/go-json-experiment/json"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 )
@@ -14,8 +17,9 @@ import (
 // The files in a state's directory.
 const (
 	journalFile = "results.jsonl"
-	tagFile     = "tag"
-	outputFile  = "output"
+	tagFile     = "tag" // exists while a node may have batches
+	draftFile   = "output"
+	writtenFile = "written.json"
 )
 
 // state is a private directory beside the output. Its lock keeps a second command from the same output.
@@ -23,7 +27,8 @@ type state struct {
 	output, dir string
 	lock        *os.File
 	resumed     bool // an earlier run may have sent lines
-	needed      bool // the next run needs the directory
+	startedOver bool // the results of those lines are not wanted
+	written     written
 }
 
 func openState(output string) (*state, error) {
@@ -45,7 +50,9 @@ func openState(output string) (*state, error) {
 		return nil, errors.Join(err, s.lock.Close())
 	}
 	_, err = os.Stat(s.path(tagFile))
-	s.resumed, s.needed = err == nil, err == nil
+	s.resumed = err == nil
+	text, _ := os.ReadFile(s.path(writtenFile))
+	_ = json.Unmarshal(text, &s.written, lenient) // without it, the output counts as edited
 	return s, nil
 }
 
@@ -63,7 +70,6 @@ func (s *state) path(name string) string { return filepath.Join(s.dir, name) }
 
 // tag returns the random text that marks the batches of this output at a node. The first run stores it before it creates any.
 func (s *state) tag() (string, error) {
-	s.needed = true
 	if tag, _ := os.ReadFile(s.path(tagFile)); len(tag) > 0 {
 		return string(tag), nil
 	}
@@ -86,8 +92,14 @@ func (s *state) scratch() (*os.File, error) {
 	return f, nil
 }
 
+// close removes the directory if it holds nothing for the next run.
 func (s *state) close() {
-	if !s.needed {
+	_ = os.Remove(s.path(draftFile))
+	isNeeded := func(name string) bool {
+		info, err := os.Stat(s.path(name))
+		return !errors.Is(err, fs.ErrNotExist) && (err != nil || info.Size() > 0)
+	}
+	if !slices.ContainsFunc([]string{journalFile, tagFile, writtenFile}, isNeeded) {
 		_ = os.RemoveAll(s.dir) // or the next run does
 	}
 	_ = s.lock.Close()

@@ -39,6 +39,7 @@ func OpenBatch(o Options, api batchrun.API, provider, tag string, journal *os.Fi
 	}
 	m.files = []syscall.Conn{journal}
 	m.hello.Batch = &batchOwner{Path: path, Header: credentials(provider, api, env), Tag: tag}
+	maps.Copy(m.hello.Batch.Header, o.BatchHeader)
 	listener, err := m.listen("") // the fixed addresses are for aquifer run
 	if err != nil {
 		return nil, nil, err

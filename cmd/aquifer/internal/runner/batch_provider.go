@@ -47,6 +47,9 @@ func ProviderOf(model string, environ []string) string {
 func RouteHeader(route string, api batchrun.API, environ []string) http.Header {
 	env := newEnvironment(environ)
 	if catalog.SDKOf(route).Route == "" && apiKey(route, env) == "" {
+		if api == batchrun.Azure && apiKey(string(api), env) == "" {
+			api = batchrun.OpenAI
+		}
 		route = string(api)
 	}
 	return credentials(route, api, env)

@@ -30,12 +30,17 @@ var providers = func() (all []provider) {
 	return all
 }()
 
+// BaseURLVariable returns the variable that holds the base URL of a provider, or of a route in the configuration.
+func BaseURLVariable(route string) string {
+	return cmp.Or(catalog.SDKOf(route).Variable, strings.ToUpper(strings.ReplaceAll(route, "-", "_"))+"_BASE_URL")
+}
+
 // withProvidersOf returns the providers, and one with the variable NAME_BASE_URL for each other route.
 func withProvidersOf(routes document) []provider {
 	all := slices.Clone(providers)
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		if !slices.ContainsFunc(providers, func(v provider) bool { return v.route == name }) {
-			all = append(all, provider{route: name, variable: strings.ToUpper(strings.ReplaceAll(name, "-", "_")) + "_BASE_URL"})
+			all = append(all, provider{route: name, variable: BaseURLVariable(name)})
 		}
 	}
 	return all

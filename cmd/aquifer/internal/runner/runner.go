@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"syscall"
 	"time"
@@ -46,6 +47,8 @@ type Options struct {
 	Responses      replay.Dir
 	Quiet, Console bool
 	Intercept      bool
+
+	BatchHeader http.Header // more headers of each line of aquifer batch
 
 	batch bool // there is no command, so no file can hold its address
 }

@@ -1,0 +1,183 @@
+package batchrun
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/xuri/excelize/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
+)
+
+const (
+	// maxTitleRows is how many rows may precede the header.
+	maxTitleRows = 30
+	// maxUnpacked bounds the content of a workbook, which is read in memory.
+	maxUnpacked = 4 << 30
+	// maxExactInteger is the largest integer of which Excel keeps every digit.
+	maxExactInteger = 1e15 - 1
+)
+
+// workbookReader reads a sheet of an Excel workbook.
+type workbookReader struct {
+	book   *excelize.File
+	sheet  string
+	rows   [][]string // as Excel shows them
+	header int        // a line number, as is line
+	line   int
+	names  []string
+}
+
+// newWorkbookReader finds the first visible sheet that has the columns, starting with the active one.
+func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error) {
+	// With equal limits, the library puts no part of the workbook into a temporary file.
+	book, err := excelize.OpenReader(file, excelize.Options{
+		UnzipSizeLimit: maxUnpacked, UnzipXMLSizeLimit: maxUnpacked, ShortDatePattern: "yyyy-mm-dd",
+	})
+	if err != nil || book.SheetCount == 0 {
+		return nil, errors.New("the file must be text or an .xlsx workbook, got another or a damaged ZIP archive; unpack it, or save it as .xlsx")
+	}
+	var seen []string
+	for _, sheet := range append([]string{book.GetSheetName(book.GetActiveSheetIndex())}, book.GetSheetList()...) {
+		if visible, _ := book.GetSheetVisible(sheet); !visible {
+			continue
+		}
+		rows, err := book.GetRows(sheet)
+		if err != nil {
+			return nil, fmt.Errorf("sheet %q: %w", sheet, err)
+		}
+		if header := findHeader(rows, columns); header > 0 {
+			r := &workbookReader{book: book, sheet: sheet, rows: rows, header: header, line: header, names: rows[header-1]}
+			for _, row := range rows[header:] { // a column may have no name
+				r.names = append(r.names, make([]string, max(len(row)-len(r.names), 0))...)
+			}
+			return r, nil
+		}
+		if seen == nil && len(rows) > 0 {
+			seen = rows[0]
+		}
+	}
+	return nil, fmt.Errorf("a sheet must have the columns %q, got %.40q", columns, seen[:min(len(seen), 20)])
+}
+
+// findHeader returns the line of the first row that has the columns, or 0. A single cell above a wider header is a title.
+func findHeader(rows [][]string, columns []string) (line int) {
+	for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
+		lacks := func(name string) bool { return textfile.ColumnIndex(row, name) < 0 }
+		switch {
+		case slices.ContainsFunc(columns, lacks):
+		case len(row) > 1:
+			return i + 1
+		case line == 0:
+			line = i + 1
+		}
+	}
+	return line
+}
+
+func (r *workbookReader) columns() []string { return r.names }
+
+func (r *workbookReader) notes() []string {
+	notes := headerNotes(r.header)
+	if r.book.SheetCount > 1 {
+		notes = append(notes, fmt.Sprintf("has several sheets, and only %q is sent", r.sheet))
+	}
+	return notes
+}
+
+func (r *workbookReader) next() ([]cell, int, error) {
+	for r.line < len(r.rows) {
+		r.line++
+		row := make([]cell, len(r.names))
+		for i := range row {
+			row[i] = nullCell
+		}
+		for i, shown := range r.rows[r.line-1] {
+			row[i] = r.cell(i, shown)
+		}
+		if slices.ContainsFunc(row, func(c cell) bool { return !c.isBlank() }) {
+			return row, r.line, nil
+		}
+	}
+	return nil, r.line, io.EOF
+}
+
+// cell returns a plain number with all of its digits, and a date, a price or any other value as Excel shows it.
+func (r *workbookReader) cell(column int, shown string) cell {
+	isBool := shown == "TRUE" || shown == "FALSE"
+	isNumber := jsontext.Value(shown).Kind() == '0' && jsontext.Value(shown).IsValid()
+	switch {
+	case shown == "":
+		return nullCell
+	case !isBool && !isNumber:
+		return textCell(shown)
+	}
+	name, _ := excelize.CoordinatesToCellName(column+1, r.line) // the cell exists
+	switch kind, _ := r.book.GetCellType(r.sheet, name); kind {
+	case excelize.CellTypeBool:
+		return cell(strconv.FormatBool(shown == "TRUE"))
+	case excelize.CellTypeNumber, excelize.CellTypeUnset:
+		raw, _ := r.book.GetCellValue(r.sheet, name, excelize.Options{RawCellValue: true})
+		if n, err := strconv.ParseFloat(raw, 64); err == nil {
+			return cell(strconv.FormatFloat(n, 'f', -1, 64))
+		}
+	default:
+	}
+	return textCell(shown)
+}
+
+// workbookWriter adds columns to the input's workbook, which keeps its formats, formulas and other sheets. For another input, it
+// fills a new workbook.
+type workbookWriter struct {
+	w       io.Writer
+	book    *excelize.File
+	sheet   string
+	present int // the columns that the sheet has already
+	lines   int // of a new workbook
+}
+
+func newWorkbookWriter(w io.Writer, columns []string, input tableReader) (*workbookWriter, error) {
+	if in, ok := input.(*workbookReader); ok {
+		b := &workbookWriter{w: w, book: in.book, sheet: in.sheet, present: len(in.names)}
+		return b, b.write(headerRow(columns), in.header)
+	}
+	book := excelize.NewFile()
+	b := &workbookWriter{w: w, book: book, sheet: book.GetSheetName(0)}
+	return b, b.write(headerRow(columns), 0)
+}
+
+func (b *workbookWriter) write(row []cell, line int) error {
+	if b.lines++; b.present == 0 {
+		line = b.lines
+	}
+	values := make([]any, len(row)-b.present)
+	for i, c := range row[b.present:] {
+		values[i] = workbookValue(c)
+	}
+	start, err := excelize.CoordinatesToCellName(b.present+1, line)
+	if err != nil {
+		return err
+	}
+	return b.book.SetSheetRow(b.sheet, start, &values)
+}
+
+// workbookValue returns the value of a cell. A string is never a formula, so it needs no apostrophe.
+func workbookValue(c cell) any {
+	n, err := strconv.ParseFloat(string(c), 64)
+	switch {
+	case c.text() == "":
+		return nil
+	case c == "true", c == "false":
+		return c == "true"
+	case err == nil && math.Abs(n) <= maxExactInteger:
+		return n
+	}
+	return c.text()
+}
+
+func (b *workbookWriter) finish() error { return b.book.Write(b.w) }
