@@ -1,6 +1,7 @@
 package nodetest_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -25,6 +26,7 @@ type modelBehaviour struct {
 	listed    []string
 	unlisted  string // a model that it has and does not list
 	llama     bool   // it accepts any model
+	owner     string // its owned_by, unless that is llama.cpp's or vLLM's
 	prefix    string // of its paths, before /v1
 	key       string // the API key that it requires
 	listDelay time.Duration
@@ -65,7 +67,7 @@ func (b *modelBehaviour) reply(host string, r nodetest.Request) nodetest.Reply {
 }
 
 func (b *modelBehaviour) list() string {
-	owner := map[bool]string{true: "llamacpp", false: "vllm"}[b.llama]
+	owner := cmp.Or(b.owner, map[bool]string{true: "llamacpp", false: "vllm"}[b.llama])
 	var entries []string
 	for _, id := range b.listed {
 		entries = append(entries, fmt.Sprintf(`{"id":%q,"object":"model","owned_by":%q}`, id, owner))
@@ -142,7 +144,6 @@ func TestFirstCallsWaitForTheModelLists(t *testing.T) {
 				large.want(t, 200, "b.test")
 				s.wantServedBy("a.test", "small")
 				s.wantServedBy("b.test", "large")
-				s.startModelCall("any").want(t, 200, "any")
 			})
 		})
 	}
@@ -195,28 +196,6 @@ func TestModelThatNoListHasIsTriedAtEachBackend(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestUnlistedModelGoesToLlamaLast(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
-		s.listingServer("a.test", llamaWith("small"))
-		s.listingServer("b.test", modelBehaviour{listed: []string{"x"}, unlisted: "alias"})
-		s.serveRoute(twoBackends())
-		s.wantServedBy("b.test", "alias")
-		s.wantServedBy("a.test", "whatever")
-	})
-}
-
-func TestLlamaDoesNotAnswerForABackendThatHasNotStarted(t *testing.T) {
-	for listed, want := range map[string]int{"small": http.StatusBadGateway, "unnamed.gguf": http.StatusOK} {
-		play(t, func(t *testing.T, s *stage) {
-			s.listingServer("a.test", llamaWith(listed))
-			s.Target("b.test").Stop()
-			s.serveRoute(twoBackends())
-			s.startModelCall("large").want(t, want, "")
-			s.wantServedBy("a.test", listed)
-		})
-	}
 }
 
 func TestModelListsFollowTheBackends(t *testing.T) {

@@ -22,8 +22,6 @@ type Model struct {
 	Entry jsontext.Value
 	// Gemini marks a model from a list in Gemini's form, whose clients do not accept the result of FormatList.
 	Gemini bool
-	// IgnoresName marks a model of llama.cpp, which runs its only model whatever name a request has.
-	IgnoresName bool
 }
 
 // versioned matches a name with a suffix that a request may omit: Ollama's default tag, or the date of a snapshot.
@@ -73,13 +71,17 @@ func parseEntry(entry jsontext.Value) (_ Model, ok bool) {
 		Object        string         `json:"object"`
 		Type          string         `json:"type"`
 		OwnedBy       string         `json:"owned_by"`
+		Parent        string         `json:"parent"`
 		ContextLength jsontext.Value `json:"context_length"` // OpenRouter has no object and no type
 		Aliases       []string       `json:"aliases"`        // llama.cpp and Mistral
 	}
 	if json.Unmarshal(entry, &e) != nil || e.ID == "" || e.Object != "model" && e.Type != "model" && e.ContextLength == nil {
 		return Model{}, false
 	}
-	m := Model{ID: e.ID, Owner: e.OwnedBy, Aliases: e.Aliases, Entry: entry, IgnoresName: e.OwnedBy == "llamacpp"}
+	m := Model{ID: e.ID, Owner: e.OwnedBy, Aliases: e.Aliases, Entry: entry}
+	if e.OwnedBy == sglangOwner && e.Parent != "" { // a LoRA adapter
+		m.Aliases = append(m.Aliases, e.Parent+":"+e.ID)
+	}
 	if match := versioned.FindStringSubmatch(e.ID); match != nil {
 		m.Aliases = append(m.Aliases, match[1])
 	}

@@ -12,12 +12,39 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
-// serverOwners are the values of owned_by with which vLLM, SGLang, llama.cpp and Ollama list their models.
-var serverOwners = []string{"vllm", "sglang", "llamacpp", "library"}
+// The values of owned_by with which servers list their models. Gateways such as LiteLLM use OpenAI's.
+const (
+	vllmOwner     = "vllm"
+	sglangOwner   = "sglang"
+	llamaCppOwner = "llamacpp"
+	ollamaOwner   = "library"
+	openAIOwner   = "openai"
+)
+
+func ownedBy(list []Model, owners ...string) bool {
+	return slices.ContainsFunc(list, func(m Model) bool { return slices.Contains(owners, m.Owner) })
+}
 
 // FromServer reports whether a model list is that of an inference server, and not of a provider.
 func FromServer(list []Model) bool {
-	return slices.ContainsFunc(list, func(m Model) bool { return slices.Contains(serverOwners, m.Owner) })
+	return ownedBy(list, vllmOwner, sglangOwner, llamaCppOwner, ollamaOwner)
+}
+
+// FromLlamaCpp reports whether a model list is that of llama.cpp.
+func FromLlamaCpp(list []Model) bool { return ownedBy(list, llamaCppOwner) }
+
+// ChecksNames reports whether the server of a model list is known to refuse a model that it does not have. Many servers, such as
+// SGLang, TGI, llama.cpp and LM Studio, run their loaded model for any name, so an unknown one is assumed to do the same.
+//
+// hosted marks a server with an API key or TLS. If such a server offers a choice of models, it is taken for a provider.
+func ChecksNames(list []Model, hosted bool) bool {
+	switch {
+	case len(list) == 0, ownedBy(list, vllmOwner, ollamaOwner):
+		return true
+	case len(list) == 1, ownedBy(list, sglangOwner): // SGLang also lists its adapters
+		return false
+	}
+	return hosted || ownedBy(list, llamaCppOwner, openAIOwner) // llama.cpp lists several models only as a router
 }
 
 // Cache is what an inference server reports about its prompt cache. The zero Cache reports nothing.

@@ -1,6 +1,9 @@
 package modelapi
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 func TestReadCache(t *testing.T) {
 	const help = "# HELP vllm:cache_config_info Information\nvllm:num_requests_running{block_size=\"1\"} 0\nvllm:cache_config_info"
@@ -41,5 +44,36 @@ func TestFromServer(t *testing.T) {
 		if FromServer(list) != want {
 			t.Errorf("owned_by %q: got %t", owner, !want)
 		}
+	}
+}
+
+func TestChecksNames(t *testing.T) {
+	for _, tt := range []struct {
+		name, owner  string
+		models       int
+		hosted, want bool
+	}{
+		{"vLLM", "vllm", 1, false, true},
+		{"Ollama", "library", 1, false, true},
+		{"no models", "", 0, false, true},
+		{"LiteLLM", "openai", 2, false, true},
+		{"llama.cpp as a router", "llamacpp", 2, false, true},
+		{"a provider", "system", 2, true, true},
+		{"llama.cpp", "llamacpp", 1, true, false},
+		{"SGLang with an adapter", "sglang", 2, true, false},
+		{"TGI", "org/model", 1, true, false},
+		{"LM Studio", "organization_owner", 2, false, false},
+	} {
+		if got := ChecksNames(slices.Repeat([]Model{{Owner: tt.owner}}, tt.models), tt.hosted); got != tt.want {
+			t.Errorf("%s: got %t", tt.name, got)
+		}
+	}
+}
+
+func TestSGLangAdapterHasItsCallName(t *testing.T) {
+	list, _, _ := ParseList([]byte(`{"data":[{"id":"base","object":"model","owned_by":"sglang","parent":null},` +
+		`{"id":"sql","object":"model","owned_by":"sglang","parent":"base"}]}`))
+	if len(list) != 2 || !slices.Equal(list[1].Aliases, []string{"base:sql"}) {
+		t.Errorf("got %+v", list)
 	}
 }

@@ -34,6 +34,7 @@ func (l *lease) Prepare(c *dispatch.Call) {
 		l.prepareHop(c)
 	} else {
 		l.useBackendKey(c)
+		l.refuseSubstitution(c)
 	}
 }
 

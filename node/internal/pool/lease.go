@@ -26,11 +26,12 @@ type lease struct {
 
 	// The following fields are set only for a route's call.
 	exchange
-	quota       *memberQuota // nil once it is settled
-	quotaTicket quota.Ticket
-	cacheUse    *promptcache.Use // nil unless the call has a prompt
-	cacheResult promptcache.Result
-	crossing    *crossing // nil unless the member is a region
+	quota        *memberQuota // nil once it is settled
+	quotaTicket  quota.Ticket
+	substitution string           // the message with which the node refuses the call in the member's place, or ""
+	cacheUse     *promptcache.Use // nil unless the call has a prompt
+	cacheResult  promptcache.Result
+	crossing     *crossing // nil unless the member is a region
 }
 
 // take picks a member and takes a slot of it. It returns nil if no member can start the request.
@@ -62,6 +63,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	}
 	if want.Call != nil {
 		l.charge(c.now)
+		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
 	}
 	return l

@@ -152,7 +152,7 @@ func (r *Registry) fetchPages(ctx context.Context, c *check, path string) (res l
 			break
 		}
 	}
-	res.models = newModelSet(list)
+	res.models = newModelSet(list, &c.backend)
 	return res
 }
 

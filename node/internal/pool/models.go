@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // refusalTTL is how long a member gets no calls for a model or an endpoint that it has refused, if another member may have it.
@@ -18,12 +19,17 @@ const refusalTTL = time.Minute
 type modelSet struct {
 	list  []modelapi.Model
 	names map[string]bool // the IDs and their aliases
-	// acceptsAny is set if the member runs its own model for any name.
-	acceptsAny bool
+	// checksNames is set if the member is known to refuse a model that it does not have.
+	checksNames bool
+	fingerprint string
 }
 
-func newModelSet(list []modelapi.Model) modelSet {
-	s := modelSet{list: list, names: make(map[string]bool, len(list)), acceptsAny: len(list) == 1 && list[0].IgnoresName}
+func newModelSet(list []modelapi.Model, b *routing.Backend) modelSet {
+	hosted := b.APIKey != "" || strings.HasPrefix(b.URL, "https:")
+	s := modelSet{
+		list: list, names: make(map[string]bool, len(list)),
+		checksNames: modelapi.ChecksNames(list, hosted), fingerprint: fingerprintOf(list),
+	}
 	for _, model := range list {
 		s.names[model.ID] = true
 		for _, alias := range model.Aliases {
@@ -31,12 +37,6 @@ func newModelSet(list []modelapi.Model) modelSet {
 		}
 	}
 	return s
-}
-
-// runsAnother reports whether the member would run another model for a name that it does not list. A llama.cpp server that was given
-// no name lists its file, and its clients send any name.
-func (s *modelSet) runsAnother(model string) bool {
-	return s.acceptsAny && (!strings.HasSuffix(s.list[0].ID, ".gguf") || strings.HasSuffix(model, ".gguf"))
 }
 
 // learnsModels reports whether the member's models come from its model list.
@@ -73,7 +73,8 @@ func (m *member) mayServe(model string) bool {
 
 // withModel returns those of the members that may have the model of a call.
 //
-// A list may lack an alias, so a model that no member lists is tried at each of them. Members that would refuse a wrong name come first.
+// A list may lack an alias, so a model that no member lists is tried at each one that would refuse a wrong name. If
+// there is none, the call goes to any, and lease.refuseSubstitution responds.
 func withModel(members []*member, call *placement.Call, now time.Time) []*member {
 	if call.Model == "" {
 		return members
@@ -86,15 +87,10 @@ func withModel(members []*member, call *placement.Call, now time.Time) []*member
 	if fetching := only(allowed, func(m *member) bool { return m.discovery.pending(now) }); len(fetching) > 0 {
 		return fetching
 	}
-	allowed = prefer(allowed, accepts)
-	strict := only(allowed, func(m *member) bool { return !m.models.acceptsAny })
-	if slices.ContainsFunc(strict, func(m *member) bool { return m.hasList() && m.up(now) }) {
-		return strict
+	if !serveSameModels(members) {
+		allowed = prefer(allowed, func(m *member) bool { return !m.substitutes(call.Model) })
 	}
-	if slices.ContainsFunc(strict, func(m *member) bool { return m.discovery.unreachable && m.health.down() }) {
-		return only(allowed, func(m *member) bool { return !m.models.runsAnother(call.Model) }) // the model may still be loading
-	}
-	return allowed
+	return prefer(allowed, accepts)
 }
 
 // refusesModel reports whether the member has lately refused the model of a call. That depends on the API key, because an account may

@@ -24,6 +24,7 @@ func (p *pool) hasRegions() bool {
 }
 
 // reachable returns the members that a call may use: the local ones, and the regions that are up and have not just declined such a call.
+// No member substitutes its model for that of a call from another region, because that region may have the right model.
 func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
 	return only(p.members, func(m *member) bool {
 		if isLocal(m) {
@@ -31,12 +32,6 @@ func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
 		}
 		return call.MayCross && m.takesHops(call, now)
 	})
-}
-
-// substitutes reports whether the member would run another model in place of the given one. It must not for a call from another region,
-// because that region may have the right model.
-func (m *member) substitutes(model string) bool {
-	return model != "" && !m.lists(model) && m.models.runsAnother(model)
 }
 
 func (m *member) takesHops(call *placement.Call, now time.Time) bool {

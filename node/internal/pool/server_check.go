@@ -23,7 +23,7 @@ type serverState struct {
 // an API key.
 func (m *member) identify(list []modelapi.Model) {
 	m.server.identified = modelapi.FromServer(list)
-	m.cache.Exclusive = len(list) > 0 && list[0].IgnoresName
+	m.cache.Exclusive = modelapi.FromLlamaCpp(list)
 	m.setSearch()
 }
 
