@@ -6,6 +6,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+import accounts
 import bursts
 import conversations
 import from_zero
@@ -21,6 +22,7 @@ SCENARIOS: dict[str, Callable[[rig.Programs], Awaitable[bool]]] = {
     "keys": keys.run,
     "spill": spill.run,
     "conversations": conversations.run,
+    "accounts": accounts.run,
     "from-zero": from_zero.run,
 }
 
@@ -33,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("--scenarios", nargs="+", choices=SCENARIOS, default=list(SCENARIOS), help="what to run; by default, all")
-    add("--baseline", type=absolute, help="another build of Aquifer, which also holds the conversations")
+    add("--baseline", type=absolute, help="another build of Aquifer, for the scenarios conversations and accounts")
     for program in "--aquifer", "--llama-server", "--model", "--provider", "--litellm":
         add(program, type=absolute, required=True, help="a path, which .ci/e2e-backends supplies")
     return parser.parse_args()

@@ -78,7 +78,7 @@ type Call struct {
 
 	// The following fields are set only for a call to a pool.
 
-	// Object is a hash of the ID of a response, file or other object that the request names, or 0. Only one member has the object.
+	// Object is a hash of the state that the request depends on, such as a file or a reasoning item, or 0. Only one member has it.
 	Object uint64 `cbor:"9,keyasint,omitempty"`
 	// Issuer is that member, if the node knew it when the request arrived. The calls for each Issuer have a queue of their own.
 	Issuer string `cbor:"10,keyasint,omitempty"`

@@ -42,6 +42,7 @@ func main() {
 	models := flag.String("models", "small", "the models, separated by commas")
 	flag.DurationVar(&p.latency, "latency", time.Second, "the duration of a call")
 	flag.Int64Var(&p.slots, "slots", 0, "the calls that run at once; others get 503")
+	withAccounts := flag.Bool("accounts", false, "keep reasoning items and Gemini's files for each API key")
 	flag.Parse()
 	p.models, p.api = strings.Split(*models, ","), llmsim.OpenAI{}
 	if *dialect == "anthropic" {
@@ -59,7 +60,11 @@ func main() {
 	mux.HandleFunc("/", p.call)
 	mux.HandleFunc("GET /v1/models", p.listModels)
 	mux.HandleFunc("GET /counts", p.counts)
-	mux.Handle("POST /v1/responses", &responses{vLLM: *dialect == "vllm", latency: p.latency})
+	if *withAccounts {
+		(&accounts{provider: &p}).register(mux)
+	} else {
+		mux.Handle("POST /v1/responses", &responses{vLLM: *dialect == "vllm", latency: p.latency})
+	}
 	log.Fatal((&http.Server{Addr: *listen, Handler: mux, ReadHeaderTimeout: time.Minute}).ListenAndServe())
 }
 

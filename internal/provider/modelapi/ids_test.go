@@ -15,13 +15,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-func TestNamedIDs(t *testing.T) {
+func TestNamedState(t *testing.T) {
 	for _, tt := range []struct{ url, body, want string }{
 		{"/v1/responses", `{"input":"a \\\" b\\","previous_response_id" : "resp_1"}`, "resp_1"},
 		{"/v1/responses", `{"previous_response_id":null,"input":"\"file_id\":\"file-1\""}`, ""},
 		{"/v1/responses", `{"conversation":"conv_1"}`, "conv_1"},
 		{"/v1/responses", `{"conversation":{"id":"conv_1"},"input":[{"id":"msg_1","type":"message"}]}`, "conv_1"},
-		{"/v1/responses", `{"input":[{"id":"rs_1","type":"item_reference"},{"type":"item_reference","id":"msg_2"}]}`, "rs_1 msg_2"},
+		{"/v1/responses", `{"input":[{"id":"rs_1","type":"item_reference"},{"type":"item_reference","id":"msg_2"}]}`, "rs1"},
+		{"/v1/responses", `{"input":[{"id":"fc_1","type":"item_reference"},{"type":"item_reference","id":"msg_2"}]}`, "fc_1 msg_2"},
 		{"/v1/responses", `{"tools":[{"vector_store_ids":["vs_1","vs_2"]},{"container":"cntr_1"}]}`, "vs_1 vs_2 cntr_1"},
 		{"/v1/responses", `{"tools":[{"properties":{"file_id":{"type":"string"}},"required":["file_id"]}]}`, ""},
 		{"/v1/messages", `{"messages":[{"content":[{"source":{"file_id":"file_1"}},{"file_id":"file_1"}]}]}`, "file_1"},
@@ -36,8 +37,16 @@ func TestNamedIDs(t *testing.T) {
 		{"/v1beta/models/x:generateContent", `{"fileUri":"https://h/watch"}`, ""},
 		{"/v1/files", `--b` + "\r\n" + `{"file_id":"file-1"}`, ""},
 		{"/v1/responses", `{"previous_response_id":"resp_`, ""},
+		{"/upload/v1beta/files?upload_id=a-1&upload_protocol=resumable", "bytes", "a-1"},
+		{"/v1beta/models/x:generateContent", `{"fileSearchStoreNames":["fileSearchStores/a"],"thoughtSignature":"b"}`, "a"},
+		{"/v1/responses", `{"input":[{"id":"rs_1","type":"reasoning"},{"encrypted_content":"a+b\u002Bc\/d"}]}`, "abcd rs1"},
+		{"/v1/responses", `{"input":[{"encrypted_content":"a"},{"file_id":"file-1"}]}`, "file-1"},
+		{"/v1/responses", `{"input":[{"encrypted_content":"","type":"reasoning"}]}`, ""},
+		{"/v1/messages?beta=true", `{"a":[{"signature":"a","thinking":"x","type":"thinking"},{"input":{"signature":"f()"}}]}`, "a"},
+		{"/v1/chat/completions", `{"a":[{"id":"rs_1"}]}`, ""},
 	} {
-		if got := strings.Join(NamedIDs(tt.url, []byte(tt.body)), " "); got != tt.want {
+		ids, marks := NamedState(tt.url, []byte(tt.body))
+		if got := strings.Join(append(ids, marks...), " "); got != tt.want {
 			t.Errorf("%s %s: got %q, want %q", tt.url, tt.body, got, tt.want)
 		}
 	}
@@ -47,18 +56,37 @@ func TestCallWithoutIDsAllocatesNothing(t *testing.T) {
 	body := []byte(`{"model":"x","messages":[{"role":"tool","tool_call_id":"call_1","content":[{"type":"text","text":"hi"}]}]}`)
 	resp := &http.Response{StatusCode: http.StatusOK}
 	allocations := testing.AllocsPerRun(10, func() {
-		NamedIDs("/v1/chat/completions", body)
-		WatchIDs(resp, "/v1/chat/completions", nil)
+		NamedState("/v1/chat/completions", body)
+		WatchState(resp, "/v1/chat/completions", true, nil)
 	})
 	if allocations != 0 {
 		t.Errorf("got %v allocations, want 0", allocations)
 	}
 }
 
-func watched(path string, h http.Header, body io.Reader) (*http.Response, *[]string) {
-	var ids []string
+type foundState []string
+
+func (f *foundState) FoundID(id string)        { *f = append(*f, id) }
+func (f *foundState) FoundContent(mark string) { *f = append(*f, mark) }
+
+func TestContentHasTheSameMarkInAStreamAndInTheNextRequest(t *testing.T) {
+	signature := strings.Repeat("Ab+/9", 1000)
+	stream := io.MultiReader(strings.NewReader("event: a\ndata: {\"text\":\"hi\"}\n\n"),
+		strings.NewReader("event: b\ndata: {\"signature\":\""+signature+"\"}\n\n"))
+	resp, found := watched("/v1/messages", http.Header{"Content-Type": {"text/event-stream"}}, stream)
+	_, _ = io.ReadAll(resp.Body)
+	_ = resp.Body.Close()
+	escaped := strings.ReplaceAll(signature, "/", `\/`)
+	_, marks := NamedState("/v1/messages", []byte(`{"type":"thinking","signature":"`+escaped+`"}`))
+	if len(marks) != 1 || !slices.Equal(marks, *found) {
+		t.Errorf("the response has the marks %q, and the request %q", *found, marks)
+	}
+}
+
+func watched(path string, h http.Header, body io.Reader) (*http.Response, *foundState) {
+	var ids foundState
 	resp := &http.Response{StatusCode: http.StatusOK, Header: h, Body: io.NopCloser(body)}
-	WatchIDs(resp, path, func(id string) { ids = append(ids, id) })
+	WatchState(resp, path, true, &ids)
 	return resp, &ids
 }
 
@@ -72,6 +100,8 @@ func TestIssuedIDs(t *testing.T) {
 		{"/v1/responses", `{"id":"resp_` + strings.Repeat("x", maxIDBytes) + `"}`, ""},
 		{"/v1/files/file-1/content", `{"id":"resp_1"}`, ""},
 		{"/v1/chat/completions", `{"id":"resp_1"}`, ""},
+		{"/v1/responses", `{"output":[{"id":"rs_1","encrypted_content":"a=="}]}`, "rs1 a"},
+		{"/v1/messages", `{"id":"resp_1","content":[{"signature":"a"},{"signature":""}]}`, "a"},
 		{"/api/conversations", `{"id":"42"}`, ""},
 	} {
 		resp, ids := watched(tt.path, http.Header{"Content-Type": {"application/json"}}, iotest.OneByteReader(strings.NewReader(tt.body)))

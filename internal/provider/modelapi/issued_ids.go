@@ -13,20 +13,35 @@ import (
 
 // providerID matches the start of the IDs that providers issue. Other APIs also have /files and /conversations, and their
 // replicas share a database, so their IDs must not bind a call to one backend.
-var providerID = regexp.MustCompile(`^((resp|conv|file|cfile|upload|batch|msgbatch|vs|cntr|container|thread|asst|video|v1)_|` +
+var providerID = regexp.MustCompile(`^((resp|conv|file|cfile|upload|batch|msgbatch|vs|skill|eval|cntr|container|thread|asst|video|v1)_|` +
 	`(file|assistant|ftjob)-)`)
 
-// WatchIDs wraps resp.Body if a request for path can issue the IDs of stored objects. Read calls found for each of them before it
-// returns the bytes that complete the ID. found may get an ID more than once. The caller must close the body.
-func WatchIDs(resp *http.Response, path string, found func(id string)) {
-	if resp.StatusCode/100 != 2 || !issuesIDs(path) {
+// IsHostedID reports whether an ID is that of an object that inference servers do not store. They store only responses.
+func IsHostedID(id string) bool { return !strings.HasPrefix(id, "resp_") && providerID.MatchString(id) }
+
+// A StateRecorder gets the state that a response issues, possibly more than once.
+type StateRecorder interface {
+	// FoundID reports the ID of a stored object.
+	FoundID(id string)
+	// FoundContent reports the mark of account-bound content.
+	FoundContent(mark string)
+}
+
+// WatchState wraps resp.Body if a request for path can issue the IDs of stored objects or, with withContent, account-bound content.
+// Read reports each to r before it returns the bytes that complete it. The caller must close the body.
+func WatchState(resp *http.Response, path string, withContent bool, r StateRecorder) {
+	withIDs, withContent := issuesIDs(path), withContent && carriesContent(path)
+	if resp.StatusCode/100 != 2 || !withIDs && !withContent {
 		return
+	}
+	if id := uploadID(resp.Header.Get("X-Goog-Upload-Url")); id != "" {
+		r.FoundID(id)
 	}
 	mediaType, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
 	if mediaType != "application/json" && mediaType != "text/event-stream" {
 		return
 	}
-	w := &idWatcher{ReadCloser: resp.Body, scanner: idScanner{found: found}}
+	w := &idWatcher{ReadCloser: resp.Body, scanner: idScanner{recorder: r, withIDs: withIDs, withContent: withContent}}
 	if codings := contentcoding.Of(resp.Header); codings != nil {
 		w.decoder = contentcoding.NewDecoder(&w.scanner, codings)
 	}
@@ -72,12 +87,16 @@ func (w *idWatcher) Close() error {
 // idScanner finds IDs in JSON or server-sent events that arrive in pieces. Generated text cannot match, because it is inside a string.
 type idScanner struct {
 	stringTokenizer
-	found func(id string)
-	last  string // a stream repeats its response's ID
+	recorder             StateRecorder
+	withIDs, withContent bool
+	last                 string // a stream repeats its response's ID
 }
 
 // Write implements io.Writer.
 func (s *idScanner) Write(p []byte) (int, error) {
+	if !s.withIDs && s.lacksContent(p) {
+		return len(p), nil
+	}
 	for _, c := range p {
 		if endsValue := s.add(c); endsValue {
 			s.report()
@@ -86,8 +105,20 @@ func (s *idScanner) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// report passes the latest value to found if it is an ID.
+// lacksContent reports whether p is whole events without account-bound content, as nearly all of a stream is.
+func (s *idScanner) lacksContent(p []byte) bool {
+	whole := !s.inString && (bytes.HasPrefix(p, []byte("event:")) || bytes.HasPrefix(p, []byte("data:"))) && bytes.HasSuffix(p, []byte("\n"))
+	return whole && !bytes.Contains(p, []byte(signatureName)) && !bytes.Contains(p, []byte(encryptedPrefix))
+}
+
+// report passes the latest value to the recorder if it is an ID or content.
 func (s *idScanner) report() {
+	if s.withContent && len(s.value) > 0 && (isContent(s.name, s.value) || string(s.name) == signatureName) {
+		s.recorder.FoundContent(markOf(s.value))
+	}
+	if !s.withIDs || len(s.value) > maxIDBytes {
+		return
+	}
 	var id []byte
 	switch string(s.name) {
 	case "id", "file_id", "output_file_id", "error_file_id", "container_id", "thread_id":
@@ -95,13 +126,13 @@ func (s *idScanner) report() {
 			id = s.value
 		}
 	case "name", "responsesFile":
-		if slices.ContainsFunc([]string{"files/", "cachedContents/", "batches/", "projects/"}, s.valueHasPrefix) {
+		if slices.ContainsFunc([]string{"files/", "cachedContents/", "batches/", "fileSearchStores/", "projects/"}, s.valueHasPrefix) {
 			id = resourceID(s.value)
 		}
 	}
 	if len(id) > 0 && string(id) != s.last {
 		s.last = string(id)
-		s.found(s.last)
+		s.recorder.FoundID(s.last)
 	}
 }
 

@@ -87,7 +87,7 @@ type stringTokenizer struct {
 	afterColon        bool
 }
 
-// add takes the next byte, and reports whether it ends a value of at most maxIDBytes.
+// add takes the next byte, and reports whether it ends a value.
 func (t *stringTokenizer) add(c byte) (endsValue bool) {
 	switch {
 	case !t.inString && c == '"':
@@ -96,7 +96,7 @@ func (t *stringTokenizer) add(c byte) (endsValue bool) {
 	case !t.inString:
 		t.afterColon = c == ':' || c <= ' ' && t.afterColon
 	case c == '"' && !t.escaped, c == '\n': // a comment in an event stream may have an odd number of quotes
-		endsValue = t.afterColon && len(t.value) <= maxIDBytes
+		endsValue = t.afterColon
 		t.inString, t.afterColon = false, false
 	default:
 		t.escaped = c == '\\' && !t.escaped

@@ -17,35 +17,75 @@ const (
 func isCollection(segment string) bool {
 	switch segment {
 	case "responses", "conversations", "files", "uploads", "batches", "vector_stores", "containers", "cachedContents", "interactions",
-		"threads", "assistants", "videos", "fine_tuning":
+		"threads", "assistants", "videos", "fine_tuning", "fileSearchStores", "skills", "evals", "memory_stores", "vaults":
 		return true
 	}
 	return false
 }
 
-// NamedIDs returns the IDs of the stored objects that a request names in its path or its JSON body, without duplicates. url is a
-// path with a query. Of a resource name of Google, such as "files/abc", it returns the last segment, as WatchIDs does.
-func NamedIDs(url string, body []byte) []string {
-	ids := pathIDs(url)
-	if firstToken(body) != '{' {
-		return ids
+// AddressesUploads reports whether a request that names no object creates or lists objects that later calls may combine, such as
+// files. A response or a video is work, which any backend can do.
+func AddressesUploads(url string) bool {
+	path, _, _ := strings.Cut(url, "?")
+	collection, _, _ := strings.Cut(path[strings.LastIndexByte(path, '/')+1:], ":") // Google: files:register
+	switch collection {
+	case "responses", "interactions", "videos", "batches":
+		return false
 	}
-	var reference itemReference
+	return isCollection(collection)
+}
+
+// NamedState returns the IDs of the stored objects that a request names in its URL or its JSON body, without duplicates. If there are
+// none, it returns the marks of the request's newest account-bound content instead. url is a path with a query. Of a resource name of
+// Google, such as "files/abc", it returns the last segment, as WatchState does.
+func NamedState(url string, body []byte) (ids, marks []string) {
+	ids = addID(pathIDs(url), []byte(uploadID(url)))
+	if firstToken(body) != '{' {
+		return ids, nil
+	}
+	var (
+		references []string
+		content    newestContent
+		// Other input items have an ID as well, but they carry their content. A tool's input may have a signature of its own.
+		reference = typedMember{objectType: "item_reference", name: "id"}
+		thinking  = typedMember{objectType: "thinking", name: signatureName}
+	)
+	withContent := carriesContent(url)
 	for s := (memberScanner{text: body}); s.next(); {
 		switch string(s.name) {
 		case "previous_response_id", "previous_interaction_id", "conversation", "container", "container_id", "file_id", "file_ids",
 			"input_file_id", "vector_store_id", "vector_store_ids", "assistant_id", "training_file", "validation_file":
 			ids = addID(ids, s.value)
-		case "cachedContent", "cached_content", "fileUri", "file_uri", "fileName", "file_name":
+		case "cachedContent", "cached_content", "fileUri", "file_uri", "fileName", "file_name",
+			"fileSearchStoreNames", "file_search_store_names":
 			ids = addID(ids, resourceID(s.value))
 		case "id", "type":
-			ids = addID(ids, reference.add(&s.member))
+			references = addID(references, reference.add(&s.member))
 			if s.depth == 2 && string(s.name) == "id" && (string(s.parent) == "conversation" || string(s.parent) == "container") {
 				ids = addID(ids, s.value)
 			}
 		}
+		if withContent && isContent(s.name, s.value) {
+			content.add(s.value)
+		} else if withContent {
+			content.add(thinking.add(&s.member))
+		}
 	}
-	return ids
+	if ids == nil && content[0] != nil {
+		return nil, content.marks()
+	}
+	return append(ids, references...), nil
+}
+
+// uploadID returns the session in the URL of Google's resumable upload, or "".
+func uploadID(url string) string {
+	_, query, _ := strings.Cut(url, "?")
+	for parameter := range strings.SplitSeq(query, "&") {
+		if id, ok := strings.CutPrefix(parameter, "upload_id="); ok {
+			return id
+		}
+	}
+	return ""
 }
 
 func pathIDs(url string) (ids []string) {
@@ -81,32 +121,36 @@ func resourceID(name []byte) []byte {
 		return nil
 	}
 	switch string(name[bytes.LastIndexByte(name[:slash], '/')+1 : slash]) {
-	case "files", "cachedContents", "batches":
+	case "files", "cachedContents", "batches", "fileSearchStores":
 		return name[slash+1:]
 	}
 	return nil
 }
 
-// itemReference recognizes {"type": "item_reference", "id": ...} in either order. Other input items have an ID as well, but they
-// carry their content, so any backend can serve them.
-type itemReference struct {
+// typedMember finds a member of the objects with a given "type", in either order.
+type typedMember struct {
+	objectType, name string
+
 	object int
-	id     []byte
+	value  []byte
 	typed  bool
 }
 
-// add takes a member named "id" or "type". It returns the ID once both belong to a reference.
-func (r *itemReference) add(m *member) []byte {
-	if r.object != m.object {
-		*r = itemReference{object: m.object}
+// add takes the next member. It returns the value once it has seen both the member and the type.
+func (t *typedMember) add(m *member) []byte {
+	if t.object != m.object {
+		t.object, t.value, t.typed = m.object, nil, false
 	}
-	if string(m.name) == "id" {
-		r.id = m.value
-	} else {
-		r.typed = string(m.value) == "item_reference"
-	}
-	if !r.typed {
+	switch string(m.name) {
+	case t.name:
+		t.value = m.value
+	case "type":
+		t.typed = string(m.value) == t.objectType
+	default:
 		return nil
 	}
-	return r.id
+	if !t.typed {
+		return nil
+	}
+	return t.value
 }

@@ -70,7 +70,7 @@ var forms = []form{
 	},
 	{
 		UnknownID,
-		[]string{"previous_response_not_found"},
+		[]string{"previous_response_not_found", "invalid_encrypted_content"},
 		startsWith(storedObject+`s?( with id)? \S+ (was )?not found`, storedObject+` not found(:| \()`,
 			`no such `+storedObject, `no `+storedObject+` found with id`,
 			`could not find `+storedObject, `invalid .previous_response_id.\.$`, `you do not have permission to access the file `),

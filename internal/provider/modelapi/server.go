@@ -47,6 +47,14 @@ func ChecksNames(list []Model, hosted bool) bool {
 	return hosted || ownedBy(list, llamaCppOwner, openAIOwner) // llama.cpp lists several models only as a router
 }
 
+// IgnoresIDs reports whether a model list is that of Ollama, which runs a call without the previous response that it names. Ollama's
+// names have a tag, and its owners are their namespaces.
+func IgnoresIDs(list []Model) bool {
+	return slices.ContainsFunc(list, func(m Model) bool {
+		return m.Owner == ollamaOwner || m.Owner != "" && strings.Contains(m.ID, m.Owner+"/") && strings.Contains(m.ID, ":")
+	})
+}
+
 // Cache is what an inference server reports about its prompt cache. The zero Cache reports nothing.
 type Cache struct {
 	// Tokens is the cache's size, or 0 if it is unknown.

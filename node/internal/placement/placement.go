@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -46,8 +47,8 @@ type Call struct {
 	Endpoint string
 	// LimitKey is the hash of the client's API key and the model. It selects the call's quota at each backend.
 	LimitKey job.Tenant
-	Affinity uint64 // job.Call.Affinity
-	Object   uint64 // job.Call.Object
+	Affinity uint64      // job.Call.Affinity
+	Object   issuers.Key // job.Call.Object
 	Arrived  time.Time
 	StartBy  time.Time // job.Call.StartBy; zero if no client waits
 	User     string
@@ -72,7 +73,7 @@ type Call struct {
 
 // NamesState reports whether the call names something that only one backend or account has, such as a file or a reasoning item. Its
 // refusal then says nothing about the backend's other calls.
-func (c *Call) NamesState() bool { return c.Object != 0 }
+func (c *Call) NamesState() bool { return c.Object.NamesState() }
 
 // History is what a job's earlier attempts say about the choice of a member.
 type History struct {
@@ -102,7 +103,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	}
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {
-		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, r.Call.Object, r.Call.Crossed, r.Call.Spilled
+		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
 		if r.Call.StartBy != 0 {
 			c.StartBy = time.UnixMilli(r.Call.StartBy)
 		}

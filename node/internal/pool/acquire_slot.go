@@ -124,7 +124,7 @@ func (r *Registry) awaitSend(ctx context.Context, l *lease) (to worker.Member, o
 		r.update(l.want.Pool, func(p *pool, now time.Time) {
 			m := l.member
 			to = worker.Member{Pool: l.want.Pool, ID: m.id, Address: m.address, IP: m.backend.Address, Lease: l}
-			l.backend = m.backend
+			l.backend, l.account = m.backend, m.account
 			ok = p.find(m.id) == m && m.weight(now) > 0
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -26,17 +27,15 @@ func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 	if call == nil {
 		return cheapest(only(p.members, isLocal))
 	}
-	if issuer := p.find(p.objects.issuer(call.Object)); issuer != nil && (isLocal(issuer) || call.MayCross) {
-		return p.holders(issuer, call, now)
+	if holders := p.holders(call, now); holders != nil {
+		return holders
 	}
 	members := withModel(p.reachable(call, now), call, now)
 	if len(members) == 0 && call.MayCross { // the call gets the error of a region
 		members = withModel(p.members, call, now)
 	}
 	members = prefer(members, func(m *member) bool { return !m.refusesEndpoint(call, now) })
-	if unaware := p.objects.unaware(call.Object); unaware != nil {
-		members = prefer(members, func(m *member) bool { return !slices.Contains(unaware, m.id) })
-	}
+	members = issuers.Choose(&p.issuers, call.Object, members, call.Model != "")
 	if call.Priority == job.PriorityLow || call.Spilled {
 		members = withoutDear(members)
 	}

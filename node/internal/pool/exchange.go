@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -17,9 +18,11 @@ import (
 // exchange is the request of a route's call to one member. The call's worker owns it.
 type exchange struct {
 	backend       routing.Backend // a copy, because a reload changes the member's
+	account       issuers.Account // likewise
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
+	lacksState    bool // the error says that the member lacks the state that the call names
 	// othersLeft is set if the call's retry may go to another member.
 	othersLeft bool
 	stays      bool // the call waits for the member that has rejected it, because that member has its prompt
@@ -41,7 +44,9 @@ func (l *lease) Prepare(c *dispatch.Call) {
 // Observe learns from the head of a response, and from the IDs in its body. It adds the member's name to the head.
 func (l *lease) Observe(resp *http.Response) {
 	limits := ratelimit.Quotas(resp.Header, time.Now())
-	l.registry.update(l.want.Pool, func(_ *pool, now time.Time) {
+	var bindsContent bool
+	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
+		bindsContent = p.bindsContent()
 		l.learn(limits, now)
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
@@ -50,7 +55,7 @@ func (l *lease) Observe(resp *http.Response) {
 	name := []string{l.member.id}
 	resp.Header[routing.BackendHeader], resp.Header[routing.BackendHeaderAlias] = name, name
 	if resp.StatusCode < http.StatusMultipleChoices {
-		modelapi.WatchIDs(resp, pathOf(l.url), l.issued)
+		modelapi.WatchState(resp, pathOf(l.url), bindsContent, l)
 	}
 }
 
@@ -73,7 +78,8 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	switch {
 	case refusal == modelapi.UnknownModel && call.Model != "":
 		return refusal
-	case call.Object != 0 && (refusal == modelapi.UnknownID || modelapi.LacksEndpoint(out.Status)):
+	case call.NamesState() && (refusal == modelapi.UnknownID || refusal == modelapi.NoRefusal && l.mayLackState(out.Status)):
+		l.lacksState = refusal == modelapi.UnknownID || modelapi.LacksEndpoint(out.Status)
 		return modelapi.UnknownID
 	case call.Endpoint != "" && refusal == modelapi.NoRefusal && modelapi.LacksEndpoint(out.Status):
 		return modelapi.UnknownEndpoint
@@ -104,18 +110,14 @@ func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now tim
 		}
 		m.setEndpoint(call, endpoint{refusedUntil: now.Add(refusalTTL)}, now)
 	case modelapi.UnknownID:
-		if p.objects.issuer(call.Object) != m.id { // else the object is deleted
-			p.objects.unknownAt(call.Object, m.id)
-		}
+		l.refused = l.searchOn(l.lacksState, now)
+		return
 	case modelapi.BadKey, modelapi.NoCredit:
 		if l.backend.APIKey == m.backend.APIKey { // else a reload has replaced the key meanwhile
 			m.health.refuse(refusal, now)
 		}
 	}
 	l.refused = p.anotherMayServe(l, refusal, now)
-	if refusal == modelapi.UnknownID && !l.refused { // the object may still appear, through another node
-		p.objects.set(call.Object, object{})
-	}
 }
 
 // served records that the member has the model, the endpoint and the object of a call.
@@ -126,7 +128,7 @@ func (l *lease) served(now time.Time) {
 		l.member.setEndpoint(call, endpoint{served: true}, now)
 	}
 	if call.Object != 0 {
-		l.pool.objects.set(call.Object, object{issuer: l.member.id})
+		l.pool.issuers.Found(call.Object, l.account)
 	}
 }
 
@@ -142,8 +144,6 @@ func (p *pool) anotherMayServe(l *lease, refusal modelapi.Refusal, now time.Time
 			return !m.refusesModel(call, now)
 		case modelapi.UnknownEndpoint:
 			return !m.refusesEndpoint(call, now)
-		case modelapi.UnknownID:
-			return !slices.Contains(p.objects.unaware(call.Object), m.id)
 		default:
 			return m.health.refusal == modelapi.NoRefusal || m.health.restLeft(now) == 0
 		}

@@ -3,6 +3,7 @@ package pool
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
@@ -31,6 +32,7 @@ type member struct {
 	seed          uint64 // hash of id
 	// backend is the route's entry for a static member, and zero for any other.
 	backend routing.Backend
+	account issuers.Account
 	models  modelSet
 	quotas  memberQuotas
 	cache   promptcache.Backend

@@ -61,6 +61,9 @@ func (p *pool) awaitsList(m *member, call *placement.Call, now time.Time) bool {
 	if call == nil || call.Model == "" || len(p.members) == 1 {
 		return false
 	}
+	if call.NamesState() && m.awaitsIdentity(now) {
+		return true
+	}
 	d := &m.discovery
 	return d.pending(now) || d.unreachable && m.awaitsProbe() && now.Sub(d.checkedAt) > stillDown
 }

@@ -1,79 +1,64 @@
 package pool
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-const (
-	// objectsPerGeneration is the least number of objects that a pool remembers. Twice as many take about 10 MB.
-	objectsPerGeneration = 50_000
-	// unknownIssuer is the job.Call.Issuer of a call that may have to ask each member for its object.
-	unknownIssuer = "?"
-)
+// This file connects the members to package issuers, which has the policy.
 
-// objects remembers which member has each response, conversation, file or batch, by the hash of its ID. It is only a cache. A member
-// that does not know an ID has executed nothing, so after a restart a call finds its object by trying each member.
-type objects struct{ recent, older map[uint64]object }
+// unknownIssuer is the job.Call.Issuer of a call that may have to ask each member for its state.
+const unknownIssuer = "?"
 
-type object struct {
-	issuer  string   // "" if it is not known
-	unaware []string // the members that have not known the ID
-}
-
-// objectOf returns the job.Call.Object of an ID.
-func objectOf(id string) uint64 {
-	sum := sha256.Sum256([]byte(id))
-	return binary.BigEndian.Uint64(sum[:]) | 1
-}
-
-func (os *objects) get(hash uint64) object {
-	if o, ok := os.recent[hash]; ok {
-		return o
-	}
-	return os.older[hash]
-}
-
-func (os *objects) issuer(hash uint64) string    { return os.get(hash).issuer }
-func (os *objects) unaware(hash uint64) []string { return os.get(hash).unaware }
-
-func (os *objects) set(hash uint64, o object) {
-	if os.recent == nil || len(os.recent) >= objectsPerGeneration {
-		os.older, os.recent = os.recent, make(map[uint64]object)
-	}
-	os.recent[hash] = o
-}
-
-// unknownAt records that a member does not know an object.
-func (os *objects) unknownAt(hash uint64, member string) {
-	if o := os.get(hash); !slices.Contains(o.unaware, member) {
-		o.unaware = append(slices.Clone(o.unaware), member)
-		os.set(hash, o)
+// Describe implements issuers.Member.
+func (m *member) Describe() issuers.Backend {
+	return issuers.Backend{
+		Account: m.account, Server: m.server.identified, IgnoresIDs: m.server.ignoresIDs,
+		Remote: !isLocal(m), Down: m.health.down(), SpillAfter: m.backend.SpillAfter,
 	}
 }
 
-// holders returns the members that may have the object of a call, given its issuer. Replicas may share a database, and API keys an
-// account, so a call tries those members once before it waits for an issuer that is down.
-func (p *pool) holders(issuer *member, call *placement.Call, now time.Time) []*member {
+// issuerOf returns the member that is known to have some state, or nil.
+func (p *pool) issuerOf(k issuers.Key) *member {
+	account := p.issuers.Issuer(k)
+	if at := slices.IndexFunc(p.members, func(m *member) bool { return m.account == account }); at >= 0 {
+		return p.members[at]
+	}
+	return nil
+}
+
+// holders returns the members that may have the stored object of a call, or nil unless its issuer is known. Replicas may share a
+// database, and API keys an account, so a call tries those members once before it waits for an issuer that is down.
+func (p *pool) holders(call *placement.Call, now time.Time) []*member {
+	k := call.Object
+	if !k.NamesState() || k.Kind() == issuers.Content {
+		return nil
+	}
+	issuer := p.issuerOf(k)
+	if issuer == nil || !isLocal(issuer) && !call.MayCross {
+		return nil
+	}
 	if issuer.health.down() {
-		unaware := p.objects.unaware(call.Object)
 		untried := only(withModel(p.reachable(call, now), call, now), func(m *member) bool {
-			return m.resembles(issuer) && !m.health.down() && !m.refusesModel(call, now) && !slices.Contains(unaware, m.id)
+			available := !m.health.down() && !m.refusesModel(call, now) && !p.issuers.HasRefused(k, m.account)
+			return available && m.resembles(issuer) && m.Describe().Ignores(k) == issuer.Describe().Ignores(k)
 		})
 		if len(untried) > 0 {
 			return untried
 		}
 	}
-	return []*member{issuer}
+	ofAccount := only(p.members, func(m *member) bool { return m.account == issuer.account })
+	return prefer(ofAccount, func(m *member) bool { return m.mayServe(call.Model) })
 }
 
 // resembles reports whether two members have the same URL, or differ in nothing else. Another kind of server might ignore an ID that
@@ -83,15 +68,32 @@ func (m *member) resembles(other *member) bool {
 	return a.URL == b.URL || a.APIKey == b.APIKey && a.SpillAfter == b.SpillAfter && maps.Equal(a.Models, b.Models)
 }
 
-// Locate implements routes.Pools. Of several objects, the first whose issuer is known decides.
-func (r *Registry) Locate(q *job.Request) error {
-	var named []uint64
-	for _, id := range modelapi.NamedIDs(q.URL, q.Body) {
-		named = append(named, objectOf(id))
+// bindsContent reports whether it matters which member has produced some content. It does not among inference servers.
+func (p *pool) bindsContent() bool {
+	return len(p.members) > 1 && slices.ContainsFunc(p.members, func(m *member) bool { return isLocal(m) && !m.server.identified })
+}
+
+// keysOf returns the keys of the state that a request depends on. They are all Content, one Home, or stored objects.
+func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
+	ids, marks := modelapi.NamedState(q.URL, content)
+	for _, id := range ids {
+		keys = append(keys, issuers.OfID(id))
 	}
+	for _, mark := range marks {
+		keys = append(keys, issuers.OfContent(mark))
+	}
+	if keys == nil && modelapi.AddressesUploads(q.URL) {
+		keys = append(keys, issuers.OfUser(q.UserID))
+	}
+	return keys
+}
+
+// Locate implements routes.Pools.
+func (r *Registry) Locate(q *job.Request, content []byte) error {
+	keys := keysOf(q, content)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, call := r.pools[q.PoolID], q.Call
+	e, call, now := r.pools[q.PoolID], q.Call, time.Now()
 	if e == nil {
 		e = new(entry)
 	}
@@ -101,15 +103,42 @@ func (r *Registry) Locate(q *job.Request) error {
 	if len(e.members) > 0 && !slices.ContainsFunc(e.members, mayServe) {
 		return fault.New(fault.NotFound, "no backend of route %q lists the model %q; they list %.500s", q.Route, call.Model, e.configuredModels())
 	}
-	r.learnModels(&e.pool, call.Model, q, time.Now())
-	if len(named) == 0 {
+	r.learnModels(&e.pool, call.Model, q, now)
+	if keys == nil || !e.bind(q, keys) || call.Model == "" {
 		return nil
 	}
-	call.Object, call.Issuer = named[0], unknownIssuer
-	if at := slices.IndexFunc(named, func(hash uint64) bool { return e.objects.issuer(hash) != "" }); at >= 0 {
-		call.Object, call.Issuer = named[at], e.objects.issuer(named[at])
+	r.identifyAll(&e.pool, now)
+	checksID := func(m *member) bool { return mayServe(m) && !m.Describe().Ignores(issuers.Key(call.Object)) }
+	if call.Crossed && call.Issuer == unknownIssuer && !slices.ContainsFunc(e.members, checksID) { // its own region goes on searching
+		return fault.New(fault.NotFound, "no backend of route %q stores the object that the call names", q.Route)
 	}
 	return nil
+}
+
+// bind sets the state and its issuer in the Call of a request, and reports whether it has. Of several keys, the first whose issuer is
+// known decides.
+func (p *pool) bind(q *job.Request, keys []issuers.Key) bool {
+	switch keys[0].Kind() {
+	case issuers.Content:
+		if !p.bindsContent() {
+			return false
+		}
+	case issuers.Home: // other APIs also have /files, and their replicas share a database
+		if !routing.UsesBackendKeys(q) && !slices.ContainsFunc(p.members, (*member).hasList) {
+			return false
+		}
+	}
+	for _, k := range keys {
+		if issuer := p.issuerOf(k); issuer != nil {
+			q.Call.Object, q.Call.Issuer = uint64(k), issuer.id
+			return true
+		}
+	}
+	if p.issuers.Issuer(keys[0]) != 0 {
+		p.issuers.Forget(keys[0])
+	}
+	q.Call.Object, q.Call.Issuer = uint64(keys[0]), unknownIssuer
+	return true
 }
 
 func (p *pool) configuredModels() string {
@@ -120,8 +149,43 @@ func (p *pool) configuredModels() string {
 	return strings.Join(slices.Sorted(maps.Keys(all)), ", ")
 }
 
-// issued records that the member of a lease has issued an ID.
-func (l *lease) issued(id string) {
-	hash := objectOf(id)
-	l.registry.update(l.want.Pool, func(p *pool, _ time.Time) { p.objects.set(hash, object{issuer: l.member.id}) })
+// FoundID implements modelapi.StateRecorder.
+func (l *lease) FoundID(id string) { l.found(issuers.OfID(id)) }
+
+// FoundContent implements modelapi.StateRecorder.
+func (l *lease) FoundContent(mark string) { l.found(issuers.OfContent(mark)) }
+
+func (l *lease) found(k issuers.Key) {
+	l.registry.update(l.want.Pool, func(p *pool, _ time.Time) { p.issuers.Found(k, l.account) })
+}
+
+// mayLackState reports whether an error that does not say so may mean that the member lacks the state of a call. Providers word that
+// in many ways, so only the status counts.
+func (l *lease) mayLackState(status int) bool {
+	if modelapi.LacksEndpoint(status) {
+		return true
+	}
+	modelAPI := l.want.Call.Model != "" || l.backend.APIKey != ""
+	return modelAPI && (status == http.StatusBadRequest || status == http.StatusForbidden || status == http.StatusUnprocessableEntity)
+}
+
+// searchOn records that the member has refused the state of a call, and reports whether another member should get the call. certain
+// is set if the error says that the member lacks the state. The caller holds Registry.mu.
+func (l *lease) searchOn(certain bool, now time.Time) bool {
+	p, call := l.pool, l.want.Call
+	k := call.Object
+	if p.issuers.Issuer(k) == l.account {
+		if certain {
+			p.issuers.Forget(k)
+		}
+		if !certain || k.Kind() != issuers.Content { // the call has another fault, or its object is deleted
+			return false
+		}
+	}
+	p.issuers.Refused(k, l.account, certain)
+	untried := func(m *member) bool {
+		alike := k.Kind() == issuers.Content && m.server.identified && l.member.server.identified
+		return !alike && !p.issuers.HasRefused(k, m.account)
+	}
+	return slices.ContainsFunc(p.candidates(call, now), untried) || p.issuers.EndSearch(k, certain)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 )
 
@@ -19,7 +20,7 @@ type pool struct {
 	blocked bool
 	// servesModels is set once the members' model lists are needed.
 	servesModels bool
-	objects      objects
+	issuers      issuers.Table
 	work         work
 	prompts      promptcache.Scheduler
 
@@ -48,6 +49,7 @@ func (p *pool) find(id string) *member {
 func (p *pool) add(m *member) {
 	sum := sha256.Sum256([]byte(m.id))
 	m.seed = binary.BigEndian.Uint64(sum[:])
+	m.account = issuers.AccountOf(m.id, "") // until configure, for a static member
 	i, _ := p.index(m.id)
 	p.members = slices.Insert(p.members, i, m)
 }

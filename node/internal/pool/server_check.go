@@ -13,6 +13,9 @@ import (
 // serverState says whether a static member is an inference server. Its model list shows that.
 type serverState struct {
 	identified bool
+	ignoresIDs bool // see modelapi.IgnoresIDs
+	// neededUntil is set once a call names state. Such calls wait for the list until then.
+	neededUntil time.Time
 	// A member whose models are configured has its list fetched only for this. askAt is when that is due, unless answered is set.
 	askAt    time.Time
 	retry    time.Duration
@@ -22,8 +25,8 @@ type serverState struct {
 // identify records what a model list says about the member. A server of one's own is limited by its concurrency, also if it needs
 // an API key.
 func (m *member) identify(list []modelapi.Model) {
-	m.server.identified = modelapi.FromServer(list)
 	m.cache.Exclusive = modelapi.FromLlamaCpp(list)
+	m.server.identified, m.server.ignoresIDs = modelapi.FromServer(list), modelapi.IgnoresIDs(list)
 	m.setSearch()
 }
 
@@ -36,11 +39,29 @@ func (m *member) lacksLimit() bool {
 	return !m.backend.Adaptive && m.backend.MaxConcurrent == 0 && m.backend.SpillAfter == 0
 }
 
+// identifyAll has the members with configured models identified, because a server might ignore the state that a call names. The caller
+// holds r.mu.
+func (r *Registry) identifyAll(p *pool, now time.Time) {
+	for _, m := range p.members {
+		if s := &m.server; len(p.members) > 1 && isLocal(m) && m.backend.Models != nil && !s.answered {
+			if s.neededUntil.IsZero() {
+				s.neededUntil = now.Add(listTimeout)
+			}
+			r.wakeChecks()
+		}
+	}
+}
+
+// awaitsIdentity reports whether a call that names state must not go to the member yet.
+func (m *member) awaitsIdentity(now time.Time) bool {
+	return !m.server.answered && !m.health.down() && now.Before(m.server.neededUntil)
+}
+
 // dueServerCheck returns the check that identifies a member or reads the size of its cache, if one is due. The caller holds r.mu.
 func (r *Registry) dueServerCheck(id string, m *member, now time.Time) func(context.Context) {
 	switch s := &m.server; {
 	case !m.static || !isLocal(m) || m.health.down():
-	case !m.learnsModels() && !s.answered && (m.lacksLimit() || m.cache.HadLongPrompt()):
+	case !m.learnsModels() && !s.answered && (m.lacksLimit() || m.cache.HadLongPrompt() || !s.neededUntil.IsZero()):
 		if now.Before(s.askAt) {
 			return nil
 		}

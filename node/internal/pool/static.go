@@ -1,9 +1,11 @@
 package pool
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
@@ -67,6 +69,7 @@ func (m *member) configure(b routing.Backend) {
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS
+	m.account = issuers.AccountOf(fmt.Sprint(b.URL, " ", b.Address, " ", b.Region), string(b.APIKey))
 	m.slots.declared = b.MaxConcurrent
 	m.setSearch()
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
@@ -21,7 +22,7 @@ func (w *waiter) checkHold(now time.Time) (held bool) {
 // ownBackendsHeld reports whether the backends that may serve the call are down, although its pool has others.
 func (w *waiter) ownBackendsHeld(limit time.Duration) bool {
 	return w.route.Pool != "" && w.service.cfg.Pools.Holding(&placement.Call{
-		Pool: w.route.Pool, Model: w.call.Model, LimitKey: w.limitKey, Object: w.call.Object,
+		Pool: w.route.Pool, Model: w.call.Model, LimitKey: w.limitKey, Object: issuers.Key(w.call.Object),
 		Priority: w.lane.Tenant.Name().Priority, MayCross: w.route.Pool == w.route.Name && !w.call.Crossed,
 	}, limit)
 }

@@ -60,8 +60,9 @@ type Pools interface {
 	SetRoutes(routes routing.Table)
 	// Holding reports whether a call waits under hold_while_down for members that are down.
 	Holding(call *placement.Call, limit time.Duration) bool
-	// Locate sets the object and its issuer in the Call of a request. The error is a fault: no backend may serve the model.
-	Locate(q *job.Request) error
+	// Locate sets the object and its issuer in the Call of a request. content is its decoded body. The error is a fault: no backend
+	// may serve the call.
+	Locate(q *job.Request, content []byte) error
 	// Models returns the models of all backends of a request's pool, sorted by their names on the route.
 	Models(ctx context.Context, q *job.Request) []modelapi.Model
 	// Backends describes the members of a pool, with their quotas for the API keys and models of rows.
@@ -186,17 +187,12 @@ func (r Result) Close(ctx context.Context, delivered bool) {
 //
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
 func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, sub intake.Submission) (Result, error) {
-	q := sub.Request
-	client.prompt = s.inspect(route, q, client)
-	if e := client.hop; e != nil {
-		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
+	prompt, err := s.inspect(route, sub.Request, client)
+	if err != nil {
+		s.metrics.count(route, Result{}, err)
+		return Result{}, err
 	}
-	if route.Pool != "" {
-		if err := s.cfg.Pools.Locate(q); err != nil {
-			s.metrics.count(route, Result{}, err)
-			return Result{}, err
-		}
-	}
+	client.prompt = prompt
 	res, err := s.start(ctx, route, client, sub)
 	w := res.waiter
 	if err == nil && res.Response == nil && !w.async {

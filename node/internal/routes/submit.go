@@ -13,24 +13,29 @@ import (
 )
 
 // inspect sets the job.Call of a request. It decodes a compressed body within the memory budget, if anything reads it. It returns the
-// prompt of a waiting client's call if the queue schedules by that.
-func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) *promptcache.Call {
+// prompt of a waiting client's call if the queue schedules by that. The error is that of Pools.Locate.
+func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (prompt *promptcache.Call, err error) {
 	tenantHints := s.cfg.Queue.HintsPerTenant(q.Target()) // also makes the target known to the queue
 	encoding, _ := q.Header("Content-Encoding")
-	if encoding != "" && route.Pool == "" && !llm.UsesTokens(q.Method, q.URL) {
-		q.Call = route.Inspect(q, nil, client.Session, tenantHints)
-		return nil
+	var content []byte
+	if encoding == "" || route.Pool != "" || llm.UsesTokens(q.Method, q.URL) {
+		var release func()
+		content, release = s.decoding.Content(q.Body, encoding)
+		defer release()
 	}
-	content, release := s.decoding.Content(q.Body, encoding)
-	defer release()
 	q.Call = route.Inspect(q, content, client.Session, tenantHints)
-	if !q.Relayed || !placement.NeedsHash(q) {
-		return nil
+	if e := client.hop; e != nil {
+		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
 	}
-	if _, followed := s.cfg.Queue.PromptCache(q.Target()); !followed {
-		return nil
+	if route.Pool != "" {
+		err = s.cfg.Pools.Locate(q, content)
 	}
-	return placement.NewPrompt(q, content)
+	if err == nil && q.Relayed && placement.NeedsHash(q) {
+		if _, followed := s.cfg.Queue.PromptCache(q.Target()); followed {
+			prompt = placement.NewPrompt(q, content)
+		}
+	}
+	return prompt, err
 }
 
 // start finds or submits the job of a request. The result has a response if that job has already ended.
