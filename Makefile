@@ -177,6 +177,7 @@ e2e-inference: ## Overload a real inference server directly, through HAProxy and
 e2e-batch: build ## Run batches through kills, restarts, a lost disk and a restore, and on a real inference server beside a chat.
 	.ci/valkey
 	bin/aquifer-scenario batches
+	.ci/e2e-tables
 	.ci/e2e-batch
 
 e2e-backends: ## Run routes over several API keys, models and prices, beside LiteLLM's proxy; needs Linux.

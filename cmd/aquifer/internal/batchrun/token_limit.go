@@ -116,7 +116,8 @@ func servesUnder(c completion, earlier, current int64) bool {
 	case tokens == nil:
 		return current == 0 || earlier > 0 && earlier < current
 	}
-	reachedLimit := earlier > 0 && *tokens == earlier // the rows of v0.4.0 have no other sign
+	_, reason := c.text()
+	reachedLimit := reason == "" && earlier > 0 && *tokens == earlier // the rows of v0.4.0 have no other sign
 	return !reachedLimit && (current == 0 || *tokens <= current)
 }
 
