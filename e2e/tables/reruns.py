@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pandas as pd
+
 from provider import Provider
 
 ROWS = 300

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"regexp"
@@ -103,10 +104,16 @@ func openTable(file *bufio.Reader, columns []string, limit int) (tableReader, er
 	if err != nil {
 		return nil, err
 	}
-	if head, _ := text.Peek(4096); jsonStart.Match(head) {
+	head, _ := text.Peek(4096)
+	if jsonStart.Match(head) {
 		return newJSONReader(text, columns[0]), nil
 	}
-	return newCSVReader(text, columns, limit)
+	first, rest, _ := strings.Cut(string(head), "\n")
+	table, err := newCSVReader(text, columns, limit)
+	if err != nil && strings.IndexAny(first, "#/`") == 0 && jsonStart.MatchString(rest) {
+		err = fmt.Errorf("a JSON file must start with its first row, got %.32q", first)
+	}
+	return table, err
 }
 
 // member is a member of a JSON object.

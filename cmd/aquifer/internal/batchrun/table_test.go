@@ -117,6 +117,7 @@ func TestBadTablesAreRefused(t *testing.T) {
 	}{
 		{`{"text":"a"}` + "\n" + `{"txet":"b"}`, "o", summarize, `line 2: the row must have the field "text", got the fields ["txet"]`},
 		{`{"text":"a"} {"text":"b"}`, "o", summarize, "line 1: the object must end its line"},
+		{"# prompts\n" + `{"text":"a"}`, "o", summarize, `must start with its first row, got "# prompts"`},
 		{`["a"]`, "o", summarize, "row 1: a row must be a JSON object"},
 		{`{"question":"a"}`, "o", plain, `must have prompt or messages, got the fields ["question"]`},
 		{`{"messages":["a"]}`, "o", plain, "messages must be an array of objects with a role"},
