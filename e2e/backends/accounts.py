@@ -73,11 +73,11 @@ class Uploader:
                 self.error = str(error.code)
 
 
-async def measure(programs: rig.Programs, binary: Path, work: list[Work], header: str) -> list[object]:
+async def measure(programs: rig.Programs, binary: Path, work: list[Work]) -> list[object]:
     """Does the work on two accounts, and returns its columns. The node is killed halfway."""
     started = time.monotonic()
     async with rig.provider(programs, QUOTAS, accounts="true", latency="100ms") as provider:
-        backends = [{"url": provider.url, "api_key_env": name, "api_key_header": header} for name in ("A", "B")]
+        backends = [{"url": provider.url, "api_key_env": name} for name in ("A", "B")]
         with tempfile.TemporaryDirectory(prefix="aquifer-backends-") as data:
             env = {"DB_PATH": f"{data}/db", "A": "key-a", "B": "key-b"}
             for _ in range(2):
@@ -89,12 +89,12 @@ async def measure(programs: rig.Programs, binary: Path, work: list[Work], header
 
 async def rows(programs: rig.Programs, binary: Path, label: str) -> list[list[object]]:
     progress(f"{binary.name}, accounts")
-    workloads: dict[str, tuple[list[Work], str]] = {
-        "`encrypted_content`": ([Conversation(store=False) for _ in range(CONVERSATIONS)], "Authorization"),
-        "`rs_` IDs": ([Conversation(store=True) for _ in range(CONVERSATIONS)], "Authorization"),
-        "uploads": ([Uploader(f"user-{number}") for number in range(USERS)], "X-Goog-Api-Key"),
+    workloads: dict[str, list[Work]] = {
+        "`encrypted_content`": [Conversation(store=False) for _ in range(CONVERSATIONS)],
+        "`rs_` IDs": [Conversation(store=True) for _ in range(CONVERSATIONS)],
+        "uploads": [Uploader(f"user-{number}") for number in range(USERS)],
     }
-    results = await asyncio.gather(*(measure(programs, binary, *workload) for workload in workloads.values()))
+    results = await asyncio.gather(*(measure(programs, binary, work) for work in workloads.values()))
     return [[name + label, *columns] for name, columns in zip(workloads, results, strict=True)]
 
 

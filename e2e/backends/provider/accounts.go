@@ -24,8 +24,8 @@ type accounts struct {
 
 func (a *accounts) register(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/responses", a.limited(a.reason))
-	mux.HandleFunc("POST /upload/v1beta/files", a.limited(a.upload))
-	mux.HandleFunc("POST /v1beta/models/", a.limited(a.generateContent))
+	mux.HandleFunc("POST /upload/v1/files", a.limited(a.upload))
+	mux.HandleFunc("POST /v1/models/{call}", a.limited(a.generateContent))
 }
 
 // limited charges every request to the quota of its API key, also one that is then refused.
