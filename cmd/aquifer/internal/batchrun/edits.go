@@ -77,7 +77,11 @@ func (f *tableFormat) importRowEdits(m *importer, rows *rowMatcher, id string, r
 			edits[name] = r[name]
 		}
 	}
-	return m.journal.setEdits(rows.match(id, r), edits)
+	k := rows.match(id, r)
+	if len(edits) == 0 && id == "" && r[errorColumn+f.suffix].isBlank() { // a workbook keeps the rows past Options.Limit, without edits
+		return nil
+	}
+	return m.journal.setEdits(k, edits)
 }
 
 // rowMatcher finds the input's row for a row of the previous output, which the user may have sorted.

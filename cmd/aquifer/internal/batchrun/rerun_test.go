@@ -1,6 +1,7 @@
 package batchrun
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+	"github.com/xuri/excelize/v2"
 )
 
 // workspace runs batches against one output. Its model answers in upper case, and uses a token for each byte.
@@ -143,6 +145,23 @@ func TestEditsSurviveASortATrialAndAnotherPrompt(t *testing.T) {
 	w.expect("id answer mine", "/fixed/first")
 }
 
+func TestATrialOnAWorkbookKeepsTheEditsOfItsOtherRows(t *testing.T) {
+	w := newWorkspace(t, "out.xlsx")
+	all := workbookOf([]any{"text"}, []any{"a"}, []any{"b"})
+	w.run(all, "a b")
+	book, err := excelize.OpenFile(w.Output)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = book.SetSheetCol("Data", "G1", &[]string{"mine", "first", "second"})
+	_ = book.Save()
+	w.Prompt.Template, w.Limit = "x{text}", 1
+	w.run(all, "xa")
+	w.Limit = 0
+	w.run(all, "xb")
+	w.expect("answer mine", "XA/first XB/second")
+}
+
 func TestAFieldThatTheUserAddsToJSONLinesStays(t *testing.T) {
 	w := newWorkspace(t, "out.jsonl")
 	const all = `{"text":"a"}` + "\n" + `{"text":"b"}`
@@ -204,6 +223,6 @@ func TestDryRunChangesNothing(t *testing.T) {
 		}
 		_ = os.Remove(w.Output)
 	}
-	_ = os.WriteFile(w.Output, written[:strings.Index(string(written), "\n")+1], 0o600)
+	_ = os.WriteFile(w.Output, written[:bytes.IndexByte(written, '\n')+1], 0o600)
 	w.run("text\na\n", "")
 }

@@ -142,13 +142,15 @@ type workbookWriter struct {
 }
 
 func newWorkbookWriter(w io.Writer, columns []string, input tableReader) (*workbookWriter, error) {
+	b, header := &workbookWriter{w: w}, 0
 	if in, ok := input.(*workbookReader); ok {
-		b := &workbookWriter{w: w, book: in.book, sheet: in.sheet, present: len(in.names)}
-		return b, b.write(headerRow(columns), in.header)
+		b.book, b.sheet, b.present, header = in.book, in.sheet, len(in.names), in.header
+	} else {
+		b.book = excelize.NewFile()
+		b.sheet = b.book.GetSheetName(0)
 	}
-	book := excelize.NewFile()
-	b := &workbookWriter{w: w, book: book, sheet: book.GetSheetName(0)}
-	return b, b.write(headerRow(columns), 0)
+	err := b.write(headerRow(columns), header)
+	return b, err
 }
 
 func (b *workbookWriter) write(row []cell, line int) error {
