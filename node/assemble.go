@@ -373,7 +373,7 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 	p.clients = n.newRelay()
 	w := worker.New(worker.Config{
 		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients,
-		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, NodeID: n.cfg.NodeID,
+		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, ReserveResult: p.reserveResult, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		Policy: worker.Policy{

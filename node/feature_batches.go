@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -18,6 +19,7 @@ func (n *Node) addBatches(p *parts) {
 		IDs:     job.IDs{Tag: n.cfg.nodeTag(), Rand: n.deps.Rand},
 		Memory:  p.gate, MaxLineCharge: p.gate.Available() / 2, // nothing is reserved yet
 		Routes: n.via.Load(), Admit: p.gate.Admit, Cancel: p.canceller.CancelWaiting, Forecast: p.jobs.Forecast, Logger: n.deps.Logger,
+		Space: func() space.Readings { return n.batchSpace(p) }, Path: n.cfg.DBPath, Suspend: p.jobs.SetSuspended,
 	}
 	c.Records.Importer, _ = p.local.(handoff.Importer)
 	c.Records.Deleter, _ = p.local.(store.Deleter)
@@ -35,6 +37,19 @@ func (n *Node) addBatches(p *parts) {
 	p.register(f)
 }
 
+// batchSpace returns the room that the node has for batch data.
+func (n *Node) batchSpace(p *parts) space.Readings {
+	view := p.gate.View()
+	r := space.Readings{Node: n.cfg.NodeID, Store: space.Gauge{Used: view.DBBytes, Limit: view.DBMaxBytes}, Full: storeFull(p.local)}
+	if free, volume, err := n.diskSpace(); err == nil {
+		r.Free, r.Volume = free, volume
+	}
+	if p.replicator != nil {
+		r.Valkey.Used, r.Valkey.Limit = p.replicator.Memory()
+	}
+	return r
+}
+
 // The service submits jobs, so it is built after the parts that call the following methods.
 
 // delayedUserJobs returns the number of delayed jobs without the headers of running batches, which are stored as such.
@@ -49,9 +64,13 @@ func (p *parts) delayedUserJobs() int {
 func (p *parts) jobJoined(j *job.Job) { p.batches.Joined(j) }
 
 func (p *parts) jobFinished(s job.Snapshot) {
-	if line := s.Job.Request.BatchLine; line != nil {
-		p.batches.Finished(line)
+	if s.Job.Request.BatchLine != nil {
+		p.batches.Finished(s)
 	}
+}
+
+func (p *parts) reserveResult(ctx context.Context, j *job.Job) (release func(), ok bool) {
+	return p.batches.ReserveResult(ctx, j)
 }
 
 func (p *parts) storeRest(ctx context.Context, j *job.Job, rest io.Reader) (string, int64, error) {

@@ -71,6 +71,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /routes":               {"GET /routes?user_id=bob", "", 403, otherUser},
 		"GET /cluster/owner":        {"GET /cluster/owner?user_id=bob", "", 403, otherUser},
 		"GET /batches":              {"GET /batches?user_id=bob", "", 403, otherUser},
+		"GET /files":                {"GET /files?user_id=bob", "", 403, otherUser},
 		"/via/":                     {"GET /via/unknown/", "", 403, otherUser},
 		"GET /websocket":            {"GET /websocket?key=00", "", 403, "by session_id"},
 		"GET /websocket/transcript": {"GET /websocket/transcript?key=00", "", 403, "by session_id"},
@@ -91,7 +92,8 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 			continue
 		case strings.Contains(rt.Pattern, " /jobs/{id}"):
 			a = attempt{strings.Replace(rt.Pattern, "{id}", id, 1), "", 404, `{"error":"job not found: ` + id + `"}`}
-		case strings.Contains(rt.Pattern, " /batches/{id}"): // see TestOperatorRoutesConfineUserTokensToTheirBatches in nodetest
+		case strings.Contains(rt.Pattern, " /batches/{id}"), rt.Pattern == "DELETE /files/{id}":
+			// see TestOperatorRoutesConfineUserTokensToTheirBatches in nodetest
 			continue
 		case !listed:
 			t.Errorf("%s serves user tokens, and has no case in this test", rt.Pattern)

@@ -38,7 +38,18 @@ type File struct {
 	Filename  string `json:"filename"`
 	Purpose   string `json:"purpose"`
 	Status    string `json:"status"`
+
+	Aquifer FileDetails `json:"aquifer"`
 }
+
+// FileDetails is what a node adds to OpenAI's file object.
+type FileDetails struct {
+	Route  string `json:"route"`
+	UserID string `json:"user_id"`
+}
+
+// NoSpace starts Details.Waiting while the node could not keep the results of further lines.
+const NoSpace = "no space for results"
 
 // Batch is the state of a batch. Its times are in Unix seconds.
 type Batch struct {

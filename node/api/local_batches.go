@@ -75,5 +75,7 @@ func (h *handler) batchRoutes() []mux.Route {
 		declare("POST /batches/{id}/cancel", mux.UserInHandler, h.Batches.Cancel),
 		declare("GET /batches/{id}/results", mux.UserInHandler, h.Batches.Results),
 		declare("DELETE /batches/{id}", mux.UserInHandler, h.Batches.Delete),
+		declare("GET /files", mux.UserParam, h.Batches.ListFiles),
+		declare("DELETE /files/{id}", mux.UserInHandler, h.Batches.DeleteFile),
 	}
 }

@@ -63,6 +63,12 @@ func TestOperatorRoutesConfineUserTokensToTheirBatches(t *testing.T) {
 		with(bobsToken).do("GET /batches", "").want(t, 200, `"data":[]`)
 		with(adasToken).do("GET /batches", "").want(t, 200, id)
 		with("admin-token").do("GET /batches", "").want(t, 200, id)
+		file := sdk.batch(id).InputFileID
+		with(bobsToken).do("GET /files", "").want(t, 200, `"data":[]`)
+		with(bobsToken).do("DELETE /files/"+file, "").want(t, 404, file)
+		with("api-token").do("GET /files", "").want(t, 403, "admin token")
+		with("admin-token").do("GET /files", "").want(t, 200, file)
+		with("admin-token").do("DELETE /files/"+file, "").want(t, 200, `"deleted":true`)
 		with(adasToken).do("DELETE /batches/"+id, "").want(t, 409, "")
 		with(adasToken).do("POST /batches/"+id+"/cancel", "").want(t, 200, `"status":"cancelling"`)
 		with(adasToken).await(id)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"io"
 	"math/rand/v2"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
@@ -28,6 +30,15 @@ func (m *batchLineMode) request(run *jobRun) {
 		}
 	}
 	m.queuedMode.request(run)
+}
+
+// holdLine returns a line to the queue before its attempt. It writes to the store only if it must, because the disk may be full.
+func (w *Worker) holdLine(ctx context.Context, run *jobRun) queue.Verdict {
+	if alreadyStarted(run.turn) {
+		return w.requeueUnsent(ctx, run.Job)
+	}
+	w.Wake(time.UnixMilli(run.Job.Deadline)) // the scheduler may have skipped the deadline while the job held its permit
+	return queue.Unsent
 }
 
 // decide treats an unreachable target like one that throttles, so that an outage delays a batch instead of failing its lines.

@@ -60,6 +60,9 @@ type Config struct {
 	// StoreRest stores what a response to a batch's line has beyond the job's result, and returns its name and size. If it is nil,
 	// such a response is truncated.
 	StoreRest func(ctx context.Context, j *job.Job, rest io.Reader) (name string, bytes int64, err error)
+	// ReserveResult is called before a batch's line is sent. If it reports false, it has suspended the job, because the result could
+	// not be kept. Otherwise release is called once the outcome is recorded. ReserveResult may be nil.
+	ReserveResult func(ctx context.Context, j *job.Job) (release func(), ok bool)
 	// Wake is called with the time of each retry or deadline that the scheduler must handle.
 	Wake   func(at time.Time)
 	Logger *slog.Logger
@@ -122,6 +125,13 @@ func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *
 	run.mode = w.chooseMode(run, direct)
 	if run.mode == nil {
 		return w.discardTentative(ctx, run)
+	}
+	if run.Job.Request.BatchLine != nil && w.ReserveResult != nil {
+		release, ok := w.ReserveResult(ctx, run.Job)
+		if !ok {
+			return w.holdLine(ctx, run)
+		}
+		defer release()
 	}
 	if !alreadyStarted(t) {
 		if err := w.begin(ctx, run); err != nil {

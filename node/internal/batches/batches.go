@@ -54,6 +54,11 @@ func (s *Service) Create(ctx context.Context, spec Spec) (batchwire.Batch, error
 	if err != nil {
 		return batchwire.Batch{}, err
 	}
+	s.refreshUsage(ctx, true)
+	defer s.usage.Open(id, h.Owner.User)()
+	if err := s.usage.Grow(s.Space(), id, h.Owner.User, h.requestBytes(h.Lines)); err != nil {
+		return batchwire.Batch{}, err
+	}
 	record := h.record()
 	if len(h.Invalid) > 0 {
 		err = s.Records.put(ctx, finished(record, time.Now().Add(Retention)))
@@ -61,7 +66,7 @@ func (s *Service) Create(ctx context.Context, spec Spec) (batchwire.Batch, error
 		s.Joined(record)
 	}
 	if err != nil {
-		return batchwire.Batch{}, err
+		return batchwire.Batch{}, s.storeFault(err)
 	}
 	return s.Batch(ctx, spec.Owner, id)
 }

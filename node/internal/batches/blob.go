@@ -6,9 +6,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -47,35 +50,86 @@ func restOf(r *job.Result) blob {
 	return blob{Name: r.Rest, Bytes: r.Length - int64(len(r.Body))}
 }
 
-// StoreRest implements worker.Config.StoreRest.
+// StoreRest implements worker.Config.StoreRest. The response is paid for, so it waits in memory while the disk is full.
 func (s *Service) StoreRest(ctx context.Context, j *job.Job, rest io.Reader) (name string, size int64, err error) {
-	b, err := s.writeBlob(ctx, rest, time.UnixMilli(j.Request.BatchLine.KeepUntil), func(int64) error { return nil })
-	return b.Name, b.Bytes, err
+	w := s.newBlobWriter(time.UnixMilli(j.Request.BatchLine.KeepUntil))
+	for more := true; more && err == nil; {
+		if more, err = w.readPart(rest); err == nil && more {
+			err = w.flush(ctx, partsPerWrite)
+		}
+		if errors.Is(err, store.ErrFull) { // keep reading, because a target closes a connection that stalls
+			err = dispatch.LeaseOf(ctx).Take(ctx, int64(len(w.pending)+1)*partBytes)
+		}
+	}
+	for err == nil && len(w.pending) > 0 {
+		if err = w.flush(ctx, 1); errors.Is(err, store.ErrFull) {
+			ctxtime.Sleep(ctx, spaceInterval)
+			err = ctx.Err()
+		}
+	}
+	if err != nil {
+		s.discard(ctx, w.blob)
+		return "", 0, err
+	}
+	return w.Name, w.Bytes, nil
 }
 
 // writeBlob stores content until the given time. It calls admit with the size of each part. After an error it keeps nothing.
-func (s *Service) writeBlob(ctx context.Context, content io.Reader, until time.Time, admit func(bytes int64) error) (blob, error) {
-	b := blob{Name: rand.Text()}
-	var pending []store.Handed
-	for last := false; !last; {
-		var part bytes.Buffer
-		part.Grow(partBytes + bytes.MinRead)
-		n, err := part.ReadFrom(io.LimitReader(content, partBytes))
-		if err == nil && n > 0 {
-			pending = append(pending, finished(newRecord(b.part(b.Bytes/partBytes), b.Name, part.Bytes()), until))
-			b.Bytes += n
-			err = admit(n)
+func (s *Service) writeBlob(ctx context.Context, content io.Reader, until time.Time, admit func(bytes int64) error) (_ blob, err error) {
+	w := s.newBlobWriter(until)
+	for more := true; more && err == nil; {
+		before := w.Bytes
+		if more, err = w.readPart(content); err == nil {
+			err = admit(w.Bytes - before)
 		}
-		last = n < partBytes
-		if err == nil && (len(pending) == partsPerWrite || last && len(pending) > 0) {
-			pending, err = nil, s.Records.put(ctx, pending...)
-		}
-		if err != nil {
-			s.discard(ctx, b)
-			return blob{}, err
+		if err == nil {
+			err = w.flush(ctx, partsPerWrite)
 		}
 	}
-	return b, nil
+	if err == nil {
+		err = w.flush(ctx, 1)
+	}
+	if err != nil {
+		s.discard(ctx, w.blob)
+		return blob{}, err
+	}
+	return w.blob, nil
+}
+
+// blobWriter stores a new blob.
+type blobWriter struct {
+	blob
+	records *Records
+	until   time.Time
+	pending []store.Handed // the parts that are not stored yet
+}
+
+func (s *Service) newBlobWriter(until time.Time) *blobWriter {
+	return &blobWriter{blob: blob{Name: rand.Text()}, records: &s.Records, until: until}
+}
+
+// readPart adds the next part of content to the pending ones. It reports whether another may follow.
+func (w *blobWriter) readPart(content io.Reader) (more bool, err error) {
+	var part bytes.Buffer
+	part.Grow(partBytes + bytes.MinRead)
+	n, err := part.ReadFrom(io.LimitReader(content, partBytes))
+	if err == nil && n > 0 {
+		w.pending = append(w.pending, finished(newRecord(w.part(w.Bytes/partBytes), w.Name, part.Bytes()), w.until))
+		w.Bytes += n
+	}
+	return n == partBytes, err
+}
+
+// flush stores pending parts for as long as there are at least so many. A part that was not stored stays pending.
+func (w *blobWriter) flush(ctx context.Context, atLeast int) error {
+	for len(w.pending) >= atLeast {
+		n := min(len(w.pending), partsPerWrite)
+		if err := w.records.put(ctx, w.pending[:n]...); err != nil {
+			return err
+		}
+		w.pending = slices.Delete(w.pending, 0, n)
+	}
+	return nil
 }
 
 // discard deletes a blob to which nothing refers. If that fails, the blob stays until it expires.

@@ -20,8 +20,9 @@ const (
 // markDeleted stores a tombstone for id, which is o or one of its result files, and has all nodes delete the data.
 func (s *Service) markDeleted(ctx context.Context, o *object, id string) error {
 	if err := s.Records.put(ctx, o.tombstone(id)); err != nil {
-		return err
+		return s.storeFault(err)
 	}
+	s.usage.expire()
 	chans.Notify(s.cleanupDue)
 	_ = s.onPeers(func(ask asker) error { // a peer that misses this finds the tombstone at its next cleanup
 		_, err := ask(ctx, query{CleanUp: true})

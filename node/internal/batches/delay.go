@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // stalledAfter is how long no line must have finished before a batch says why.
@@ -51,4 +52,21 @@ func (d *driver) describe(ctx context.Context) {
 	case !last.MaybeExecuted:
 		d.Waiting = batchwire.Unreachable + ": " + string(last.Error)
 	}
+}
+
+// withLackOfSpace returns a job as it is, unless it is the header of a batch that waits for space. Its progress then says so. A
+// driver cannot save that reason on a full disk.
+func (s *Service) withLackOfSpace(record job.Snapshot) job.Snapshot {
+	if record.Job == nil || record.Job.Request.UserID != headersUser || record.State.Phase().Ended() {
+		return record
+	}
+	o, err := decodeObject(record)
+	if err != nil || o.CancellingAt != 0 {
+		return record
+	}
+	if e, ok := errors.AsType[*fault.Error](s.usage.Check(s.Space(), o.Owner.User, 0)); ok {
+		o.Waiting = batchwire.NoSpace + ": " + e.Detail
+		record.State.Progress = encode(&o.progress)
+	}
+	return record
 }

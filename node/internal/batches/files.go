@@ -14,29 +14,34 @@ import (
 
 // Upload describes a new input file.
 type Upload struct {
-	Owner Owner
-	Name  string
-	Keep  time.Duration // 0 means Retention
+	Name string
+	Keep time.Duration // 0 means Retention
 }
 
 // Upload stores content as an input file. It calls describe after the content, because the fields of a form may follow its file.
 // After any error, the node keeps nothing of the file.
-func (s *Service) Upload(ctx context.Context, content io.Reader, describe func() (Upload, error)) (batchwire.File, error) {
-	now := time.Now()
+func (s *Service) Upload(ctx context.Context, owner Owner, content io.Reader, describe func() (Upload, error)) (batchwire.File, error) {
+	id, now := randomID(filePrefix), time.Now()
+	s.refreshUsage(ctx, true)
+	defer s.usage.Open(id, owner.User)()
 	until := now.Add(Retention)
 	var size int64
 	b, err := s.writeBlob(ctx, content, until, func(bytes int64) error {
 		if size += bytes; size > batchwire.MaxFileBytes {
 			return fault.New(fault.TooLarge, "the file must have at most %d bytes, got more", batchwire.MaxFileBytes)
 		}
+		if err := s.usage.Grow(s.Space(), id, owner.User, bytes); err != nil {
+			return err
+		}
 		return s.Admit(bytes)
 	})
 	if err != nil {
-		return batchwire.File{}, err
+		s.usage.expire()
+		return batchwire.File{}, s.storeFault(err)
 	}
 	u, err := describe()
 	o := object{header: header{
-		ID: randomID(filePrefix), Owner: u.Owner, CreatedAt: now.UnixMilli(), Content: b, ContentUntil: until.UnixMilli(),
+		ID: id, Owner: owner, CreatedAt: now.UnixMilli(), Content: b, ContentUntil: until.UnixMilli(),
 		Keep: cmp.Or(u.Keep, Retention), Filename: u.Name,
 	}}
 	if err == nil {
@@ -44,7 +49,8 @@ func (s *Service) Upload(ctx context.Context, content io.Reader, describe func()
 	}
 	if err != nil {
 		s.discard(ctx, b)
-		return batchwire.File{}, err
+		s.usage.expire()
+		return batchwire.File{}, s.storeFault(err)
 	}
 	return o.files()[0], nil
 }

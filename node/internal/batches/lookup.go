@@ -186,15 +186,16 @@ func notFound(id string) error {
 // catalog holds the headers of all nodes.
 type catalog struct {
 	objects, tombstones map[string]*object // by ID
+	local               map[string]bool    // the IDs of the headers that this node has
 	// partial is the error of a peer whose headers are missing.
 	partial error
 }
 
 // readCatalog returns the headers of all nodes that respond.
 func (s *Service) readCatalog(ctx context.Context) (*catalog, error) {
-	c := &catalog{objects: make(map[string]*object), tombstones: make(map[string]*object)}
+	c := &catalog{objects: make(map[string]*object), tombstones: make(map[string]*object), local: make(map[string]bool)}
 	var mu sync.Mutex // guards c's maps
-	read := func(ask asker) error {
+	read := func(ask asker, local bool) error {
 		for q := (query{Headers: true}); ; {
 			r, err := ask(ctx, q)
 			if err != nil || len(r.Jobs) == 0 {
@@ -203,13 +204,14 @@ func (s *Service) readCatalog(ctx context.Context) (*catalog, error) {
 			mu.Lock()
 			for _, h := range r.Jobs {
 				c.add(h.Snapshot())
+				c.local[h.Job.Request.KeyName] = local
 			}
 			mu.Unlock()
 			q.Before = r.Jobs[len(r.Jobs)-1].Job.ID
 		}
 	}
-	c.partial = s.onPeers(read)
-	return c, read(s.serve) // last, so that it has a batch that a handoff has moved here meanwhile
+	c.partial = s.onPeers(func(ask asker) error { return read(ask, false) })
+	return c, read(s.serve, true) // last, so that it has a batch that a handoff has moved here meanwhile
 }
 
 // add adds a header, unless the catalog has a newer copy. One unreadable header must not hide the others, so add skips it.

@@ -44,7 +44,7 @@ func (d *driver) advance(ctx context.Context) error {
 		d.Open.extend(from, to)
 		d.Next, d.missing = to, appendRange(nil, from, to)
 	}
-	if len(d.missing) == 0 {
+	if len(d.missing) == 0 || !d.stopped() && !d.service.hasSpace(ctx, d.Owner.User) {
 		return nil
 	}
 	if err := d.save(ctx); err != nil {

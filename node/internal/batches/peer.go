@@ -95,6 +95,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serve responds to a query from this node's store.
 func (s *Service) serve(ctx context.Context, q query) (r reply, err error) {
 	if q.CleanUp {
+		s.usage.expire()
 		chans.Notify(s.cleanupDue)
 	}
 	if d := s.driver(q.CancelBatch); d != nil {
@@ -111,7 +112,7 @@ func (s *Service) serve(ctx context.Context, q query) (r reply, err error) {
 		if err != nil {
 			return r, err
 		}
-		if hasRoom := r.add(snapshot); !hasRoom {
+		if hasRoom := r.add(s.withLackOfSpace(snapshot)); !hasRoom {
 			break
 		}
 	}

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -38,6 +40,12 @@ type Config struct {
 	IDs     job.IDs
 	// Admit returns a fault if the node has no room for so many bytes.
 	Admit func(bytes int64) error
+	// Space returns the room in the node's store, on its volume and in Valkey.
+	Space func() space.Readings
+	// Path is where the store is, for the log.
+	Path string
+	// Suspend keeps a queued job from starting, or allows it to start again.
+	Suspend func(lane job.Lane, id job.ID, suspend bool)
 	// Memory is the budget for request bodies. It may be nil.
 	Memory bodymem.Budget
 	// MaxLineCharge is the most that one line takes of Memory. A line that exceeded the budget would get 429 on every try.
@@ -57,6 +65,11 @@ type Service struct {
 	running    sync.WaitGroup // the drivers
 	driving    context.Context
 	stop       context.CancelFunc // ends driving
+	usage      usage
+
+	holdMu  sync.Mutex             // guards held
+	held    map[heldLines][]job.ID // the lines that are suspended for lack of space
+	holdLog ratelog.Limiter
 
 	mu      sync.Mutex         // guards drivers, and orders the start of a driver against stop
 	drivers map[string]*driver // by the batch's ID
@@ -65,6 +78,7 @@ type Service struct {
 // New returns a Service.
 func New(c Config) *Service {
 	s := &Service{Config: c, cleanupDue: make(chan struct{}, 1), drivers: make(map[string]*driver)}
+	s.held = make(map[heldLines][]job.ID)
 	s.driving, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -139,7 +153,9 @@ func (s *Service) driver(id string) *driver {
 }
 
 // Finished passes the end of a line's job to the driver of its batch. It does not block.
-func (s *Service) Finished(line *job.BatchLine) {
+func (s *Service) Finished(ended job.Snapshot) {
+	s.countStored(ended)
+	line := ended.Job.Request.BatchLine
 	if d := s.driver(line.Batch); d != nil {
 		d.mu.Lock()
 		d.finished = append(d.finished, line.Number)

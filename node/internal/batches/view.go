@@ -71,6 +71,7 @@ func (o *object) batch() batchwire.Batch {
 // files returns an input file as the API shows it, or else the result files of a batch.
 func (o *object) files() (files []batchwire.File) {
 	f := batchwire.File{Object: "file", Status: "processed", ExpiresAt: o.expiresAt().Unix()}
+	f.Aquifer = batchwire.FileDetails{Route: o.Owner.Route, UserID: o.Owner.User}
 	if !IsBatchID(o.ID) {
 		f.ID, f.Bytes, f.CreatedAt, f.Filename, f.Purpose = o.ID, o.Content.Bytes, o.CreatedAt/msPerSecond, o.Filename, batchwire.PurposeInput
 		return []batchwire.File{f}

@@ -96,7 +96,7 @@ func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed)
 		return nil, err
 	}
 	defer leave()
-	if s.volume.full() {
+	if s.volume.full() && !mayUseBallast(copies) {
 		return nil, store.ErrFull
 	}
 	taken := make(map[job.KeyHash]bool, len(copies)) // keys assigned by this change
@@ -111,6 +111,12 @@ func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed)
 		}
 	}
 	return added, s.volume.failure()
+}
+
+// mayUseBallast reports whether copies is one small record of a batch. Such a record marks a file as deleted, which frees space.
+func mayUseBallast(copies []store.Handed) bool {
+	const smallBytes = 1 << 10
+	return len(copies) == 1 && copies[0].Job.IsRecord() && len(copies[0].Job.Request.Body) <= smallBytes
 }
 
 // wantsCopy reports whether the store should import the copy of a finished job. An existing job wins over the copy, unless the job

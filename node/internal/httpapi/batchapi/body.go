@@ -129,6 +129,7 @@ func bodyFault(err, tooLarge error) error {
 // recording keeps the start of a body, so that it can be read again. All but its first chunkBytes are in a temporary file.
 type recording struct {
 	dir      string
+	hasRoom  func(bytes int64) error // returns a fault if the volume of dir is too full
 	head     []byte
 	tail     *os.File
 	tailSize int64
@@ -138,6 +139,9 @@ func (r *recording) Write(p []byte) (n int, err error) {
 	if r.tail == nil && len(r.head)+len(p) <= chunkBytes {
 		r.head = append(r.head, p...)
 		return len(p), nil
+	}
+	if err := r.hasRoom(int64(len(p))); err != nil {
+		return 0, err
 	}
 	if r.tail == nil {
 		r.tail, err = tempfile.Create(r.dir)

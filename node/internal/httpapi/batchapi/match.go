@@ -54,7 +54,7 @@ func (a *API) Match(routes routing.Table, r *http.Request) *Call {
 		return nil
 	}
 	c := &Call{api: a, r: r, routes: routes, route: route, reserved: reserved, collection: parts[2]}
-	c.recorded.dir = a.TempDir
+	c.recorded.dir, c.recorded.hasRoom = a.TempDir, a.Service.CheckVolume
 	c.prefix = strings.TrimRight(parts[1], "/")
 	c.id, c.action, _ = strings.Cut(strings.TrimSuffix(parts[3], "/"), "/")
 	return c

@@ -36,25 +36,45 @@ func (a *API) List(w http.ResponseWriter, r *http.Request) (int, error) {
 
 // Get serves GET /batches/{id}.
 func (a *API) Get(w http.ResponseWriter, r *http.Request) (int, error) {
-	return a.batchOf(r).getBatch(r.Context(), w)
+	return a.objectOf(r).getBatch(r.Context(), w)
 }
 
 // Cancel serves POST /batches/{id}/cancel.
 func (a *API) Cancel(w http.ResponseWriter, r *http.Request) (int, error) {
-	return a.batchOf(r).cancelBatch(r.Context(), w)
+	return a.objectOf(r).cancelBatch(r.Context(), w)
 }
 
 // Results serves GET /batches/{id}/results.
 func (a *API) Results(w http.ResponseWriter, r *http.Request) (int, error) {
-	return a.batchOf(r).batchResults(r.Context(), w)
+	return a.objectOf(r).batchResults(r.Context(), w)
 }
 
 // Delete serves DELETE /batches/{id}.
 func (a *API) Delete(w http.ResponseWriter, r *http.Request) (int, error) {
-	return a.batchOf(r).deleteBatch(r.Context(), w)
+	return a.objectOf(r).deleteBatch(r.Context(), w)
 }
 
-// batchOf returns the batch in the request's path. With a user token, the batch of another user is not found.
-func (a *API) batchOf(r *http.Request) object {
+// ListFiles serves GET /files.
+func (a *API) ListFiles(w http.ResponseWriter, r *http.Request) (int, error) {
+	params, err := parseQuery(r)
+	if err != nil {
+		return 0, err
+	}
+	limit, err := parseLimit(params, maxFiles, maxFiles)
+	if err != nil {
+		return 0, err
+	}
+	owner := batches.Owner{Route: params.Get("route"), User: params.Get("user_id")}
+	all, err := a.Service.Files(r.Context(), owner, batches.Order{After: params.Get("after")})
+	return respond(w, pageOf(all, fileID, limit), err)
+}
+
+// DeleteFile serves DELETE /files/{id}.
+func (a *API) DeleteFile(w http.ResponseWriter, r *http.Request) (int, error) {
+	return a.objectOf(r).deleteFile(r.Context(), w)
+}
+
+// objectOf returns the batch or file in the request's path. With a user token, that of another user is not found.
+func (a *API) objectOf(r *http.Request) object {
 	return object{service: a.Service, owner: batches.Owner{User: auth.User(r.Context())}, id: r.PathValue("id")}
 }

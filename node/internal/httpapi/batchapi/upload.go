@@ -33,6 +33,9 @@ func (c *Call) upload(w http.ResponseWriter) (int, error) {
 	c.memory.Close() // the decoder of checkPurpose is gone
 	body := newTimedBody(w, c.Unread().Body)
 	f, err := c.openForm(body, maxFormBytes)
+	if err == nil {
+		err = c.api.Service.CheckUpload(c.r.Context(), c.owner, max(c.r.ContentLength, 0))
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -44,9 +47,8 @@ func (c *Call) upload(w http.ResponseWriter) (int, error) {
 		return 0, invalid("file is required")
 	}
 	content := filePart{c.memory.Reader(http.MaxBytesReader(nil, part, batchwire.MaxFileBytes), uploadBufferBytes)}
-	file, err := c.api.Service.Upload(c.r.Context(), content, func() (batches.Upload, error) {
+	file, err := c.api.Service.Upload(c.r.Context(), c.owner, content, func() (batches.Upload, error) {
 		upload, err := f.finish(part.FileName())
-		upload.Owner = c.owner
 		if err == nil {
 			body.stop()
 		}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -42,8 +43,13 @@ type leaseView struct {
 	completeAt int64
 	// inbox and taken are the sizes of the node's inbox and of its list of taken jobs.
 	inbox, taken int
-	// policy is Valkey's maxmemory-policy, or "" if Valkey does not show it.
-	policy string
+	serverMemory
+}
+
+// serverMemory is what INFO shows of Valkey's memory. It is zero if Valkey does not show it.
+type serverMemory struct {
+	policy      string // maxmemory-policy
+	used, limit int64  // bytes
 }
 
 // keepsCopies reports whether Valkey keeps all keys when it is full. The volatile policies would evict finished jobs, with their
@@ -94,7 +100,7 @@ func (r *Replicator) renew(ctx context.Context) error {
 		p, err = parseRenewal(got.reply)
 	}
 	if err == nil {
-		p.policy, err = r.evictionPolicy(ctx, last.policy)
+		p.serverMemory, err = r.readMemory(ctx, last.serverMemory)
 		r.applyRenewal(&p, confirmed)
 	}
 	switch {
@@ -181,16 +187,33 @@ func parseRenewal(reply valkey.ValkeyMessage) (p renewal, err error) {
 	return p, err
 }
 
-// evictionPolicy returns the maxmemory-policy of the server that has the copies, or "" if the server does not show it. If the call
-// fails, it returns last with the error.
-func (r *Replicator) evictionPolicy(ctx context.Context, last string) (string, error) {
+// readMemory returns what the server that has the copies shows of its memory. If the call fails, it returns last with the error.
+func (r *Replicator) readMemory(ctx context.Context, last serverMemory) (serverMemory, error) {
 	info, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
 		return c.Do(ctx, c.B().Info().Section("memory").Build().SetSlot(r.keys[0])).ToString()
 	})
 	if err != nil && !link.Refuses(err) {
 		return last, err
 	}
-	_, rest, _ := strings.Cut(info, "maxmemory_policy:")
-	policy, _, _ := strings.Cut(rest, "\n")
-	return strings.TrimSpace(policy), nil
+	field := func(name string) string {
+		_, rest, _ := strings.Cut(info, "\n"+name+":")
+		value, _, _ := strings.Cut(rest, "\n")
+		return strings.TrimSpace(value)
+	}
+	bytes := func(name string) int64 {
+		n, _ := strconv.ParseInt(field(name), 10, 64) // 0 for a field that is missing
+		return n
+	}
+	limit := cmp.Or(bytes("maxmemory"), bytes("total_system_memory"))
+	return serverMemory{policy: field("maxmemory_policy"), used: bytes("used_memory"), limit: limit}, nil
+}
+
+// Memory returns the bytes that Valkey used at the last renewal, and its maxmemory or else its machine's memory. Both are 0 if
+// Valkey does not show them.
+func (r *Replicator) Memory() (used, limit int64) {
+	v := r.lease.view.Load()
+	if !r.state().reachable() { // an old reading must not stop batches for as long as Valkey is down
+		return 0, v.limit
+	}
+	return v.used, v.limit
 }

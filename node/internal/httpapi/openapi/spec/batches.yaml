@@ -84,6 +84,42 @@ paths:
               schema: {$ref: "#/components/schemas/FileBatchResult"}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Error"}
+  /files:
+    get:
+      operationId: listFiles
+      tags: [batches]
+      summary: List the input and result files of the whole cluster, newest first
+      security: *admin
+      parameters:
+        - {name: user_id, in: query, schema: {type: string}}
+        - {name: route, in: query, schema: {type: string}}
+        - {name: after, in: query, description: The `last_id` of the previous page., schema: {type: string}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 10000, default: 10000}}
+      responses:
+        "200":
+          description: One page of files.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/FilePage"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        default: {$ref: "#/components/responses/Error"}
+  /files/{id}:
+    parameters:
+      - {name: id, in: path, required: true, description: The file's ID., schema: {type: string}}
+    delete:
+      operationId: deleteFile
+      tags: [batches]
+      summary: Delete a file
+      description: A running batch keeps the content of its input file until it ends.
+      security: *admin
+      responses:
+        "200":
+          description: The file is deleted.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/FileDeletion"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
     FileBatchStatus: {type: string, enum: [in_progress, cancelling, completed, cancelled, expired, failed]}
@@ -190,4 +226,39 @@ components:
       properties:
         id: {type: string}
         object: {type: string, enum: [batch]}
+        deleted: {type: boolean}
+    FilePage:
+      type: object
+      required: [object, data, first_id, last_id, has_more]
+      properties:
+        object: {type: string, enum: [list]}
+        data: {type: array, items: {$ref: "#/components/schemas/File"}}
+        first_id: *optionalID
+        last_id: *optionalID
+        has_more: {type: boolean}
+    File:
+      type: object
+      description: OpenAI's file object. Its times are Unix seconds.
+      required: [id, object, bytes, created_at, expires_at, filename, purpose, status, aquifer]
+      properties:
+        id: {type: string}
+        object: {type: string, enum: [file]}
+        bytes: {type: integer, format: int64}
+        created_at: {type: integer, format: int64}
+        expires_at: {type: integer, format: int64}
+        filename: {type: string}
+        purpose: {type: string, enum: [batch, batch_output]}
+        status: {type: string, enum: [processed]}
+        aquifer:
+          type: object
+          required: [route, user_id]
+          properties:
+            route: {type: string}
+            user_id: {type: string}
+    FileDeletion:
+      type: object
+      required: [id, object, deleted]
+      properties:
+        id: {type: string}
+        object: {type: string, enum: [file]}
         deleted: {type: boolean}
