@@ -47,7 +47,7 @@ func (l *lease) Observe(resp *http.Response) {
 	var bindsContent bool
 	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
 		bindsContent = p.bindsContent()
-		l.learn(limits, now)
+		l.learn(limits, resp, now)
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
 		}

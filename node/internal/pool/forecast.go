@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
@@ -20,12 +21,17 @@ func (r *Registry) Bottleneck(call *placement.Call, total quota.Demand) (all quo
 	}
 	calls := total.Amounts[ratelimit.Requests]
 	var atOnce, rps float64
+	var counted []*quota.Account
 	for _, m := range e.candidates(call, now) {
 		if m.health.down() {
 			continue
 		}
 		var alone quota.Bottleneck
 		if q := m.quotas.find(call, now); q != nil {
+			if slices.ContainsFunc(counted, q.SharesWith) {
+				continue
+			}
+			counted = append(counted, &q.Account)
 			alone = q.Bottleneck(&total, quota.Ramp{}, now)
 		}
 		if alone.RPS == 0 { // no known quota limits this member

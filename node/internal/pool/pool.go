@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
 type pool struct {
+	sharing quota.Sharing // which of the members' API keys and models share a quota
+
 	members  []*member
 	inFlight int       // also at members that have left
 	waiting  []*waiter // the requests that have a permit but no member yet, oldest first

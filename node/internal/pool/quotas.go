@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"time"
@@ -27,8 +28,8 @@ const (
 
 // memberQuota is what a member's responses have said about one API key and model.
 type memberQuota struct {
-	quota.State
-	model           string // "" for calls that name none
+	quota.Account
+	sharing         *quota.Sharing // the pool's, if the member has its own API key
 	firstAt, usedAt time.Time
 	overdrawnAt     time.Time
 	responded       bool
@@ -63,7 +64,7 @@ func (qs *memberQuotas) use(call *placement.Call, now time.Time) *memberQuota {
 			maps.DeleteFunc(qs.byKey, func(_ job.Tenant, q *memberQuota) bool { return q.expired(now) })
 			qs.pruneAt = max(minPruneQuotas, 2*len(qs.byKey))
 		}
-		q = &memberQuota{model: call.Model, firstAt: now}
+		q = &memberQuota{Account: quota.Account{Model: call.Model}, firstAt: now}
 		qs.byKey[call.LimitKey] = q
 	}
 	q.usedAt = now
@@ -137,15 +138,51 @@ func (l *lease) charge(now time.Time) {
 	l.quotaTicket.Demand = l.want.Call.Demand
 	l.quotaTicket.ClientWaits = true
 	l.quotaTicket.Waited, l.quota.delayed = l.quota.delayed, false
-	l.quota.Take(&l.quotaTicket, quota.Ramp{}, now)
+	if l.member.backend.APIKey == "" { // the accounts of clients are not compared
+		l.quota.Take(&l.quotaTicket, quota.Ramp{}, now)
+		return
+	}
+	l.quota.Backend, l.quota.sharing = l.member.id, &l.pool.sharing
+	l.quota.sharing.Take(&l.quota.Account, &l.quotaTicket, now)
 }
 
 // learn applies the limits that the head of a response reports.
-func (l *lease) learn(limits []ratelimit.Quota, now time.Time) {
-	if l.quota != nil {
-		l.quota.responded = true
-		l.quota.Learn(&l.quotaTicket, limits, now)
+func (l *lease) learn(limits []ratelimit.Quota, resp *http.Response, now time.Time) {
+	q := l.quota
+	if q == nil {
+		return
 	}
+	q.responded = true
+	if q.sharing == nil {
+		q.Learn(&l.quotaTicket, limits, now)
+		return
+	}
+	q.Organization = cmp.Or(ratelimit.Organization(resp.Header), q.Organization)
+	if resp.StatusCode < http.StatusBadRequest {
+		q.sharing.Accepted(&l.quotaTicket, limits)
+	}
+	for _, change := range q.sharing.Learn(&q.Account, &l.quotaTicket, limits, now) {
+		other := change.Partner
+		log := l.registry.cfg.Logger.With("pool", l.want.Pool, "member", q.Backend, "model", q.Model,
+			"other_member", other.Backend, "other_model", other.Model)
+		switch {
+		case !change.Shared:
+			log.Info("quotas are separate after all")
+		case other.Backend == q.Backend:
+			log.Info("models share one quota")
+		default:
+			log.Warn("API keys appear to share one quota, so the second adds no throughput")
+		}
+	}
+}
+
+// giveBack returns the quota of a call that the member has not counted.
+func (q *memberQuota) giveBack(t *quota.Ticket) {
+	if q.sharing == nil {
+		q.GiveBack(t)
+		return
+	}
+	q.sharing.GiveBack(&q.Account, t)
 }
 
 // settle ends a call's use of its quota. It reports whether the member states its limits. Only the first call has an effect.
@@ -156,7 +193,7 @@ func (l *lease) settle(sig *pace.Signal, now time.Time) (statesLimits bool) {
 	}
 	l.quota = nil
 	if sig.Status >= http.StatusBadRequest || sig.Unreachable {
-		q.GiveBack(t)
+		q.giveBack(t)
 	}
 	switch {
 	case sig.QueueFull:

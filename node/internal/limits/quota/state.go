@@ -48,6 +48,7 @@ type Ticket struct {
 	Waited bool
 
 	number      uint64
+	logged      uint64 // the number in the log of a Sharing, from 1
 	at          time.Time
 	mayOvertake float64 // the dispatches just before this one
 }
@@ -136,6 +137,11 @@ func (s *State) Take(t *Ticket, r Ramp, now time.Time) {
 // Learn applies the limits in the response to a dispatch. Responses arrive out of order, and a report is ignored if a later
 // request has already brought one. A limit that the target has stopped reporting is dropped after a window.
 func (s *State) Learn(t *Ticket, reports []ratelimit.Quota, now time.Time) {
+	s.learn(t, reports, &Amounts{}, now)
+}
+
+// learn is Learn for a quota against which others have dispatched the given amounts after t.
+func (s *State) learn(t *Ticket, reports []ratelimit.Quota, byOthers *Amounts, now time.Time) {
 	later := s.close(t)
 	if t.number < s.reported {
 		return
@@ -149,7 +155,7 @@ func (s *State) Learn(t *Ticket, reports []ratelimit.Quota, now time.Time) {
 		if at < 0 {
 			continue
 		}
-		var since float64
+		since := byOthers[r.Unit]
 		for _, other := range later {
 			since += other.Amounts[r.Unit]
 		}
