@@ -124,7 +124,7 @@ func (r *Registry) fetchList(ctx context.Context, c *check) (res listResult) {
 		paths = modelapi.ListPaths(c.backend.URL, c.call.pathOrEmpty())
 	}
 	for _, path := range paths {
-		if res = r.fetchPages(ctx, c, path); res.ok() || !lacksList(res.status) {
+		if res = r.fetchPages(ctx, c, path, modelapi.ParseList); res.ok() || !lacksList(res.status) {
 			break
 		}
 	}
@@ -137,7 +137,10 @@ func lacksList(status int) bool {
 	return status != 0 && status < http.StatusInternalServerError && !slices.Contains(denied, status)
 }
 
-func (r *Registry) fetchPages(ctx context.Context, c *check, path string) (res listResult) {
+// pageParser is modelapi.ParseList or modelapi.ParseNativeList.
+type pageParser func(body []byte) (models []modelapi.Model, next string, ok bool)
+
+func (r *Registry) fetchPages(ctx context.Context, c *check, path string, parse pageParser) (res listResult) {
 	var list []modelapi.Model
 	query := ""
 	for range maxListPages {
@@ -146,7 +149,7 @@ func (r *Registry) fetchPages(ctx context.Context, c *check, path string) (res l
 		if out.Class != "" {
 			res.status = 0
 		}
-		page, next, ok := modelapi.ParseList(out.Body)
+		page, next, ok := parse(out.Body)
 		if !ok || res.status != http.StatusOK {
 			return res
 		}

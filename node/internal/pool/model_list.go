@@ -27,7 +27,10 @@ func (r *Registry) Models(ctx context.Context, q *job.Request) []modelapi.Model 
 		})
 	}
 	wg.Wait()
-	all := append(slices.Concat(fetched...), known...)
+	return distinctModels(append(slices.Concat(fetched...), known...))
+}
+
+func distinctModels(all []modelapi.Model) []modelapi.Model {
 	slices.SortStableFunc(all, func(a, b modelapi.Model) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.CompactFunc(all, func(a, b modelapi.Model) bool { return a.ID == b.ID })
 }
@@ -60,4 +63,44 @@ func (r *Registry) knownModels(q *job.Request) (known []modelapi.Model, checks [
 		}
 	}
 	return known, checks
+}
+
+// NativeModels implements routes.Pools. The node does not keep these lists, so it asks each member that is up.
+func (r *Registry) NativeModels(ctx context.Context, q *job.Request) []modelapi.Model {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	checks := r.nativeListChecks(q)
+	fetched := make([][]modelapi.Model, len(checks))
+	var wg sync.WaitGroup
+	for i, c := range checks {
+		wg.Go(func() {
+			fetched[i] = r.fetchPages(ctx, c, c.call.path, modelapi.ParseNativeList).models.list
+			if c.backend.Models != nil {
+				fetched[i] = modelapi.RenameNative(fetched[i], c.backend.Models)
+			}
+		})
+	}
+	wg.Wait()
+	return distinctModels(slices.Concat(fetched...))
+}
+
+func (r *Registry) nativeListChecks(q *job.Request) (checks []*check) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.pools[q.PoolID]
+	if e == nil || len(e.members) == 1 {
+		return nil
+	}
+	for _, m := range e.members {
+		switch {
+		case !m.static, m.awaitsProbe():
+		case isLocal(m):
+			checks = append(checks, newCheck(q.PoolID, m, newSampleCall(q.URL, q.Headers)))
+		case placement.MayCross(q):
+			if c := r.regionCheck(m, q); c != nil {
+				checks = append(checks, c)
+			}
+		}
+	}
+	return checks
 }

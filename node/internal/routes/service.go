@@ -65,6 +65,8 @@ type Pools interface {
 	Locate(q *job.Request, content []byte) error
 	// Models returns the models of all backends of a request's pool, sorted by their names on the route.
 	Models(ctx context.Context, q *job.Request) []modelapi.Model
+	// NativeModels merges the lists with which the backends respond to a modelapi.NativeListRequest.
+	NativeModels(ctx context.Context, q *job.Request) []modelapi.Model
 	// Backends describes the members of a pool, with their quotas for the API keys and models of rows.
 	Backends(pool string, rows []stats.Row) []stats.Backend
 	// Load describes a pool's own members to other regions. backlog counts the pool's unfinished jobs.
