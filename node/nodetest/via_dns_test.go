@@ -38,16 +38,16 @@ func (s *stage) servedBy(calls int) string {
 
 func TestEachAddressOfANameIsABackend(t *testing.T) {
 	playFile(t, dnsRoute, func(t *testing.T, s *stage) {
-		v4, v6 := s.serverAt("10.0.0.1", 10*time.Second), s.serverAt("fdaa::2", 10*time.Second)
+		first, second := s.serverAt("fdaa::1", 10*time.Second), s.serverAt("fdaa::2", 10*time.Second)
 		wantBoth := func(when string) {
 			time.Sleep(3 * time.Second)
-			if got := s.servedBy(4); got != "10.0.0.1 10.0.0.1 fdaa::2 fdaa::2" || max(v4.MostOpen(), v6.MostOpen()) != 2 {
+			if got := s.servedBy(4); got != "fdaa::1 fdaa::1 fdaa::2 fdaa::2" || max(first.MostOpen(), second.MostOpen()) != 2 {
 				t.Errorf("%s, the calls went to %s", when, got)
 			}
 		}
-		s.Net.Publish("gpu.test", v4.Machine, v6.Machine)
+		s.Net.Publish("gpu.test", first.Machine, second.Machine)
 		wantBoth("with two addresses")
-		if host := v6.Requests()[0].Host; host != "gpu.test:8000" {
+		if host := second.Requests()[0].Host; host != "gpu.test:8000" {
 			t.Errorf("the Host header is %q", host)
 		}
 		s.Net.FailLookups("gpu.test", &net.DNSError{Err: "server misbehaving", IsTemporary: true})
@@ -58,18 +58,34 @@ func TestEachAddressOfANameIsABackend(t *testing.T) {
 		wantBoth("after a reload")
 
 		inFlight := s.startCalls(4)
-		s.Net.Publish("gpu.test", v6.Machine)
+		s.Net.Publish("gpu.test", second.Machine)
 		wantAllServed(t, inFlight)
 		if got := s.servedBy(3); got != "fdaa::2 fdaa::2 fdaa::2" {
 			t.Errorf("after one address was removed, the calls went to %s", got)
 		}
 
 		s.Net.Publish("gpu.test")
-		v4.Stop() // a check from before the first lookup may have left a connection for the name
-		v6.Stop()
+		first.Stop() // a check from before the first lookup may have left a connection for the name
+		second.Stop()
 		time.Sleep(3 * time.Second)
 		if c := s.startVia().want(t, 502, "no such host"); c.took > 15*time.Second {
 			t.Errorf("without an address, the error took %v", c.took)
+		}
+	})
+}
+
+func TestDualStackHostIsOneBackend(t *testing.T) {
+	playFile(t, dnsRoute, func(t *testing.T, s *stage) {
+		v4, v6 := s.serverAt("10.0.0.1", 10*time.Second), s.serverAt("fdaa::1", 10*time.Second)
+		s.Net.Publish("gpu.test", v4.Machine, v6.Machine)
+		time.Sleep(3 * time.Second)
+		if got := s.servedBy(3); got != "10.0.0.1 10.0.0.1 10.0.0.1" || v4.MostOpen() != 2 {
+			t.Errorf("the calls went to %s, %d at once", got, v4.MostOpen())
+		}
+		s.Net.Publish("gpu.test", v4.Machine, v6.Machine, s.serverAt("fdaa::2", 10*time.Second).Machine)
+		time.Sleep(3 * time.Second)
+		if got := s.servedBy(4); got != "fdaa::1 fdaa::1 fdaa::2 fdaa::2" {
+			t.Errorf("with a host that has only IPv6, the calls went to %s", got)
 		}
 	})
 }

@@ -139,7 +139,20 @@ func (lookup LookupIP) sorted(ctx context.Context, host string) ([]netip.Addr, e
 		addresses[i] = address.Unmap()
 	}
 	slices.SortFunc(addresses, netip.Addr.Compare)
-	return slices.Compact(addresses), err
+	return oneFamily(slices.Compact(addresses)), err
+}
+
+// oneFamily returns either the IPv4 or the IPv6 addresses of a sorted list, whichever are more. A dual-stack host has one of each, and
+// DNS does not say which belong together. IPv4 wins a tie, because many servers listen only on 0.0.0.0.
+func oneFamily(addresses []netip.Addr) []netip.Addr {
+	switch v4 := slices.IndexFunc(addresses, netip.Addr.Is6); {
+	case v4 < 0:
+		return addresses
+	case 2*v4 >= len(addresses):
+		return addresses[:v4]
+	default:
+		return addresses[v4:]
+	}
 }
 
 // setAddresses updates the pools if the addresses of a name have changed. Calls in flight at a removed member continue.
