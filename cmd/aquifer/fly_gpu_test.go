@@ -12,8 +12,8 @@ import (
 
 const flyGPUExample = "../../deploy/fly/gpu.yaml"
 
-func TestFlyGPUExampleUsesTheLocalMachinesAndSpillsToAllRegions(t *testing.T) {
-	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample)
+func TestFlyGPUExampleUsesTheNearestServerAndSpillsToAllRegions(t *testing.T) {
+	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample, "GPU_API_KEY=secret")
 	cfg, warnings, err := node.FromEnv(environ, "host")
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%v, warnings %v", err, warnings)
@@ -22,7 +22,7 @@ func TestFlyGPUExampleUsesTheLocalMachinesAndSpillsToAllRegions(t *testing.T) {
 	if len(backends) != 2 {
 		t.Fatalf("backends: %+v", backends)
 	}
-	if local := backends[0]; local.URL != "dns+http://ord.my-gpu.internal:8000" {
+	if local := backends[0]; local.URL != "https://ord.gpu.example.com" {
 		t.Errorf("a node in ord has the backend %q", local.URL)
 	}
 	if spill := backends[1]; !slices.Equal(spill.Regions, []string{"all"}) || spill.SpillAfter != 2*time.Second {
