@@ -13,7 +13,8 @@ import (
 const flyGPUExample = "../../deploy/fly/gpu.yaml"
 
 func TestFlyGPUExampleUsesTheNearestServerAndSpillsToAllRegions(t *testing.T) {
-	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample, "GPU_API_KEY=secret")
+	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample, "GPU_API_KEY=secret",
+		"AQUIFER_PEER_SECRET="+strings.Repeat("p", 32), "AQUIFER_API_TOKENS="+strings.Repeat("t", 32))
 	cfg, warnings, err := node.FromEnv(environ, "host")
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%v, warnings %v", err, warnings)
