@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"time"
 )
 
 // maxPostResponseBytes is how much of a response Post reads.
@@ -14,6 +15,14 @@ const maxPostResponseBytes = 1 << 20
 
 // PeerIDs returns the IDs of the other members that are not offline.
 func (f *Forwarder) PeerIDs() []string { return slices.Clone(f.Owners.candidates.get().peerIDs) }
+
+// Vanished returns the IDs of the members that have dropped out unannounced in the last 24 hours. Their jobs may be on their disks.
+func (f *Forwarder) Vanished() (ids []string) {
+	for _, d := range f.Owners.candidates.get().vanished(time.Now()) {
+		ids = append(ids, d.member.ID)
+	}
+	return ids
+}
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
 // That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported.

@@ -96,12 +96,16 @@ func (c *Config) file() settings.File {
 }
 
 // readFile reads the YAML file, if there is one, and sets Targets, Webhooks and Routes.
-func (c *Config) readFile(r *settings.Report) {
+func (c *Config) readFile(r *settings.Report) (blank bool) {
 	f := c.file()
 	f.Read(c.ConfigPath, r)
 	c.Targets, c.Webhooks = targetsOf(f.Targets), targetsOf(f.Webhooks)
 	c.Routes = convertValues(f.Routes, routeOf)
 	c.checkBackendKeys(r)
+	if f.Blank {
+		r.Warnf("CONFIG_PATH", "%s is blank, so the node has no routes", c.ConfigPath)
+	}
+	return f.Blank
 }
 
 // forPolicy converts t to the type that a targets.Policy uses. targetsOf converts it back.

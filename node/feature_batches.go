@@ -3,12 +3,14 @@ package node
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -27,10 +29,17 @@ func (n *Node) addBatches(p *parts) {
 		c.Records.Changed, c.Records.Copy = p.replicator.Changed, p.replicator.Get
 	}
 	if p.cluster != nil {
-		c.Peers = p.cluster
+		c.Peers, c.TakenOver = p.cluster, p.takenOver
+	}
+	c.Withdraw = p.canceller.DiscardWaiting
+	if n.cfg.Auth.enabled() {
+		c.HasToken = func(user string) bool { return n.tokens.Load().HasUser(user) }
 	}
 	p.batches = batches.New(c)
-	f := feature{name: "batches", run: p.batches.Run, drain: func(context.Context) func() { p.batches.Stop(); return nil }}
+	f := feature{
+		name: "batches", start: p.batches.Start, run: p.batches.Run,
+		drain: func(context.Context) func() { p.batches.Stop(); return nil },
+	}
 	if p.cluster != nil {
 		f.routes = []mux.Route{{Pattern: "POST " + batches.Path, Access: mux.Peer, Handler: p.batches}}
 	}
@@ -50,6 +59,9 @@ func (n *Node) batchSpace(p *parts) space.Readings {
 	return r
 }
 
+// takenOver reports whether other nodes have all jobs of a node that does not respond.
+func (p *parts) takenOver(id string) bool { return p.replicator != nil && p.replicator.TakenOver(id) }
+
 // The service submits jobs, so it is built after the parts that call the following methods.
 
 // delayedUserJobs returns the number of delayed jobs without the headers of running batches, which are stored as such.
@@ -59,6 +71,20 @@ func (p *parts) delayedUserJobs() int {
 		return 0
 	}
 	return max(delayed-p.batches.Running(), 0)
+}
+
+// awaitBatchLines gives the attempts in flight more time than a handoff does, if any may be the line of a batch. An aborted line is
+// paid for twice. It leaves two fifths of the time in ctx.
+func (p *parts) awaitBatchLines(ctx context.Context, t *tasks) {
+	var lines int
+	p.jobs.Loads(func(l queue.Load) { lines += l.BatchBacklog })
+	if lines == 0 {
+		return
+	}
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/5*3)
+	defer cancel()
+	await(ctx, async(func() { _ = t.queues.Wait() })) // the shutdown reports the error
 }
 
 func (p *parts) jobJoined(j *job.Job) { p.batches.Joined(j) }

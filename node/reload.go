@@ -2,6 +2,10 @@ package node
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -127,15 +131,20 @@ func (n *Node) reloadTokens() ([]settings.Warning, error) {
 func (n *Node) reloadTargets() ([]settings.Warning, error) {
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
 	var r settings.Report
-	fresh.readFile(&r)
+	service, routes := n.targets.Load(), n.via.Load()
+	if blank := fresh.readFile(&r); blank && routes != nil && len(routes.Routes()) > 0 { // an editor or a full disk has truncated it
+		r.AddError("CONFIG_PATH", fmt.Errorf("%s is blank; to remove all routes, leave a comment in it", n.cfg.ConfigPath))
+	}
 	if err := errorOf(r); err != nil {
 		return nil, err
 	}
-	service, routes := n.targets.Load(), n.via.Load()
 	if service == nil || routes == nil {
 		return nil, errStarting
 	}
 	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
+	if removed := slices.Sorted(maps.Keys(routes.Routes())); len(removed) > 0 && len(fresh.Routes) == 0 {
+		r.Warnf("CONFIG_PATH", "%s has no routes, so the node has removed %s", n.cfg.ConfigPath, strings.Join(removed, ", "))
+	}
 	routes.SetRoutes(fresh.viaRoutes())
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil

@@ -180,6 +180,7 @@ func (n *Node) handOff(ctx context.Context, p *parts, t *tasks) {
 	var finished bool
 	settled := async(func() {
 		n.closeRoutes(ctx)
+		p.awaitBatchLines(ctx, t)
 		finished = n.awaitInFlight(ctx, p, t)
 	})
 	defer func() { <-settled }()

@@ -311,9 +311,6 @@ func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*
 	if err := r.ResolveDelay(now); err != nil {
 		return nil, err
 	}
-	if !redriveOf.IsZero() {
-		r.BatchLine = nil // the batch keeps the first result
-	}
 	id, err := in.sequence.next(in.IDs, now)
 	if err != nil {
 		return nil, fault.Wrap(fault.Internal, err, "")

@@ -18,7 +18,7 @@ func (n QueueName) HoldsBatchLines() bool { return n.Branch>>16&batchClass == ba
 
 // WithRetention returns e with the retention that the job demands, if it has one of its own.
 func (j *Job) WithRetention(e End) End {
-	if line := j.Request.BatchLine; line != nil {
+	if line := j.Request.BatchLine; line != nil && e.Reason != ReasonNotExecuted { // a discarded line gets another job
 		e.Keep = max(line.KeepUntil-e.At, 0)
 	}
 	return e

@@ -25,7 +25,7 @@ func (p *Place) Expect() bool {
 // returned, and its target is not paused.
 func (p *Place) first() bool {
 	t := p.tenantQueue.target
-	return p.state == reserved && p.sibling == nil && !p.tenantQueue.more && !t.paused
+	return p.state == reserved && p.sibling == nil && !p.tenantQueue.more && !t.paused && !p.tenantQueue.stopped()
 }
 
 // Start runs the job immediately. The job must now be in the store as entry e. Start returns false if the job has to wait, and

@@ -18,10 +18,13 @@ func (l *tenantQueue) rank() int { return int(job.PriorityHigh - l.tenant.Name()
 type passCounts [ranks][ranks]int
 
 // choose returns the queue whose first job starts with the dispatch that l's flow is about to get. It returns nil if the flow
-// has no job in memory. The dispatch belongs to the tenant, so it may go to a job of another branch that has another priority.
+// has no job to start. The dispatch belongs to the tenant, so it may go to a job of another branch that has another priority.
 func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 	own := l.firstInBranch()
-	if own == nil || l.group == nil {
+	if own == nil || own.stopped() {
+		return nil
+	}
+	if l.group == nil {
 		return own
 	}
 	var best [ranks]*tenantQueue
@@ -33,7 +36,7 @@ func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 	for s := range l.siblings {
 		b := best[s.rank()]
 		if len(s.window) > 0 && (b == nil || !b.sameBranch(l) && s.window[0].order < b.window[0].order) &&
-			t.pace.CanLend(s.flow(), s.firstPrice(), own.firstPrice(), now) {
+			!s.stopped() && t.pace.CanLend(s.flow(), s.firstPrice(), own.firstPrice(), now) {
 			best[s.rank()] = s
 		}
 	}

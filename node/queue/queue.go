@@ -32,6 +32,8 @@ type Config struct {
 	// Paused reports whether sending to a host is paused. The queue calls it together with Settings. If it is nil, no host is
 	// paused.
 	Paused func(host string) bool
+	// Draining, unless nil, reports whether the node is shutting down, which is final. No line of a batch starts then.
+	Draining func() bool
 	// CountTenants makes the queue track each tenant's backlog across all targets.
 	CountTenants bool
 	// TenantMetrics enables per-tenant metrics. It requires CountTenants.

@@ -193,7 +193,8 @@ type Finish struct {
 	Job     *job.Job
 	Next    job.State
 	Payload []byte // see Transitions.Finish
-	// ReplaceJob stores Job in place of the inserted job, whose payload was withheld. If a store ignores it, the job cannot be redriven.
+	// ReplaceJob stores Job in place of the inserted job, to add a payload that was withheld or to remove the credentials of a batch.
+	// If a store ignores it, the job cannot be redriven, or the credentials stay.
 	ReplaceJob bool
 }
 

@@ -59,6 +59,9 @@ func (s *Service) Create(ctx context.Context, spec Spec) (batchwire.Batch, error
 	if err := s.usage.Grow(s.Space(), id, h.Owner.User, h.requestBytes(h.Lines)); err != nil {
 		return batchwire.Batch{}, err
 	}
+	if len(h.Invalid) > 0 {
+		h.dropCredentials()
+	}
 	record := h.record()
 	if len(h.Invalid) > 0 {
 		err = s.Records.put(ctx, finished(record, time.Now().Add(Retention)))

@@ -19,6 +19,8 @@
 // number. A driver that starts from any saved progress, on any node, therefore only has to look for the jobs of the open lines. It
 // submits those that no node has, unless a node that has stopped may still have them (handoff.go).
 //
+// The driver follows changes of the batch's route (destination.go), and cancels the batch of a revoked user (credentials.go).
+//
 // A result stays in its line's job. The output files are not stored, but are written from the jobs when they are read (results.go).
 //
 // # Clusters

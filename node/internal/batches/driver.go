@@ -17,6 +17,8 @@ import (
 const (
 	// saveInterval is how often a driver saves its progress, looks for the lines on other nodes, and repeats what has failed.
 	saveInterval = 500 * time.Millisecond
+	// firstReviewTimeout is how long a starting node waits for its drivers, which may be waiting for a peer.
+	firstReviewTimeout = 2 * time.Second
 )
 
 // errMoved means that the store no longer has the copy of the header that the driver has read.
@@ -29,24 +31,30 @@ type driver struct {
 	wake     chan struct{}
 	cancels  chan chan struct{} // takes a channel that the driver closes after a cancellation
 	done     chan struct{}      // closed when the goroutine has ended
+	reviewed chan struct{}      // receives a value after each review
 	rejoined bool               // the header has entered the store again; guarded by Service.mu
 
 	mu       sync.Mutex // guards finished
 	finished []int      // lines whose jobs have ended on this node
 
 	*object
-	input      *lineReader // nil until a line is needed
-	unseen     []int       // open lines to look at, because their jobs are on other nodes or may have ended
-	missing    []int       // open lines that need a job, in ascending order
-	absent     bool        // an awaited line is on no node that responds
-	reviewedAt time.Time
-	countedAt  time.Time // when a line last finished
-	problem    error     // what has failed since the progress was last saved
-	problemLog ratelog.Limiter
+	input       *lineReader // nil until a line is needed
+	unseen      []int       // open lines to look at, because their jobs are on other nodes or may have ended
+	missing     []int       // open lines that need a job, in ascending order
+	stale       []int       // open lines whose jobs go to another destination
+	destination destination // as of the latest review
+	absent      bool        // an awaited line is on no node that responds
+	reviewedAt  time.Time
+	countedAt   time.Time // when a line last finished
+	problem     error     // what has failed since the progress was last saved
+	problemLog  ratelog.Limiter
 }
 
 func newDriver(s *Service, id string) *driver {
-	return &driver{service: s, id: id, wake: make(chan struct{}, 1), cancels: make(chan chan struct{}), done: make(chan struct{})}
+	return &driver{
+		service: s, id: id,
+		wake: make(chan struct{}, 1), reviewed: make(chan struct{}, 1), cancels: make(chan chan struct{}), done: make(chan struct{}),
+	}
 }
 
 // run drives the batch until it has ended or left the store, or ctx ends.
@@ -91,6 +99,7 @@ func (d *driver) work(ctx context.Context, ticks <-chan time.Time) error {
 	for tick := true; ; {
 		if tick {
 			d.problem = d.review(ctx)
+			chans.Notify(d.reviewed)
 		}
 		if d.problem == nil {
 			d.problem = d.advance(ctx)
@@ -169,7 +178,7 @@ func (d *driver) finish(ctx context.Context) error {
 	}
 	d.Limit, d.RPS, d.Waiting, d.Awaited = "", 0, "", nil
 	d.record.State.Progress = encode(&d.progress)
-	if err := d.service.Records.unpark(ctx, d.record, Retention); err != nil {
+	if err := d.service.Records.unpark(ctx, d.withoutCredentials(), Retention); err != nil {
 		return err
 	}
 	d.service.Logger.InfoContext(ctx, "batch ended", "batch_id", d.id, "lines", d.Lines, "completed", d.Completed, "failed", d.Failed)

@@ -3,7 +3,10 @@ package batches
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -70,12 +73,26 @@ func listOf[T any](ctx context.Context, s *Service, owner Owner, order Order, en
 	}
 	at := slices.IndexFunc(entries, isStart)
 	if at < 0 && order.After != "" {
-		return nil, fault.New(fault.Invalid, "after must be an ID from this list, got %.80q", order.After)
+		return nil, cmp.Or[error](c.incomplete(), fault.New(fault.Invalid, "after must be an ID from this list, got %.80q", order.After))
 	}
 	for _, e := range entries[at+1:] {
 		if !c.deleted(e.id) {
 			list = append(list, e.value)
 		}
 	}
-	return list, nil
+	return list, c.incomplete()
+}
+
+// ErrIncomplete is wrapped by the fault of a list that lacks the objects of a node. The objects of the others come with it.
+var ErrIncomplete = errors.New("the list is incomplete")
+
+// incomplete returns a fault if the catalog may lack headers. A client that took its list for the whole would pay for a batch again.
+func (c *catalog) incomplete() error {
+	if len(c.absent) == 0 {
+		return nil
+	}
+	return &fault.Error{
+		Kind: fault.Unavailable, RetryAfter: time.Second, Err: ErrIncomplete,
+		Detail: "the list is incomplete while these nodes do not respond: " + strings.Join(c.absent, ", "),
+	}
 }

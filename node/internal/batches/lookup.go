@@ -26,8 +26,14 @@ type asker func(ctx context.Context, q query) (reply, error)
 
 // onPeers calls do for all other members at once.
 func (s *Service) onPeers(do func(ask asker) error) error {
+	_, err := s.askPeers(do)
+	return err
+}
+
+// askPeers is onPeers that also returns the IDs of the members that have failed.
+func (s *Service) askPeers(do func(ask asker) error) (failed []string, _ error) {
 	if s.Peers == nil {
-		return nil
+		return nil, nil
 	}
 	ids := s.Peers.PeerIDs()
 	errs := make([]error, len(ids))
@@ -40,7 +46,20 @@ func (s *Service) onPeers(do func(ask asker) error) error {
 		})
 	}
 	all.Wait()
-	return errors.Join(errs...)
+	for i, err := range errs {
+		if err != nil {
+			failed = append(failed, ids[i])
+		}
+	}
+	return failed, errors.Join(errs...)
+}
+
+// absentMembers returns the IDs of the nodes that may have data which no other node has. failed holds those that have not responded.
+func (s *Service) absentMembers(failed []string) []string {
+	if s.Peers == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Concat(failed, s.Peers.Vanished()), s.TakenOver)
 }
 
 func (s *Service) peer(id string) asker {
@@ -166,7 +185,7 @@ func (s *Service) find(ctx context.Context, owner Owner, id, cancelBatch string)
 		deleted[id] = found[i].Job != nil
 	}
 	switch record := found[len(ids)]; {
-	case deleted[id], record.Job == nil && err == nil:
+	case deleted[id], record.Job == nil && err == nil && len(s.absentMembers(nil)) == 0:
 		return nil, nil, notFound(id)
 	case record.Job == nil:
 		return nil, nil, notOnAnyNode(id, err)
@@ -189,6 +208,8 @@ type catalog struct {
 	local               map[string]bool    // the IDs of the headers that this node has
 	// partial is the error of a peer whose headers are missing.
 	partial error
+	// absent holds the IDs of the nodes that may have further headers.
+	absent []string
 }
 
 // readCatalog returns the headers of all nodes that respond.
@@ -210,7 +231,8 @@ func (s *Service) readCatalog(ctx context.Context) (*catalog, error) {
 			q.Before = r.Jobs[len(r.Jobs)-1].Job.ID
 		}
 	}
-	c.partial = s.onPeers(func(ask asker) error { return read(ask, false) })
+	failed, err := s.askPeers(func(ask asker) error { return read(ask, false) })
+	c.partial, c.absent = err, s.absentMembers(failed)
 	return c, read(s.serve, true) // last, so that it has a batch that a handoff has moved here meanwhile
 }
 

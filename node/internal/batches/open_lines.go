@@ -20,14 +20,20 @@ const (
 	reviewInterval = 30 * time.Second
 )
 
-// review looks at the open lines for which no notice of their end may come. It cancels those of a cancelled batch.
+// review looks at the open lines for which no notice of their end may come. It cancels those of a cancelled batch, and withdraws
+// those that no longer go where the route does.
 func (d *driver) review(ctx context.Context) error {
-	lines := d.unseen
-	if d.CancellingAt != 0 || time.Since(d.reviewedAt) >= reviewInterval {
+	d.checkToken(ctx)
+	lines, previous := d.unseen, d.destination
+	d.destination = d.resolve()
+	if d.CancellingAt != 0 || d.destination.address != previous.address || time.Since(d.reviewedAt) >= reviewInterval {
 		lines, d.reviewedAt = d.Open.numbers(), time.Now()
 	}
-	d.unseen, d.absent = nil, false
-	return d.inspect(ctx, lines, d.CancellingAt != 0)
+	d.unseen, d.stale, d.absent = nil, nil, false
+	if err := d.inspect(ctx, lines, query{CancelLines: d.CancellingAt != 0}); err != nil {
+		return err
+	}
+	return d.withdrawStale(ctx)
 }
 
 // advance counts the lines that have finished on this node, and submits the next ones.
@@ -36,8 +42,11 @@ func (d *driver) advance(ctx context.Context) error {
 	finished := d.finished
 	d.finished = nil
 	d.mu.Unlock()
-	if err := d.inspect(ctx, finished, false); err != nil {
+	if err := d.inspect(ctx, finished, query{}); err != nil {
 		return err
+	}
+	if d.destination.err != nil && !d.stopped() {
+		return d.destination.err
 	}
 	if d.Next < d.Lines && len(d.missing) == 0 && !d.stopped() && d.Open.size()+openStep <= maxOpen {
 		from, to := d.Next, min(d.Next+openStep, d.Lines)
@@ -54,14 +63,16 @@ func (d *driver) advance(ctx context.Context) error {
 	return d.submitMissing(ctx)
 }
 
-// inspect counts those of the given open lines that have ended, and notes those that this node does not have.
-func (d *driver) inspect(ctx context.Context, lines []int, cancel bool) error {
+// inspect counts those of the given open lines that have ended, and notes those that this node does not have. It sends q with
+// their keys.
+func (d *driver) inspect(ctx context.Context, lines []int, q query) error {
 	lines = slices.DeleteFunc(lines, func(n int) bool { return !d.Open.has(n) })
 	slices.Sort(lines)
 	lines = slices.Compact(lines)
 	defer func() { d.unseen = append(d.unseen, lines...) }() // those that an error has left
 	for len(lines) > 0 {
-		found, err := d.service.lookUp(ctx, query{Keys: d.lineKeys(lines[:min(len(lines), maxQueryKeys)]), CancelLines: cancel})
+		q.Keys = d.lineKeys(lines[:min(len(lines), maxQueryKeys)])
+		found, err := d.service.lookUp(ctx, q)
 		if err != nil && !errors.Is(err, errPeer) { // if a silent peer has a line, the intake does not accept it again
 			return err
 		}
@@ -89,11 +100,24 @@ func (d *driver) note(ctx context.Context, n int, line located) error {
 			return err
 		}
 		d.Open.remove(n)
-	case !line.local:
-		d.unseen = append(d.unseen, n)
-		d.extendWait()
+	default:
+		d.noteUnfinished(n, line)
 	}
 	return nil
+}
+
+// noteUnfinished has the next review look at a line again if it is on another node, or goes to an earlier destination.
+func (d *driver) noteUnfinished(n int, line located) {
+	stale := addressOf(&line.Job.Request) != d.destination.address && !d.stopped()
+	if stale && !line.State.Open() {
+		d.stale = append(d.stale, n)
+	}
+	if stale || !line.local {
+		d.unseen = append(d.unseen, n)
+	}
+	if !line.local {
+		d.extendWait()
+	}
 }
 
 // countResult adds a line's result to the progress.

@@ -42,6 +42,8 @@ type query struct {
 	Before  job.ID `cbor:"5,keyasint,omitzero"`
 	// CleanUp announces a new tombstone.
 	CleanUp bool `cbor:"6,keyasint,omitempty"`
+	// WithdrawLines first discards those of the jobs that are waiting.
+	WithdrawLines bool `cbor:"10,keyasint,omitempty"`
 }
 
 // reply is the response to a query.
@@ -102,7 +104,10 @@ func (s *Service) serve(ctx context.Context, q query) (r reply, err error) {
 		d.cancel(ctx)
 	}
 	if q.CancelLines {
-		s.cancelWaiting(ctx, q.Keys)
+		s.endWaiting(ctx, q.Keys, s.Config.Cancel)
+	}
+	if q.WithdrawLines {
+		s.endWaiting(ctx, q.Keys, s.Withdraw)
 	}
 	jobs := s.localJobs(ctx, q.Keys)
 	if q.Headers {
@@ -153,16 +158,16 @@ func (s *Service) localHeaders(ctx context.Context, before job.ID) iter.Seq2[job
 	}
 }
 
-// cancelWaiting cancels the jobs with the given keys, except those in flight, which may already cost money. The driver asks again
+// endWaiting calls end for the jobs with the given keys, except those in flight, which may already cost money. The driver asks again
 // for as long as a job is unfinished.
-func (s *Service) cancelWaiting(ctx context.Context, keys []job.Key) {
+func (s *Service) endWaiting(ctx context.Context, keys []job.Key, end func(context.Context, job.ID) (job.Snapshot, error)) {
 	var group errgroup.Group
 	group.SetLimit(cancelWorkers)
 	for _, key := range keys {
 		group.Go(func() error {
 			found, err := s.Records.byKey(ctx, key)
 			if err == nil && !found.State.Phase().Ended() && !found.State.Open() {
-				_, err = s.Config.Cancel(ctx, found.Job.ID)
+				_, err = end(ctx, found.Job.ID)
 			}
 			return err
 		})

@@ -122,10 +122,10 @@ func (r *Records) park(ctx context.Context, j *job.Job, until time.Time) error {
 	return err
 }
 
-// unpark finishes a record that park has stored.
+// unpark finishes a record that park has stored, and replaces its job with that of s.
 func (r *Records) unpark(ctx context.Context, s job.Snapshot, keep time.Duration) error {
 	next, _ := s.State.Finish(job.End{Status: job.Completed, At: time.Now().UnixMilli(), Keep: keep.Milliseconds()})
-	_, err := r.Finish(context.WithoutCancel(ctx), store.Finish{Job: s.Job, Next: next})
+	_, err := r.Finish(context.WithoutCancel(ctx), store.Finish{Job: s.Job, Next: next, ReplaceJob: true})
 	if err == nil {
 		r.Delayed.Add(-1)
 	}

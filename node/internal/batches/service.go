@@ -29,6 +29,8 @@ type Routes interface {
 // Peers reaches the other members of the cluster.
 type Peers interface {
 	PeerIDs() []string
+	// Vanished returns the IDs of the former members that have crashed.
+	Vanished() []string
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 }
 
@@ -52,6 +54,12 @@ type Config struct {
 	MaxLineCharge int64
 	// Cancel cancels a job unless it is running.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// Withdraw is like Cancel, but discards the job and frees its idempotency key.
+	Withdraw func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// HasToken reports whether a token of the node identifies the user. It is nil if the node requires no tokens.
+	HasToken func(user string) bool
+	// TakenOver reports whether other nodes have all jobs of a member. It is required with Peers.
+	TakenOver func(member string) bool
 	// Forecast predicts how the backlog of a target drains.
 	Forecast func(target string) pace.Forecast
 	Logger   *slog.Logger
@@ -65,6 +73,7 @@ type Service struct {
 	running    sync.WaitGroup // the drivers
 	driving    context.Context
 	stop       context.CancelFunc // ends driving
+	startErr   error              // set by Start
 	usage      usage
 
 	holdMu  sync.Mutex             // guards held
@@ -83,16 +92,35 @@ func New(c Config) *Service {
 	return s
 }
 
-// Run continues the batches in the store, and deletes the data of deleted objects, until ctx ends.
+// Start continues the batches in the store. The node must call it before it starts any job, because it waits until the drivers have
+// applied the routes and tokens, which a restart may have changed, to the queued lines.
+func (s *Service) Start() {
+	ctx, cancel := context.WithTimeout(s.driving, firstReviewTimeout)
+	defer cancel()
+	var started []*driver
+	for h, err := range s.localHeaders(s.driving, job.ID{}) {
+		if s.startErr = err; err != nil {
+			return
+		}
+		s.Joined(h.Job)
+		if d := s.driver(h.Job.Request.KeyName); d != nil {
+			started = append(started, d)
+		}
+	}
+	for _, d := range started {
+		select {
+		case <-d.reviewed:
+		case <-d.done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Run deletes the data of deleted objects until ctx ends, and then stops the drivers. It fails if Start could not read the store.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.Stop()
-	for h, err := range s.localHeaders(ctx, job.ID{}) {
-		if err != nil && ctx.Err() == nil {
-			return err
-		}
-		if err == nil {
-			s.Joined(h.Job)
-		}
+	if s.startErr != nil {
+		return s.startErr
 	}
 	s.cleanUpUntilDone(ctx)
 	return nil

@@ -90,12 +90,9 @@ func (d *driver) submit(ctx context.Context, n int, line batchwire.Line) (submit
 	if d.stopped() {
 		return d.refuse(ctx, q, d.unsent(n, line).state.Reason)
 	}
-	route, url, err := d.service.Routes.Routes().Resolve(d.Path, d.Query)
-	if err != nil { // the route may return with the next reload
-		return lineMissing, err
-	}
-	q.URL, q.PoolID, q.Headers, q.Body = url, route.Pool, d.Headers, line.Body
-	got, err := d.service.Routes.Do(ctx, route, routes.Client{}, intake.Submission{Request: q})
+	to := &d.destination
+	q.URL, q.PoolID, q.Headers, q.Body = to.url, to.pool, to.headers, line.Body
+	got, err := d.service.Routes.Do(ctx, to.route, routes.Client{}, intake.Submission{Request: q})
 	switch e, _ := errors.AsType[*fault.Error](err); {
 	case got.Duplicate: // even with an error, because a duplicate differs if the route has changed
 		return lineExists, nil

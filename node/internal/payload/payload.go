@@ -136,7 +136,7 @@ func (h *Holder) Fill(c *dispatch.Call, r *job.Request) {
 func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	r := &f.Job.Request
 	if r.Withheld == nil {
-		return h.Store.Finish(ctx, f)
+		return h.Store.Finish(ctx, ForBatchLine(f))
 	}
 	crossed := r.Call != nil && r.Call.Crossed // only the job in the call's own region can be redriven
 	if p := h.get(r); p.held && !crossed && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {

@@ -25,6 +25,7 @@ import (
 type File struct {
 	Targets, Webhooks targets.Targets
 	Routes            map[string]routing.Config
+	Blank             bool // Read has found a file with nothing but white space
 
 	AttemptTimeout time.Duration // the default of timeout
 	RouteBodyBytes int64         // the default of max_body
@@ -43,7 +44,7 @@ func (f *File) Read(path string, r *Report) {
 		r.AddError("CONFIG_PATH", err)
 		return
 	}
-	f.dir = filepath.Dir(path)
+	f.dir, f.Blank = filepath.Dir(path), path != "" && len(bytes.TrimSpace(data)) == 0
 	found, err := f.parse(data)
 	if err != nil {
 		r.AddError("CONFIG_PATH", fmt.Errorf("%s: %w", path, err))

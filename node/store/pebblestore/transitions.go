@@ -217,7 +217,7 @@ func (s *Store) dequeueJob(c *change, f store.Finish, open openAttempt, isOpen b
 		c.singleDelete(appendDue(nil, now.State.DueAt, byte(store.DueCall), f.Job.ID))
 		c.removeDelayHint(f.Job.ID, now.State)
 	default:
-		c.dequeue(job.Calls, f.Job.Lane(), now.State.Order)
+		c.dequeue(job.Calls, now.Job.Lane(), now.State.Order)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
 // Role is what a token allows.
@@ -19,15 +20,24 @@ type Role struct {
 // It keeps only the hashes of the tokens, so the time of a lookup reveals nothing about a token.
 type Tokens struct {
 	roles map[[sha256.Size]byte]Role
+	users map[string]bool
 }
 
 // Add adds a token.
 func (t *Tokens) Add(token string, r Role) {
 	if t.roles == nil {
-		t.roles = make(map[[sha256.Size]byte]Role)
+		t.roles, t.users = make(map[[sha256.Size]byte]Role), make(map[string]bool)
 	}
 	t.roles[sha256.Sum256([]byte(token))] = r
+	if r.User != "" {
+		t.users[r.User] = true
+	} else {
+		t.users[routing.UserOfKey(token)], t.users[routing.UserOfKey("Bearer "+token)] = true, true
+	}
 }
+
+// HasUser reports whether a token identifies the user: a user token, or another token that a client uses as its API key.
+func (t *Tokens) HasUser(user string) bool { return t.users[user] }
 
 // Role returns the role of a token, or false for an unknown token.
 func (t *Tokens) Role(token string) (Role, bool) {

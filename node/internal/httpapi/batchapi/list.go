@@ -1,12 +1,14 @@
 package batchapi
 
 import (
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 
 	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 )
 
@@ -37,7 +39,7 @@ func (c *Call) listFiles(w http.ResponseWriter) (int, error) {
 	}
 	all, err := c.api.Service.Files(c.r.Context(), c.owner, batches.Order{OldestFirst: order == "asc", After: params.Get("after")})
 	all = slices.DeleteFunc(all, func(f batchwire.File) bool { return purpose != "" && f.Purpose != purpose })
-	return respond(w, pageOf(all, fileID, limit), err)
+	return pageOf(all, fileID, limit).respond(w, err, allowsIncomplete(params))
 }
 
 // listBatches serves GET batches.
@@ -54,7 +56,7 @@ func (c *Call) listBatches(w http.ResponseWriter) (int, error) {
 		return 0, err
 	}
 	all, err := c.api.Service.Batches(c.r.Context(), c.owner, batches.Order{After: params.Get("after")})
-	return respond(w, pageOf(all, batchID, limit), err)
+	return pageOf(all, batchID, limit).respond(w, err, allowsIncomplete(params))
 }
 
 // continuesProviders reports whether a list starts after an object of the provider.
@@ -90,6 +92,19 @@ type page[T any] struct {
 	FirstID *string `json:"first_id"`
 	LastID  *string `json:"last_id"`
 	HasMore bool    `json:"has_more"`
+	// Incomplete says which nodes' objects are missing, if any are.
+	Incomplete string `json:"incomplete,omitempty"`
+}
+
+// allowsIncomplete reports whether the client reads page.Incomplete. An SDK does not, so it must get an error instead.
+func allowsIncomplete(params url.Values) bool { return params.Get("allow_incomplete") == "true" }
+
+// respond sends the page, unless err, the error of its list, is set. With allowIncomplete, it also sends that of an incomplete list.
+func (p page[T]) respond(w http.ResponseWriter, err error, allowIncomplete bool) (int, error) {
+	if e, ok := errors.AsType[*fault.Error](err); ok && allowIncomplete && errors.Is(e.Err, batches.ErrIncomplete) {
+		p.Incomplete, err = e.Detail, nil
+	}
+	return respond(w, p, err)
 }
 
 // pageOf returns the page that starts a list.

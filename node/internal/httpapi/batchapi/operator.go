@@ -31,7 +31,7 @@ func (a *API) List(w http.ResponseWriter, r *http.Request) (int, error) {
 	owner := batches.Owner{Route: params.Get("route"), User: params.Get("user_id")}
 	all, err := a.Service.Batches(r.Context(), owner, batches.Order{After: params.Get("after")})
 	all = slices.DeleteFunc(all, func(b batchwire.Batch) bool { return status != "" && b.Status != status })
-	return respond(w, pageOf(all, batchID, limit), err)
+	return pageOf(all, batchID, limit).respond(w, err, true)
 }
 
 // Get serves GET /batches/{id}.

@@ -96,6 +96,12 @@ func (c *Canceller) CancelWaiting(ctx context.Context, id job.ID) (job.Snapshot,
 	return s, err
 }
 
+// DiscardWaiting is CancelWaiting, but keeps nothing of the job, so that its idempotency key is free for another.
+func (c *Canceller) DiscardWaiting(ctx context.Context, id job.ID) (job.Snapshot, error) {
+	s, _, err := c.try(context.WithoutCancel(ctx), id, job.ReasonNotExecuted, func(job.ID, string) bool { return false })
+	return s, err
+}
+
 // try takes one step toward cancelling a job, and reports whether the returned job has ended. abort is like Worker.Abort.
 func (c *Canceller) try(ctx context.Context, id job.ID, reason string, abort func(job.ID, string) bool) (s job.Snapshot, ended bool, err error) {
 	if !c.Scheduler.TryLock(id) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -93,7 +94,7 @@ func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 	case !end.Phase().Ended():
 		return c.Store.Record(ctx, s.Job.ID, end)
 	}
-	_, err = c.Store.Finish(ctx, store.Finish{Job: s.Job, Next: end})
+	_, err = c.Store.Finish(ctx, payload.ForBatchLine(store.Finish{Job: s.Job, Next: end}))
 	if err == nil && c.Finished != nil {
 		c.Finished(job.Snapshot{Job: s.Job, State: end})
 	}

@@ -10,6 +10,9 @@ import (
 // PeerIDs returns the IDs of the other members.
 func (c *Cluster) PeerIDs() []string { return c.forwarder.PeerIDs() }
 
+// Vanished returns the IDs of the former members that have crashed.
+func (c *Cluster) Vanished() []string { return c.forwarder.Vanished() }
+
 // Get sends a signed GET to one member, and returns the result of read for the response.
 func (c *Cluster) Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error {
 	return c.forwarder.Get(ctx, id, path, read)

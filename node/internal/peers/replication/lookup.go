@@ -69,3 +69,13 @@ func (r *Replicator) Confirm(ctx context.Context, id job.ID) error {
 	}
 	return nil
 }
+
+// TakenOver reports whether Valkey has no copy left in the name of a node, because others have taken them over.
+func (r *Replicator) TakenOver(node string) bool {
+	if !r.state().reachable() {
+		return false
+	}
+	v := r.lease.view.Load()
+	_, listed := v.renewedAt[node]
+	return !listed && v.now >= v.completeAt
+}

@@ -208,6 +208,9 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 	}
 	s, err := r.cfg.Local.Get(ctx, id)
 	h := store.Handed{Job: s.Job, State: s.State, Webhook: s.Webhook}
+	if err == nil && h.Finished() && (s.Job.Request.BatchLine != nil || s.Job.IsRecord()) {
+		op = opPut // its end has removed the credentials from the job
+	}
 	if err == nil && op == opPut && hasPayload(h) {
 		h.Payload, err = r.cfg.Local.Payload(ctx, id)
 	}

@@ -84,7 +84,12 @@ func userOf(h http.Header) string {
 	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {
 		return user
 	}
-	key := sigv4.Identity(APIKey(h))
+	return UserOfKey(APIKey(h))
+}
+
+// UserOfKey returns the user of a request that names none, given the value of the header with its API key.
+func UserOfKey(value string) string {
+	key := sigv4.Identity(value)
 	if key == "" {
 		return anonymous
 	}
