@@ -96,15 +96,13 @@ func (c *Config) file() settings.File {
 }
 
 // readFile reads the YAML file, if there is one, and sets Targets, Webhooks and Routes.
+// It reports whether the file is blank.
 func (c *Config) readFile(r *settings.Report) (blank bool) {
 	f := c.file()
 	f.Read(c.ConfigPath, r)
 	c.Targets, c.Webhooks = targetsOf(f.Targets), targetsOf(f.Webhooks)
 	c.Routes = convertValues(f.Routes, routeOf)
 	c.checkBackendKeys(r)
-	if f.Blank {
-		r.Warnf("CONFIG_PATH", "%s is blank, so the node has no routes", c.ConfigPath)
-	}
 	return f.Blank
 }
 

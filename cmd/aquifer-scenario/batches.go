@@ -23,7 +23,7 @@ const (
 // batchesCmd runs batches through faults, against a simulated provider with a rate limit.
 type batchesCmd struct {
 	Node     string            `help:"The aquifer binary under test." default:"./bin/aquifer" type:"path"`
-	Only     []string          `help:"Scenarios to run." default:"kills,rolling,disk-loss,takeover,backup" enum:"kills,rolling,disk-loss,takeover,backup"`
+	Only     []string          `help:"Scenarios to run." default:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked" enum:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked"`
 	Lines    int               `help:"Lines of the batch in the scenario kills. A cluster gets a fifth of them." default:"50000"`
 	RPM      int               `help:"Requests a minute that the provider allows." default:"15000"`
 	Provider string            `help:"The cluster's membership provider." default:"gossip" enum:"static,gossip,valkey"`
@@ -42,13 +42,15 @@ func (c *batchesCmd) Validate() error {
 
 // batchOutcome is the result of one batch. It is printed as a line of JSON.
 type batchOutcome struct {
-	Scenario  string  `json:"scenario"`
-	Lines     int     `json:"lines"`
-	Seconds   float64 `json:"seconds"`                // from the start of the upload until a poll shows the end
-	Least     float64 `json:"least_seconds,omitzero"` // that the provider's limit allows, unless the batch fits into it
-	Rejected  int     `json:"rejected"`
-	PaidTwice int     `json:"paid_twice"`
-	PeakMB    int64   `json:"peak_rss_mb"` // of any process of any node
+	Scenario    string  `json:"scenario"`
+	Lines       int     `json:"lines"`
+	Seconds     float64 `json:"seconds"`                // from the start of the upload until a poll shows the end
+	Least       float64 `json:"least_seconds,omitzero"` // that the provider's limit allows, unless the batch fits into it
+	Rejected    int     `json:"rejected"`
+	PaidTwice   int     `json:"paid_twice"`
+	PaidAfter   int     `json:"paid_after,omitzero"`   // calls that started after a SIGTERM or a revocation
+	StopSeconds float64 `json:"stop_seconds,omitzero"` // from a signal until the process has ended
+	PeakMB      int64   `json:"peak_rss_mb"`           // of any process of any node
 	// Unavailable counts the polls that a ready node has responded to with a 5xx.
 	Unavailable int      `json:"polls_unavailable"`
 	Faults      []string `json:"faults,omitempty"` // the goals that were missed
@@ -132,12 +134,21 @@ func (c *batchesCmd) run(ctx context.Context, dir string, scenario batchScenario
 			return err
 		}
 	}
+	r := &batchRun{testbed: w, outcome: o, model: provider}
+	if scenario.prepare != nil {
+		if err := scenario.prepare(r); err != nil {
+			return err
+		}
+	}
 	if err := w.launch(scenario.nodes)(ctx); err != nil {
 		return err
 	}
-	r := &batchRun{testbed: w, outcome: o, model: provider}
 	// A batch that stalls fails its scenario.
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute+3*time.Minute*time.Duration(scenario.lines)/time.Duration(c.RPM))
 	defer cancel()
+	if scenario.script != nil {
+		defer r.countRepeats()
+		return scenario.script(r)(ctx)
+	}
 	return r.play(ctx, scenario.faults(r))
 }

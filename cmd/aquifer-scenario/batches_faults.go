@@ -21,6 +21,8 @@ type batchScenario struct {
 	nodes, lines int
 	replicated   bool
 	faults       func(*batchRun) step
+	prepare      func(*batchRun) error // runs before the nodes start; may be nil
+	script       func(*batchRun) step  // replaces the usual client and faults; may be nil
 }
 
 func batchScenarios(lines int) []batchScenario {
@@ -31,6 +33,10 @@ func batchScenarios(lines int) []batchScenario {
 		{name: "disk-loss", nodes: 3, lines: lines / 5, replicated: true, faults: (*batchRun).diskLoss},
 		{name: "takeover", nodes: 3, lines: lines / 5, replicated: true, faults: (*batchRun).takeover},
 		{name: "backup", nodes: 3, lines: lines / 5, faults: (*batchRun).backupAndRestore},
+		{name: "member-down", nodes: 3, lines: 2000, script: (*batchRun).memberDown},
+		{name: "sigterm", nodes: 1, lines: 600, prepare: (*batchRun).slowRoute, faults: (*batchRun).sigterm},
+		{name: "reroute", nodes: 1, lines: 600, prepare: (*batchRun).deadRoute, faults: (*batchRun).reroute},
+		{name: "revoked", nodes: 1, lines: 600, prepare: (*batchRun).teamRoute, script: (*batchRun).revoked},
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -77,4 +78,24 @@ func (p *batchProvider) repeats() (n int, unexcused []string) {
 		}
 	}
 	return n, unexcused
+}
+
+// paid returns the number of calls so far.
+func (p *batchProvider) paid() (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, calls := range p.calls {
+		n += len(calls)
+	}
+	return n
+}
+
+// awaitPaid waits for the given number of calls.
+func (p *batchProvider) awaitPaid(calls int) step {
+	return func(ctx context.Context) (err error) {
+		for err == nil && p.paid() < calls {
+			err = pause(ctx, 10*time.Millisecond)
+		}
+		return err
+	}
 }

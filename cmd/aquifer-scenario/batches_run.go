@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,6 +29,7 @@ type batchRun struct {
 	*testbed
 	model   *batchProvider
 	outcome *batchOutcome
+	token   string                          // the client's, unless it is adminToken
 	latest  atomic.Pointer[batchwire.Batch] // from the last poll that succeeded
 }
 
@@ -45,10 +47,7 @@ func (r *batchRun) play(ctx context.Context, faults step) error {
 	}
 	err := together(r.poll, faults)(ctx)
 	o.Seconds, o.Rejected = time.Since(began).Round(time.Second).Seconds(), r.model.Counts().Rejected
-	var unexcused []string
-	if o.PaidTwice, unexcused = r.model.repeats(); len(unexcused) > 0 {
-		o.fault("%d calls were repeated although no fault hit them, such as that of %s", len(unexcused), unexcused[0])
-	}
+	r.countRepeats()
 	b := r.latest.Load()
 	if b.Status != batchwire.Completed || b.RequestCounts != (batchwire.Counts{Total: o.Lines, Completed: o.Lines}) {
 		o.fault("the batch is %s with %+v and %+v", b.Status, b.RequestCounts, b.Aquifer)
@@ -68,9 +67,17 @@ func (r *batchRun) play(ctx context.Context, faults step) error {
 	return r.measure(ctx)
 }
 
+// countRepeats notes the calls that were paid for twice.
+func (r *batchRun) countRepeats() {
+	var unexcused []string
+	if r.outcome.PaidTwice, unexcused = r.model.repeats(); len(unexcused) > 0 {
+		r.outcome.fault("%d calls were repeated although no fault hit them, such as that of %s", len(unexcused), unexcused[0])
+	}
+}
+
 // call sends a GET, or a POST if it has a body. A status other than 200 is an error.
 func (r *batchRun) call(ctx context.Context, url, contentType string, body []byte) (harness.Response, error) {
-	header := http.Header{"Authorization": {"Bearer " + batchAPIKey}, "X-Aqueduct-Token": {adminToken}}
+	header := http.Header{"Authorization": {"Bearer " + batchAPIKey}, "X-Aqueduct-Token": {cmp.Or(r.token, adminToken)}}
 	req := harness.Request{Method: http.MethodGet, URL: url, Header: header}
 	if body != nil {
 		req.Method, req.Body, req.Header["Content-Type"] = http.MethodPost, body, []string{contentType}
@@ -89,8 +96,7 @@ func (r *batchRun) create(ctx context.Context) error {
 	_ = form.WriteField("purpose", batchwire.PurposeInput)
 	input, _ := form.CreateFormFile("file", "prompts.jsonl")
 	for n := range r.outcome.Lines {
-		fmt.Fprintf(input, `{"custom_id":%q,"method":"POST","url":%q,"body":{"model":%q,"max_tokens":200,"messages":[{"role":"user","content":%q}]}}`+"\n",
-			customID(n), batchEndpoint, batchModel, prompt(n))
+		fmt.Fprint(input, inputLine(n))
 	}
 	_ = form.Close()
 	var file batchwire.File
@@ -150,6 +156,12 @@ func (r *batchRun) measure(context.Context) error {
 		r.outcome.PeakMB = max(r.outcome.PeakMB, usage.PeakRSS>>20)
 	}
 	return nil
+}
+
+// inputLine returns a line of the input file.
+func inputLine(n int) string {
+	return fmt.Sprintf(`{"custom_id":%q,"method":"POST","url":%q,"body":{"model":%q,"max_tokens":200,"messages":[{"role":"user","content":%q}]}}`+"\n",
+		customID(n), batchEndpoint, batchModel, prompt(n))
 }
 
 func customID(n int) string { return "line-" + strconv.Itoa(n) }

@@ -27,7 +27,10 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if status := old.State.Phase(); !status.Ended() {
 		return Receipt{}, fault.New(fault.Conflict, "only a finished job can be redriven; job %s is %s", id, status)
 	}
-	if old.Job.Request.Withheld != nil || old.Job.Request.BatchLine != nil {
+	if old.Job.Request.BatchLine != nil {
+		return Receipt{}, fault.New(fault.Conflict, "job %s cannot be redriven, because a batch keeps no API key in its finished lines", id)
+	}
+	if old.Job.Request.Withheld != nil {
 		return Receipt{}, fault.New(fault.Conflict,
 			"job %s cannot be redriven, because its request was not stored; a route stores every request that has an Idempotency-Key", id)
 	}

@@ -3,7 +3,6 @@ package batches
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -83,16 +82,19 @@ func listOf[T any](ctx context.Context, s *Service, owner Owner, order Order, en
 	return list, c.incomplete()
 }
 
-// ErrIncomplete is wrapped by the fault of a list that lacks the objects of a node. The objects of the others come with it.
-var ErrIncomplete = errors.New("the list is incomplete")
+// IncompleteError is the fault of a list that lacks the objects of a node. The objects of the others come with it.
+type IncompleteError struct{ Fault *fault.Error }
+
+func (e IncompleteError) Error() string { return e.Fault.Error() }
+func (e IncompleteError) Unwrap() error { return e.Fault }
 
 // incomplete returns a fault if the catalog may lack headers. A client that took its list for the whole would pay for a batch again.
 func (c *catalog) incomplete() error {
 	if len(c.absent) == 0 {
 		return nil
 	}
-	return &fault.Error{
-		Kind: fault.Unavailable, RetryAfter: time.Second, Err: ErrIncomplete,
+	return IncompleteError{&fault.Error{
+		Kind: fault.Unavailable, RetryAfter: time.Second,
 		Detail: "the list is incomplete while these nodes do not respond: " + strings.Join(c.absent, ", "),
-	}
+	}}
 }

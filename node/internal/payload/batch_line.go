@@ -1,8 +1,6 @@
 package payload
 
-import (
-	"github.com/aquifer-fleet/aquifer/node/store"
-)
+import "github.com/aquifer-fleet/aquifer/node/store"
 
 // ForBatchLine makes f drop the body and the credentials of a batch's line, whose job is kept for weeks. It returns any other f as it
 // is. The request is not marked as withheld, because no handoff would copy the job.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"mime/multipart"
@@ -39,6 +40,9 @@ func (c *Client) create(ctx context.Context, lines *io.SectionReader, endpoint s
 	var file batchwire.File
 	header := http.Header{"Content-Type": {form.FormDataContentType()}}
 	if err := c.do(ctx, call{method: http.MethodPost, path: "/files", header: header, body: content, read: into(&file)}); err != nil {
+		if hasStatus(err, http.StatusNotFound) { // unlike the 404 of a lost file, it must not start another upload
+			err = errors.New("the route no longer exists: " + err.Error())
+		}
 		return b, err
 	}
 	err = c.do(ctx, call{
@@ -75,13 +79,22 @@ type page[T any] struct {
 	Data    []T    `json:"data"`
 	HasMore bool   `json:"has_more"`
 	LastID  string `json:"last_id"`
+	// Incomplete says which nodes of a cluster are missing from the list, if any are.
+	Incomplete string `json:"incomplete"`
 }
 
-func list[T any](ctx context.Context, c *Client, path string, keep func(T) bool) (kept []T, err error) {
+// errIncomplete comes with what the other nodes of a cluster have listed.
+var errIncomplete = errors.New("a node of the cluster is down")
+
+// list returns the selected items of all pages. The error may wrap errIncomplete.
+func list[T any](ctx context.Context, c *Client, path string, keep func(T) bool) (kept []T, incomplete error) {
 	for after := ""; ; {
 		var p page[T]
-		if err := c.do(ctx, call{method: http.MethodGet, path: path + "?limit=100" + after, read: into(&p)}); err != nil {
+		if err := c.do(ctx, call{method: http.MethodGet, path: path + "?limit=100&allow_incomplete=true" + after, read: into(&p)}); err != nil {
 			return nil, err
+		}
+		if p.Incomplete != "" {
+			incomplete = fmt.Errorf("%w: %s", errIncomplete, p.Incomplete)
 		}
 		for _, item := range p.Data {
 			if keep(item) {
@@ -89,24 +102,22 @@ func list[T any](ctx context.Context, c *Client, path string, keep func(T) bool)
 			}
 		}
 		if after = "&after=" + p.LastID; !p.HasMore {
-			return kept, nil
+			return kept, incomplete
 		}
 	}
 }
 
-// cancelAll cancels the batches that have the client's tag, and returns them. Their lines in flight finish.
+// cancelAll cancels the batches that have the client's tag, and returns them. Their lines in flight finish. The error may wrap
+// errIncomplete.
 func (c *Client) cancelAll(ctx context.Context) ([]batchwire.Batch, error) {
-	batches, err := list(ctx, c, "/batches", func(b batchwire.Batch) bool { return b.Metadata[tagName] == c.Tag })
-	if err != nil {
-		return nil, err
-	}
+	batches, listErr := list(ctx, c, "/batches", func(b batchwire.Batch) bool { return b.Metadata[tagName] == c.Tag })
 	for _, b := range batches { // the newest first, or its lines would take the place of the cancelled ones
 		err := c.do(ctx, call{method: http.MethodPost, path: "/batches/" + b.ID + "/cancel", mustExist: true})
 		if err != nil && !hasStatus(err, http.StatusConflict) { // it has ended
 			return nil, err
 		}
 	}
-	return batches, nil
+	return batches, listErr
 }
 
 // Drain ends the batches of an interrupted run. It waits for their lines in flight, appends their results to the journal, and
@@ -154,6 +165,9 @@ func (c *Client) removeFiles(ctx context.Context) error {
 		if err := c.remove(ctx, "/files/"+f.ID); err != nil {
 			return err
 		}
+	}
+	if errors.Is(err, errIncomplete) { // the other files expire
+		return nil
 	}
 	return err
 }

@@ -88,6 +88,9 @@ func (s *sender) stop(ctx context.Context) {
 	cancelCtx, cancel := context.WithTimeout(ctx, cancelTimeout)
 	defer cancel()
 	batches, err := s.client.cancelAll(cancelCtx)
+	if err == nil || errors.Is(err, errIncomplete) {
+		err = s.checkListed(batches)
+	}
 	if err != nil {
 		if !s.client.Temporary {
 			s.Note(fmt.Sprint("the node may still be sending lines, because they could not be cancelled: ", err))
@@ -111,6 +114,16 @@ func (s *sender) stop(ctx context.Context) {
 	}
 }
 
+// checkListed returns errIncomplete if a list lacks a running batch. Nodes of an earlier release do not mark such a list.
+func (s *sender) checkListed(batches []batchwire.Batch) error {
+	for _, p := range s.running {
+		if !p.gone && !slices.ContainsFunc(batches, func(b batchwire.Batch) bool { return b.ID == p.ID }) {
+			return fmt.Errorf("%w, and has batch %s", errIncomplete, p.ID)
+		}
+	}
+	return nil
+}
+
 // connect takes over from earlier runs. Their batches are not continued, because the input may have changed.
 func (s *sender) connect(ctx context.Context) error {
 	tag, err := s.state.tag()
@@ -127,6 +140,14 @@ func (s *sender) connect(ctx context.Context) error {
 	if s.client, err = s.Connect(s.input.api, tag, s.journal.file); err == nil {
 		s.client.onRetry = s.showOutage
 		err = s.client.Drain(ctx, earlier) // also finds a node that is too old, before it passes an upload on
+	}
+	if errors.Is(err, errIncomplete) {
+		if !s.state.resumed || s.state.startedOver { // no earlier result is needed
+			err = nil
+		} else {
+			err = fmt.Errorf("%w; it may have results of an earlier run, so run again when it is back, or delete %s to pay for them again",
+				err, s.state.path(tagFile))
+		}
 	}
 	if err != nil {
 		if !s.state.resumed {

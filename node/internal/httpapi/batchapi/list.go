@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/aquifer-fleet/aquifer/internal/batchwire"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 )
 
@@ -101,8 +100,8 @@ func allowsIncomplete(params url.Values) bool { return params.Get("allow_incompl
 
 // respond sends the page, unless err, the error of its list, is set. With allowIncomplete, it also sends that of an incomplete list.
 func (p page[T]) respond(w http.ResponseWriter, err error, allowIncomplete bool) (int, error) {
-	if e, ok := errors.AsType[*fault.Error](err); ok && allowIncomplete && errors.Is(e.Err, batches.ErrIncomplete) {
-		p.Incomplete, err = e.Detail, nil
+	if e, ok := errors.AsType[batches.IncompleteError](err); ok && allowIncomplete {
+		p.Incomplete, err = e.Fault.Detail, nil
 	}
 	return respond(w, p, err)
 }

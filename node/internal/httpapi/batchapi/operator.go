@@ -66,7 +66,7 @@ func (a *API) ListFiles(w http.ResponseWriter, r *http.Request) (int, error) {
 	}
 	owner := batches.Owner{Route: params.Get("route"), User: params.Get("user_id")}
 	all, err := a.Service.Files(r.Context(), owner, batches.Order{After: params.Get("after")})
-	return respond(w, pageOf(all, fileID, limit), err)
+	return pageOf(all, fileID, limit).respond(w, err, true)
 }
 
 // DeleteFile serves DELETE /files/{id}.

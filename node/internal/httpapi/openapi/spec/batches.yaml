@@ -132,6 +132,7 @@ components:
         first_id: &optionalID {type: [string, "null"]}
         last_id: *optionalID
         has_more: {type: boolean}
+        incomplete: {type: string, description: Names the nodes whose batches are missing because they do not respond.}
     FileBatch:
       type: object
       description: OpenAI's batch object. Its times are Unix seconds.
@@ -236,6 +237,7 @@ components:
         first_id: *optionalID
         last_id: *optionalID
         has_more: {type: boolean}
+        incomplete: {type: string, description: Names the nodes whose files are missing because they do not respond.}
     File:
       type: object
       description: OpenAI's file object. Its times are Unix seconds.

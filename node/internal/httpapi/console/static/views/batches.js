@@ -34,6 +34,7 @@ export function view(page, { parameters, stats }) {
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Route", { name: "route", value: parameters.route ?? "" }),
       choice("Status", "status", Object.keys(tones), parameters.status)),
+    page.incomplete && note(`Some batches may be missing: ${page.incomplete}.`),
     results(page, parameters, stats.time),
   ];
 }
