@@ -22,9 +22,9 @@ func (r *batchRun) reroute() step {
 	reload := r.aquifer("reload", "--server", "http://"+m.Addr)
 	backends := do(func() error { return r.setRoute("backends: [{url: %q, max_concurrent: 8}]", r.model.url) })
 	return inOrder(
-		after(time.Second), do(r.slowRoute), reload, r.continues(20),
-		backends, reload, r.continues(100),
-		do(m.terminate), do(r.slowRoute), m.start, r.continues(100),
+		inOrder(after(time.Second), do(r.slowRoute), reload, r.continues(20)),
+		inOrder(backends, reload, r.continues(100)),
+		inOrder(do(m.terminate), do(r.slowRoute), m.start, r.continues(100)),
 	)
 }
 
