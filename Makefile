@@ -177,6 +177,7 @@ e2e-inference: ## Overload a real inference server directly, through HAProxy and
 e2e-batch: build ## Run batches through kills, restarts, a lost disk and a restore, and on a real inference server beside a chat.
 	.ci/valkey
 	bin/aquifer-scenario batches
+	unshare --map-root-user --mount bin/aquifer-scenario batches --only full-disk,full-output,small-tmpdir
 	.ci/e2e-tables
 	.ci/e2e-batch
 

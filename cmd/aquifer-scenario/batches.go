@@ -23,7 +23,7 @@ const (
 // batchesCmd runs batches through faults, against a simulated provider with a rate limit.
 type batchesCmd struct {
 	Node     string            `help:"The aquifer binary under test." default:"./bin/aquifer" type:"path"`
-	Only     []string          `help:"Scenarios to run." default:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked" enum:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked"`
+	Only     []string          `help:"Scenarios to run. full-disk, full-output and small-tmpdir need a mount namespace." default:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked,store-share,valkey-share" enum:"kills,rolling,disk-loss,takeover,backup,member-down,sigterm,reroute,revoked,store-share,valkey-share,full-disk,full-output,small-tmpdir"`
 	Lines    int               `help:"Lines of the batch in the scenario kills. A cluster gets a fifth of them." default:"50000"`
 	RPM      int               `help:"Requests a minute that the provider allows." default:"15000"`
 	Provider string            `help:"The cluster's membership provider." default:"gossip" enum:"static,gossip,valkey"`
@@ -119,7 +119,7 @@ func (c *batchesCmd) run(ctx context.Context, dir string, scenario batchScenario
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	provider, err := newBatchProvider(c.RPM)
+	provider, err := newBatchProvider(c.RPM, scenario.answerBytes)
 	if err != nil {
 		return err
 	}
@@ -129,18 +129,33 @@ func (c *batchesCmd) run(ctx context.Context, dir string, scenario batchScenario
 	if scenario.nodes > 1 { // the batch fits into the provider's bucket, and would end before the faults
 		route += fmt.Sprintf(", rps: %d/min", c.RPM)
 	}
+	if scenario.volumeMB > 0 { // so that lines are left to send when the volume fills
+		route += ", rps: 20"
+	}
 	for _, m := range w.members {
 		if err := m.WriteConfig("routes:\n  llm: {" + route + "}\n"); err != nil {
 			return err
 		}
 	}
 	r := &batchRun{testbed: w, outcome: o, model: provider}
+	if scenario.volumeMB > 0 {
+		v, err := mountVolume(ctx, w.members[0].Data(), scenario.volumeMB)
+		if err != nil {
+			return err
+		}
+		defer v.unmount(ctx)
+	}
+	return c.play(ctx, scenario, r)
+}
+
+// play starts the nodes, and runs the scenario.
+func (c *batchesCmd) play(ctx context.Context, scenario batchScenario, r *batchRun) error {
 	if scenario.prepare != nil {
 		if err := scenario.prepare(r); err != nil {
 			return err
 		}
 	}
-	if err := w.launch(scenario.nodes)(ctx); err != nil {
+	if err := r.launch(scenario.nodes)(ctx); err != nil {
 		return err
 	}
 	// A batch that stalls fails its scenario.
@@ -149,6 +164,11 @@ func (c *batchesCmd) run(ctx context.Context, dir string, scenario batchScenario
 	if scenario.script != nil {
 		defer r.countRepeats()
 		return scenario.script(r)(ctx)
+	}
+	if scenario.before != nil {
+		if err := scenario.before(r)(ctx); err != nil {
+			return err
+		}
 	}
 	return r.play(ctx, scenario.faults(r))
 }

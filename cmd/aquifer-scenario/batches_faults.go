@@ -23,6 +23,9 @@ type batchScenario struct {
 	faults       func(*batchRun) step
 	prepare      func(*batchRun) error // runs before the nodes start; may be nil
 	script       func(*batchRun) step  // replaces the usual client and faults; may be nil
+	before       func(*batchRun) step  // runs before the batch is created; may be nil
+	answerBytes  int                   // pads each response
+	volumeMB     int                   // the size of the first node's volume, or 0 for the directory's
 }
 
 func batchScenarios(lines int) []batchScenario {
@@ -37,6 +40,19 @@ func batchScenarios(lines int) []batchScenario {
 		{name: "sigterm", nodes: 1, lines: 600, prepare: (*batchRun).slowRoute, faults: (*batchRun).sigterm},
 		{name: "reroute", nodes: 1, lines: 600, prepare: (*batchRun).deadRoute, faults: (*batchRun).reroute},
 		{name: "revoked", nodes: 1, lines: 600, prepare: (*batchRun).teamRoute, script: (*batchRun).revoked},
+		{name: "full-disk", nodes: 1, lines: 100, answerBytes: largeAnswerBytes, volumeMB: 256, faults: (*batchRun).fullDisk},
+		{name: "full-output", nodes: 1, lines: 200, answerBytes: largeAnswerBytes, script: func(r *batchRun) step { return r.commandOnFullOutput }},
+		{name: "small-tmpdir", nodes: 1, lines: 200, answerBytes: largeAnswerBytes, script: func(r *batchRun) step { return r.commandInSmallTemp }},
+		{
+			name: "store-share", nodes: 1, lines: 40, answerBytes: largeAnswerBytes,
+			prepare: (*batchRun).limitStores, before: func(r *batchRun) step { return r.uploadSpare },
+			faults: func(r *batchRun) step { return r.fullShare("of the store") },
+		},
+		{
+			name: "valkey-share", nodes: 3, lines: 40, answerBytes: largeAnswerBytes, replicated: true,
+			before: func(r *batchRun) step { return inOrder(r.limitValkey, r.uploadSpare) },
+			faults: func(r *batchRun) step { return r.fullShare("of Valkey") },
+		},
 	}
 }
 

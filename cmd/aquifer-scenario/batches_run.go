@@ -31,6 +31,7 @@ type batchRun struct {
 	outcome *batchOutcome
 	token   string                          // the client's, unless it is adminToken
 	latest  atomic.Pointer[batchwire.Batch] // from the last poll that succeeded
+	spare   batchwire.File                  // only takes space
 }
 
 // play runs the batch through the faults, and checks its output at every running node.
@@ -91,16 +92,8 @@ func (r *batchRun) call(ctx context.Context, url, contentType string, body []byt
 
 // create uploads the input to one node, and creates the batch at another if there is one.
 func (r *batchRun) create(ctx context.Context) error {
-	var upload bytes.Buffer // no write to it fails
-	form := multipart.NewWriter(&upload)
-	_ = form.WriteField("purpose", batchwire.PurposeInput)
-	input, _ := form.CreateFormFile("file", "prompts.jsonl")
-	for n := range r.outcome.Lines {
-		fmt.Fprint(input, inputLine(n))
-	}
-	_ = form.Close()
 	var file batchwire.File
-	resp, err := r.call(ctx, "http://"+r.members[0].Addr+batchAPI+"/files", form.FormDataContentType(), upload.Bytes())
+	resp, err := r.uploadText(ctx, r.members[0], string(inputLines(r.outcome.Lines)))
 	if err == nil {
 		err = json.Unmarshal(resp.Body, &file)
 	}
@@ -112,6 +105,28 @@ func (r *batchRun) create(ctx context.Context) error {
 		return err
 	}
 	return r.note(resp)
+}
+
+func inputLines(lines int) (input []byte) {
+	for n := range lines {
+		input = append(input, inputLine(n)...)
+	}
+	return input
+}
+
+func uploadForm(content []byte) (contentType string, body []byte) {
+	var upload bytes.Buffer // no write to it fails
+	form := multipart.NewWriter(&upload)
+	_ = form.WriteField("purpose", batchwire.PurposeInput)
+	file, _ := form.CreateFormFile("file", "prompts.jsonl")
+	_, _ = file.Write(content)
+	_ = form.Close()
+	return form.FormDataContentType(), upload.Bytes()
+}
+
+func (r *batchRun) uploadText(ctx context.Context, m *member, text string) (harness.Response, error) {
+	contentType, form := uploadForm([]byte(text))
+	return r.call(ctx, "http://"+m.Addr+batchAPI+"/files", contentType, form)
 }
 
 func (r *batchRun) note(resp harness.Response) error {

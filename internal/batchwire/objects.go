@@ -48,6 +48,12 @@ type FileDetails struct {
 	UserID string `json:"user_id"`
 }
 
+// The codes of an error for a file or a batch that the node has no space for.
+const (
+	ReasonDiskFull = "disk_full"
+	ReasonStorage  = "batch_storage"
+)
+
 // NoSpace starts Details.Waiting while the node could not keep the results of further lines.
 const NoSpace = "no space for results"
 

@@ -39,14 +39,15 @@ func (c *Client) create(ctx context.Context, lines *io.SectionReader, endpoint s
 	}
 	var file batchwire.File
 	header := http.Header{"Content-Type": {form.FormDataContentType()}}
-	if err := c.do(ctx, call{method: http.MethodPost, path: "/files", header: header, body: content, read: into(&file)}); err != nil {
+	upload := call{method: http.MethodPost, path: "/files", header: header, body: content, read: into(&file), takesSpace: true}
+	if err := c.do(ctx, upload); err != nil {
 		if hasStatus(err, http.StatusNotFound) { // unlike the 404 of a lost file, it must not start another upload
 			err = errors.New("the route no longer exists: " + err.Error())
 		}
 		return b, err
 	}
 	err = c.do(ctx, call{
-		method: http.MethodPost, path: "/batches", read: into(&b), mustExist: true,
+		method: http.MethodPost, path: "/batches", read: into(&b), mustExist: true, takesSpace: true,
 		header: http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {rand.Text()}},
 		body: jsonBody(map[string]any{
 			"input_file_id": file.ID, "endpoint": endpoint, "completion_window": completionWindow, "metadata": map[string]string{tagName: c.Tag},
@@ -142,10 +143,7 @@ func (c *Client) drainBatch(ctx context.Context, b batchwire.Batch, journal *os.
 			return err
 		}
 	}
-	write := func(line []byte) error {
-		_, err := journal.Write(line)
-		return err
-	}
+	write := func(line []byte) error { return c.writeJournal(ctx, journal, line) }
 	if err := write([]byte("\n")); err != nil { // ends a line that was cut
 		return err
 	}

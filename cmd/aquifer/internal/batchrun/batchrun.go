@@ -77,12 +77,12 @@ func Run(ctx context.Context, o Options) (Summary, error) {
 	if s.journal.pending() > 0 || s.state.resumed {
 		if err := s.run(ctx); err != nil {
 			s.showFinished(context.WithoutCancel(ctx))
-			return Summary{}, err
+			return Summary{}, s.explainFullDisk(err)
 		}
 	}
 	summary, err := writeOutput(ctx, s.state, s.input, s.journal)
 	if err != nil {
-		return Summary{}, fmt.Errorf("write %s: %w", o.Output, err)
+		return Summary{}, s.explainFullDisk(fmt.Errorf("write %s: %w", o.Output, err))
 	}
 	summary.Reused += s.reused
 	summary.Tokens = s.tokens

@@ -48,6 +48,7 @@ type Client struct {
 type StatusError struct {
 	Status  int
 	Message string
+	code    string
 }
 
 func (e *StatusError) Error() string {
@@ -66,6 +67,7 @@ type call struct {
 	body         func() io.Reader           // may be nil
 	read         func(body io.Reader) error // may be nil; an error in reading the body repeats the call
 	mustExist    bool                       // a 404 may be temporary
+	takesSpace   bool                       // the call is not repeated if the node has no space
 }
 
 func jsonBody(v any) func() io.Reader {
@@ -86,7 +88,7 @@ func (c *Client) do(ctx context.Context, q call) error {
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
-		case !temporary && !moving:
+		case !temporary && !moving, q.takesSpace && lacksSpace(err):
 			return err
 		case !c.reached || time.Since(start) > outageLimit:
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -133,7 +135,7 @@ func statusError(resp *http.Response) error {
 	if json.Unmarshal(text, &body) != nil && resp.StatusCode == http.StatusNotFound {
 		return errors.New("the server has no routes, so it is not an Aquifer node or is too old for aquifer batch")
 	}
-	return &StatusError{resp.StatusCode, llm.ErrorMessage(text)}
+	return &StatusError{resp.StatusCode, llm.ErrorMessage(text), body.Error.Code}
 }
 
 // watchedReader notes whether a response has broken off.

@@ -49,15 +49,20 @@ type sender struct {
 	tokens  int64 // of the batches that are no longer running
 	meter   meter
 	stalled time.Time // since when the node has reported that the first lines wait
+
+	// These are set once the node has lacked space (full_disk.go).
+	partBytes                int64
+	oneAtATime, notedNoSpace bool
 }
 
 // part is a batch of this run.
 type part struct {
 	batchwire.Batch
-	copied   batchwire.Counts // the results that are in the journal
-	flowing  bool             // the last copy found new results, so the next need not wait for the counts, which lag
-	estimate float64          // the mean tokens of a line, under Options.MaxTokens
-	gone     bool             // from the node
+	copied    batchwire.Counts // the results that are in the journal
+	flowing   bool             // the last copy found new results, so the next need not wait for the counts, which lag
+	estimate  float64          // the mean tokens of a line, under Options.MaxTokens
+	gone      bool             // from the node
+	withdrawn bool             // the run has cancelled it to free space
 }
 
 func (p *part) unfinished() int {
@@ -164,7 +169,7 @@ func (s *sender) connect(ctx context.Context) error {
 func (s *sender) step(ctx context.Context) error {
 	var err error
 	switch a := s.allowance(); {
-	case s.cursor != nil && s.unfinished() < linesAhead && a.lines > 0:
+	case s.cursor != nil && s.unfinished() < linesAhead && a.lines > 0 && (!s.oneAtATime || len(s.running) == 0):
 		err = s.startPart(ctx, a)
 	case len(s.running) > 0:
 		ctxtime.Sleep(ctx, pollInterval)
@@ -182,6 +187,9 @@ func (s *sender) step(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
+	}
+	if err := s.freeSpace(ctx); err != nil {
+		return err
 	}
 	s.Show(s.progress())
 	if err := s.reasonToStop(); err != nil {
@@ -218,7 +226,7 @@ func (s *sender) startPart(ctx context.Context, a *allowance) error {
 	if s.client.Temporary {
 		maxLines = temporaryLines
 	}
-	size, err := s.writePart(file, a, maxLines, batchwire.MaxFileBytes)
+	size, err := s.writePart(file, a, maxLines, s.maxPartBytes())
 	if err != nil {
 		return err
 	}
@@ -233,6 +241,8 @@ func (s *sender) startPart(ctx context.Context, a *allowance) error {
 	case hasStatus(err, http.StatusNotFound):
 		s.lost = true
 		return nil
+	case lacksSpace(err):
+		return s.postponePart(ctx, size, err)
 	case err != nil:
 		return err
 	case b.Errors != nil && len(b.Errors.Data) > 0:
@@ -260,7 +270,7 @@ func (s *sender) writePart(file io.Writer, a *allowance, maxLines int, maxBytes 
 		if err != nil {
 			return 0, err
 		}
-		if size+int64(len(line)) >= maxBytes || !a.take(s.input.endpoint, r.Body) {
+		if size > 0 && size+int64(len(line)) >= maxBytes || !a.take(s.input.endpoint, r.Body) {
 			s.cursor.unread = &r
 			break
 		}
@@ -278,10 +288,13 @@ func (s *sender) update(ctx context.Context, p *part) error {
 	}
 	b.RequestCounts.Completed -= b.Aquifer.FailedResponses // the Batch API counts by status
 	b.RequestCounts.Failed += b.Aquifer.FailedResponses
+	if p.withdrawn { // its cancelled lines have not failed
+		b.RequestCounts.Failed = p.RequestCounts.Failed
+	}
 	p.Batch = b
 	fresh := p.flowing || b.RequestCounts.Completed > p.copied.Completed
 	switch {
-	case b.Status == batchwire.Cancelling, b.Status == batchwire.Cancelled:
+	case !p.withdrawn && (b.Status == batchwire.Cancelling || b.Status == batchwire.Cancelled):
 		return fmt.Errorf("%w, because batch %s was cancelled at the node", ErrStopped, b.ID)
 	case b.Ended():
 		if err := s.copyResults(ctx, p); err != nil {
@@ -303,6 +316,9 @@ func (s *sender) copyResults(ctx context.Context, p *part) error {
 		r, err := parseResult(line)
 		if err != nil {
 			return fmt.Errorf("the results of batch %s: %w", p.ID, err)
+		}
+		if p.wasWithdrawn(r) {
+			return nil
 		}
 		return s.journal.add(r)
 	})

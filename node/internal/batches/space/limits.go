@@ -6,13 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-)
-
-// The reasons of a rejection, as fault.Limit has them.
-const (
-	ReasonDiskFull = "disk_full"
-	ReasonStorage  = "batch_storage"
 )
 
 const (
@@ -48,7 +43,7 @@ func (r Readings) CheckVolume(bytes int64) error {
 // DiskFull returns the fault for a volume without room.
 func (r Readings) DiskFull() error {
 	return &fault.Error{
-		Kind: fault.Unavailable, RetryAfter: retryAfter, Limit: &fault.Limit{Reason: ReasonDiskFull},
+		Kind: fault.Unavailable, RetryAfter: retryAfter, Limit: &fault.Limit{Reason: batchwire.ReasonDiskFull},
 		Detail: fmt.Sprintf("the disk is full, or nearly so: node %s has %s free", r.Node, megabytes(r.Free)),
 	}
 }
@@ -82,7 +77,7 @@ func (g Gauge) check(name string, d demand) error {
 func rejection(detail string, limit, current int64) error {
 	return &fault.Error{
 		Kind: fault.Overloaded, Detail: detail, RetryAfter: retryAfter,
-		Limit: &fault.Limit{Reason: ReasonStorage, Limit: limit, Current: current},
+		Limit: &fault.Limit{Reason: batchwire.ReasonStorage, Limit: limit, Current: current},
 	}
 }
 
