@@ -100,7 +100,7 @@ func (r *batchRun) commandOnFullOutput(ctx context.Context) error {
 	var said string
 	err = together(
 		func(ctx context.Context) error {
-			said, _ = r.batchCommand(ctx, string(out), temp) // it must fail
+			said, _ = r.runCommand(ctx, string(out), temp) // it must fail
 			return nil
 		},
 		inOrder(r.paid(r.outcome.Lines/4), do(out.fill)),
@@ -144,8 +144,8 @@ func (r *batchRun) paid(lines int) step {
 	}
 }
 
-// batchCommand runs aquifer batch on a temporary node, and returns what it has printed.
-func (r *batchRun) batchCommand(ctx context.Context, outDir, temp string) (string, error) {
+// runCommand runs aquifer batch on a temporary node, and returns what it has printed.
+func (r *batchRun) runCommand(ctx context.Context, outDir, temp string) (string, error) {
 	input := filepath.Join(r.dir, "in.jsonl")
 	if err := os.WriteFile(input, inputLines(r.outcome.Lines), 0o600); err != nil {
 		return "", err
@@ -157,9 +157,9 @@ func (r *batchRun) batchCommand(ctx context.Context, outDir, temp string) (strin
 	return string(said), err
 }
 
-// finishCommand is batchCommand for a run that must succeed. It checks the output.
+// finishCommand is runCommand for a run that must succeed. It checks the output.
 func (r *batchRun) finishCommand(ctx context.Context, outDir, temp string) (string, error) {
-	said, err := r.batchCommand(ctx, outDir, temp)
+	said, err := r.runCommand(ctx, outDir, temp)
 	if err != nil {
 		return said, fmt.Errorf("aquifer batch, after %d paid lines: %w: %s", r.model.paidLines(), err, said[max(len(said)-300, 0):])
 	}

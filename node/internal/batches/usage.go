@@ -14,6 +14,8 @@ import (
 const (
 	// usageAge is how long a count of the stored objects is used. Only the writes of other nodes and expiry outdate it unnoticed.
 	usageAge = 5 * time.Second
+	// readingsAge is how old the size of the store may be in Config.Space.
+	readingsAge = 500 * time.Millisecond
 	// lineJobBytes is about what the job of a line takes besides the bodies of its request and its response.
 	lineJobBytes = 1 << 10
 )
@@ -107,7 +109,7 @@ func (h *header) requestBytes(lines int) int64 {
 // countStored adds the result of a line that has finished on this node to the ledger. The next count finds the failed ones.
 func (s *Service) countStored(line job.Snapshot) {
 	if q, r := &line.Job.Request, line.State.Result; succeeded(line.State) {
-		s.usage.AddResult(q.BatchLine.Batch, q.UserID, max(r.Length, int64(len(r.Body))))
+		time.AfterFunc(readingsAge, s.usage.AddResult(q.BatchLine.Batch, q.UserID, max(r.Length, int64(len(r.Body)))))
 	}
 }
 

@@ -30,13 +30,17 @@ const (
 )
 
 // memtableBytes returns a memtable size that suits the volume: 1/64 of its capacity, within minMemtable and maxMemtable. On a
-// small volume, the ballast then takes about a seventh of the space.
+// small volume, the ballast then takes about a seventh of the space. A smaller Options.MaxBytes takes the place of the capacity,
+// because the WAL files, of one memtable each, count against it.
 func memtableBytes(o Options) int64 {
-	use, err := o.FS.GetDiskUsage(existingAncestor(o))
-	if err != nil {
-		return maxMemtable
+	size := int64(maxMemtable)
+	if use, err := o.FS.GetDiskUsage(existingAncestor(o)); err == nil {
+		size = min(size, int64(use.TotalBytes/64))
 	}
-	return min(max(int64(use.TotalBytes/64), minMemtable), maxMemtable)
+	if o.MaxBytes > 0 {
+		size = min(size, o.MaxBytes/64)
+	}
+	return max(size, minMemtable)
 }
 
 // existingAncestor returns o.Dir if it exists, and otherwise its nearest existing ancestor.

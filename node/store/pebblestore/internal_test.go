@@ -91,6 +91,9 @@ func TestMemtableFitsVolume(t *testing.T) {
 			t.Errorf("memtable of %d on a volume of %d, want %d", got, test.volume, test.want)
 		}
 	}
+	if got := memtableBytes(Options{FS: vfs.NewMem(), Dir: "a", MaxBytes: 128 << 20}); got != 2<<20 {
+		t.Errorf("a store limited to 128 MB has memtables of %d bytes", got)
+	}
 	if got := memtableBytes(Options{FS: vfs.NewMem(), Dir: "a"}); got != maxMemtable {
 		t.Errorf("memtable of %d on a volume of unknown size", got)
 	}

@@ -46,6 +46,8 @@ type Options struct {
 	SyncInterval time.Duration
 	// CacheBytes is the size of Pebble's block cache. Zero means 64 MiB.
 	CacheBytes int64
+	// MaxBytes, if positive, is the size at which the caller stops adding jobs. The store only sizes its memtables by it.
+	MaxBytes int64
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs

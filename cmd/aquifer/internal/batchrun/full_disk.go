@@ -68,6 +68,7 @@ func (s *sender) postponePart(ctx context.Context, bytes int64, rejection error)
 	}
 	s.partBytes = max(bytes/2, minPartBytes)
 	s.noteNoSpace(rejection.Error())
+	s.noSpace = batchwire.NoSpace
 	ctxtime.Sleep(ctx, spaceInterval)
 	return s.client.removeFiles(ctx)
 }

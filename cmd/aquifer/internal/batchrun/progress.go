@@ -33,7 +33,7 @@ type Progress struct {
 
 // counts returns the progress without the time left.
 func (s *sender) counts() Progress {
-	p := Progress{Total: len(s.journal.offsets), Done: s.journal.succeeded, Failed: s.journal.failed, Tokens: s.tokens}
+	p := Progress{Total: len(s.journal.offsets), Done: s.journal.succeeded, Failed: s.journal.failed, Tokens: s.tokens, Waiting: s.noSpace}
 	for _, b := range s.running {
 		p.Tokens += b.Usage.TotalTokens
 		if !b.gone {

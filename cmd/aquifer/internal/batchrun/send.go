@@ -51,6 +51,7 @@ type sender struct {
 	stalled time.Time // since when the node has reported that the first lines wait
 
 	// These are set once the node has lacked space (full_disk.go).
+	noSpace                  string // the reason to show until the node accepts a batch
 	partBytes                int64
 	oneAtATime, notedNoSpace bool
 }
@@ -248,6 +249,7 @@ func (s *sender) startPart(ctx context.Context, a *allowance) error {
 	case b.Errors != nil && len(b.Errors.Data) > 0:
 		return fmt.Errorf("the node rejected a request: %s", b.Errors.Data[0].Message)
 	}
+	s.noSpace = ""
 	s.running = append(s.running, &part{Batch: b, estimate: a.estimate / float64(max(a.taken, 1))})
 	return nil
 }

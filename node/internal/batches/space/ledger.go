@@ -28,7 +28,10 @@ type entry struct {
 }
 
 // total is the sum of several entries.
-type total struct{ local, all, reserved int64 }
+type total struct {
+	local, all, reserved int64
+	recent               int64 // the results that Readings may not include yet
+}
 
 // Ledger counts the batch data of each user. It adds this node's writes to the latest list of stored objects. The zero Ledger is
 // empty. It is safe for concurrent use.
@@ -54,7 +57,7 @@ func (l *Ledger) Replace(objects []Object, version int64, complete bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.entries
-	l.entries, l.users, l.sum = make(map[string]*entry), make(map[string]total), total{}
+	l.entries, l.users, l.sum = make(map[string]*entry), make(map[string]total), total{recent: l.sum.recent}
 	for _, o := range objects {
 		e := cmp.Or(old[o.ID], new(entry))
 		if o.Growing {
@@ -102,7 +105,7 @@ func (l *Ledger) update(id, user string, change func(*entry)) {
 
 // check returns a fault unless a user who has own of sum may store so many more bytes.
 func check(r Readings, own, sum total, bytes int64) error {
-	unwritten := sum.reserved + bytes
+	unwritten := sum.reserved + sum.recent + bytes
 	if err := r.CheckVolume(unwritten); err != nil {
 		return err
 	}
@@ -123,7 +126,7 @@ func (l *Ledger) Check(r Readings, user string, bytes int64) error {
 // checkStored is Check for a caller that holds mu.
 func (l *Ledger) checkStored(r Readings, user string, bytes int64) error {
 	own, sum := l.users[user], l.sum
-	own.reserved, sum.reserved = 0, 0
+	own.reserved, sum.reserved, sum.recent = 0, 0, 0
 	return check(r, own, sum, bytes)
 }
 
@@ -177,9 +180,16 @@ func (l *Ledger) reserve(id, user string, bytes int64) (done func()) {
 	}
 }
 
-// AddResult counts the successful result of a batch's line, which is already stored.
-func (l *Ledger) AddResult(batch, user string, bytes int64) {
+// AddResult counts the successful result of a batch's line, which is already stored. The caller must call measured once its
+// Readings include the result.
+func (l *Ledger) AddResult(batch, user string, bytes int64) (measured func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.update(batch, user, func(e *entry) { e.Bytes, e.largest = e.Bytes+bytes, max(e.largest, bytes, 1) })
+	l.sum.recent += bytes
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.sum.recent -= bytes
+	}
 }
