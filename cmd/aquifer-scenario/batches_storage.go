@@ -42,7 +42,8 @@ func (r *batchRun) uploadSpare(ctx context.Context) error {
 func (r *batchRun) fullShare(store string) step {
 	check := inOrder(after(5*time.Second), r.waitsWith(store), r.uploadGets(http.StatusTooManyRequests), r.otherUserWorks)
 	m := r.members[len(r.members)-1]
-	return inOrder(check, do(m.terminate), m.start, check, func(ctx context.Context) error {
+	afterRestart := inOrder(do(m.terminate), m.start, check)
+	return inOrder(check, afterRestart, func(ctx context.Context) error {
 		resp, err := r.sendAs(ctx, "", harness.Request{Method: http.MethodDelete, URL: "http://" + m.Addr + "/files/" + r.spare.ID})
 		if err != nil || !resp.OK() {
 			r.outcome.fault("an admin's deletion of the file got %d: %v", resp.Status, err)

@@ -43,14 +43,18 @@ func TestLimitsLeaveRoomForOthers(t *testing.T) {
 func TestLinesInFlightReserveTheLargestResult(t *testing.T) {
 	var l Ledger
 	r := Readings{Store: Gauge{Limit: 30 * mb}}
-	startAll := func() (started int) {
-		for ; ; started++ {
+	startAll := func() int {
+		var ends []func()
+		for {
 			done, err := l.Reserve(r, "batch", "ann")
 			if err != nil {
 				wantError(t, "reservations are no reason to reject", l.Check(r, "ann", 0), "")
-				return started
+				for _, end := range ends {
+					end()
+				}
+				return len(ends)
 			}
-			defer done()
+			ends = append(ends, done)
 		}
 	}
 	if got := startAll(); got != 41 {
