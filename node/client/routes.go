@@ -25,7 +25,7 @@ type RouteBackend struct {
 	URL  string `json:"url,omitzero"` // empty in the view of one user
 	// Region is set in place of URL if the backend is the same route in another region.
 	Region string `json:"region,omitzero"`
-	// Health is healthy, or the reason why the backend rests: overloaded, down, hung, bad_key or no_credit.
+	// Health is healthy, or the reason why the backend is unhealthy: overloaded, down, hung, bad_key, no_credit or refusing.
 	Health       string   `json:"health"`
 	Models       []string `json:"models"` // empty if the node does not know them
 	SpillAfterMS int64    `json:"spill_after_ms,omitzero"`

@@ -6,8 +6,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call that package promptcache holds is suspended beside its tenant queue, so that the calls behind it pass. All held calls return
-// to their positions when a backend has changed or a hold has ended. The fair queue then decides again which of them is asked first.
+// A call that package promptcache holds is suspended beside its tenant queue, so that the calls behind it pass. So is a call that the
+// backends with room would refuse. All held calls return to their positions when a backend has changed or a hold has ended. The fair
+// queue then decides again which of them is asked first.
 
 // holdCheckCost is about ten times the time that it takes to hold a call again. It spaces the checks of thousands of held calls.
 const holdCheckCost = 50 * time.Microsecond
@@ -48,7 +49,9 @@ func (t *target) checkHolds(now time.Time) {
 	for _, p := range h.places {
 		p.tenantQueue.held = 0
 		if p.state == suspended {
-			p.prompt.Release(now)
+			if p.prompt.Held() {
+				p.prompt.Release(now)
+			}
 			t.enqueue(p)
 		}
 	}
@@ -62,24 +65,24 @@ func (t *target) isHeld(id job.ID) bool {
 	return p != nil && p.state == suspended && p.prompt.Held()
 }
 
-// heldByKey counts the held calls by pace.Price.Key.
+// heldByKey counts the calls that wait for the prompt cache, by pace.Price.Key.
 func (t *target) heldByKey() map[[16]byte]int {
 	counts := make(map[[16]byte]int)
 	for _, p := range t.holds.places {
-		if p.state == suspended {
+		if p.state == suspended && p.prompt.Held() {
 			counts[p.price.Key]++
 		}
 	}
 	return counts
 }
 
-// heldCalls counts the held calls of all targets.
+// heldCalls counts the calls of all targets that wait for the prompt cache.
 func (q *Queue) heldCalls() (n int) {
 	q.each(func(t *target) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		for _, p := range t.holds.places {
-			if p.state == suspended {
+			if p.state == suspended && p.prompt.Held() {
 				n++
 			}
 		}

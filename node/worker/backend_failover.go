@@ -22,8 +22,17 @@ const (
 // a route moves on to other members for as long as they turn it away. It keeps its permit meanwhile, and so takes the next free slot.
 func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 	var tried []string
+	var refusal *memberRefusal // the latest one
 	for call := run.call; ; run.call = call {
 		feedback, movesOn := w.sendToMember(run)
+		lease, _ := run.member.Lease.(exchange)
+		switch {
+		case lease != nil && lease.Refused():
+			refusal = &memberRefusal{run.member, run.outcome, run.signal}
+			run.outcome.Throttled, run.outcome.NoRetry = true, false // it is retried like a throttled call if it cannot move at once
+		case refusal != nil && lease != nil && lease.Misleads():
+			run.member, run.outcome, run.signal = refusal.member, refusal.outcome, refusal.signal
+		}
 		if run.Job.Request.Route == "" || !movesOn || len(tried) == maxFailovers {
 			return feedback
 		}
@@ -36,6 +45,13 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 		}
 		w.metrics.failovers.Inc()
 	}
+}
+
+// memberRefusal is the response of a member that cannot serve a call.
+type memberRefusal struct {
+	member  *Member
+	outcome dispatch.Outcome
+	signal  pace.Signal
 }
 
 // sendToMember sends the call, whose URL is a path or empty, to the job's member and reports the outcome to the pool. movesOn
@@ -67,9 +83,6 @@ func (w *Worker) sendToMember(run *jobRun) (feedback pace.Signal, movesOn bool) 
 		return feedback, turnedAway(*out)
 	}
 	sig.RetryAfter = lease.RetryAfter(sig.RetryAfter)
-	if lease.Refused() { // the call is retried like a throttled one if it cannot move at once
-		out.Throttled, out.NoRetry = true, false
-	}
 	return feedback, lease.Refused() || turnedAway(*out) && !lease.Stays()
 }
 

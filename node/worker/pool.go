@@ -55,8 +55,10 @@ type exchange interface {
 	// MarkForwarded keeps a request to a registered member from passing for a loopback client's at a node's own route.
 	MarkForwarded(c *dispatch.Call)
 	// Refused reports, after Pools.Report, whether the member cannot serve the call although another may: it lacks the model, the
-	// endpoint or the object that the call names, or its own API key does not work.
+	// endpoint or the object that the call names, its own API key does not work, or it gives an error that another may not.
 	Refused() bool
+	// Misleads reports, after Pools.Report, whether the client should get the previous member's refusal in place of this one.
+	Misleads() bool
 	// Stays reports, after Pools.Report, whether a call that the member has turned away waits for it, to keep its cached prompt.
 	Stays() bool
 	// CacheObserver returns nil unless the call has a prompt.

@@ -36,7 +36,14 @@ const (
 	// UnknownEndpoint means that the backend lacks a part of the API. RefusalOf does not return it, because it depends on the request;
 	// see Endpoint and LacksEndpoint.
 	UnknownEndpoint
+	// OverLimit means that the request alone exceeds a limit of the account.
+	OverLimit
+	// Unexplained is an error for which the request or the backend may be the cause. RefusalOf does not return it; see MayDiffer.
+	Unexplained
 )
+
+// NeedsComparison reports whether only the responses to other requests can show which of them the backend refuses.
+func (r Refusal) NeedsComparison() bool { return r == OverLimit || r == Unexplained }
 
 // maxErrorBody is how many decoded bytes of an error are parsed.
 const maxErrorBody = 64 << 10
@@ -52,8 +59,8 @@ type form struct {
 const storedObject = `(previous )?(response|interaction|conversation|item|file|upload|(message )?batch|vector[ _]?store|container|` +
 	`cached ?content|thread|assistant|video|fine[- ]tune)`
 
-// forms lists the refusals that a status alone does not identify. The first match wins. To teach the node another provider, add
-// its form here and a row to TestRefusalForms.
+// forms lists the refusals after which a call may also go to an expensive backend or another region. The first match wins. A new
+// provider needs no form: any other error is compared between backends (MayDiffer), and a 404 shows a missing endpoint (LacksEndpoint).
 var forms = []form{
 	// The API key is valid, and lacks the permission for one endpoint.
 	{NoRefusal, []string{"missing_scope"}, startsWith(`you have insufficient permissions`, `the principal .* lacks the required data action`)},
@@ -62,11 +69,10 @@ var forms = []form{
 		strings.Fields(`model_not_found model_decommissioned model_not_available unknown_model invalid_model DeploymentNotFound
 			model_permission_blocked_org model_permission_blocked_project
 			key_model_access_denied team_model_access_denied user_model_access_denied org_model_access_denied`),
-		startsWith(`(the )?model:? \S+ (does not exist|(is |was )?not found)`, `model (not exist|not found)`, `model: \S+$`,
-			`(unknown|invalid) model(:|$)`, `(\S+ )?invalid model name passed in`, `\S+ is not a valid model ID`, `no endpoints found for `,
+		startsWith(`(the )?model:? \S+ (does not exist|(is |was )?not found)`, `model (not exist|not found)`,
+			`(unknown|invalid) model(:|$)`, `(\S+ )?invalid model name passed in`, `\S+ is not a valid model ID`,
 			`models/\S+ is not found`, `publisher model \S+ (was )?not found`, `the supported API model names are `,
-			`project \S+ does not have access to model`, `(API )?(key|team|user) not allowed to access model`,
-			`your organization must be verified to use the model`),
+			`(API )?(key|team|user) not allowed to access model`),
 	},
 	{
 		UnknownID,
@@ -126,8 +132,10 @@ func exhaustion(h http.Header, body []byte) Refusal {
 	switch {
 	case e.hasCode("budget_exceeded"):
 		return NoCredit
-	case !ratelimit.Response(http.StatusTooManyRequests, h, body, time.Time{}).Exhausted, e.mentions("Request too large"):
+	case !ratelimit.Response(http.StatusTooManyRequests, h, body, time.Time{}).Exhausted:
 		return NoRefusal
+	case e.mentions("Request too large"):
+		return OverLimit
 	case e.zeroQuota || e.mentions("limit: 0"): // Gemini's free tier excludes some models
 		return UnknownModel
 	}

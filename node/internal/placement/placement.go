@@ -10,11 +10,13 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -41,10 +43,13 @@ type Reservation interface {
 // Call is a route's call to a pool. It implements quota.Pooled. The queue's lock guards it while the call waits, and the holder of
 // the call's permit owns it afterwards.
 type Call struct {
+	ID    job.ID
 	Pool  string
 	Model string // "" if the call names none
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
+	// Size is the refusals.Call.Size of a call that asks a model for output, and 0 for any other.
+	Size float64
 	// LimitKey is the hash of the client's API key and the model. It selects the call's quota at each backend.
 	LimitKey job.Tenant
 	Affinity uint64      // job.Call.Affinity
@@ -64,7 +69,8 @@ type Call struct {
 	// Demand and Stalled are those of the latest Reserve.
 	Demand  quota.Demand
 	Stalled bool
-	// Hold is positive if the latest Reserve has held the call for the prompt cache. Other calls may pass it for that long.
+	// Hold is positive if the latest Reserve has held the call, for the prompt cache or because it cannot use the backends that have
+	// room. Other calls may pass it for that long.
 	Hold time.Duration
 
 	pools    Pools
@@ -98,17 +104,28 @@ func HistoryOf(s *job.State) History {
 func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *Call {
 	r := &s.Job.Request
 	c := &Call{
-		Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
+		ID: s.Job.ID, Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
 		MayCross: MayCross(r), Endpoint: modelapi.Endpoint(r.URL), History: HistoryOf(&s.State), pools: pools,
 	}
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {
 		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
+		if r.Call.InputTokens > 0 && llm.RunsModel(r.Method, r.URL, func() bool { return model != "" }) {
+			c.Size = r.Call.InputTokens + r.Call.MaxOutputTokens
+		}
 		if r.Call.StartBy != 0 {
 			c.StartBy = time.UnixMilli(r.Call.StartBy)
 		}
 	}
 	return c
+}
+
+// Comparable reports whether equal backends would respond to the call alike: it runs a model, and names no stored state.
+func (c *Call) Comparable() bool { return c.Size > 0 && !c.NamesState() }
+
+// Evidence describes a comparable call to package refusals.
+func (c *Call) Evidence() refusals.Call {
+	return refusals.Call{Model: c.Model, Endpoint: c.Endpoint, User: c.User, Size: c.Size}
 }
 
 // MayCross returns the Call.MayCross of a request.

@@ -35,6 +35,10 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 		return nil, 0
 	}
 	e.noteBlocked(call, o.candidates, now)
+	if !overtakes && e.leavesRoom(call, o.candidates, &c) {
+		call.Hold = o.recheck
+		return nil, 0
+	}
 	return nil, o.recheck
 }
 

@@ -76,6 +76,8 @@ func (h *health) view() stats.Health {
 		return stats.BadKey
 	case h.refusal == modelapi.NoCredit:
 		return stats.NoCredit
+	case h.refusal == modelapi.Unexplained:
+		return stats.Refusing
 	case h.overloaded:
 		return stats.Overloaded
 	}

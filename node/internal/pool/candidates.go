@@ -27,6 +27,11 @@ func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 	if call == nil {
 		return cheapest(only(p.members, isLocal))
 	}
+	return p.withoutRefusers(p.capable(call, now), call, now)
+}
+
+// capable returns the members that may have the object, the model and the endpoint of a call.
+func (p *pool) capable(call *placement.Call, now time.Time) []*member {
 	if holders := p.holders(call, now); holders != nil {
 		return holders
 	}
@@ -126,7 +131,7 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 			if !overtakes { // the head of the queue gets the quota first
 				o.recheck = min(o.recheck, wait)
 			}
-		case p.awaitsList(m, want.Call, c.now):
+		case p.awaitsList(m, want.Call, c.now), p.awaitsEvidence(m, o.candidates, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
 		case r.hopDelay == never, want.Call != nil && want.Call.Spilled && m.spare(c) == 0:
 		case isLocal(m) && m.room(c, c.bounded || want.Affinity != 0) == 0:

@@ -23,6 +23,9 @@ type exchange struct {
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
 	lacksState    bool // the error says that the member lacks the state that the call names
+	misleads      bool // see Misleads
+	// endpointServed is set if the response looks like a missing endpoint, which the member has served before.
+	endpointServed bool
 	// othersLeft is set if the call's retry may go to another member.
 	othersLeft bool
 	stays      bool // the call waits for the member that has rejected it, because that member has its prompt
@@ -48,8 +51,10 @@ func (l *lease) Observe(resp *http.Response) {
 	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
 		bindsContent = p.bindsContent()
 		l.learn(limits, resp, now)
+		l.endpointServed = modelapi.LacksEndpoint(resp.StatusCode) && l.member.endpoint(l.want.Call, now).served
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
+			l.accepted(now)
 		}
 	})
 	name := []string{l.member.id}
@@ -81,10 +86,24 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	case call.NamesState() && (refusal == modelapi.UnknownID || refusal == modelapi.NoRefusal && l.mayLackState(out.Status)):
 		l.lacksState = refusal == modelapi.UnknownID || modelapi.LacksEndpoint(out.Status)
 		return modelapi.UnknownID
-	case call.Endpoint != "" && refusal == modelapi.NoRefusal && modelapi.LacksEndpoint(out.Status):
+	case call.Endpoint != "" && refusal == modelapi.NoRefusal && modelapi.LacksEndpoint(out.Status) && !l.endpointServed:
 		return modelapi.UnknownEndpoint
-	case l.backend.APIKey != "" && (refusal == modelapi.BadKey || refusal == modelapi.NoCredit):
-		return refusal
+	}
+	return l.refusalOfAccount(refusal, &out)
+}
+
+// refusalOfAccount is refusalIn for a call whose model, object and endpoint the member has not disowned.
+func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome) modelapi.Refusal {
+	ownKey, mayCompare := l.backend.APIKey != "", l.want.Call.Comparable() && l.crossing == nil
+	switch {
+	case ownKey && mayCompare && (refusal == modelapi.OverLimit || out.Status == http.StatusPaymentRequired):
+		return modelapi.OverLimit // the credit may suffice for a smaller call
+	case refusal == modelapi.BadKey || refusal == modelapi.NoCredit:
+		if ownKey {
+			return refusal
+		}
+	case mayCompare && modelapi.MayDiffer(out.Status, out.Header, out.Body, ownKey):
+		return modelapi.Unexplained
 	}
 	return modelapi.NoRefusal
 }
@@ -102,12 +121,12 @@ func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now tim
 		}
 		l.refused = l.leavesAfter503(out, now)
 		return
+	case modelapi.Unexplained, modelapi.OverLimit:
+		l.refused = l.compare(refusal, &out, now)
+		return
 	case modelapi.UnknownModel:
 		m.quotas.use(call, now).refusedUntil = now.Add(refusalTTL)
 	case modelapi.UnknownEndpoint:
-		if m.endpoint(call, now).served {
-			return
-		}
 		m.setEndpoint(call, endpoint{refusedUntil: now.Add(refusalTTL)}, now)
 	case modelapi.UnknownID:
 		l.refused = l.searchOn(l.lacksState, now)

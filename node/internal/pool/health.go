@@ -24,8 +24,10 @@ type health struct {
 	since      time.Time     // start of the latest rest
 	overloaded bool          // the latest failure was a rejection, so the member is alive
 	probing    bool          // a request that tests the member is in flight
-	// refusal is BadKey or NoCredit if the latest failure was a refusal of the member's own API key.
-	refusal modelapi.Refusal
+	// refusal is BadKey or NoCredit if the latest failure was a refusal of the member's own API key. It may also be Unexplained if
+	// inferred is set: the member refuses the calls that others serve, and serves nobody.
+	refusal  modelapi.Refusal
+	inferred bool
 }
 
 func (h *health) healthy() bool { return h.rest == 0 }
@@ -38,7 +40,7 @@ func (h *health) restLeft(now time.Time) time.Duration { return max(h.since.Add(
 
 // fail starts a rest. Attempts that were in flight together start one rest.
 func (h *health) fail(overloaded bool, started, now time.Time) {
-	h.overloaded, h.refusal = overloaded, modelapi.NoRefusal
+	h.overloaded, h.refusal, h.inferred = overloaded, modelapi.NoRefusal, false
 	if h.healthy() || started.After(h.since) {
 		h.rest, h.since = backoff.Next(h.rest, minRest, maxRest), now
 	}
@@ -48,11 +50,16 @@ func (h *health) fail(overloaded bool, started, now time.Time) {
 }
 
 // hang starts the rest of a member that does not respond.
-func (h *health) hang(now time.Time) { h.rest, h.since, h.overloaded = hangRest, now, false }
+func (h *health) hang(now time.Time) { *h = health{rest: hangRest, since: now, probing: h.probing} }
 
 // refuse starts the rest of a member whose own API key does not work.
 func (h *health) refuse(why modelapi.Refusal, now time.Time) {
 	*h = health{rest: refusalRest, since: now, probing: h.probing, refusal: why}
+}
+
+// infer starts the rest of a member that serves nobody. It is short, so that any call that the member has not refused can test it.
+func (h *health) infer(why modelapi.Refusal, now time.Time) {
+	*h = health{rest: minRest, since: now, probing: h.probing, refusal: why, inferred: true}
 }
 
 // succeed ends the failure. While a member that is down rests, a success may be the last response of a process that has died.

@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -38,6 +39,9 @@ type member struct {
 	cache   promptcache.Backend
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400
+
+	refusals    refusals.Backend
+	lastRefusal string // the status and the error code of the latest refusal in refusals, for the log
 
 	region *region // nil unless the member stands for another region
 	// blockedAt is when a call that has not spilled last found no room, unless such a call has started since.

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
@@ -26,6 +27,7 @@ type pool struct {
 	issuers      issuers.Table
 	work         work
 	prompts      promptcache.Scheduler
+	cases        refusals.Cases
 
 	ready            []*member // the buffer of options.ready
 	peersBuffer      []*member // for pickByCache

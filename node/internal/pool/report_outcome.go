@@ -31,9 +31,6 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		Usage: sig.Usage, AccountQueue: sig.AccountQueue, SlowStart: sig.SlowStart, MaxBacklog: sig.MaxBacklog,
 	}
 	refusal := l.refusalIn(out)
-	if refusal != modelapi.NoRefusal {
-		f.verdict = inconclusive
-	}
 	r.update(to.Pool, func(p *pool, now time.Time) {
 		f.overQuota = l.settle(&sig, now)
 		l.release(sig.Sample(), now)
@@ -46,6 +43,9 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if l.want.Call != nil {
 			l.conclude(refusal, out, now)
 		}
+		if l.saysNothingOfHealth(refusal, out) {
+			f.verdict = inconclusive
+		}
 		f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
 		if m.observe(f, now) {
 			r.evict(to.Pool, p, m.id, evictedFailing)
@@ -56,6 +56,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if sig.Down || l.refused {
 			l.reportDown(&whole, now)
 		}
+		whole.Held = whole.Held || l.refused && refusal.NeedsComparison() // the client alone would not have used a retry
 		if f.verdict == success {
 			m.hold.Respond()
 			p.work.add(m, out.Took)
@@ -73,9 +74,19 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 	return whole
 }
 
+// saysNothingOfHealth reports whether a response must not count as a success or a failure of the member. The caller holds Registry.mu.
+func (l *lease) saysNothingOfHealth(refusal modelapi.Refusal, out dispatch.Outcome) bool {
+	if refusal == modelapi.NoRefusal || refusal == modelapi.Unexplained && !l.refused {
+		return l.member.health.inferred && out.Status >= http.StatusBadRequest
+	}
+	return true
+}
+
 // followHealth logs a change of a member's health, and schedules the end of a new rest. The caller holds r.mu.
 func (r *Registry) followHealth(id string, m *member, before health) {
 	switch h := &m.health; {
+	case h.refusal == modelapi.Unexplained && h.refusal != before.refusal:
+		r.cfg.Logger.Warn("backend refuses the calls that others serve", "pool", id, "member", m.id, "response", m.lastRefusal)
 	case h.refusal != modelapi.NoRefusal && h.refusal != before.refusal:
 		r.cfg.Logger.Warn("backend refuses its API key", "pool", id, "member", m.id, "no_credit", h.refusal == modelapi.NoCredit)
 	case h.down() && !before.down():

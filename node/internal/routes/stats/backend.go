@@ -7,7 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// Health says whether a backend takes calls, or why it rests. The values appear in GET /routes.
+// Health says whether a backend takes calls, or why it is unhealthy. The values appear in GET /routes.
 type Health string
 
 // The values of Health.
@@ -18,6 +18,7 @@ const (
 	Hung       Health = "hung"
 	BadKey     Health = "bad_key"
 	NoCredit   Health = "no_credit"
+	Refusing   Health = "refusing"
 )
 
 // Backend is the state of a member of a route's pool.

@@ -42,7 +42,7 @@ components:
         name: {type: string, description: The value of `X-Aqueduct-Backend` in the backend's responses.}
         url: {type: string}
         region: {type: string, description: Set in place of `url` if the backend is the same route in another region.}
-        health: {type: string, description: "`healthy`, or why the backend rests: `overloaded`, `down`, `hung`, `bad_key` or `no_credit`."}
+        health: {type: string, description: "`healthy`, or why it is not: `overloaded`, `down`, `hung`, `bad_key`, `no_credit`, or `refusing` if it refuses the calls that others serve."}
         models: {type: array, description: Empty if the node does not know them., items: {type: string}}
         spill_after_ms: {type: integer, format: int64}
         quotas: {type: array, description: The limits for the API keys and models in the route's `keys`., items: {$ref: "#/components/schemas/BackendQuota"}}

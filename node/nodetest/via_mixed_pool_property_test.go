@@ -1,0 +1,95 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+var responseID = regexp.MustCompile(`resp_[a-z0-9]+`)
+
+// novelError returns an error that no list can know.
+func novelError(rng *rand.Rand) nodetest.Reply {
+	statuses := []int{400, 402, 403, 404, 413, 422}
+	return errorReply(statuses[rng.IntN(len(statuses))], fmt.Sprintf("E%x", rng.Uint32()), fmt.Sprintf("Fehler %x", rng.Uint64()))
+}
+
+// startResponseStore starts a backend that keeps its own responses. refuse may be nil.
+func (s *stage) startResponseStore(index int, lacksID nodetest.Reply, refuse refuser) {
+	prefix := fmt.Sprintf("resp_k%d", index)
+	s.Target(fmt.Sprintf("k%d.test", index)).Answer(func(r nodetest.Request) nodetest.Reply {
+		if r.Method != http.MethodPost {
+			return nodetest.Status(404)
+		}
+		reply, refused := nodetest.Status(200), false
+		if refuse != nil {
+			reply, refused = refuse(r)
+		}
+		switch previous := responseID.Find(r.Body); {
+		case refused:
+			return reply
+		case previous != nil && !strings.HasPrefix(string(previous), prefix):
+			return lacksID
+		}
+		body := fmt.Sprintf(`{"id":"%s%032d","object":"response"}`, prefix, r.N)
+		return reply.Body(body).With("Content-Type", "application/json").Late(time.Second)
+	})
+}
+
+// converse runs a conversation whose turns have one size, and returns the first call that fails, or nil.
+func (s *stage) converse(user string, words int, stored bool) *viaCall {
+	previous := ""
+	for turn := range 4 {
+		body := fmt.Sprintf(`{"model":"m",%s"input":"%s %d %s"}`, previous, user, turn, strings.Repeat("word ", words))
+		c := s.startViaRequest(http.MethodPost, "/via/api/v1/responses", body, "X-Aqueduct-User-ID", user).wait()
+		if c.status != http.StatusOK {
+			return c
+		}
+		if stored {
+			previous = fmt.Sprintf(`"previous_response_id":%q,`, responseID.FindString(c.body))
+		}
+	}
+	return nil
+}
+
+// The best backend serves every conversation alone. At most one of the others refuses calls: a call that two backends refuse before
+// any has served the model cannot be told from a client's mistake, which gets two attempts.
+func TestViaPoolServesWhatItsBestBackendServes(t *testing.T) {
+	for seed := range uint64(16) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		n := 2 + rng.IntN(3)
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			play(t, func(t *testing.T, s *stage) {
+				s.fromLoopback()
+				for rank, index := range rng.Perm(n) {
+					var refuse refuser
+					if rng.IntN(2) == 0 {
+						refuse = limitedBy(perMinute(30 + rng.IntN(90)))
+					}
+					if rank == 1 {
+						refuse = refusesIf([]func(string) bool{anyBody, longBody}[rng.IntN(2)], novelError(rng), refuse)
+					}
+					s.startResponseStore(index, errorReply(400, "", fmt.Sprintf("Fehler %x", rng.Uint64())), refuse)
+				}
+				var wg sync.WaitGroup
+				for i := range 12 {
+					user, words, stored := fmt.Sprint("user", i%3), []int{10, 5000}[rng.IntN(2)], rng.IntN(2) == 0
+					wg.Go(func() {
+						if c := s.converse(user, words, stored); c != nil {
+							t.Errorf("a conversation of %d words, stored %v, got %d %s", words, stored, c.status, c.body)
+						}
+					})
+					time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+				}
+				wg.Wait()
+			}, keyedBackends(n))
+		})
+	}
+}
