@@ -38,6 +38,7 @@ type runState struct {
 	outcome dispatch.Outcome
 	signal  pace.Signal
 	usage   pace.Usage
+	stalled bool // the pool has ended the request, because its member had stalled
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.

@@ -28,6 +28,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
 		queueNeeds bool
 	}
 	member, inference, cache := c.Observe, c.Inference, run.cacheObserver()
+	ctx, watch := run.watchForStall(ctx)
 	c.Observe = func(resp *http.Response) {
 		if member != nil {
 			member(resp)
@@ -42,9 +43,15 @@ func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
 			if cache != nil && resp.StatusCode == http.StatusOK {
 				seen.body.OnFirstToken = cache.FirstToken
 			}
+			if watch != nil {
+				seen.body.OnOutput = watch.watcher.Output
+			}
 		}
 	}
 	*out, *sig = w.Sender.Do(ctx, *c)
+	if run.stalled = watch.end(out); run.stalled {
+		*sig, seen.body = pace.Signal{Failed: true}, nil
+	}
 	if seen.body != nil && out.Status < http.StatusBadRequest { // a rejection inside a 200 has used no tokens
 		u, ok := seen.body.Usage()
 		run.usage = pace.Usage{Input: u.Input, Output: u.Output, CacheRead: seen.body.CacheRead(), Reported: ok, Partial: !seen.body.Ended()}

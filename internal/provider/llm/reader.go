@@ -37,6 +37,8 @@ type Reader struct {
 	Inspector
 	// OnFirstToken, unless nil, is called by the Read that finds the first output of a stream.
 	OnFirstToken func()
+	// OnOutput, unless nil, is called by each Read that finds an event after the opening ones, or a part of a document.
+	OnOutput func(streamed bool)
 
 	body io.ReadCloser
 }
@@ -51,7 +53,13 @@ func NewReader(body io.ReadCloser, h http.Header, inference bool) *Reader {
 // Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p)
+	before := r.events.count
 	r.Add(p[:n], err == io.EOF) // a wrapped io.EOF is a body that broke off
+	if r.OnOutput != nil && n > 0 && r.events.begun {
+		if streamed := r.events.format != Document; !streamed || r.events.count > before {
+			r.OnOutput(streamed)
+		}
+	}
 	if notify := r.OnFirstToken; notify != nil && r.events.output && r.events.format != Document {
 		r.OnFirstToken = nil
 		notify()

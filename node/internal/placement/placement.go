@@ -88,6 +88,8 @@ type History struct {
 	Avoid string
 	// Suspect marks a job that has failed in a way that may be its own fault.
 	Suspect bool
+	// Moved is set once the call has left a member that had stalled.
+	Moved bool
 }
 
 // HistoryOf summarizes the attempts of a job.
@@ -96,6 +98,7 @@ func HistoryOf(s *job.State) History {
 	for _, a := range s.Attempts {
 		failed := a.Status >= http.StatusInternalServerError && a.Status != http.StatusServiceUnavailable
 		h.Avoid, h.Suspect = a.Member, h.Suspect || a.MaybeExecuted || failed
+		h.Moved = h.Moved || a.Error == job.Timeout
 	}
 	return h
 }

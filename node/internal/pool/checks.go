@@ -124,6 +124,9 @@ func (r *Registry) startChecks(ctx context.Context, wg *sync.WaitGroup) {
 	now := time.Now()
 	for id, e := range r.pools {
 		for _, m := range e.members {
+			if test := r.checkStall(id, &e.pool, m, now); test != nil { // another check may hang at the same member
+				wg.Go(func() { test(ctx) })
+			}
 			run := r.dueCheck(id, &e.pool, m, now)
 			if run == nil {
 				continue

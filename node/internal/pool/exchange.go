@@ -55,6 +55,9 @@ func (l *lease) Observe(resp *http.Response) {
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
 			l.accepted(now)
+			if l.waiting != nil {
+				l.waiting.Responded = true
+			}
 		}
 	})
 	name := []string{l.member.id}

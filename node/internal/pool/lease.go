@@ -26,6 +26,7 @@ type lease struct {
 
 	// The following fields are set only for a route's call.
 	exchange
+	watchState
 	quota        *memberQuota // nil once it is settled
 	quotaTicket  quota.Ticket
 	substitution string           // the message with which the node refuses the call in the member's place, or ""
@@ -63,6 +64,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	}
 	if want.Call != nil {
 		l.charge(c.now)
+		l.chooseWatch(o.candidates)
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
 	}
@@ -79,6 +81,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	l.released = true
 	l.pool.inFlight--
 	m.slots.inFlight--
+	m.stalls.End(l.waiting)
 	if l.adaptive {
 		m.slots.auto.Done(l.ticket, s, now)
 	}

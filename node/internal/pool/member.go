@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/stall"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -40,6 +41,7 @@ type member struct {
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400
 
+	stalls      stall.Server
 	refusals    refusals.Backend
 	lastRefusal string // the status and the error code of the latest refusal in refusals, for the log
 

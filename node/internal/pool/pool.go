@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/stall"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
@@ -28,6 +29,7 @@ type pool struct {
 	work         work
 	prompts      promptcache.Scheduler
 	cases        refusals.Cases
+	silences     stall.Times
 
 	ready            []*member // the buffer of options.ready
 	peersBuffer      []*member // for pickByCache

@@ -66,6 +66,8 @@ type Attempt struct {
 	connected bool   // the request may have been written
 	head      *Head  // nil until there is a response that may be relayed
 	opening   bool   // the offered response has had no output yet
+	patient   bool   // see HoldUntilOutput
+	abandoned bool   // see Abandon
 	held      []byte // the body, while the state is Pending
 }
 
@@ -133,7 +135,7 @@ func (a *Attempt) Offer(resp *http.Response, limit int64) bool { return a.offer(
 func (a *Attempt) offer(resp *http.Response, limit int64, opening bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.state != Pending || a.body == nil {
+	if a.state != Pending || a.body == nil || a.abandoned {
 		return false
 	}
 	small := resp.ContentLength >= 0 && resp.ContentLength <= Window && (limit < 0 || resp.ContentLength <= limit)
@@ -149,7 +151,7 @@ func (a *Attempt) offer(resp *http.Response, limit int64, opening bool) bool {
 		a.stream()
 	case resp.ContentLength < 0 && opening:
 		a.opening = true
-		a.expireAfter(maxOpeningTime)
+		a.expireAfter(a.openingTime())
 	case resp.ContentLength < 0 && resp.StatusCode < http.StatusBadRequest:
 		a.expireAfter(holdBack)
 	}
@@ -172,6 +174,9 @@ func (a *Attempt) Write(ctx context.Context, b []byte, deadline time.Time) error
 func (a *Attempt) hold(b []byte) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.abandoned {
+		return true
+	}
 	limit := Window
 	if a.opening {
 		limit = maxOpeningBytes
@@ -216,7 +221,7 @@ func (a *Attempt) Expire() {
 // stream starts the stream, or lets the attempt go on alone if the client has left.
 func (a *Attempt) stream() {
 	switch {
-	case a.state != Pending:
+	case a.state != Pending || a.abandoned:
 	case !a.body.hasClient():
 		a.commit(Overdue)
 	default:

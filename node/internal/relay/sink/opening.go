@@ -20,7 +20,7 @@ func (a *Attempt) EndOpening(urgent bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
-	case !a.opening || a.state != Pending:
+	case !a.opening || a.state != Pending || a.abandoned:
 	case urgent || len(a.held) > Window:
 		a.stopTimer()
 		a.stream()
@@ -38,6 +38,34 @@ func (a *Attempt) Withdraw() bool {
 		return false
 	}
 	a.stopTimer()
-	a.timer, a.head, a.held, a.opening = nil, nil, nil, false
+	a.timer, a.head, a.held, a.opening, a.abandoned = nil, nil, nil, false, false
 	return true
+}
+
+// maxPatientTime replaces maxOpeningTime for a request that may still move to another backend. Node.js gives up on headers after five minutes.
+const maxPatientTime = 4 * time.Minute
+
+// HoldUntilOutput sets whether the next response is held back for up to maxPatientTime. It does nothing if a is nil.
+func (a *Attempt) HoldUntilOutput(patient bool) {
+	if a != nil {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.patient = patient
+	}
+}
+
+func (a *Attempt) openingTime() time.Duration {
+	if a.patient {
+		return maxPatientTime
+	}
+	return maxOpeningTime
+}
+
+// Abandon keeps the current exchange from the clients, while it may still write. Withdraw must follow once it has ended. Abandon returns
+// false if a client has already got a part of the response.
+func (a *Attempt) Abandon() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.abandoned = a.state == Pending && !a.settled.Load()
+	return a.abandoned
 }

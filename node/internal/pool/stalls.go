@@ -1,0 +1,92 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/stall"
+)
+
+// This file connects the members to package stall, which has the policy. Only inference servers are watched, because a provider would
+// charge for both attempts.
+
+// Watched reports whether the lease's call is watched for a stall, and whether it may then move.
+func (l *lease) Watched() (watched, mayMove bool) {
+	call := l.want.Call
+	return l.watched, l.watched && l.hasRefuge && call.Comparable() && !call.Moved
+}
+
+// Watch starts the watch of a request. move is nil if the call must stay. It is called without Registry.mu.
+func (l *lease) Watch(c *dispatch.Call, move func()) {
+	call, url, body := l.want.Call, c.URL, c.Body
+	l.waiting = &stall.Call{
+		Model: call.Model, Tokens: float64(call.Prompt.Prompt.Tokens), Move: move,
+		Streams: func() bool { return modelapi.AsksForStream(url, body) },
+	}
+	l.registry.mu.Lock()
+	defer l.registry.mu.Unlock()
+	l.member.stalls.Start(l.waiting, time.Now())
+}
+
+// Output reports that the response has had more output.
+func (l *lease) Output(streamed bool) {
+	if l.hadOutput {
+		l.member.stalls.Output(time.Now())
+		return
+	}
+	l.hadOutput = true
+	l.registry.mu.Lock()
+	defer l.registry.mu.Unlock()
+	l.member.stalls.FirstOutput(l.waiting, streamed, &l.pool.silences, time.Now())
+}
+
+// checkStall moves the overdue calls of a member, and returns the test of the member if one is due. The caller holds r.mu.
+func (r *Registry) checkStall(id string, p *pool, m *member, now time.Time) func(context.Context) {
+	if !m.server.identified || !p.hasRefuge(m, now) {
+		return nil
+	}
+	calls, test := m.stalls.Overdue(&p.silences, now)
+	r.moveStalled(id, m, calls)
+	if !test {
+		return nil
+	}
+	c := newCheck(id, m, nil)
+	return func(ctx context.Context) {
+		if r.fetchList(ctx, c).status == 0 && ctx.Err() == nil {
+			r.finish(c, func(m *member, now time.Time) { r.moveStalled(id, m, m.stalls.Stopped(&p.silences, now)) })
+		}
+	}
+}
+
+// hasRefuge reports whether another member is up.
+func (p *pool) hasRefuge(m *member, now time.Time) bool {
+	return slices.ContainsFunc(p.members, func(other *member) bool { return other != m && other.up(now) })
+}
+
+func (r *Registry) moveStalled(id string, m *member, calls []*stall.Call) {
+	if len(calls) == 0 {
+		return
+	}
+	r.cfg.Logger.Warn("backend has stalled; moving its calls", "pool", id, "member", m.id, "calls", len(calls))
+	for _, c := range calls {
+		go c.Move()
+	}
+}
+
+// watchState is the part of a lease that watches for a stall.
+type watchState struct {
+	watched   bool
+	hasRefuge bool        // the call had another candidate
+	waiting   *stall.Call // nil until the request is sent
+	hadOutput bool        // the call's worker owns it
+}
+
+// chooseWatch decides whether the lease's call is watched. The caller holds Registry.mu.
+func (l *lease) chooseWatch(candidates []*member) {
+	call := l.want.Call
+	l.watched = l.member.server.identified && len(l.pool.members) > 1 && call.Size > 0 && call.Prompt != nil
+	l.hasRefuge = len(candidates) > 1
+}
