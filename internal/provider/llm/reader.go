@@ -76,10 +76,10 @@ func (r *Reader) Close() error {
 // Inspector finds the usage and the error that a response body reports. Its memory does not grow with the body.
 type Inspector struct {
 	header    http.Header
-	inference bool
 	decoder   *contentcoding.Decoder // nil if the body is not compressed
 	usage     scanner
 	events    events
+	inference bool
 	ended     bool // the body was read to its end
 }
 
