@@ -55,8 +55,8 @@ func (l *lease) Observe(resp *http.Response) {
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
 			l.accepted(now)
-			if l.waiting != nil {
-				l.waiting.Responded = true
+			if l.pending != nil {
+				l.pending.Responded = true
 			}
 		}
 	})
@@ -95,17 +95,17 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	return l.refusalOfAccount(refusal, &out)
 }
 
-// refusalOfAccount is refusalIn for a call whose model, object and endpoint the member has not disowned.
+// refusalOfAccount is refusalIn for an error that is not about the call's model, state or endpoint.
 func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome) modelapi.Refusal {
-	ownKey, mayCompare := l.backend.APIKey != "", l.want.Call.Comparable() && l.crossing == nil
+	backendKey, mayCompare := l.backend.APIKey != "", l.want.Call.Comparable() && l.crossing == nil
 	switch {
-	case ownKey && mayCompare && (refusal == modelapi.OverLimit || out.Status == http.StatusPaymentRequired):
+	case backendKey && mayCompare && (refusal == modelapi.OverLimit || out.Status == http.StatusPaymentRequired):
 		return modelapi.OverLimit // the credit may suffice for a smaller call
 	case refusal == modelapi.BadKey || refusal == modelapi.NoCredit:
-		if ownKey {
+		if backendKey {
 			return refusal
 		}
-	case mayCompare && modelapi.MayDiffer(out.Status, out.Header, out.Body, ownKey):
+	case mayCompare && modelapi.MayDiffer(out.Status, out.Header, out.Body, backendKey):
 		return modelapi.Unexplained
 	}
 	return modelapi.NoRefusal

@@ -81,7 +81,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	l.released = true
 	l.pool.inFlight--
 	m.slots.inFlight--
-	m.stalls.End(l.waiting)
+	m.stalls.End(l.pending)
 	if l.adaptive {
 		m.slots.auto.Done(l.ticket, s, now)
 	}

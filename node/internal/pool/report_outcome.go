@@ -56,7 +56,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if sig.Down || l.refused {
 			l.reportDown(&whole, now)
 		}
-		whole.Held = whole.Held || l.refused && refusal.NeedsComparison() // the client alone would not have used a retry
+		whole.Held = whole.Held || l.refused && refusal.NeedsComparison() // a second backend must not cost the call a retry
 		if f.verdict == success {
 			m.hold.Respond()
 			p.work.add(m, out.Took)

@@ -16,19 +16,19 @@ import (
 // Watched reports whether the lease's call is watched for a stall, and whether it may then move.
 func (l *lease) Watched() (watched, mayMove bool) {
 	call := l.want.Call
-	return l.watched, l.watched && l.hasRefuge && call.Comparable() && !call.Moved
+	return l.watched, l.watched && l.hasOthers && call.Comparable() && !call.Moved
 }
 
 // Watch starts the watch of a request. move is nil if the call must stay. It is called without Registry.mu.
 func (l *lease) Watch(c *dispatch.Call, move func()) {
 	call, url, body := l.want.Call, c.URL, c.Body
-	l.waiting = &stall.Call{
+	l.pending = &stall.Call{
 		Model: call.Model, Tokens: float64(call.Prompt.Prompt.Tokens), Move: move,
 		Streams: func() bool { return modelapi.AsksForStream(url, body) },
 	}
 	l.registry.mu.Lock()
 	defer l.registry.mu.Unlock()
-	l.member.stalls.Start(l.waiting, time.Now())
+	l.member.stalls.Start(l.pending, time.Now())
 }
 
 // Output reports that the response has had more output.
@@ -40,12 +40,12 @@ func (l *lease) Output(streamed bool) {
 	l.hadOutput = true
 	l.registry.mu.Lock()
 	defer l.registry.mu.Unlock()
-	l.member.stalls.FirstOutput(l.waiting, streamed, &l.pool.silences, time.Now())
+	l.member.stalls.FirstOutput(l.pending, streamed, &l.pool.silences, time.Now())
 }
 
 // checkStall moves the overdue calls of a member, and returns the test of the member if one is due. The caller holds r.mu.
 func (r *Registry) checkStall(id string, p *pool, m *member, now time.Time) func(context.Context) {
-	if !m.server.identified || !p.hasRefuge(m, now) {
+	if !m.server.identified || !p.anotherIsUp(m, now) {
 		return nil
 	}
 	calls, test := m.stalls.Overdue(&p.silences, now)
@@ -61,8 +61,8 @@ func (r *Registry) checkStall(id string, p *pool, m *member, now time.Time) func
 	}
 }
 
-// hasRefuge reports whether another member is up.
-func (p *pool) hasRefuge(m *member, now time.Time) bool {
+// anotherIsUp reports whether another member is up.
+func (p *pool) anotherIsUp(m *member, now time.Time) bool {
 	return slices.ContainsFunc(p.members, func(other *member) bool { return other != m && other.up(now) })
 }
 
@@ -79,8 +79,8 @@ func (r *Registry) moveStalled(id string, m *member, calls []*stall.Call) {
 // watchState is the part of a lease that watches for a stall.
 type watchState struct {
 	watched   bool
-	hasRefuge bool        // the call had another candidate
-	waiting   *stall.Call // nil until the request is sent
+	hasOthers bool        // the call had another candidate
+	pending   *stall.Call // nil until the request is sent
 	hadOutput bool        // the call's worker owns it
 }
 
@@ -88,5 +88,5 @@ type watchState struct {
 func (l *lease) chooseWatch(candidates []*member) {
 	call := l.want.Call
 	l.watched = l.member.server.identified && len(l.pool.members) > 1 && call.Size > 0 && call.Prompt != nil
-	l.hasRefuge = len(candidates) > 1
+	l.hasOthers = len(candidates) > 1
 }
