@@ -152,3 +152,14 @@ func TestViaDoesNotSpillAnUnexplainedRefusal(t *testing.T) {
 		}
 	}, cheapAndDear)
 }
+
+func TestViaFindsTheWorkingKeyBesideTwoThatRefuseABurst(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.fromLoopback()
+		refusal := errorReply(400, "Arrearage", "Access denied")
+		s.startModelServer("k0.test", 0, refusesIf(anyBody, refusal.Late(50*time.Millisecond), nil))
+		s.startModelServer("k1.test", 0, refusesIf(anyBody, refusal.Late(300*time.Millisecond), nil))
+		s.startModelServer("k2.test", 5*time.Second, nil)
+		wantAllServed(t, s.startChats(60, "m"))
+	}, keyedBackends(3))
+}

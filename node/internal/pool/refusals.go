@@ -78,20 +78,18 @@ func (m *member) prospect(call *placement.Call, now time.Time) refusals.Prospect
 	return m.refusals.Prospect(call.Evidence(), now)
 }
 
-// awaitsEvidence reports whether a refused call waits for the first responses of a member. It has one attempt left, and several
-// candidates about which nothing is known.
+// awaitsEvidence reports whether a refused call waits to see how a member's calls in flight end. It has one attempt left, and several
+// candidates about which nothing is known. Those calls may be for another endpoint and show nothing, so the wait has a limit.
 func (p *pool) awaitsEvidence(m *member, candidates []*member, call *placement.Call, now time.Time) bool {
-	if call == nil || len(candidates) < 2 || m.slots.inFlight == 0 {
+	if call == nil || len(candidates) < 2 {
 		return false
 	}
 	c := p.cases.Of(call.ID)
-	return c != nil && c.Disputed != "" && m.prospect(call, now) == refusals.Unknown && m.awaitsFirstResponse(call, now)
-}
-
-// awaitsFirstResponse reports whether the member has calls for a model in flight, and has responded to none.
-func (m *member) awaitsFirstResponse(call *placement.Call, now time.Time) bool {
+	if c == nil || c.Disputed == "" || now.Sub(call.Arrived) > maxSecondTryWait {
+		return false
+	}
 	q := m.quotas.find(call, now)
-	return q != nil && !q.responded && q.InFlight() > 0
+	return q != nil && q.InFlight() > 0 && m.prospect(call, now) == refusals.Unknown
 }
 
 // leavesRoom reports whether a call that waits passes over a member that could start the calls behind it.
@@ -106,7 +104,7 @@ func (p *pool) leavesRoom(call *placement.Call, candidates []*member, c *conditi
 // Registry.mu.
 func (l *lease) accepted(now time.Time) {
 	call := l.want.Call
-	if !call.Comparable() {
+	if call.Size == 0 {
 		return
 	}
 	if m := l.member; m.health.inferred {
