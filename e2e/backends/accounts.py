@@ -21,6 +21,10 @@ CONVERSATIONS, TURNS = 12, 12  # turns before the restart, and again after it
 USERS, FILES = 10, 6  # likewise
 
 
+def token_of(user: int) -> str:
+    return f"example-token-of-user-{user}"
+
+
 class Work(Protocol):
     error: str  # which ends the work
 
@@ -38,7 +42,7 @@ class Conversation:
 
     async def advance(self, url: str) -> None:
         # The SDK's retries would hide failed calls.
-        async with openai.AsyncOpenAI(base_url=f"{url}/v1", api_key="person", max_retries=0) as client:
+        async with openai.AsyncOpenAI(base_url=f"{url}/v1", api_key=token_of(0), max_retries=0) as client:
             try:
                 for _ in range(TURNS):
                     self.history.append({"role": "user", "content": f"Write part {self.turns + 1}."})
@@ -55,12 +59,12 @@ class Conversation:
 class Uploader:
     """Uploads files, and after each asks a question about all of them."""
 
-    user: str
+    token: str
     parts: list[types.Part] = field(default_factory=list)
     error: str = ""
 
     async def advance(self, url: str) -> None:
-        async with genai.Client(api_key=self.user, http_options=types.HttpOptions(base_url=url)).aio as client:
+        async with genai.Client(api_key=self.token, http_options=types.HttpOptions(base_url=url)).aio as client:
             try:
                 for _ in range(FILES):
                     file = await client.files.upload(file=io.BytesIO(b"text"), config={"mime_type": "text/plain"})
@@ -75,11 +79,12 @@ class Uploader:
 
 async def measure(programs: rig.Programs, binary: Path, work: list[Work]) -> list[object]:
     """Does the work on two accounts, and returns its columns. The node is killed halfway."""
+    tokens = ",".join(f"user-{number}={token_of(number)}" for number in range(USERS))
     started = time.monotonic()
     async with rig.provider(programs, QUOTAS, accounts="true", latency="100ms") as provider:
         backends = [{"url": provider.url, "api_key_env": name} for name in ("A", "B")]
         with tempfile.TemporaryDirectory(prefix="aquifer-backends-") as data:
-            env = {"DB_PATH": f"{data}/db", "A": "key-a", "B": "key-b"}
+            env = {"DB_PATH": f"{data}/db", "A": "key-a", "B": "key-b", "AQUIFER_USER_TOKENS": tokens}
             for _ in range(2):
                 async with servers.node(binary, {"llm": {"backends": backends}}, **env) as node:
                     await asyncio.gather(*(each.advance(node.route_url) for each in work if not each.error))
@@ -92,7 +97,7 @@ async def rows(programs: rig.Programs, binary: Path, label: str) -> list[list[ob
     workloads: dict[str, list[Work]] = {
         "`encrypted_content`": [Conversation(store=False) for _ in range(CONVERSATIONS)],
         "`rs_` IDs": [Conversation(store=True) for _ in range(CONVERSATIONS)],
-        "uploads": [Uploader(f"user-{number}") for number in range(USERS)],
+        "uploads": [Uploader(token_of(number)) for number in range(USERS)],
     }
     results = await asyncio.gather(*(measure(programs, binary, work) for work in workloads.values()))
     return [[name + label, *columns] for name, columns in zip(workloads, results, strict=True)]

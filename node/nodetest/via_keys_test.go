@@ -208,3 +208,37 @@ func TestRedrivenCallGetsTheKey(t *testing.T) {
 		}
 	}, keyedRoute())
 }
+
+func TestUploadURLStandsInForTheToken(t *testing.T) {
+	const command, upload = "X-Goog-Upload-Command", "upload, finalize"
+	play(t, func(t *testing.T, s *stage) {
+		start := func(link string) string {
+			s.target.Reply(nodetest.Status(200).With("X-Goog-Upload-Url", link))
+			c := s.startViaRequest("POST", "/via/api/upload/v1beta/files", "{}", "X-Goog-Api-Key", adasToken, command, "start")
+			return c.want(t, 200, "").header.Get("X-Goog-Upload-Url")
+		}
+		if link := "http://other.test/files?upload_id=one"; start(link) != link {
+			t.Error("the node has signed a URL that leaves the route")
+		}
+		link := start("/upload/v1beta/files?upload_id=one")
+		s.node.Stop()
+		s.node.Start()
+		c := s.startViaRequest("POST", link, "bytes", command, upload, "X-Http-Method-Override", "GET").want(t, 200, "")
+		if got := s.lastCall(); got != "/upload/v1beta/files?upload_id=one map[X-Goog-Api-Key:[KEY] X-Goog-Upload-Command:[upload, finalize]]" {
+			t.Errorf("the backend got %s", got)
+		}
+		s.as("ada", "GET", "/jobs/"+c.id(), "").want(t, 200, `"user_id":"ada"`)
+
+		for old, changed := range map[string]string{"=one": "=two", "/files": "/x", "/api/": "/alias/", ".": ".1", "signature=": "signature=0"} {
+			s.startViaRequest("POST", strings.Replace(link, old, changed, 1), "bytes", command, upload).want(t, 401, "upload URL")
+		}
+		s.startViaRequest("GET", link, "", command, upload).want(t, 401, "upload URL")
+		s.startViaRequest("POST", link, "{}", command, "start").want(t, 401, "upload URL")
+		s.startViaRequest("POST", link, "bytes").want(t, 401, "upload URL")
+		s.node.Stop()
+		time.Sleep(24 * time.Hour)
+		s.node.Start()
+		s.startViaRequest("POST", link, "bytes", command, upload).want(t, 401, "upload URL")
+		s.startViaRequest("POST", link, "bytes", command, upload, "X-Goog-Api-Key", adasToken).want(t, 200, "")
+	}, keyedRoute(), withUserTokens)
+}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -82,6 +83,9 @@ func (g *Guard) handler(rt mux.Route) http.Handler {
 		if rt.Browser == mux.Relay {
 			selectTokenSubprotocol(w.Header(), r.Header)
 		}
+		if rt.Pattern == routing.Prefix && startsUpload(r.Header) && g.isToken(tokenOf(r.Header, true)) {
+			w = uploadSigner{w, r}
+		}
 		rt.Handler.ServeHTTP(w, g.withoutToken(r, rt.BackendAuth))
 	})
 }
@@ -91,10 +95,12 @@ func (g *Guard) admit(rt mux.Route, r *http.Request) (*http.Request, *rejection)
 	switch {
 	case rt.Access == mux.Open || g.fromPeer(r):
 		return r, nil
-	case rt.Pattern == routing.Prefix && g.routes != nil:
-		return g.admitNamed(rt, r)
+	case rt.Pattern != routing.Prefix || g.routes == nil:
+		return g.check(rt, r)
+	case strings.Contains(r.URL.RawQuery, signatureParameter):
+		return g.admitSigned(rt, r)
 	}
-	return g.check(rt, r)
+	return g.admitNamed(rt, r)
 }
 
 func (g *Guard) reject(w http.ResponseWriter, r *http.Request, rt mux.Route, e *rejection) {

@@ -19,16 +19,20 @@ type Role struct {
 //
 // It keeps only the hashes of the tokens, so the time of a lookup reveals nothing about a token.
 type Tokens struct {
-	roles map[[sha256.Size]byte]Role
+	roles map[tokenHash]Role
+	byID  map[string]tokenHash // by tokenID
 	users map[string]bool
 }
+
+type tokenHash = [sha256.Size]byte
 
 // Add adds a token.
 func (t *Tokens) Add(token string, r Role) {
 	if t.roles == nil {
-		t.roles, t.users = make(map[[sha256.Size]byte]Role), make(map[string]bool)
+		t.roles, t.byID, t.users = make(map[tokenHash]Role), make(map[string]tokenHash), make(map[string]bool)
 	}
-	t.roles[sha256.Sum256([]byte(token))] = r
+	hash := sha256.Sum256([]byte(token))
+	t.roles[hash], t.byID[tokenID(hash)] = r, hash
 	if r.User != "" {
 		t.users[r.User] = true
 	} else {
