@@ -59,36 +59,69 @@ func (s *stage) converse(user string, words int, stored bool) *viaCall {
 	return nil
 }
 
-// The best backend serves every conversation alone. At most one of the others refuses calls: a call that two backends refuse before
-// any has served the model cannot be told from a client's mistake, which gets two attempts.
+// startMixedPool starts n backends. Some have a rate limit, and the given number refuse all calls or the long ones.
+func (s *stage) startMixedPool(rng *rand.Rand, n, refusing int) {
+	for rank, index := range rng.Perm(n) {
+		var refuse refuser
+		if rng.IntN(2) == 0 {
+			refuse = limitedBy(perMinute(30 + rng.IntN(90)))
+		}
+		refuse = refusesIf(isMistake, errorReply(400, "", "Fehler"), refuse)
+		if rank < refusing {
+			refusal := novelError(rng).Late(time.Duration(rng.IntN(300)) * time.Millisecond)
+			refuse = refusesIf([]func(string) bool{anyBody, longBody}[rng.IntN(2)], refusal, refuse)
+		}
+		s.startResponseStore(index, errorReply(400, "", fmt.Sprintf("Fehler %x", rng.Uint64())), refuse)
+	}
+}
+
+func isMistake(body string) bool { return strings.Contains(body, "careless") }
+
+// runConversations runs 12 conversations that overlap, and returns how many have failed, by their words.
+func (s *stage) runConversations(rng *rand.Rand) map[int]int {
+	var (
+		wg     sync.WaitGroup
+		mu     sync.Mutex
+		failed = make(map[int]int)
+	)
+	for i := range 12 {
+		user, words, stored := fmt.Sprint("user", i%3), []int{10, 5000}[i%2], rng.IntN(2) == 0
+		wg.Go(func() {
+			if s.converse(user, words, stored) != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				failed[words]++
+			}
+		})
+		time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+	}
+	wg.Wait()
+	return failed
+}
+
+// The best backend serves every conversation alone, and any number of the others refuse calls. Until one has served a call of some
+// size, two refusals cannot be told from a client's mistake, which gets two attempts. Each such failure exposes another backend.
 func TestViaPoolServesWhatItsBestBackendServes(t *testing.T) {
-	for seed := range uint64(16) {
+	for seed := range uint64(24) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		n := 2 + rng.IntN(3)
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+		n := 2 + rng.IntN(4)
+		refusing := 1 + rng.IntN(n-1)
+		t.Run(fmt.Sprintf("seed %d, %d of %d refuse", seed, refusing, n), func(t *testing.T) {
 			play(t, func(t *testing.T, s *stage) {
 				s.fromLoopback()
-				for rank, index := range rng.Perm(n) {
-					var refuse refuser
-					if rng.IntN(2) == 0 {
-						refuse = limitedBy(perMinute(30 + rng.IntN(90)))
+				s.startMixedPool(rng, n, refusing)
+				for words, failed := range s.runConversations(rng) {
+					if failed >= refusing {
+						t.Errorf("%d of the first conversations of %d words have failed", failed, words)
 					}
-					if rank == 1 {
-						refuse = refusesIf([]func(string) bool{anyBody, longBody}[rng.IntN(2)], novelError(rng), refuse)
-					}
-					s.startResponseStore(index, errorReply(400, "", fmt.Sprintf("Fehler %x", rng.Uint64())), refuse)
 				}
-				var wg sync.WaitGroup
-				for i := range 12 {
-					user, words, stored := fmt.Sprint("user", i%3), []int{10, 5000}[rng.IntN(2)], rng.IntN(2) == 0
-					wg.Go(func() {
-						if c := s.converse(user, words, stored); c != nil {
-							t.Errorf("a conversation of %d words, stored %v, got %d %s", words, stored, c.status, c.body)
-						}
-					})
-					time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+				time.Sleep(time.Duration(rng.IntN(120)) * time.Second)
+				for range rng.IntN(8) {
+					s.converse("careless", []int{10, 5000}[rng.IntN(2)], false)
 				}
-				wg.Wait()
+				if failed := s.runConversations(rng); len(failed) > 0 {
+					t.Errorf("later conversations have failed, by their words: %v", failed)
+				}
 			}, keyedBackends(n))
 		})
 	}

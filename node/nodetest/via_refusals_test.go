@@ -163,3 +163,22 @@ func TestViaFindsTheWorkingKeyBesideTwoThatRefuseABurst(t *testing.T) {
 		wantAllServed(t, s.startChats(60, "m"))
 	}, keyedBackends(3))
 }
+
+func TestViaSendsAFirstLargeCallToTheLongestStatedContext(t *testing.T) {
+	for large := range 4 {
+		play(t, func(t *testing.T, s *stage) {
+			s.fromLoopback()
+			for i := range 4 {
+				tokens := map[bool]int{false: 4096, true: 32768}[i == large]
+				s.Target(fmt.Sprintf("k%d.test", i)).Answer(func(r nodetest.Request) nodetest.Reply {
+					if len(r.Body) > 4*tokens {
+						return errorReply(400, "", "zu lang")
+					}
+					return nodetest.Status(200).Body(fmt.Sprintf(`{"data":[{"id":"m","object":"model","owned_by":"vllm","max_model_len":%d}]}`, tokens))
+				})
+			}
+			time.Sleep(5 * time.Second) // the servers have started after the node
+			s.startPrompt("ada", strings.Repeat("word ", 5000)).want(t, 200, "")
+		}, keyedBackends(4))
+	}
+}

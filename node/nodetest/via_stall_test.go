@@ -92,3 +92,20 @@ func TestViaKeepsCallsAtAProviderOrASlowServer(t *testing.T) {
 		}, twoServers)
 	}
 }
+
+func TestViaWatchesAServerWithConfiguredModels(t *testing.T) {
+	models := map[string]string{"m": "m"}
+	for _, limit := range []int{0, 8} {
+		play(t, func(t *testing.T, s *stage) {
+			fault := s.startStallingServer("a.test", "vllm")
+			s.startStallingServer("b.test", "vllm")
+			time.Sleep(5 * time.Second) // the servers have started after the node
+			wantAllServed(t, s.startStreams(16, true))
+			fault.Store(new(onPost(nodetest.Hang())))
+			if took := slowest(t, s.startStreams(16, true)); took > 30*time.Second {
+				t.Errorf("max_concurrent %d: the calls took %v", limit, took)
+			}
+		}, listing(node.Backend{URL: "http://a.test", Models: models, MaxConcurrent: limit},
+			node.Backend{URL: "http://b.test", Models: models, MaxConcurrent: limit}))
+	}
+}

@@ -55,6 +55,25 @@ func IgnoresIDs(list []Model) bool {
 	})
 }
 
+// ContextLength returns the longest context in the model list of an inference server, in tokens, or 0 if it states none.
+func ContextLength(list []Model) (tokens float64) {
+	if !FromServer(list) {
+		return 0
+	}
+	for _, m := range list {
+		var entry struct {
+			MaxModelLen float64 `json:"max_model_len"` // vLLM and SGLang
+			Meta        struct {
+				Context float64 `json:"n_ctx"` // llama.cpp
+			} `json:"meta"`
+		}
+		if json.Unmarshal(m.Entry, &entry) == nil {
+			tokens = max(tokens, entry.MaxModelLen, entry.Meta.Context)
+		}
+	}
+	return tokens
+}
+
 // Cache is what an inference server reports about its prompt cache. The zero Cache reports nothing.
 type Cache struct {
 	// Tokens is the cache's size, or 0 if it is unknown.

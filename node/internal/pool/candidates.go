@@ -120,6 +120,7 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 		o.recheck = maxRecheck
 	}
 	outwaited := want.Tried == nil && !overtakes && o.outwaited(want.Call, c)
+	awaitsEvidence := p.awaitsEvidence(want.Call, c.now)
 	best := rank{spillAfter: never}
 	for _, m := range usable {
 		wait, overdraft := m.quotaWait(want.Call, c.now)
@@ -131,7 +132,7 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 			if !overtakes { // the head of the queue gets the quota first
 				o.recheck = min(o.recheck, wait)
 			}
-		case p.awaitsList(m, want.Call, c.now), p.awaitsEvidence(m, o.candidates, want.Call, c.now):
+		case awaitsEvidence, p.awaitsList(m, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
 		case r.hopDelay == never, want.Call != nil && want.Call.Spilled && m.spare(c) == 0:
 		case isLocal(m) && m.room(c, c.bounded || want.Affinity != 0) == 0:

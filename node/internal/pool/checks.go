@@ -158,7 +158,7 @@ func (r *Registry) dueCheck(id string, p *pool, m *member, now time.Time) func(c
 		m.discovery.call = nil
 		return func(ctx context.Context) { r.refreshList(ctx, c) }
 	}
-	return r.dueServerCheck(id, m, now)
+	return r.dueServerCheck(id, p, m, now)
 }
 
 // refreshList fetches a member's model list. A member that turns out to be down rests before any call has failed on it.

@@ -21,6 +21,7 @@ type lease struct {
 	adaptive bool      // the request counts in the member's adaptive limit
 	ticket   adaptive.Ticket
 	probe    bool // the request tests a failing member
+	trial    bool // see startTrial
 	released bool
 	holdFor  time.Duration // the pool's hold_while_down
 
@@ -64,6 +65,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	}
 	if want.Call != nil {
 		l.charge(c.now)
+		l.startTrial(c.now)
 		l.chooseWatch(o.candidates)
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)

@@ -36,6 +36,7 @@ type memberQuota struct {
 	delayed         bool      // the quota has delayed a call since the latest one started
 	refusedUntil    time.Time // the member does not have the model
 	declinedUntil   time.Time // the member is a region, and has declined a call
+	trials          int       // see lease.startTrial
 	endpoints       map[string]endpoint
 }
 
@@ -191,6 +192,7 @@ func (l *lease) settle(sig *pace.Signal, now time.Time) (statesLimits bool) {
 	if q == nil {
 		return false
 	}
+	l.endTrial()
 	l.quota = nil
 	if sig.Status >= http.StatusBadRequest || sig.Unreachable {
 		q.giveBack(t)

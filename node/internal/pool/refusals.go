@@ -64,32 +64,59 @@ func (p *pool) nextAfterRefusal(members []*member, call *placement.Call, now tim
 		}
 		return waits || m.up(now) && m.quotaReturn(call, now) <= maxSecondTryWait
 	})
-	if disputed == nil { // every member gets its turn
+	if disputed == nil || len(members) == 0 { // without a dispute, every member gets its turn
 		return members
 	}
-	best := refusals.Refuses
-	for _, m := range members {
-		best = max(best, prospect(m))
-	}
-	return only(members, func(m *member) bool { return prospect(m) == best })
+	members = prefer(members, func(m *member) bool { return !m.health.inferred || prospect(m) == refusals.Unknown })
+	compare := func(a, b *member) int { return refusals.Compare(&a.refusals, &b.refusals, call.Evidence(), now) }
+	best := slices.MaxFunc(members, compare)
+	return only(members, func(m *member) bool { return compare(m, best) == 0 })
 }
 
 func (m *member) prospect(call *placement.Call, now time.Time) refusals.Prospect {
 	return m.refusals.Prospect(call.Evidence(), now)
 }
 
-// awaitsEvidence reports whether a refused call waits to see how a member's calls in flight end. It has one attempt left, and several
-// candidates about which nothing is known. Those calls may be for another endpoint and show nothing, so the wait has a limit.
-func (p *pool) awaitsEvidence(m *member, candidates []*member, call *placement.Call, now time.Time) bool {
-	if call == nil || len(candidates) < 2 {
+// awaitsEvidence reports whether a refused call waits to see how the trials of other calls end. It has one attempt left, and several
+// members might serve it, but none is known to.
+func (p *pool) awaitsEvidence(call *placement.Call, now time.Time) bool {
+	if call == nil {
 		return false
 	}
 	c := p.cases.Of(call.ID)
-	if c == nil || c.Disputed == "" || now.Sub(call.Arrived) > maxSecondTryWait {
+	if c == nil || c.Disputed == "" || now.Sub(c.RefusedAt) > maxSecondTryWait {
 		return false
 	}
-	q := m.quotas.find(call, now)
-	return q != nil && q.InFlight() > 0 && m.prospect(call, now) == refusals.Unknown
+	disputed, unknown, onTrial := p.find(c.Disputed), 0, false
+	for _, m := range p.capable(call, now) {
+		if disputed == nil || c.RefusedBy(m.id) || !m.standsInFor(disputed) || !m.up(now) {
+			continue
+		}
+		switch m.prospect(call, now) {
+		case refusals.Serves:
+			return false
+		case refusals.Unknown:
+			q := m.quotas.find(call, now)
+			unknown, onTrial = unknown+1, onTrial || q != nil && q.trials > 0
+		}
+	}
+	return unknown > 1 && onTrial
+}
+
+// startTrial counts the lease's call as a trial if its member has had no call of that size. Trials matter only if a refused call has a
+// choice of members. The caller holds Registry.mu.
+func (l *lease) startTrial(now time.Time) {
+	if call := l.want.Call; len(l.pool.members) > 2 && call.Comparable() && l.member.prospect(call, now) == refusals.Unknown {
+		l.trial = true
+		l.quota.trials++
+	}
+}
+
+func (l *lease) endTrial() {
+	if l.trial {
+		l.trial = false
+		l.quota.trials--
+	}
 }
 
 // leavesRoom reports whether a call that waits passes over a member that could start the calls behind it.
@@ -112,6 +139,7 @@ func (l *lease) accepted(now time.Time) {
 		m.health.succeed(now)
 		l.registry.followHealth(l.want.Pool, m, before)
 	}
+	l.endTrial()
 	l.member.refusals.Served(call.Evidence(), now)
 	for _, id := range l.pool.cases.Close(call.ID).Refusers() {
 		if m := l.pool.find(id); m != nil && m != l.member {

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
@@ -27,6 +28,7 @@ type serverState struct {
 func (m *member) identify(list []modelapi.Model) {
 	m.cache.Exclusive = modelapi.FromLlamaCpp(list)
 	m.server.identified, m.server.ignoresIDs = modelapi.FromServer(list), modelapi.IgnoresIDs(list)
+	m.refusals.Context = modelapi.ContextLength(list)
 	m.setSearch()
 }
 
@@ -45,7 +47,7 @@ func (r *Registry) identifyAll(p *pool, now time.Time) {
 	for _, m := range p.members {
 		if s := &m.server; len(p.members) > 1 && isLocal(m) && m.backend.Models != nil && !s.answered {
 			if s.neededUntil.IsZero() {
-				s.neededUntil = now.Add(listTimeout)
+				s.neededUntil, s.askAt = now.Add(listTimeout), now
 			}
 			r.wakeChecks()
 		}
@@ -57,11 +59,20 @@ func (m *member) awaitsIdentity(now time.Time) bool {
 	return !m.server.answered && !m.health.down() && now.Before(m.server.neededUntil)
 }
 
+// needsIdentity reports whether it matters if a member is an inference server. A member with spill_after may scale from zero, so the
+// watch for stalls does not wake it.
+func (p *pool) needsIdentity(m *member) bool {
+	models := m.modelNames()
+	sharesModel := func(other *member) bool { return other != m && slices.ContainsFunc(models, other.mayServe) }
+	watched := (m.backend.SpillAfter == 0 || m.calls > 0) && slices.ContainsFunc(p.members, sharesModel)
+	return watched || m.lacksLimit() || m.cache.HadLongPrompt() || !m.server.neededUntil.IsZero()
+}
+
 // dueServerCheck returns the check that identifies a member or reads the size of its cache, if one is due. The caller holds r.mu.
-func (r *Registry) dueServerCheck(id string, m *member, now time.Time) func(context.Context) {
+func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) func(context.Context) {
 	switch s := &m.server; {
 	case !m.static || !isLocal(m) || m.health.down():
-	case !m.learnsModels() && !s.answered && (m.lacksLimit() || m.cache.HadLongPrompt() || !s.neededUntil.IsZero()):
+	case !m.learnsModels() && !s.answered && p.needsIdentity(m):
 		if now.Before(s.askAt) {
 			return nil
 		}

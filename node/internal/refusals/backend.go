@@ -1,8 +1,10 @@
 package refusals
 
 import (
+	"cmp"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
@@ -13,8 +15,8 @@ const (
 	minAvoid, maxAvoid = 2 * time.Second, time.Minute
 	// refusalsInARow is how many refusals outweigh the successes of that size. Fewer may be about a feature of those calls.
 	refusalsInARow = 3
-	// A backend that has served a call within quietTime serves somebody.
-	quietTime = 5 * time.Second
+	// A backend that has served a call within quietTime serves somebody. longQuietTime applies if it has models that it has not refused.
+	quietTime, longQuietTime = 5 * time.Second, time.Minute
 	// recordIdle is how long the evidence about a model lasts without a call.
 	recordIdle = time.Hour
 	// maxRecords bounds a backend's records, because clients choose the names of models.
@@ -31,8 +33,12 @@ type Call struct {
 
 // Backend is the evidence about one backend. The zero Backend has none.
 type Backend struct {
+	// Context is the context length that the backend states, in tokens, or 0.
+	Context float64
+
 	records  map[subject]*record
 	servedAt time.Time
+	blamed   bool // since servedAt, it has refused a call that was no mistake
 	// avoidedUntil is the latest lesson.until. It spares most calls the lookup of a record.
 	avoidedUntil time.Time
 }
@@ -44,6 +50,14 @@ type record struct {
 	largest float64 // the largest size that was served, or 0
 	inARow  int     // refusals of sizes up to largest since the latest success
 	lesson  *lesson // nil unless a refusal stands
+}
+
+// proven returns the largest size that the backend still counts as serving, or 0.
+func (r *record) proven() float64 {
+	if r.inARow >= refusalsInARow {
+		return 0
+	}
+	return r.largest
 }
 
 // lesson says which calls a backend is expected to refuse.
@@ -90,7 +104,7 @@ func (b *Backend) use(c Call, now time.Time) *record {
 			b.records = make(map[subject]*record)
 		}
 		if len(b.records) >= maxRecords {
-			maps.DeleteFunc(b.records, func(_ subject, r *record) bool { return r.expired(now) || r.largest == 0 })
+			maps.DeleteFunc(b.records, func(_ subject, r *record) bool { return r.expired(now) || r.proven() == 0 })
 		}
 		if r = new(record); len(b.records) < maxRecords {
 			b.records[key] = r
@@ -103,7 +117,8 @@ func (b *Backend) use(c Call, now time.Time) *record {
 // Served records that the backend has accepted a call.
 func (b *Backend) Served(c Call, now time.Time) {
 	r := b.use(c, now)
-	b.servedAt, r.largest, r.inARow = now, max(r.largest, c.Size), 0
+	b.servedAt, b.blamed = now, false
+	r.largest, r.inARow = max(r.proven(), c.Size), 0
 	if r.lesson != nil && c.Size >= r.lesson.from {
 		r.lesson = nil
 	}
@@ -117,7 +132,6 @@ func (b *Backend) Refused(c Call, now time.Time) {
 		if r.inARow++; r.inARow < refusalsInARow {
 			return
 		}
-		r.largest = 0
 	}
 	if r.lesson == nil {
 		r.lesson = &lesson{from: c.Size, user: c.User, othersFrom: math.Inf(1)}
@@ -138,14 +152,16 @@ func (b *Backend) Refused(c Call, now time.Time) {
 
 // Confirm records that a call that the backend has refused is no mistake of its client. It reports whether the backend serves nobody.
 func (b *Backend) Confirm(c Call, now time.Time) (servesNobody bool) {
-	l := b.find(c, now).lesson
-	if !l.covers(c) {
+	b.blamed = true
+	own := b.find(c, now)
+	if !own.lesson.covers(c) {
 		return false
 	}
-	l.confirmed = true
+	own.lesson.confirmed = true
 	for _, r := range b.records {
-		if r.largest > 0 && !r.expired(now) {
-			return false
+		if r.proven() > 0 && !r.expired(now) {
+			changed := own.inARow >= refusalsInARow // it refuses what it used to serve
+			return changed && now.Sub(b.servedAt) >= longQuietTime
 		}
 	}
 	return now.Sub(b.servedAt) >= quietTime
@@ -172,11 +188,10 @@ type Prospect uint8
 
 // The prospects.
 const (
-	Refuses       Prospect = iota // it has refused such a call, which another backend then served
-	Suspected                     // it has refused such a call
-	Unknown                       // it has not had the model
-	ServesSmaller                 // it has served only smaller calls
-	Serves                        // it has served a call of that size
+	Refuses   Prospect = iota // it has refused such a call, which another backend then served
+	Suspected                 // it has refused such a call
+	Unknown                   // it has had no call of that size
+	Serves                    // it has served a call of that size
 )
 
 // Prospect returns what the evidence says about a call.
@@ -186,10 +201,30 @@ func (b *Backend) Prospect(c Call, now time.Time) Prospect {
 		return Refuses
 	case r.lesson != nil && c.Size >= r.lesson.from:
 		return Suspected
-	case r.largest >= c.Size:
+	case r.proven() >= c.Size:
 		return Serves
-	case r.largest > 0:
-		return ServesSmaller
+	case r.lesson != nil && c.Size >= r.lesson.from/2: // its limit is somewhere below the refused size
+		return Suspected
 	}
 	return Unknown
+}
+
+// Compare returns a positive number if a is likelier than b to serve a call that another backend has refused, and 0 if they are alike.
+func Compare(a, b *Backend, c Call, now time.Time) int {
+	x, y := a.rank(c, now), b.rank(c, now)
+	return slices.Compare(x[:], y[:])
+}
+
+// rank lists the signs that a backend will serve a call, the strongest first. A greater value is better.
+func (b *Backend) rank(c Call, now time.Time) [5]float64 {
+	r, prospect := b.find(c, now), b.Prospect(c, now)
+	context := cmp.Or(b.Context, math.Inf(1))
+	if prospect == Serves {
+		context = math.Inf(1)
+	}
+	var blameless float64
+	if refusesOthers := prospect == Suspected && r.lesson.confirmed; !refusesOthers && !b.blamed {
+		blameless = 1
+	}
+	return [...]float64{float64(prospect), blameless, context, min(r.largest, c.Size), -float64(r.inARow)}
 }

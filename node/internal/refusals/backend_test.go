@@ -76,3 +76,46 @@ func TestAMistakeIsSettledByTheSecondBackend(t *testing.T) {
 		t.Errorf("after two: %+v", c)
 	}
 }
+
+func TestABackendThatStopsServingIsNotExcusedByItsOtherModels(t *testing.T) {
+	var b Backend
+	c, other := callOf("ada", 100), Call{Model: "other", User: "bob", Size: 100}
+	b.Served(c, start)
+	b.Served(other, start)
+	now := start.Add(longQuietTime)
+	for range refusalsInARow {
+		b.Refused(c, now)
+	}
+	if !b.Confirm(c, now) {
+		t.Error("a success before the refusals counts as serving somebody")
+	}
+	if b.Served(other, now); b.Confirm(c, now) {
+		t.Error("a success after the refusals does not count")
+	}
+}
+
+func TestCompareFindsTheLikelierBackend(t *testing.T) {
+	type step func(*Backend)
+	served := func(size float64) step { return func(b *Backend) { b.Served(callOf("bob", size), start) } }
+	refused := func(size float64) step { return func(b *Backend) { b.Refused(callOf("bob", size), start) } }
+	context := func(tokens float64) step { return func(b *Backend) { b.Context = tokens } }
+	blamed := func(b *Backend) { b.Confirm(Call{Model: "other", Size: 1}, start) }
+	for name, steps := range map[string][2][]step{
+		"has served the size":             {{context(8000), served(5000)}, {served(4000)}},
+		"has served a larger call":        {{served(4000)}, {served(10)}},
+		"states a longer context":         {{context(32768)}, {context(4096), served(4000)}},
+		"has not refused about that size": {nil, {served(10), refused(6000)}},
+		"has not just refused a call":     {{served(5000)}, {served(5000), refused(10)}},
+		"has refused only mistakes":       {{served(5000), refused(10)}, {served(5000), blamed}},
+	} {
+		var backends [2]Backend
+		for i := range backends {
+			for _, apply := range steps[i] {
+				apply(&backends[i])
+			}
+		}
+		if Compare(&backends[0], &backends[1], callOf("ada", 5000), start) <= 0 {
+			t.Errorf("the backend that %s is not preferred", name)
+		}
+	}
+}

@@ -23,8 +23,8 @@ type Case struct {
 	Disputed string
 	// Settled is set once a second backend has given such a refusal. The call then goes no further.
 	Settled bool
-
-	usedAt time.Time
+	// RefusedAt is the time of the latest refusal.
+	RefusedAt time.Time
 }
 
 // Refusers returns the backends that have refused the call.
@@ -56,13 +56,13 @@ func (cs *Cases) Add(id job.ID, backend string, mayBeMistake bool, now time.Time
 			cs.byJob = make(map[job.ID]*Case)
 		}
 		if len(cs.byJob) >= cs.pruneAt {
-			maps.DeleteFunc(cs.byJob, func(_ job.ID, c *Case) bool { return now.Sub(c.usedAt) > caseIdle })
+			maps.DeleteFunc(cs.byJob, func(_ job.ID, c *Case) bool { return now.Sub(c.RefusedAt) > caseIdle })
 			cs.pruneAt = max(minPruneCases, 2*len(cs.byJob))
 		}
 		c = new(Case)
 		cs.byJob[id] = c
 	}
-	c.usedAt = now
+	c.RefusedAt = now
 	if !c.RefusedBy(backend) {
 		c.refusers = append(c.refusers, backend)
 	}

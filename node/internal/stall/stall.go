@@ -62,14 +62,22 @@ func (t *Times) firstToken(c *Call) time.Duration {
 type Call struct {
 	Model  string
 	Tokens float64 // the estimated prompt
-	// Streams reports whether the request asks for a stream. It is called only after a long silence.
+	// Streams reports whether the request asks for a stream. It is called once, and only after a long silence.
 	Streams func() bool
 	// Responded is set once the headers of a successful response have arrived.
 	Responded bool
 	// Move ends the request so that it can go elsewhere. It is nil if the call must stay. The package never calls it.
 	Move func()
 
-	started time.Time
+	started        time.Time
+	asked, streams bool // the result of Streams
+}
+
+func (c *Call) asksForStream() bool {
+	if !c.asked {
+		c.asked, c.streams = true, c.Streams()
+	}
+	return c.streams
 }
 
 // Server is the state of one server. The zero Server has no calls.
@@ -122,7 +130,7 @@ func (s *Server) silence(c *Call, now time.Time) time.Duration {
 // owesToken reports whether a working server would have no other reason than the prompts to be silent on a call.
 func (s *Server) owesToken(c *Call) bool {
 	loaded := s.model == c.Model && c.started.Sub(time.Unix(0, s.outputAt.Load())) < loadedFor
-	return c.Responded || loaded && c.Streams()
+	return c.Responded || loaded && c.asksForStream()
 }
 
 // Overdue returns the calls that should move. If test is set, the caller should send the server any request, and call Stopped if there
