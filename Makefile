@@ -27,7 +27,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -115,7 +115,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install
+	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -195,6 +195,12 @@ e2e-chaos: build ## Inject faults into real clusters under load; no job may be l
 	bin/aquifer-scenario chaos $(if $(LONG),,--short)
 	$(if $(LONG),bin/aquifer-scenario chaos --durability sync)
 	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 36 --users 2)
+
+e2e-cluster: build ## Compare a route on three nodes with one, and restart and kill nodes under calls; takes AQUIFER_BIN, OLD, PROVIDER and ONLY.
+	.ci/valkey
+	.ci/haproxy
+	.ci/e2e-deps
+	.ci/e2e-cluster $(AQUIFER_BIN:%=--node %) $(OLD:%=--old %) $(PROVIDER:%=--provider %) $(ONLY:%=--only %)
 
 e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valkey under load; no replicated job may be lost.
 	.ci/valkey
