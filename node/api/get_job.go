@@ -126,7 +126,7 @@ func summaryOf(s job.Snapshot) summary {
 		},
 	}
 	v.IdempotentKey, v.ResponseStatus = shownKey(r), latestStatus(s.State)
-	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil || r.BatchLine != nil
+	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS
 	}

@@ -3,6 +3,7 @@ package intake
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -27,9 +28,6 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if status := old.State.Phase(); !status.Ended() {
 		return Receipt{}, fault.New(fault.Conflict, "only a finished job can be redriven; job %s is %s", id, status)
 	}
-	if old.Job.Request.BatchLine != nil {
-		return Receipt{}, fault.New(fault.Conflict, "job %s cannot be redriven, because a batch keeps no API key in its finished lines", id)
-	}
 	if old.Job.Request.Withheld != nil {
 		return Receipt{}, fault.New(fault.Conflict,
 			"job %s cannot be redriven, because its request was not stored; a route stores every request that has an Idempotency-Key", id)
@@ -39,6 +37,12 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if err := edit(&request); err != nil {
 		return Receipt{}, err
 	}
+	if request.BatchLine != nil {
+		if err := checkCredentials(id, &request); err != nil {
+			return Receipt{}, err
+		}
+		request.BatchLine = nil // the batch keeps the first result
+	}
 	got, err := in.accept(ctx, Submission{Request: &request}, id)
 	if err == nil && in.Record != nil {
 		// The new job runs even if this write fails. The only effect is that a redrive by filter may rerun the old job once more.
@@ -46,6 +50,19 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 		_ = in.Record(context.WithoutCancel(ctx), id, old.State)
 	}
 	return got, err
+}
+
+// checkCredentials returns a fault if a batch's line still lacks a credential that was redacted when it finished.
+func checkCredentials(id job.ID, q *job.Request) error {
+	if strings.Contains(q.URL, job.Redacted) {
+		return fault.New(fault.Conflict, "job %s cannot be redriven, because a batch does not keep the API key in its URL", id)
+	}
+	for _, h := range q.Headers {
+		if h.Value == job.Redacted {
+			return fault.New(fault.Conflict, "headers must have %s to redrive job %s, because a batch does not keep it", h.Name, id)
+		}
+	}
+	return nil
 }
 
 // Redeliver queues the webhook delivery of a finished job again. It returns the same faults as Redrive.

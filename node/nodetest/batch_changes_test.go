@@ -1,6 +1,8 @@
 package nodetest_test
 
 import (
+	"bytes"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -181,4 +183,33 @@ func TestRevokingAUsersLastTokenCancelsTheBatch(t *testing.T) {
 	}, localBatches, takes(100, 2), func(c *node.Config) {
 		c.Auth.UserTokens, c.Auth.AdminTokens = []string{"ada=" + first}, []string{admin}
 	})
+}
+
+func TestRedriveOfALineNeedsOnlyTheClientsAPIKey(t *testing.T) {
+	for name, apiKey := range map[string]string{"without an API key": "", "with one": "Bearer another"} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *stage) {
+				s.target.Answer(echoAfter(0))
+				c, operator := s.batchCaller("/via/api/v1"), s.batchCaller("")
+				if apiKey != "" {
+					c = s.keyHolder()
+				}
+				id := c.start(1)
+				c.await(id)
+				list := okJSON[struct{ Jobs []map[string]any }](t, operator.do("GET /jobs?response_status=200", ""))
+				redrive, changes := fmt.Sprintf("POST /jobs/%s/redrive", list.Jobs[0]["job_id"]), ""
+				if apiKey != "" {
+					operator.do(redrive, "").want(t, 409, "headers must have Authorization")
+					changes = fmt.Sprintf(`{"headers": {"authorization": %q}}`, apiKey)
+				}
+				operator.do(redrive, changes).want(t, 201, "redrive_of")
+				time.Sleep(time.Minute)
+				s.wantTargetRequests(2)
+				if sent := s.target.Requests(); !bytes.Equal(sent[1].Body, sent[0].Body) || sent[1].Header.Get("Authorization") != apiKey {
+					t.Errorf("the target got %+v", sent)
+				}
+				c.wantEchoes(id, 1)
+			}, localBatches)
+		})
+	}
 }
