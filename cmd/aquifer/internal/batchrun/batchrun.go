@@ -106,7 +106,7 @@ func open(ctx context.Context, o Options) (_ *sender, err error) {
 	if s.journal, err = openJournal(ctx, s.state, s.input, o); err != nil {
 		return nil, err
 	}
-	if err := importOutput(s.state, s.input, s.journal); err != nil {
+	if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
 		return nil, err
 	}
 	if err := reuseEquivalents(s.input, s.journal); err != nil {

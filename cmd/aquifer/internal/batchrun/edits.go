@@ -1,9 +1,11 @@
 package batchrun
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 )
 
@@ -86,17 +88,29 @@ func (f *tableFormat) importRowEdits(m *importer, rows *rowMatcher, id string, r
 
 // rowMatcher finds the input's row for a row of the previous output, which the user may have sorted.
 type rowMatcher struct {
-	columns           []string
+	columns           []string       // of the input
+	compared          []string       // those that the previous output has too
+	byFields          map[key]key    // from the key of a row's compared fields to that of all
 	inInput, inOutput map[key]uint32 // how often each hash has occurred
 	byRequest         map[string]rowID
+}
+
+// newRowMatcher takes the columns that the last run wrote. The input may have gained others since.
+func (f *tableFormat) newRowMatcher(written []string) *rowMatcher {
+	earlier := written[:max(slices.Index(written, answerColumn+f.suffix), 0)]
+	compared := slices.DeleteFunc(slices.Clone(f.input), func(name string) bool { return !slices.Contains(earlier, name) })
+	if len(compared) < max(len(earlier), 1) { // it may be another table
+		compared = f.input
+	}
+	return &rowMatcher{columns: f.input, compared: compared}
 }
 
 // rowID is the hash of a row's input fields, and the key of its occurrence.
 type rowID struct{ hash, key key }
 
-func (m *rowMatcher) identify(r record, counts map[key]uint32) rowID {
+func identify(r record, columns []string, counts map[key]uint32) rowID {
 	h := sha256.New()
-	for _, name := range m.columns {
+	for _, name := range columns {
 		if text := plainText(r[name]); text != "" {
 			fmt.Fprintf(h, "%q%q", name, text)
 		}
@@ -109,9 +123,13 @@ func (m *rowMatcher) identify(r record, counts map[key]uint32) rowID {
 // index sets in.rows. Only a run whose output has columns of the user needs them.
 func (m *rowMatcher) index(in *input) error {
 	m.inInput, m.inOutput, m.byRequest = make(map[key]uint32), make(map[key]uint32), make(map[string]rowID)
+	m.byFields = make(map[key]key)
+	counts := make(map[key]uint32)
 	return in.each(func(r request) error {
-		id := m.identify(recordOf(m.columns, r.Row), m.inInput)
-		if in.rows = append(in.rows, id.key); r.Key != "" {
+		row := recordOf(m.columns, r.Row)
+		id, whole := identify(row, m.compared, m.inInput), identify(row, m.columns, counts)
+		in.rows, m.byFields[id.key] = append(in.rows, whole.key), whole.key
+		if r.Key != "" {
 			m.byRequest[r.Key] = id
 		}
 		return nil
@@ -121,9 +139,9 @@ func (m *rowMatcher) index(in *input) error {
 // match returns the key of a row. The request decides among equal rows, and for a row whose other fields have changed, as when a
 // spreadsheet has saved 007 as 7.
 func (m *rowMatcher) match(request string, r record) key {
-	id := m.identify(r, m.inOutput)
+	id := identify(r, m.compared, m.inOutput)
 	if same, ok := m.byRequest[request]; ok && (same.hash == id.hash || m.inInput[id.hash] == 0) {
-		return same.key
+		id = same
 	}
-	return id.key
+	return cmp.Or(m.byFields[id.key], id.key)
 }

@@ -16,7 +16,7 @@ func TestFailuresThatV040StoredAsSuccessesAreSentAgain(t *testing.T) {
 		for line, input := range map[string]string{openAI: openAILine("a", "x"), anthropic: `{"custom_id":"a","params":{}}`} {
 			s := prepare(t, optionsFor(t, input, Prompt{}))
 			_ = os.WriteFile(s.Output, fmt.Appendf(nil, line, s.requests()[0].Key, body), 0o600)
-			if err := importOutput(s.state, s.input, s.journal); err != nil || s.journal.pending() != pending {
+			if err := importOutput(s.state, s.input, s.journal, nil); err != nil || s.journal.pending() != pending {
 				t.Errorf("output with %s: %d lines are pending, %v", body, s.journal.pending(), err)
 			}
 		}
@@ -32,7 +32,7 @@ func TestEmptyAnswerIsKeptWithItsReason(t *testing.T) {
 	first, next := prepare(t, optionsFor(t, "text\na\n", summarize)), prepare(t, optionsFor(t, "text\na\n", summarize))
 	_ = first.journal.add(success(first.requests()[0].Key, []byte(`{"choices":[{"message":{"content":null,"refusal":"No."}}]}`)))
 	for _, s := range []*sender{first, next} {
-		if err := importOutput(first.state, s.input, s.journal); err != nil || s.journal.pending() != 0 {
+		if err := importOutput(first.state, s.input, s.journal, nil); err != nil || s.journal.pending() != 0 {
 			t.Fatalf("%d lines are pending, %v", s.journal.pending(), err)
 		}
 		got, err := writeOutput(t.Context(), s.state, s.input, s.journal)

@@ -126,7 +126,7 @@ func TestOutputsHaveTheirFormatAndAreReadBack(t *testing.T) {
 			s := prepare(t, optionsFor(t, c.file, c.prompt))
 			again := prepare(t, optionsFor(t, c.file, c.prompt))
 			for i, run := range []*sender{s, again} {
-				if err := importOutput(s.state, run.input, run.journal); err != nil || run.journal.pending() != 2-i {
+				if err := importOutput(s.state, run.input, run.journal, nil); err != nil || run.journal.pending() != 2-i {
 					t.Fatalf("run %d has %d lines to send, %v", i, run.journal.pending(), err)
 				}
 				want := c.want

@@ -26,7 +26,7 @@ type importer struct {
 	longest int64    // the most output tokens of a result that the journal lacked
 }
 
-func importOutput(st *state, in *input, j *journal) error {
+func importOutput(st *state, in *input, j *journal, note func(string)) error {
 	if st.outputIsMissing() {
 		return nil
 	}
@@ -44,9 +44,13 @@ func importOutput(st *state, in *input, j *journal) error {
 	if in.native != nil && !isWorkbook(m.file) { // v0.4.0 wrote no workbook, whatever the name
 		f = in.native
 	}
+	_, isTable := f.(*tableFormat)
 	switch err := f.read(m); {
 	case errors.As(err, new(*fs.PathError)):
 		return err
+	case err != nil && isTable && len(m.columns) > 0: // the journal has its answers, and removing the file would discard them
+		note(fmt.Sprintf("%s will be written again from the kept answers, and may lack your edits: %v", st.output, err))
+		st.written.Output = unreadOutput
 	case err != nil:
 		return invalid("--output must be a new file or an earlier output for such an input, got %s (%w); remove it or name another",
 			st.output, err)
@@ -94,7 +98,7 @@ func (f *tableFormat) read(m *importer) error {
 	if err != nil {
 		return err
 	}
-	own, rows := slices.Concat(f.ownColumns(), m.columns), &rowMatcher{columns: f.input}
+	own, rows := slices.Concat(f.ownColumns(), m.columns), f.newRowMatcher(m.columns)
 	for known := 0; ; {
 		row, line, err := table.next()
 		if errors.Is(err, io.EOF) {

@@ -54,7 +54,7 @@ func (in *input) chooseFormat(src source, o Options) error {
 		return invalid("an .xlsx output must have fewer than %d rows, got %d; name a CSV file", excelize.TotalRows, in.lines)
 	case actual == workbookFile && in.endpoint != chatEndpoint && in.endpoint != messagesEndpoint:
 		return invalid("an .xlsx output needs chat requests, got %s; name a .jsonl file", in.endpoint)
-	case named != "" && named != actual:
+	case named != "" && named != actual, strings.HasSuffix(strings.ToLower(o.Output), ".xls"):
 		o.Note(fmt.Sprintf("%s will be %s despite its name, because the input is", o.Output, actual))
 	}
 	return nil

@@ -24,6 +24,9 @@ type written struct {
 	Columns []string `json:"columns"`
 }
 
+// unreadOutput is written.Output for a file that could not be imported. It equals no hash, so the file is copied before it is replaced.
+const unreadOutput = "unread"
+
 func (s *state) saveWritten() error {
 	f, err := os.Create(s.path(writtenFile + ".new"))
 	if err != nil {

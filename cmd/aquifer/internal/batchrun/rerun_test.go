@@ -226,3 +226,27 @@ func TestDryRunChangesNothing(t *testing.T) {
 	_ = os.WriteFile(w.Output, written[:bytes.IndexByte(written, '\n')+1], 0o600)
 	w.run("text\na\n", "")
 }
+
+func TestAnUnreadableOutputIsCopiedAndWrittenAgain(t *testing.T) {
+	w := newWorkspace(t, "out.csv")
+	w.run("text\na\n", "a")
+	w.edit(func(l []string) { l[0] = strings.Replace(l[0], answerColumn, "summary", 1) })
+	w.run("text\na\nb\n", "b")
+	w.expect("answer", "A B")
+	w.run("text,error\na,x\n", "") // the result's columns get other names
+	if copies, _ := filepath.Glob(filepath.Join(w.summary.Journal, "edited-*")); len(copies) != 2 || len(w.notes) != 1 {
+		t.Errorf("got the copies %q and the notes %q", copies, w.notes)
+	}
+}
+
+func TestTheUsersColumnStaysWhenThePromptUsesANewColumn(t *testing.T) {
+	w := newWorkspace(t, "out.csv")
+	w.run("id,text\n1,a\n2,b\n", "a b")
+	w.edit(func(l []string) { l[0], l[1], l[2] = l[0]+",mine", l[1]+",first", l[2]+",second" })
+	w.Prompt.Template = "{more}{text}"
+	w.run("id,more,text\n2,y,b\n1,x,a\n", "yb xa")
+	w.expect("answer mine", "YB/second XA/first")
+	w.Prompt.Template = "{other}"
+	w.run("id,other\n1,c\n", "c")
+	w.expect("answer mine", "C/")
+}

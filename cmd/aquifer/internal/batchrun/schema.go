@@ -14,9 +14,10 @@ import (
 
 // Schema is the JSON Schema of an answer.
 type Schema struct {
-	text     jsontext.Value // as it is sent
-	strict   bool           // it meets the rules of OpenAI's strict mode
-	fields   []string       // in the file's order
+	openAI, anthropic jsontext.Value // as it is sent to those APIs
+
+	strict   bool     // it meets the rules of OpenAI's strict mode
+	fields   []string // in the file's order
 	compiled *jsonschema.Schema
 }
 
@@ -39,8 +40,10 @@ func ParseSchema(text []byte) (*Schema, error) {
 	for _, p := range properties {
 		s.fields = append(s.fields, p.name)
 	}
-	s.text = s.closeObjects(objectOf(members))
-	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(s.text))
+	given := objectOf(members)
+	s.openAI = rewrite(given, s.tighten)
+	s.anthropic = rewrite(s.openAI, forAnthropic)
+	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(given))
 	if err != nil {
 		return nil, err
 	}
@@ -54,13 +57,12 @@ func ParseSchema(text []byte) (*Schema, error) {
 	return s, err
 }
 
-// closeObjects forbids unlisted properties wherever a schema says nothing about them, because OpenAI and Anthropic require that.
-// It keeps the order of the properties, in which the model writes them.
-func (s *Schema) closeObjects(schema jsontext.Value) jsontext.Value {
+// rewrite applies change to a schema and to each schema inside it. It keeps the order of the properties, in which the model writes them.
+func rewrite(schema jsontext.Value, change func([]member) []member) jsontext.Value {
 	var list []jsontext.Value
 	if schema.Kind() == '[' && json.Unmarshal(schema, &list) == nil {
 		for i := range list {
-			list[i] = s.closeObjects(list[i])
+			list[i] = rewrite(list[i], change)
 		}
 		text, _ := json.Marshal(list) // its elements are valid
 		return text
@@ -71,22 +73,35 @@ func (s *Schema) closeObjects(schema jsontext.Value) jsontext.Value {
 	}
 	for i, m := range members {
 		switch m.name {
-		case "items", "prefixItems", "anyOf":
-			members[i].value = s.closeObjects(m.value)
+		case "items", "prefixItems", "anyOf", "oneOf", "allOf":
+			members[i].value = rewrite(m.value, change)
 		case "properties", "$defs", "definitions":
 			named, _ := membersOf(m.value)
 			for j := range named {
-				named[j].value = s.closeObjects(named[j].value)
+				named[j].value = rewrite(named[j].value, change)
 			}
 			members[i].value = objectOf(named)
-		case "allOf", "oneOf":
+		}
+	}
+	return objectOf(change(members))
+}
+
+// tighten adapts a schema to OpenAI's strict mode, by the rules of to_strict_json_schema in OpenAI's SDK: an object has no unlisted
+// properties, a reference stands alone, and null is no default. It clears s.strict if that is not enough.
+func (s *Schema) tighten(members []member) []member {
+	members = slices.DeleteFunc(members, func(m member) bool { return m.name == "default" && m.value.Kind() == 'n' })
+	for i, m := range members {
+		switch {
+		case m.name == "$ref" && len(members) > 1 && valueOf(members, "anyOf") == nil:
+			members[i] = member{"anyOf", fmt.Appendf(nil, `[{"$ref":%s}]`, m.value)}
+		case m.name == "allOf", m.name == "oneOf":
 			s.strict = false
 		}
 	}
 	properties, _ := membersOf(valueOf(members, "properties"))
 	if properties == nil {
 		s.strict = s.strict && cell(valueOf(members, "type")).text() != "object"
-		return objectOf(members)
+		return members
 	}
 	for _, m := range []member{{"type", []byte(`"object"`)}, {"additionalProperties", []byte("false")}} {
 		if valueOf(members, m.name) == nil {
@@ -97,13 +112,50 @@ func (s *Schema) closeObjects(schema jsontext.Value) jsontext.Value {
 	_ = json.Unmarshal(valueOf(members, "required"), &required) // then none is
 	optional := slices.ContainsFunc(properties, func(p member) bool { return !slices.Contains(required, p.name) })
 	s.strict = s.strict && !optional && valueOf(members, "additionalProperties").Kind() == 'f'
-	return objectOf(members)
+	return members
+}
+
+// forAnthropic moves the keywords that Anthropic does not support into the description, as transform_schema in Anthropic's SDK does.
+// The answer is still checked against them.
+func forAnthropic(members []member) (kept []member) {
+	description := cell(valueOf(members, "description")).text()
+	for _, m := range members {
+		switch {
+		case m.name == "description":
+		case m.name == "oneOf" && valueOf(members, "anyOf") == nil:
+			kept = append(kept, member{"anyOf", m.value})
+		case anthropicSupports(m):
+			kept = append(kept, m)
+		case m.name != "additionalProperties":
+			_ = m.value.Compact() // so that the file's layout is not part of the request
+			description += fmt.Sprintf("\n{%s: %s}", m.name, m.value)
+		}
+	}
+	if strings.Contains(string(valueOf(members, "type")), `"object"`) {
+		kept = append(kept, member{"additionalProperties", []byte("false")})
+	}
+	if description != "" {
+		kept = append(kept, member{"description", []byte(textCell(strings.TrimSpace(description)))})
+	}
+	return kept
+}
+
+func anthropicSupports(keyword member) bool {
+	switch value := cell(keyword.value).text(); keyword.name {
+	case "$defs", "definitions", "$ref", "type", "anyOf", "allOf", "enum", "const", "title", "properties", "required", "items":
+		return true
+	case "format":
+		return slices.Contains(strings.Fields("date-time time date duration email hostname uri ipv4 ipv6 uuid"), value)
+	case "minItems":
+		return value == "0" || value == "1"
+	}
+	return false
 }
 
 // addTo asks for structured output in a request.
 func (s *Schema) addTo(body map[string]any, api API) {
 	if api != Anthropic {
-		schema := map[string]any{"name": "answer", "schema": s.text, "strict": s.strict}
+		schema := map[string]any{"name": "answer", "schema": s.openAI, "strict": s.strict}
 		body["response_format"] = map[string]any{"type": "json_schema", "json_schema": schema}
 		return
 	}
@@ -111,7 +163,7 @@ func (s *Schema) addTo(body map[string]any, api API) {
 	if given, ok := body["output_config"].(jsontext.Value); ok {
 		_ = json.Unmarshal(given, &config) // such as the effort
 	}
-	config["format"] = map[string]any{"type": "json_schema", "schema": s.text}
+	config["format"] = map[string]any{"type": "json_schema", "schema": s.anthropic}
 	body["output_config"] = config
 }
 

@@ -23,6 +23,7 @@ type jsonReader struct {
 	indexes map[string]int // of names
 	count   int
 	queued  [][]member // the next rows of an object that holds a table
+	nested  bool       // the file so far is one object whose members all look like columns
 }
 
 func newJSONReader(text *bufio.Reader, wanted string) *jsonReader {
@@ -35,7 +36,9 @@ func (r *jsonReader) notes() []string   { return nil }
 func (r *jsonReader) next() (row []cell, line int, err error) {
 	for r.count++; len(r.queued) == 0; {
 		text, err := r.values.Next()
-		if err != nil {
+		if errors.Is(err, io.EOF) && r.nested { // pandas writes that for an index of text
+			return nil, 1, errors.New(`the file must have an object for each row; pandas writes that with orient="records"`)
+		} else if err != nil {
 			return nil, r.count, err
 		}
 		if len(bytes.TrimSpace(text)) == 0 {
@@ -49,6 +52,7 @@ func (r *jsonReader) next() (row []cell, line int, err error) {
 			return nil, r.count, badLineError{explainJSON(text, err)}
 		}
 		r.queued = r.rowsOf(object)
+		r.nested = r.count == 1 && len(r.queued) == 1 && !slices.ContainsFunc(r.queued[0], isSingleValue)
 	}
 	for _, m := range r.queued[0] {
 		i, known := r.indexes[m.name]
@@ -62,6 +66,11 @@ func (r *jsonReader) next() (row []cell, line int, err error) {
 	}
 	r.queued = r.queued[1:]
 	return row, r.count, nil
+}
+
+func isSingleValue(m member) bool {
+	values, _ := membersOf(m.value) // only an object has any
+	return len(values) < 2
 }
 
 // rowsOf returns the rows of an object that holds a table, such as {"data": [...]}. Any other object is one row.

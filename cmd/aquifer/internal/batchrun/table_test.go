@@ -2,6 +2,7 @@ package batchrun
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -176,5 +177,50 @@ func TestSchemaIsSentInItsOrderAndFillsColumns(t *testing.T) {
 		if _, err := ParseSchema([]byte(bad)); err == nil {
 			t.Errorf("%s was accepted", bad)
 		}
+	}
+}
+
+func TestSchemaFollowsTheRulesOfEachProvider(t *testing.T) {
+	const reference = `{"anyOf":[{"$ref":"#/$defs/d"}],"description":"D"}`
+	for _, c := range []struct{ given, openAI, anthropic string }{
+		{`{"type":"string","maxLength":4}`, "", `{"type":"string","description":"{maxLength: 4}"}`},
+		{`{"description":"D","minimum":1,"maximum":5}`, "", `{"description":"D\n{minimum: 1}\n{maximum: 5}"}`},
+		{`{"items":{"format":"date"},"minItems":2}`, "", `{"items":{"format":"date"},"description":"{minItems: 2}"}`},
+		{`{"oneOf":[{"pattern":"a"}]}`, "", `{"anyOf":[{"description":"{pattern: \"a\"}"}]}`},
+		{`{"$ref":"#/$defs/d","description":"D"}`, reference, reference},
+		{`{"type":"null","default":null}`, `{"type":"null"}`, `{"type":"null"}`},
+	} {
+		s, err := ParseSchema([]byte(`{"$defs":{"d":{"type":"string"}},"properties":{"maximum":` + c.given + `},"required":["maximum"]}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(s.openAI), cmp.Or(c.openAI, c.given)) || !strings.Contains(string(s.anthropic), c.anthropic) {
+			t.Errorf("%s: OpenAI gets %s, and Anthropic %s", c.given, s.openAI, s.anthropic)
+		}
+	}
+}
+
+func TestTheRangeOfASheetIncludesTheAnswers(t *testing.T) {
+	for _, input := range []string{"text\na\nb\n", workbookOf([]any{"text"}, []any{"a"}, []any{"b"})} {
+		w := newWorkspace(t, "out.xlsx")
+		w.run(input, "a b")
+		book, err := excelize.OpenFile(w.Output)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := book.GetSheetDimension(book.GetSheetName(book.SheetCount - 1)); got != "A1:F3" {
+			t.Errorf("got the range %s", got)
+		}
+	}
+}
+
+func TestColumnsWithAnIndexOfTextAreNotSentAsOneRow(t *testing.T) {
+	const object = `{"text":{"x":"a","y":"b"}}` + "\n"
+	prompt := Prompt{API: OpenAI, Model: "m", Template: "{text}"}
+	if _, err := DryRun(t.Context(), optionsFor(t, object, prompt)); err == nil || !strings.Contains(err.Error(), "records") {
+		t.Errorf("one object: got %v", err)
+	}
+	if p, err := DryRun(t.Context(), optionsFor(t, object+object, prompt)); err != nil || p.Lines != 2 {
+		t.Errorf("two lines: got %+v, %v", p, err)
 	}
 }

@@ -138,13 +138,14 @@ type workbookWriter struct {
 	book    *excelize.File
 	sheet   string
 	present int // the columns that the sheet has already
-	lines   int // of a new workbook
+	width   int // all columns
+	lines   int // of the sheet
 }
 
 func newWorkbookWriter(w io.Writer, columns []string, input tableReader) (*workbookWriter, error) {
-	b, header := &workbookWriter{w: w}, 0
+	b, header := &workbookWriter{w: w, width: len(columns)}, 0
 	if in, ok := input.(*workbookReader); ok {
-		b.book, b.sheet, b.present, header = in.book, in.sheet, len(in.names), in.header
+		b.book, b.sheet, b.present, b.lines, header = in.book, in.sheet, len(in.names), len(in.rows), in.header
 	} else {
 		b.book = excelize.NewFile()
 		b.sheet = b.book.GetSheetName(0)
@@ -154,7 +155,8 @@ func newWorkbookWriter(w io.Writer, columns []string, input tableReader) (*workb
 }
 
 func (b *workbookWriter) write(row []cell, line int) error {
-	if b.lines++; b.present == 0 {
+	if b.present == 0 {
+		b.lines++
 		line = b.lines
 	}
 	values := make([]any, len(row)-b.present)
@@ -182,4 +184,11 @@ func workbookValue(c cell) any {
 	return c.text()
 }
 
-func (b *workbookWriter) finish() error { return b.book.Write(b.w) }
+// finish states the sheet's range, because readers such as openpyxl in read-only mode ignore the cells outside it.
+func (b *workbookWriter) finish() error {
+	last, _ := excelize.CoordinatesToCellName(b.width, b.lines) // its row and its column exist
+	if err := b.book.SetSheetDimension(b.sheet, "A1:"+last); err != nil {
+		return err
+	}
+	return b.book.Write(b.w)
+}
