@@ -81,7 +81,8 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 		return nil
 	}
 	before, began := r.adopted.Load(), time.Now()
-	err := r.eachPage(ctx, r.cfg.NodeID, func(page []jobCopy) error { return r.adoptPage(ctx, page) })
+	silent := make(map[string]bool)
+	err := r.eachPage(ctx, r.cfg.NodeID, func(page []jobCopy) error { return r.adoptPage(ctx, page, silent) })
 	if n := r.adopted.Load() - before; n > 0 {
 		r.cfg.Logger.Info("adopted jobs from their copies", "jobs", n, "took", time.Since(began).String())
 	}
@@ -89,24 +90,31 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 }
 
 // adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set. It
-// discards the copies of jobs that have left the store.
-func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy) (err error) {
+// discards the copies of jobs that have left the store. silent holds the peers that have not responded for an earlier page.
+func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[string]bool) (err error) {
 	var work, finished []store.Handed
 	var workBytes, finishedBytes int64
 	var stored, gone []job.ID
+	var absent []jobCopy
 	for _, c := range page {
 		switch s, err := r.cfg.Local.Get(ctx, c.Job.ID); {
-		case err == nil && s.Job.Moves >= c.Job.Moves:
+		case err == nil && (s.Job.Moves >= c.Job.Moves || c.pending().doneIn(s)):
 			stored = append(stored, c.Job.ID)
 		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
 			gone = append(gone, c.Job.ID)
 		default:
-			if h := r.prepare(ctx, c); h.Finished() {
-				finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
-			} else {
-				h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
-				work, workBytes = append(work, h), workBytes+int64(c.size)
-			}
+			absent = append(absent, c)
+		}
+	}
+	if absent, err = r.passOnDone(ctx, absent, silent); err != nil {
+		return err
+	}
+	for _, c := range absent {
+		if h := r.prepare(ctx, c); h.Finished() {
+			finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
+		} else {
+			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
+			work, workBytes = append(work, h), workBytes+int64(c.size)
 		}
 	}
 	if r.node.Announce != nil {

@@ -11,7 +11,8 @@
 //
 // job.Job.Moves is the version of a copy. A handoff adds one and a takeover adds two, so a takeover wins over a concurrent handoff.
 // A node can replace another node's copy only with a higher version, and drops its own job only for a higher version or
-// a copy that has ended.
+// a copy that has ended. The exception is a finished job, which wins over one that has not ended in any version. A node also asks its
+// peers for such a job before it adopts a copy (finished_elsewhere.go).
 //
 // Each write raises a counter in the node's lease. A counter that has gone back shows that Valkey has lost data, and the node then
 // copies everything again (resync.go). Checkpoints do the same across restarts (checkpoint.go).

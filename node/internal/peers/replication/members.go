@@ -3,6 +3,8 @@ package replication
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io"
 	"net/http"
 	"slices"
 
@@ -25,17 +27,33 @@ type Peers interface {
 	PostTo(ctx context.Context, m cluster.Member, path string, body []byte) ([]byte, error)
 }
 
+// maxQueryBytes bounds a query, which has less than 128 bytes for each job of a page.
+const maxQueryBytes = 128 * batchJobs
+
+// query is the optional JSON body of a request to Path. Earlier releases ignore it.
+type query struct {
+	Work []pendingWork `json:"work"`
+}
+
 // running is the JSON body of the response at Path.
 type running struct {
 	// Processes holds the tokens of the processes whose jobs the member has. It is empty once the member is superseded.
 	Processes []string `json:"processes"`
+	// Done holds the IDs of the query's work that the member has done.
+	Done []string `json:"done,omitempty"`
 }
 
 // ServeHTTP serves Path.
-func (r *Replicator) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (r *Replicator) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	var q query
+	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, maxQueryBytes)).Decode(&q); err != nil && !errors.Is(err, io.EOF) {
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		return
+	}
 	var resp running
 	if r.superseded.Err() == nil {
 		resp.Processes = r.checkpoints.processes()
+		resp.Done = r.doneHere(req.Context(), q.Work)
 	}
 	httpjson.Write(w, http.StatusOK, resp)
 }
@@ -47,22 +65,34 @@ func (r *Replicator) vouch(ctx context.Context, node string) bool {
 	if r.node.Peers == nil {
 		return false
 	}
+	resp, err := r.ask(ctx, node, nil)
+	if resp == nil {
+		return err != nil
+	}
+	n, err := r.count(ctx, r.scripts.vouch, append([]string{node}, resp.Processes...)...)
+	return n == 1 || err != nil
+}
+
+// ask sends a request to Path at the address in a node's lease. It returns nil if the node does not respond. Its errors are Valkey's.
+func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*running, error) {
 	// The member list lacks a member that has lost Valkey, if Valkey provides that list.
 	address, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
 		return c.Do(ctx, c.B().Hget().Key(r.prefix+"lease:"+node).Field("address").Build()).ToString()
 	})
+	if valkey.IsValkeyNil(err) {
+		err = nil
+	}
 	if address == "" {
-		return err != nil && !valkey.IsValkeyNil(err)
+		return nil, err
 	}
 	asking, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	body, err := r.node.Peers.PostTo(asking, cluster.Member{ID: node, Address: address}, Path, nil)
-	var resp running
-	if err != nil || json.Unmarshal(body, &resp) != nil {
-		return false
+	body, err = r.node.Peers.PostTo(asking, cluster.Member{ID: node, Address: address}, Path, body)
+	resp := new(running)
+	if err != nil || json.Unmarshal(body, resp) != nil {
+		resp = nil
 	}
-	n, err := r.count(ctx, r.scripts.vouch, append([]string{node}, resp.Processes...)...)
-	return n == 1 || err != nil
+	return resp, nil
 }
 
 // warnOfStrangers warns of the nodes in first that still run and are not members of this node's cluster. first is the view of the

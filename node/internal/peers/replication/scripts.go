@@ -167,13 +167,19 @@ end
 
 local function update(op, id, moves, keep, key, job, state, payload)
   local version, finished = tonumber(moves), tonumber(keep) > 0
-  if anyTaken and (tonumber(call('HGET', taken(me), id)) or 0) > version then return FOREIGN end
   local name = copy(id)
   local old = call('HMGET', name, 'holder', 'moves', 'finished', 'cipher', 'key', 'large')
   local holder, oldVersion, wasFinished = old[1], tonumber(old[2]) or 0, old[3] == '1'
+  -- A finished job wins over one that has not ended, whatever their versions.
+  local wins, loses = finished and old[3] == '0', keep == '0' and wasFinished
+  if not wins and anyTaken and (tonumber(call('HGET', taken(me), id)) or 0) > version then return FOREIGN end
   if bequest and holder then return OK end
   local foreign = holder and holder ~= me
-  if foreign and version < oldVersion then
+  if foreign and loses then
+    markTaken(me, id, math.max(version, oldVersion) + 2)
+    return FOREIGN
+  end
+  if foreign and version < oldVersion and not wins then
     if not finished then markTaken(me, id, old[2]) end
     return FOREIGN
   end
@@ -184,13 +190,15 @@ local function update(op, id, moves, keep, key, job, state, payload)
     return FOREIGN
   end
   -- A handoff leaves a finished job on two nodes, and either may be asked to deliver its webhook again.
-  if foreign and version == oldVersion and not (wasFinished and keep == '-1') then return FOREIGN end
+  if foreign and version == oldVersion and not wins and not (wasFinished and keep == '-1') then return FOREIGN end
   if op == 'set' and (old[4] ~= cipher or payload ~= '' and not old[6]) then return MISSING end
   if full and not holder then return FULL end
 
   if foreign or holder and anyInbox then unlist(holder, id) end
-  if foreign and not wasFinished then markTaken(holder, id, moves) end
-  call('HSET', name, 'holder', me, 'moves', version > oldVersion and moves or old[2] or moves, 'finished', finished and '1' or keep, 'state', state)
+  if foreign and not wasFinished then markTaken(holder, id, wins and math.max(version, oldVersion + 2) or moves) end
+  -- A job that finishes keeps its own version, which a redelivery from any node that has it must match.
+  if version < oldVersion and (wasFinished or not finished) then moves = old[2] end
+  call('HSET', name, 'holder', me, 'moves', moves, 'finished', finished and '1' or keep, 'state', state)
   key = old[5] or key
   if op == 'put' then
     call('HSET', name, 'key', key, 'cipher', cipher, 'job', job)
