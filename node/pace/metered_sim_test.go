@@ -1,6 +1,7 @@
 package pace
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/http"
@@ -99,7 +100,7 @@ func (s *meteredSim) send(slot Slot[*meteredTenant], p *meteredTenant) {
 		c.status, c.header = p.provider.serve(&p.price, s.now)
 	}
 	if c.status != 200 { // a rejection does not wait for the model
-		c.ends = s.now + 50*time.Millisecond
+		c.ends = s.now + cmp.Or(p.provider.rejectsIn, 50*time.Millisecond)
 	}
 	i, _ := slices.BinarySearchFunc(s.open, c.ends+1, func(c meteredCall, ends time.Duration) int { return int(c.ends - ends) })
 	s.open = slices.Insert(s.open, i, c)
@@ -144,6 +145,8 @@ type provider struct {
 	candid, silent bool
 	// rejectsEvery, if positive, gives every n-th request a 429.
 	rejectsEvery, requests int
+	// rejectsIn is how long a rejection takes; 0 means 50 ms.
+	rejectsIn time.Duration
 
 	used    float64
 	updated time.Duration

@@ -174,3 +174,26 @@ func TestSporadicRejectionsDoNotSlowAKey(t *testing.T) {
 		t.Errorf("%d calls wait after %d rejections", p.jobs, s.throttled)
 	}
 }
+
+// Until the first rejection returns, a burst that exceeds the quota looks like one that fits. The rate therefore sets both the
+// rejections of the one and the delay of the other. The log is the source of a table in docs/internals/load-tests.md.
+func TestFirstBurstStopsAtItsFirstRejections(t *testing.T) {
+	const calls, rejectsIn = 400, 100 * time.Millisecond
+	for _, rps := range []float64{10_000, 2000, 1000, 500, 250} {
+		burst := func(limit float64) (rejected int, lastStart time.Duration) {
+			s := newMeteredSim(routeMetering)
+			s.target.Configure(Settings{RPS: rps, MaxConcurrent: 4096, Metering: routeMetering})
+			p := providersOf(limit)["bucket of requests"]
+			p.rejectsIn = rejectsIn
+			s.add(meteredTenant{jobs: calls, price: chatCall, took: time.Second, provider: &p})
+			s.run(time.Hour)
+			return s.throttled, s.sent[calls-1].at
+		}
+		rejected, drained := burst(50)
+		_, delay := burst(10 * calls)
+		t.Logf("rps %v: %d rejections, and the last call starts after %v; in a burst that fits, after %v", rps, rejected, drained, delay)
+		if float64(rejected) > rps*rejectsIn.Seconds()+10 || delay.Seconds() > calls/rps {
+			t.Errorf("rps %v: want only the rejections of one round trip, and only the rate's delay", rps)
+		}
+	}
+}
