@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -37,7 +38,7 @@ func (t *forwarding) toOwner(m Member) int {
 	if err != nil {
 		return t.failed(m, err)
 	}
-	if resp.StatusCode == http.StatusServiceUnavailable && isDraining(resp.Header) {
+	if resp.draining() {
 		resp.discard()
 		return t.failOver(m, errDraining)
 	}
@@ -67,6 +68,10 @@ func (t *forwarding) toOwner(m Member) int {
 		resp.discard()
 		t.unserved = true
 		return 0
+	}
+	mayBeProxy := resp.StatusCode >= http.StatusBadGateway && resp.Header.Get(OwnerHeader) == ""
+	if mayBeProxy {
+		defer t.pruneIfDead(m)
 	}
 	return t.relay(m, resp)
 }
@@ -132,6 +137,14 @@ func (t *forwarding) send(m Member, hop Hop) (*peerResponse, error) {
 	defer func() { t.f.metrics.seconds.Observe(time.Since(start).Seconds()) }()
 	ctx, stop := PassEarlyHints(t.r.Context(), t.w)
 	defer stop()
+	if !t.call.Transparent {
+		return t.f.send(t.r.WithContext(ctx), m, t.call, hop)
+	}
+	// The timeout of such a request is too long to detect a hung member.
+	ctx, cancel := context.WithCancelCause(ctx) // otherwise it ends with the client's request
+	waiting := t.f.relays.add(m, cancel)
+	defer t.f.relays.remove(waiting)
+	waiting.stall.Begin()
 	return t.f.send(t.r.WithContext(ctx), m, t.call, hop)
 }
 
@@ -157,7 +170,7 @@ func (t *forwarding) failed(m Member, err error) int {
 		return t.failOver(m, err)
 	case errors.Is(err, errTooManyInFlight):
 		t.f.metrics.full.Inc()
-		if t.unserved = !t.call.hasKey(); t.unserved { // no later request needs to find this one at the owner
+		if t.unserved = t.call.AnyMember || !t.call.hasKey(); t.unserved { // no later request needs to find this one at the owner
 			return 0
 		}
 		return t.retryLater(http.StatusServiceUnavailable, errorBody{
@@ -175,9 +188,22 @@ func (t *forwarding) failed(m Member, err error) int {
 	default:
 		t.f.metrics.unanswered.Inc()
 		t.f.warn(t.r, "member did not respond", m, err)
+		if errors.Is(err, errConnClosed) {
+			t.pruneIfDead(m)
+		}
 		return t.retryLater(http.StatusGatewayTimeout, errorBody{
 			Error: "the owner of this tenant did not respond; it may have accepted the request", OwnerID: m.ID,
 		})
+	}
+}
+
+// pruneIfDead probes a member after a failure that a proxy in front of a dead node would cause. The failed request may have been
+// accepted, but later ones go to the next member.
+func (t *forwarding) pruneIfDead(m Member) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.r.Context()), probeInterval)
+	defer cancel()
+	if err := t.f.confirm(ctx, m); errors.Is(err, errUnsent) && ctx.Err() == nil {
+		t.f.prune(ctx, m, t.call.Key, err)
 	}
 }
 
@@ -207,6 +233,10 @@ func (t *forwarding) redirect(m Member, named string) int {
 		return 0
 	case set.hasLeft(named, t.f.Owners.candidates.grace): // m does not know that yet
 		t.tried = append(t.tried, named)
+		return 0
+	}
+	if t.call.AnyMember {
+		t.unserved = true
 		return 0
 	}
 	t.w.Header().Del(OwnerHeader)
@@ -250,7 +280,9 @@ func (t *forwarding) writeUnreachable(why string) int {
 	return t.retryLater(http.StatusBadGateway, errorBody{Error: why, TriedOwnerIDs: t.tried})
 }
 
-// isDraining reports whether the headers of a 503 say that the node is draining.
-func isDraining(h http.Header) bool {
-	return h.Get("X-Aqueduct-Node-State") == "draining" || h.Get("X-Aquifer-Node-State") == "draining"
+// draining reports whether the member has rejected the request because it is draining.
+func (a *peerResponse) draining() bool {
+	h := a.Header
+	return a.StatusCode == http.StatusServiceUnavailable &&
+		(h.Get("X-Aqueduct-Node-State") == "draining" || h.Get("X-Aquifer-Node-State") == "draining")
 }

@@ -98,6 +98,11 @@ type Call struct {
 	// the request's path, or if the request has no Idempotency-Key and half of the waiting limits are in use. The error field of
 	// an error response is an object, as SDKs expect.
 	Transparent bool
+	// AnyMember marks a request that its owner serves best, but that any member may serve. The receiver accepts it even if it would
+	// have chosen another owner. ToOwner returns 0 if the nodes disagree about the owner, or if too many requests are waiting.
+	AnyMember bool
+	// Decline passes the request on even if this node is its owner. ToOwner then returns 0 only if no other member accepts it.
+	Decline bool
 }
 
 // hasKey reports whether the owner recognizes a repeat of the request.
@@ -112,13 +117,16 @@ func (c Call) hasKey() bool { return !c.Transparent || c.Header.Get("Idempotency
 // this node is unsettled or too many requests are waiting, and 504 with owner_id if the owner may have accepted the request.
 func (f *Forwarder) ToOwner(w http.ResponseWriter, r *http.Request, c Call) int {
 	if hop, _ := HopOf(r); hop.Forwarded {
-		return f.checkForwarded(w, r, c.Key, hop)
+		return f.checkForwarded(w, r, &c, hop)
 	}
 	t := &forwarding{f: f, w: w, r: r, call: c}
+	if c.Decline {
+		t.tried = []string{f.self()}
+	}
 	for {
 		owner, err := f.Owners.Of(r.Context(), c.Key, t.tried)
 		switch {
-		case errors.Is(err, ErrNobody) && len(t.tried) == 0:
+		case errors.Is(err, ErrNobody) && (len(t.tried) == 0 || c.Decline):
 			return 0
 		case errors.Is(err, ErrNobody):
 			return t.writeNoOwner()
@@ -137,7 +145,7 @@ func (f *Forwarder) ToOwner(w http.ResponseWriter, r *http.Request, c Call) int 
 
 // checkForwarded checks that this node owns a request that a peer forwarded. It returns 0 if this node must handle the request.
 // Otherwise it writes a rejection and returns its status.
-func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, key string, hop Hop) int {
+func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, c *Call, hop Hop) int {
 	self := f.Owners.candidates.get().roster.Self
 	if hop.From != "" && hop.From != self.ID && !slices.Contains(hop.Tried, hop.From) {
 		f.Owners.Heard(hop.From)
@@ -146,25 +154,54 @@ func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, key s
 		f.setOwnerHeader(w, self.ID)
 		return 0
 	}
+	if c.Decline {
+		return writeDeclined(w, "the node cannot accept the request now")
+	}
 	// The sender may list this node as unusable and still have chosen it, because no other member is left.
 	tried := slices.DeleteFunc(slices.Clone(hop.Tried), func(id string) bool { return id == self.ID })
-	owner, err := f.Owners.Of(r.Context(), key, tried)
+	owner, err := f.Owners.Of(r.Context(), c.Key, tried)
 	switch {
-	case errors.Is(err, ErrNobody) || err == nil && owner.Local:
+	case errors.Is(err, ErrNobody) || err == nil && (owner.Local || c.AnyMember):
 		f.setOwnerHeader(w, self.ID)
 		return 0
 	case err != nil:
 		f.metrics.unsettled.Inc()
-		w.Header().Set(unsettledHeader, "true")
-		return writeRetryLater(w, http.StatusServiceUnavailable, errorBody{Error: err.Error()})
+		return writeDeclined(w, err.Error())
 	}
 	f.metrics.misplaced.Inc()
 	w.Header().Set(misplacedHeader, owner.ID)
 	return writeRetryLater(w, http.StatusServiceUnavailable, errorBody{Error: "another node owns this tenant", OwnerID: owner.ID})
 }
 
+// writeDeclined makes the sender of a forwarded request try the next member, without pruning this one.
+func writeDeclined(w http.ResponseWriter, why string) int {
+	w.Header().Set(unsettledHeader, "true")
+	return writeRetryLater(w, http.StatusServiceUnavailable, errorBody{Error: why})
+}
+
 func (f *Forwarder) setOwnerHeader(w http.ResponseWriter, id string) {
 	w.Header()[OwnerHeader] = []string{id}
+}
+
+// ToMember forwards a request to the member with the given ID, which handles it whether or not it is the owner. It relays the response
+// and returns its status. It returns 0 and writes nothing if the member is unknown, unreachable or draining.
+//
+// The owner of a forwarded request may call ToMember, so that request makes a second hop. It never makes a third.
+func (f *Forwarder) ToMember(w http.ResponseWriter, r *http.Request, c Call, id string) int {
+	m, known := f.Owners.candidates.get().member(id)
+	if hop, _ := HopOf(r); !known || hop.Forwarded && !hop.Decide {
+		return 0
+	}
+	t := &forwarding{f: f, w: w, r: r, call: c}
+	resp, err := t.ask(m, false)
+	if err != nil {
+		return t.failed(m, err)
+	}
+	if resp.draining() {
+		resp.discard()
+		return 0
+	}
+	return t.relay(m, resp)
 }
 
 // ToHolder asks the other nodes in turn for an item that this node does not have, such as a job. Members for which likely is true

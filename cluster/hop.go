@@ -30,7 +30,7 @@ const (
 	// misplacedHeader is set by a node that rejects a request because it is not the owner. The value is the ID of the owner in
 	// that node's view.
 	misplacedHeader = "X-Aquifer-Cluster-Misplaced"
-	// unsettledHeader is "true" if a node rejects a request because it is unsettled.
+	// unsettledHeader is "true" if a node rejects a request because it is unsettled, or declines it.
 	unsettledHeader = "X-Aquifer-Cluster-Unsettled"
 	// refusedHeader gives the reason why a node rejected a signature.
 	refusedHeader = "X-Aquifer-Peer-Refused"

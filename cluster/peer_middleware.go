@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"time"
 
@@ -83,7 +83,7 @@ func (g *peerAuth) authenticate(w http.ResponseWriter, r *http.Request) (*http.R
 	hop, ok := parseHop(r.Header)
 	hop.Sealed = true
 	r = stripPeerHeaders(r, hop, ok)
-	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.Body = io.NopCloser(&net.Buffers{body}) // drops the body once it is read, because the request may then wait for minutes
 	return r, nil
 }
 

@@ -25,13 +25,18 @@ func (f *Forwarder) Vanished() (ids []string) {
 }
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
-// That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported.
+// That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported. id may be one of Vanished.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
-	m, ok := f.Owners.candidates.get().member(id)
-	if !ok {
-		return nil, fmt.Errorf("%s is not a member", id)
+	set := f.Owners.candidates.get()
+	if m, ok := set.member(id); ok {
+		return f.PostTo(ctx, m, path, body)
 	}
-	return f.PostTo(ctx, m, path, body)
+	for _, d := range set.vanished(time.Now()) {
+		if d.member.ID == id {
+			return f.PostTo(ctx, d.member, path, body)
+		}
+	}
+	return nil, fmt.Errorf("%s is not a member", id)
 }
 
 // Get sends a signed GET to one member, and returns the result of read for the response, whatever its status.

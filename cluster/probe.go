@@ -36,9 +36,12 @@ func (f *Forwarder) probe(ctx context.Context) {
 	var probes sync.WaitGroup
 	for _, m := range skipped {
 		probes.Go(func() {
-			if f.ready(ctx, m) == nil {
+			switch err := f.ready(ctx, m); {
+			case err == nil:
 				f.Owners.Heard(m.ID)
 				f.Logger.InfoContext(ctx, "member recovered", "member", m.ID)
+			case errors.Is(err, errConnClosed), errors.Is(err, errProxy): // a client's request could not fail over from these
+				f.Owners.pruned.extend(m.ID)
 			}
 		})
 	}
@@ -56,7 +59,7 @@ func (f *Forwarder) probe(ctx context.Context) {
 // live member are reset too when a partition heals.
 const resetsUntilDead = 3
 
-// confirm probes a missing member and returns nil if the member itself responds.
+// confirm probes a member that may be dead, and returns nil if the member itself responds.
 //
 // The error is errUnsent if the member is dead: the connection is refused or reset repeatedly, or a proxy responds in its
 // place. It is errNoResponse after a timeout, because a slow member may still accept jobs and must keep its tenants.
@@ -81,6 +84,9 @@ func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 // errNotReady means that a member responded but does not accept work now.
 var errNotReady = errors.New("the member is not ready")
 
+// errProxy means that something else has responded in a member's place, such as a proxy in front of a dead node.
+var errProxy = errors.New("unexpected readiness status")
+
 // ready sends a signed GET /ready to a member. It returns nil if the member accepts work.
 func (f *Forwarder) ready(ctx context.Context, m Member) error {
 	resp, err := f.request(ctx, m, http.MethodGet, "/ready", Call{})
@@ -93,7 +99,7 @@ func (f *Forwarder) ready(ctx context.Context, m Member) error {
 		return nil
 	case resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "":
 		return errNotReady
-	default: // for example, from a proxy in front of a dead member
-		return fmt.Errorf("unexpected readiness status %d", resp.StatusCode)
+	default:
+		return fmt.Errorf("%w %d", errProxy, resp.StatusCode)
 	}
 }

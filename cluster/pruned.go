@@ -39,6 +39,15 @@ func (p *prunedSet) add(m Member) (fresh bool) {
 	return !there
 }
 
+// extend restarts the TTL of a member that is still pruned.
+func (p *prunedSet) extend(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e, there := p.entries[id]; there {
+		p.entries[id] = prunedEntry{e.member, time.Now().Add(p.ttl)}
+	}
+}
+
 func (p *prunedSet) remove(id string) {
 	if p.count.Load() == 0 {
 		return

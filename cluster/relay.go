@@ -14,6 +14,7 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 	defer resp.close()
 	t.f.Owners.Heard(m.ID)
 	h := t.w.Header()
+	delete(h, OwnerHeader) // this node may have been the owner before it passed the request on
 	copyHeader(h, resp.Header)
 	if h.Get(OwnerHeader) == "" {
 		h[OwnerHeader] = []string{m.ID}
@@ -23,7 +24,8 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 		_ = httpcopy.WebSocket(t.r.Context(), t.w, socket) // the client has gone
 		return resp.StatusCode
 	}
-	open := t.f.relays.add(m, resp)
+	open := t.f.relays.add(m, resp.cancel)
+	resp.Body = open.stall.Watch(resp.Body)
 	defer t.f.relays.remove(open)
 	switch err := httpcopy.NewWriter(t.w, t.f.WriteTimeout).Copy(resp.Response); {
 	case err == nil:

@@ -18,7 +18,7 @@ const (
 
 var errHung = errors.New("the member has stopped responding")
 
-// openRelay is a member's response that is being copied to a client.
+// openRelay is a member's response that a client waits for, or that is being copied to it.
 type openRelay struct {
 	member Member
 	cancel context.CancelCauseFunc
@@ -31,10 +31,9 @@ type openRelays struct {
 	all map[*openRelay]struct{}
 }
 
-// add watches the body of a member's response until the caller removes the relay.
-func (s *openRelays) add(m Member, resp *peerResponse) *openRelay {
-	r := &openRelay{member: m, cancel: resp.cancel}
-	resp.Body = r.stall.Watch(resp.Body)
+// add watches a request to a member until the caller removes the relay.
+func (s *openRelays) add(m Member, cancel context.CancelCauseFunc) *openRelay {
+	r := &openRelay{member: m, cancel: cancel}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
