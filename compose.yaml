@@ -12,7 +12,7 @@ x-image: &image
 x-node: &node
   <<: *image
   healthcheck: {test: [CMD, /usr/bin/aquifer, health, --ready], interval: 5s, timeout: 6s}
-  stop_grace_period: 40s
+  stop_grace_period: 320s # calls in flight get five minutes
 
 x-sink: &sink
   <<: *image

@@ -85,6 +85,9 @@ type parts struct {
 	// attempts is the context of all requests to targets and receivers. abortAttempts cancels it.
 	attempts      context.Context
 	abortAttempts context.CancelFunc
+	// deliveries is the child of attempts for the requests to receivers. abortDeliveries cancels it.
+	deliveries      context.Context
+	abortDeliveries context.CancelFunc
 
 	policy       *targets.Policy
 	tracer       *tracing.Tracer // nil without tracing
@@ -178,6 +181,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 	n.addBackup(p)
 	n.addReload(p)
 	p.attempts, p.abortAttempts = context.WithCancel(context.Background())
+	p.deliveries, p.abortDeliveries = context.WithCancel(p.attempts)
 	p.gate = n.newGate(p)
 	p.register(feature{name: "admission", ready: p.checkFreeSpace})
 	// Each step may use the parts before it. Features also start in this order and stop in reverse, so drain mode stops before
@@ -239,7 +243,7 @@ func (n *Node) addEgress(p *parts) (err error) {
 	p.egress, err = egress.New(egress.Config{
 		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial, Proxy: n.cfg.OutboundProxy.selector(),
 		FollowRedirects: n.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: n.cfg.jobRules().AllowsHost,
-		Context: p.attempts, MaxIdleConns: n.idleConns(), Registerer: n.deps.Registry,
+		Context: p.deliveries, MaxIdleConns: n.idleConns(), Registerer: n.deps.Registry,
 	})
 	if err != nil {
 		return fmt.Errorf("egress: %w", err)
@@ -350,7 +354,7 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 		deliverer.Observer = o
 	}
 	return &runner.Webhooks{
-		Attempts: p.attempts, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
+		Attempts: p.deliveries, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
 	}
 }
 

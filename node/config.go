@@ -92,7 +92,7 @@ type Config struct {
 
 	Tracing TracingConfig
 
-	ShutdownTimeoutSeconds int `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start."`
+	ShutdownTimeoutSeconds int `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If it is unset, a node with an active peer gives the calls of routes 5 minutes."`
 	ShutdownQuiesceMS      int `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
 
 	DebugAddr string `section:"Logging and profiling" env:"AQUIFER_DEBUG_ADDR" unit:"host:port" doc:"Address of the pprof server; off when empty. Never expose it publicly."`
@@ -107,6 +107,8 @@ type Config struct {
 	Routes map[string]Route `env:"-"`
 	// environment is the one that FromEnv was given with CONFIG_PATH. A reload takes API keys from it, or else from that of the process.
 	environment *settings.Environment `env:"-"`
+	// shutdownTimeoutSet distinguishes a variable with the default value from one that is unset.
+	shutdownTimeoutSet bool `env:"-"`
 }
 
 // AutoInt is a setting that is either a non-negative integer or Auto.
@@ -153,8 +155,15 @@ func (c *Config) StreamDeliveryWait() time.Duration { return milliseconds(c.Stre
 // StreamMax returns how long an event stream stays open at most.
 func (c *Config) StreamMax() time.Duration { return seconds(c.StreamMaxSeconds) }
 
-// ShutdownTimeout returns the time limit for the whole shutdown.
+// ShutdownTimeout returns the time limit for the whole shutdown. If it was left at its default, the calls of routes may exceed it in a
+// cluster; see docs/operate/upgrade.md.
 func (c *Config) ShutdownTimeout() time.Duration { return seconds(c.ShutdownTimeoutSeconds) }
+
+// hasShutdownTimeout reports whether the environment or the program has set ShutdownTimeoutSeconds.
+func (c *Config) hasShutdownTimeout() bool {
+	const defaultSeconds = 30
+	return c.shutdownTimeoutSet || c.ShutdownTimeoutSeconds != defaultSeconds
+}
 
 // ShutdownQuiesce returns how long the API stays open at shutdown while rejecting new jobs.
 func (c *Config) ShutdownQuiesce() time.Duration { return milliseconds(c.ShutdownQuiesceMS) }

@@ -145,8 +145,11 @@ func dropInvalidTracing(vars map[string]string, r *settings.Report) {
 	}
 }
 
+const shutdownTimeoutVariable = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
+
 // complete fills in the defaults that depend on other variables or on the machine.
 func (c *Config) complete(vars map[string]string, hostname string) {
+	c.shutdownTimeoutSet = c.Cluster.Enabled && vars[shutdownTimeoutVariable] != ""
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
 	c.Cluster.SelfID = cmp.Or(c.Cluster.SelfID, c.NodeID)
@@ -185,7 +188,11 @@ func (c *Config) completeFly(privateIP string) {
 // Print writes the effective configuration as an environment file, with secrets redacted. The limits of each target follow
 // as comments.
 func (c *Config) Print(w io.Writer) error {
-	_, err := io.WriteString(w, settings.Of(c).String()+c.file().String())
+	text := settings.Of(c).String()
+	if c.Cluster.Enabled && !c.hasShutdownTimeout() { // setting it would shorten the time for calls
+		text = strings.Replace(text, "\n"+shutdownTimeoutVariable, "\n# "+shutdownTimeoutVariable, 1)
+	}
+	_, err := io.WriteString(w, text+c.file().String())
 	return err
 }
 

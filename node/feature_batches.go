@@ -3,14 +3,12 @@ package node
 import (
 	"context"
 	"io"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -73,21 +71,12 @@ func (p *parts) delayedUserJobs() int {
 	return max(delayed-p.batches.Running(), 0)
 }
 
-// awaitBatchLines gives the attempts in flight more time than a handoff does, if any may be the line of a batch. An aborted line is
-// paid for twice. It leaves two fifths of the time in ctx.
-func (p *parts) awaitBatchLines(ctx context.Context, t *tasks) {
-	var lines int
-	p.jobs.Loads(func(l queue.Load) { lines += l.BatchBacklog })
-	if lines == 0 {
-		return
+func (p *parts) jobJoined(j *job.Job) {
+	if p.cluster != nil {
+		p.cluster.ClaimRoute(j.Request.Route)
 	}
-	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/5*3)
-	defer cancel()
-	await(ctx, async(func() { _ = t.queues.Wait() })) // the shutdown reports the error
+	p.batches.Joined(j)
 }
-
-func (p *parts) jobJoined(j *job.Job) { p.batches.Joined(j) }
 
 func (p *parts) jobFinished(s job.Snapshot) {
 	if s.Job.Request.BatchLine != nil {

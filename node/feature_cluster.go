@@ -14,10 +14,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -31,7 +34,14 @@ func (n *Node) addCluster(p *parts) error {
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
+	owners := routeowner.New(routeowner.Config{
+		SelfID:      c.SelfID,
+		Unavailable: func() bool { return n.draining.Load() || p.full() },
+		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
+	})
 	cfg := membership.Config{
+		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
+		RouteOf: batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), Dial: n.deps.Dial, MaxIdleConns: n.idleConns(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
@@ -45,7 +55,8 @@ func (n *Node) addCluster(p *parts) error {
 	}
 	p.targets.SetNodes(p.cluster.Nodes())
 	p.keys = keylookup.New(keylookup.Config{
-		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, Draining: n.draining.Load, Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, RouteOwners: owners, Draining: n.draining.Load,
+		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.register(feature{
 		name:      "cluster",
@@ -62,11 +73,30 @@ func (n *Node) addCluster(p *parts) error {
 		drain: func(ctx context.Context) func() { p.cluster.AnnounceDraining(ctx); return nil },
 		close: p.cluster.Close,
 	})
-	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Logger: n.deps.Logger})
+	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Owned: p.ownedLimits, Logger: n.deps.Logger})
 	p.register(feature{
 		name: "leases", routes: []mux.Route{{Pattern: "POST " + lending.Path, Access: mux.Peer, Handler: leases}}, run: leases.Run,
 	})
 	return nil
+}
+
+// ownedTarget returns the target of a route that has a pool or max_concurrent: auto, and otherwise "". route may be nil.
+func (p *parts) ownedTarget(route *routing.Route) string {
+	if route == nil {
+		return ""
+	}
+	if target := route.Target(); route.Pool != "" || p.policy.Adaptive(job.Lane{Target: target}.Host()) {
+		return target
+	}
+	return ""
+}
+
+// ownedLimits returns the limits of the routes that this node owns.
+func (p *parts) ownedLimits() (keys []lending.Key) {
+	for _, target := range p.cluster.OwnedTargets() {
+		keys = append(keys, lending.Key{Host: job.Lane{Target: target}.Host()})
+	}
+	return keys
 }
 
 // addKeyLookup registers the lookup of idempotency keys between cluster members, and returns the intake's hook. The hook is nil
@@ -109,7 +139,7 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	}
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
 		Store: p.store, Queues: p.lines(), Holds: p.holds,
-		Backlog: p.backlog, Draining: n.draining.Load, Admit: p.gate.Admit, Announce: p.keys.Announce,
+		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,
 	})
 	if err != nil {
 		return err

@@ -37,13 +37,17 @@ func (n *Node) newRelay() *relay.Clients {
 // off their jobs.
 func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	bodies := admit.NewBodyQueue(p.gate)
-	service := routes.New(routes.Config{
+	cfg := routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Cancel: p.canceller.CancelWithReason,
 		Submit: in.Submit, Bodies: bodies, MaxContentBytes: cmp.Or(n.MemoryLimit()/contentMemoryDivisor, unlimitedContentBytes),
 		Payloads: p.payloads, Prompts: &p.prompts,
 		Queue: p.jobs, Clients: p.clients, Pools: p.pools, Hold: p.targets.Hold, MaxSockets: n.cfg.WebSocket.MaxClientConnections,
 		SocketMemory: n.routeSocketMemory(p.gate), Logger: n.deps.Logger, Registerer: n.deps.Registry,
-	})
+	}
+	if p.cluster != nil {
+		cfg.Cluster = p.cluster
+	}
+	service := routes.New(cfg)
 	n.via.Store(service)
 	p.register(feature{
 		name: "routes",
@@ -51,7 +55,7 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 			c.Clients, c.ViaRequests, c.AwaitMemory = p.clients, &n.viaRequests, bodies.Reserve
 			c.Via = service
 			if p.cluster != nil {
-				c.ViaOwner = p.viaOwner
+				c.ViaOwner, c.ViaHolder = p.viaOwner, p.viaHolder
 			}
 		},
 		usage: func() (disk, memory int64) { return p.payloads.DiskBytes(), 0 },
@@ -66,22 +70,22 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	})
 }
 
-// viaOwner forwards a request to its owner, which may keep the request waiting for hold_while_down, for maxWait and for one attempt.
+// viaOwner forwards a request to its owner.
 func (p *parts) viaOwner(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int {
+	return p.cluster.ViaOwner(w, r, q, p.peerWait(q, maxWait))
+}
+
+// viaHolder forwards a repeated request to the member that has its job.
+func (p *parts) viaHolder(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int {
+	return p.cluster.ViaMember(w, r, q, p.peerWait(q, maxWait), p.keys.Holder(r.Context(), q.Key()))
+}
+
+// peerWait returns how long a peer may keep a request waiting: for hold_while_down, for maxWait and for one attempt.
+func (p *parts) peerWait(q *job.Request, maxWait time.Duration) time.Duration {
 	host := job.Lane{Target: q.Target()}.Host()
-	return p.cluster.ViaOwner(w, r, q, p.policy.HoldWhileDown(host)+maxWait+cmp.Or(p.policy.TargetTimeout(host), maxTimeout))
+	return p.policy.HoldWhileDown(host) + maxWait + cmp.Or(p.policy.TargetTimeout(host), maxTimeout)
 }
 
 // hasRoutes reports whether the node has named routes. Such a node keeps its port open while it finishes its work, because an SDK
 // gives up on a closed port within two seconds, but waits for the Retry-After of a 503.
 func (n *Node) hasRoutes() bool { return len(n.via.Load().Routes()) > 0 }
-
-// closeRoutes rejects new requests to routes, and waits for those in progress, whose responses no other node can continue. It
-// leaves a tenth of the time in ctx for handing off what remains.
-func (n *Node) closeRoutes(ctx context.Context) {
-	deadline, _ := ctx.Deadline()
-	n.viaRequests.SetRestart(deadline.Add(cleanupTime))
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
-	defer cancel()
-	await(ctx, async(n.viaRequests.Close))
-}

@@ -86,6 +86,11 @@ func (p *parts) checkFreeSpace() error {
 	return nil
 }
 
+// full reports whether the node rejects all new work for lack of memory or disk space.
+func (p *parts) full() bool {
+	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
+}
+
 // idleConns returns how many idle connections a pool may keep. Zero selects the pool's default.
 func (n *Node) idleConns() int {
 	if n.deps.Descriptors == 0 {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -151,6 +152,8 @@ type tasks struct {
 	// queues runs the two queues. After stopQueues they start no more attempts, and return when those in flight have ended.
 	queues     *errgroup.Group
 	stopQueues context.CancelFunc
+	// webhooksStopped is set when the webhook queue has returned.
+	webhooksStopped atomic.Bool
 	// background runs the servers and everything else. stopBackground stops all of that but the servers.
 	background     *errgroup.Group
 	stopBackground context.CancelFunc
@@ -173,7 +176,10 @@ func start(p *parts, l listeners) *tasks {
 	ctx, t.stopBackground = context.WithCancel(context.Background())
 
 	t.queues.Go(func() error { return p.jobs.Run(queueCtx) })
-	t.queues.Go(func() error { return p.webhooks.Run(queueCtx) })
+	t.queues.Go(func() error {
+		defer t.webhooksStopped.Store(true)
+		return p.webhooks.Run(queueCtx)
+	})
 	group.Go(func() error { return p.scheduler.Run(ctx) })
 	group.Go(func() error { return p.gate.Run(ctx) })
 	group.Go(func() error { return p.targets.Run(ctx) })

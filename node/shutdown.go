@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -49,39 +50,40 @@ func newDeadlines(now time.Time, limit, grace time.Duration) deadlines {
 // or hand off the work, abort what remains, and close the store. Each step has a deadline, and a failed step does not prevent
 // the next. A node that hands off its work closes the port afterwards, because its peers look up keys here until then.
 //
-// grace is the time allowed for the whole shutdown. It is zero if the store has failed or the node is superseded, and the node then
-// waits for no work.
+// grace is the time allowed for the whole shutdown, which only the calls of routes may exceed (shutdown_calls.go). It is zero if the
+// store has failed or the node is superseded, and the node then waits for no work.
 func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	log, limit := n.deps.Logger, cmp.Or(grace, min(cleanupTime, n.cfg.ShutdownTimeout()))
 	plan := newDeadlines(time.Now(), limit, grace)
-	workCtx, cancel := context.WithDeadline(context.Background(), plan.work)
+	workCtx, cancel := context.WithDeadline(p.superseded, plan.work)
 	defer cancel()
-	defer context.AfterFunc(p.superseded, func() { t.stopQueues(); cancel() })()
-	if p.jobs.Stats().Backlog > 0 && !p.hasSuccessors() { // otherwise a rejected client is served again soon
-		n.viaRequests.SetRestart(plan.store)
-	}
+	defer context.AfterFunc(p.superseded, t.stopQueues)()
+	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
+	n.viaRequests.Drain(workEnded)
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)
-	log.Info("draining", "timeout", limit.String())
+	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 
 	quiesce(workCtx, p.server, min(n.cfg.ShutdownQuiesce(), grace/2))
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
 	staysOpen := p.hasSuccessors() || n.hasRoutes()
-	emptied := async(func() {
-		if grace > 0 {
-			n.emptyQueues(workCtx, p, t)
-		}
-	})
 	served := async(func() {
 		if staysOpen {
-			await(workCtx, emptied)
+			<-workEnded
 		}
 		_ = p.server.Shutdown(serveCtx) // connections that stay open are closed below
 	})
-	await(workCtx, emptied) // the handoff logs what it has left
+	var work sync.WaitGroup
+	if grace > 0 {
+		n.finishWork(workCtx, p, t, calls, &work)
+	}
+	close(workEnded)
 	awaitFeatures()
+	if now := time.Now(); calls.extended && now.After(plan.work) {
+		plan = newDeadlines(now, cleanupTime, 0)
+	}
 	if grace > 0 && p.superseded.Err() != nil {
 		settling, cancel := context.WithTimeout(context.Background(), min(time.Until(plan.work), replication.SettleTime))
 		defer cancel()
@@ -91,11 +93,11 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	t.stopQueues()
 	t.stopBackground()
 	p.hub.CloseAll()
-	p.abortAttempts()
+	calls.abort()
 	aborted := runPhase(plan.abort, log,
 		step{"attempts", t.queues.Wait},
 		step{"completions", func() error { p.completion.Wait(); return nil }},
-		step{"work", func() error { <-emptied; return nil }}, // the handoff may still be recording a peer's response
+		step{"work", func() error { work.Wait(); return nil }}, // the handoff may still be recording a peer's response
 		step{"requests", func() error { <-served; <-servedEmbedded; return nil }})
 	stopServing()
 	n.embedded.close()
@@ -147,70 +149,6 @@ func quiesce(ctx context.Context, server *http.Server, d time.Duration) {
 	ctxtime.Sleep(ctx, d/2)
 	server.SetKeepAlivesEnabled(false)
 	ctxtime.Sleep(ctx, d-d/2)
-}
-
-// emptyQueues hands the work off to peers. Without peers it waits for the work to finish, and then checks for peers again.
-// It returns at the latest when ctx ends.
-func (n *Node) emptyQueues(ctx context.Context, p *parts, t *tasks) {
-	if !p.hasSuccessors() {
-		n.closeRoutes(ctx)
-		p.awaitIdle(ctx)
-	}
-	if p.hasSuccessors() {
-		n.handOff(ctx, p, t)
-	}
-}
-
-// hasSuccessors reports whether the node can hand its work off.
-func (p *parts) hasSuccessors() bool { return p.handoff != nil && p.handoff.HasPeers() }
-
-// awaitIdle waits until no job or webhook is queued or in flight, or ctx ends. Jobs come first, because a finished job may queue
-// a webhook. It does not wait for retries, or for work that cannot start before the deadline of ctx.
-func (p *parts) awaitIdle(ctx context.Context) {
-	if p.jobs.Settle(ctx) == nil {
-		_ = p.webhooks.Settle(ctx) // if ctx ends, the deliveries stay pending on disk
-	}
-}
-
-// handOff stops the queues and hands their work to peers while the attempts in flight finish. It aborts the attempts that
-// take too long, so that their jobs and keys are handed off too.
-func (n *Node) handOff(ctx context.Context, p *parts, t *tasks) {
-	t.stopQueues()
-	p.holds.Close()
-	var finished bool
-	settled := async(func() {
-		n.closeRoutes(ctx)
-		p.awaitBatchLines(ctx, t)
-		finished = n.awaitInFlight(ctx, p, t)
-	})
-	defer func() { <-settled }()
-	p.handoff.Drain(ctx, settled, func() bool {
-		if <-settled; finished {
-			return false
-		}
-		p.hub.CloseAll()
-		p.abortAttempts()
-		n.awaitInFlight(ctx, p, t)
-		return true
-	})
-}
-
-// awaitInFlight waits until no attempt is in flight and no stream can still confirm a result. It uses at most half of the time
-// left in ctx. The other half is for handing off the work that these attempts leave. It returns false after a timeout.
-func (n *Node) awaitInFlight(ctx context.Context, p *parts, t *tasks) bool {
-	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
-	defer cancel()
-	for _, s := range []step{
-		{"open attempts", t.queues.Wait},
-		{"cancellations", func() error { p.canceller.Wait(); return nil }},
-		{"confirmations", func() error { p.completion.Wait(); return nil }},
-	} {
-		if ctx.Err() == nil { // after a timeout, attempts still in flight could add confirmations during the wait
-			_ = s.run(ctx, n.deps.Logger)
-		}
-	}
-	return ctx.Err() == nil
 }
 
 // step is one named step of the shutdown.

@@ -53,8 +53,8 @@ func TestKubernetesPodStartsAGossipNodeAndLetsItStop(t *testing.T) {
 		t.Errorf("node %q joins %q; the headless service is %q", c.SelfID, c.Join, set.Spec.ServiceName)
 	}
 	grace := time.Duration(pod.GraceSeconds-pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds) * time.Second
-	if grace <= cfg.ShutdownTimeout() {
-		t.Errorf("the pod has %v after its preStop hook; the shutdown may take %v", grace, cfg.ShutdownTimeout())
+	if longest := 315 * time.Second; grace <= longest {
+		t.Errorf("the pod has %v after its preStop hook; the shutdown may take %v", grace, longest)
 	}
 }
 

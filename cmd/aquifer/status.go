@@ -113,14 +113,17 @@ func (s nodeStatus) format(base string) string {
 }
 
 func formatRouteTarget(r client.Route) string {
+	text := printable(r.URL)
 	switch {
 	case r.PoolID != "":
-		return "pool " + printable(r.PoolID)
+		text = "pool " + printable(r.PoolID)
 	case r.PromptCache != nil:
-		return printable(r.URL) + ", cache hits " + formatHitRate(r.PromptCache)
-	default:
-		return printable(r.URL)
+		text += ", cache hits " + formatHitRate(r.PromptCache)
 	}
+	if r.OwnerID != "" {
+		text += ", scheduled by " + printable(r.OwnerID)
+	}
+	return text
 }
 
 // formatFailures formats the failures since the node's start. A job that got a 401 has completed, so only its attempt counts.

@@ -12,7 +12,7 @@ x-node: &node
   <<: *image
   depends_on: [valkey, canalis] # so that both outlive the nodes, which deregister at shutdown
   healthcheck: {test: [CMD, /usr/bin/aquifer, health, --ready], interval: 5s, timeout: 6s}
-  stop_grace_period: 40s
+  stop_grace_period: 320s # calls in flight get five minutes
 
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/targets.yaml

@@ -17,8 +17,8 @@ spec:
       # Service links would set AQUIFER_PORT and other variables that look like misspelled settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # Must exceed the preStop sleep plus AQUIFER_SHUTDOWN_TIMEOUT_SECONDS.
-      terminationGracePeriodSeconds: 45
+      # Must exceed the preStop sleep plus the 315 s that a shutdown may take with calls in flight.
+      terminationGracePeriodSeconds: 330
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -16,6 +16,7 @@ type routeView struct {
 	Name     string        `json:"name"`
 	URL      string        `json:"url"`
 	PoolID   string        `json:"pool_id,omitzero"`
+	OwnerID  string        `json:"owner_id,omitzero"`
 	InFlight int           `json:"in_flight,omitzero"`
 	Keys     []keyView     `json:"keys"`
 	Backends []backendView `json:"backends,omitempty"`
@@ -89,7 +90,7 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 	list := routeList{make([]routeView, len(all))}
 	for i, s := range all {
 		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), PoolID: s.Route.Pool, Keys: make([]keyView, len(s.Keys))}
-		list.Routes[i].InFlight = s.InFlight
+		list.Routes[i].OwnerID, list.Routes[i].InFlight = s.Owner, s.InFlight
 		list.Routes[i].PromptCache = promptCacheViewOf(s.PromptCache)
 		list.Routes[i].Backends = backendViewsOf(s.Backends, user == "")
 		for j := range s.Keys {

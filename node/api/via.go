@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -30,10 +31,29 @@ func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 func (h *handler) admitVia(w http.ResponseWriter, r *http.Request, serve endpoint) int {
 	w, done := socket.ResetOnAbort(w, r)
 	defer done()
-	if !h.ViaRequests.Enter() {
-		return h.rejectVia(w, r, fault.New(fault.Draining, "the node is draining"))
+	if status := h.trackVia(w, r, serve); status != statusDraining {
+		return status
 	}
-	defer h.ViaRequests.Leave()
+	// An SDK retries only twice, and the node cannot know when its work will end. The rejection therefore waits for that, and its
+	// Retry-After only has to cover the restart. A node has another place for its call, and no SDK retries a handshake.
+	if _, fromNode := cluster.HopOf(r); !fromNode && !httpcopy.IsWebSocket(r.Header) {
+		h.ViaRequests.AwaitStop(r.Context())
+	}
+	return h.viaError(w, r, fault.New(fault.Draining, "the node is draining"))
+}
+
+// statusDraining stands for the status of a request that has no response yet, because the node is draining.
+const statusDraining = -1
+
+// trackVia calls serve, and has a shutdown wait for it.
+func (h *handler) trackVia(w http.ResponseWriter, r *http.Request, serve endpoint) int {
+	ticket, open := h.ViaRequests.Enter()
+	if !open {
+		mux.DiscardBody(w, r)
+		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the deadline of DiscardBody would end the wait
+		return statusDraining
+	}
+	defer h.ViaRequests.Leave(ticket)
 	if httpcopy.IsWebSocket(r.Header) {
 		ctx, closed, err := h.Via.AdmitSocket(r.Context())
 		if err != nil {
@@ -59,12 +79,14 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 		defer links.Close()
 		w = links
 	}
-	if h.ViaOwner != nil {
-		if status := h.ViaOwner(w, r, s.Request, route.MaxWait); status != 0 {
-			return status
-		}
+	got, forwarded, err := h.placeVia(w, r, route, s)
+	s.Request.Body = nil // the memory budget no longer counts it while a slow client reads
+	switch {
+	case forwarded != 0:
+		return forwarded
+	case fault.Is(err, fault.Draining):
+		return statusDraining
 	}
-	got, err := h.Via.Do(r.Context(), route, routes.ClientOf(w, r), s)
 	header := w.Header()
 	if !got.ID.IsZero() {
 		setProtocolHeader(header, aqueductPrefix+"Job-Id", aquiferPrefix+"Job-Id", got.ID.String())
@@ -137,9 +159,6 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 			return writeJSON(w, http.StatusGatewayTimeout, body)
 		}
 		return writeJSON(w, http.StatusBadGateway, body)
-	}
-	if e := asFault(err); e.Kind == fault.Draining {
-		err = &fault.Error{Kind: e.Kind, Detail: e.Detail, RetryAfter: h.ViaRequests.RetryAfter()}
 	}
 	status, plain := h.errorResponse(w.Header(), r, err)
 	if status == statusClientClosed {

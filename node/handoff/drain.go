@@ -3,6 +3,7 @@ package handoff
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -79,11 +80,13 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// await waits until c is closed. It returns false if ctx is done.
+// await waits until c is closed, or until another pass is due for the retries that attempts have left. It returns false if ctx is done.
 func await(ctx context.Context, c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return ctx.Err() == nil
+	case <-time.After(maxPause):
+		return true
 	case <-ctx.Done():
 		return false
 	}

@@ -194,8 +194,10 @@ func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 }
 
 func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
-	if err := in.checkDraining(); err != nil {
-		return Receipt{}, err
+	draining := in.checkDraining()
+	mayJoin := s.Request.Route != "" && s.Request.Relayed && !s.Request.Attached // a call in flight may outlast the drain's start by minutes
+	if draining != nil && !mayJoin {
+		return Receipt{}, draining
 	}
 	if s.Request.Attached { // its key is random, so no job has it
 		return in.checkAndAccept(ctx, s)
@@ -204,6 +206,8 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	switch {
 	case err == nil:
 		return in.duplicate(ctx, s.Request, holder)
+	case draining != nil:
+		return Receipt{}, draining
 	case !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
 	}

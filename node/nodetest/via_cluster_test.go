@@ -100,16 +100,14 @@ func TestViaIsNotResentAfterTheOwnerMayHaveRunIt(t *testing.T) {
 	}, route(0))
 }
 
-func TestViaIsServedLocallyWhenTooManyForwardedRequestsWait(t *testing.T) {
+func TestViaForwardsAsManyBodiesAsTheMemoryLimitAllows(t *testing.T) {
 	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
-		r.enterBesideOwner()
+		owner := r.enterBesideOwner()
 		r.target.Reply(nodetest.Text("done").Late(time.Minute))
-		large := strings.Repeat("x", 17<<20) // two of them exceed the limit
-		forwarded, local := r.startViaRequest("POST", "/via/api", large), r.startViaRequest("POST", "/via/api", large)
-		r.startViaRequest("POST", "/via/api", large, "Idempotency-Key", "k").want(t, 503, `"message":"too many requests`)
-		forwarded.want(t, 200, "done")
-		if local.want(t, 200, "done"); r.node.Gauge("aquifer_route_requests_total") != 1 {
-			t.Error("the second request was not served locally")
+		large := strings.Repeat("x", 17<<20) // two of them exceed the limit of the smallest node
+		calls := []*viaCall{r.startViaRequest("POST", "/via/api", large), r.startViaRequest("POST", "/via/api", large)}
+		if by := servedBy(t, calls); by != owner.Name {
+			t.Errorf("the calls were served by %q", by)
 		}
 	}, route(0), func(c *node.Config) { c.MaxBodyBytes = 20 << 20 })
 }

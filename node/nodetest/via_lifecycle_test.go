@@ -121,7 +121,7 @@ func TestViaShutdownRejectsWaitingRequestsAndFinishesTheOthers(t *testing.T) {
 		first, second := s.startVia(), s.startVia("Idempotency-Key", "k")
 		s.node.Stop()
 		first.want(t, 200, "done")
-		if second.want(t, 503, "draining"); second.took > time.Second || second.header.Get("Retry-After") == "" {
+		if second.want(t, 503, "draining"); second.took.Round(time.Second) != 5*time.Second || second.header.Get("Retry-After") != "5" {
 			t.Errorf("rejected after %v with %v", second.took, second.header)
 		}
 		s.node.Start()

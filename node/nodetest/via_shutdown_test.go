@@ -1,11 +1,12 @@
 package nodetest_test
 
 import (
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -26,23 +27,20 @@ func checkShutdownBehindAStream(t *testing.T, s *stage, n *nodetest.Node) (late 
 	return late, (<-stopped).Sub(rejected)
 }
 
-func wantRetryAfterTheStop(t *testing.T, s *stage) {
-	t.Helper()
-	late, left := checkShutdownBehindAStream(t, s, s.node)
-	wait, _ := strconv.Atoi(late.want(t, 503, "draining").header.Get("Retry-After"))
-	if time.Duration(wait)*time.Second <= left || wait > 30 || left > 17*time.Second {
-		t.Errorf("Retry-After is %d, and the node stopped after %v", wait, left)
-	}
-}
-
-func TestViaShutdownKeepsThePortOpenAndStatesItsEnd(t *testing.T) {
-	play(t, wantRetryAfterTheStop, route(0))
+func TestViaShutdownRejectsACallWhenOnlyTheRestartIsLeft(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		late, left := checkShutdownBehindAStream(t, s, s.node)
+		if wait := late.want(t, 503, "draining").header.Get("Retry-After"); wait != "5" || left > time.Second {
+			t.Errorf("Retry-After is %s, and the node stopped after %v", wait, left)
+		}
+	}, route(0))
 }
 
 func TestViaShutdownFinishesAForwardedStream(t *testing.T) {
 	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
 		r.enterBesideOwner()
-		wantRetryAfterTheStop(t, r.stage)
+		late, _ := checkShutdownBehindAStream(t, r.stage, r.node)
+		late.want(t, 200, "done")
 	}, route(0))
 }
 
@@ -50,5 +48,107 @@ func TestViaShutdownOfTheOwnerFinishesItsStream(t *testing.T) {
 	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
 		late, _ := checkShutdownBehindAStream(t, r.stage, r.enterBesideOwner())
 		late.want(t, 200, "done")
+	}, route(0))
+}
+
+func TestRollingRestartLosesNoCall(t *testing.T) {
+	runPooled(t, func(t *testing.T, r *testCluster, _ *nodetest.Node) {
+		r.target.Reply(nodetest.Text("done").Late(time.Minute))
+		for _, n := range r.nodes {
+			r.node = n
+			calls := append(r.startSpread(2*poolSlots), r.startVia("Idempotency-Key", n.Name))
+			time.Sleep(3 * time.Second)
+			n.Stop()
+			n.Start()
+			wantAllServed(t, calls)
+			time.Sleep(10 * time.Second)
+		}
+		r.wantTargetRequests(1 + 3*(2*poolSlots+1))
+		if most := r.target.MostOpen(); most > poolSlots {
+			t.Errorf("the backend had %d calls in flight", most)
+		}
+	})
+}
+
+func TestShutdownHandsOffJobsBeforeItsCallsEnd(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		owner := r.enterBesideOwner()
+		finished := r.submitAt(owner, r.submission(labelled("anonymous", 0)))
+		r.idle()
+		r.target.Reply(nodetest.Hang(), nodetest.Hang(), nodetest.Text("done"))
+		call := r.startVia()
+		running, waiting := r.submitAt(owner, r.submission(labelled("anonymous", 1))), r.submitAt(owner, r.submission(labelled("anonymous", 2)))
+		time.Sleep(time.Second)
+		owner.Leave()
+		time.Sleep(20 * time.Second)
+		owner.Kill(nodetest.ProcessDeath)
+		if call.want(t, 504, ""); call.took < 20*time.Second {
+			t.Errorf("the call ended after %v", call.took)
+		}
+		for _, id := range []string{finished, running, waiting} {
+			if j := r.settled(id); j.Status != "completed" {
+				t.Errorf("job %s is %s", id, j.Status)
+			}
+		}
+	}, route(0), takes(100, 2))
+}
+
+func TestShutdownLimitsTheTimeOfCalls(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit      func(*node.Config)
+		peerStops bool
+		want      time.Duration
+	}{
+		"active peer":    {want: 5 * time.Minute},
+		"no peer secret": {edit: func(c *node.Config) { c.Cluster.PeerSecret = nil }, want: 5 * time.Minute},
+		"timeout is set": {edit: func(c *node.Config) { c.ShutdownTimeoutSeconds = 15 }, want: 9 * time.Second},
+		"last node":      {peerStops: true, want: 22 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+				for _, n := range r.nodes {
+					if n.Stop(); c.edit != nil {
+						n.Configure(c.edit)
+					}
+					n.Start()
+				}
+				time.Sleep(time.Minute)
+				owner := r.enterBesideOwner()
+				if c.peerStops {
+					r.node.Stop()
+				}
+				r.node = owner
+				r.target.Reply(nodetest.Hang())
+				call := r.startVia()
+				time.Sleep(3 * time.Second)
+				if took := owner.Stop(); took < c.want || took > c.want+5*time.Second || call.wait().status == 200 {
+					t.Errorf("the shutdown took %v, and the call got %d", took, call.wait().status)
+				}
+				countsCut := func(line string) bool {
+					return strings.Contains(line, "cuts calls") && strings.Contains(line, "calls=1")
+				}
+				if !slices.ContainsFunc(owner.Log(), countsCut) {
+					t.Errorf("the log does not count the call: %v", owner.Log())
+				}
+			}, route(0), func(c *node.Config) { c.Targets.Default.Timeout = time.Hour })
+		})
+	}
+}
+
+func TestShutdownEndsAlthoughClientsKeepCalling(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		r.target.Reply(nodetest.Text("done").Late(3 * time.Second))
+		calls, start := r.startCalls(1), time.Now()
+		r.node.Leave()
+		for range 9 {
+			time.Sleep(time.Second)
+			calls = append(calls, r.startVia())
+		}
+		time.Sleep(2 * time.Second)
+		r.startVia().want(t, 503, "draining")
+		wantAllServed(t, calls)
+		if took := r.node.Left(start); took > 14*time.Second {
+			t.Errorf("the shutdown took %v", took)
+		}
 	}, route(0))
 }

@@ -59,6 +59,29 @@ func (w *Worker) Abort(id job.ID, reason string) bool {
 	return true
 }
 
+// Running returns the number of attempts in progress: those of the calls of routes, and those of other jobs.
+func (w *Worker) Running() (calls, jobs int) {
+	w.running.mu.Lock()
+	defer w.running.mu.Unlock()
+	for _, run := range w.running.runs {
+		if run.isCall.Load() {
+			calls++
+		}
+	}
+	return calls, len(w.running.runs) - calls
+}
+
+// InterruptJobs cuts all attempts but those of the calls of routes, as the end of Run's context does.
+func (w *Worker) InterruptJobs() {
+	w.running.mu.Lock()
+	defer w.running.mu.Unlock()
+	for _, run := range w.running.runs {
+		if !run.isCall.Load() {
+			run.cancel()
+		}
+	}
+}
+
 // Cancel fails a job with the reason. The job must have no request in flight. Cancel retries transient store errors until ctx ends.
 func (w *Worker) Cancel(ctx context.Context, s job.Snapshot, reason string) error {
 	f := Final{Job: s.Job, From: s.State, Unconfirmed: true, End: job.End{

@@ -18,6 +18,7 @@ type jobRun struct {
 	context.Context
 	cancel  context.CancelFunc
 	aborted atomic.Pointer[string] // the reason given to Worker.Abort; a shutdown does not set it
+	isCall  atomic.Bool            // the job is the call of a route
 
 	*runState // nil once the run has ended
 }

@@ -115,6 +115,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *
 	if err := w.load(ctx, run); err != nil {
 		return w.verdictAfterError("read", err)
 	}
+	run.isCall.Store(run.Job.Request.Route != "")
 	if suspect(run.State) {
 		leave := w.quarantine.enter(run, run.Job.Deadline)
 		defer leave()

@@ -3,6 +3,8 @@ package batches
 import (
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // A node that runs out of time in its shutdown may hand off a batch and keep some of the lines' jobs, finished or not. The next driver
@@ -30,3 +32,15 @@ func (d *driver) extendWait() { d.AwaitUntil = time.Now().Add(patience).UnixMill
 func (d *driver) awaits(n int) bool {
 	return d.service.Peers != nil && d.Awaited.has(n) && time.Now().UnixMilli() < d.AwaitUntil && !d.stopped()
 }
+
+// RouteOf returns the name of the route of a call, a line or the header of a running batch. It returns "" for any other job.
+func RouteOf(j *job.Job) string {
+	var h header
+	if isRunningHeader(j) && decode(j.Request.Body, &h) == nil {
+		return h.Owner.Route
+	}
+	return j.Request.Route
+}
+
+// isRunningHeader reports whether a job is a delayed record, which only the header of a running batch is.
+func isRunningHeader(j *job.Job) bool { return j.IsRecord() && j.Request.ExecuteAfter != 0 }

@@ -137,7 +137,7 @@ func (s *Service) Stop() {
 
 // Joined starts a driver if a job that has entered the store is the header of a batch.
 func (s *Service) Joined(j *job.Job) {
-	if !j.IsRecord() || j.Request.ExecuteAfter == 0 { // only the header of a running batch is a delayed record
+	if !isRunningHeader(j) {
 		return
 	}
 	id := j.Request.KeyName

@@ -67,19 +67,20 @@ func New(s store.Store, budget int64, dir string, diskFull func() bool) *Holder 
 // DiskBytes returns the size of the temporary files.
 func (h *Holder) DiskBytes() int64 { return h.onDisk.Load() }
 
-// Hold moves the payload out of an attached request. The caller must call Release unless the job is stored. The error is a fault.
-func (h *Holder) Hold(r *job.Request) error {
+// Hold moves the payload out of an attached request, and reports whether the body went to a file. The caller must call Release unless
+// the job is stored. The error is a fault.
+func (h *Holder) Hold(r *job.Request) (spilled bool, _ error) {
 	p := payload{held: true, url: r.URL, headers: r.Headers, body: r.Body, size: int64(len(r.Body))}
 	if p.size > smallBody && !h.memory.TryAcquire(p.size) {
 		if err := h.spill(&p); err != nil {
-			return &fault.Error{Kind: fault.Unavailable, Detail: "the node has no space for the body", RetryAfter: 5 * time.Second, Err: err}
+			return false, &fault.Error{Kind: fault.Unavailable, Detail: "the node has no space for the body", RetryAfter: 5 * time.Second, Err: err}
 		}
 	}
 	r.Withhold()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.held[r.KeyName] = p
-	return nil
+	return p.file != nil, nil
 }
 
 // spill moves a body to a temporary file.

@@ -43,7 +43,7 @@ func hold(t *testing.T, h *payload.Holder) (j *job.Job, whole job.Request) {
 	t.Helper()
 	whole = request()
 	j = &job.Job{Request: whole}
-	if err := h.Hold(&j.Request); err != nil {
+	if _, err := h.Hold(&j.Request); err != nil {
 		t.Fatal(err)
 	}
 	return j, whole
@@ -85,7 +85,7 @@ func TestBodiesBeyondTheBudgetGoToFiles(t *testing.T) {
 
 func TestBodyWithoutSpaceIsRejected(t *testing.T) {
 	h := payload.New(nil, 1, filepath.Join(t.TempDir(), "missing"), never)
-	if err := h.Hold(new(request())); !fault.Is(err, fault.Unavailable) {
+	if _, err := h.Hold(new(request())); !fault.Is(err, fault.Unavailable) {
 		t.Errorf("got %v", err)
 	}
 }

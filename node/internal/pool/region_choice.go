@@ -86,7 +86,7 @@ func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) 
 		since := n.inFlight - n.reported
 		r := nodeRank{age: all.probed.Sub(n.Probed).Truncate(staleProbe), inFlight: n.inFlight}
 		switch {
-		case !g.serves(n):
+		case !g.serves(n), n.load.Standby && all.hasOwner:
 			continue
 		case since < n.load.Spare:
 		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
@@ -110,13 +110,15 @@ type regionSummary struct {
 	roundTrip time.Duration // the shortest
 	interval  time.Duration // the mean of hop.Load.IntervalUS
 	probed    time.Time     // the latest
+	hasOwner  bool          // a node is not on standby
 }
 
 func (g *region) summarize() regionSummary {
 	s := regionSummary{roundTrip: never}
+	s.hasOwner = slices.ContainsFunc(g.nodes, func(n *regionNode) bool { return g.serves(n) && !n.load.Standby })
 	var count time.Duration
 	for _, n := range g.nodes {
-		if !g.serves(n) {
+		if !g.serves(n) || n.load.Standby && s.hasOwner {
 			continue
 		}
 		count++

@@ -55,6 +55,10 @@ func (s *Service) Load(route *routing.Route) (load hop.Load) {
 		load = s.loadOfTarget(target, backlog)
 	}
 	load.HasKeys = route.HasKeys
+	if s.cfg.Cluster != nil {
+		owner, local := s.cfg.Cluster.RouteOwner(route.Name)
+		load.Standby = owner != "" && !local
+	}
 	return load
 }
 

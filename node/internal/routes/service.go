@@ -73,6 +73,14 @@ type Pools interface {
 	Load(pool string, backlog int) hop.Load
 }
 
+// Cluster is what a Service needs of the node's cluster.
+type Cluster interface {
+	// ClaimRoute records that this node has got work for a route.
+	ClaimRoute(route string)
+	// RouteOwner returns the member that schedules all calls of a route. Its ID is empty if there is no such member.
+	RouteOwner(route string) (id string, local bool)
+}
+
 // Config holds the dependencies and settings of a Service.
 type Config struct {
 	Routes routing.Table
@@ -91,7 +99,8 @@ type Config struct {
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
 	Cancel  func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
 	Queue   Queue
-	Pools   Pools // required if a route has a pool
+	Pools   Pools   // required if a route has a pool
+	Cluster Cluster // nil without a cluster
 	Clients *relay.Clients
 	// Hold returns the hold_while_down of a target, and whether its work is held now.
 	Hold func(target string) (limit time.Duration, holding bool)
@@ -173,6 +182,8 @@ type Result struct {
 	Response *relay.Response
 	// Replayed marks the response of a job that had ended.
 	Replayed bool
+	// Movable means that the node is draining, and that the request has its body, so that another node can serve it.
+	Movable bool
 
 	waiter *waiter
 }
@@ -196,11 +207,18 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 	}
 	client.prompt = prompt
 	res, err := s.start(ctx, route, client, sub)
+	if s.cfg.Cluster != nil && errors.Is(err, ErrElsewhere) { // the node that has the job counts the call
+		return res, err
+	}
+	if s.cfg.Cluster != nil && err == nil && !res.Duplicate {
+		s.cfg.Cluster.ClaimRoute(route.Name)
+	}
 	w := res.waiter
 	if err == nil && res.Response == nil && !w.async {
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
 	}
 	res.Replayed = w.replayed
+	res.Movable = fault.Is(err, fault.Draining) && !w.spilled
 	if res.rejected(err) {
 		res.ID = job.ID{}
 	}

@@ -1,53 +1,78 @@
 package routes
 
 import (
+	"context"
 	"sync"
-	"time"
+	"sync/atomic"
 )
-
-// maxStopWait caps the Retry-After of a shutdown. OpenAI's SDKs ignore a longer one or give up.
-const maxStopWait = time.Minute
 
 // Requests tracks the requests to routes, including those that are forwarded, so that a shutdown can wait for them. The zero
 // value is ready for use. It is safe for concurrent use.
 type Requests struct {
+	active atomic.Int64
+	early  atomic.Int64 // the active requests that began before Drain
+
 	mu      sync.RWMutex // guards the fields below, and keeps active from growing once closed is set
 	closed  bool
-	restart time.Time
-	active  sync.WaitGroup
+	stopped <-chan struct{} // nil before Drain
 }
 
+// Ticket identifies a request from Enter to Leave.
+type Ticket struct{ early bool }
+
 // Enter counts a request, unless Close has been called. If it returns true, the caller must call Leave.
-func (q *Requests) Enter() bool {
+func (q *Requests) Enter() (Ticket, bool) {
 	q.mu.RLock()
 	defer q.mu.RUnlock()
-	if !q.closed {
-		q.active.Add(1)
+	if q.closed {
+		return Ticket{}, false
 	}
-	return !q.closed
+	q.active.Add(1)
+	t := Ticket{early: q.stopped == nil}
+	if t.early {
+		q.early.Add(1)
+	}
+	return t, true
 }
 
 // Leave ends a request that Enter has counted.
-func (q *Requests) Leave() { q.active.Done() }
-
-// Close rejects new requests, and waits for those in progress.
-func (q *Requests) Close() {
-	q.mu.Lock()
-	q.closed = true
-	q.mu.Unlock()
-	q.active.Wait()
+func (q *Requests) Leave(t Ticket) {
+	q.active.Add(-1)
+	if t.early {
+		q.early.Add(-1)
+	}
 }
 
-// SetRestart sets the time by which the node is expected to serve again.
-func (q *Requests) SetRestart(t time.Time) {
+// Active returns the number of requests in progress.
+func (q *Requests) Active() int { return int(q.active.Load()) }
+
+// Early returns how many of them began before Drain.
+func (q *Requests) Early() int { return int(q.early.Load()) }
+
+// Drain marks the start of a shutdown. The caller closes stopped when the node is about to close its port.
+func (q *Requests) Drain(stopped <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.restart = t
+	q.stopped = stopped
 }
 
-// RetryAfter returns how long a rejected client should wait for the restart, or 0 if no restart is expected.
-func (q *Requests) RetryAfter() time.Duration {
+// Close makes Enter fail.
+func (q *Requests) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+}
+
+// AwaitStop waits until the node is about to close its port, or ctx ends. It returns at once before Drain. A request must leave first.
+func (q *Requests) AwaitStop(ctx context.Context) {
 	q.mu.RLock()
-	defer q.mu.RUnlock()
-	return min(max(time.Until(q.restart), 0), maxStopWait)
+	stopped := q.stopped
+	q.mu.RUnlock()
+	if stopped == nil {
+		return
+	}
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
 }

@@ -19,6 +19,7 @@ import (
 // Stats is the state of a route.
 type Stats struct {
 	Route *routing.Route
+	Owner string     // the ID of the member that schedules all calls of the route, or ""
 	Keys  []KeyStats // sorted by Key and Model
 	// Backends holds the members of the route's pool, with their quotas for Keys.
 	Backends []stats.Backend
@@ -46,6 +47,9 @@ func (s *Service) Stats(user string) []Stats {
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		route := Stats{Route: table[name]}
+		if s.cfg.Cluster != nil {
+			route.Owner, _ = s.cfg.Cluster.RouteOwner(name)
+		}
 		target := route.Route.Target()
 		forecast := s.cfg.Queue.Forecast(target)
 		rows := s.recorders.of(name).Rows(user, stats.Active{Waiting: waiting[name], InFlight: inFlight[name]})

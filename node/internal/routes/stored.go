@@ -3,6 +3,7 @@ package routes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
@@ -13,6 +14,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
+// ErrElsewhere is wrapped by the fault for a repeated request whose job is on another node.
+var ErrElsewhere = errors.New("the job is on another node")
+
 // repeat handles a request whose idempotency key already has a job. It returns the outcome of a finished job whose client waits.
 func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
 	s, err := w.service.cfg.Store.Get(ctx, id)
@@ -20,7 +24,8 @@ func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.
 	case elsewhere && w.async:
 		return nil, nil
 	case elsewhere:
-		return nil, fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id)
+		return nil, fmt.Errorf("%w: %w", ErrElsewhere,
+			fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id))
 	case err != nil:
 		return nil, err
 	case !routing.SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key

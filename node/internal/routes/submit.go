@@ -77,10 +77,15 @@ func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Rece
 	if !w.attached {
 		return cfg.Submit(ctx, sub)
 	}
-	if err := cfg.Payloads.Hold(q); err != nil {
+	body := q.Body
+	spilled, err := cfg.Payloads.Hold(q)
+	if err != nil {
 		return intake.Receipt{}, err
 	}
 	receipt, err := cfg.Submit(ctx, sub)
+	if w.spilled = spilled; !spilled {
+		q.Body = body // for Result.Movable; the job has a copy of q without it
+	}
 	if !w.registered() {
 		cfg.Payloads.Release(q)
 	}

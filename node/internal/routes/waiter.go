@@ -39,6 +39,7 @@ type waiter struct {
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
+	spilled     bool                 // the request's body is in a temporary file
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
 	// register. They run one at a time, and so read those fields without the lock.

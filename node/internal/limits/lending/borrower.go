@@ -3,9 +3,11 @@ package lending
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -51,7 +53,7 @@ func (l *Leases) dueRequests(now time.Time) map[string]request {
 		return nil
 	}
 	due := map[string]request{}
-	for _, id := range l.cfg.Peers.PeerIDs() {
+	for _, id := range l.lenders() {
 		recent := l.peers[id]
 		if recent != nil && recent.pending {
 			continue
@@ -70,11 +72,23 @@ func (l *Leases) dueRequests(now time.Time) map[string]request {
 	return due
 }
 
+// lenders returns the IDs of the nodes to ask. The owner of a route also asks the crashed members that still have a share.
+func (l *Leases) lenders() []string {
+	ids := l.cfg.Peers.PeerIDs()
+	if len(l.owned) == 0 {
+		return ids
+	}
+	vanished := l.cfg.Peers.Vanished()
+	counted := l.cfg.Limits.Terms(l.owned[0]).Nodes - 1 - len(ids)
+	counted = min(max(counted, 0), len(vanished))
+	return append(ids, vanished[len(vanished)-counted:]...)
+}
+
 // claims returns the claims for the leases that this node holds from a peer, and the claims for new leases.
 func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 	for key, a := range l.accounts {
 		c := claim{Key: key, Terms: a.terms, Want: a.terms != Terms{} && now.Before(a.wantUntil)}
-		c.WantLastSlot = c.Want && l.cfg.Limits.Demand(key).InFlight >= a.terms.slots()
+		c.WantLastSlot = c.Want && (slices.Contains(l.owned, key) || l.cfg.Limits.Demand(key).InFlight >= a.terms.slots())
 		if lease := a.borrowed[id]; lease != nil {
 			c.Holding = Amount{lease.granted.Shares, lease.slots}
 			renewals = append(renewals, c)
@@ -85,7 +99,7 @@ func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 	return renewals, fresh
 }
 
-// ask sends a request to a peer and replaces the leases from that peer with its grants. A failure changes no lease.
+// ask sends a request to a peer and replaces the leases from that peer with its grants.
 func (l *Leases) ask(ctx context.Context, id string, req request) {
 	grants, err := l.exchange(ctx, id, req)
 	if err != nil {
@@ -94,6 +108,9 @@ func (l *Leases) ask(ctx context.Context, id string, req request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.peers[id].pending = false
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		grants = l.abandonedShares(req.Claims)
+	}
 	for i, grant := range grants {
 		c := req.Claims[i]
 		a := l.accounts[c.Key]
@@ -107,6 +124,17 @@ func (l *Leases) ask(ctx context.Context, id string, req request) {
 		a.borrowed[id] = lease
 		l.settle(c.Key, a, time.Now())
 	}
+}
+
+// abandonedShares returns the grants from a peer without a process. Only a route's owner gets one, so that no share is taken twice.
+func (l *Leases) abandonedShares(claims []claim) []Amount {
+	grants := make([]Amount, len(claims))
+	for i, c := range claims {
+		if slices.Contains(l.owned, c.Key) {
+			grants[i] = Amount{Shares: Lendable, Slots: c.Terms.slots()}
+		}
+	}
+	return grants
 }
 
 // exchange sends a request and returns one grant for each claim.

@@ -8,12 +8,16 @@
 //     counts a shorter lease from before it sent the request, so the nodes need no common clock.
 //   - A starting node sends nothing to shared targets for one lease term, because its previous process may have granted leases.
 //
+// The owner of a route gets all of its calls, so it asks even while none waits. It also takes the share of a peer that refuses
+// connections. That peer's process is gone, and the third rule covers the next one.
+//
 // See docs/operate/shared-limits.md.
 package lending
 
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,6 +83,8 @@ type Limits interface {
 type Peers interface {
 	// PeerIDs returns the IDs of the other members.
 	PeerIDs() []string
+	// Vanished returns the IDs of the former members that have crashed, oldest first.
+	Vanished() []string
 	// Post sends a signed request to a member and returns the body of its 200 response.
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 }
@@ -88,6 +94,8 @@ type Config struct {
 	SelfID string
 	Limits Limits
 	Peers  Peers
+	// Owned returns the limits of the routes that this node owns.
+	Owned  func() []Key
 	Logger *slog.Logger
 }
 
@@ -100,6 +108,7 @@ type Leases struct {
 	holding  bool       // leases of the previous process may still be in use
 	accounts map[Key]*account
 	peers    map[string]*peer
+	owned    []Key // the latest result of Config.Owned
 }
 
 // account holds the leases on one limit.
@@ -138,7 +147,8 @@ func (l *Leases) advance(now time.Time) map[string]request {
 		l.holding = false
 		l.cfg.Limits.HoldShared(false)
 	}
-	for _, key := range l.cfg.Limits.Waiting() {
+	l.owned = slices.DeleteFunc(l.cfg.Owned(), func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
+	for _, key := range slices.Concat(l.cfg.Limits.Waiting(), l.owned) {
 		l.account(key).wantUntil = now.Add(linger)
 	}
 	for key, a := range l.accounts {

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,11 +23,13 @@ var (
 
 // fakeNode implements Limits and Peers for one limit and one peer.
 type fakeNode struct {
-	mu      sync.Mutex
-	terms   Terms
-	busy    bool
-	balance Balance
-	reply   func() (string, error)
+	mu       sync.Mutex
+	terms    Terms
+	busy     bool
+	owned    []Key
+	vanished []string
+	balance  Balance
+	reply    func() (string, error)
 }
 
 func (n *fakeNode) Terms(Key) Terms {
@@ -58,6 +61,7 @@ func (n *fakeNode) current() Balance {
 func (n *fakeNode) Demand(Key) queue.Demand { return queue.Demand{Waiting: n.busy} }
 func (n *fakeNode) HoldShared(bool)         {}
 func (n *fakeNode) PeerIDs() []string       { return []string{"peer"} }
+func (n *fakeNode) Vanished() []string      { return n.vanished }
 
 func (n *fakeNode) Post(context.Context, string, string, []byte) ([]byte, error) {
 	body, err := n.reply()
@@ -66,7 +70,7 @@ func (n *fakeNode) Post(context.Context, string, string, []byte) ([]byte, error)
 
 // start runs Leases until the test ends.
 func (n *fakeNode) start(t *testing.T) *Leases {
-	l := New(Config{SelfID: "self", Limits: n, Peers: n, Logger: slog.New(slog.DiscardHandler)})
+	l := New(Config{SelfID: "self", Limits: n, Peers: n, Owned: func() []Key { return n.owned }, Logger: slog.New(slog.DiscardHandler)})
 	go func() { _ = l.Run(t.Context()) }()
 	return l
 }
@@ -165,5 +169,29 @@ func TestInvalidRequestIsRejected(t *testing.T) {
 		if w.Code != http.StatusBadRequest {
 			t.Errorf("%q: got %d %s", body, w.Code, w.Body)
 		}
+	}
+}
+
+func TestOnlyARoutesOwnerTakesTheSharesOfStoppedNodes(t *testing.T) {
+	owned := []Key{apiKey}
+	for name, c := range map[string]struct {
+		node *fakeNode
+		err  error
+		want Amount
+	}{
+		"owner":                   {&fakeNode{owned: owned}, syscall.ECONNREFUSED, Amount{Lendable, 3}},
+		"another busy node":       {&fakeNode{busy: true}, syscall.ECONNREFUSED, Amount{}},
+		"the peer may be alive":   {&fakeNode{owned: owned}, context.DeadlineExceeded, Amount{}},
+		"one of two still counts": {&fakeNode{owned: owned, vanished: []string{"old", "new"}}, syscall.ECONNREFUSED, Amount{2 * Lendable, 6}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := c.node
+			n.terms, n.reply = threeNodes, func() (string, error) { return "", c.err }
+			n.start(t)
+			time.Sleep(time.Minute)
+			if got := n.current().Borrowed; got != c.want {
+				t.Errorf("%s: borrowed %v, want %v", name, got, c.want)
+			}
+		})
 	}
 }

@@ -36,7 +36,7 @@ type claim struct {
 	// Holding is the most that the borrower uses of the lender's share unless the response grants more.
 	Holding Amount `json:"holding"`
 	Want    bool   `json:"want"`
-	// WantLastSlot reports that the borrower's own concurrency slots are all in use.
+	// WantLastSlot reports that the borrower's own concurrency slots are all in use, or that it owns a route to the host.
 	WantLastSlot bool `json:"want_last_slot"`
 }
 

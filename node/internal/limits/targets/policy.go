@@ -83,6 +83,13 @@ func (p *Policy) ReceiverTimeout(host string) time.Duration {
 	return p.webhooks.For(host).Timeout
 }
 
+// Adaptive reports whether a host is configured with max_concurrent: auto.
+func (p *Policy) Adaptive(host string) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.targets.For(host).Adaptive
+}
+
 // Paused reports whether an operator has paused the host.
 func (p *Policy) Paused(host string) bool {
 	p.mu.RLock()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -75,7 +76,9 @@ func (n *testNode) see(members ...*testNode) {
 }
 
 func (n *testNode) start() {
-	s := New(Config{SelfID: n.id, Store: n, Peers: n, Draining: func() bool { return false }, Logger: slog.New(slog.DiscardHandler)})
+	never := func() bool { return false }
+	owners := routeowner.New(routeowner.Config{SelfID: n.id, Unavailable: never})
+	s := New(Config{SelfID: n.id, Store: n, Peers: n, RouteOwners: owners, Draining: never, Logger: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	n.service.Store(s)

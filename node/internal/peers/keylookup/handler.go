@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -51,6 +52,8 @@ type response struct {
 	Copy filter `json:"copy,omitempty"`
 	// Report is the response to request.WitnessFor, if the node has the same member list.
 	Report *witnessReport `json:"report,omitempty"`
+	// Routes comes with each Summary. A release that places all calls by user omits it.
+	Routes *routeowner.Report `json:"routes,omitempty"`
 }
 
 type foundJob struct {
@@ -85,6 +88,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if q.Summary != nil {
 		resp.Summary = s.summary.since(*q.Summary)
 		resp.Summary.Members = m.digest
+		resp.Routes = s.RouteOwners.Report()
 	}
 	if q.WitnessFor == m.digest {
 		resp.Report = m.report(tenantOf(key), sender, time.Now())

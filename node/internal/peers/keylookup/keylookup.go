@@ -23,6 +23,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -45,6 +46,8 @@ type Config struct {
 	SelfID string
 	Store  Store
 	Peers  Peers
+	// RouteOwners supplies and receives the reports that probes carry.
+	RouteOwners *routeowner.Table
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
 	Logger   *slog.Logger
@@ -107,6 +110,12 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	return nil, done, nil
 }
 
+// Holder returns the ID of the peer that has the job of a key, or "".
+func (s *Service) Holder(ctx context.Context, key job.Key) string {
+	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+	return s.ask(ctx, l, s.members().peers).holder
+}
+
 // lookup is the search for one key.
 type lookup struct {
 	key      job.Key
@@ -121,6 +130,7 @@ type lookup struct {
 // round is the combined response of the peers.
 type round struct {
 	job       *foundJob
+	holder    string // the ID of the peer that has job
 	busy      bool
 	leaving   bool   // a peer is draining, or has just closed its port
 	silent    string // the ID of a peer that can hold the key and has not responded
@@ -130,7 +140,7 @@ type round struct {
 
 func (r *round) merge(other round) {
 	if other.job != nil && (r.job == nil || other.job.Status.Ended()) { // a job that is being handed off has two copies
-		r.job = other.job
+		r.job, r.holder = other.job, other.holder
 	}
 	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving
 	r.silent = max(r.silent, other.silent)
@@ -185,7 +195,7 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	if resp.Holder != 0 || resp.Job != nil { // this node may have missed the peer's announcement
 		p.addTenants(l.tenant)
 	}
-	got := round{job: resp.Job, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
+	got := round{job: resp.Job, holder: p.id, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
 	if resp.Report != nil {
 		got.reports = []*witnessReport{resp.Report}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -49,6 +50,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 // watch probes a peer until ctx ends.
 func (s *Service) watch(ctx context.Context, p *peer) {
+	defer s.RouteOwners.Forget(p.id)
 	for ctx.Err() == nil {
 		began, interval := time.Now(), retryInterval
 		if valid := s.probe(ctx, p); valid {
@@ -82,6 +84,10 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 	if ctx.Err() != nil {
 		return false
 	}
+	if o.health != responsive {
+		resp.Routes = &routeowner.Report{Unavailable: true}
+	}
+	s.RouteOwners.Observe(p.id, resp.Routes)
 	valid := o.health == responsive && p.apply(resp.Summary, began, m)
 	s.record(ctx, p, o, true)
 	return valid

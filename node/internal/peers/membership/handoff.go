@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -22,8 +23,6 @@ type HandoffConfig struct {
 	Holds  *handoff.Holds
 	// Backlog returns the number of unfinished jobs and pending webhooks.
 	Backlog func() int
-	// Draining reports whether the node is shutting down.
-	Draining func() bool
 	// Admit returns an error if the node lacks the memory or disk space for so many bytes of new work.
 	Admit func(bytes int64) error
 	// Announce is called with a peer's jobs before they are stored.
@@ -42,8 +41,10 @@ type Handoff struct {
 	receiver *handoff.Taker
 	logger   *slog.Logger
 
-	stopResume chan struct{} // closed by Drain
+	stopResume chan struct{} // signalled by Drain
 	resumed    chan struct{} // closed when Resume has returned
+	// copiedBefore is a time in Unix ms before which no job has ended that Drain has not copied. The caller of Drain owns it.
+	copiedBefore int64
 }
 
 // NewHandoff returns the Handoff of a cluster member.
@@ -58,10 +59,10 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 		Store: announcingAdopter{cfg.Store, cfg.Announce}, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes,
 		Metrics: metrics, Logger: c.cfg.Logger, Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) },
 	}
+	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
 	if s, ok := cfg.Store.(finishedJobStore); ok {
-		send.Finished, receive.Copies = s.Finished, announcingImporter{s, cfg.Announce}
+		send.Finished, receive.Copies = h.uncopied(s), announcingImporter{s, cfg.Announce}
 	}
-	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}), resumed: make(chan struct{})}
 	var err error
 	if h.sender, err = handoff.NewGiver(send); err != nil {
 		return nil, err
@@ -75,7 +76,7 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 // admitHandoff returns an error if the node cannot accept a peer's work now. A node that cannot own tenants accepts none,
 // because no requests for those keys would be routed to it. The peer then tries the next candidate.
 func (c *Cluster) admitHandoff(cfg HandoffConfig, bytes int64) error {
-	if cfg.Draining() {
+	if c.cfg.Draining() {
 		return fault.New(fault.Draining, "the node is draining")
 	}
 	if err := c.Ready(); err != nil {
@@ -116,18 +117,37 @@ func (h *Handoff) Resume(ctx context.Context) error {
 
 // Drain hands the unfinished work to the next owners of its tenants, and then copies the finished jobs to them. Work that no
 // peer accepts stays on disk. The caller closes settled once it has stopped waiting for attempts in flight. abort is
-// handoff.GiverConfig.Abort. Drain returns at the latest when ctx ends. It may be called once.
+// handoff.GiverConfig.Abort. Drain returns at the latest when ctx ends. A later call hands off what has come about since.
 func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func() bool) {
-	close(h.stopResume)
+	chans.Notify(h.stopResume)
 	<-h.resumed
 	h.sender.Abort = abort
 	began := time.Now()
 	report, err := h.sender.Drain(ctx, settled)
 	if err != nil {
 		h.logger.Error("handoff failed", "error", err)
+	} else if ctx.Err() == nil {
+		h.copiedBefore = began.Add(-storeDelay).UnixMilli()
 	}
 	h.logger.Info("work handed over", "handed", report.Handed, "left", report.Left, "in_doubt", report.Doubt,
 		"finished_copied", report.Copied, "took", time.Since(began).String())
+}
+
+// storeDelay is how long after its end a job may reach the store. The parts of a slow upload take the longest.
+const storeDelay = time.Minute
+
+// uncopied returns the iterator over the finished jobs that no earlier Drain has copied.
+func (h *Handoff) uncopied(s finishedJobStore) func(context.Context) iter.Seq2[store.Handed, error] {
+	return func(ctx context.Context) iter.Seq2[store.Handed, error] {
+		return func(yield func(store.Handed, error) bool) {
+			for finished, err := range s.Finished(ctx) {
+				copied := err == nil && finished.State.EndedAt < h.copiedBefore
+				if !copied && !yield(finished, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // successors finds the nodes that receive this node's jobs. It implements handoff.Peers.
@@ -135,13 +155,13 @@ type successors struct{ cluster *Cluster }
 
 // Owner returns the next owner of a job's tenant, skipping the members in tried.
 func (s successors) Owner(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
-	return asPeer(s.cluster.owners.Successor(ctx, routingKeyOf(j), tried))
+	return asPeer(s.cluster.owners.Successor(ctx, s.cluster.routingKeyOf(j), tried))
 }
 
 // copyRecipient returns the node that gets the copy of a finished job. Unlike Owner, it leaves the assignments in Valkey
 // unchanged: a peer that rejects copies may already have the tenant's unfinished work.
 func (s successors) copyRecipient(ctx context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
-	return asPeer(s.cluster.owners.Of(ctx, routingKeyOf(j), tried))
+	return asPeer(s.cluster.owners.Of(ctx, s.cluster.routingKeyOf(j), tried))
 }
 
 func asPeer(owner cluster.Owner, err error) (handoff.Peer, bool) {

@@ -4,8 +4,10 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -46,6 +49,16 @@ type Config struct {
 	MaxBodyBytes int64
 	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
 	NonHolders func(job.Key) func(id string) bool
+	// RouteOwners chooses the owners of routes.
+	RouteOwners *routeowner.Table
+	// OwnedTarget returns the target of a route whose calls need one scheduler, and "" for any other name.
+	OwnedTarget func(route string) string
+	// RouteOf returns the name of the route that a stored job belongs to, or "".
+	RouteOf func(*job.Job) string
+	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.
+	Draining, Full func() bool
+	// MemoryLimit is that of the node in bytes, or 0 if it has none.
+	MemoryLimit int64
 	// Dial and MaxIdleConns configure the connections to peers.
 	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	MaxIdleConns int
@@ -82,14 +95,29 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c.owners = cluster.NewOwners(cluster.OwnersConfig{
-		View: c.source.view, Placement: c.source.placement, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
+		View: c.source.view, Placement: placement{c}, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
 	})
 	c.sharers = cluster.NewSharers(cluster.SharersConfig{Owners: c.owners, Learning: c.source.propagation, Registerer: cfg.Registerer})
+	maxWaiting, maxWaitingBytes := waitingLimits(cfg.MemoryLimit)
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{
+		MaxWaiting: maxWaiting, MaxWaitingBytes: maxWaitingBytes,
 		Owners: c.owners, Transport: c.transport(), Unsent: outbound.Unsent, Seal: c.signer,
 		AnswerTimeout: responseTimeout(cfg.DirectTimeout), Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	return c, nil
+}
+
+// waitingLimits returns how many forwarded requests may wait for a member, and how many bytes of bodies for all members. The calls of
+// routes may use half, which gives their bodies the same part of the memory as on the owner.
+func waitingLimits(memoryLimit int64) (requests int, bytes int64) {
+	const (
+		minBytes     = 64 << 20
+		requestBytes = 64 << 10 // two connections with their buffers and goroutines
+		// Each request holds a local port. Half of maxRequests is a target's default backlog limit.
+		minRequests, maxRequests = 2048, 20_000
+	)
+	bytes = max(cmp.Or(memoryLimit, math.MaxInt64)/4, minBytes)
+	return int(min(max(bytes/requestBytes, minRequests), maxRequests)), bytes
 }
 
 // responseTimeout is how long a forwarded request waits for the owner's response headers. It is 10 s, plus the time by which

@@ -30,9 +30,9 @@ type source struct {
 	propagation time.Duration
 
 	// Only the Valkey provider sets the fields below.
-	placement cluster.Placement     // stored tenant assignments, which take precedence over the hash ranking
-	failures  func() int64          // counts failed Valkey commands
-	assent    func() cluster.Assent // the response to a peer that cannot reach Valkey
+	assignments *valkey.View          // stored tenant assignments, which take precedence over the hash ranking
+	failures    func() int64          // counts failed Valkey commands
+	assent      func() cluster.Assent // the response to a peer that cannot reach Valkey
 }
 
 // Static returns the provider for a fixed member list.
@@ -75,7 +75,7 @@ func Valkey(c valkey.Config, connection link.Config) Provider {
 			return view.Run(ctx)
 		}
 		return source{
-			view: view, run: run, placement: view, failures: view.Failures, assent: view.Assent,
+			view: view, run: run, assignments: view, failures: view.Failures, assent: view.Assent,
 			propagation: 2 * c.Heartbeat, // allows for one lost heartbeat
 		}, nil
 	}

@@ -26,8 +26,8 @@ func routingKey(k job.Key) string {
 }
 
 // routingKeyOf returns the key that selects the owner of a stored job.
-func routingKeyOf(j *job.Job) string {
-	return cmp.Or(j.Request.RecordOwner, routingKey(j.Request.Key()))
+func (c *Cluster) routingKeyOf(j *job.Job) string {
+	return cmp.Or(c.routeKey(c.cfg.RouteOf(j)), j.Request.RecordOwner, routingKey(j.Request.Key()))
 }
 
 // Owner returns the node to which ToOwner would forward a job with the user's own idempotency scope.
@@ -46,7 +46,7 @@ func (c *Cluster) Owner(ctx context.Context, userID string) (api.Owner, error) {
 // OwnerOfJob returns the ID of the member that owns a job's tenant, other than those in skip. Its errors are those of
 // cluster.Owners.Of.
 func (c *Cluster) OwnerOfJob(ctx context.Context, j *job.Job, skip []string) (string, error) {
-	o, err := c.owners.Of(ctx, routingKeyOf(j), skip)
+	o, err := c.owners.Of(ctx, c.routingKeyOf(j), skip)
 	return o.ID, err
 }
 

@@ -12,6 +12,8 @@ type Load struct {
 	Down bool `json:"down,omitzero"`
 	// HasKeys is routing.Route.HasKeys. Such a route serves only the calls that may use API keys in their own region.
 	HasKeys bool `json:"keys,omitzero"`
+	// Standby is set if another node of the region owns the route.
+	Standby bool `json:"standby,omitzero"`
 	// Spare is the number of calls that can start now without delaying the region's own.
 	Spare int `json:"spare,omitzero"`
 	// Slots is the number of calls that are in flight or can start now.

@@ -1,0 +1,84 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+)
+
+// targetPrefix starts the routing key of a target. No user ID contains a NUL.
+const targetPrefix = "target\x00"
+
+// routeKey returns the routing key of all of a route's work, or "" if that is placed by user.
+func (c *Cluster) routeKey(route string) string {
+	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+		return targetPrefix + target
+	}
+	return ""
+}
+
+// ClaimRoute records that this node has got work for a route.
+func (c *Cluster) ClaimRoute(route string) {
+	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+		c.cfg.RouteOwners.Claim(target, time.Now())
+	}
+}
+
+// RouteOwner returns the member that schedules all calls of a route. Its ID is empty if there is no such member.
+func (c *Cluster) RouteOwner(route string) (id string, local bool) {
+	key := c.routeKey(route)
+	if key == "" {
+		return "", false
+	}
+	o, _ := c.owners.Of(context.Background(), key, nil) // zero after an error
+	return o.ID, o.Local
+}
+
+// OwnedTargets returns the targets whose calls this node schedules and has lately had.
+func (c *Cluster) OwnedTargets() []string {
+	return c.cfg.RouteOwners.Owned(func(target string) bool {
+		o, _ := c.owners.Of(context.Background(), targetPrefix+target, nil) // zero after an error
+		return o.Local && c.cfg.RouteOwners.Supported()
+	}, time.Now())
+}
+
+// HasAvailablePeer reports whether another member can take this node's calls.
+func (c *Cluster) HasAvailablePeer() bool {
+	return c.owners.Others() && c.cfg.RouteOwners.AnyAvailable(c.PeerIDs())
+}
+
+// placement is the cluster.Placement of a node. Package routeowner places targets, and the membership provider may place tenants.
+type placement struct{ *Cluster }
+
+func (p placement) Place(ctx context.Context, key string, rank func() []cluster.Member) (cluster.Member, bool) {
+	if target, ok := strings.CutPrefix(key, targetPrefix); ok {
+		pruned := p.owners.Pruned()
+		reachable := slices.DeleteFunc(rank(), func(m cluster.Member) bool { return slices.Contains(pruned, m.ID) })
+		return p.cfg.RouteOwners.Choose(target, reachable)
+	}
+	if p.isAssigned(key) {
+		return p.source.assignments.Place(ctx, key, rank)
+	}
+	return cluster.Member{}, false
+}
+
+func (p placement) Release(ctx context.Context, key, owner string) {
+	if p.isAssigned(key) {
+		p.source.assignments.Release(ctx, key, owner)
+	}
+}
+
+// Doubt invalidates the cached owner of key.
+func (p placement) Doubt(key string) {
+	if p.isAssigned(key) {
+		p.source.assignments.Doubt(key)
+	}
+}
+
+// isAssigned reports whether Valkey stores the owner of key.
+func (p placement) isAssigned(key string) bool {
+	return p.source.assignments != nil && !strings.HasPrefix(key, targetPrefix)
+}

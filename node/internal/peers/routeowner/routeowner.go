@@ -1,0 +1,172 @@
+// Package routeowner chooses the one node of a cluster that schedules all calls to a pool, or to a server with max_concurrent: auto.
+// That node alone sees the target's quotas, slots, prompt caches and waiting users, so nodes share none of that state.
+//
+// A node claims a target when it gets work for it. The owner is the available member with the oldest claim, or the best-ranked one if
+// there is no claim. A target in use therefore stays with its queue, its batches and what its owner has learned, also when a better-ranked
+// node starts. Claims travel with the probes of package keylookup.
+//
+// Nothing depends on there being only one owner: key lookups prevent duplicate jobs, and leases keep the total within the limits.
+package routeowner
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+)
+
+// claimTTL is how long an owner's claim outlasts its work. Providers keep a cached prompt for about as long.
+const claimTTL = 5 * time.Minute
+
+// Report is a node's state, as it sends it to its peers.
+type Report struct {
+	// Unavailable means that the node is draining, or has no memory or disk space for more calls.
+	Unavailable bool `json:"unavailable,omitempty"`
+	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
+	Claims map[string]int64 `json:"claims,omitempty"`
+}
+
+// Config configures a Table.
+type Config struct {
+	SelfID string
+	// Unavailable returns this node's Report.Unavailable.
+	Unavailable func() bool
+	// HasWork reports whether this node has unfinished jobs for a target.
+	HasWork func(target string) bool
+}
+
+// Table holds the claims of this node and the reports of its peers. It is safe for concurrent use.
+type Table struct {
+	cfg Config
+
+	mu     sync.Mutex         // guards the fields below
+	claims map[string]claim   // by target
+	peers  map[string]*Report // by ID; nil for a node of a release that places all calls by user
+}
+
+type claim struct{ since, usedAt time.Time }
+
+// New returns an empty Table.
+func New(c Config) *Table {
+	return &Table{cfg: c, claims: make(map[string]claim), peers: make(map[string]*Report)}
+}
+
+// Claim records that this node has got work for a target.
+func (t *Table) Claim(target string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c, claimed := t.claims[target]
+	if !claimed {
+		c.since = now
+	}
+	c.usedAt = now
+	t.claims[target] = c
+}
+
+// Owned returns the claimed targets for which isOwner is true. It ends the claim on any other target as soon as the node has no work
+// for it, so that one stray call does not make the node the next owner. The node must call Owned regularly.
+func (t *Table) Owned(isOwner func(target string) bool, now time.Time) (owned []string) {
+	t.mu.Lock()
+	claims := maps.Clone(t.claims)
+	t.mu.Unlock()
+	for target, c := range claims {
+		owns := isOwner(target)
+		switch {
+		case t.cfg.HasWork(target):
+			t.Claim(target, now)
+		case !owns, now.Sub(c.usedAt) >= claimTTL:
+			t.release(target)
+			continue
+		}
+		if owns {
+			owned = append(owned, target)
+		}
+	}
+	return owned
+}
+
+func (t *Table) release(target string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.claims, target)
+}
+
+// Report returns this node's report.
+func (t *Table) Report() *Report {
+	r := &Report{Unavailable: t.cfg.Unavailable(), Claims: make(map[string]int64)}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for target, c := range t.claims {
+		r.Claims[target] = c.since.UnixMilli()
+	}
+	return r
+}
+
+// Observe records the report of a peer. It is nil if the peer has responded without one.
+func (t *Table) Observe(id string, r *Report) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.peers[id] = r
+}
+
+// Forget removes the report of a former member.
+func (t *Table) Forget(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.peers, id)
+}
+
+// Supported reports whether all peers that respond can place calls by their target.
+func (t *Table) Supported() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.peers {
+		if r == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// AnyAvailable reports whether one of the given peers can take calls.
+func (t *Table) AnyAvailable(ids []string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(ids, func(id string) bool { return t.peers[id] == nil || !t.peers[id].Unavailable })
+}
+
+// Choose returns the owner of a target among the ranked members, or false if none is available.
+func (t *Table) Choose(target string, ranked []cluster.Member) (owner cluster.Member, ok bool) {
+	selfAvailable := !t.cfg.Unavailable()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var oldest int64 // the start of the owner's claim, or 0
+	for _, m := range ranked {
+		since, available := t.peerClaim(m.ID, target)
+		if m.ID == t.cfg.SelfID {
+			since, available = t.ownClaim(target), selfAvailable
+		}
+		older := since != 0 && (oldest == 0 || since < oldest)
+		if available && (!ok || older) {
+			owner, oldest, ok = m, since, true
+		}
+	}
+	return owner, ok
+}
+
+// peerClaim returns the start of a peer's claim, or 0. A peer that has not been probed yet counts as available.
+func (t *Table) peerClaim(id, target string) (since int64, available bool) {
+	if r := t.peers[id]; r != nil {
+		return r.Claims[target], !r.Unavailable
+	}
+	return 0, true
+}
+
+func (t *Table) ownClaim(target string) int64 {
+	if c, claimed := t.claims[target]; claimed {
+		return c.since.UnixMilli()
+	}
+	return 0
+}

@@ -1,0 +1,83 @@
+package routeowner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+)
+
+const gpu = "pool://gpu"
+
+func claimedAt(ms int64) *Report { return &Report{Claims: map[string]int64{gpu: ms}} }
+
+func TestChoose(t *testing.T) {
+	ranked := []cluster.Member{{ID: "first"}, {ID: "self"}, {ID: "last"}}
+	away := &Report{Unavailable: true, Claims: map[string]int64{gpu: 1}}
+	for name, c := range map[string]struct {
+		first, last *Report
+		ownClaim    int64
+		full        bool
+		want        string
+	}{
+		"the ranking decides without claims": {want: "first"},
+		"a claim beats the ranking":          {last: claimedAt(5), want: "last"},
+		"the oldest claim wins":              {first: claimedAt(7), ownClaim: 5, last: claimedAt(6), want: "self"},
+		"the ranking breaks a tie":           {first: claimedAt(5), ownClaim: 5, want: "first"},
+		"an unavailable peer is skipped":     {first: away, want: "self"},
+		"a full node skips itself":           {first: away, ownClaim: 5, full: true, want: "last"},
+		"nobody is available":                {first: away, last: away, full: true},
+	} {
+		table := New(Config{SelfID: "self", Unavailable: func() bool { return c.full }})
+		table.Observe("first", c.first)
+		table.Observe("last", c.last)
+		if c.ownClaim != 0 {
+			table.Claim(gpu, time.UnixMilli(c.ownClaim))
+			table.Claim(gpu, time.UnixMilli(100)) // a claim keeps its start
+		}
+		if got, ok := table.Choose(gpu, ranked); got.ID != c.want || ok != (c.want != "") {
+			t.Errorf("%s: got %q, %v; want %q", name, got.ID, ok, c.want)
+		}
+	}
+}
+
+func TestClaimEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		owner, hasWork bool
+		after          time.Duration
+		kept           bool
+	}{
+		"owner in a pause":     {owner: true, after: claimTTL - 1, kept: true},
+		"idle owner":           {owner: true, after: claimTTL},
+		"owner with a batch":   {owner: true, hasWork: true, after: time.Hour, kept: true},
+		"stray call runs":      {hasWork: true, kept: true},
+		"stray call has ended": {},
+	} {
+		table := New(Config{Unavailable: func() bool { return false }, HasWork: func(string) bool { return c.hasWork }})
+		start := time.UnixMilli(1)
+		table.Claim(gpu, start)
+		owned := table.Owned(func(string) bool { return c.owner }, start.Add(c.after))
+		if _, kept := table.Report().Claims[gpu]; kept != c.kept || (len(owned) == 1) != (c.kept && c.owner) {
+			t.Errorf("%s: kept is %v, and the node owns %v", name, kept, owned)
+		}
+	}
+}
+
+func TestSupportNeedsEveryPeerThatResponds(t *testing.T) {
+	table := New(Config{})
+	for _, step := range []struct {
+		name string
+		do   func()
+		want bool
+	}{
+		{"current peer", func() { table.Observe("a", &Report{}) }, true},
+		{"older peer", func() { table.Observe("b", nil) }, false},
+		{"it stops", func() { table.Observe("b", &Report{Unavailable: true}) }, true},
+		{"it returns", func() { table.Observe("b", nil) }, false},
+		{"it leaves", func() { table.Forget("b") }, true},
+	} {
+		if step.do(); table.Supported() != step.want {
+			t.Errorf("%s: want %v", step.name, step.want)
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+)
+
+const (
+	// extendedCallTime is how long calls may take if a peer serves the routes meanwhile, and no shutdown timeout is set.
+	extendedCallTime = 5 * time.Minute
+	// lastHandoffTime is the time after such calls for handing off what they have left.
+	lastHandoffTime = 10 * time.Second
+	// balancerTime is how long a load balancer may take to notice that the node is draining.
+	balancerTime = 10 * time.Second
+	// drainPollInterval is how often a shutdown checks on the work in flight.
+	drainPollInterval = 20 * time.Millisecond
+)
+
+// callDrain is the part of a shutdown that waits for the calls of routes, including async calls and the lines of batches. No other
+// node can continue a response, and a call that is cut is paid for twice.
+type callDrain struct {
+	parts    *parts
+	requests *routes.Requests
+	log      *slog.Logger
+	began    time.Time
+	limit    time.Duration
+	extended bool // limit exceeds the shutdown timeout
+	logCut   sync.Once
+}
+
+// newCallDrain plans the wait for calls. Unless it is extended, it leaves a tenth of the time until workEnd for the last handoff.
+func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *callDrain {
+	d := &callDrain{parts: p, requests: &n.viaRequests, log: n.deps.Logger, began: time.Now()}
+	d.limit = workEnd.Sub(d.began).Round(time.Millisecond)
+	d.extended = grace > 0 && !n.cfg.hasShutdownTimeout() && p.cluster != nil && p.cluster.HasAvailablePeer()
+	switch {
+	case d.extended:
+		d.limit = extendedCallTime
+	case p.hasSuccessors():
+		d.limit -= d.limit / 10
+	}
+	return d
+}
+
+// inProgress returns the least number of calls that this node runs or relays. A call with a waiting client counts in both numbers.
+func (d *callDrain) inProgress() int {
+	running, _ := d.parts.jobRunner.Worker.Running()
+	return max(running, d.requests.Active())
+}
+
+// closeIfIdle rejects new calls if none is in progress, and reports whether that was so.
+func (d *callDrain) closeIfIdle() bool {
+	if d.inProgress() > 0 {
+		return false
+	}
+	d.requests.Close()
+	return d.inProgress() == 0
+}
+
+// await returns when no call is in progress, or their time is up.
+//
+// The node forwards new calls for as long as it has to stay for earlier ones, but only in the first half of that time, so that they
+// can finish too. New calls alone keep it open only for balancerTime, because clients that know no other node never stop calling.
+func (d *callDrain) await() {
+	ctx, cancel := context.WithDeadline(d.parts.superseded, d.began.Add(d.limit))
+	defer cancel()
+	pollUntil(ctx, func() bool {
+		running, _ := d.parts.jobRunner.Worker.Running()
+		elapsed := time.Since(d.began)
+		onlyNewCalls := running == 0 && d.requests.Early() == 0
+		if elapsed >= d.limit/2 || onlyNewCalls && elapsed >= balancerTime {
+			d.requests.Close()
+		}
+		return d.closeIfIdle()
+	})
+}
+
+// handoffContext returns the context for handing off what calls leave. work is that of the shutdown's other work.
+func (d *callDrain) handoffContext(work context.Context, callsEnded <-chan struct{}) (context.Context, context.CancelFunc) {
+	if !d.extended {
+		return context.WithCancel(work)
+	}
+	ctx, cancel := context.WithDeadline(d.parts.superseded, d.began.Add(d.limit+lastHandoffTime))
+	go func() {
+		defer cancel()
+		await(ctx, callsEnded)
+		ctxtime.Sleep(ctx, lastHandoffTime)
+	}()
+	return ctx, cancel
+}
+
+// abort cuts all attempts, and logs how many calls that affects.
+func (d *callDrain) abort() {
+	d.logCut.Do(func() {
+		if calls := d.inProgress(); calls > 0 {
+			d.log.Warn("the shutdown cuts calls in flight; raise AQUIFER_SHUTDOWN_TIMEOUT_SECONDS to let them finish", "calls", calls)
+		}
+	})
+	d.parts.abortAttempts()
+}
+
+// pollUntil waits until done returns true or ctx ends.
+func pollUntil(ctx context.Context, done func() bool) {
+	for !done() {
+		if !ctxtime.Sleep(ctx, drainPollInterval) {
+			return
+		}
+	}
+}
