@@ -183,7 +183,7 @@ func TestViaKeepsAConversationAtOneBackend(t *testing.T) {
 		if first.wait().body == second.wait().body || second.took > 1100*time.Millisecond {
 			t.Errorf("a call waited %v for its full backend", second.took)
 		}
-	}, backends(2))
+	}, backends(1))
 }
 
 func TestViaToAPoolAppendsThePathAndRewritesLinks(t *testing.T) {

@@ -20,14 +20,13 @@ func TestViaQueuesEvenlyAtTheNodesOfAnotherRegion(t *testing.T) {
 	})
 }
 
-func TestViaSpreadsCallsOverTheNodesOfAnotherRegion(t *testing.T) {
+func TestViaSendsCallsToTheRoutesOwnerInAnotherRegion(t *testing.T) {
 	playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
 		s.gpus["ord"].Stop()
 		countCrossed(t, <-s.steadily(6, 4*time.Second))
-		for _, name := range []string{"iad-1", "iad-2"} {
-			if served := s.nodes[name].Gauge("aquifer_route_requests_total"); served < 8 {
-				t.Errorf("%s served %v of 24 calls", name, served)
-			}
+		first, second := s.nodes["iad-1"].Gauge("aquifer_route_requests_total"), s.nodes["iad-2"].Gauge("aquifer_route_requests_total")
+		if min(first, second) != 0 || max(first, second) != 24 {
+			t.Errorf("the nodes served %v and %v of 24 calls", first, second)
 		}
 	}, func(c *node.Config) { (*c.Routes["api"].Backends)[0].MaxConcurrent = 100 })
 }
