@@ -59,7 +59,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	defer cancel()
 	defer context.AfterFunc(p.superseded, t.stopQueues)()
 	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
-	n.viaRequests.Drain(workEnded)
+	calls.begin(workEnded)
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())

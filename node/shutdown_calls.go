@@ -47,6 +47,17 @@ func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *c
 	return d
 }
 
+// begin marks the start of the shutdown. A call that the node can neither run nor forward gets its 503 when workEnded is closed, or at
+// once if a peer can serve its retry.
+func (d *callDrain) begin(workEnded <-chan struct{}) {
+	if c := d.parts.cluster; c != nil && c.HasAvailablePeer() {
+		now := make(chan struct{})
+		close(now)
+		workEnded = now
+	}
+	d.requests.Drain(workEnded)
+}
+
 // inProgress returns the least number of calls that this node runs or relays. A call with a waiting client counts in both numbers.
 func (d *callDrain) inProgress() int {
 	running, _ := d.parts.jobRunner.Worker.Running()

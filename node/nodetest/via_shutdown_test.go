@@ -145,7 +145,9 @@ func TestShutdownEndsAlthoughClientsKeepCalling(t *testing.T) {
 			calls = append(calls, r.startVia())
 		}
 		time.Sleep(2 * time.Second)
-		r.startVia().want(t, 503, "draining")
+		if late := r.startVia().want(t, 503, "draining"); late.took > 100*time.Millisecond {
+			t.Errorf("a call that a peer could serve was held for %v", late.took)
+		}
 		wantAllServed(t, calls)
 		if took := r.node.Left(start); took > 14*time.Second {
 			t.Errorf("the shutdown took %v", took)
