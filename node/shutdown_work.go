@@ -30,7 +30,7 @@ func (n *Node) finishWork(ctx context.Context, p *parts, t *tasks, calls *callDr
 		p.holds.Close()
 		p.handoff.Drain(last, callsEnded, func() bool {
 			calls.abort()
-			n.awaitAttempts(last, p, t.queues.Wait)
+			n.awaitAttempts(last, p, func() { _ = t.queues.Wait() }) // the shutdown reports the error
 			return true
 		})
 	})
@@ -66,7 +66,7 @@ func (p *parts) awaitIdle(ctx context.Context) {
 func (n *Node) handOff(ctx context.Context, p *parts, t *tasks) {
 	t.stopQueues()
 	p.holds.Close()
-	awaitJobs := func() error { p.awaitJobs(ctx, t); return nil }
+	awaitJobs := func() { p.awaitJobs(ctx, t) }
 	var finished bool
 	settled := async(func() { finished = n.awaitAttempts(ctx, p, awaitJobs) })
 	defer func() { <-settled }()
@@ -97,12 +97,12 @@ func (p *parts) awaitJobs(ctx context.Context, t *tasks) {
 
 // awaitAttempts waits until attempts has returned and no stream can still confirm a result. It uses at most half of the time
 // left in ctx. The other half is for handing off the work that these attempts leave. It returns false after a timeout.
-func (n *Node) awaitAttempts(ctx context.Context, p *parts, attempts func() error) bool {
+func (n *Node) awaitAttempts(ctx context.Context, p *parts, attempts func()) bool {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 	defer cancel()
 	for _, s := range []step{
-		{"open attempts", attempts},
+		{"open attempts", func() error { attempts(); return nil }},
 		{"cancellations", func() error { p.canceller.Wait(); return nil }},
 		{"confirmations", func() error { p.completion.Wait(); return nil }},
 	} {
