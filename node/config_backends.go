@@ -27,13 +27,18 @@ type Backend struct {
 	// node finds the limit of any other.
 	MaxConcurrent int  // calls in flight
 	Adaptive      bool // find the limit, up to MaxConcurrent if that is set
+
+	RPM, TPM float64 // requests and tokens a minute, for all models together; 0 means no limit
 }
 
 // forRouting converts r to the type that package routing uses. routeOf converts it back.
 func (r Route) forRouting() routing.Config {
 	c := routing.Config{
 		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor, LocalBatches: r.LocalBatches,
-		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive,
+		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
+	}
+	if r.Users != nil {
+		c.Users = convertValues(*r.Users, func(u UserLimits) routing.UserConfig { return routing.UserConfig(u) })
 	}
 	if r.Backends == nil {
 		return c
@@ -42,7 +47,7 @@ func (r Route) forRouting() routing.Config {
 	for i, b := range *r.Backends {
 		c.Backends[i] = routing.Backend{
 			URL: b.URL, Name: b.Name, Regions: b.Regions, APIKey: routing.Secret(b.APIKey), APIKeyHeader: b.APIKeyHeader,
-			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive,
+			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive, RPM: b.RPM, TPM: b.TPM,
 		}
 	}
 	return c
@@ -51,7 +56,10 @@ func (r Route) forRouting() routing.Config {
 func routeOf(c routing.Config) Route {
 	r := Route{
 		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor, LocalBatches: c.LocalBatches,
-		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive,
+		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
+	}
+	if c.Users != nil {
+		r.Users = new(convertValues(c.Users, func(u routing.UserConfig) UserLimits { return UserLimits(u) }))
 	}
 	if c.Backends == nil {
 		return r
@@ -60,7 +68,7 @@ func routeOf(c routing.Config) Route {
 	for i, b := range c.Backends {
 		backends[i] = Backend{
 			URL: b.URL, Name: b.Name, Regions: b.Regions, APIKey: string(b.APIKey), APIKeyHeader: b.APIKeyHeader,
-			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive,
+			Models: b.Models, SpillAfter: b.SpillAfter, MaxConcurrent: b.MaxConcurrent, Adaptive: b.Adaptive, RPM: b.RPM, TPM: b.TPM,
 		}
 	}
 	r.Backends = &backends

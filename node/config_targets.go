@@ -68,6 +68,19 @@ type Route struct {
 
 	// Backends is the long form of URLs. It is a pointer so that Route is comparable. See docs/guides/backends.md.
 	Backends *[]Backend
+
+	// IsolateUsers, on a route whose backends have API keys, limits a user token to running models and to its own objects.
+	// nil means false, with a warning on a node that has user tokens. See docs/operate/security.md.
+	IsolateUsers *bool
+	// Users holds limits by user ID. The entry "*" applies to each user separately. It is a pointer so that Route is comparable.
+	Users *map[string]UserLimits
+}
+
+// UserLimits holds the limits of one user on a Route. A nil field is inherited from the entry "*", and 0 means no limit.
+type UserLimits struct {
+	MaxConcurrent *int     // calls in flight
+	TPM           *float64 // tokens a minute
+	TokensPerDay  *int64   // tokens in a UTC day
 }
 
 const (

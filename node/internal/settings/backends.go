@@ -30,6 +30,8 @@ type backendBlock struct {
 	Models        modelNames   `yaml:"models"`
 	SpillAfter    *float64     `yaml:"spill_after"`
 	MaxConcurrent *concurrency `yaml:"max_concurrent"`
+	RPM           float64      `yaml:"rpm"`
+	TPM           float64      `yaml:"tpm"`
 }
 
 // backendKeys are the keys of backendBlock, in the order in which error messages list them.
@@ -42,12 +44,15 @@ var backendKeys = []key{
 	{"models", modelsRule, "", nil},
 	{"spill_after", spillAfterRule, "s", normalizeFloat},
 	{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
+	{"rpm", backendRPMRule, "", normalizeFloat},
+	{"tpm", costPerMinuteRule, "", normalizeFloat},
 	{"regions", regionsRule, "", nil},
 }
 
 const (
 	backendsRule    = `a list of 1 to 1000 entries, such as [{url: "https://api.example.com"}]`
 	backendNameRule = "ASCII letters, digits and punctuation, without spaces"
+	backendRPMRule  = "0 for no limit, or " + rpmRule
 	modelsRule      = "a list of model names, or a block with the backend's own name for each"
 	spillAfterRule  = "a duration from 1ms to 1h"
 )
@@ -94,6 +99,7 @@ func (f File) readBackends(entries []backendBlock, path string, r *Report) []rou
 	for i, e := range entries {
 		at, b := backendPath(path, i), &backends[i]
 		*b = routing.Backend{URL: strings.TrimSpace(e.URL), Regions: e.Regions, Name: e.Name, APIKeyHeader: e.APIKeyHeader, Models: e.Models}
+		b.RPM, b.TPM = e.RPM, e.TPM
 		b.APIKey = f.readAPIKey(e, at, r)
 		if b.Name == "" && b.APIKey != "" {
 			b.Name = e.nameAmong(entries)
@@ -174,6 +180,8 @@ func checkBackend(b routing.Backend, path string, r *Report) {
 	checkAPIKey(b, path, r)
 	checkModelsAndSpill(b, path, r)
 	r.Check(b.MaxConcurrent >= 0 && b.MaxConcurrent <= maxMaxConcurrent, path+".max_concurrent", maxConcurrentRule, b.MaxConcurrent)
+	r.Check(b.RPM == 0 || validRPM(b.RPM), path+".rpm", backendRPMRule, b.RPM)
+	r.Check(validBudget(b.TPM), path+".tpm", costPerMinuteRule, b.TPM)
 }
 
 func checkModelsAndSpill(b routing.Backend, path string, r *Report) {
@@ -213,5 +221,7 @@ func formatBackend(b routing.Backend) string {
 	optional(len(models) > 0, "models", "{"+strings.Join(models, ", ")+"}")
 	optional(b.SpillAfter > 0, "spill_after", b.SpillAfter.String())
 	optional(b.MaxConcurrent > 0 || b.Adaptive, "max_concurrent", concurrencyOf(b).String())
+	optional(b.RPM > 0, "rpm", formatFloat(b.RPM))
+	optional(b.TPM > 0, "tpm", formatFloat(b.TPM))
 	return text + "}"
 }

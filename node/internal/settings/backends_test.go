@@ -96,6 +96,8 @@ func TestBrokenBackends(t *testing.T) {
 		{`[{` + a + `}, {` + b + `, spill_after: 0}]`, "", "backends[1].spill_after", "from 1ms to 1h"},
 		{`[{` + a + `}, {` + b + `, spill_after: soon}]`, "", "backends[1].spill_after", "from 1ms to 1h"},
 		{`[{` + a + `, spill_after: 5s}]`, "", "backends", "at least one backend must have no spill_after"},
+		{`[{` + a + `, rpm: -1}]`, "", "backends[0].rpm", "0 for no limit"},
+		{`[{` + a + `, tpm: many}]`, "", "backends[0].tpm", "0 for no limit"},
 		{`[{` + a + `, max_concurrent: 0}]`, "", "backends[0].max_concurrent", `"auto"`},
 		{`[{` + a + `, max_concurrent: many}]`, "", "backends[0].max_concurrent", `"auto"`},
 	} {

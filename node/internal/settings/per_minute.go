@@ -25,7 +25,7 @@ func (b *block) expandPerMinute(path string, r *Report) {
 	case rpm == nil || r.Has(path+".rpm"):
 	case b.RPS != nil:
 		r.AddError(path, errors.New("rpm and rps set the same limit; remove one"))
-	case *rpm/60 >= minRPS && *rpm/60 <= maxRPS:
+	case validRPM(*rpm):
 		b.RPS = new(*rpm / 60)
 	default:
 		r.Reject(path+".rpm", rpmRule, *rpm)
@@ -43,3 +43,5 @@ func (b *block) expandPerMinute(path string, r *Report) {
 	}
 	b.RPM, b.TPM = nil, nil
 }
+
+func validRPM(rpm float64) bool { return rpm/60 >= minRPS && rpm/60 <= maxRPS }

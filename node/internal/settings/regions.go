@@ -42,7 +42,8 @@ func (f File) checkRegions(b routing.Backend, path string, r *Report) {
 	if !f.HasRegions {
 		r.AddError(path+".regions", errors.New("the node has no regions; set AQUIFER_REGION and AQUIFER_REGIONS, or remove the entry"))
 	}
-	if b.URL != "" || b.Name != "" || b.APIKey != "" || b.APIKeyHeader != "" || b.MaxConcurrent != 0 || b.Adaptive {
+	hasLimits := b.MaxConcurrent != 0 || b.Adaptive || b.RPM != 0 || b.TPM != 0
+	if b.URL != "" || b.Name != "" || b.APIKey != "" || b.APIKeyHeader != "" || hasLimits {
 		r.AddError(path, errors.New("an entry with regions takes only spill_after and models, because each region has its own backends"))
 	}
 	checkModelsAndSpill(b, path, r)

@@ -19,15 +19,17 @@ import (
 
 // routeBlock is one entry under routes in the YAML file.
 type routeBlock struct {
-	URL       string         `yaml:"url"`
-	URLs      []string       `yaml:"urls"`
-	Backends  []backendBlock `yaml:"backends"`
-	Pool      string         `yaml:"pool"`
-	MaxWait   *int64         `yaml:"max_wait"`
-	MaxBody   *int64         `yaml:"max_body"`
-	ResumeFor int64          `yaml:"resume_for"`
-	Batches   string         `yaml:"batches"`
-	block     `yaml:",inline"`
+	URL          string               `yaml:"url"`
+	URLs         []string             `yaml:"urls"`
+	Backends     []backendBlock       `yaml:"backends"`
+	Pool         string               `yaml:"pool"`
+	MaxWait      *int64               `yaml:"max_wait"`
+	MaxBody      *int64               `yaml:"max_body"`
+	ResumeFor    int64                `yaml:"resume_for"`
+	Batches      string               `yaml:"batches"`
+	IsolateUsers *bool                `yaml:"isolate_users"`
+	Users        map[string]userBlock `yaml:"users"`
+	block        `yaml:",inline"`
 }
 
 // routeKeys are the keys of routeBlock that a block does not have, in the order in which error messages list them.
@@ -40,6 +42,8 @@ var routeKeys = []key{
 	{"max_body", maxBodyRule, "bytes", normalizeWhole},
 	{"resume_for", resumeForRule, "s", normalizeWhole},
 	{"batches", batchesRule, "", normalizeWord},
+	{"isolate_users", boolRule, "", normalizeBool},
+	{"users", usersRule, "", nil},
 }
 
 // The bounds of the values, each with its rule.
@@ -72,6 +76,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		path := "routes." + RedactURL(name)
 		route := routing.Config{URL: strings.TrimSpace(b.URL), URLs: strings.Join(b.URLs, " "), Pool: b.Pool}
 		route.Backends = f.readBackends(b.Backends, path, r)
+		route.IsolateUsers, route.Users = b.IsolateUsers, readUsers(b.Users)
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))
 		} else {
@@ -119,6 +124,7 @@ func (f File) checkRoute(name string, route routing.Config, path string, r *Repo
 	r.Check(route.MaxWait >= 0 && route.MaxWait <= maxMaxWait, path+".max_wait", maxWaitRule, route.MaxWait.Seconds())
 	r.Check(route.ResumeFor >= 0 && route.ResumeFor <= maxMaxWait, path+".resume_for", resumeForRule, route.ResumeFor.Seconds())
 	r.Check(route.MaxBodyBytes >= 0 && route.MaxBodyBytes <= maxRouteBody, path+".max_body", maxBodyRule, route.MaxBodyBytes)
+	checkUsers(route.Users, path, r)
 }
 
 func countTrue(conditions ...bool) (n int) {
@@ -158,6 +164,12 @@ func (f File) printRoutes(b *strings.Builder) {
 		}
 		if r.LocalBatches {
 			b.WriteString(", batches: " + batchesLocal)
+		}
+		if r.IsolateUsers != nil {
+			fmt.Fprintf(b, ", isolate_users: %t", *r.IsolateUsers)
+		}
+		if len(r.Users) > 0 {
+			b.WriteString(", users: " + formatUsers(r))
 		}
 		b.WriteString("}\n")
 	}

@@ -151,20 +151,22 @@ func (s location) routeRule(depth int) string {
 	case depth == 2:
 		return `a block of url and optional limits, such as {url: "https://api.example.com"}`
 	case strings.HasPrefix(s.path[2], "backends["):
-		return s.backendRule(depth)
+		return s.entryRule(backendKeys, s.path[3:depth])
+	case s.path[2] == "users" && depth > 3:
+		return s.entryRule(userKeys, s.path[4:depth])
 	}
 	return cmp.Or(findKey(routeKeys, s.path[2]).rule, s.keyRule(depth))
 }
 
-// backendRule is rule for an entry under backends.
-func (s location) backendRule(depth int) string {
+// entryRule is rule for an entry under backends or users. within holds the enclosing keys inside the entry.
+func (s location) entryRule(keys []key, within []string) string {
 	switch {
-	case depth == 3 && s.name:
-		return "one of " + strings.Join(keyNames(backendKeys), ", ")
-	case depth == 3:
-		return "a block of " + strings.Join(keyNames(backendKeys), ", ")
+	case len(within) > 0:
+		return findKey(keys, within[0]).rule
+	case s.name:
+		return "one of " + strings.Join(keyNames(keys), ", ")
 	}
-	return findKey(backendKeys, s.path[3]).rule
+	return "a block of " + strings.Join(keyNames(keys), ", ")
 }
 
 // keyRule is rule for the value of a key in a block.

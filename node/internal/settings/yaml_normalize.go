@@ -35,6 +35,11 @@ func normalizeBlock(b *yaml.Node, keys []key, path string, r *Report) {
 		if name.Value == "backends" {
 			normalizeBackends(value, path, r)
 		}
+		if name.Value == "users" {
+			for id, limits := range entriesOf(value) {
+				normalizeBlock(limits, userKeys, userPath(path, id.Value), r)
+			}
+		}
 		if name.Value == "weights" {
 			for _, weight := range entriesOf(value) {
 				normalizeFloat(weight, "")

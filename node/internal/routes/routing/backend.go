@@ -45,6 +45,8 @@ type Backend struct {
 	// MaxConcurrent limits the calls in flight, unless it is 0. With Adaptive, the node finds the limit, up to MaxConcurrent.
 	MaxConcurrent int
 	Adaptive      bool
+	// RPM and TPM limit the requests and the tokens a minute, for all models together, unless they are 0.
+	RPM, TPM float64
 }
 
 // BaseURL returns the Backend.URL for a configured URL, and reports whether that has DNSPrefix.

@@ -29,6 +29,8 @@ type Config struct {
 	Backends      []Backend
 	MaxConcurrent int
 	Adaptive      bool
+	IsolateUsers  *bool
+	Users         map[string]UserConfig
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
@@ -60,6 +62,9 @@ func (r *Route) useKeysOf(backends []Backend) {
 	r.HasKeys = slices.ContainsFunc(backends, func(b Backend) bool { return b.APIKey != "" })
 	r.keyHeaders = keyHeadersOf(backends)
 }
+
+// Isolates reports whether isolate_users is true.
+func (r *Route) Isolates() bool { return r.IsolateUsers != nil && *r.IsolateUsers }
 
 // HasRegions reports whether the route lists other regions among its backends.
 func (r *Route) HasRegions() bool {
