@@ -267,7 +267,7 @@ func (n *Node) addPipeline(p *parts) error {
 	p.jobRunner = n.newJobRunner(p)
 	p.jobs = n.newQueue(p, queue.Config{
 		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.policy.Held, Pools: p.pools,
-		Prompts: &p.prompts, Draining: n.draining.Load,
+		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Draining: n.draining.Load,
 	})
 	p.scheduler = agenda.New(agenda.Config{
 		Store: p.store, Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Reserve: p.jobs.Reserve, Sweep: sweepInterval, Logger: n.deps.Logger,

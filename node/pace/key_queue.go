@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // apiKey is a quota's owner at a metered target, with the flows that wait for it. Its quota.State decides when they may start.
@@ -25,7 +26,8 @@ type apiKey[T any] struct {
 	virtual float64 // virtual time among the key's flows
 	parks   uint64  // sequence number that breaks ties
 
-	awaitsBackend bool // the key is in meter.awaitBackend
+	reason        waitreason.Reason // why a job of the key last had to wait
+	awaitsBackend bool              // the key is in meter.awaitBackend
 	// delayed is the latest job that has waited for a backend. It stands for the others in a forecast.
 	delayed quota.Pooled
 }
@@ -99,6 +101,7 @@ func (t *Target[T]) useKey(f *Flow[T], k *apiKey[T]) {
 func (t *Target[T]) holdForKey(f *Flow[T], wait time.Duration, now time.Time) {
 	t.share.pop()
 	k := f.meter.key
+	f.Waits.Record(k.reason, now)
 	if k.head == nil {
 		k.head = f
 		t.meter.busyKeys++

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // meter is the state that Settings.Metering needs. A Target has none until it is metered or Observe is called.
@@ -83,10 +84,14 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
 	behindHead := k.head != f && !k.admits(p, now)
 	if wait := k.Wait(&d, t.ramp(), now); wait > 0 || behindHead && p.Pooled == nil {
+		if wait > 0 {
+			k.reason = t.keyReason(k, &d, now)
+		}
 		t.holdForKey(f, wait, now)
 		return s, 0, false
 	}
 	if wait := t.meter.starts.wait(t.costRate(), Slack, now); wait > 0 {
+		t.recordWait(waitreason.Cost, now)
 		return s, wait, false
 	}
 	if p.Pooled != nil {
@@ -107,6 +112,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	s = t.Start(c.cost, more && !contended, now)
 	s.charge = c
 	if contended {
+		f.Waits.Record(k.reason, now)
 		t.park(f)
 	}
 	t.leaveKey(f)

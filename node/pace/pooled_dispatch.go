@@ -16,7 +16,7 @@ func (t *Target[T]) reserveBackend(f *Flow[T], p *Price, d quota.Demand, now tim
 	if ok {
 		return true
 	}
-	k.delayed = p.Pooled
+	k.delayed, k.reason = p.Pooled, backendReason(p, d)
 	t.holdForKey(f, recheck, now)
 	t.wakeIfParked(f, recheck, now)
 	if !k.awaitsBackend {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // Target decides when a target gets its next dispatch and which flow gets it. It combines a Budget with a fair queue. A flow
@@ -14,6 +15,9 @@ import (
 // Next returns nil, nothing changes until the returned wait has passed or Add or Done is called. A Target is not safe for
 // concurrent use.
 type Target[T any] struct {
+	// Waits records what delays all flows. The caller adds the reasons for which it does not call Next.
+	Waits waitreason.Log
+
 	budget  Budget
 	share   Share[T]
 	timers  timerHeap[T]
@@ -70,20 +74,25 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
 		wait, ok := t.budget.Wait(now)
 		if !ok {
+			t.recordWait(waitreason.Concurrency, now)
 			return nil, Wait{Reason: WaitConcurrency}
 		}
 		if wait > 0 {
+			t.recordWait(waitreason.Rate, now)
 			return nil, Wait{wait, WaitRate}
 		}
 		switch delay := f.wait(now); {
 		case delay.For > 0:
+			f.Waits.Record(f.ownReason(), now)
 			t.delay(f, now.Add(delay.For))
 		case t.backgroundFull(f):
+			f.Waits.Record(waitreason.Concurrency, now)
 			t.holdBackground(f, now)
 		default:
 			return f, Wait{}
 		}
 	}
+	t.recordWait(waitreason.None, now)
 	return nil, t.nextTimer(now)
 }
 
@@ -120,6 +129,7 @@ func (t *Target[T]) fireTimers(now time.Time) {
 		hasWork := f.delayed
 		t.timers.remove(f)
 		if hasWork {
+			f.Waits.Record(waitreason.None, now)
 			t.share.Add(f)
 			continue
 		}
@@ -141,6 +151,7 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	}
 	s.charged = cost * t.usage(time.Duration(took))
 	t.share.Serve(s.charged, f.weight(), more)
+	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
 	t.beginFlow(f, now)
 	f.throttle.take(now)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // Flow is one tenant's fair-queueing state at a target. It belongs to at most one Share or Target, and must not be copied while
@@ -13,6 +14,8 @@ type Flow[T any] struct {
 	Lane T
 	// Weight is the flow's share of the target relative to other flows; 0 means 1.
 	Weight float64
+	// Waits records what delays this flow alone. A dispatch ends the latest reason.
+	Waits waitreason.Log
 	// Background marks work that no client waits for, and that must leave room at the target. Set it before the first Add.
 	Background bool
 

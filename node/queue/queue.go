@@ -13,6 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -32,6 +33,8 @@ type Config struct {
 	// Paused reports whether sending to a host is paused. The queue calls it together with Settings. If it is nil, no host is
 	// paused.
 	Paused func(host string) bool
+	// PauseReason, unless nil, names the cause of a pause. Locks are held.
+	PauseReason func(host string) waitreason.Reason
 	// Draining, unless nil, reports whether the node is shutting down, which is final. No line of a batch starts then.
 	Draining func() bool
 	// CountTenants makes the queue track each tenant's backlog across all targets.

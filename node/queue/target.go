@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -118,6 +119,7 @@ func (t *target) schedule(now time.Time) {
 	t.flushDelayed(now)
 	r := t.q.run.Load()
 	if r == nil || t.paused {
+		t.pace.Waits.Record(t.stopReason(), now)
 		return
 	}
 	t.checkHolds(now)
@@ -146,6 +148,7 @@ func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], 
 	p := l.window[0]
 	l.remove(p)
 	l.countPass()
+	p.heldMS = uint16(min(p.prompt.HeldFor(now).Milliseconds(), math.MaxUint16))
 	slot = t.pace.Lend(slot, l.flow(), now)
 	t.q.counts.started()
 	t.q.counts.metrics.wait.Observe(p.waited(now).Seconds())

@@ -1,0 +1,59 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// WaitReason returns what delays a queued job now, and what has delayed it the longest since the given time. The job's Runner may
+// call it until it sends the request.
+func (q *Queue) WaitReason(lane job.Lane, id job.ID, since time.Time) (current, longest waitreason.Reason) {
+	t := q.find(lane.Target)
+	if t == nil {
+		return waitreason.None, waitreason.None
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l, now := t.findQueue(lane.Tenant), time.Now()
+	if l == nil {
+		return waitreason.None, waitreason.None
+	}
+	current, longest = t.currentReason(l), waitreason.Since(t.pace.Waits, l.flow().Waits, since, now)
+	if t.isHeld(id) && !t.paused {
+		current = waitreason.PromptCache
+	}
+	if p := t.present[id]; p != nil && p.heldFor(now) > now.Sub(since)/2 {
+		longest = waitreason.PromptCache
+	}
+	return current, longest
+}
+
+// heldFor returns how long a call has waited for the prompt cache. The prompt of a running call belongs to its Runner.
+func (p *Place) heldFor(now time.Time) time.Duration {
+	if p.state == running {
+		return time.Duration(p.heldMS) * time.Millisecond
+	}
+	return p.prompt.HeldFor(now)
+}
+
+// currentReason returns what delays the jobs of a tenant queue now.
+func (t *target) currentReason(l *tenantQueue) waitreason.Reason {
+	if t.q.run.Load() == nil {
+		return t.stopReason()
+	}
+	return waitreason.Current(t.pace.Waits, l.flow().Waits)
+}
+
+// stopReason returns why a target that is paused, or whose queue does not run, starts no job.
+func (t *target) stopReason() waitreason.Reason {
+	switch {
+	case !t.paused:
+		return waitreason.NotReady
+	case t.q.cfg.PauseReason == nil:
+		return waitreason.Paused
+	default:
+		return t.q.cfg.PauseReason(t.host)
+	}
+}
