@@ -40,6 +40,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
+	"github.com/aquifer-fleet/aquifer/node/internal/usage"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -99,6 +100,7 @@ type parts struct {
 	hub          *events.Hub
 	gate         *admit.Gate
 	metrics      *jobmetrics.Recorder
+	ledger       *usage.Ledger
 	holds        *handoff.Holds // nil without handoff
 	payloads     *payload.Holder
 	prompts      placement.Prompts
@@ -195,6 +197,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addPools,
 		func(p *parts) error { return n.addSharedIdempotency(ctx, p) },
 		n.addDelays,
+		func(p *parts) error { return n.addLedger(ctx, p) },
 		n.addPipeline,
 		n.addGauges,
 		n.addBackendsNeeded,
@@ -202,6 +205,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addCluster,
 		(*parts).traceForwards,
 		n.addHandoff,
+		n.addUsageReport,
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,
 		n.addDrainMode,
@@ -366,7 +370,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 	if p.tracer != nil {
 		c.Tracer = p.tracer
 	}
-	c.Finished = p.jobFinished
+	c.Calls, c.Finished = n.newCallRecorder(p), p.jobFinished
 	if o := n.observer(); o != nil {
 		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { p.jobFinished(s); o.ended(s) }
 	}

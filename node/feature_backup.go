@@ -24,6 +24,7 @@ func (n *Node) addBackup(p *parts) {
 	h := &backup.Handler{
 		FS: n.deps.FS, Dir: n.dataPath("backup-staging"), NodeID: n.cfg.NodeID, Shutdown: shutdown, Logger: n.deps.Logger,
 		Checkpoint: func(ctx context.Context, dir string) error {
+			p.ledger.SaveBy(ctx, time.Now().Add(usageFlushTime))
 			// A job that has expired since the last sweep is still a live record to the store.
 			_, err := p.store.Expire(ctx, time.Now(), math.MaxInt)
 			if err == nil {

@@ -67,14 +67,14 @@ func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answ
 	series.Attempted(&d.attempt)
 	w.logEnded(ctx, s.Job, &d.attempt)
 	if w.Ending.traces(s.Job) {
-		w.Ending.Tracer.AttemptEnded(*s, d.attempt, out.StartedAt)
+		w.traceAttempt(run, d.attempt)
 	}
 	tried := Answer{Outcome: *out, Attempt: s.State.Tried, Tried: true}
 	if d.end == nil {
 		*answer = tried
 		return w.scheduleRetry(ctx, t.Entry, *s, &d, answer)
 	}
-	f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series}
+	f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series, request: run.request}
 	v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })
 	*answer = tried // only now, because the response is not the job's result if the step panics
 	answer.Recorded = v == queue.Ended

@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/alarm"
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -61,7 +62,9 @@ type EndingConfig struct {
 	Tracer Tracer
 	// Metrics counts attempts and finished jobs by target. It may be nil.
 	Metrics *jobmetrics.Recorder
-	Logger  *slog.Logger
+	// Calls records the calls of named routes. It may be nil.
+	Calls  *calls.Recorder
+	Logger *slog.Logger
 }
 
 // Ending handles job completion. It stores the result and the pending webhook delivery in one write, and then notifies the
@@ -101,7 +104,8 @@ type Final struct {
 	// Unconfirmed sends the webhook even if a stream receives the result.
 	Unconfirmed bool
 
-	series *jobmetrics.Target // the metrics of the job's target, if the caller has already looked them up
+	series  *jobmetrics.Target // the metrics of the job's target, if the caller has already looked them up
+	request calls.Request      // the last request of a route's call, if that has ended the job
 }
 
 // End finishes a job and returns when that is recorded. It returns store.ErrStale if the job had already finished. After any other
@@ -170,6 +174,7 @@ func (e *Ending) recorded(ctx context.Context, f Final, s job.Snapshot) {
 	if e.traces(f.Job) {
 		e.Tracer.JobEnded(s, f.End.Last != nil)
 	}
+	e.Calls.Finished(ctx, f.Job, &f.End, &f.request)
 	if e.Finished != nil {
 		e.Finished(s)
 	}

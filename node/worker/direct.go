@@ -39,7 +39,7 @@ func (m directMode) openSink(j *job.Job) (*sink.Attempt, string) {
 
 func (m directMode) request(run *jobRun) {
 	ctx := run.sink.Begin(run, m.rules(run, run.Snapshot, run.call.Timeout))
-	m.w.do(ctx, run, false)
+	m.w.do(ctx, run)
 	out, sig := &run.outcome, &run.signal
 	if out.Class == job.Timeout && out.MaybeExecuted && !run.Job.Request.Idempotent() {
 		run.sink.Expire() // The request is slow, also if the job's own timeout was the shorter one.

@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -39,6 +40,7 @@ type runState struct {
 	outcome dispatch.Outcome
 	signal  pace.Signal
 	usage   pace.Usage
+	request calls.Request
 	stalled bool // the pool has ended the request, because its member had stalled
 }
 

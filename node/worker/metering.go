@@ -5,19 +5,20 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // do sends the run's call, and sets the run's outcome, signal and usage. At a metered target, it also passes the response's rate-limit
-// headers to the queue as soon as they arrive, and adds the token usage to the signal if the queue needs it. With countTokens, do reads
-// the usage at any target. It also measures the response for the adaptive concurrency limit of a target or a pool member.
-func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
+// headers to the queue as soon as they arrive, and adds the token usage to the signal if the queue needs it. It reads the usage of a
+// route's call at any target. It also measures the response for the adaptive concurrency limit of a target or a pool member.
+func (w *Worker) do(ctx context.Context, run *jobRun) {
 	t, c, out, sig := run.turn, &run.call, &run.outcome, &run.signal
-	run.usage = pace.Usage{}
+	run.usage, run.request = pace.Usage{}, calls.Request{}
 	_, pooled := job.PoolOfTarget(t.Entry.Lane.Target)
 	measured := pooled || t.Adaptive()
-	readUsage := countTokens || measured
+	readUsage := run.usesTokens() || measured
 	if !t.Metered() && !readUsage {
 		*out, *sig = w.Sender.Do(ctx, *c)
 		return
@@ -53,8 +54,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
 		*sig, seen.body = pace.Signal{Failed: true}, nil
 	}
 	if seen.body != nil && out.Status < http.StatusBadRequest { // a rejection inside a 200 has used no tokens
-		u, ok := seen.body.Usage()
-		run.usage = pace.Usage{Input: u.Input, Output: u.Output, CacheRead: seen.body.CacheRead(), Reported: ok, Partial: !seen.body.Ended()}
+		run.readUsage(seen.body)
 		out.Silent = out.Class != "" && seen.body.Opening()
 	}
 	if cache != nil {
@@ -67,4 +67,35 @@ func (w *Worker) do(ctx context.Context, run *jobRun, countTokens bool) {
 		sig.Tenant = t.Entry.Lane.Tenant.Name().Owner
 		describeWork(sig, out, run.usage, seen.stream)
 	}
+}
+
+// usesTokens reports whether the job is a route's call that may use tokens. Reading a stored response reports usage but uses none.
+func (r *jobRun) usesTokens() bool {
+	call := r.Job.Request.Call
+	return call != nil && call.InputTokens > 0
+}
+
+// readUsage takes the tokens from the body of a successful response.
+func (r *jobRun) readUsage(body *llm.Reader) {
+	u, ok := body.Usage()
+	r.usage = pace.Usage{Input: u.Input, Output: u.Output, CacheRead: body.CacheRead(), Reported: ok, Partial: !body.Ended()}
+	if r.usesTokens() {
+		runsModel := r.call.Inference && llm.HoldsResult(r.outcome.Status)
+		r.request = calls.Measure(r.Job.Request.Call, body, r.outcome.StartedAt, runsModel)
+	}
+}
+
+// recordRequest counts the tokens of the run's latest request. The run still holds its permit, so that a user's daily limit sees
+// either the estimate or the tokens.
+func (w *Worker) recordRequest(run *jobRun) {
+	out := &run.outcome
+	abandoned := out.Status == 0 && out.MaybeExecuted && (out.Canceled() || out.Class == job.Timeout)
+	if abandoned && !run.stalled && run.call.Inference && run.usesTokens() {
+		run.request = calls.Abandoned(run.Job.Request.Call)
+	}
+	run.request.ErrorInBody = out.ErrorInBody
+	if run.member != nil {
+		run.request.Backend = run.member.ID
+	}
+	w.Ending.Calls.RequestEnded(run.Job, &run.request)
 }

@@ -64,7 +64,7 @@ func (m queuedMode) openSink(j *job.Job) (*sink.Attempt, string) {
 
 func (m queuedMode) request(run *jobRun) {
 	run.call.KeepWhole = run.sink != nil // the job's events carry the whole body
-	m.w.do(run, run, false)
+	m.w.do(run, run)
 	run.signal.Repeated = run.repeats()
 }
 

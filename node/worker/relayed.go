@@ -15,9 +15,7 @@ type relayedMode struct{ queuedMode }
 func (m relayedMode) openSink(j *job.Job) (*sink.Attempt, string) { return m.w.Clients.Begin(j) }
 
 func (m relayedMode) request(run *jobRun) {
-	call := run.Job.Request.Call
-	countTokens := call != nil && call.InputTokens > 0
-	m.w.do(run, run, countTokens)
+	m.w.do(run, run)
 	run.signal.Repeated = run.repeats()
 }
 

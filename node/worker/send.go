@@ -38,6 +38,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 func (w *Worker) request(run *jobRun) {
 	run.call.Inference = w.runsModel(&run.Job.Request, run.call.URL)
 	run.mode.request(run)
+	w.recordRequest(run)
 	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)
 }
 

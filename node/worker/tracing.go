@@ -3,6 +3,7 @@ package worker
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -18,3 +19,16 @@ type Tracer interface {
 
 // traces reports whether the job's spans are recorded.
 func (e *Ending) traces(j *job.Job) bool { return j.Trace != nil && e.Tracer != nil }
+
+// modelTracer is a Tracer that also describes the model and the tokens of a route's call. url is where the request went.
+type modelTracer interface {
+	ModelAttemptEnded(s job.Snapshot, a job.Attempt, start time.Time, url string, r calls.Request)
+}
+
+func (w *Worker) traceAttempt(run *jobRun, a job.Attempt) {
+	if t, ok := w.Ending.Tracer.(modelTracer); ok && run.call.Inference && run.usesTokens() {
+		t.ModelAttemptEnded(run.Snapshot, a, run.outcome.StartedAt, run.call.URL, run.request)
+		return
+	}
+	w.Ending.Tracer.AttemptEnded(run.Snapshot, a, run.outcome.StartedAt)
+}

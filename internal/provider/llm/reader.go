@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )
@@ -40,7 +41,8 @@ type Reader struct {
 	// OnOutput, unless nil, is called by each Read that finds an event after the opening ones, or a part of a document.
 	OnOutput func(streamed bool)
 
-	body io.ReadCloser
+	body       io.ReadCloser
+	firstToken time.Time
 }
 
 // NewReader wraps the body of a response. The other arguments are those of NewInspector.
@@ -60,12 +62,17 @@ func (r *Reader) Read(p []byte) (int, error) {
 			r.OnOutput(streamed)
 		}
 	}
-	if notify := r.OnFirstToken; notify != nil && r.events.output && r.events.format != Document {
-		r.OnFirstToken = nil
-		notify()
+	if r.firstToken.IsZero() && r.events.output && r.events.format != Document {
+		r.firstToken = time.Now()
+		if r.OnFirstToken != nil {
+			r.OnFirstToken()
+		}
 	}
 	return n, err
 }
+
+// FirstTokenAt returns when the first output of a stream was read, or the zero time.
+func (r *Reader) FirstTokenAt() time.Time { return r.firstToken }
 
 // Close closes the body.
 func (r *Reader) Close() error {
@@ -146,6 +153,9 @@ func (r *Inspector) undecodable() bool { return r.decoder != nil && r.decoder.Er
 
 // Ended reports whether the body was read to its end.
 func (r *Inspector) Ended() bool { return r.ended }
+
+// Whole reports whether a stream has had its last event, or the body has ended without breaking off.
+func (r *Inspector) Whole() bool { return r.events.closed || r.ended && r.events.flaw != brokenOff }
 
 // Opening reports whether the body has had nothing but white space, comments and events that announce a response.
 func (r *Inspector) Opening() bool { return !r.events.begun }

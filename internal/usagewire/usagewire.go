@@ -1,0 +1,67 @@
+// Package usagewire has the JSON and CSV forms of a usage report, for the node, its client and the command line.
+package usagewire
+
+import (
+	"encoding/csv"
+	"io"
+	"strconv"
+	"strings"
+)
+
+// Report is the body of GET /usage.
+type Report struct {
+	Usage []Row `json:"usage"` // sorted by day, user, route and model
+	// MissingNodes lists the members that have not responded. Usage has what they counted until their last contact.
+	MissingNodes []string `json:"missing_nodes"`
+}
+
+// Row describes one user's calls to one model of a route on one day.
+type Row struct {
+	Day    string `json:"day"` // in UTC, such as 2026-01-31
+	UserID string `json:"user_id"`
+	Route  string `json:"route"`
+	Model  string `json:"model"` // "" for calls that name none
+
+	Calls       int64   `json:"calls"`
+	Failures    int64   `json:"failures"`     // a part of Calls
+	WaitSeconds float64 `json:"wait_seconds"` // of all calls together
+
+	InputTokens  int64 `json:"input_tokens"`
+	CachedTokens int64 `json:"cached_tokens"` // a part of InputTokens
+	OutputTokens int64 `json:"output_tokens"`
+	TotalTokens  int64 `json:"total_tokens"`
+	// EstimatedCalls counts the calls whose tokens the node has estimated, because the response did not report them.
+	EstimatedCalls int64 `json:"estimated_calls"`
+
+	// Streams counts the streams that had output. FirstTokenSeconds sums their times from the request to that output.
+	Streams           int64   `json:"streams"`
+	FirstTokenSeconds float64 `json:"first_token_seconds"`
+}
+
+// WriteCSV writes rows under a header with their JSON names.
+func WriteCSV(w io.Writer, rows []Row) error {
+	count := func(n int64) string { return strconv.FormatInt(n, 10) }
+	seconds := func(s float64) string { return strconv.FormatFloat(s, 'f', 3, 64) }
+	out := csv.NewWriter(w) // it keeps the first error
+	_ = out.Write([]string{
+		"day", "user_id", "route", "model", "calls", "failures", "wait_seconds",
+		"input_tokens", "cached_tokens", "output_tokens", "total_tokens", "estimated_calls", "streams", "first_token_seconds",
+	})
+	for _, r := range rows {
+		_ = out.Write([]string{
+			r.Day, asText(r.UserID), asText(r.Route), asText(r.Model), count(r.Calls), count(r.Failures), seconds(r.WaitSeconds),
+			count(r.InputTokens), count(r.CachedTokens), count(r.OutputTokens), count(r.TotalTokens),
+			count(r.EstimatedCalls), count(r.Streams), seconds(r.FirstTokenSeconds),
+		})
+	}
+	out.Flush()
+	return out.Error()
+}
+
+// asText keeps a spreadsheet from running a name that a client has chosen as a formula.
+func asText(name string) string {
+	if strings.IndexAny(name, "=+-@\t\r") == 0 {
+		return "'" + name
+	}
+	return name
+}

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
+	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// usageFlushTime limits the last save and the last exchange of usage, so that a full disk or a hung peer leaves time for the other
+// features to stop.
+const usageFlushTime = time.Second
+
+// addLedger opens the usage ledger.
+func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
+	records, _ := p.local.(store.UsageRecords)
+	if p.ledger, err = usage.Open(ctx, records, n.deps.Logger, time.Now()); err != nil {
+		return fmt.Errorf("read usage: %w", err)
+	}
+	p.register(feature{
+		name: "usage", run: p.ledger.Run,
+		stop: func(deadline time.Time) error {
+			p.ledger.SaveBy(context.Background(), usageDeadline(deadline))
+			return nil
+		},
+	})
+	return nil
+}
+
+// addUsageReport registers GET /usage, and the exchange of usage with the node's peers.
+func (n *Node) addUsageReport(p *parts) error {
+	reporter := &usage.Reporter{Ledger: p.ledger}
+	f := feature{name: "usage report", routes: []mux.Route{{Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, Handler: reporter}}}
+	if p.cluster != nil {
+		syncer := usage.NewSyncer(p.ledger, p.cluster, n.hasRoutes)
+		reporter.Syncer, f.run = syncer, syncer.Run
+		f.routes = append(f.routes, mux.Route{Pattern: "POST " + usage.PeerPath, Access: mux.Peer, Handler: syncer})
+		f.stop = func(deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
+			defer cancel()
+			syncer.Flush(ctx)
+			return nil
+		}
+	}
+	p.register(f)
+	return nil
+}
+
+func usageDeadline(featuresStopped time.Time) time.Time {
+	return time.Now().Add(min(usageFlushTime, time.Until(featuresStopped)/2))
+}
+
+func (n *Node) newCallRecorder(p *parts) *calls.Recorder {
+	c := calls.Config{Ledger: p.ledger, ModelOf: routing.ModelOf, Draining: n.draining.Load, Registerer: n.deps.Registry}
+	if n.cfg.LogCalls {
+		c.Log = n.deps.Logger
+	}
+	return calls.New(c)
+}

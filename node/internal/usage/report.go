@@ -1,0 +1,132 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/usagewire"
+)
+
+const (
+	defaultDays = 30
+	// refreshTimeout is how long a report waits for a peer, whose rows it has anyway except for the latest.
+	refreshTimeout = 2 * time.Second
+	// maxReportRows bounds the memory of a report to about 40 MB. The rows of several days always fit.
+	maxReportRows = 100_000
+)
+
+// Reporter serves GET /usage.
+type Reporter struct {
+	Ledger *Ledger
+	Syncer *Syncer // nil without a cluster
+}
+
+// ServeHTTP implements http.Handler.
+func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q, err := parseQuery(r.URL.RawQuery, time.Now())
+	if err != nil {
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	report := usagewire.Report{Usage: []usagewire.Row{}, MissingNodes: h.refresh(r.Context(), q.from)}
+	for day := q.from; day <= q.to; day++ {
+		totals, err := h.Ledger.Totals(r.Context(), day, q.filter)
+		if err != nil {
+			httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
+			return
+		}
+		if len(report.Usage)+len(totals) > maxReportRows {
+			httpjson.Error(w, http.StatusBadRequest,
+				fmt.Sprintf("a report has at most %d rows, so to must be %s or earlier, got %s", maxReportRows, day-1, q.to))
+			return
+		}
+		for _, t := range totals {
+			report.Usage = append(report.Usage, wireRow(day, t))
+		}
+	}
+	if !q.csv {
+		httpjson.Write(w, http.StatusOK, report)
+		return
+	}
+	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
+	_ = usagewire.WriteCSV(w, report.Usage) // the client has gone
+}
+
+func (h *Reporter) refresh(ctx context.Context, from Day) (missing []string) {
+	missing = []string{}
+	if h.Syncer == nil {
+		return missing
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	return append(missing, h.Syncer.Refresh(ctx, from)...)
+}
+
+func wireRow(day Day, t Total) usagewire.Row {
+	return usagewire.Row{
+		Day: day.String(), UserID: t.User, Route: t.Route, Model: t.Model,
+		Calls: t.Calls, Failures: t.Failures, WaitSeconds: float64(t.WaitMS) / 1000,
+		InputTokens: t.InputTokens, CachedTokens: t.CachedTokens, OutputTokens: t.OutputTokens, TotalTokens: t.Tokens(),
+		EstimatedCalls: t.Estimated, Streams: t.Streams, FirstTokenSeconds: float64(t.FirstTokenMS) / 1000,
+	}
+}
+
+// query holds the parameters of GET /usage.
+type query struct {
+	from, to Day
+	filter   Key
+	csv      bool
+}
+
+func parseQuery(raw string, now time.Time) (q query, _ error) {
+	params, err := url.ParseQuery(raw)
+	if err != nil {
+		return q, fmt.Errorf("the query string must be well-formed: %w", err)
+	}
+	known := []string{"from", "to", "user_id", "route", "model", "format"}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		switch values := params[name]; {
+		case !slices.Contains(known, name):
+			return q, fmt.Errorf("a parameter must be one of %v, got %q", known, name)
+		case len(values) > 1:
+			return q, fmt.Errorf("%s must appear only once, got %q", name, values)
+		case name == "format" && values[0] != "json" && values[0] != "csv":
+			return q, fmt.Errorf("format must be json or csv, got %q", values[0])
+		}
+	}
+	today := DayOf(now)
+	if q.to, err = dayParam(params, "to", today, today); err != nil {
+		return q, err
+	}
+	if q.from, err = dayParam(params, "from", q.to-defaultDays+1, today); err != nil {
+		return q, err
+	}
+	if params.Get("to") != "" && q.from > q.to {
+		return q, fmt.Errorf("from must not be after to, got %s and %s", q.from, q.to)
+	}
+	q.from, q.to = max(q.from, firstKept(now)), min(q.to, today)
+	q.filter = Key{User: params.Get("user_id"), Route: params.Get("route"), Model: params.Get("model")}
+	q.csv = params.Get("format") == "csv"
+	return q, nil
+}
+
+func dayParam(params url.Values, name string, fallback, today Day) (Day, error) {
+	text := params.Get(name)
+	switch text {
+	case "":
+		return fallback, nil
+	case "today":
+		return today, nil
+	}
+	day, err := ParseDay(text)
+	if err != nil {
+		return 0, fmt.Errorf("%s must be today or a date such as %s, got %q", name, today, text)
+	}
+	return day, nil
+}

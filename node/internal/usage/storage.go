@@ -1,0 +1,179 @@
+package usage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+)
+
+// saveInterval bounds the usage that a crash loses.
+const saveInterval = 2 * time.Second
+
+// The store has two kinds of record, both in CBOR. Every later release must read them.
+//
+//	v/DAY                  the day's vector
+//	r/DAY/WRITER/CREATED   a row, with its ID in hexadecimal
+const vectorPrefix = "v/"
+
+func vectorKey(day Day) string { return vectorPrefix + day.String() }
+
+func rowPrefix(day Day) string { return "r/" + day.String() + "/" }
+
+// load fills a new ledger.
+func (l *Ledger) load(ctx context.Context, today Day) error {
+	records, err := l.store.ReadUsage(ctx, vectorPrefix)
+	if err != nil {
+		return err
+	}
+	for key, value := range records {
+		day, err := ParseDay(strings.TrimPrefix(key, vectorPrefix))
+		versions := vector{}
+		if err = errors.Join(err, cbor.Unmarshal(value, &versions)); err != nil {
+			l.corrupt.Raise(ctx, err, "key", key)
+		} else if day < today {
+			l.days[day] = newTable(versions)
+			continue
+		}
+		if err := l.loadRows(ctx, day); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadRows reads a whole day into memory, and derives its vector from the rows.
+func (l *Ledger) loadRows(ctx context.Context, day Day) error {
+	rows, err := l.readRows(ctx, day)
+	t := l.tableOf(day)
+	for _, r := range rows {
+		t.put(r)
+		t.versions[r.ID.Writer] = max(t.versions[r.ID.Writer], r.Version)
+	}
+	return err
+}
+
+// readRows returns the stored rows of a day. It logs and skips those that are unreadable.
+func (l *Ledger) readRows(ctx context.Context, day Day) ([]*row, error) {
+	records, err := l.store.ReadUsage(ctx, rowPrefix(day))
+	rows := make([]*row, 0, len(records))
+	for key, value := range records {
+		r := new(row)
+		if err := cbor.Unmarshal(value, r); err != nil {
+			l.corrupt.Raise(ctx, err, "key", key)
+			continue
+		}
+		rows = append(rows, r)
+	}
+	return rows, err
+}
+
+// Run saves the ledger regularly until ctx ends. After an error, as on a full disk, the next save includes the same rows.
+func (l *Ledger) Run(ctx context.Context) error {
+	for ctxtime.Sleep(ctx, saveInterval) {
+		l.SaveBy(ctx, time.Now().Add(saveInterval))
+	}
+	return nil
+}
+
+// SaveBy is Save with a deadline. It logs an error.
+func (l *Ledger) SaveBy(ctx context.Context, deadline time.Time) {
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if err := l.Save(limited, time.Now()); err != nil && ctx.Err() == nil {
+		l.failed.Raise(ctx, err)
+	}
+}
+
+// Save writes the changed rows, frees the memory of past days, and deletes the days that have expired.
+func (l *Ledger) Save(ctx context.Context, now time.Time) error {
+	l.saving.Lock()
+	defer l.saving.Unlock()
+	changed, expired := l.sweep(now)
+	for _, c := range changed {
+		if err := l.write(ctx, c); err != nil {
+			return err
+		}
+	}
+	for _, day := range expired {
+		if err := l.expire(ctx, day); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unsavedDay is a copy of what the store lacks of one day.
+type unsavedDay struct {
+	day      Day
+	versions vector
+	rows     []row
+}
+
+// sweep returns the work of Save, and drops the rows of past days that are saved.
+func (l *Ledger) sweep(now time.Time) (changed []unsavedDay, expired []Day) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for day, t := range l.days {
+		switch {
+		case day < firstKept(now):
+			expired = append(expired, day)
+		case l.store == nil:
+		case len(t.unsaved) > 0:
+			c := unsavedDay{day: day, versions: maps.Clone(t.versions)}
+			for _, r := range t.unsaved {
+				c.rows = append(c.rows, *r)
+			}
+			changed = append(changed, c)
+		case day < DayOf(now) && len(t.rows) > 0:
+			l.days[day] = newTable(t.versions)
+		}
+	}
+	return changed, expired
+}
+
+func (l *Ledger) write(ctx context.Context, c unsavedDay) error {
+	records := map[string][]byte{vectorKey(c.day): encode(c.versions)}
+	prefix := rowPrefix(c.day)
+	for _, r := range c.rows {
+		records[fmt.Sprintf("%s%x/%x", prefix, r.ID.Writer, r.ID.Created)] = encode(r)
+	}
+	if err := l.store.WriteUsage(ctx, records); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.days[c.day].unsaved, func(id rowID, r *row) bool { return r.Version <= c.versions[id.Writer] })
+	return nil
+}
+
+func (l *Ledger) expire(ctx context.Context, day Day) error {
+	if l.store != nil {
+		records, err := l.store.ReadUsage(ctx, rowPrefix(day))
+		if err != nil {
+			return err
+		}
+		deletions := map[string][]byte{vectorKey(day): nil}
+		for key := range records {
+			deletions[key] = nil
+		}
+		if err := l.store.WriteUsage(ctx, deletions); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.days, day)
+	return nil
+}
+
+func encode(v any) []byte {
+	encoded, _ := cbor.Marshal(v) // this package's types hold only numbers and strings
+	return encoded
+}
