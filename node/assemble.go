@@ -205,6 +205,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addCluster,
 		(*parts).traceForwards,
 		n.addHandoff,
+		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,

@@ -5,6 +5,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -43,4 +45,22 @@ func (n *Node) addBackendsNeeded(p *parts) error {
 	needed := pool.NewNeedGauge(p.pools, p.policy, func(target string) int { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog })
 	p.register(feature{name: "backends needed", run: needed.Run})
 	return n.deps.Registry.Register(needed)
+}
+
+// addBackendPauses registers the pauses of backends. It must be added after the cluster.
+func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
+	cfg := pauses.Config{Pools: p.pools, Store: p.store, Logger: n.deps.Logger}
+	if p.cluster != nil {
+		cfg.Peers = p.cluster
+	}
+	service, err := pauses.Load(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	f := feature{name: "backend pauses", configure: func(c *api.Config) { c.Pauses = service }, run: service.Run}
+	if p.cluster != nil {
+		f.routes = []mux.Route{{Pattern: "POST " + pauses.Path, Access: mux.Peer, Handler: service}}
+	}
+	p.register(f)
+	return nil
 }

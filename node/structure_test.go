@@ -40,7 +40,7 @@ var layers = [][]string{
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
 		"node/internal/usage"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay/sink"},
-	{"node/worker", "node/internal/payload"},
+	{"node/worker", "node/internal/payload", "node/internal/limits/pauses"},
 	{"node/proxy", "node/internal/relay", "node/internal/routes", "node/internal/httpapi/auth", "node/internal/httpapi/transcripts"},
 	{"node/internal/batches", "node/internal/httpapi/batchapi"},
 	{"node/api", "node/adapter"},

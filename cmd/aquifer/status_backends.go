@@ -27,7 +27,7 @@ func printBackends(b *strings.Builder, routes []client.Route) {
 		hidden += max(0, len(backends)-statusRows)
 		for _, backend := range backends[:min(len(backends), statusRows)] {
 			_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", printable(r.Name), formatBackendName(backend),
-				printable(strings.ReplaceAll(backend.Health, "_", " ")), formatBackendLoad(backend.Load), formatHitRate(backend.PromptCache),
+				formatBackendHealth(backend), formatBackendLoad(backend.Load), formatHitRate(backend.PromptCache),
 				formatBackendQuota(backend.Quotas), formatModels(backend.Models))
 		}
 	}
@@ -40,13 +40,23 @@ func printBackends(b *strings.Builder, routes []client.Route) {
 func restingFirst(backends []client.RouteBackend) []client.RouteBackend {
 	var resting, healthy []client.RouteBackend
 	for _, b := range backends {
-		if b.Health == "healthy" {
+		if b.Health == "healthy" && !b.Paused {
 			healthy = append(healthy, b)
 		} else {
 			resting = append(resting, b)
 		}
 	}
 	return append(resting, healthy...)
+}
+
+func formatBackendHealth(b client.RouteBackend) string {
+	switch {
+	case !b.Paused:
+		return printable(strings.ReplaceAll(b.Health, "_", " "))
+	case b.Load != nil && b.Load.InFlight > 0:
+		return "draining"
+	}
+	return "paused"
 }
 
 func formatBackendName(b client.RouteBackend) string {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -16,8 +17,8 @@ import (
 // targetsCommand groups the commands that inspect and override targets.
 type targetsCommand struct {
 	List   targetsListCommand `cmd:"" default:"withargs" help:"List the targets with their backlogs and limits. This is the default subcommand."`
-	Pause  pauseCommand       `cmd:"" help:"Stop sending requests to a host."`
-	Resume resumeCommand      `cmd:"" help:"Send requests to a paused host again."`
+	Pause  pauseCommand       `cmd:"" help:"Stop sending requests to a host or a backend."`
+	Resume resumeCommand      `cmd:"" help:"Send requests to a paused host or backend again."`
 	Limit  limitCommand       `cmd:"" help:"Override a host's rate or concurrency."`
 }
 
@@ -31,22 +32,52 @@ type targetFlags struct {
 type targetsListCommand struct{ targetFlags }
 
 func (c *targetsListCommand) Run(p *process, node *client.Client) error {
-	targets, err := node.Targets(context.Background())
+	list, err := node.ListTargets(context.Background())
 	if err != nil {
 		return c.explain(err)
 	}
-	if len(targets) == 0 && !c.JSON {
+	if len(list.Targets)+len(list.Backends) == 0 && !c.JSON {
 		_, _ = fmt.Fprintln(p.stderr, "no targets yet")
 	}
-	return c.print(p.stdout, targets)
+	if c.JSON { // each line is a target
+		return c.print(p.stdout, list.Targets)
+	}
+	return c.printList(p, list)
+}
+
+// printList prints targets, and then backends.
+func (f targetFlags) printList(p *process, list client.TargetList) error {
+	if len(list.MissingNodes) > 0 {
+		fmt.Fprintf(p.stderr, "aquifer: warning: not confirmed by %s; a node that is down or runs an earlier release "+
+			"follows once it is back or upgraded\n", printable(strings.Join(list.MissingNodes, ", ")))
+	}
+	if err := f.print(p.stdout, list.Targets); err != nil || len(list.Backends) == 0 {
+		return err
+	}
+	if f.JSON {
+		return printJSONLines(p.stdout, list.Backends)
+	}
+	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
+	if len(list.Targets) > 0 {
+		fmt.Fprintln(w)
+	}
+	fmt.Fprintln(w, "ROUTE\tBACKEND\tSTATE\tIN FLIGHT")
+	for _, b := range list.Backends {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\n", printable(b.PoolID), printable(b.Name), printable(b.State), b.InFlight)
+	}
+	return w.Flush()
 }
 
 func (f targetFlags) print(w io.Writer, targets []client.Target) error {
 	if !f.JSON {
 		return printTargets(w, targets)
 	}
-	for _, t := range targets {
-		if err := printJSON(w, t); err != nil {
+	return printJSONLines(w, targets)
+}
+
+func printJSONLines[T any](w io.Writer, items []T) error {
+	for _, item := range items {
+		if err := printJSON(w, item); err != nil {
 			return err
 		}
 	}

@@ -9,27 +9,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// overrideFlags are common to the commands that override a host.
-type overrideFlags struct {
-	Host nonEmpty `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
-	targetFlags
-}
-
-// apply sends an override and prints the host's targets.
-func (f overrideFlags) apply(p *process, remote *client.Client, send func(context.Context, string) ([]client.Target, error)) error {
-	ctx := context.Background()
-	host := resolveRoute(ctx, remote, string(f.Host))
-	targets, err := send(ctx, host)
-	if err != nil {
-		return f.explain(err)
-	}
-	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
-	if len(targets) == 0 || targets[0].Target == "" {
-		_, _ = fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
-	}
-	return f.print(p.stdout, targets)
-}
-
 // resolveRoute returns the host of the route with the given name, or else the name.
 func resolveRoute(ctx context.Context, remote *client.Client, name string) string {
 	routes, _ := remote.Routes(ctx, "") // an earlier release has no GET /routes, and the override's request reports any other error
@@ -44,20 +23,6 @@ func resolveRoute(ctx context.Context, remote *client.Client, name string) strin
 	return name
 }
 
-// pauseCommand stops dispatch to a host.
-type pauseCommand struct{ overrideFlags }
-
-func (c *pauseCommand) Run(p *process, remote *client.Client) error {
-	return c.apply(p, remote, remote.PauseTarget)
-}
-
-// resumeCommand ends a pause.
-type resumeCommand struct{ overrideFlags }
-
-func (c *resumeCommand) Run(p *process, remote *client.Client) error {
-	return c.apply(p, remote, remote.ResumeTarget)
-}
-
 // limitCommand replaces or removes the limit override of a host.
 type limitCommand struct {
 	RPS           *rateFlag      `name:"rps" xor:"rps" placeholder:"RATE" help:"Requests a second, or a rate such as 300/min."`
@@ -65,7 +30,8 @@ type limitCommand struct {
 	MaxConcurrent *int           `xor:"concurrent" placeholder:"N" help:"Requests in flight."`
 	For           *time.Duration `xor:"for" placeholder:"TIME" help:"Remove the override after this long, such as 30m (default: never)."`
 	Clear         bool           `xor:"rps,concurrent,for" help:"Remove the override."`
-	overrideFlags
+	Host          nonEmpty       `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
+	targetFlags
 }
 
 func (c *limitCommand) Run(p *process, remote *client.Client) error {
@@ -82,27 +48,17 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 		}
 		limits.TTLSeconds = int64(*c.For / time.Second)
 	}
-	return c.apply(p, remote, func(ctx context.Context, host string) ([]client.Target, error) {
-		return remote.LimitTarget(ctx, host, limits)
-	})
-}
-
-const overrideScope = `An override survives restarts and applies only to the node at --server. With tokens, it needs an
-admin token.
-`
-
-func (*pauseCommand) examples() string {
-	return `Examples:
-  aquifer targets pause api.example.com
-
-Requests in flight finish. New jobs are accepted and wait, and their deadlines still apply.
-` + overrideScope
-}
-
-func (*resumeCommand) examples() string {
-	return `Examples:
-  aquifer targets resume api.example.com
-`
+	ctx := context.Background()
+	host := resolveRoute(ctx, remote, string(c.Host))
+	targets, err := remote.LimitTarget(ctx, host, limits)
+	if err != nil {
+		return c.explain(err)
+	}
+	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
+	if len(targets) == 0 || targets[0].Target == "" {
+		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
+	}
+	return c.print(p.stdout, targets)
 }
 
 func (*limitCommand) examples() string {
@@ -112,5 +68,7 @@ func (*limitCommand) examples() string {
   aquifer targets limit api.example.com --clear
 
 Each command replaces the host's earlier override, so a limit that it omits returns to the configured one.
-` + overrideScope
+An override survives restarts and applies only to the node at --server. With tokens, it needs an
+admin token.
+`
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -110,6 +111,8 @@ type Config struct {
 	Targets Targets
 	// Pools manages the members of pools. If nil, the API has no pool routes.
 	Pools Pools
+	// Pauses pauses backends. If nil, only hosts can be paused.
+	Pauses *pauses.Service
 	// Broadcast repeats a change of a pool's membership at the other nodes of the cluster. It is nil outside a cluster.
 	Broadcast func(r *http.Request, body []byte)
 	// Standing returns the queue position of e, or false if e is not waiting in a queue.

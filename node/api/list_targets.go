@@ -8,12 +8,14 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 )
 
 // topTargets is the body of GET /targets with the parameter top.
 type topTargets struct {
 	Targets []Target `json:"targets"`
 	Total   int      `json:"total"` // the number of targets before top was applied
+	pauses.Status
 }
 
 // targets serves GET /targets.
@@ -27,7 +29,7 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 		found = []Target{}
 	}
 	if !params.Has("top") {
-		return writeJSON(w, http.StatusOK, targetList{found})
+		return writeJSON(w, http.StatusOK, targetList{found, h.Pauses.Paused()})
 	}
 	top, err := strconv.Atoi(params.Get("top"))
 	if err != nil || top < 1 {
@@ -36,5 +38,5 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 	slices.SortFunc(found, func(a, b Target) int {
 		return cmp.Or(cmp.Compare(b.Backlog, a.Backlog), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Target, b.Target))
 	})
-	return writeJSON(w, http.StatusOK, topTargets{Targets: found[:min(top, len(found))], Total: len(found)})
+	return writeJSON(w, http.StatusOK, topTargets{Targets: found[:min(top, len(found))], Total: len(found), Status: h.Pauses.Paused()})
 }

@@ -12,6 +12,7 @@ type backendView struct {
 	URL          string             `json:"url,omitzero"`
 	Region       string             `json:"region,omitzero"`
 	Health       stats.Health       `json:"health"`
+	Paused       bool               `json:"paused,omitzero"`
 	Models       []string           `json:"models"`
 	SpillAfterMS int64              `json:"spill_after_ms,omitzero"`
 	Quotas       []backendQuotaView `json:"quotas"`

@@ -86,13 +86,14 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, err)
 	}
 	user := params.Get("user_id")
-	all := h.Via.Stats(user)
+	all, paused := h.Via.Stats(user), h.Pauses.Paused().Backends
 	list := routeList{make([]routeView, len(all))}
 	for i, s := range all {
 		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), PoolID: s.Route.Pool, Keys: make([]keyView, len(s.Keys))}
 		list.Routes[i].OwnerID, list.Routes[i].InFlight = s.Owner, s.InFlight
 		list.Routes[i].PromptCache = promptCacheViewOf(s.PromptCache)
 		list.Routes[i].Backends = backendViewsOf(s.Backends, user == "")
+		markPaused(list.Routes[i].Backends, s.Route.Pool, paused)
 		for j := range s.Keys {
 			list.Routes[i].Keys[j] = keyViewOf(&s.Keys[j])
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -104,6 +105,7 @@ type QueueView struct {
 
 type targetList struct {
 	Targets []Target `json:"targets"`
+	pauses.Status
 }
 
 // target serves GET /targets/{host}.
@@ -116,7 +118,7 @@ func (h *handler) target(w http.ResponseWriter, r *http.Request) int {
 	if len(found) == 0 {
 		return h.fail(w, r, fault.New(fault.NotFound, "no target has the host %q, or the target has been idle for a long time", host))
 	}
-	return writeJSON(w, http.StatusOK, targetList{found})
+	return writeJSON(w, http.StatusOK, targetList{Targets: found})
 }
 
 func hostOf(r *http.Request) (string, error) {
@@ -134,16 +136,6 @@ func targetHost(field, name string) (string, error) {
 	return job.HostOf(name), nil
 }
 
-// pause serves POST /targets/{host}/pause, which stops dispatch to a host until it is resumed.
-func (h *handler) pause(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, true) }
-
-// resume serves POST /targets/{host}/resume.
-func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, false) }
-
-func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
-	return h.applyOverride(w, r, func(host string) error { return h.Targets.Pause(r.Context(), host, paused) })
-}
-
 // applyOverride calls apply for the host in the path and responds with the new state of the host's targets.
 func (h *handler) applyOverride(w http.ResponseWriter, r *http.Request, apply func(host string) error) int {
 	host, err := hostOf(r)
@@ -157,7 +149,7 @@ func (h *handler) applyOverride(w http.ResponseWriter, r *http.Request, apply fu
 	if found == nil { // the override was cleared, and the host has no known target
 		found = []Target{}
 	}
-	return writeJSON(w, http.StatusOK, targetList{found})
+	return writeJSON(w, http.StatusOK, targetList{Targets: found})
 }
 
 // limits is the body of PUT /targets/{host}/limits. An absent field is not overridden.

@@ -29,7 +29,8 @@ type RouteBackend struct {
 	Region string `json:"region,omitzero"`
 	// Health is healthy, or the reason why the backend is unhealthy: overloaded, down, hung, bad_key, no_credit or refusing.
 	Health       string   `json:"health"`
-	Models       []string `json:"models"` // empty if the node does not know them
+	Paused       bool     `json:"paused,omitzero"` // Load.InFlight then counts the calls of all nodes
+	Models       []string `json:"models"`          // empty if the node does not know them
 	SpillAfterMS int64    `json:"spill_after_ms,omitzero"`
 	// Quotas holds the limits that the backend has reported for the API keys and models in Route.Keys.
 	Quotas []BackendQuota `json:"quotas"`

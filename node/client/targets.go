@@ -73,12 +73,39 @@ func (c *Client) LimitTarget(ctx context.Context, host string, l TargetLimits) (
 func targetPath(host string) string { return "/targets/" + url.PathEscape(host) }
 
 func (c *Client) targets(ctx context.Context, q request) ([]Target, error) {
-	list, err := fetch[targetList](ctx, c, q)
+	list, err := fetch[TargetList](ctx, c, q)
 	return list.Targets, err
 }
 
-type targetList struct {
-	Targets []Target `json:"targets"`
+// TargetList is the state of targets and backends.
+type TargetList struct {
+	Targets  []Target       `json:"targets"`
+	Backends []BackendState `json:"backends,omitzero"`
+	// MissingNodes have not confirmed the state of Backends.
+	MissingNodes []string `json:"missing_nodes,omitzero"`
 }
 
-func (l *targetList) valid() bool { return l.Targets != nil }
+func (l *TargetList) valid() bool { return l.Targets != nil }
+
+// BackendState says whether a backend is paused.
+type BackendState struct {
+	PoolID   string `json:"pool_id"` // the name of the route that lists the backend, or the pool in which it has registered
+	Name     string `json:"name"`
+	State    string `json:"state"`     // running, draining, or paused once no request is in flight
+	InFlight int    `json:"in_flight"` // on all nodes, unless the backend is running
+}
+
+// ListTargets is Targets that also returns the paused backends.
+func (c *Client) ListTargets(ctx context.Context) (TargetList, error) {
+	return fetch[TargetList](ctx, c, request{method: http.MethodGet, path: "/targets"})
+}
+
+// SetPaused pauses or resumes a route, a host, or the backends with a name or address. route, unless it is "", restricts the
+// backends to those of one route. A change to a backend applies to the whole cluster.
+func (c *Client) SetPaused(ctx context.Context, name, route string, paused bool) (TargetList, error) {
+	q := request{method: http.MethodPost, path: targetPath(name) + "/resume", query: queryOf(map[string]string{"route": route})}
+	if paused {
+		q.path = targetPath(name) + "/pause"
+	}
+	return fetch[TargetList](ctx, c, q)
+}

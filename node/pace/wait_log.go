@@ -45,7 +45,10 @@ func (t *Target[T]) keyReason(k *apiKey[T], d *quota.Demand, now time.Time) wait
 
 // backendReason names what keeps the backends of a pool from starting a job.
 func backendReason(p *Price, d quota.Demand) waitreason.Reason {
+	pausable, ok := p.Pooled.(interface{ AwaitsResume() bool })
 	switch {
+	case ok && pausable.AwaitsResume():
+		return waitreason.Paused
 	case p.Pooled.DrainTime(d, 0) == 0:
 		return waitreason.Concurrency
 	case p.Pooled.Bottleneck(d).Cause == quota.ByReportedLimit:

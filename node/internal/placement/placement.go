@@ -72,6 +72,8 @@ type Call struct {
 	// Hold is positive if the latest Reserve has held the call, for the prompt cache or because it cannot use the backends that have
 	// room. Other calls may pass it for that long.
 	Hold time.Duration
+	// Paused is set if the latest Reserve has found only backends that an operator has paused.
+	Paused bool
 
 	pools    Pools
 	reserved Reservation
@@ -151,6 +153,9 @@ func (c *Call) Reserve(d quota.Demand, p quota.Prospect, overtakes bool) (rechec
 func (c *Call) DrainTime(d quota.Demand, ahead float64) time.Duration {
 	return c.pools.DrainTime(c, d, ahead)
 }
+
+// AwaitsResume returns Paused.
+func (c *Call) AwaitsResume() bool { return c.Paused }
 
 // Blocked reports whether no backend can start the call now. It returns false if c is nil.
 func (c *Call) Blocked() bool { return c != nil && !c.pools.CanStart(c) }

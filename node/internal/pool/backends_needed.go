@@ -58,7 +58,7 @@ func (p *pool) takeUsage(c *conditions) usage {
 	whole := c.share
 	whole.Slots = whole.Nodes
 	for _, m := range p.members {
-		if !m.scalable() || m.health.down() {
+		if !m.scalable() || m.out() {
 			continue
 		}
 		u.up++

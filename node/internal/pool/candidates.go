@@ -33,7 +33,7 @@ func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 // capable returns the members that may have the object, the model and the endpoint of a call.
 func (p *pool) capable(call *placement.Call, now time.Time) []*member {
 	if holders := p.holders(call, now); holders != nil {
-		return holders
+		return prefer(holders, isActive)
 	}
 	members := withModel(p.reachable(call, now), call, now)
 	if len(members) == 0 && call.MayCross { // the call gets the error of a region
@@ -44,7 +44,7 @@ func (p *pool) capable(call *placement.Call, now time.Time) []*member {
 	if call.Priority == job.PriorityLow || call.Spilled {
 		members = withoutDear(members)
 	}
-	return members
+	return p.withoutPaused(members, call, now)
 }
 
 // cheapest returns the members with the least spill_after.
@@ -111,10 +111,10 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)
 	}
-	usable := only(o.candidates, func(m *member) bool { return !slices.Contains(want.Tried, m.id) })
+	usable := only(o.candidates, func(m *member) bool { return !m.paused && !slices.Contains(want.Tried, m.id) })
 	if overtakes {
 		first := cheapest(o.candidates)
-		usable = only(usable, func(m *member) bool { return !slices.Contains(first, m) })
+		usable = only(usable, func(m *member) bool { return !slices.Contains(first, m) || p.replacesPaused(m) })
 	}
 	if len(usable) > 0 || !overtakes {
 		o.recheck = maxRecheck

@@ -89,6 +89,7 @@ func (m *member) room(c *conditions, breaker bool) int {
 func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapacity {
 	c := p.conditions(share, now)
 	total := targets.PoolCapacity{RPS: c.rate, Listed: slices.ContainsFunc(p.members, func(m *member) bool { return m.static })}
+	total.Paused = allPaused(p.members)
 	if !c.bounded {
 		return total
 	}
@@ -98,7 +99,7 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 	own.Slots = max(own.Slots, 1)
 	for _, m := range p.members {
 		usable += m.room(&c, true)
-		if n := m.maxConcurrent(own); n != unlimited && !m.health.down() {
+		if n := m.maxConcurrent(own); n != unlimited && !m.out() {
 			usual += n
 		}
 	}

@@ -31,6 +31,7 @@ type member struct {
 	hold          hold.State // see hold_while_down.go
 	slots         slots
 	static        bool   // listed by a route: it has no heartbeat and no declared rate, and is never evicted
+	paused        bool   // by an operator
 	seed          uint64 // hash of id
 	// backend is the route's entry for a static member, and zero for any other.
 	backend routing.Backend
@@ -78,7 +79,7 @@ func (m *member) allowed() float64 {
 
 // weight returns the member's share of the pool, in requests per second.
 func (m *member) weight(now time.Time) float64 {
-	if now.Before(m.pausedUntil) {
+	if m.paused || now.Before(m.pausedUntil) {
 		return 0
 	}
 	return m.allowed() * m.reputation.score

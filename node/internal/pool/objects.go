@@ -24,7 +24,7 @@ const unknownIssuer = "?"
 func (m *member) Describe() issuers.Backend {
 	return issuers.Backend{
 		Account: m.account, Server: m.server.identified, IgnoresIDs: m.server.ignoresIDs,
-		Remote: !isLocal(m), Down: m.health.down(), SpillAfter: m.backend.SpillAfter,
+		Remote: !isLocal(m), Down: m.out(), SpillAfter: m.backend.SpillAfter,
 	}
 }
 
@@ -48,9 +48,9 @@ func (p *pool) holders(call *placement.Call, now time.Time) []*member {
 	if issuer == nil || !isLocal(issuer) && !call.MayCross {
 		return nil
 	}
-	if issuer.health.down() {
+	if issuer.out() {
 		untried := only(withModel(p.reachable(call, now), call, now), func(m *member) bool {
-			available := !m.health.down() && !m.refusesModel(call, now) && !p.issuers.HasRefused(k, m.account)
+			available := !m.out() && !m.refusesModel(call, now) && !p.issuers.HasRefused(k, m.account)
 			return available && m.resembles(issuer) && m.Describe().Ignores(k) == issuer.Describe().Ignores(k)
 		})
 		if len(untried) > 0 {

@@ -56,7 +56,7 @@ func (r *Registry) Load(id string, backlog int) hop.Load {
 	var busy, free int
 	for _, m := range only(e.members, isLocal) {
 		room := min(m.room(&c, true), hop.MaxSpare)
-		load.Down = load.Down && m.health.down() && room == 0
+		load.Down = load.Down && m.out() && room == 0
 		busy += m.slots.inFlight
 		if m.backend.SpillAfter == 0 && c.now.Sub(m.blockedAt) >= contendedFor {
 			free += room

@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -65,8 +66,9 @@ type Registry struct {
 	dns   dnsNames
 	fleet fleet
 
-	mu    sync.Mutex        // guards pools and everything in them
-	pools map[string]*entry // has no empty pool
+	mu     sync.Mutex                // guards the fields below, and everything in the pools
+	pools  map[string]*entry         // has no empty pool
+	paused func(pauses.Backend) bool // nil before SetPaused
 }
 
 // entry is a pool with the limits that the job queue last got for it.
@@ -181,6 +183,7 @@ func (r *Registry) register(id string, p *pool, reg api.Registration, at time.Ti
 	default:
 		m = &member{id: reg.MemberID, reputation: newReputation()}
 		p.add(m)
+		r.applyPause(id, m)
 		r.markInUse()
 		r.cfg.Logger.Info("pool member joined", "pool", id, "member", m.id, "capacity_rps", reg.CapacityRPS)
 	}

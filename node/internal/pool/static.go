@@ -55,6 +55,7 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 				p.add(m)
 			}
 			m.configure(b)
+			r.applyPause(id, m)
 			if b.Region != "" {
 				m.configureRegion(route)
 			}

@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -59,7 +60,11 @@ func LoadPolicy(ctx context.Context, c Config) (*Policy, error) {
 		targets: c.Targets, webhooks: c.Webhooks, ports: newPortMismatches(c.Targets), overrides: map[string]store.Override{}, nodes: 1,
 		balances: map[lending.Key]lending.Balance{},
 	}
-	maps.Copy(p.overrides, overrides)
+	for host, o := range overrides {
+		if !strings.HasPrefix(host, pauses.OverridePrefix) {
+			p.overrides[host] = o
+		}
+	}
 	return p, nil
 }
 

@@ -37,11 +37,14 @@ type PoolCapacity struct {
 	MaxConcurrent, Unavailable int
 	// Listed is set if a route lists members.
 	Listed bool
+	// Paused is set if an operator has paused every member.
+	Paused bool
 }
 
 // The reasons for which a pool holds its jobs, as the API shows them.
 const (
 	poolEmpty      = "pool_empty"
+	poolPaused     = "paused"
 	poolRetryAfter = "retry_after"
 )
 
@@ -129,6 +132,8 @@ func (p *Policy) poolHold(host string) string {
 	switch live, hasMembers := p.poolCapacity(id, PoolShare{Nodes: 1, Rate: 1, Slots: 1}); {
 	case !hasMembers:
 		return poolEmpty
+	case live.Paused:
+		return poolPaused
 	case live.RPS == 0:
 		return poolRetryAfter
 	}

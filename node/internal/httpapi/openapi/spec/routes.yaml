@@ -45,6 +45,7 @@ components:
         region: {type: string, description: Set in place of `url` if the backend is the same route in another region.}
         health: {type: string, description: "`healthy`, or why it is not: `overloaded`, `down`, `hung`, `bad_key`, `no_credit`, or `refusing` if it refuses the calls that others serve."}
         models: {type: array, description: Empty if the node does not know them., items: {type: string}}
+        paused: {type: boolean, description: "An operator has paused the backend. `load.in_flight` then counts the calls of all nodes."}
         spill_after_ms: {type: integer, format: int64}
         quotas: {type: array, description: The limits for the API keys and models in the route's `keys`., items: {$ref: "#/components/schemas/BackendQuota"}}
         load: {$ref: "#/components/schemas/BackendLoad"}

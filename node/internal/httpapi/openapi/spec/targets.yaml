@@ -32,12 +32,15 @@ paths:
       operationId: pauseTarget
       tags: [targets]
       summary: Pause a target
-      description: Running requests finish. New jobs are accepted and wait, and deadlines still apply.
+      description: >-
+        Running requests finish. New jobs are accepted and wait, and deadlines still apply. `host` may also be the name of a route, or
+        else a backend's name or address. A backend is paused on every node.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
       parameters:
         - {$ref: "#/components/parameters/Host"}
+        - {$ref: "#/components/parameters/BackendRoute"}
       responses: &overrideResponses
         "200": {$ref: "#/components/responses/Targets"}
         "400": {$ref: "#/components/responses/Invalid"}
@@ -52,6 +55,7 @@ paths:
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
+        - {$ref: "#/components/parameters/BackendRoute"}
       responses: *overrideResponses
   /targets/{host}/limits:
     put:
@@ -71,6 +75,7 @@ paths:
       responses: *overrideResponses
 components:
   parameters:
+    BackendRoute: {name: route, in: query, description: Restricts the backends to those of this route., schema: {type: string}}
     Host:
       name: host
       in: path
@@ -98,6 +103,16 @@ components:
       properties:
         targets: {type: array, items: {$ref: "#/components/schemas/Target"}}
         total: {type: integer, description: The number of targets before `top` was applied.}
+        backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
+        missing_nodes: {type: array, description: The nodes that have not confirmed the state of `backends`., items: {type: string}}
+    BackendState:
+      type: object
+      required: [pool_id, name, state, in_flight]
+      properties:
+        pool_id: {type: string}
+        name: {type: string}
+        state: {type: string, enum: [running, draining, paused]}
+        in_flight: {type: integer, description: "On all nodes, unless the backend is running."}
     Target:
       type: object
       required: [host, state, rps, max_concurrent, slow_start, breaker, backlog, in_flight, active_queues]
@@ -128,7 +143,7 @@ components:
       properties:
         effective: {type: number, format: double, description: The limit that applies now.}
         configured: {type: number, format: double, description: The limit from the file or from an override.}
-        source: {type: string, description: "What set the effective limit: `configured`, `slow start`, `auto`, a response header, `target_down`, or `pool_empty` or `retry_after` for a pool without an available member."}
+        source: {type: string, description: "What set the effective limit: `configured`, `slow start`, `auto`, a response header, `target_down`, or `pool_empty`, `paused` or `retry_after` for a pool without an available member."}
         learned: {type: number, format: double, description: The value of the response header.}
         since: {type: integer, format: int64, description: When the target last sent the header.}
         stale: {type: boolean, description: The header's value has expired and the limit is rising again.}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// drainPollInterval is how often pause --wait reads the requests in flight.
+const drainPollInterval = 500 * time.Millisecond
+
+// pauseFlags are common to pause and resume.
+type pauseFlags struct {
+	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT] as in a job's URL, or pool@ID."`
+	Route nonEmpty `placeholder:"ROUTE" help:"Look for the backend only in this route."`
+	targetFlags
+}
+
+// set pauses or resumes what the flags name, and prints its state.
+func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.TargetList, error) {
+	ctx, name, route := context.Background(), string(f.Name), string(f.Route)
+	if host := resolveRoute(ctx, remote, name); route == "" && host != name {
+		name, route = host, name
+	}
+	list, err := remote.SetPaused(ctx, name, route, paused)
+	if err != nil {
+		return list, f.explain(err)
+	}
+	switch unseen := len(list.Targets) == 0 || list.Targets[0].Target == ""; {
+	case unseen && len(list.Backends) > 0:
+		list.Targets = nil
+	case unseen && route == "":
+		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so only future jobs "+
+			"to that host are affected; aquifer status lists the names\n", printable(name))
+	}
+	return list, f.printList(p, list)
+}
+
+// pauseCommand stops dispatch to a host or a backend.
+type pauseCommand struct {
+	Wait bool `help:"Wait until its requests in flight have finished."`
+	pauseFlags
+}
+
+func (c *pauseCommand) Run(p *process, remote *client.Client) error {
+	paused, err := c.set(p, remote, true)
+	if err != nil || !c.Wait {
+		return err
+	}
+	ctx, shown := context.Background(), 0
+	for {
+		now, err := remote.ListTargets(ctx)
+		if err != nil {
+			return c.explain(err)
+		}
+		inFlight, empty, err := drainProgress(paused, now)
+		if inFlight != shown && err == nil {
+			fmt.Fprintf(p.stderr, "%d in flight\n", inFlight)
+		}
+		if empty || err != nil {
+			return err
+		}
+		shown = inFlight
+		ctxtime.Sleep(ctx, drainPollInterval)
+	}
+}
+
+// drainProgress returns the requests that are now in flight at the targets and backends of a pause.
+func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err error) {
+	for _, t := range now.Targets {
+		if len(paused.Targets) > 0 && t.Host == paused.Targets[0].Host {
+			inFlight += t.InFlight
+		}
+	}
+	empty = inFlight == 0
+	for _, b := range paused.Backends {
+		at := slices.IndexFunc(now.Backends, func(other client.BackendState) bool { return other.PoolID == b.PoolID && other.Name == b.Name })
+		if at < 0 {
+			return 0, false, fmt.Errorf("backend %s was resumed or removed meanwhile", printable(b.Name))
+		}
+		inFlight += now.Backends[at].InFlight
+		empty = empty && now.Backends[at].State == "paused"
+	}
+	if empty && len(paused.Backends) > 0 && len(now.MissingNodes) > 0 {
+		err = fmt.Errorf("the backend is empty, except for any requests of %s", printable(strings.Join(now.MissingNodes, ", ")))
+	}
+	return inFlight, empty, err
+}
+
+// resumeCommand ends a pause.
+type resumeCommand struct{ pauseFlags }
+
+func (c *resumeCommand) Run(p *process, remote *client.Client) error {
+	_, err := c.set(p, remote, false)
+	return err
+}
+
+func (*pauseCommand) examples() string {
+	return `Examples:
+  aquifer targets pause api.example.com
+  aquifer targets pause gpu-2 --wait        drain a backend
+  aquifer targets pause 10.0.0.7:8000
+
+Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
+A route's name wins over a backend's. A backend is paused on every node, and a host or a route only on
+the node at --server. A pause survives restarts. With tokens, it needs an admin token.
+A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
+`
+}
+
+func (*resumeCommand) examples() string {
+	return `Examples:
+  aquifer targets resume api.example.com
+  aquifer targets resume gpu-2
+`
+}

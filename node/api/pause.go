@@ -1,0 +1,88 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// pause serves POST /targets/{host}/pause, which stops dispatch to a host or a backend until it is resumed.
+func (h *handler) pause(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, true) }
+
+// resume serves POST /targets/{host}/resume.
+func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, false) }
+
+func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
+	host, backends, err := h.resolvePause(r)
+	list := targetList{Targets: []Target{}}
+	if !backends.Empty() {
+		err = h.Pauses.Set(r.Context(), backends, paused)
+		list.Status = h.Pauses.Status(backends)
+	}
+	if err == nil && host != "" {
+		err = h.Targets.Pause(r.Context(), host, paused)
+		list.Targets = append(list.Targets, h.Targets.Target(host)...)
+	}
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	return writeJSON(w, http.StatusOK, list)
+}
+
+// resolvePause returns the host, the backends, or both, that the name in a request's path stands for.
+func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Selection, err error) {
+	host, err = hostOf(r)
+	if h.Pauses == nil || h.Via == nil {
+		return host, backends, err
+	}
+	name := r.PathValue("host")
+	if query := r.URL.Query(); query.Has("route") {
+		return h.resolveInRoute(query.Get("route"), name)
+	}
+	knownHost := err == nil && len(h.Targets.Target(host)) > 0
+	if route := h.Via.Routes()[name]; route != nil {
+		if !knownHost {
+			host = job.Lane{Target: route.Target()}.Host()
+		}
+		return host, backends, nil
+	}
+	backends = h.Pauses.Select("", name)
+	alsoHost := knownHost || backends.ByAddress && err == nil // jobs may go to it without a route
+	if backends.Empty() || alsoHost {
+		return host, backends, err
+	}
+	return "", backends, nil
+}
+
+// resolveInRoute is resolvePause for a name that must be a route's own target, or one of its backends.
+func (h *handler) resolveInRoute(routeName, name string) (host string, backends pauses.Selection, err error) {
+	switch route := h.Via.Routes()[routeName]; {
+	case route == nil:
+		return "", backends, fault.New(fault.Invalid, "route must be the name of a route, got %.64q", routeName)
+	case name == job.Lane{Target: route.Target()}.Host():
+		return name, backends, nil
+	case route.Pool != "":
+		backends = h.Pauses.Select(route.Pool, name)
+	}
+	if backends.Empty() {
+		err = fault.New(fault.Invalid, "the target must be the name or the address of a backend of route %q, got %.200q", routeName, name)
+	}
+	return "", backends, err
+}
+
+// markPaused marks the paused backends of a pool, and gives them the calls in flight on all nodes.
+func markPaused(views []backendView, pool string, paused []pauses.View) {
+	for _, p := range paused {
+		at := slices.IndexFunc(views, func(v backendView) bool { return v.Name == p.Name })
+		if p.Pool != pool || at < 0 {
+			continue
+		}
+		views[at].Paused = true
+		if load := views[at].Load; load != nil {
+			load.InFlight = p.InFlight
+		}
+	}
+}

@@ -1,0 +1,119 @@
+// Package pauses holds the backends that an operator has paused, for a whole cluster.
+//
+// Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
+// them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a
+// pause thus gets it from the others, and one that has missed a resume finds it in their responses.
+package pauses
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxRecords bounds the records of backends that no longer exist, such as the addresses of former pods.
+const maxRecords = 1000
+
+// Backend is a member of a pool.
+type Backend struct {
+	Pool, Name, URL string
+	// IP is set if the backend is one address of a dns+ entry. Name is then the entry's name, "@" and IP.
+	IP       netip.Addr
+	InFlight int // on this node
+}
+
+func (b Backend) key() string { return b.Pool + "/" + b.Name }
+
+// entryKey returns the key that also covers the other addresses of a dns+ entry, including future ones.
+func (b Backend) entryKey() string {
+	if !b.IP.IsValid() {
+		return b.key()
+	}
+	return strings.TrimSuffix(b.key(), "@"+b.IP.String())
+}
+
+// keyByName returns the key that a name selects, or "" if it is not the backend's.
+func (b Backend) keyByName(name string) string {
+	if key := b.Pool + "/" + name; key == b.key() || key == b.entryKey() {
+		return key
+	}
+	return ""
+}
+
+// keyByAddress is keyByName for a URL, a host or an IP address. Without a port, a host matches any port.
+func (b Backend) keyByAddress(address string) string {
+	u, err := url.Parse(b.URL)
+	if err != nil || u.Host == "" {
+		return ""
+	}
+	address = strings.TrimPrefix(strings.TrimRight(address, "/"), "dns+")
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	isAddress := func(form string) bool { return strings.EqualFold(form, address) }
+	isHost := func(host string) bool { return isAddress(host) || isAddress(net.JoinHostPort(host, port)) }
+	switch {
+	case isHost(u.Hostname()), isAddress(b.URL), isAddress(u.Scheme + "://" + u.Host):
+		return b.entryKey()
+	case b.IP.IsValid() && isHost(b.IP.String()):
+		return b.key()
+	}
+	return ""
+}
+
+// record is a pause or a resume.
+type record struct {
+	Paused bool  `json:"paused"`
+	At     int64 `json:"at"` // Unix ms
+}
+
+// later returns the record that wins. A pause wins a tie.
+func later(a, b record) record {
+	if a.At > b.At || a.At == b.At && a.Paused {
+		return a
+	}
+	return b
+}
+
+// records holds the latest record for each key. It does not change once it is in use.
+type records map[string]record
+
+func (rs records) latest(b Backend) record { return later(rs[b.key()], rs[b.entryKey()]) }
+
+func (rs records) paused(b Backend) bool { return rs.latest(b).Paused }
+
+// nextTime returns a time after that of every record, even if another node's clock is ahead.
+func (rs records) nextTime(now time.Time) int64 {
+	at := now.UnixMilli()
+	for _, r := range rs {
+		at = max(at, r.At+1)
+	}
+	return at
+}
+
+// with returns the later records of two sets. Beyond maxRecords, it drops the oldest that apply to none of the backends.
+func (rs records) with(others records, backends []Backend) records {
+	merged := make(records, len(rs))
+	maps.Copy(merged, rs)
+	for key, r := range others {
+		merged[key] = later(merged[key], r)
+	}
+	if len(merged) <= maxRecords {
+		return merged
+	}
+	unused := maps.Clone(merged)
+	for _, b := range backends {
+		delete(unused, b.key())
+		delete(unused, b.entryKey())
+	}
+	oldestFirst := slices.SortedFunc(maps.Keys(unused), func(a, b string) int {
+		return cmp.Or(cmp.Compare(unused[a].At, unused[b].At), cmp.Compare(a, b))
+	})
+	for _, key := range oldestFirst[:max(len(unused)-maxRecords, 0)] {
+		delete(merged, key)
+	}
+	return merged
+}

@@ -1,0 +1,204 @@
+package pauses
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Pools is the pool registry.
+type Pools interface {
+	// Members returns the members of all pools, in order.
+	Members() []Backend
+	// SetPaused stops new requests to each present and future member for which paused returns true.
+	SetPaused(paused func(Backend) bool)
+}
+
+// Config configures a Service.
+type Config struct {
+	Pools  Pools
+	Peers  Peers // nil without a cluster
+	Store  store.Overrides
+	Logger *slog.Logger
+}
+
+// Service pauses and resumes backends. It is safe for concurrent use.
+type Service struct {
+	cfg     Config
+	changed chan struct{} // capacity 1; wakes Run
+
+	saving chan struct{} // a one-slot semaphore that guards stored
+	stored records
+
+	mu       sync.Mutex // guards the fields below; lock it before the registry
+	records  records
+	joining  bool              // the node has not asked its peers yet
+	reports  map[string]report // by peer
+	reported records           // what the peers had when they gave those reports
+}
+
+// Load returns a Service that has applied the stored pauses. In a cluster, no backend gets a request until Run has asked the peers.
+func Load(ctx context.Context, c Config) (*Service, error) {
+	stored, err := loadRecords(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	s := &Service{
+		cfg: c, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1),
+		stored: stored, records: maps.Clone(stored), joining: c.Peers != nil,
+	}
+	s.apply()
+	return s, nil
+}
+
+// apply passes the records to the pools. The caller holds s.mu.
+func (s *Service) apply() {
+	if s.joining {
+		s.cfg.Pools.SetPaused(func(Backend) bool { return true })
+		return
+	}
+	s.cfg.Pools.SetPaused(s.records.paused)
+}
+
+func (s *Service) current() records {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records
+}
+
+// merge applies the records that are later than the node's own.
+func (s *Service) merge(others records) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	merged := s.records.with(others, s.cfg.Pools.Members())
+	if maps.Equal(merged, s.records) {
+		return
+	}
+	for key, r := range merged {
+		if r != s.records[key] {
+			s.cfg.Logger.Info("backend override changed", "backend", key, "paused", r.Paused)
+		}
+	}
+	s.records = merged
+	s.apply()
+	chans.Notify(s.changed)
+}
+
+// Selection is the backends that an operator has named.
+type Selection struct {
+	// ByAddress is set if the name is a host or a URL of the backends.
+	ByAddress bool
+
+	keys []string
+}
+
+// Empty reports whether no backend is selected.
+func (sel Selection) Empty() bool { return len(sel.keys) == 0 }
+
+// Select returns the backends with a name, or else those at that address. pool may be "" for all pools.
+func (s *Service) Select(pool, name string) Selection {
+	var named, addressed []string
+	for _, b := range s.cfg.Pools.Members() {
+		if pool != "" && b.Pool != pool {
+			continue
+		}
+		if key := b.keyByName(name); key != "" {
+			named = append(named, key)
+		}
+		if key := b.keyByAddress(name); key != "" {
+			addressed = append(addressed, key)
+		}
+	}
+	for key, r := range s.current() { // a paused backend may have left its pool
+		inPool, backend, _ := strings.Cut(key, "/")
+		if r.Paused && backend == name && (pool == "" || pool == inPool) {
+			named = append(named, key)
+		}
+	}
+	if named == nil {
+		named = addressed
+	}
+	return Selection{ByAddress: addressed != nil, keys: named}
+}
+
+// Set pauses or resumes backends on every node that responds. The change applies even if it cannot be stored, which the error reports.
+func (s *Service) Set(ctx context.Context, sel Selection, paused bool) error {
+	changes, at := make(records), s.current().nextTime(time.Now())
+	for _, key := range sel.keys {
+		changes[key] = record{Paused: paused, At: at}
+	}
+	s.merge(changes)
+	s.exchange(context.WithoutCancel(ctx))
+	return s.save(ctx, writeTimeout)
+}
+
+// Status is the state of some backends, as the API shows it.
+type Status struct {
+	Backends []View `json:"backends,omitempty"`
+	// MissingNodes did not respond to the latest exchange, so they may still send requests.
+	MissingNodes []string `json:"missing_nodes,omitempty"`
+}
+
+// View is the state of one backend.
+type View struct {
+	Pool     string `json:"pool_id"`
+	Name     string `json:"name"`
+	State    string `json:"state"`     // running, draining or paused
+	InFlight int    `json:"in_flight"` // on all nodes, unless the backend is running
+}
+
+// Status describes the selected backends.
+func (s *Service) Status(sel Selection) Status {
+	return s.status(func(b Backend) bool {
+		return slices.Contains(sel.keys, b.key()) || slices.Contains(sel.keys, b.entryKey())
+	})
+}
+
+// Paused describes the paused backends. s may be nil.
+func (s *Service) Paused() Status {
+	if s == nil {
+		return Status{}
+	}
+	return s.status(s.current().paused)
+}
+
+func (s *Service) status(include func(Backend) bool) (status Status) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.cfg.Pools.Members() {
+		if include(b) {
+			status.Backends = append(status.Backends, s.view(b))
+		}
+	}
+	for id, r := range s.reports {
+		if r.missing && status.Backends != nil {
+			status.MissingNodes = append(status.MissingNodes, id)
+		}
+	}
+	slices.Sort(status.MissingNodes)
+	return status
+}
+
+// view describes a backend. The caller holds s.mu.
+func (s *Service) view(b Backend) View {
+	v := View{Pool: b.Pool, Name: b.Name, State: "running", InFlight: b.InFlight}
+	if !s.records.paused(b) {
+		return v
+	}
+	for _, r := range s.reports {
+		v.InFlight += r.inFlight[b.key()]
+	}
+	counted := s.cfg.Peers == nil || s.reported.latest(b) == s.records.latest(b)
+	v.State = "draining"
+	if counted && v.InFlight == 0 {
+		v.State = "paused"
+	}
+	return v
+}
