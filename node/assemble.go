@@ -29,6 +29,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -101,6 +102,7 @@ type parts struct {
 	gate         *admit.Gate
 	metrics      *jobmetrics.Recorder
 	ledger       *usage.Ledger
+	users        *userlimit.Policy
 	holds        *handoff.Holds // nil without handoff
 	payloads     *payload.Holder
 	prompts      placement.Prompts
@@ -207,6 +209,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addHandoff,
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
+		n.addUserReport,
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,
 		n.addDrainMode,
@@ -270,9 +273,10 @@ func (n *Node) addPipeline(p *parts) error {
 	p.payloads = payload.New(p.store, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
 	p.jobRunner = n.newJobRunner(p)
+	p.users = n.newUserPolicy(p)
 	p.jobs = n.newQueue(p, queue.Config{
 		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.policy.Held, Pools: p.pools,
-		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Draining: n.draining.Load,
+		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Users: p.users, Draining: n.draining.Load,
 	})
 	p.scheduler = agenda.New(agenda.Config{
 		Store: p.store, Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Reserve: p.jobs.Reserve, Sweep: sweepInterval, Logger: n.deps.Logger,

@@ -80,12 +80,12 @@ func (n *Node) addCluster(p *parts) error {
 	return nil
 }
 
-// ownedTarget returns the target of a route that has a pool or max_concurrent: auto, and otherwise "". route may be nil.
+// ownedTarget returns the target of a route that has a pool, users or max_concurrent: auto, and otherwise "". route may be nil.
 func (p *parts) ownedTarget(route *routing.Route) string {
 	if route == nil {
 		return ""
 	}
-	if target := route.Target(); route.Pool != "" || p.policy.Adaptive(job.Lane{Target: target}.Host()) {
+	if target := route.Target(); route.Pool != "" || len(route.Users) > 0 || p.policy.Adaptive(job.Lane{Target: target}.Host()) {
 		return target
 	}
 	return ""

@@ -8,7 +8,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
@@ -42,7 +41,7 @@ func (n *Node) addPools(p *parts) error {
 
 // addBackendsNeeded registers the gauge for autoscalers. It reads the job queue, so it must be added after that.
 func (n *Node) addBackendsNeeded(p *parts) error {
-	needed := pool.NewNeedGauge(p.pools, p.policy, func(target string) int { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog })
+	needed := pool.NewNeedGauge(p.pools, p.policy, p.demandOf)
 	p.register(feature{name: "backends needed", run: needed.Run})
 	return n.deps.Registry.Register(needed)
 }

@@ -117,9 +117,7 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if p.replicator != nil {
 		c.Copies = p.replicator
 	}
-	if p.schemas != nil {
-		c.Check = p.schemas.Check
-	}
+	c.Check = p.checkRequest
 	if p.tracer != nil {
 		c.Trace = tracing.Capture
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -164,7 +165,8 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 	if status == statusClientClosed {
 		return status
 	}
-	if status == http.StatusConflict || plain.LimitReason == routes.ReasonMaxWait {
+	lasting := plain.LimitReason == routes.ReasonMaxWait || plain.LimitReason == userlimit.ReasonTokensPerDay
+	if status == http.StatusConflict || lasting {
 		w.Header().Set("X-Should-Retry", "false") // an SDK would otherwise retry, and some sleep for any Retry-After
 	}
 	if plain.LimitReason == routes.ReasonSignatureExpired {

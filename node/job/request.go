@@ -75,6 +75,8 @@ type Call struct {
 	// is up. Such a call takes only spare capacity.
 	Crossed bool `cbor:"11,keyasint,omitempty"`
 	Spilled bool `cbor:"12,keyasint,omitempty"`
+	// RouteQueue keeps the call out of the queues of other routes to its target, which must not wait for the limits of its user.
+	RouteQueue bool `cbor:"20,keyasint,omitempty"`
 
 	// The following fields are set only for a call to a pool.
 

@@ -71,6 +71,10 @@ func (r *Request) queueOf(t Tenant) Tenant {
 		sum := crc32.ChecksumIEEE([]byte(r.Call.Resource + r.Call.Issuer))
 		branch = [3]byte{r.Call.Class | byte(sum>>16)&0xf8, byte(sum >> 8), byte(sum)} //nolint:gosec // a hash
 	}
+	if r.Call != nil && r.Call.RouteQueue {
+		sum := crc32.ChecksumIEEE([]byte(r.Route))
+		branch[1], branch[2] = branch[1]^byte(sum>>8), branch[2]^byte(sum) //nolint:gosec // a hash
+	}
 	if r.BatchLine != nil {
 		branch[0] |= batchClass
 	}

@@ -18,6 +18,8 @@ type Price struct {
 	MaxOutputTokens float64
 	// User selects the job's entry in Metering.Weights.
 	User string
+	// Route, unless empty, is the named route whose limits for User apply. The caller enforces them.
+	Route string
 	// Key identifies the jobs that share learned limits.
 	Key [16]byte
 	// Tenant, unless zero, identifies the job's tenant. A waiting client's call may overtake that tenant's other calls at its Key.

@@ -12,7 +12,7 @@ import (
 // and the search for one would slow its batches. Before the first response, only the scheme distinguishes the two: no provider
 // serves plain HTTP.
 func (q *Queue) settingsOf(name, host string) pace.Settings {
-	s := q.cfg.Settings(host)
+	s := q.meterForUsers(name, q.cfg.Settings(host))
 	s.AdaptiveBackground = s.MaxConcurrent == pace.RouteMaxConcurrent && strings.HasPrefix(name, "http://")
 	return s
 }

@@ -131,6 +131,7 @@ func (t *target) revoke(turn *Turn, now time.Time) {
 
 // refundSlot frees the slot of a job that was not sent, and refunds its cost to the tenant.
 func (t *target) refundSlot(turn *Turn, now time.Time) {
+	t.settleUser(turn)
 	if turn.released {
 		return
 	}

@@ -9,7 +9,8 @@
 // have a further flow for each model and size, and these flows are siblings with one share; see tenant_index.go. Whichever flow is
 // due, the tenant's highest priority starts, except that a lower one starts once for every nine of its jobs; see priority.go.
 //
-// At a target with pace.Metering, jobs count by their cost and tenants by their weight; see pricing.go.
+// At a target with pace.Metering, jobs count by their cost and tenants by their weight; see pricing.go. A route may also
+// limit each user; see user_limits.go.
 //
 // Waiting jobs and tenants cost no goroutines. Scheduling runs under the target's lock, either in the goroutine that adds a job
 // or frees a slot, or on the target's single timer. Each permit runs in its own goroutine. A target has one more goroutine

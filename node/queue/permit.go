@@ -45,6 +45,7 @@ type Turn struct {
 	cacheUse  *cacheUse // nil unless the target follows the job's prompt
 	slot      pace.Slot[*tenantQueue]
 	load      Load
+	tokens    int64  // see CountTokens
 	runner    Runner // set for a direct attempt; nil means the queue's Runner
 	released  bool   // guarded by the target's lock
 
@@ -67,7 +68,11 @@ func (t *Turn) Release(s pace.Signal) {
 }
 
 func (t *target) release(turn *Turn, s pace.Signal) {
+	charged := t.settleUser(turn)
 	if turn.released {
+		if charged { // by a reload after the request had ended
+			t.schedule(time.Now())
+		}
 		return
 	}
 	turn.released = true

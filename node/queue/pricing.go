@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -19,7 +20,7 @@ import (
 // priceOf returns the price of a job, and its prompt if that decides where or when it starts.
 func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Call) {
 	q, r := t.q, &s.Job.Request
-	p := &pace.Price{Cost: r.Cost, User: r.UserID, ClientWaits: s.Job.Relayed()}
+	p := &pace.Price{Cost: r.Cost, User: r.UserID, Route: userlimit.KeyOf(r).Route, ClientWaits: s.Job.Relayed()}
 	c := r.Call
 	if c == nil {
 		e := q.estimateTokens(r)
@@ -76,7 +77,7 @@ func (p *Place) quote(held *job.Snapshot) {
 }
 
 func (t *target) setPrice(p *Place, price *pace.Price, prompt *promptcache.Call) {
-	p.price, p.prompt = price, prompt
+	p.price, p.prompt, p.tenantQueue.latestPrice = price, prompt, price
 	if t.metered.Load() {
 		t.pace.Quote(p.tenantQueue.flow(), price)
 	}
@@ -101,14 +102,17 @@ func (l *tenantQueue) likelyPrice(id job.ID) *pace.Price {
 // dispatchMetered issues a permit to the first job in l if its price allows. f is the flow that is due for a dispatch. It returns
 // false if the cost budget delays all jobs, and the timer is then armed.
 func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQueue, now time.Time) bool {
-	if own := f.Lane.firstInBranch(); l != own && l.window[0].placement().Blocked() {
-		l = own // which may have another model, or may spill
+	if own := f.Lane.firstInBranch(); l != own && (l.window[0].placement().Blocked() || !t.userAllows(l.window[0], now)) {
+		l = own // which may have another model or route, or may spill
 	}
 	first := l.window[0]
 	price := first.price
 	if price == nil {
 		t.requestPrices(l)
 		t.pace.Skip(now)
+		return true
+	}
+	if l.flow() == f && t.blockForUser(l, now) {
 		return true
 	}
 	if hold := t.holdTime(first, now); hold > 0 {
@@ -122,6 +126,8 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 		t.firstJobLeft(l)
 	} else if hold := first.placement().TakeHold(); hold > 0 {
 		t.hold(l, hold, now)
+	} else {
+		t.keepUserTurn(first, now)
 	}
 	if wait > 0 {
 		t.arm(now, wait)
@@ -129,11 +135,14 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 	return wait == 0
 }
 
-// firstJobLeft ends the wait of a flow for the API key of a job that is no longer first in l.
+// firstJobLeft ends the wait of a flow for the API key or the user of a job that is no longer first in l.
 func (t *target) firstJobLeft(l *tenantQueue) {
 	var next *pace.Price
 	if s := l.firstInBranch(); s != nil {
 		next = s.firstPrice()
+		if t.users.blocked[l] != nil {
+			t.ready(s)
+		}
 	}
 	t.pace.FirstJobChanged(l.flow(), next)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -48,6 +49,8 @@ type Config struct {
 	Runner Runner
 	// Pools, unless nil, reserves a member for a route's call to a pool before the call gets its permit.
 	Pools placement.Pools
+	// Users, unless nil, limits each user of a route. Call Reconfigure after its limits have changed.
+	Users *userlimit.Policy
 	// Prompts, unless nil, lets the calls to pools and to targets with an adaptive limit be scheduled by their prompts.
 	Prompts *placement.Prompts
 	Logger  *slog.Logger // nil: silent

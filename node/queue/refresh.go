@@ -11,7 +11,7 @@ func (q *Queue) Refresh(name string) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.settings, t.paused = q.cfg.Settings(t.host), q.paused(t.host)
+	t.settings, t.paused = q.meterForUsers(name, q.cfg.Settings(t.host)), q.paused(t.host)
 	t.pace.Configure(t.settings)
 	t.metered.Store(t.settings.Metering.Enabled())
 	t.adaptive.Store(t.settings.Adaptive)

@@ -49,6 +49,7 @@ type target struct {
 
 	unpriced []*tenantQueue // tenant queues with jobs to price; a pricer is running unless the list is empty
 
+	users userLimits
 	holds holds
 	cache *serverCache // nil until a single server has had a call with a prompt
 
@@ -123,6 +124,7 @@ func (t *target) schedule(now time.Time) {
 		return
 	}
 	t.checkHolds(now)
+	t.checkBlocked(now)
 	for {
 		f, wait := t.pace.Next(now)
 		t.pruneQueues(now)
@@ -152,6 +154,7 @@ func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], 
 	slot = t.pace.Lend(slot, l.flow(), now)
 	t.q.counts.started()
 	t.q.counts.metrics.wait.Observe(p.waited(now).Seconds())
+	t.chargeUser(p, now)
 	t.launch(r, &Turn{Entry: l.entry(p), Held: p.takeSnapshot(), place: p, slot: slot})
 	t.maybeRefill(l)
 }
@@ -214,6 +217,7 @@ func (t *target) configure(renew bool) {
 	t.settings, t.paused = s, paused
 	t.metered.Store(s.Metering.Enabled())
 	t.adaptive.Store(s.Adaptive)
+	t.reloadUsers(time.Now())
 	if paused {
 		t.disarm()
 	}

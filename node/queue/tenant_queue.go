@@ -18,6 +18,8 @@ type tenantQueue struct {
 	window  []*Place                // the waiting jobs that are in memory, sorted by order
 	high    job.Order               // the highest order that has been in memory
 
+	latestPrice *pace.Price // names the route and the user of the jobs that have no price; may be nil
+
 	backlog int32 // unfinished jobs
 	tracked int32 // jobs that have a Place in memory
 	held    int32 // jobs in target.holds

@@ -97,5 +97,6 @@ func (w *Worker) recordRequest(run *jobRun) {
 	if run.member != nil {
 		run.request.Backend = run.member.ID
 	}
+	run.turn.CountTokens(run.request.Input + run.request.Output)
 	w.Ending.Calls.RequestEnded(run.Job, &run.request)
 }

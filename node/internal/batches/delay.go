@@ -42,6 +42,13 @@ func (d *driver) describe(ctx context.Context) {
 		limit = cmp.Or(forecast.Keys[q.LimitKey(q.Call.Resource)], limit)
 	}
 	d.Limit, d.RPS, d.DrainMS = limit.Limit, limit.RPS, limit.Drain.Round(time.Second).Milliseconds()
+	if reason, exhausted := d.service.Routes.UserLimit(oldest.Job); reason.LimitsUser() {
+		d.Limit, d.RPS, d.DrainMS = reason.String(), 0, 0
+		if e, ok := errors.AsType[*fault.Error](exhausted); ok {
+			d.Waiting = cmp.Or(d.Waiting, e.Detail)
+			return
+		}
+	}
 	attempts := oldest.State.Attempts
 	if len(attempts) == 0 || d.problem != nil || time.Since(d.countedAt) < stalledAfter {
 		return

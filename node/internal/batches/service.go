@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -22,6 +23,7 @@ const Retention = 30 * 24 * time.Hour
 
 // Routes is the part of *routes.Service that a Service uses.
 type Routes interface {
+	UserLimit(j *job.Job) (waitreason.Reason, error)
 	Routes() routing.Table
 	Do(ctx context.Context, route *routing.Route, client routes.Client, sub intake.Submission) (routes.Result, error)
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call gives up only between attempts, and for one of six reasons:
+// A call gives up only between attempts, and for one of seven reasons:
 //
 //   - The node is draining (check).
+//   - The user has reached tokens_per_day (check).
 //   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves. hold_while_down extends
 //     max_wait.
 //   - The request's signature is about to expire (check). An estimate does not count here, because AWS SDKs retry within seconds,
@@ -60,6 +61,7 @@ func (w *waiter) check(
 ) (resp *relay.Response, next time.Duration, err error) {
 	now := time.Now()
 	held := w.checkHold(now)
+	exhausted := w.service.cfg.Users.Exhausted(w.user, w.call, now) // before the outlook, which then shows an attempt that caused it
 	o := w.outlook()
 	switch {
 	case o.Response != nil:
@@ -70,6 +72,8 @@ func (w *waiter) check(
 		return nil, 0, o.failure
 	case draining:
 		err = fault.New(fault.Draining, "the node is draining")
+	case exhausted != nil:
+		err = exhausted
 	case !w.client.SignatureExpiry.IsZero() && now.After(w.client.SignatureExpiry):
 		err = notSent(ReasonSignatureExpired, 0, fmt.Sprintf("route %q cannot send the request before its signature expires", w.route.Name))
 	case w.returnsToSender(&o, held):
@@ -102,9 +106,10 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.R
 		return o.rejection.response(now), nil
 	case o.startBy.Before(limit) && now.Add(wait).Before(limit): // the SDK retries when it would have after its timeout
 		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(now)),
-			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v", w.route.Name, w.client.Timeout))
+			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v%s", w.route.Name, w.client.Timeout, w.userLimitNote()))
 	}
-	return nil, notSent(ReasonMaxWait, wait, fmt.Sprintf("route %q cannot send the request within its max_wait of %v", w.route.Name, w.route.MaxWait))
+	return nil, notSent(ReasonMaxWait, wait,
+		fmt.Sprintf("route %q cannot send the request within its max_wait of %v%s", w.route.Name, w.route.MaxWait, w.userLimitNote()))
 }
 
 // allowedWait returns the longest estimate with which the call keeps waiting. Rounded rate-limit headers move an estimate by a

@@ -48,7 +48,8 @@ func (s *Service) Loads() hop.Loads {
 func (s *Service) Load(route *routing.Route) (load hop.Load) {
 	target := route.Target()
 	queued := s.cfg.Queue.Load(job.Lane{Target: target})
-	backlog := queued.TargetBacklog - queued.BatchBacklog // a call does not wait for a batch to finish
+	blocked, _ := s.cfg.Queue.BlockedByUsers(route.Target())
+	backlog := max(queued.TargetBacklog-queued.BatchBacklog-blocked, 0) // a call does not wait for a batch to finish
 	if route.Pool != "" {
 		load = s.cfg.Pools.Load(route.Pool, backlog)
 	} else {

@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
@@ -26,6 +27,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -46,6 +48,9 @@ type Queue interface {
 	SetSuspended(l job.Lane, id job.ID, suspend bool)
 	Observe(owner quota.Owner, e quota.Event)
 	Prospect(owner quota.Owner) quota.Prospect
+	Reconfigure(renew func(host string) bool)
+	BlockedByUsers(target string) (calls, batchLines int)
+	WaitReason(l job.Lane, id job.ID, since time.Time) (current, longest waitreason.Reason)
 	HintsPerTenant(target string) bool
 	Forecast(target string) pace.Forecast
 	Load(l job.Lane) queue.Load
@@ -96,6 +101,8 @@ type Config struct {
 	Payloads *payload.Holder
 	// Prompts passes the prompts of waiting calls to the queue.
 	Prompts *placement.Prompts
+	// Users has the limits of users. It may be nil.
+	Users *userlimit.Policy
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
 	Cancel  func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
 	Queue   Queue
@@ -150,7 +157,9 @@ func (s *Service) SetRoutes(routes routing.Table) {
 	if s.cfg.Pools != nil {
 		s.cfg.Pools.SetRoutes(routes)
 	}
-	s.routes.Store(&routes)
+	if reloaded := s.routes.Swap(&routes) != nil; reloaded {
+		s.cfg.Queue.Reconfigure(nil) // applies the limits of users
+	}
 }
 
 // Drain rejects the requests that wait for an attempt, now and from now on. Attempts in flight continue. Call Drain at most once.

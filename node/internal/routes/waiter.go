@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -30,6 +31,7 @@ type waiter struct {
 	id          job.ID
 	fingerprint routing.Fingerprint // set if the call is resumable
 	lane        job.Lane
+	user        userlimit.Key
 	limitKey    job.Tenant
 	call        *job.Call
 	prompt      *promptcache.Call // the queue owns what it points to; may be nil
@@ -75,7 +77,7 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	if w.resumable() {
 		w.fingerprint = routing.FingerprintOf(q)
 	}
-	w.call, w.limitKey = q.Call, q.LimitKey(q.Call.Resource)
+	w.call, w.user, w.limitKey = q.Call, userlimit.KeyOf(q), q.LimitKey(q.Call.Resource)
 	w.stats = s.recorders.of(route.Name).NewCall(q, w.limitKey)
 	w.list = s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	w.list.mu.Lock()

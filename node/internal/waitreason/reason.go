@@ -86,3 +86,8 @@ func (t *Tally) Main() Reason {
 	}
 	return main
 }
+
+// LimitsUser reports whether the reason is a limit of one user.
+func (r Reason) LimitsUser() bool {
+	return r == UserConcurrency || r == UserTPM || r == UserTokensPerDay
+}

@@ -41,6 +41,7 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 		resource = strings.TrimSpace(resource + " " + model)
 	}
 	c := &job.Call{Resource: storable(resource), Class: smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
+	c.RouteQueue = r.ownQueues
 	if !r.HasKeys { // else all clients use the backends' accounts
 		c.Resource += account(q)
 	}

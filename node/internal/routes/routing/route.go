@@ -42,6 +42,7 @@ type Route struct {
 	HasKeys bool
 
 	keyHeaders []string // the headers that may carry that token
+	ownQueues  bool     // see job.Call.RouteQueue
 }
 
 // New returns the route with the given name. maxBodyBytes is the default of Config.MaxBodyBytes.
@@ -84,11 +85,22 @@ func NewTable(configs map[string]Config, maxBodyBytes int64) Table {
 		routes[name] = New(name, c, maxBodyBytes)
 	}
 	for _, r := range routes {
+		r.ownQueues = len(r.Users) > 0 && routes.sharesTarget(r)
 		if owner := routes[r.Pool]; owner != nil { // a route may name the pool of another route's backends
 			r.useKeysOf(owner.Backends)
 		}
 	}
 	return routes
+}
+
+// sharesTarget reports whether another route has the target of r.
+func (routes Table) sharesTarget(r *Route) bool {
+	for _, other := range routes {
+		if other != r && other.Target() == r.Target() {
+			return true
+		}
+	}
+	return false
 }
 
 // Of returns the route that a request path names, or nil.
