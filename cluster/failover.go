@@ -103,7 +103,8 @@ func isSafeMethod(method string) bool { return method == http.MethodGet || metho
 // the owner.
 func (t *forwarding) ask(m Member, decide bool) (*peerResponse, error) {
 	maxWaiting, maxBytes := t.f.MaxWaiting, t.f.MaxWaitingBytes
-	if t.call.Transparent { // such a request may wait for minutes, and must leave room for the others
+	leaving := t.call.Decline && t.f.Owners.candidates.get().roster.Self.State != Active // the node cannot serve it instead
+	if t.call.Transparent && !leaving {                                                  // such a request may wait for minutes, and must leave room for the others
 		maxWaiting, maxBytes = max(maxWaiting/2, 1), maxBytes/2
 	}
 	done, err := t.f.inFlight.acquire(m.ID, int64(len(t.call.Body)), maxWaiting, maxBytes)

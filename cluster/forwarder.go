@@ -102,6 +102,7 @@ type Call struct {
 	// have chosen another owner. ToOwner returns 0 if the nodes disagree about the owner, or if too many requests are waiting.
 	AnyMember bool
 	// Decline passes the request on even if this node is its owner. ToOwner then returns 0 only if no other member accepts it.
+	// On a draining node, such a request may use all of the waiting limits.
 	Decline bool
 }
 

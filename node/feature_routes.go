@@ -40,7 +40,7 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 	cfg := routes.Config{
 		Routes: n.cfg.viaRoutes(), Store: p.store, Hub: p.hub, Cancel: p.canceller.CancelWithReason,
 		Submit: in.Submit, Bodies: bodies, MaxContentBytes: cmp.Or(n.MemoryLimit()/contentMemoryDivisor, unlimitedContentBytes),
-		Payloads: p.payloads, Prompts: &p.prompts, Users: p.users,
+		Payloads: p.payloads, Prompts: &p.prompts, Users: p.users, ReleaseBody: p.gate.Release,
 		Queue: p.jobs, Clients: p.clients, Pools: p.pools, Hold: p.targets.Hold, MaxSockets: n.cfg.WebSocket.MaxClientConnections,
 		SocketMemory: n.routeSocketMemory(p.gate), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	}
@@ -77,6 +77,9 @@ func (p *parts) viaOwner(w http.ResponseWriter, r *http.Request, q *job.Request,
 
 // viaHolder forwards a repeated request to the member that has its job.
 func (p *parts) viaHolder(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int {
+	if q.Attached {
+		return p.cluster.ViaDraining(w, r, q, p.peerWait(q, maxWait))
+	}
 	return p.cluster.ViaMember(w, r, q, p.peerWait(q, maxWait), p.keys.Holder(r.Context(), q.Key()))
 }
 

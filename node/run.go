@@ -68,10 +68,12 @@ func (n *Node) Run(ctx context.Context) error {
 
 // prepare assembles the parts and recovers the stored work.
 func (n *Node) prepare(ctx context.Context, port string) (*parts, error) {
+	restarts := n.newDowntime()
 	p, err := n.assemble(ctx, port)
 	if err != nil {
 		return nil, err
 	}
+	p.register(restarts)
 	found, err := recovery.Run(ctx, recovery.Config{
 		Store: p.store, Jobs: p.jobs, Webhooks: p.webhooks, FailedTTL: n.cfg.FailedTTL(), Tracer: p.completion.Tracer,
 		Finished: p.completion.Finished,

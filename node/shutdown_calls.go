@@ -26,6 +26,7 @@ const (
 type callDrain struct {
 	parts    *parts
 	requests *routes.Requests
+	service  *routes.Service
 	log      *slog.Logger
 	began    time.Time
 	limit    time.Duration
@@ -35,7 +36,7 @@ type callDrain struct {
 
 // newCallDrain plans the wait for calls. Unless it is extended, it leaves a tenth of the time until workEnd for the last handoff.
 func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *callDrain {
-	d := &callDrain{parts: p, requests: &n.viaRequests, log: n.deps.Logger, began: time.Now()}
+	d := &callDrain{parts: p, requests: &n.viaRequests, service: n.via.Load(), log: n.deps.Logger, began: time.Now()}
 	d.limit = workEnd.Sub(d.began).Round(time.Millisecond)
 	d.extended = grace > 0 && !n.cfg.hasShutdownTimeout() && p.cluster != nil && p.cluster.HasAvailablePeer()
 	switch {
@@ -54,6 +55,7 @@ func (d *callDrain) begin(workEnded <-chan struct{}) {
 		now := make(chan struct{})
 		close(now)
 		workEnded = now
+		d.requests.SetRetryAfter(0)
 	}
 	d.requests.Drain(workEnded)
 }
@@ -64,9 +66,9 @@ func (d *callDrain) inProgress() int {
 	return max(running, d.requests.Active())
 }
 
-// closeIfIdle rejects new calls if none is in progress, and reports whether that was so.
+// closeIfIdle rejects new calls if none is in progress or awaits its client's retry, and reports whether that was so.
 func (d *callDrain) closeIfIdle() bool {
-	if d.inProgress() > 0 {
+	if d.inProgress() > 0 || d.service.HasOrphans() {
 		return false
 	}
 	d.requests.Close()
@@ -91,16 +93,22 @@ func (d *callDrain) await() {
 	})
 }
 
-// handoffContext returns the context for handing off what calls leave. work is that of the shutdown's other work.
+// handoffContext returns the context for handing off what calls leave. work is that of the shutdown's other work. After the
+// calls, the context ends as soon as no peer is available, because static membership still lists the peers that have stopped too.
 func (d *callDrain) handoffContext(work context.Context, callsEnded <-chan struct{}) (context.Context, context.CancelFunc) {
-	if !d.extended {
-		return context.WithCancel(work)
+	deadline, _ := work.Deadline()
+	if d.extended {
+		deadline = d.began.Add(d.limit + lastHandoffTime)
 	}
-	ctx, cancel := context.WithDeadline(d.parts.superseded, d.began.Add(d.limit+lastHandoffTime))
+	ctx, cancel := context.WithDeadline(d.parts.superseded, deadline)
 	go func() {
 		defer cancel()
 		await(ctx, callsEnded)
-		ctxtime.Sleep(ctx, lastHandoffTime)
+		ended := time.Now()
+		pollUntil(ctx, func() bool {
+			timeIsUp := d.extended && time.Since(ended) >= lastHandoffTime
+			return timeIsUp || !d.parts.cluster.HasAvailablePeer()
+		})
 	}()
 	return ctx, cancel
 }

@@ -95,7 +95,8 @@ type Config struct {
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
 	Via      *routes.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
-	// ViaHolder is ViaOwner for a repeated request, which goes to the member that has its job. It may be nil.
+	// ViaHolder is ViaOwner for a repeated request, which goes to the member that has its job. Without an idempotency key, it
+	// tries the members that are draining. It may be nil.
 	ViaHolder func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
 	// ViaRequests tracks the requests to named routes. It is required with Via.
 	ViaRequests *routes.Requests

@@ -23,16 +23,22 @@ import (
 // via serves every request to a named route.
 func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
 	if call := h.Batches.Match(h.Via.Routes(), r); call != nil {
-		return h.admitVia(w, r, func(w http.ResponseWriter, r *http.Request) int { return h.viaBatches(w, r, call) })
+		return h.admitVia(w, r, false, func(w http.ResponseWriter, r *http.Request) int { return h.viaBatches(w, r, call) })
 	}
-	return h.admitVia(w, r, h.serveVia)
+	return h.admitVia(w, r, h.Draining() && mayRepeat(w, r), h.serveVia)
 }
 
-// admitVia passes a request to a named route on to serve, unless the node is draining or has too many WebSockets.
-func (h *handler) admitVia(w http.ResponseWriter, r *http.Request, serve endpoint) int {
+// mayRepeat reports whether a request may repeat an earlier call.
+func mayRepeat(w http.ResponseWriter, r *http.Request) bool {
+	return r.Header.Get("Idempotency-Key") != "" || routes.ClientOf(w, r).Retry
+}
+
+// admitVia passes a request to a named route on to serve, unless the node is draining or has too many WebSockets. mayJoin
+// marks a request that may repeat an earlier call, which a draining node serves to the end.
+func (h *handler) admitVia(w http.ResponseWriter, r *http.Request, mayJoin bool, serve endpoint) int {
 	w, done := socket.ResetOnAbort(w, r)
 	defer done()
-	if status := h.trackVia(w, r, serve); status != statusDraining {
+	if status := h.trackVia(w, r, mayJoin, serve); status != statusDraining {
 		return status
 	}
 	// An SDK retries only twice, and the node cannot know when its work will end. The rejection therefore waits for that, and its
@@ -40,15 +46,16 @@ func (h *handler) admitVia(w http.ResponseWriter, r *http.Request, serve endpoin
 	if _, fromNode := cluster.HopOf(r); !fromNode && !httpcopy.IsWebSocket(r.Header) {
 		h.ViaRequests.AwaitStop(r.Context())
 	}
-	return h.viaError(w, r, fault.New(fault.Draining, "the node is draining"))
+	wait := max(h.ViaRequests.RetryAfter(), h.RetryAfter())
+	return h.viaError(w, r, &fault.Error{Kind: fault.Draining, Detail: "the node is draining", RetryAfter: wait})
 }
 
 // statusDraining stands for the status of a request that has no response yet, because the node is draining.
 const statusDraining = -1
 
 // trackVia calls serve, and has a shutdown wait for it.
-func (h *handler) trackVia(w http.ResponseWriter, r *http.Request, serve endpoint) int {
-	ticket, open := h.ViaRequests.Enter()
+func (h *handler) trackVia(w http.ResponseWriter, r *http.Request, mayJoin bool, serve endpoint) int {
+	ticket, open := h.ViaRequests.Enter(mayJoin)
 	if !open {
 		mux.DiscardBody(w, r)
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the deadline of DiscardBody would end the wait

@@ -33,7 +33,7 @@ func (h *handler) viaHop(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.rejectVia(w, r, err)
 	}
-	return h.admitVia(w, r, func(w http.ResponseWriter, r *http.Request) int { return h.serveHop(w, r, envelope) })
+	return h.admitVia(w, r, false, func(w http.ResponseWriter, r *http.Request) int { return h.serveHop(w, r, envelope) })
 }
 
 func (h *handler) fromNode(r *http.Request) bool {

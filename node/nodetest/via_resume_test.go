@@ -124,12 +124,12 @@ func TestRetryDoesNotInheritAnOrphansFailure(t *testing.T) {
 	}, resumeFor(time.Minute))
 }
 
-func TestShutdownDoesNotWaitForOrphans(t *testing.T) {
+func TestShutdownWaitsOnlyBrieflyForAnOrphansRetry(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Hang())
 		s.abandon()
 		start := time.Now()
-		if s.node.Stop(); time.Since(start) > 5*time.Second {
+		if s.node.Stop(); time.Since(start) > 10*time.Second {
 			t.Errorf("the shutdown took %v", time.Since(start))
 		}
 	}, resumeFor(time.Hour), longAttempts)

@@ -154,3 +154,111 @@ func TestShutdownEndsAlthoughClientsKeepCalling(t *testing.T) {
 		}
 	}, route(0))
 }
+
+func TestRetryAfterCoversTheNodesEarlierRestarts(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Reply(nodetest.Text("done").Late(time.Second))
+		for _, c := range []struct {
+			want string
+			down time.Duration
+		}{{"5", 3 * time.Second}, {"5", 15 * time.Second}, {"23", time.Hour}, {"23", 0}} {
+			calls := s.startCalls(2)
+			s.node.Stop()
+			if got := calls[1].want(t, 503, "draining").header.Get("Retry-After"); got != c.want {
+				t.Errorf("Retry-After is %s, want %s", got, c.want)
+			}
+			time.Sleep(c.down)
+			s.node.Start()
+		}
+	}, route(0), takes(100, 1))
+}
+
+func TestStoreWithoutRestartTimesExpectsASlowRestart(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.node.Kill(nodetest.ProcessDeath)
+		s.node.Start()
+		if late, _ := checkShutdownBehindAStream(t, s, s.node); late.header.Get("Retry-After") != "30" {
+			t.Errorf("got %v", late.header)
+		}
+	}, route(0))
+}
+
+func hourLongAttempts(c *node.Config) { c.Targets.Default.Timeout = time.Hour }
+
+func TestRepeatsJoinTheirCallThroughoutADrain(t *testing.T) {
+	for name, c := range map[string]struct {
+		provider string
+		nodes    int
+		length   time.Duration
+		headers  []string
+	}{
+		"resume_for":        {"static", 3, 4 * time.Minute, nil},
+		"resume_for gossip": {"gossip", 2, time.Minute, nil},
+		"resume_for alone":  {"static", 1, 20 * time.Second, nil},
+		"key":               {"static", 3, 4 * time.Minute, []string{"Idempotency-Key", "k"}},
+		"key alone":         {"static", 1, 20 * time.Second, []string{"Idempotency-Key", "k"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, c.provider, c.nodes, func(t *testing.T, r *testCluster) {
+				time.Sleep(10 * time.Second)
+				owner, start := r.enterBesideOwner(), time.Now()
+				r.target.Reply(nodetest.Text("first").Late(c.length), nodetest.Text("second"))
+				r.abandon(c.headers...)
+				owner.Leave()
+				const tries = 8
+				for i := range tries {
+					r.node = r.nodes[i%c.nodes]
+					retry := r.retryVia(c.headers...)
+					time.Sleep((c.length-3*time.Second)/tries - time.Second)
+					if retry.hangUp(); retry.wait().status != 0 {
+						t.Errorf("retry %d got %d %s", i, retry.status, retry.body)
+					}
+					time.Sleep(time.Second)
+				}
+				if c.headers == nil {
+					time.Sleep(3 * time.Second) // the call ends between two tries
+				}
+				r.retryVia(c.headers...).wantBody(t, "first")
+				owner.Left(start)
+				r.wantTargetRequests(2)
+			}, resumeFor(time.Minute), hourLongAttempts)
+		})
+	}
+}
+
+func TestRetryWithoutAnOrphanPassesADrainingNode(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		owner, start := r.enterBesideOwner(), time.Now()
+		r.target.Reply(nodetest.Text("first").Late(20*time.Second), nodetest.Text("other"))
+		first := r.startVia()
+		owner.Leave()
+		time.Sleep(5 * time.Second)
+		for _, r.node = range r.nodes {
+			r.retryVia().wantBody(t, "other")
+		}
+		first.wantBody(t, "first")
+		owner.Left(start)
+	}, resumeFor(time.Minute))
+}
+
+func TestClusterThatStopsAsAWholeEndsWithItsCalls(t *testing.T) {
+	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+		r.node = r.enterBesideOwner()
+		r.node.KeepsWork = true
+		r.target.Reply(nodetest.Text("done").Late(40 * time.Second))
+		call, start := r.startVia(), time.Now()
+		r.startVia("Prefer", "respond-async").want(t, 202, "") // waits, and stays on disk
+		for _, n := range r.nodes {
+			n.Leave()
+		}
+		for _, n := range r.nodes {
+			if took := n.Left(start); took > 41*time.Second {
+				t.Errorf("%s stopped after %v", n.Name, took)
+			}
+		}
+		call.want(t, 200, "done")
+		r.node.Start()
+		time.Sleep(time.Minute)
+		r.wantTargetRequests(3)
+	}, route(0), takes(100, 1), hourLongAttempts)
+}

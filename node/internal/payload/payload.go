@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -47,8 +46,8 @@ type payload struct {
 	held    bool // false in the zero payload, which a job gets whose payload is lost
 	url     string
 	headers []job.Header
-	body    []byte   // nil if file is set
-	file    *os.File // nil if the body is in memory
+	body    []byte   // nil if spilled is set
+	spilled *Spilled // nil if the body is in memory
 	size    int64
 }
 
@@ -67,31 +66,32 @@ func New(s store.Store, budget int64, dir string, diskFull func() bool) *Holder 
 // DiskBytes returns the size of the temporary files.
 func (h *Holder) DiskBytes() int64 { return h.onDisk.Load() }
 
-// Hold moves the payload out of an attached request, and reports whether the body went to a file. The caller must call Release unless
-// the job is stored. The error is a fault.
-func (h *Holder) Hold(r *job.Request) (spilled bool, _ error) {
+// Hold moves the payload out of an attached request, and returns the body if it went to a file. The caller must close that, and
+// call Release unless the job is stored. The error is a fault.
+func (h *Holder) Hold(r *job.Request) (*Spilled, error) {
 	p := payload{held: true, url: r.URL, headers: r.Headers, body: r.Body, size: int64(len(r.Body))}
 	if p.size > smallBody && !h.memory.TryAcquire(p.size) {
 		if err := h.spill(&p); err != nil {
-			return false, &fault.Error{Kind: fault.Unavailable, Detail: "the node has no space for the body", RetryAfter: 5 * time.Second, Err: err}
+			return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the node has no space for the body", RetryAfter: 5 * time.Second, Err: err}
 		}
 	}
 	r.Withhold()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.held[r.KeyName] = p
-	return p.file != nil, nil
+	return p.spilled, nil
 }
 
 // spill moves a body to a temporary file.
-func (h *Holder) spill(p *payload) (err error) {
-	if p.file, err = tempfile.Create(h.dir); err != nil {
+func (h *Holder) spill(p *payload) error {
+	file, err := tempfile.Create(h.dir)
+	if err != nil {
 		return err
 	}
-	if _, err := p.file.Write(p.body); err != nil {
-		return errors.Join(err, p.file.Close())
+	if _, err := file.Write(p.body); err != nil {
+		return errors.Join(err, file.Close())
 	}
-	p.body = nil
+	p.body, p.spilled = nil, &Spilled{file: file, size: p.size, onDisk: &h.onDisk}
 	h.onDisk.Add(p.size)
 	if n := h.garbage.Add(p.size); n > h.budget && h.garbage.CompareAndSwap(n, 0) {
 		runtime.GC() // the runtime would let a burst of spilled bodies fill the whole memory limit
@@ -105,9 +105,8 @@ func (h *Holder) Release(r *job.Request) {
 	p := h.held[r.KeyName]
 	delete(h.held, r.KeyName)
 	h.mu.Unlock()
-	if p.file != nil {
-		_ = p.file.Close() // the data is not needed any more
-		h.onDisk.Add(-p.size)
+	if p.spilled != nil {
+		p.spilled.Close()
 	} else if p.size > smallBody {
 		h.memory.Release(p.size)
 	}
@@ -128,8 +127,8 @@ func (h *Holder) Fill(c *dispatch.Call, r *job.Request) {
 	if !p.held {
 		c.Method = ""
 	}
-	if c.URL, c.Headers, c.Body = p.url, p.headers, p.body; p.file != nil {
-		c.BodyReader = io.NewSectionReader(p.file, 0, p.size)
+	if c.URL, c.Headers, c.Body = p.url, p.headers, p.body; p.spilled != nil {
+		c.BodyReader = io.NewSectionReader(p.spilled.file, 0, p.size)
 	}
 }
 
@@ -160,9 +159,8 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 
 // restore returns j with its payload.
 func (p payload) restore(j job.Job) (_ *job.Job, err error) {
-	if p.file != nil {
-		p.body = make([]byte, p.size)
-		_, err = p.file.ReadAt(p.body, 0)
+	if p.spilled != nil {
+		p.body, err = p.spilled.Bytes()
 	}
 	r := &j.Request
 	r.URL, r.Headers, r.Body, r.Withheld = p.url, p.headers, p.body, nil

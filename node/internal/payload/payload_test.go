@@ -43,9 +43,11 @@ func hold(t *testing.T, h *payload.Holder) (j *job.Job, whole job.Request) {
 	t.Helper()
 	whole = request()
 	j = &job.Job{Request: whole}
-	if _, err := h.Hold(&j.Request); err != nil {
+	spilled, err := h.Hold(&j.Request)
+	if err != nil {
 		t.Fatal(err)
 	}
+	spilled.Close()
 	return j, whole
 }
 

@@ -23,6 +23,8 @@ type Client struct {
 	TimeoutCoversBody bool
 	// Retry is set if the request is an SDK's second or later try.
 	Retry bool
+	// MayMove is set if the caller of Do can forward the request to another node. See Result.Movable.
+	MayMove bool
 	// SignatureExpiry is the latest time to send a signed request. It is zero for any other.
 	SignatureExpiry time.Time
 	// WebSocket is set if the request is a WebSocket handshake.

@@ -15,6 +15,9 @@ import (
 // retry takes it over. A job that waits keeps its queue position, but starts only while a retry or a reader of its response claims it.
 // Resuming a response at an offset is another matter; see api/resume_at_offset.go.
 
+// drainResumeFor limits ResumeFor on a draining node. The SDKs of OpenAI and Anthropic pause for at most 8 s before a retry.
+const drainResumeFor = 10 * time.Second
+
 // resumable reports whether the call becomes an orphan if its client hangs up.
 func (w *waiter) resumable() bool { return w.attached && w.route.ResumeFor > 0 && !w.client.WebSocket }
 
@@ -28,9 +31,6 @@ func (w *waiter) orphan(ctx context.Context, offer bool) bool {
 	l := w.list
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if w.service.isDraining() { // under the lock, so that expireOrphans misses no orphan
-		return false
-	}
 	if !offer {
 		w.fingerprint = routing.Fingerprint{}
 	}
@@ -41,8 +41,12 @@ func (w *waiter) orphan(ctx context.Context, offer bool) bool {
 		l.orphans = make(map[routing.Fingerprint][]*waiter)
 	}
 	l.orphans[w.fingerprint] = append(l.orphans[w.fingerprint], w)
+	w.service.orphans.Add(1)
 	ctx = context.WithoutCancel(ctx)
 	w.expiry = time.AfterFunc(w.route.ResumeFor, func() { w.expire(ctx) })
+	if w.service.isDraining() { // under the lock, so that recheckOrphans misses no orphan
+		w.expiry.Reset(0)
+	}
 	return true
 }
 
@@ -80,19 +84,20 @@ func (w *waiter) jobsAhead(backlog int) int {
 
 // expire cancels an orphan's job, unless a client has read its response within ResumeFor.
 func (w *waiter) expire(ctx context.Context) {
-	unattended := w.relay.Unattended()
+	unattended, inFlight := w.relay.Unattended(), w.relay.State().InFlight
 	l := w.list
 	l.mu.Lock()
 	if w.expiry == nil { // a retry has taken it over
 		l.mu.Unlock()
 		return
 	}
-	if unattended < w.route.ResumeFor && !w.service.isDraining() {
-		w.expiry.Reset(w.route.ResumeFor - unattended)
+	if left := w.orphanTime(inFlight || w.progress.ended) - unattended; left > 0 {
+		w.expiry.Reset(left)
 		l.mu.Unlock()
 		return
 	}
 	l.removeOrphan(w)
+	defer w.service.orphans.Add(-1)
 	ended := w.progress.ended
 	l.mu.Unlock()
 
@@ -102,6 +107,21 @@ func (w *waiter) expire(ctx context.Context) {
 	}
 	w.relay.Leave() // last, because it ends the suspension
 }
+
+// orphanTime returns how long an orphan is kept. A draining node keeps only a call that it has sent and that a retry may
+// take over. The caller holds waitlist.mu.
+func (w *waiter) orphanTime(sent bool) time.Duration {
+	switch {
+	case !w.service.isDraining():
+		return w.route.ResumeFor
+	case sent && w.fingerprint != routing.Fingerprint{}:
+		return min(w.route.ResumeFor, drainResumeFor)
+	}
+	return 0
+}
+
+// HasOrphans reports whether a call awaits its client's retry, or is being cancelled for lack of one.
+func (s *Service) HasOrphans() bool { return s.orphans.Load() > 0 }
 
 // removeOrphan ends w's time as an orphan. The caller holds l.mu.
 func (l *waitlist) removeOrphan(w *waiter) {
@@ -115,8 +135,8 @@ func (l *waitlist) removeOrphan(w *waiter) {
 	l.orphans[w.fingerprint] = rest
 }
 
-// expireOrphans cancels the orphans of a node that is draining.
-func (l *waitlist) expireOrphans() {
+// recheckOrphans applies the orphanTime of a node that has begun to drain.
+func (l *waitlist) recheckOrphans() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, orphans := range l.orphans {
@@ -124,7 +144,6 @@ func (l *waitlist) expireOrphans() {
 			w.expiry.Reset(0)
 		}
 	}
-	l.orphans = nil
 }
 
 // claimOrphan removes and returns the oldest orphan with a fingerprint, or returns nil.
@@ -146,6 +165,7 @@ func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
 	if old == nil {
 		return nil, false
 	}
+	w.service.orphans.Add(-1)
 	defer old.relay.Leave()
 	defer old.unregister()
 	var resp *relay.Response

@@ -95,6 +95,8 @@ type Config struct {
 	Submit func(ctx context.Context, s intake.Submission) (intake.Receipt, error)
 	// Bodies counts a request's body against the memory budget while it is submitted.
 	Bodies *admit.BodyQueue
+	// ReleaseBody ends a reservation of Bodies.
+	ReleaseBody func(bytes int64)
 	// MaxContentBytes limits the decoded body that the node inspects. It may be 0, for a default.
 	MaxContentBytes int64
 	// Payloads holds the body and the credentials of an attached job.
@@ -127,6 +129,7 @@ type Service struct {
 	routes   atomic.Pointer[routing.Table]
 	created  time.Time
 	draining chan struct{} // closed by Drain
+	orphans  atomic.Int64
 	sockets  sockets
 	decoding contentcoding.Limiter
 
@@ -166,7 +169,7 @@ func (s *Service) SetRoutes(routes routing.Table) {
 func (s *Service) Drain() {
 	close(s.draining)
 	for l := range s.waitlists.all {
-		l.expireOrphans()
+		l.recheckOrphans()
 	}
 }
 
@@ -191,7 +194,8 @@ type Result struct {
 	Response *relay.Response
 	// Replayed marks the response of a job that had ended.
 	Replayed bool
-	// Movable means that the node is draining, and that the request has its body, so that another node can serve it.
+	// Movable means that the node is draining, and that the request has its body, so that another node can serve it. The
+	// caller must then call Move.
 	Movable bool
 
 	waiter *waiter
@@ -227,7 +231,8 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
 	}
 	res.Replayed = w.replayed
-	res.Movable = fault.Is(err, fault.Draining) && !w.spilled
+	res.Movable = w.prepareMove(ctx, sub.Request, err)
+	w.spilled.Close()
 	if res.rejected(err) {
 		res.ID = job.ID{}
 	}

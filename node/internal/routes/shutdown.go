@@ -4,15 +4,17 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Requests tracks the requests to routes, including those that are forwarded, so that a shutdown can wait for them. The zero
 // value is ready for use. It is safe for concurrent use.
 type Requests struct {
-	active atomic.Int64
-	early  atomic.Int64 // the active requests that began before Drain
+	active     atomic.Int64
+	early      atomic.Int64 // the active requests that began before Drain
+	retryAfter atomic.Int64 // a time.Duration
 
-	mu      sync.RWMutex // guards the fields below, and keeps active from growing once closed is set
+	mu      sync.RWMutex // guards the fields below, and orders Enter and Close
 	closed  bool
 	stopped <-chan struct{} // nil before Drain
 }
@@ -20,11 +22,12 @@ type Requests struct {
 // Ticket identifies a request from Enter to Leave.
 type Ticket struct{ early bool }
 
-// Enter counts a request, unless Close has been called. If it returns true, the caller must call Leave.
-func (q *Requests) Enter() (Ticket, bool) {
+// Enter counts a request. After Close it accepts only a request that may join an earlier call. If it returns true, the caller must
+// call Leave.
+func (q *Requests) Enter(mayJoin bool) (Ticket, bool) {
 	q.mu.RLock()
 	defer q.mu.RUnlock()
-	if q.closed {
+	if q.closed && !mayJoin {
 		return Ticket{}, false
 	}
 	q.active.Add(1)
@@ -56,12 +59,25 @@ func (q *Requests) Drain(stopped <-chan struct{}) {
 	q.stopped = stopped
 }
 
-// Close makes Enter fail.
+// Close makes Enter fail for new calls.
 func (q *Requests) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
 }
+
+// Closed reports whether Close has been called.
+func (q *Requests) Closed() bool {
+	q.mu.RLock()
+	defer q.mu.RUnlock()
+	return q.closed
+}
+
+// SetRetryAfter sets how long the routes will probably be unavailable after the node has stopped.
+func (q *Requests) SetRetryAfter(d time.Duration) { q.retryAfter.Store(int64(d)) }
+
+// RetryAfter returns the value of SetRetryAfter.
+func (q *Requests) RetryAfter() time.Duration { return time.Duration(q.retryAfter.Load()) }
 
 // AwaitStop waits until the node is about to close its port, or ctx ends. It returns at once before Drain. A request must leave first.
 func (q *Requests) AwaitStop(ctx context.Context) {

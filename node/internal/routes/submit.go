@@ -75,7 +75,7 @@ func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Rece
 		sub.Stored = w.register
 	}
 	if !w.attached {
-		return cfg.Submit(ctx, sub)
+		return w.submitKeyed(ctx, sub)
 	}
 	body := q.Body
 	spilled, err := cfg.Payloads.Hold(q)
@@ -83,7 +83,7 @@ func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Rece
 		return intake.Receipt{}, err
 	}
 	receipt, err := cfg.Submit(ctx, sub)
-	if w.spilled = spilled; !spilled {
+	if w.spilled = spilled; spilled == nil {
 		q.Body = body // for Result.Movable; the job has a copy of q without it
 	}
 	if !w.registered() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -41,7 +42,7 @@ type waiter struct {
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
-	spilled     bool                 // the request's body is in a temporary file
+	spilled     *payload.Spilled     // nil if the request's body is in memory
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
 	// register. They run one at a time, and so read those fields without the lock.

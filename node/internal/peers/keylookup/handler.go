@@ -89,6 +89,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.Summary = s.summary.since(*q.Summary)
 		resp.Summary.Members = m.digest
 		resp.Routes = s.RouteOwners.Report()
+		resp.Routes.Draining = s.Draining()
 	}
 	if q.WitnessFor == m.digest {
 		resp.Report = m.report(tenantOf(key), sender, time.Now())

@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -28,6 +29,21 @@ func (c *Cluster) ViaMember(w http.ResponseWriter, r *http.Request, q *job.Reque
 		return 0
 	}
 	return c.forwarder.ToMember(w, r, viaCall(r, q, wait), id)
+}
+
+// ViaDraining offers a retry to the draining members, one of which may still run its first try. It returns 0 if none accepts it.
+func (c *Cluster) ViaDraining(w http.ResponseWriter, r *http.Request, q *job.Request, wait time.Duration) int {
+	pruned := c.owners.Pruned()
+	for _, m := range c.source.view.Roster().Members {
+		skipped := m.State == cluster.Draining || slices.Contains(pruned, m.ID)
+		if !c.cfg.RouteOwners.MayBeDraining(m.ID, skipped) {
+			continue
+		}
+		if status := c.ViaMember(w, r, q, wait, m.ID); status != 0 {
+			return status
+		}
+	}
+	return 0
 }
 
 // fitsPeers reports whether peers accept the request's body. A route may allow a larger one.

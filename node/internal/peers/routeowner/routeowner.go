@@ -24,6 +24,8 @@ const claimTTL = 5 * time.Minute
 type Report struct {
 	// Unavailable means that the node is draining, or has no memory or disk space for more calls.
 	Unavailable bool `json:"unavailable,omitempty"`
+	// Draining means that the node is shutting down, and may still run calls.
+	Draining bool `json:"draining,omitempty"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
 	Claims map[string]int64 `json:"claims,omitempty"`
 }
@@ -135,6 +137,15 @@ func (t *Table) AnyAvailable(ids []string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(ids, func(id string) bool { return t.peers[id] == nil || !t.peers[id].Unavailable })
+}
+
+// MayBeDraining reports whether a peer responds and may be draining. skipped means that this node routes around it, which can be
+// newer than its report.
+func (t *Table) MayBeDraining(id string, skipped bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.peers[id]
+	return r != nil && (r.Draining || skipped && !r.Unavailable)
 }
 
 // Choose returns the owner of a target among the ranked members, or false if none is available.
