@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -34,7 +35,12 @@ func (n *Node) addCluster(p *parts) error {
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
+	var loads func() hop.Loads
+	if p.regions != nil {
+		loads = func() hop.Loads { return n.via.Load().Loads() }
+	}
 	owners := routeowner.New(routeowner.Config{
+		Loads:       loads,
 		SelfID:      c.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
 		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },

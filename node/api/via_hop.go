@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -41,8 +42,8 @@ func (h *handler) fromNode(r *http.Request) bool {
 	return isHop && (h.Internal == nil || h.Internal(r))
 }
 
-// serveHop is serveVia for a hop. The call does not go on to its user's owner: the sender has chosen this node for its load, and the
-// owner may run an older release.
+// serveHop is serveVia for a hop. The call goes on to its route's owner, but not to its user's: the sender has chosen this node for
+// its load, and that owner may run an older release.
 func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelope) int {
 	route, s, err := h.viaSubmission(w, r)
 	if err == nil && route.HasKeys && !routing.UsesBackendKeys(s.Request) {
@@ -56,6 +57,9 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	if list := h.Via.ModelList(r.Context(), route, s.Request); list != nil {
 		h.markServed(header)
 		return writeJSON(w, http.StatusOK, json.RawMessage(list))
+	}
+	if status := h.forwardHop(w, r, route, s.Request); status != 0 {
+		return status
 	}
 	links := h.Via.RewriteLinks(w, hop.LinkBase(), route, s.Request.URL)
 	defer links.Close()
@@ -74,6 +78,20 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 		return h.viaError(w, r, err)
 	}
 	return writeViaResponse(w, r, got)
+}
+
+// forwardHop is ViaOwner for a hop. The route's owner has all of its slots, and the other region may know only this node.
+func (h *handler) forwardHop(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request) int {
+	concernsPeer := cluster.Forwarded(r.Context()) || h.Via.RemoteOwner(route) != ""
+	if h.ViaOwner == nil || !concernsPeer {
+		return 0
+	}
+	w.Header().Del(hop.DeclinedHeader) // the owner may execute the call
+	status := h.ViaOwner(w, hop.Original(r), q, route.MaxWait)
+	if status == 0 {
+		w.Header().Set(hop.DeclinedHeader, "true")
+	}
+	return status
 }
 
 // withoutRetry replaces the error of a call that may have been executed, if the sender could take it for a rejection.

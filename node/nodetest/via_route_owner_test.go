@@ -177,3 +177,29 @@ func TestBatchAndCallsShareAnOwnerThroughARestart(t *testing.T) {
 		}
 	})
 }
+
+func TestRegionServesHopsThroughEitherNode(t *testing.T) {
+	for _, listed := range []string{"iad-1", "iad-2"} {
+		t.Run(listed, func(t *testing.T) {
+			playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
+				iad := *s.stage
+				iad.node = s.nodes[listed]
+				iad.startVia().want(t, 200, "iad") // the owner claims the route, and borrows all slots
+				time.Sleep(40 * time.Second)
+				if crossed := countCrossed(t, <-s.steadily(12, 10*time.Second)); crossed < 15 {
+					t.Errorf("only %d calls spilled", crossed)
+				}
+				s.gpus["ord"].Stop()
+				countCrossed(t, s.startCalls(2*gpuSlots))
+				s.answer("iad", nodetest.Status(http.StatusRequestEntityTooLarge))
+				before := len(s.executed("iad"))
+				last := s.startVia().want(t, http.StatusRequestEntityTooLarge, "")
+				if sent := len(s.executed("iad")) - before; sent != 1 || last.header.Get("X-Aquifer-Cluster-Owner") != "" {
+					t.Errorf("a call was sent %d times, and got %v", sent, last.header)
+				}
+			}, func(c *node.Config) {
+				c.Regions.Static = []string{"ord=http://ord.test", "iad=http://" + listed + ".test"}
+			})
+		})
+	}
+}

@@ -44,7 +44,8 @@ func (s *Service) Loads() hop.Loads {
 	return loads
 }
 
-// Load returns what the node can do for the calls of other regions on a route.
+// Load returns what the node can do for the calls of other regions on a route. A node on standby reports the load of the route's
+// owner, to which it forwards them.
 func (s *Service) Load(route *routing.Route) (load hop.Load) {
 	target := route.Target()
 	queued := s.cfg.Queue.Load(job.Lane{Target: target})
@@ -56,11 +57,24 @@ func (s *Service) Load(route *routing.Route) (load hop.Load) {
 		load = s.loadOfTarget(target, backlog)
 	}
 	load.HasKeys = route.HasKeys
-	if s.cfg.Cluster != nil {
-		owner, local := s.cfg.Cluster.RouteOwner(route.Name)
-		load.Standby = owner != "" && !local
+	if owner := s.RemoteOwner(route); owner != "" {
+		if reported, ok := s.cfg.Cluster.PeerLoads(owner)[route.Name]; ok {
+			load = reported
+		}
+		load.Standby = true
 	}
 	return load
+}
+
+// RemoteOwner returns the ID of the route's owner if that is another node, and otherwise "".
+func (s *Service) RemoteOwner(route *routing.Route) string {
+	if s.cfg.Cluster == nil {
+		return ""
+	}
+	if owner, local := s.cfg.Cluster.RouteOwner(route.Name); !local {
+		return owner
+	}
+	return ""
 }
 
 // loadOfTarget is Load for a route with one URL. The node does not know whether such a target is up until a call tries it.

@@ -84,6 +84,8 @@ type Cluster interface {
 	ClaimRoute(route string)
 	// RouteOwner returns the member that schedules all calls of a route. Its ID is empty if there is no such member.
 	RouteOwner(route string) (id string, local bool)
+	// PeerLoads returns the latest Service.Loads of a member, or nil.
+	PeerLoads(id string) hop.Loads
 }
 
 // Config holds the dependencies and settings of a Service.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 )
 
 // targetPrefix starts the routing key of a target. No user ID contains a NUL.
@@ -36,6 +37,9 @@ func (c *Cluster) RouteOwner(route string) (id string, local bool) {
 	o, _ := c.owners.Of(context.Background(), key, nil) // zero after an error
 	return o.ID, o.Local
 }
+
+// PeerLoads returns what a member reports to other regions.
+func (c *Cluster) PeerLoads(id string) hop.Loads { return c.cfg.RouteOwners.Loads(id) }
 
 // OwnedTargets returns the targets whose calls this node schedules and has lately had.
 func (c *Cluster) OwnedTargets() []string {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 )
 
 // claimTTL is how long an owner's claim outlasts its work. Providers keep a cached prompt for about as long.
@@ -28,6 +29,8 @@ type Report struct {
 	Draining bool `json:"draining,omitempty"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
 	Claims map[string]int64 `json:"claims,omitempty"`
+	// Loads is what the node reports to other regions. Its peers pass that on for the routes that it owns.
+	Loads hop.Loads `json:"loads,omitempty"`
 }
 
 // Config configures a Table.
@@ -35,6 +38,8 @@ type Config struct {
 	SelfID string
 	// Unavailable returns this node's Report.Unavailable.
 	Unavailable func() bool
+	// Loads returns this node's Report.Loads. It is nil without regions.
+	Loads func() hop.Loads
 	// HasWork reports whether this node has unfinished jobs for a target.
 	HasWork func(target string) bool
 }
@@ -98,6 +103,9 @@ func (t *Table) release(target string) {
 // Report returns this node's report.
 func (t *Table) Report() *Report {
 	r := &Report{Unavailable: t.cfg.Unavailable(), Claims: make(map[string]int64)}
+	if t.cfg.Loads != nil {
+		r.Loads = t.cfg.Loads()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for target, c := range t.claims {
@@ -146,6 +154,16 @@ func (t *Table) MayBeDraining(id string, skipped bool) bool {
 	defer t.mu.Unlock()
 	r := t.peers[id]
 	return r != nil && (r.Draining || skipped && !r.Unavailable)
+}
+
+// Loads returns the latest Report.Loads of a peer, or nil. The caller must not modify it.
+func (t *Table) Loads(id string) hop.Loads {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r := t.peers[id]; r != nil {
+		return r.Loads
+	}
+	return nil
 }
 
 // Choose returns the owner of a target among the ranked members, or false if none is available.

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -60,6 +61,9 @@ func Declined(status int, h http.Header) bool {
 // Do is egress.Client.Do for a request whose URL starts with MemberURL.
 func (c *Client) Do(ctx context.Context, call *Call, r egress.Request) (*http.Response, error) {
 	resp, err := c.exchange(ctx, call, r)
+	if err == nil {
+		resp.Header.Del(cluster.OwnerHeader) // it names a member of another cluster
+	}
 	outcome := served
 	switch {
 	case err != nil && ctx.Err() != nil:

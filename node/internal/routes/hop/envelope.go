@@ -1,7 +1,7 @@
 // Package hop carries a route's call to the same route in another region. See docs/guides/backends.md.
 //
 // The other regions are members of the route's pool (pool/regions.go). A hop is the client's request under Prefix, signed by package
-// redirect, with an Envelope in a header. The node that receives it serves it from its own backends and never passes it on. That
+// redirect, with an Envelope in a header. The node that receives it (or the route's owner there) serves it from its own backends. That
 // node either declines the call, which proves that no backend has executed it, or responds with redirect.ServedByHeader.
 //
 // The job stays with the first node, which also keeps the response for resuming and holds the idempotency key. The other region's
@@ -87,6 +87,14 @@ func Open(r *http.Request) (*http.Request, Envelope, error) {
 		User: fields.Get("user"), Priority: priority, Affinity: affinity, Spilled: spilled,
 		MaxWait: time.Duration(waitMS) * time.Millisecond, replay: fields,
 	}, nil
+}
+
+// Original returns the hop from which Open has made r.
+func Original(r *http.Request) *http.Request {
+	r = r.Clone(r.Context())
+	r.URL.Path = strings.Replace(r.URL.Path, routing.Prefix, Prefix, 1)
+	r.URL.RawPath = strings.Replace(r.URL.RawPath, routing.Prefix, Prefix, 1)
+	return r
 }
 
 // Apply completes the job that routing.NewRequest has built from the result of Open.
