@@ -376,6 +376,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 		c.Tracer = p.tracer
 	}
 	c.Calls, c.Finished = n.newCallRecorder(p), p.jobFinished
+	c.WaitReason = p.longestWaitReason
 	if o := n.observer(); o != nil {
 		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { p.jobFinished(s); o.ended(s) }
 	}

@@ -36,7 +36,7 @@ func (n *Node) addServer(p *parts) error {
 	c := api.Config{
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.store, Hub: p.hub, Cancel: p.canceller.Cancel,
 		Results: idempotency.NewReader(p.store, p.shared, n.cfg.Remote.ResultMaxBytes), Targets: p.targets, Standing: p.targets.QueuePosition,
-		Draining: n.draining.Load, Ready: p.ready, Health: p.health, RetryAfter: p.gate.RetryAfter,
+		Draining: n.draining.Load, Ready: p.ready, Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress,
 		Batches: &batchapi.API{Service: p.batches, TempDir: n.tempDir(), Memory: p.gate},
 		Metrics: promhttp.HandlerFor(n.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   n.cfg.jobRules(), MaxBodyBytes: n.cfg.MaxBodyBytes, Memory: p.gate, StreamLife: n.cfg.StreamMax(),

@@ -37,7 +37,7 @@ var layers = [][]string{
 		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath"},
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
 	{"node/internal/placement", "node/internal/promptcache", "node/internal/refusals", "node/internal/stall", "node/internal/oldnodes",
-		"node/internal/limits/userlimit"},
+		"node/internal/limits/userlimit", "node/internal/progress"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
 		"node/internal/usage"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay/sink"},

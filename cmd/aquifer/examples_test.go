@@ -306,7 +306,7 @@ func (r *reader) same(document, text string) bool {
 
 // unpredictable matches values that vary between runs, such as times and sizes. Its groups capture the text before the value.
 var unpredictable = regexp.MustCompile(`(?m)` +
-	`("(?:duration_ms|eta_ms|current|memory_mb|memory_limit_mb|db_bytes|db_max_bytes)":|(?:db_size|memory) |^Content-Length: ` +
+	`("(?:duration_ms|elapsed_ms|wait_ms|run_ms|eta_ms|current|memory_mb|memory_limit_mb|db_bytes|db_max_bytes)":|(?:db_size|memory) |^Content-Length: ` +
 	`|^X-Aqu(?:educt|ifer)-(?:Active-Queues|Queue-Backlog|Queue-Depth|Total-Jobs|Upstream-Backlog): )\d+` +
 	`|()\b1\d{12}\b` +
 	`|((?:^|")(?:Date|l8_public_key)(?:: |":"))[^"\n]*`)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -55,7 +56,10 @@ func formatJob(j client.Job) string {
 		fmt.Fprintf(&b, "%-9s %s\n", name, strings.TrimRight(fmt.Sprintf(format, args...), " "))
 	}
 	row("job", "%s", j.JobID)
-	row("status", "%s %s", j.Status, formatReason(j.Reason))
+	row("status", "%s %s", formatStatus(j), formatReason(j.Reason))
+	if j.Progress.Phase != "" {
+		row("took", "%s", formatProgress(j.Progress))
+	}
 	row("call", "%s", formatRequest(j))
 	row("user", "%s", printable(j.UserID))
 	if j.IdempotentKey != "" {
@@ -78,7 +82,7 @@ func formatJob(j client.Job) string {
 		row("rerun as", "%s", j.RedrivenAs)
 	}
 	if w := j.Waiting; w != nil {
-		row("waits", "%s", formatWaiting(w))
+		row("waits", "%s", formatWaiting(w, j.Progress.WaitReason))
 	}
 	row("webhook", "%s", formatWebhook(j))
 	for _, a := range j.Attempts {
@@ -105,12 +109,15 @@ func formatRequest(j client.Job) string {
 	target := j.URL
 	if j.PoolID != "" {
 		target = "pool " + j.PoolID
+		if j.Progress.Backend != "" {
+			target += " (" + j.Progress.Backend + ")"
+		}
 	}
 	return printable(j.Method + " " + target)
 }
 
-func formatWaiting(w *client.Waiting) string {
-	text := "for " + printable(w.For)
+func formatWaiting(w *client.Waiting, reason string) string {
+	text := "for " + printable(cmp.Or(reason, w.For))
 	if w.Position > 0 {
 		text += fmt.Sprintf(", %d in its queue", w.Position)
 	}

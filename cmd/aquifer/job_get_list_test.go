@@ -170,7 +170,7 @@ func TestListSendsFilters(t *testing.T) {
 		t.Errorf("asked %q, want %q", asked, want)
 	}
 	header := "JOB  CREATED"
-	if !strings.HasPrefix(got.stdout, header) || !strings.Contains(got.stdout, "queued  -         none     u     GET http://a/\n") {
+	if !strings.HasPrefix(got.stdout, header) || !strings.Contains(got.stdout, "queued  -         none     u     -     -       -    GET http://a/\n") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -63,14 +63,14 @@ func (c *listCommand) table(p *process, found iter.Seq2[client.Job, error]) erro
 	more, err := c.each(found, func(j client.Job) error {
 		if none {
 			none = false
-			_, _ = fmt.Fprintln(w, "JOB\tCREATED\tSTATUS\tRESPONSE\tWEBHOOK\tUSER\tCALL") // tabwriter buffers until Flush
+			_, _ = fmt.Fprintln(w, "JOB\tCREATED\tSTATUS\tRESPONSE\tWEBHOOK\tUSER\tTOOK\tWAITED\tFOR\tCALL") // tabwriter buffers until Flush
 		}
 		response := "-"
 		if j.ResponseStatus != 0 {
 			response = strconv.Itoa(j.ResponseStatus)
 		}
-		_, err := fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			j.JobID, formatDate(j.CreatedAt), j.Status, response, j.Webhook.State, printable(j.UserID), formatRequest(j))
+		_, err := fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.JobID, formatDate(j.CreatedAt), formatStatus(j),
+			response, j.Webhook.State, printable(j.UserID), progressColumns(j.Progress), formatRequest(j))
 		return err
 	})
 	err = cmp.Or(err, w.Flush()) // the jobs before an error are valid

@@ -105,12 +105,18 @@ const unlimitedRPS = 1e9
 // limit is the target's rps.
 func formatLimit(t client.Target) (rate, source string) {
 	b, o := t.Bottleneck, *cmp.Or(t.Override, &client.Override{})
+	switch {
+	case b.WaitReason != "":
+		return "-", printable(b.WaitReason)
+	case t.State == "paused":
+		return "-", "paused"
+	}
 	rate = "?"
 	if b.RPS > 0 {
 		rate = formatRate(b.RPS)
 	}
 	switch b.Limit {
-	case "", "paused", "rps":
+	case "", "rps":
 		if t.RPS.Effective >= unlimitedRPS {
 			return "-", "-"
 		}
@@ -142,7 +148,7 @@ func formatSource(l client.Limit, overridden bool, until int64) string {
 func formatDrain(ms int64, b client.Bottleneck) string {
 	text := (time.Duration(ms) * time.Millisecond).Round(time.Second).String()
 	switch {
-	case b.Limit == "" || b.Limit == "paused" || b.RPS == 0 && ms == 0:
+	case b.Limit == "", b.Limit == "paused", b.WaitReason != "", b.RPS == 0 && ms == 0:
 		return "-"
 	case b.RPS == 0:
 		return "at least " + text

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -118,6 +119,8 @@ type Config struct {
 	Broadcast func(r *http.Request, body []byte)
 	// Standing returns the queue position of e, or false if e is not waiting in a queue.
 	Standing func(ctx context.Context, e job.Entry) (Standing, bool, error)
+	// Live returns the state in memory of an unfinished job. If it is nil, jobs are shown without their progress.
+	Live func(j *job.Job) progress.Live
 
 	// Draining reports whether the node is shutting down.
 	Draining func() bool

@@ -1,9 +1,11 @@
 package api
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -36,6 +38,8 @@ type summary struct {
 	Route           string `json:"route,omitempty"`
 	Model           string `json:"model,omitempty"`
 	RequestWithheld bool   `json:"request_withheld,omitempty"` // the job cannot be redriven
+
+	Progress progress.View `json:"progress,omitzero"` // absent for a job at a node of an earlier release
 }
 
 // detail is the JSON form of a job in GET /jobs/{id}.
@@ -95,19 +99,20 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 	s, err := h.Jobs.Get(r.Context(), id)
 	if err != nil {
 		if s, ok := h.orphan(r, id); ok {
-			return h.writeDetail(w, s, nil)
+			return h.writeDetail(r.Context(), w, s, nil)
 		}
 		return h.forwardJobLookup(w, r, id, err)
 	}
-	return h.writeDetail(w, s, h.waitingOf(r.Context(), s))
+	return h.writeDetail(r.Context(), w, s, h.waitingOf(r.Context(), s))
 }
 
 // writeDetail responds with a job.
-func (h *handler) writeDetail(w http.ResponseWriter, s job.Snapshot, wait *waiting) int {
+func (h *handler) writeDetail(ctx context.Context, w http.ResponseWriter, s job.Snapshot, wait *waiting) int {
 	memory := bodymem.Account{Budget: h.Memory}
 	defer memory.Close()
+	s, shown := h.progressOf(ctx, s)
 	v := detailOf(s)
-	v.Waiting = wait
+	v.Waiting, v.Progress = wait, shown
 	if s.State.Phase().Ended() {
 		v.Result = h.resultOf(s.State, &memory)
 	}

@@ -92,7 +92,9 @@ func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection
 		}
 		for _, s := range got.Jobs {
 			if f.match(s) {
-				found.jobs = append(found.jobs, selected{s.Job.ID, summaryOf(s)})
+				v := summaryOf(s)
+				_, v.Progress = h.progressOf(ctx, s) // the rest stays as the filter has matched it
+				found.jobs = append(found.jobs, selected{s.Job.ID, v})
 			}
 		}
 		found.next, q.Before = got.Next, got.Next

@@ -52,6 +52,8 @@ type Bottleneck struct {
 	Limit string  `json:"limit"`           // a value of pace.Bottleneck.Limit
 	RPS   float64 `json:"rps,omitzero"`    // the rate that the limit allows; absent if that is not known yet
 	Quota *Quota  `json:"quota,omitempty"` // set if Limit is quota
+	// WaitReason is set if the jobs wait for something that Limit does not name.
+	WaitReason string `json:"wait_reason,omitempty"`
 }
 
 // Quota is a rate limit that a target reports for an API key and model.
@@ -68,7 +70,7 @@ func BottleneckOf(b pace.Bottleneck) *Bottleneck {
 	if b.Limit == "" {
 		return nil
 	}
-	v := &Bottleneck{Limit: b.Limit, RPS: b.RPS}
+	v := &Bottleneck{Limit: b.Limit, RPS: b.RPS, WaitReason: b.Reason.String()}
 	if b.Limit == pace.LimitQuota {
 		v.Quota = new(quotaOf(b.Quota))
 	}

@@ -42,6 +42,19 @@ type Job struct {
 	Route           string `json:"route,omitzero"`            // the route through which the call arrived
 	Model           string `json:"model,omitzero"`            // the model that such a call names
 	RequestWithheld bool   `json:"request_withheld,omitzero"` // the request was not stored, so the job cannot be redriven
+
+	Progress Progress `json:"progress,omitzero"` // zero at a node of an earlier release
+}
+
+// Progress divides the time since a job was accepted into waiting and running.
+type Progress struct {
+	Phase     string `json:"phase"` // waiting, running or finished
+	ElapsedMS int64  `json:"elapsed_ms"`
+	WaitMS    int64  `json:"wait_ms"`
+	RunMS     int64  `json:"run_ms"`
+	// WaitReason is what a waiting job waits for now, and what any other job has waited for the longest. See docs/reference/pacing.md.
+	WaitReason string `json:"wait_reason,omitzero"`
+	Backend    string `json:"backend,omitzero"` // the pool member or the host that got the latest request
 }
 
 func (j *Job) valid() bool { return j.JobID != "" }

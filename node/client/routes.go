@@ -103,6 +103,8 @@ type Bottleneck struct {
 	Limit string  `json:"limit"`
 	RPS   float64 `json:"rps,omitzero"`   // the rate that the limit allows, or 0 if that is not known yet
 	Quota Quota   `json:"quota,omitzero"` // set if Limit is quota
+	// WaitReason is set if the calls wait for something that Limit does not name. RPS does not apply then.
+	WaitReason string `json:"wait_reason,omitzero"`
 }
 
 // Quota is a rate limit that a target reports for an API key and model.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -74,17 +75,20 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 			work[i].Job = new(*h.Job)
 			work[i].Job.Request.Call = nil
 		}
-		work[i].State.Attempts = withoutTokens(h.State.Attempts)
+		work[i].State.Attempts = releasedAttempts(h.State.Attempts)
+		work[i].State.WaitReason = waitreason.None
 		work[i].Webhook.LastLocation = "" // v0.4.0 would reject the field
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work, HasPoolJobs: pooled})
 }
 
-// withoutTokens returns a copy of attempts without their token counts. v0.3.0 would reject them, and cause a downgrade that loses more.
-func withoutTokens(attempts []job.Attempt) []job.Attempt {
+// releasedAttempts returns a copy of attempts without their token counts and wait reasons. An earlier release would reject them,
+// and cause a downgrade that loses more.
+func releasedAttempts(attempts []job.Attempt) []job.Attempt {
 	attempts = slices.Clone(attempts)
 	for i := range attempts {
 		attempts[i].InputTokens, attempts[i].OutputTokens = 0, 0
+		attempts[i].WaitReason = waitreason.None
 	}
 	return attempts
 }

@@ -21,7 +21,7 @@ func TestTokenCountsStayOffTheWire(t *testing.T) {
 		}
 		return b
 	}
-	if !bytes.Equal(encode(job.Attempt{Number: 1, InputTokens: 30, OutputTokens: 12}), encode(job.Attempt{Number: 1})) {
+	if !bytes.Equal(encode(job.Attempt{Number: 1, InputTokens: 30, OutputTokens: 12, WaitReason: 1}), encode(job.Attempt{Number: 1})) {
 		t.Error("the batch has fields that v0.3.0 rejects")
 	}
 }

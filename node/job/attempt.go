@@ -1,5 +1,7 @@
 package job
 
+import "github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+
 // ErrorClass says why an attempt got no response. The set of classes is closed. GET /jobs/{id} reports the class.
 type ErrorClass string
 
@@ -50,6 +52,8 @@ type Attempt struct {
 	MaybeExecuted bool `cbor:"8,keyasint,omitempty"`
 	// Asked is set if RetryWaitMS is the delay that the target requested rather than the node's own backoff.
 	Asked bool `cbor:"10,keyasint,omitempty"`
+	// WaitReason is the main reason of the wait in the queue before this attempt. A handoff drops it.
+	WaitReason waitreason.Reason `cbor:"20,keyasint,omitempty"`
 	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
 	InputTokens  int32 `cbor:"12,keyasint,omitempty"`
 	OutputTokens int32 `cbor:"13,keyasint,omitempty"`

@@ -1,6 +1,10 @@
 package job
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+)
 
 // Status is the stage of a job's life cycle.
 type Status string
@@ -60,6 +64,8 @@ type State struct {
 	Uncharged int `cbor:"13,keyasint,omitempty"`
 	// Committed is set once the client of a direct-only job has received the start of a response. The job is then never discarded.
 	Committed bool `cbor:"14,keyasint,omitempty"`
+	// WaitReason is the main reason of the last wait of a job that has ended in its queue. A handoff drops it.
+	WaitReason waitreason.Reason `cbor:"23,keyasint,omitempty"`
 	// RedrivenAs is the ID of the latest job that reruns this finished job, or zero.
 	RedrivenAs ID `cbor:"15,keyasint,omitzero"`
 	// Progress is the encoded progress of the batch whose record the job is.

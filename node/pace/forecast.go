@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // Bottleneck is the limit that delays a backlog the longest. The zero Bottleneck means that no job waits.
@@ -18,6 +19,8 @@ type Bottleneck struct {
 	Drain time.Duration
 	// Quota is set for LimitQuota.
 	Quota QuotaView
+	// Reason is set by the caller if the jobs wait for something other than Limit.
+	Reason waitreason.Reason
 }
 
 // The values of Bottleneck.Limit.

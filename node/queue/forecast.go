@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -19,13 +20,16 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	backoff := false // a job is neither in memory nor queued on disk, so it waits for its retry
+	reasons := backlogReasons{byKey: map[[16]byte]waitreason.Tally{}}
 	flows := func(yield func(*pace.Flow[*tenantQueue], int) bool) {
 		left := maxForecastQueues
 		for l := range t.branches {
 			for s := range l.branch {
 				backoff = backoff || s.backlog > s.tracked && !s.more
 			}
-			if jobs := l.flowBacklog() - l.flow().InFlight(); left == 0 || jobs > 0 && !yield(l.flow(), jobs) {
+			jobs := l.flowBacklog() - l.flow().InFlight()
+			reasons.add(l, jobs)
+			if left == 0 || jobs > 0 && !yield(l.flow(), jobs) {
 				return
 			}
 			left--
@@ -44,9 +48,9 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 		}
 		return b
 	}
-	f.Bottleneck = correct(f.Bottleneck, len(t.holds.places))
+	f.Bottleneck = withReason(correct(f.Bottleneck, len(t.holds.places)), reasons.all)
 	for key, b := range f.Keys {
-		f.Keys[key] = correct(b, held[key])
+		f.Keys[key] = withReason(correct(b, held[key]), reasons.byKey[key])
 	}
 	return f
 }

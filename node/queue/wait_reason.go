@@ -5,6 +5,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // WaitReason returns what delays a queued job now, and what has delayed it the longest since the given time. The job's Runner may
@@ -56,4 +57,34 @@ func (t *target) stopReason() waitreason.Reason {
 	default:
 		return t.q.cfg.PauseReason(t.host)
 	}
+}
+
+// backlogReasons counts waiting jobs by their current reason, in total and for each pace.Price.Key.
+type backlogReasons struct {
+	all   waitreason.Tally
+	byKey map[[16]byte]waitreason.Tally
+}
+
+func (b *backlogReasons) add(l *tenantQueue, jobs int) {
+	reason := l.target.currentReason(l)
+	b.all.Add(reason, int64(jobs))
+	first := l.firstInBranch()
+	if first == nil || first.firstPrice() == nil {
+		return
+	}
+	key := first.firstPrice().Key
+	tally := b.byKey[key]
+	tally.Add(reason, int64(jobs))
+	b.byKey[key] = tally
+}
+
+// withReason names what the jobs wait for if the forecast cannot. A forecast reports any stop as a pause, and falls back to the
+// target's rate or concurrency for a limit that it does not model, such as a user's.
+func withReason(b pace.Bottleneck, jobs waitreason.Tally) pace.Bottleneck {
+	reason := jobs.Main()
+	hidden := b.Limit == pace.LimitPaused || b.Limit == pace.LimitRate && b.Drain < time.Second
+	if (hidden || reason.LimitsUser()) && reason.String() != b.Limit {
+		b.Reason = reason
+	}
+	return b
 }

@@ -59,6 +59,7 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answer *Answer) queue.Verdict {
 	s, t, out := &run.Snapshot, run.turn, &run.outcome
 	d := w.decide(run, state)
+	d.setWaitReason(run.open.WaitReason)
 	if reason := run.reason(); reason != "" {
 		d = w.Policy.cancelled(d, *out, reason)
 	}

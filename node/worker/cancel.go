@@ -37,12 +37,12 @@ func (r *runningJobs) add(ctx context.Context, id job.ID) *jobRun {
 
 func (r *runningJobs) remove(id job.ID, run *jobRun) {
 	run.cancel()
+	r.mu.Lock()
+	delete(r.runs, id)
+	r.mu.Unlock()
 	*run.runState = runState{}
 	r.spare.Put(run.runState)
 	run.runState = nil
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.runs, id)
 }
 
 // Abort cuts a job's attempt and reports whether the job is running. The run then fails the job with the reason, unless the

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
@@ -58,6 +59,8 @@ type EndingConfig struct {
 	Void func(j *job.Job)
 	// Dispatched is called before each attempt, and Finished after any end is recorded. Both may be nil and must not block.
 	Dispatched, Finished func(s job.Snapshot)
+	// WaitReason returns what has delayed a queued job the longest since the given time. It may be nil.
+	WaitReason func(j *job.Job, since time.Time) waitreason.Reason
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
 	Tracer Tracer
 	// Metrics counts attempts and finished jobs by target. It may be nil.
@@ -118,6 +121,9 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	next, ok := f.From.Finish(f.Job.WithRetention(f.End))
 	if !ok {
 		return store.ErrStale
+	}
+	if f.End.Last == nil {
+		next.WaitReason = e.waitReason(f.Job, &next, time.UnixMilli(f.End.At))
 	}
 	if !f.Job.HasWebhook() {
 		return e.endWithoutWebhook(ctx, f, next)

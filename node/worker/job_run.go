@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
@@ -34,6 +35,9 @@ type runState struct {
 	placement *placement.Call // set for a route's call to a pool
 	leased    bool            // the run holds a slot of member
 	sink      *sink.Attempt   // nil unless clients may wait for the response
+
+	firstSentAt time.Time   // when the first request was sent
+	open        job.Attempt // the start of the latest request; written under runningJobs.mu, for OpenAttempt
 
 	// The latest request and what came of it.
 	call    dispatch.Call

@@ -37,6 +37,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 // request sends the run's call once, and sets the run's outcome and signal.
 func (w *Worker) request(run *jobRun) {
 	run.call.Inference = w.runsModel(&run.Job.Request, run.call.URL)
+	w.noteRequest(run)
 	run.mode.request(run)
 	w.recordRequest(run)
 	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)

@@ -112,6 +112,15 @@ export interface Job {
   response_status?: number;
   duration_ms?: number;
   webhook: WebhookStatus;
+  /** The time since the job was accepted, divided into waiting and running. */
+  progress?: {
+    phase: "waiting" | "running" | "finished";
+    elapsed_ms: number;
+    wait_ms: number;
+    run_ms: number;
+    wait_reason?: string;
+    backend?: string;
+  };
   /** Why the job is not running. */
   waiting?: { for: string; since: number; position?: number; eta_ms?: number };
   attempts?: Attempt[];

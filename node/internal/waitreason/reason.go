@@ -59,6 +59,11 @@ func (r Reason) String() string {
 	return names[r]
 }
 
+// LimitsUser reports whether the reason is a limit of one user.
+func (r Reason) LimitsUser() bool {
+	return r == UserConcurrency || r == UserTPM || r == UserTokensPerDay
+}
+
 // stopsTarget reports whether no job of a target with this reason starts, whatever its other limits allow.
 func (r Reason) stopsTarget() bool {
 	return r == Paused || r == NotReady || r == PoolEmpty || r == TargetDown || r == RetryAfter
@@ -85,9 +90,4 @@ func (t *Tally) Main() Reason {
 		}
 	}
 	return main
-}
-
-// LimitsUser reports whether the reason is a limit of one user.
-func (r Reason) LimitsUser() bool {
-	return r == UserConcurrency || r == UserTPM || r == UserTokensPerDay
 }

@@ -5,7 +5,7 @@ from ._errors import APIError, InvalidSignatureError, SkippedNodesError
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
 from ._run import Run, RunOptions, run, start
-from ._schema import Attempt, Job, JobFilter, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._schema import Attempt, Job, JobFilter, Progress, Receipt, Result, Submission, Waiting, WebhookStatus
 from ._transport import AsyncResumingTransport, ResumingTransport
 from ._webhook import verify_webhook
 
@@ -21,6 +21,7 @@ __all__ = [
     "Job",
     "JobFilter",
     "JobResponse",
+    "Progress",
     "Receipt",
     "Result",
     "ResumingTransport",

@@ -106,6 +106,17 @@ class WebhookStatus(TypedDict):
 Waiting = TypedDict("Waiting", {"for": str, "since": int, "position": NotRequired[int], "eta_ms": NotRequired[int]})
 
 
+class Progress(TypedDict):
+    """The time since a job was accepted, divided into waiting and running."""
+
+    phase: Literal["waiting", "running", "finished"]
+    elapsed_ms: int
+    wait_ms: int
+    run_ms: int
+    wait_reason: NotRequired[str]
+    backend: NotRequired[str]
+
+
 class Job(TypedDict):
     """A job. It has a result once it has finished. A listed job has no headers, attempts or result."""
 
@@ -136,6 +147,7 @@ class Job(TypedDict):
     request_withheld: NotRequired[bool]
     response_status: NotRequired[int]
     duration_ms: NotRequired[int]
+    progress: NotRequired[Progress]
     waiting: NotRequired[Waiting]
     attempts: list[Attempt]
     result: NotRequired[Result]

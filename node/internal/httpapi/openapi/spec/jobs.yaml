@@ -236,12 +236,24 @@ components:
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         headers: {$ref: "#/components/schemas/Headers"}
         webhook_headers: {$ref: "#/components/schemas/Headers"}
+        progress: {$ref: "#/components/schemas/Progress"}
         waiting: {$ref: "#/components/schemas/Waiting"}
         attempts:
           type: array
           description: The attempts that have ended. The list holds at most the first attempt and the latest 49.
           items: {$ref: "#/components/schemas/Attempt"}
         result: {$ref: "#/components/schemas/Result"}
+    Progress:
+      type: object
+      description: Where the job's time went. Absent for a job at a node of an earlier release.
+      required: [phase, elapsed_ms, wait_ms, run_ms]
+      properties:
+        phase: {type: string, enum: [waiting, running, finished]}
+        elapsed_ms: {type: integer, format: int64, description: "The time from the job's acceptance until its end, or until now."}
+        wait_ms: {type: integer, format: int64, description: The part of that time outside of attempts.}
+        run_ms: {type: integer, format: int64, description: The part of that time in attempts.}
+        wait_reason: {type: string, description: "What a waiting job waits for now, and what any other has waited for the longest. The pacing reference lists the reasons."}
+        backend: {type: string, description: The pool member or the host that got the latest request. Absent while the job waits.}
     Waiting:
       type: object
       description: Why a job is not running.
@@ -249,7 +261,7 @@ components:
       properties:
         for:
           type: string
-          description: The cause, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
+          description: A coarser form of `progress.wait_reason`, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
         position: {type: integer, description: "The position in the tenant's queue: 1 is next, and 1000 means 1000 or more."}
         eta_ms: {type: integer, format: int64, description: The estimated time until the job is sent.}
         since: {type: integer, format: int64}

@@ -111,6 +111,7 @@ components:
       required: [limit]
       properties:
         limit: {type: string, description: "`paused`, `rps`, `max_concurrent`, `cost_per_minute`, `quota`, `slowdown`, `start_rps`, `backoff`, `prompt_cache`, or `pool_empty` or `retry_after` for a pool."}
+        wait_reason: {type: string, description: "Present if the jobs wait for something that `limit` does not name, such as a user's limit."}
         rps: {type: number, format: double, description: "The rate that the limit allows. While it is absent, `drain_ms` is a lower bound."}
         quota: {$ref: "#/components/schemas/Quota"}
     Quota:
