@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -35,7 +36,10 @@ func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
 // addUsageReport registers GET /usage, and the exchange of usage with the node's peers.
 func (n *Node) addUsageReport(p *parts) error {
 	reporter := &usage.Reporter{Ledger: p.ledger}
-	f := feature{name: "usage report", routes: []mux.Route{{Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, Handler: reporter}}}
+	f := feature{name: "usage report", routes: []mux.Route{{
+		Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, Handler: reporter,
+		AdminIf: func(r *http.Request) bool { return r.URL.Query().Get("user_id") == "" },
+	}}}
 	if p.cluster != nil {
 		syncer := usage.NewSyncer(p.ledger, p.cluster, n.hasRoutes)
 		reporter.Syncer, f.run = syncer, syncer.Run

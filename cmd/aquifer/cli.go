@@ -22,6 +22,7 @@ type commands struct {
 	Pilot pilotCommand   `cmd:"" help:"Find out whether Aquifer helps a backend: send a burst directly and through a node."`
 	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`
 	State statusCommand  `cmd:"" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
+	Usage usageCommand   `cmd:"" help:"Show the calls and tokens of each user, by day, route and model."`
 	Hosts targetsCommand `cmd:"" name:"targets" help:"List, pause and limit targets."`
 	WS    wsCommand      `cmd:"" name:"ws" help:"Talk to a WebSocket backend through a node."`
 	MCP   mcpCommand     `cmd:"" name:"mcp" help:"Serve an MCP client on standard input and output with the queue of a running node."`

@@ -4,6 +4,7 @@ package usagewire
 import (
 	"encoding/csv"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 )
@@ -36,6 +37,22 @@ type Row struct {
 	// Streams counts the streams that had output. FirstTokenSeconds sums their times from the request to that output.
 	Streams           int64   `json:"streams"`
 	FirstTokenSeconds float64 `json:"first_token_seconds"`
+}
+
+// Plus returns r with the counts of more added.
+func (r Row) Plus(more Row) Row {
+	addSeconds := func(a, b float64) float64 { return math.Round((a+b)*1000) / 1000 }
+	r.Calls += more.Calls
+	r.Failures += more.Failures
+	r.WaitSeconds = addSeconds(r.WaitSeconds, more.WaitSeconds)
+	r.InputTokens += more.InputTokens
+	r.CachedTokens += more.CachedTokens
+	r.OutputTokens += more.OutputTokens
+	r.TotalTokens += more.TotalTokens
+	r.EstimatedCalls += more.EstimatedCalls
+	r.Streams += more.Streams
+	r.FirstTokenSeconds = addSeconds(r.FirstTokenSeconds, more.FirstTokenSeconds)
+	return r
 }
 
 // WriteCSV writes rows under a header with their JSON names.

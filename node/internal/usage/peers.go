@@ -16,7 +16,7 @@ import (
 )
 
 // PeerPath is the route of the exchange between members.
-const PeerPath = "/cluster/usage"
+const PeerPath = "/internal/cluster/usage"
 
 const (
 	shareInterval = time.Second

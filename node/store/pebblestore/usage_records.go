@@ -5,9 +5,6 @@ import (
 	"context"
 )
 
-// kindUsage maps the key of a usage record to its value.
-const kindUsage byte = 'U'
-
 func usageKey(key string) []byte { return append([]byte{kindUsage}, key...) }
 
 // WriteUsage implements store.UsageRecords.

@@ -28,8 +28,14 @@ func (t *Tracer) AttemptHeaders(s job.Snapshot) []job.Header {
 // An interrupted attempt is recorded with the job's next attempt or with the job's end. A crash and a shutdown therefore give the
 // same spans, and neither gives a span twice.
 func (t *Tracer) AttemptEnded(s job.Snapshot, a job.Attempt, start time.Time) {
+	t.attemptEnded(s, a, start, nil)
+}
+
+func (t *Tracer) attemptEnded(s job.Snapshot, a job.Attempt, start time.Time, more []attribute.KeyValue) {
 	if a.Error != job.CrashedWorker {
-		t.recordAttempt(s, a, t.recordInterrupted(s), start, time.Now())
+		span := t.startAttempt(s, a, t.recordInterrupted(s), start)
+		span.SetAttributes(more...)
+		span.End(trace.WithTimestamp(time.Now()))
 	}
 }
 
@@ -64,14 +70,15 @@ func (t *Tracer) recordInterrupted(s job.Snapshot) (idleSince time.Time) {
 	for i, a := range attempts {
 		end := time.UnixMilli(a.StartedAt + a.DurationMS)
 		if i >= first {
-			t.recordAttempt(s, a, idleSince, time.UnixMilli(a.StartedAt), end)
+			t.startAttempt(s, a, idleSince, time.UnixMilli(a.StartedAt)).End(trace.WithTimestamp(end))
 		}
 		idleSince = end
 	}
 	return idleSince
 }
 
-func (t *Tracer) recordAttempt(s job.Snapshot, a job.Attempt, idleSince, start, end time.Time) {
+// startAttempt records the wait before an attempt, and returns the attempt's span for the caller to end.
+func (t *Tracer) startAttempt(s job.Snapshot, a job.Attempt, idleSince, start time.Time) trace.Span {
 	j, direct := s.Job, s.State.Direct && a.Number == 1
 	if !direct {
 		t.recordWait(j, "wait", idleSince, start)
@@ -86,7 +93,7 @@ func (t *Tracer) recordAttempt(s job.Snapshot, a job.Attempt, idleSince, start, 
 		span.SetAttributes(attribute.Int64("aquifer.attempt.retry_wait_ms", a.RetryWaitMS))
 	}
 	setOutcome(span, a.Status, a.Error)
-	span.End(trace.WithTimestamp(end))
+	return span
 }
 
 func (t *Tracer) recordWait(j *job.Job, name string, start, end time.Time) {
