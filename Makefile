@@ -27,7 +27,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -115,7 +115,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-replication e2e-regions e2e-deploy e2e-install
+	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -201,6 +201,11 @@ e2e-cluster: build ## Compare a route on three nodes with one, and restart and k
 	.ci/haproxy
 	.ci/e2e-deps
 	.ci/e2e-cluster $(AQUIFER_BIN:%=--node %) $(OLD:%=--old %) $(PROVIDER:%=--provider %) $(ONLY:%=--only %)
+
+e2e-usage: build ## Compare usage with a provider's totals after 10,000 SDK calls and a rolling restart; needs Linux.
+	.ci/e2e-deps
+	env -i PATH="$$PATH:/usr/sbin" unshare --map-root-user --net \
+		bash -ec 'ip link set lo up; .tools/e2e-venv/bin/python e2e/sdk/usage.py bin/aquifer'
 
 e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valkey under load; no replicated job may be lost.
 	.ci/valkey

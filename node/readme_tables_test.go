@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strconv"
@@ -118,7 +119,9 @@ func workOnce(t *testing.T, registry *prometheus.Registry) {
 	t.Helper()
 	cfg := mustConfig(t, "AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_REGISTRY_URL=http://127.0.0.1:1/",
 		"AQUIFER_REPLICATION=valkey", "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_WS_STORE=pebble")
-	cfg.Routes = map[string]Route{"unused": {URL: "https://api.example.com"}}
+	model := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(model.Close)
+	cfg.Routes = map[string]Route{"llm": {URL: model.URL}}
 	cfg.Targets.Pools = map[string]Target{"unused": cfg.Targets.Default}
 	n, err := New(cfg, Deps{FS: vfs.NewMem(), Registry: registry})
 	if err != nil {
@@ -139,6 +142,7 @@ func workOnce(t *testing.T, registry *prometheus.Registry) {
 		fmt.Sprintf(`{"user_id":"u","idempotent_key":"k","method":"GET","url":"%s/health","webhook_url":"%[1]s/health"}`, url))
 	id := regexp.MustCompile("[0-9a-f]{32}").FindString(answer)
 	request(t, http.MethodGet, url+"/jobs/"+id+"/stream", "") // ends with the job
+	request(t, http.MethodPost, url+"/via/llm/v1/chat/completions", `{"model":"small"}`)
 }
 
 func request(t *testing.T, method, url, body string) string {
