@@ -143,8 +143,10 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	if !n.cfg.handsOff() {
 		return nil
 	}
+	queues := p.lines()
+	queues.Prepare = func(j *job.Job) { n.via.Load().Adopt(j) }
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
-		Store: p.store, Queues: p.lines(), Holds: p.holds,
+		Store: p.store, Queues: queues, Holds: p.holds,
 		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,
 	})
 	if err != nil {

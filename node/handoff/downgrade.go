@@ -26,10 +26,6 @@ func downgrade(work []store.Handed) []store.Handed {
 		j.Request.KeyHashed = false // the peer takes the hash for the key
 		j.Request.Cost = 0          // that release has no cost budget, so it would ignore the value
 		j.Request.ExecuteAfter = 0  // State.DueAt still holds the job back, as it does a retry
-		if j.Request.Call != nil {
-			call := *j.Request.Call
-			call.RouteQueue, j.Request.Call = false, &call
-		}
 		h.State.RedrivenAs = job.ID{}
 		j.DirectOnly, h.State.Committed = j.Tentative(h.State), false
 		h.Job = &j

@@ -29,6 +29,8 @@ type Lines struct {
 	Wake func(at time.Time)
 	// Joined is called for each job that a handoff has stored or returned to its queue. It may be nil and must not block.
 	Joined func(j *job.Job)
+	// Prepare may complete a peer's unfinished job before it is stored. It may be nil.
+	Prepare func(j *job.Job)
 }
 
 // Release removes a job that a peer has taken over from the backlog. The queues must be stopped. A job that still holds a permit

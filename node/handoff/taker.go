@@ -157,6 +157,9 @@ func (t *Taker) Take(ctx context.Context, work []store.Handed, bytes int64) ([]V
 	expected := make(map[job.ID]reservation)
 	for i, a := range judged {
 		if a.Verdict != store.Held { // Adopt may still accept a job that Judge has rejected
+			if t.Lines.Prepare != nil && !work[i].State.Phase().Ended() {
+				t.Lines.Prepare(work[i].Job)
+			}
 			expected[work[i].Job.ID] = t.Lines.reserve(work[i])
 		}
 	}

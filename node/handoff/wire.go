@@ -71,7 +71,7 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	pooled := slices.ContainsFunc(work, func(h store.Handed) bool { return h.Job != nil && h.Job.Request.PoolID != "" })
 	work = slices.Clone(work)
 	for i, h := range work {
-		if h.Job != nil && h.Job.Request.Call != nil { // v0.2.0 would reject the field
+		if h.Job != nil && h.Job.Request.Call != nil { // a peer may not know its fields, and derives it again
 			work[i].Job = new(*h.Job)
 			work[i].Job.Request.Call = nil
 		}

@@ -72,12 +72,14 @@ func TestUsageStaysInTheClusterWhenItsNodeLeaves(t *testing.T) {
 			calls = append(calls, r.startCountedCall())
 		}
 		time.Sleep(time.Second)
+		r.startCountedCall("Prefer", "respond-async").want(t, 202, "") // its job is handed off
 		owner.Stop()
 		servedBy(t, calls)
-		wantUsage(t, r.node, 2*poolSlots, 0)
+		time.Sleep(time.Minute)
+		wantUsage(t, r.node, 2*poolSlots+1, 0)
 		owner.Start()
 		time.Sleep(5 * time.Second)
-		wantUsage(t, owner, 2*poolSlots, 0)
+		wantUsage(t, owner, 2*poolSlots+1, 0)
 	})
 }
 
