@@ -124,14 +124,23 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	best := rank{spillAfter: never}
 	for _, m := range usable {
 		wait, overdraft := m.quotaWait(want.Call, c.now)
+		if outwaited {
+			wait = 0
+		}
+		limitWait := m.limitWait(want.Call, c.now)
+		if want.Call != nil {
+			wait = max(wait, limitWait)
+		}
 		spillWait := o.spillWait(m, want.Call, c.now)
 		switch r := (rank{m.backend.SpillAfter, o.hopDelay(m, c), overdraft > 0}); {
 		case spillWait > 0:
 			o.recheck = min(o.recheck, spillWait)
-		case wait > 0 && !outwaited:
+		case wait > 0:
 			if !overtakes { // the head of the queue gets the quota first
 				o.recheck = min(o.recheck, wait)
 			}
+		case limitWait > minSendWait: // only a pool job
+			o.awaitsSlot = true
 		case awaitsEvidence, p.awaitsList(m, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
 		case r.hopDelay == never, want.Call != nil && want.Call.Spilled && m.spare(c) == 0:
@@ -178,7 +187,7 @@ func (o *options) spillWait(to *member, call *placement.Call, now time.Time) tim
 			continue
 		}
 		wait, _ := m.quotaWait(call, now)
-		if max(wait, m.pausedUntil.Sub(now)) < left {
+		if max(wait, m.limitWait(call, now), m.pausedUntil.Sub(now)) < left {
 			return left
 		}
 	}

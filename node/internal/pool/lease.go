@@ -23,6 +23,7 @@ type lease struct {
 	probe    bool // the request tests a failing member
 	trial    bool // see startTrial
 	released bool
+	charged  limitCharge
 	holdFor  time.Duration // the pool's hold_while_down
 
 	// The following fields are set only for a route's call.
@@ -59,6 +60,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if want.Call == nil || !want.Call.Spilled {
 		m.blockedAt = time.Time{}
 	}
+	l.chargeLimits(c)
 	l.probe = !m.health.healthy() && !m.health.probing
 	if l.probe {
 		m.health.probing = true

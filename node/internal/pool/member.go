@@ -5,6 +5,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
@@ -38,6 +39,7 @@ type member struct {
 	account issuers.Account
 	models  modelSet
 	quotas  memberQuotas
+	limits  quota.Configured
 	cache   promptcache.Backend
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400

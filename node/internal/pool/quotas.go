@@ -105,7 +105,7 @@ func (m *member) quotaWait(call *placement.Call, now time.Time) (wait, overdraft
 // quotaReturn returns when the member's quota has room for a call's estimate, and its pause after a rejection is over.
 func (m *member) quotaReturn(call *placement.Call, now time.Time) time.Duration {
 	wait, overdraft := m.quotaWait(call, now)
-	return max(wait, overdraft, m.health.restLeft(now))
+	return max(wait, overdraft, m.limitWait(call, now), m.health.restLeft(now))
 }
 
 // DrainTime implements placement.Pools. One of n members must start at least 1/n of the calls.
@@ -118,11 +118,12 @@ func (r *Registry) DrainTime(call *placement.Call, d quota.Demand, ahead float64
 	}
 	members, least := e.candidates(call, now), never
 	for _, m := range members {
-		q := m.quotas.find(call, now)
-		if q == nil {
-			return 0
+		part := float64(int(ahead) / len(members))
+		drain := m.limits.DrainTime(&d.Amounts, part, now)
+		if q := m.quotas.find(call, now); q != nil {
+			drain = max(drain, q.DrainTime(&d, part, quota.Ramp{}, now))
 		}
-		least = min(least, q.DrainTime(&d, float64(int(ahead)/len(members)), quota.Ramp{}, now))
+		least = min(least, drain)
 	}
 	if least == never {
 		return 0
@@ -188,6 +189,7 @@ func (q *memberQuota) giveBack(t *quota.Ticket) {
 
 // settle ends a call's use of its quota. It reports whether the member states its limits. Only the first call has an effect.
 func (l *lease) settle(sig *pace.Signal, now time.Time) (statesLimits bool) {
+	l.settleLimits(sig, now)
 	q, t := l.quota, &l.quotaTicket
 	if q == nil {
 		return false

@@ -46,7 +46,7 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 	for _, b := range backends {
 		listed[b.Name] = true
 	}
-	r.update(id, func(p *pool, _ time.Time) {
+	r.update(id, func(p *pool, now time.Time) {
 		p.members = slices.DeleteFunc(p.members, func(m *member) bool { return m.static && !listed[m.id] })
 		for _, b := range backends {
 			m := p.find(b.Name)
@@ -55,6 +55,7 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 				p.add(m)
 			}
 			m.configure(b)
+			m.limits.Set(b.RPM, b.TPM, now)
 			r.applyPause(id, m)
 			if b.Region != "" {
 				m.configureRegion(route)

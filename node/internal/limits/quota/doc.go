@@ -5,7 +5,8 @@
 //
 // Can waiting still help? State.Prospect says no once the backend has rejected every call for long enough (stall.go).
 //
-// Several owners may share one quota, which a Sharing finds out (sharing.go).
+// Several owners may share one quota, which a Sharing finds out (sharing.go). Configured holds the limits that the operator has
+// set for a backend.
 //
 // The package has no clock, lock or goroutine. The caller passes in the time and serializes its calls.
 //
