@@ -43,7 +43,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 		}
 	}
 	for _, rt := range n.routes {
-		if rt.Access == mux.Peer {
+		if rt.Access == mux.Peer || rt.Pattern == "/v1/" { // the latter only explains a wrong base URL
 			continue
 		}
 		for _, operation := range operationsOf(rt) {

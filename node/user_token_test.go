@@ -74,6 +74,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /cluster/owner":        {"GET /cluster/owner?user_id=bob", "", 403, otherUser},
 		"GET /batches":              {"GET /batches?user_id=bob", "", 403, otherUser},
 		"GET /files":                {"GET /files?user_id=bob", "", 403, otherUser},
+		"/v1/":                      {"POST /v1/messages", "", 404, "base URL"},
 		"/via/":                     {"GET /via/unknown/", "", 403, otherUser},
 		"GET /websocket":            {"GET /websocket?key=00", "", 403, "by session_id"},
 		"GET /websocket/transcript": {"GET /websocket/transcript?key=00", "", 403, "by session_id"},

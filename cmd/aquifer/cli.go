@@ -32,6 +32,7 @@ type commands struct {
 	Load  restoreCommand `cmd:"" name:"restore" help:"Create a node's files from a backup."`
 	Check healthCommand  `cmd:"" name:"health" help:"Check a node's health and report it in the exit code."`
 	Sink  sinkCommand    `cmd:"" help:"Run a test target and webhook receiver that prints every request."`
+	Valid checkCommand   `cmd:"" name:"check" help:"Say whether a configuration is valid."`
 	Conf  configCommand  `cmd:"" name:"config" help:"Print the settings that a node would run with."`
 	Vers  versionCommand `cmd:"" name:"version" help:"Print the version."`
 

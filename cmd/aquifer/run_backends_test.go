@@ -28,7 +28,7 @@ func TestRunTakesTheKeysOfBackendsFromEachCommand(t *testing.T) {
 		return path
 	}
 	write("key", "FROM-A-FILE\n")
-	fromEnv := write("env.yaml", "routes: {openai: {backends: [{url: '"+provider.URL+"', api_key_env: TEAM_KEY}]}}")
+	fromEnv := write("env.yaml", "routes: {openai: {url: '"+provider.URL+"', api_key_env: TEAM_KEY}}")
 	fromFile := write("file.yaml", "routes: {openai: {backends: [{url: '"+provider.URL+"', api_key_file: key}]}}")
 
 	w.env = append(w.env, "TEAM_KEY=PLANTED-ONE")

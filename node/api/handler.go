@@ -95,7 +95,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
 		stats := h.forUsers("GET /routes", mux.UserParam, h.listRoutes)
 		stats.AdminIf = listsAllUsers
-		all = append(all, named, stats)
+		all = append(all, named, h.missingRoute(), stats)
 	}
 	if h.Via != nil && h.Regions != nil {
 		all = append(all, h.hopRoute())

@@ -20,7 +20,8 @@ import (
 
 const (
 	apiKeyEnvRule    = "the name of an environment variable that is set and not empty" //nolint:gosec // not a credential
-	apiKeyHeaderRule = "the name of a header for credentials, such as X-Api-Key"       //nolint:gosec // not a credential
+	apiKeyFileRule   = "the path of a file"
+	apiKeyHeaderRule = "the name of a header for credentials, such as X-Api-Key" //nolint:gosec // not a credential
 )
 
 var (
@@ -32,6 +33,13 @@ var (
 	// transportHeaders describe the message or the connection, so the HTTP client replaces or removes them.
 	transportHeaders = []string{"Connection", "Content-Length", "Content-Type", "Host", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}
 )
+
+// apiKeyBlock holds the keys that give a url its API key.
+type apiKeyBlock struct {
+	APIKeyEnv    string `yaml:"api_key_env"`
+	APIKeyFile   string `yaml:"api_key_file"`
+	APIKeyHeader string `yaml:"api_key_header"`
+}
 
 // Environment holds the variables that api_key_env may name. A nil *Environment is the environment of the process.
 type Environment struct{ vars map[string]string }

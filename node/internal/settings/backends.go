@@ -21,12 +21,10 @@ import (
 
 // backendBlock is one entry under the backends of a route.
 type backendBlock struct {
-	URL           string       `yaml:"url"`
-	Regions       regionNames  `yaml:"regions"`
-	Name          string       `yaml:"name"`
-	APIKeyEnv     string       `yaml:"api_key_env"`
-	APIKeyFile    string       `yaml:"api_key_file"`
-	APIKeyHeader  string       `yaml:"api_key_header"`
+	URL           string      `yaml:"url"`
+	Regions       regionNames `yaml:"regions"`
+	Name          string      `yaml:"name"`
+	apiKeyBlock   `yaml:",inline"`
 	Models        modelNames   `yaml:"models"`
 	SpillAfter    *float64     `yaml:"spill_after"`
 	MaxConcurrent *concurrency `yaml:"max_concurrent"`
@@ -39,7 +37,7 @@ var backendKeys = []key{
 	{"url", routeURLRule, "", nil},
 	{"name", backendNameRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
-	{"api_key_file", "the path of a file", "", nil},
+	{"api_key_file", apiKeyFileRule, "", nil},
 	{"api_key_header", apiKeyHeaderRule, "", nil},
 	{"models", modelsRule, "", nil},
 	{"spill_after", spillAfterRule, "s", normalizeFloat},

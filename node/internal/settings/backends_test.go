@@ -24,7 +24,8 @@ func configWithKeyFile(t *testing.T, route, key string, env ...string) (node.Con
 
 func TestBackendsAreReadAndPrintedWithoutKeys(t *testing.T) {
 	for route, want := range map[string]string{
-		`urls: ["dns+http://a.test/", "http://b.test"]`: `urls: ["dns+http://a.test", "http://b.test"], max_concurrent: auto`,
+		`{url: "http://a.test", api_key_env: A, max_concurrent: 2}`: `backends: [{url: "http://a.test", api_key: KEY, max_concurrent: 2}]`,
+		`urls: ["dns+http://a.test/", "http://b.test"]`:             `urls: ["dns+http://a.test", "http://b.test"], max_concurrent: auto`,
 		`backends: ["dns+http://a.test/", {URL: "http://b.test", name: b, spillAfter: 250ms, models: [m, 3.5]}]`: `backends: [` +
 			`{url: "dns+http://a.test", max_concurrent: auto}, {url: "http://b.test", name: "b", models: {"3.5": "3.5", "m": "m"}, spill_after: 250ms}]`,
 		`backends: [{url: "http://a.test", api_key_env: A, api_key_header: api-key, models: {large: large-eu, small: }}]`: `backends: [` +

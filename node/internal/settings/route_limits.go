@@ -25,11 +25,7 @@ const (
 // setRouteLimits sets the limits of the routes' hosts. Each key comes from the first of these that sets it: a route to the
 // host, the host's entry under upstreams, the file's defaults, and the defaults of routes. Targets and Routes must already be set.
 func (f *File) setRouteLimits(d document, r *Report) {
-	upstreams := make(map[string]hostEntry)
-	for _, e := range d.entries() {
-		pattern, _ := hostPattern(e.key)
-		upstreams[pattern] = e
-	}
+	upstreams := d.entriesByPattern()
 	for id, b := range d.Pools {
 		upstreams[job.PoolHost(id)] = hostEntry{"pools", id, b}
 	}
@@ -63,6 +59,16 @@ func (f *File) setRouteLimits(d document, r *Report) {
 			}
 		}
 	}
+}
+
+// entriesByPattern returns the entries under upstreams by their host or wildcard.
+func (d document) entriesByPattern() map[string]hostEntry {
+	entries := make(map[string]hostEntry)
+	for _, e := range d.entries() {
+		pattern, _ := hostPattern(e.key)
+		entries[pattern] = e
+	}
+	return entries
 }
 
 // setPoolRouteLimits sets the limits of a pool that has a route. own holds the keys of its routes and of its entry under pools.

@@ -29,6 +29,7 @@ type routeBlock struct {
 	Batches      string               `yaml:"batches"`
 	IsolateUsers *bool                `yaml:"isolate_users"`
 	Users        map[string]userBlock `yaml:"users"`
+	apiKeyBlock  `yaml:",inline"`
 	block        `yaml:",inline"`
 }
 
@@ -44,6 +45,9 @@ var routeKeys = []key{
 	{"batches", batchesRule, "", normalizeWord},
 	{"isolate_users", boolRule, "", normalizeBool},
 	{"users", usersRule, "", nil},
+	{"api_key_env", apiKeyEnvRule, "", nil},
+	{"api_key_file", apiKeyFileRule, "", nil},
+	{"api_key_header", apiKeyHeaderRule, "", nil},
 }
 
 // The bounds of the values, each with its rule.

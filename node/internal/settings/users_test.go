@@ -25,6 +25,8 @@ func TestUserInheritsTheLimitsThatItDoesNotSet(t *testing.T) {
 func TestBrokenRouteKeys(t *testing.T) {
 	for _, tt := range []struct{ keys, name, message string }{
 		{`isolate_users: maybe`, "isolate_users", `true or false, got "maybe"`},
+		{`api_key_env: UNSET`, "api_key_env", `got "UNSET"`},
+		{`api_key_header: X-Key`, "api_key_header", "requires api_key_env"},
 		{`users: [ada]`, "users", "an entry for each user"},
 		{`users: {tpm: 5}`, "users.tpm", "a block of max_concurrent, tpm, tokens_per_day"},
 		{`users: {"": {tpm: 5}}`, "users.", "a user ID"},

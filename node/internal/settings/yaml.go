@@ -66,6 +66,7 @@ func (f *File) parse(data []byte) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	expanded := doc.expandAPIKeys(&decoded)
 	doc.fillRegion(f.Region, &decoded)
 	doc.expandPerMinute(&decoded)
 	f.setLimits(doc)
@@ -75,6 +76,8 @@ func (f *File) parse(data []byte) (Report, error) {
 	if len(checked.Problems) == before {
 		f.setRouteLimits(doc, &checked)
 	}
+	restorePaths(expanded, &decoded)
+	restorePaths(expanded, &checked)
 	decoded.Merge(checked)
 	return decoded, nil
 }

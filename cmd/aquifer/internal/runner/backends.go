@@ -55,6 +55,7 @@ func listedBackends(entry document) any {
 func takeAPIKeys(routes document, path string, env environment) environment {
 	keys := make(environment)
 	for name := range routes {
+		moveKeyToBackend(routes.section(name))
 		for _, b := range respellBackends(routes.section(name)) {
 			if file, ok := b["apikeyfile"].(string); ok && !filepath.IsAbs(file) {
 				b["apikeyfile"] = besideFile(path, file)
@@ -67,6 +68,23 @@ func takeAPIKeys(routes document, path string, env environment) environment {
 		}
 	}
 	return keys
+}
+
+// moveKeyToBackend turns a url with an API key beside it into one backend, as the node would. The API key then cannot follow a base
+// URL that the command's environment sets.
+func moveKeyToBackend(entry document) {
+	hasKey := entry["apikeyenv"] != nil || entry["apikeyfile"] != nil
+	if !hasKey || entry["url"] == nil || listedBackends(entry) != nil {
+		return
+	}
+	backend := document{}
+	for _, key := range []string{"url", "apikeyenv", "apikeyfile", "apikeyheader"} {
+		if value, ok := entry[key]; ok {
+			backend[key] = value
+			delete(entry, key)
+		}
+	}
+	entry["backends"] = []any{backend}
 }
 
 // besideFile returns the absolute path of name, which is relative to the file at path. A name of no file stays as it is, because it

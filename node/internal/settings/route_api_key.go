@@ -1,0 +1,40 @@
+package settings
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// expandAPIKeys gives each route that has an API key beside its url one backend with both. It returns the paths of those routes.
+func (d document) expandAPIKeys(r *Report) (expanded []string) {
+	for name, b := range sorted(d.Routes) {
+		path := "routes." + RedactURL(name)
+		switch {
+		case b.apiKeyBlock == apiKeyBlock{}:
+		case b.URLs != nil || b.Backends != nil || b.Pool != "":
+			r.AddError(path, errors.New("api_key_env, api_key_file and api_key_header must be beside a url; put them in each entry under backends"))
+		default:
+			host := job.Lane{Target: job.TargetOf(strings.TrimSpace(b.URL))}.Host()
+			if e, ok := targets.MatchHost(d.entriesByPattern(), host); ok {
+				r.Warnf(e.path(), "these limits do not apply to a route with its own API key; set them in %s", path)
+			}
+			b.URL, b.Backends = "", []backendBlock{{URL: b.URL, apiKeyBlock: b.apiKeyBlock}}
+			d.Routes[name], expanded = b, append(expanded, path)
+		}
+	}
+	return expanded
+}
+
+// restorePaths names the problems of the routes that expandAPIKeys has changed as the file spells them.
+func restorePaths(routes []string, r *Report) {
+	for _, route := range routes {
+		for i, p := range r.Problems {
+			if rest, ok := strings.CutPrefix(p.Name, backendPath(route, 0)); ok {
+				r.Problems[i].Name = route + rest
+			}
+		}
+	}
+}
