@@ -160,6 +160,7 @@ e2e: build ## Send jobs through the real binary with restarts; none may be lost 
 e2e-sdk: ## Run official SDKs directly and through a route; SHORT=1 judges no times, LONG=1 adds a 320 s call.
 	.ci/e2e-sdk $(if $(SHORT),-short) $(if $(LONG),-long)
 	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/batch_results.py bin/aquifer
+	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/isolation.py bin/aquifer
 
 e2e-tools: ## Run real tools, such as Codex and promptfoo, directly and under aquifer run; needs Linux.
 	.ci/e2e-tools

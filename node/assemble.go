@@ -22,6 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/cancellation"
@@ -104,6 +105,7 @@ type parts struct {
 	ledger       *usage.Ledger
 	users        *userlimit.Policy
 	holds        *handoff.Holds // nil without handoff
+	isolation    *isolation.Guard
 	payloads     *payload.Holder
 	prompts      placement.Prompts
 	webhooks     *queue.Queue
@@ -200,6 +202,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		func(p *parts) error { return n.addSharedIdempotency(ctx, p) },
 		n.addDelays,
 		func(p *parts) error { return n.addLedger(ctx, p) },
+		n.addIsolation,
 		n.addPipeline,
 		n.addGauges,
 		n.addBackendsNeeded,
@@ -209,6 +212,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addHandoff,
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
+		n.addOwnerSharing,
 		n.addUserReport,
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,
@@ -270,7 +274,8 @@ func (n *Node) addPipeline(p *parts) error {
 		p.holds = handoff.NewHolds()
 	}
 	p.webhooks = n.newQueue(p, queue.Config{Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings})
-	p.payloads = payload.New(p.store, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
+	withOwners := p.isolation.Owners.Wrap(p.store)
+	p.payloads = payload.New(withOwners, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
 	p.jobRunner = n.newJobRunner(p)
 	p.users = n.newUserPolicy(p)
@@ -386,7 +391,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 	p.clients = n.newRelay()
 	w := worker.New(worker.Config{
-		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients,
+		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients, Isolation: p.isolation,
 		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, ReserveResult: p.reserveResult, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,

@@ -116,6 +116,7 @@ func (c *Config) readFile(r *settings.Report) (blank bool) {
 	c.Targets, c.Webhooks = targetsOf(f.Targets), targetsOf(f.Webhooks)
 	c.Routes = convertValues(f.Routes, routeOf)
 	c.checkBackendKeys(r)
+	c.warnOfSharedAccounts(r)
 	return f.Blank
 }
 

@@ -1,6 +1,7 @@
 # A fleet on Fly.io in front of GPU servers elsewhere, because Fly.io has no GPU Machines. See docs/operate/deploy.md.
 routes:
   llm:
+    isolate_users: true
     backends:
       # {region} is the node's own region. Point each region's name, such as ord.gpu.example.com, at the nearest server.
       # The server is on the internet, so it needs TLS and an API key: fly secrets set GPU_API_KEY=...

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -167,6 +168,9 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 			return writeJSON(w, http.StatusGatewayTimeout, body)
 		}
 		return writeJSON(w, http.StatusBadGateway, body)
+	}
+	if e, ok := errors.AsType[*isolation.ForbiddenError](err); ok {
+		err = &statusError{http.StatusForbidden, e.Detail}
 	}
 	status, plain := h.errorResponse(w.Header(), r, err)
 	if status == statusClientClosed {

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -57,6 +58,10 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	if list := h.Via.ModelList(r.Context(), route, s.Request); list != nil {
 		h.markServed(header)
 		return writeJSON(w, http.StatusOK, json.RawMessage(list))
+	}
+	if route.Isolates() && !mark.On(s.Request) {
+		err = &statusError{http.StatusForbidden, "the route has isolate_users in region " + h.Region + ", but not in the region of the call"}
+		return h.viaError(w, r, err)
 	}
 	if status := h.forwardHop(w, r, route, s.Request); status != 0 {
 		return status

@@ -20,7 +20,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 	measured := pooled || t.Adaptive()
 	readUsage := run.usesTokens() || measured
 	if !t.Metered() && !readUsage {
-		*out, *sig = w.Sender.Do(ctx, *c)
+		*out, *sig = w.senderOf(run.Job).Do(ctx, *c)
 		return
 	}
 	var seen struct { // one variable, because the closure moves it to the heap
@@ -49,7 +49,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 			}
 		}
 	}
-	*out, *sig = w.Sender.Do(ctx, *c)
+	*out, *sig = w.senderOf(run.Job).Do(ctx, *c)
 	if run.stalled = watch.end(out); run.stalled {
 		*sig, seen.body = pace.Signal{Failed: true}, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -92,4 +93,12 @@ func LoadOf(t *queue.Turn) dispatch.Load {
 		TotalJobs: l.Total, QueueDepth: l.Waiting, FlowRate: l.Rate,
 		ActiveQueues: l.ActiveLanes, UpstreamBacklog: l.TargetBacklog,
 	}
+}
+
+// senderOf returns the sender of a job's requests.
+func (w *Worker) senderOf(j *job.Job) Sender {
+	if mark.On(&j.Request) {
+		return w.Isolation.Wrap(w.Sender, j)
+	}
+	return w.Sender
 }

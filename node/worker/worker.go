@@ -17,6 +17,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -46,6 +47,8 @@ type Config struct {
 	NodeID string
 	// Payloads is required if the payload of a job is withheld.
 	Payloads *payload.Holder
+	// Isolation is required if a job is the call of a route with isolate_users.
+	Isolation *isolation.Guard
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.

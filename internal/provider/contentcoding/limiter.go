@@ -51,17 +51,24 @@ func (l *Limiter) Window(codings []string) (release func()) {
 //
 // The caller must call release when it no longer uses the content, and must not block before that.
 func (l *Limiter) Content(body []byte, encoding string) (content []byte, release func()) {
+	content, _, release = l.WholeContent(body, encoding)
+	return content, release
+}
+
+// WholeContent is Content, and also reports whether the content is complete.
+func (l *Limiter) WholeContent(body []byte, encoding string) (content []byte, complete bool, release func()) {
 	if encoding == "" {
-		return body, nothing
+		return body, true, nothing
 	}
 	codings := Of(http.Header{"Content-Encoding": {encoding}})
 	if codings == nil {
-		return body, nothing
+		return body, true, nothing
 	}
 	limit := min(plausibleSize(int64(len(body))), cmp.Or(l.MaxBytes, defaultMaxContent))
-	start, size := l.measure(body, codings, limit+1)
+	start, size, err := l.measure(body, codings, limit+1)
+	complete = err == nil && size <= limit
 	if size <= smallContent || size > limit {
-		return start, nothing
+		return start, complete, nothing
 	}
 	l.large.Lock()
 	unhold := nothing
@@ -70,15 +77,15 @@ func (l *Limiter) Content(body []byte, encoding string) (content []byte, release
 	}
 	whole := bytes.NewBuffer(make([]byte, 0, size))
 	_, _ = Decode(struct{ io.Writer }{whole}, body, codings, size) // the buffer's ReadFrom would grow it
-	return whole.Bytes(), func() { unhold(); l.large.Unlock() }
+	return whole.Bytes(), complete, func() { unhold(); l.large.Unlock() }
 }
 
 // measure returns the start of a body's content, and its size up to limit.
-func (l *Limiter) measure(body []byte, codings []string, limit int64) (start []byte, size int64) {
+func (l *Limiter) measure(body []byte, codings []string, limit int64) (start []byte, size int64, err error) {
 	defer l.Window(codings)()
 	var w startWriter
-	size, _ = Decode(&w, body, codings, limit) // the target reports a broken body
-	return w, size
+	size, err = Decode(&w, body, codings, limit)
+	return w, size, err
 }
 
 // startWriter keeps the first smallContent bytes.

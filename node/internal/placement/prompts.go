@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -32,6 +33,9 @@ func NewPrompt(r *job.Request, content []byte) *promptcache.Call {
 	c := &promptcache.Call{Model: cmp.Or(r.Call.Model, model), User: r.UserID, Priority: r.Priority}
 	if c.Prompt = llm.HashPrompt(r.URL, content); c.Prompt.Tokens == 0 {
 		c.Prompt.Tokens = min(int(r.Call.InputTokens), llm.BlockTokens)
+	}
+	if mark.On(r) {
+		c.Isolate()
 	}
 	return c
 }

@@ -3,6 +3,8 @@ package promptcache
 import (
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -43,6 +45,19 @@ type Call struct {
 	firstHeld   time.Time
 	heldSince   time.Time // zero unless the call is held now
 	heldFor     time.Duration
+}
+
+// Isolate makes the prompt match only those of its user, so that neither a backend's name nor a hold reveals another user's prompt.
+func (c *Call) Isolate() {
+	p, salt := &c.Prompt, xxhash.Sum64String(c.User)
+	p.Whole ^= salt
+	for _, hashes := range [][]uint64{p.Blocks, p.Earlier[:]} {
+		for i, hash := range hashes {
+			if hash != 0 {
+				hashes[i] ^= salt
+			}
+		}
+	}
 }
 
 // Long reports whether the prompt is long enough for the call to be held.

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
@@ -103,6 +104,8 @@ type Config struct {
 	MaxContentBytes int64
 	// Payloads holds the body and the credentials of an attached job.
 	Payloads *payload.Holder
+	// Isolation is required if a route has isolate_users.
+	Isolation *isolation.Guard
 	// Prompts passes the prompts of waiting calls to the queue.
 	Prompts *placement.Prompts
 	// Users has the limits of users. It may be nil.
@@ -215,6 +218,12 @@ func (r Result) Close(ctx context.Context, delivered bool) {
 //
 // The error is a fault, a *TargetError, a store error, or the error of ctx if the client disconnects.
 func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, sub intake.Submission) (Result, error) {
+	if route.Isolates() {
+		if err := s.cfg.Isolation.Admit(ctx, sub.Request, route.URL, &s.decoding); err != nil {
+			s.metrics.count(route, Result{}, err)
+			return Result{}, err
+		}
+	}
 	prompt, err := s.inspect(route, sub.Request, client)
 	if err != nil {
 		s.metrics.count(route, Result{}, err)

@@ -87,6 +87,9 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 				return err
 			}
 		}
+		if err := db.setOwners(f.Owners); err != nil {
+			return err
+		}
 		if ledgered {
 			if err := db.appendLedgerEntry(r); err != nil {
 				return err

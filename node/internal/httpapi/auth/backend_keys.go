@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -20,15 +21,23 @@ var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-
 
 // admitNamed is admit for a client's request to a named route. Only a request that passes it for a route with API keys has
 // routing.KeyPlacesHeader, without which a backend's API key is never sent.
-func (g *Guard) admitNamed(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
-	if route := g.routes().Of(r.URL.Path); route != nil && route.HasKeys {
-		return g.admitToKeys(rt, route, r)
-	}
-	if r.Header[routing.KeyPlacesHeader] != nil {
+func (g *Guard) admitNamed(rt mux.Route, r *http.Request) (admitted *http.Request, e *rejection) {
+	if r.Header[routing.KeyPlacesHeader] != nil || r.Header[mark.Header] != nil {
 		r = r.Clone(r.Context())
 		delete(r.Header, routing.KeyPlacesHeader)
+		delete(r.Header, mark.Header)
 	}
-	return g.check(rt, r)
+	route := g.routes().Of(r.URL.Path)
+	if route != nil && route.HasKeys {
+		admitted, e = g.admitToKeys(rt, route, r)
+	} else {
+		admitted, e = g.check(rt, r)
+	}
+	if e == nil && route != nil && route.Isolates() {
+		namesUser := r.Header.Get(userHeader) != "" || r.Header.Get(userAlias) != ""
+		admitted = g.exemptAdmin(rt, admitted, namesUser)
+	}
+	return admitted, e
 }
 
 // admitToKeys checks a request to a route with API keys, on which the client's API key is its token.

@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -49,7 +50,7 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	}
 	for name, values := range httpcopy.EndToEnd(r.Header) {
 		switch {
-		case name == KeyPlacesHeader && route.HasKeys:
+		case name == KeyPlacesHeader && route.HasKeys, name == mark.Header && route.Isolates():
 		case strings.HasPrefix(name, "X-Aqueduct-"), strings.HasPrefix(name, "X-Aquifer-"):
 			continue
 		case async && name == "Accept-Encoding": // the result is read as JSON text from GET /jobs/{id}

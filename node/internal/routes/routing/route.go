@@ -88,6 +88,7 @@ func NewTable(configs map[string]Config, maxBodyBytes int64) Table {
 		r.ownQueues = len(r.Users) > 0 && routes.sharesTarget(r)
 		if owner := routes[r.Pool]; owner != nil { // a route may name the pool of another route's backends
 			r.useKeysOf(owner.Backends)
+			r.IsolateUsers = cmp.Or(r.IsolateUsers, owner.IsolateUsers)
 		}
 	}
 	return routes

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
+	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// addIsolation builds the guard of the routes with isolate_users. It exists without such a route too, because a reload may add one.
+func (n *Node) addIsolation(p *parts) error {
+	records, _ := p.local.(store.OwnerRecords)
+	table := owners.NewTable(records)
+	p.isolation = &isolation.Guard{Owners: table}
+	p.register(feature{
+		name: "object owners",
+		run:  func(ctx context.Context) error { table.Run(ctx, n.deps.Logger); return nil },
+		stop: func(deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
+			defer cancel()
+			return table.Save(ctx)
+		},
+	})
+	return nil
+}
+
+// addOwnerSharing registers the exchange of the owners of objects with the node's peers.
+func (n *Node) addOwnerSharing(p *parts) error {
+	if p.cluster == nil {
+		return nil
+	}
+	syncer := owners.NewSyncer(p.isolation.Owners, p.cluster, n.isolatesUsers)
+	p.isolation.Peers = syncer
+	p.register(feature{
+		name: "object owner sharing", run: syncer.Run,
+		routes: []mux.Route{{Pattern: "POST " + owners.PeerPath, Access: mux.Peer, Handler: syncer}},
+		stop: func(deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
+			defer cancel()
+			syncer.Flush(ctx)
+			return nil
+		},
+	})
+	return nil
+}
+
+func (n *Node) isolatesUsers() bool {
+	for _, route := range n.via.Load().Routes() {
+		if route.Isolates() {
+			return true
+		}
+	}
+	return false
+}
+
+// hasUserShare reports whether a request has an API key, and a user with a token. Varying the API key must not enlarge that user's share.
+func (n *Node) hasUserShare(r *job.Request) bool {
+	return n.cfg.Auth.enabled() && n.tokens.Load().HasUser(r.UserID) && job.TenantOf(r) != job.TenantOfUser(r.UserID)
+}
+
+// warnOfSharedAccounts reports the routes on which users reach more than the operator may expect.
+func (c *Config) warnOfSharedAccounts(r *settings.Report) {
+	routes := c.viaRoutes()
+	hasUsers := len(c.Auth.UserTokens) > 0 || c.Auth.UserTokensFile != ""
+	for _, name := range slices.Sorted(maps.Keys(routes)) {
+		switch route, key := routes[name], "routes."+name+".isolate_users"; {
+		case hasUsers && route.HasKeys && route.IsolateUsers == nil:
+			r.Warnf(key, "not set, so every user token reaches the provider's whole account, including other users' files and "+
+				"stored responses; set it to true, or to false to share the account")
+		case !route.HasKeys && route.Isolates():
+			r.Warnf(key, "the route has no API key of its own, so a user can bypass it with a job for its backend; set api_key_env")
+		}
+	}
+}

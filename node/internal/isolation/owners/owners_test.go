@@ -1,0 +1,97 @@
+package owners
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// disk holds records, and counts its writes.
+type disk struct {
+	store.Store
+	values map[string][]byte
+	keys   []string // sorted
+	writes int
+	err    error
+}
+
+func newDisk() *disk { return &disk{values: map[string][]byte{}} }
+
+func (d *disk) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
+	return job.Entry{}, d.WriteOwners(ctx, f.Owners)
+}
+
+func (d *disk) WriteOwners(_ context.Context, records []store.OwnerRecord) error {
+	if d.err != nil {
+		return d.err
+	}
+	for _, r := range records {
+		if d.values[string(r.Key)] = r.Value; r.Value == nil {
+			delete(d.values, string(r.Key))
+		}
+	}
+	d.keys, d.writes = slices.Sorted(maps.Keys(d.values)), d.writes+1
+	return nil
+}
+
+func (d *disk) ReadOwners(_ context.Context, from []byte, limit int) (records []store.OwnerRecord, _ error) {
+	start, _ := slices.BinarySearch(d.keys, string(from))
+	for _, key := range d.keys[start:min(start+limit, len(d.keys))] {
+		records = append(records, store.OwnerRecord{Key: []byte(key), Value: d.values[key]})
+	}
+	return records, nil
+}
+
+func TestRecordIsWrittenOnceAlsoAfterAFullDisk(t *testing.T) {
+	for _, err := range []error{nil, errors.New("full")} {
+		d, j := newDisk(), &job.Job{Request: job.Request{Route: "llm"}}
+		table := NewTable(d)
+		table.Set(j.ID, KeyOf("file"), Record{At: 1})
+		table.Set(j.ID, KeyOf("response"), Record{At: 1, Expires: 100})
+		d.err = err
+		table.Wrap(d).Finish(t.Context(), store.Finish{Job: j})
+		d.err = nil
+		if table.Save(t.Context()); d.writes != 1 || len(d.keys) != 2 {
+			t.Errorf("after %v: %d writes have stored %d records, want 1 and 2", err, d.writes, len(d.keys))
+		}
+		table.expire(t.Context(), time.Unix(100, 0))
+		if found, _ := NewTable(d).Get(t.Context(), KeyOf("file")); len(found) != 1 || len(d.keys) != 1 {
+			t.Errorf("%d records are left, want only the file's", len(d.keys))
+		}
+	}
+}
+
+type onePeer struct{ *Syncer }
+
+func (*onePeer) PeerIDs() []string { return []string{"peer"} }
+
+func (p *onePeer) Post(_ context.Context, _, path string, body []byte) ([]byte, error) {
+	w := httptest.NewRecorder()
+	p.ServeHTTP(w, httptest.NewRequest("POST", path, bytes.NewReader(body)))
+	return w.Body.Bytes(), nil
+}
+
+func TestEachNewProcessGetsAllRecords(t *testing.T) {
+	table, other := NewTable(newDisk()), new(onePeer)
+	s := NewSyncer(table, other, func() bool { return true })
+	for i := range pageSize + 1 {
+		table.Set(job.ID{}, KeyOf(strconv.Itoa(i)), Record{At: 1})
+	}
+	for range 2 { // first from memory, and then from the store
+		d := newDisk()
+		other.Syncer = NewSyncer(NewTable(d), nil, nil)
+		if s.Flush(t.Context()); len(d.keys) != pageSize+1 {
+			t.Errorf("the peer has %d records, want %d", len(d.keys), pageSize+1)
+		}
+		table.Save(t.Context())
+	}
+}
