@@ -28,3 +28,14 @@ func TestBackendTPMCountsReportedTokens(t *testing.T) {
 		}
 	}, listing(node.Backend{URL: "http://target.test", TPM: 60_000}))
 }
+
+func TestUsersOfDifferentModelsShareABackendsRPM(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.startModelServer("a.test", 100*time.Millisecond, nil)
+		ada := s.startChats(20, "m", "X-Aqueduct-User-Id", "ada")
+		bob := s.startChats(20, "n", "X-Aqueduct-User-Id", "bob")
+		if a, b := slowest(t, ada), slowest(t, bob); (a - b).Abs() > 4*time.Second {
+			t.Errorf("equal backlogs took %v and %v", a, b)
+		}
+	}, listing(node.Backend{URL: "http://a.test", RPM: 60}))
+}

@@ -11,6 +11,8 @@ type Share[T any] struct {
 	now     float64         // virtual time: the start of the latest dispatch; never decreases
 	last    float64         // the highest virtual finish time of any dispatch
 	added   uint64          // sequence number that breaks ties between equal start times
+	// contended is set while flows wait outside the heap for backends, which the calls of several models may share.
+	contended bool
 
 	// idleHead and idleTail delimit the list of flows that have no work but are not forgotten yet, longest idle first.
 	idleHead, idleTail *Flow[T]
@@ -31,7 +33,7 @@ func (s *Share[T]) Add(f *Flow[T]) {
 	if f.waiting {
 		return
 	}
-	if len(s.waiting) == 0 { // no flow is waiting, so earlier usage is forgiven
+	if len(s.waiting) == 0 && !s.contended { // no flow is waiting, so earlier usage is forgiven
 		s.now = max(s.now, s.last)
 	}
 	s.push(f)
@@ -93,7 +95,7 @@ func (s *Share[T]) pop() {
 
 // Now returns the virtual time, in units of cost divided by weight.
 func (s *Share[T]) Now() float64 {
-	if len(s.waiting) == 0 {
+	if len(s.waiting) == 0 && !s.contended {
 		return max(s.now, s.last)
 	}
 	return s.now

@@ -150,6 +150,7 @@ func (t *Target[T]) leaveKey(f *Flow[T]) {
 	if len(k.parked) == 0 {
 		k.head, k.parked = nil, nil
 		t.meter.busyKeys--
+		t.share.contended = t.share.contended && t.meter.busyKeys > 0
 		return
 	}
 	k.head = t.unpark(k, 0)

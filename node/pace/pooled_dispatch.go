@@ -17,6 +17,7 @@ func (t *Target[T]) reserveBackend(f *Flow[T], p *Price, d quota.Demand, now tim
 		return true
 	}
 	k.delayed, k.reason = p.Pooled, backendReason(p, d)
+	t.share.contended = true
 	t.holdForKey(f, recheck, now)
 	t.wakeIfParked(f, recheck, now)
 	if !k.awaitsBackend {

@@ -131,6 +131,7 @@ func (t *Target[T]) fireTimers(now time.Time) {
 		if hasWork {
 			f.Waits.Record(waitreason.None, now)
 			t.share.Add(f)
+			t.backendsChanged() // the fair queue decides who gets a backend's next permit, not the order of the timers
 			continue
 		}
 		if f.throttle, f.limits = (flowThrottle{}), nil; f.inFlight == 0 {
