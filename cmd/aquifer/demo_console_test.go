@@ -41,6 +41,9 @@ func TestConsoleDemoRunsUntilCtrlC(t *testing.T) {
 			t.Fatal("no call of a route completed")
 		}
 	}
+	if batches := demoPage(t, server+"/batches"); !strings.Contains(batches, "nightly") {
+		t.Errorf("the demo has no batch: %s", batches)
+	}
 	c.signal(syscall.SIGINT)
 	if code := c.wait(); code != 130 {
 		t.Errorf("exit code %d, want 130", code)
@@ -50,11 +53,16 @@ func TestConsoleDemoRunsUntilCtrlC(t *testing.T) {
 // routeHasTokens reports whether GET /routes counts the tokens of a response.
 func routeHasTokens(t *testing.T, server string) bool {
 	t.Helper()
-	resp, err := http.Get(server + "/routes")
+	return regexp.MustCompile(`"output_tokens":[1-9]`).MatchString(demoPage(t, server+"/routes"))
+}
+
+func demoPage(t *testing.T, url string) string {
+	t.Helper()
+	resp, err := http.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
-	return regexp.MustCompile(`"output_tokens":[1-9]`).Match(body)
+	return string(body)
 }

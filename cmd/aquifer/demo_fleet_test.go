@@ -10,7 +10,11 @@ import (
 
 func TestFleetDemoReportsAndEndsItsNodesAtCtrlC(t *testing.T) {
 	c := start(t, (*exec.Cmd).StdoutPipe, []string{"TMPDIR=" + emptyTemp(t), "PORT=nonsense"}, "demo", "--fleet")
-	address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(c.line("/console/#/regions"))
+	loopback := regexp.MustCompile(`127\.0\.0\.1:\d+`)
+	address := loopback.FindString(demoPage(t, "http://"+loopback.FindString(c.line("/console/#/regions"))+"/health"))
+	if address == "" {
+		t.Error("the console's node does not report its address")
+	}
 	c.signal(syscall.SIGINT)
 	c.line("What the clients and the backends saw")
 	if code := c.wait(); code != 130 {

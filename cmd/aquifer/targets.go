@@ -105,17 +105,22 @@ const unlimitedRPS = 1e9
 // limit is the target's rps.
 func formatLimit(t client.Target) (rate, source string) {
 	b, o := t.Bottleneck, *cmp.Or(t.Override, &client.Override{})
-	switch {
-	case b.WaitReason != "":
+	if b.WaitReason != "" {
 		return "-", printable(b.WaitReason)
-	case t.State == "paused":
-		return "-", "paused"
+	}
+	if t.State == "paused" {
+		b.Limit = "paused"
 	}
 	rate = "?"
 	if b.RPS > 0 {
 		rate = formatRate(b.RPS)
 	}
 	switch b.Limit {
+	case "paused":
+		if t.RPS.Effective == 0 || t.RPS.Effective >= unlimitedRPS {
+			return "-", b.Limit
+		}
+		return formatRate(t.RPS.Effective), b.Limit
 	case "", "rps":
 		if t.RPS.Effective >= unlimitedRPS {
 			return "-", "-"

@@ -15,7 +15,7 @@ func TestJobListUpdatesItselfAndShowsAModelCall(t *testing.T) {
 	p.waitFor(tile("Completed") + `.startsWith("1")`)
 	p.waitFor(`document.querySelector('td[data-label="Status"]')?.innerText === "completed"`)
 	p.press("tbody a")
-	p.see("route llm", "30 in, 12 out", "to respond", "its request was not stored")
+	p.see("route llm", "30 in, 12 out", "on models.example.com", "its request was not stored")
 	if evaluate[bool](p, `Boolean(document.querySelector("#view .heading button"))`) {
 		t.Error("the page offers to redrive a call whose request was not stored")
 	}
@@ -27,8 +27,8 @@ func TestAnOpenJobPageKeepsTheWebhook(t *testing.T) {
 	n.expect("POST", "/targets/api.example.com/pause", "paused")
 	id := n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", WebhookURL: "http://app.example.com/results"})
 	p := openConsole(n, "#/jobs/"+id)
-	p.see("The target is paused")
+	p.see("waiting", "Waiting for paused", "The target is paused")
 	p.waitFor(`(await (await fetch("/metrics")).text()).includes("aquifer_http_streams 1")`)
 	n.expect("POST", "/targets/api.example.com/resume", "running")
-	p.see("completed", "delivered")
+	p.see("completed", "delivered", "for paused")
 }

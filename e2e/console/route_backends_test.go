@@ -32,4 +32,10 @@ func TestARouteShowsItsBackends(t *testing.T) {
 	n.complete(t.Context())
 	p.inspect("route-backends", "#/routes", "bad key", "healthy", "of 50", "requests for large", "100%", "gets calls that would wait 5 s")
 	p.waitFor(`!document.body.innerText.includes("sk-")`)
+
+	p.press(`[aria-label="Pause eu"]`)
+	p.see("eu gets no new calls", "paused")
+	n.expect("GET", "/routes", `"paused":true`)
+	p.press(`[aria-label="Resume eu"]`)
+	p.see("eu gets calls again")
 }

@@ -54,9 +54,10 @@ func TestARouteShowsItsLearnedLimit(t *testing.T) {
 	for range 200 {
 		calls.Go(func() { n.complete(t.Context()) })
 	}
-	p.inspect("routes", "#/routes", "at 50/min", "learned limit of requests")
-	p.inspect("learned-limit", "#/targets", "50/min", "learned limit of requests", "ceiling 20/s")
+	p.inspect("routes", "#/routes", "at 50/min", "quota of requests")
+	p.inspect("learned-limit", "#/targets", "50/min", "quota of requests", "ceiling 20/s")
 	p.waitFor(`/^[1-4] min/.test(document.querySelector('td[data-label="Time to drain"]').innerText)`)
+	p.inspect("waiting-calls", "#/jobs", "waiting", "quota")
 }
 
 func TestRedriveFailedJobsInBulk(t *testing.T) {
@@ -76,7 +77,7 @@ func TestRedriveFailedJobsInBulk(t *testing.T) {
 	p.visit("#/jobs?user_id=ada")
 	p.see("2 jobs")
 	p.waitFor(`document.querySelector('td[data-label="Response"]').innerText === "500"`)
-	p.waitFor(`/^\d+ m?s$/.test(document.querySelector('td[data-label="Duration"]').innerText)`)
+	p.waitFor(`/^[\d.]+ m?s$/.test(document.querySelector('td[data-label="Duration"]').innerText)`)
 	p.press("#view .heading button")
 	p.inspect("redrive", "#/jobs?user_id=ada", "Run failed jobs again?")
 	p.press("dialog button.primary")

@@ -23,6 +23,8 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	}
 	p.visit("#/jobs/" + id)
 	p.see(id)
+	p.visit("#/users")
+	p.see("No calls today")
 	p.visit("#/websockets")
 	p.see("No sessions")
 }

@@ -48,13 +48,10 @@ var errStreamCut = errors.New("the stream was cut")
 func (c chat) send(ctx context.Context, transport http.RoundTripper) (http.Header, error) {
 	body := fmt.Sprintf(`{"model":%q,"messages":[{"role":"user","content":%q}],"max_tokens":200,"stream":true,`+
 		`"stream_options":{"include_usage":true}}`, c.model, c.prompt)
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.routeURL+"/v1/chat/completions", strings.NewReader(body))
+	req, err := newPost(ctx, c.routeURL+"/v1/chat/completions", c.user, "application/json", body)
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Authorization", "Bearer demo")
-	req.Header.Set("X-Aqueduct-User-ID", c.user)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, errNoResponse
@@ -68,6 +65,18 @@ func (c chat) send(ctx context.Context, transport http.RoundTripper) (http.Heade
 		return nil, errStreamCut
 	}
 	return resp.Header, nil
+}
+
+// newPost returns a user's request to a route.
+func newPost(ctx context.Context, url, user, contentType, body string) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", contentType)
+	req.Header.Set("Authorization", "Bearer demo")
+	req.Header.Set("X-Aqueduct-User-ID", user)
+	return req, nil
 }
 
 // errNoResponse stands for all errors of a connection, so that a report can count them as one cause.

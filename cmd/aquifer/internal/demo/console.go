@@ -59,9 +59,15 @@ func Console(ctx context.Context, dir string, stdout io.Writer) (err error) {
 	if d.node, err = client.New(n.URL, transport); err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "The console is at %s/console/\nA burst of simulated jobs and model calls arrives every %d seconds. Press Ctrl-C to stop.\n",
+	fmt.Fprintf(stdout, "The console is at %s/console/\nTwo users and a batch share its routes; see the Users page.\n"+
+		"A burst of simulated jobs and model calls arrives every %d seconds. Press Ctrl-C to stop.\n",
 		n.URL, burstSeconds)
 	for second := 0; ; second++ {
+		if second%batchSeconds == 0 {
+			if err := startBatch(ctx, transport, n.URL+"/via/provider"); err != nil {
+				return cmp.Or(ctx.Err(), err)
+			}
+		}
 		d.chat.tick(ctx, transport, n.URL, second)
 		if err := d.tick(ctx, second); err != nil {
 			return cmp.Or(ctx.Err(), err)

@@ -38,7 +38,11 @@ func (c *consoleRoutes) start(ctx context.Context) (yaml string, _ error) {
 		c.servers, addresses = append(c.servers, s), append(addresses, s.Addr)
 	}
 	return fmt.Sprintf(`routes:
-  provider: {url: "http://%[1]s"}
+  provider:
+    url: "http://%[1]s"
+    users:
+      "*": {tokens_per_day: 20000000}
+      nightly: {max_concurrent: 1}
   gpus:
     backends:
       - {name: gpu-1, url: "http://%[2]s", max_concurrent: 2}
@@ -47,7 +51,7 @@ func (c *consoleRoutes) start(ctx context.Context) (yaml string, _ error) {
 `, addresses...), nil
 }
 
-// tick starts the calls of one second.
+// tick starts the calls of one second. Alice sends bursts, and Bob calls steadily.
 func (c *consoleRoutes) tick(ctx context.Context, transport http.RoundTripper, nodeURL string, second int) {
 	send := func(count int, route, user, model string) {
 		call := chat{routeURL: nodeURL + "/via/" + route, user: user, model: model, prompt: "Describe an aquifer."}
@@ -55,11 +59,11 @@ func (c *consoleRoutes) tick(ctx context.Context, transport http.RoundTripper, n
 			c.calls.Go(func() { _, _ = call.send(ctx, transport) }) // the console shows the failures
 		}
 	}
-	send(2, "provider", "carol", "small")
-	send(2, "gpus", "carol", "open")
+	send(1, "provider", "bob", "small")
+	send(1, "gpus", "bob", "open")
 	if second%burstSeconds < 3 {
 		send(12, "provider", "alice", "large")
-		send(12, "gpus", "bob", "open")
+		send(12, "gpus", "alice", "open")
 	}
 }
 

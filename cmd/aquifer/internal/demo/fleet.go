@@ -28,6 +28,7 @@ type fleet struct {
 	servers []*http.Server
 	traffic *traffic
 	screen  *screen
+	console string // the URL of the web console
 
 	cancel context.CancelCauseFunc // ends the nodes and the clients
 	began  time.Time
@@ -67,6 +68,11 @@ func (f *fleet) start(ctx context.Context, dir string, nodeCommand []string) err
 	if f.nodes, err = addNodes(ctx, f.regions, nodeCommand); err != nil {
 		return err
 	}
+	proxy, err := f.serve(ctx, consoleProxy(f.nodes))
+	if err != nil {
+		return err
+	}
+	f.console = "http://" + proxy.Addr + "/console/#/regions"
 	configureNodes(f.regions, dir, service.Addr)
 	if err := f.startNodes(ctx); err != nil {
 		return err
@@ -111,7 +117,7 @@ func (f *fleet) startNodes(ctx context.Context) error {
 // playWithKeys plays with the keyboard, or with the tour if there is no terminal.
 func (f *fleet) playWithKeys(ctx context.Context, stdin io.Reader) error {
 	if !f.screen.live {
-		fmt.Fprintf(f.screen.w, "The console is at %s\n", f.view().console)
+		fmt.Fprintf(f.screen.w, "The console is at %s\n", f.console)
 		return f.play(ctx, tour(ctx))
 	}
 	keys, restore := keyboard(ctx, stdin)

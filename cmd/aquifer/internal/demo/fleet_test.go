@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -49,8 +50,14 @@ func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
 
 	console := f.view().console
 	must(f.press(ctx, '1'))
-	if v := f.view(); v.console == console || !strings.Contains(v.regions[0], "ams-1 KILLED") {
+	if v := f.view(); v.console != console || !strings.Contains(v.regions[0], "ams-1 KILLED") {
 		t.Errorf("after the kill, the screen shows\n%s", strings.Join(v.frame(), "\n"))
+	}
+	resp, err := http.Get(console)
+	must(err)
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		t.Errorf("after the kill, the console responds with %s", resp.Status)
 	}
 	f.traffic.stopped.Store(true)
 	must(f.startNodes(ctx))

@@ -26,11 +26,8 @@ type kind struct {
 func (f *fleet) view() fleetView {
 	t := f.traffic
 	v := fleetView{
-		elapsed: time.Since(f.began), console: "(no node is running)", event: f.event, gaps: t.gaps.Load(),
+		elapsed: time.Since(f.began), console: f.console, event: f.event, gaps: t.gaps.Load(),
 		kinds: []kind{{"route calls", t.calls.snapshot()}, {"jobs", t.jobs.snapshot()}, {"WebSocket messages", t.messages.snapshot()}},
-	}
-	if i := slices.IndexFunc(f.nodes, func(p *process) bool { return p.state.Load() == running }); i >= 0 {
-		v.console = "http://" + f.nodes[i].address + "/console/#/regions"
 	}
 	for _, r := range f.regions {
 		v.regions = append(v.regions, f.row(r))

@@ -24,6 +24,9 @@ var limitNames = map[string]string{
 // formatPace returns the rate at which calls start and what limits it, or "" if that is not known. The time until the queue is
 // empty would mislead, because most programs submit their next call only when one ends.
 func formatPace(b client.Bottleneck) string {
+	if b.WaitReason != "" {
+		b = client.Bottleneck{Limit: b.WaitReason}
+	}
 	limit := cmp.Or(limitNames[b.Limit], b.Limit)
 	if b.Limit == pace.LimitQuota {
 		limit = "API quota (" + strings.ReplaceAll(b.Quota.Name, "_", " ") + ")"

@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { compact } from "./format.js";
 
 const minSpanMS = 30_000;
+export const dayMS = 86_400_000;
 
 /** Returns a round number that is at least value, and whose half is a whole number. */
 function axisMaximum(value) {
@@ -14,10 +15,13 @@ function axisMaximum(value) {
 }
 
 /** Labels a point on the time axis. There is room for only one unit. */
-const age = (ms) => (ms < 150_000 ? `${Math.round(ms / 1000)} s ago` : `${Math.round(ms / 60_000)} min ago`);
+function age(ms) {
+  if (ms >= dayMS) return `${Math.round(ms / dayMS)} d ago`;
+  return ms < 150_000 ? `${Math.round(ms / 1000)} s ago` : `${Math.round(ms / 60_000)} min ago`;
+}
 
 /** Returns a card with a chart. Each series has a label, a CSS class name, and the field of a sample that it shows. */
-export function chart(title, series, samples) {
+export function chart(title, series, samples, format = compact) {
   const end = samples.at(-1).time;
   const span = Math.max(end - samples[0].time, minSpanMS);
   const top = axisMaximum(Math.max(...series.flatMap(({ field }) => samples.map((sample) => sample[field] ?? 0))));
@@ -26,13 +30,14 @@ export function chart(title, series, samples) {
       .map((sample) => [100 - (100 * (end - sample.time)) / span, 100 - (100 * sample[field]) / top].map((n) => n.toFixed(2)));
     const line = `M${points.join("L")}`;
     return points.length > 0 && h("g", { class: name },
-      h("path", { class: "area", d: `${line}V100H${points[0][0]}Z` }), h("path", { class: "line", d: line }));
+      h("path", { class: "area", d: `${line}V100H${points[0][0]}Z` }),
+      h("path", points.length > 1 ? { class: "line", d: line } : { class: "line point", d: `${line}h0` }));
   };
-  const latest = series.map(({ label, field }) => `${label} ${compact(samples.at(-1)[field] ?? 0)}`).join(", ");
+  const latest = series.map(({ label, field }) => `${label} ${format(samples.at(-1)[field] ?? 0)}`).join(", ");
   const legend = h("div", { class: "legend" }, series.map(({ name, label }) => h("span", { class: name }, label)));
   const axis = (name, labels) => h("div", { class: name, "aria-hidden": "true" }, labels.map((label) => h("span", {}, label)));
   return card({ title, aside: legend }, h("figure", { class: "chart" },
-    axis("y-axis", [top, top / 2, 0].map(compact)),
+    axis("y-axis", [top, top / 2, 0].map(format)),
     h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${latest}` },
       h("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), series.map(draw)),
     axis("x-axis", [age(span), age(span / 2), "now"])));

@@ -5,7 +5,7 @@ import { navigate } from "./router.js";
 
 const tones = new Map(Object.entries({
   good: ["running", "completed", "delivered", "active", "live", "healthy"],
-  info: ["queued", "pending"],
+  info: ["queued", "waiting", "pending"],
   warn: ["paused", "draining", "unreachable", "breaker open", "no members", "overloaded"],
   bad: ["failed", "rejected", "offline", "down", "hung", "bad key", "no credit"],
 }).flatMap(([tone, states]) => states.map((state) => [state, tone])));
@@ -18,6 +18,9 @@ export const link = (href, ...content) => h("a", { href }, content);
 export const actions = (...buttons) => h("div", { class: "actions" }, buttons);
 export const meter = (value, max) => h("progress", { value, max: max || 1, "aria-hidden": "true" });
 export const notice = (tone, title, ...text) => h("p", { class: `notice ${tone}` }, h("strong", {}, title), " ", text);
+
+/** Warns that a page lacks the data of some nodes of the cluster. */
+export const missingNodes = (ids = []) => ids.length > 0 && notice("warn", "This page may be incomplete.", `No data from ${ids.join(", ")}.`);
 
 export function heading(title, subtitle, ...buttons) {
   return h("div", { class: "heading" }, h("div", {}, h("h1", {}, title), h("p", { class: "muted" }, subtitle)), actions(buttons));
@@ -60,9 +63,9 @@ export function field(label, attributes) {
   return h("label", {}, label, h("input", { autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes }));
 }
 
-export function choice(label, name, values, selected) {
+export function choice(label, name, values, selected, labels = {}) {
   return h("label", {}, label, h("select", { name },
-    ["", ...values].map((value) => h("option", { value, selected: value === selected }, value || "any"))));
+    ["", ...values].map((value) => h("option", { value, selected: value === selected }, labels[value] ?? (value || "any")))));
 }
 
 /** Returns a form whose fields become the parameters of a page. */

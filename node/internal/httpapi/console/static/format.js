@@ -10,6 +10,7 @@ export const compact = (n) => short.format(n);
 /** The node reports a billion a second for a pool without a rate limit. */
 export const isUnlimited = (perSecond) => perSecond >= 1e9;
 export const rate = (perSecond) => (isUnlimited(perSecond) ? "unlimited" : `${compact(perSecond)}/s`);
+export const percent = (fraction) => `${Math.round(fraction * 100)}%`;
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const time = (unixMS) => dateTime.format(unixMS);
 export const timeOfDay = (unixMS) => clock.format(unixMS);
@@ -25,6 +26,9 @@ export function duration(ms) {
   const rest = Math.floor((seconds % size) / nextSize);
   return `${count(Math.floor(seconds / size))} ${name}${rest ? ` ${rest} ${nextName}` : ""}`;
 }
+
+/** Formats a measured time, with tenths of a second below a minute. */
+export const elapsed = (ms) => (ms >= 1000 && ms < 60_000 ? `${Number((ms / 1000).toFixed(1))} s` : duration(ms));
 
 export const ago = (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`);
 

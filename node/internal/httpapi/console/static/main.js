@@ -22,10 +22,11 @@ import * as routes from "./views/routes.js";
 import { signIn } from "./views/sign-in.js";
 import * as targets from "./views/targets.js";
 import * as transcript from "./views/transcript.js";
+import * as users from "./views/users.js";
 import * as websockets from "./views/websockets.js";
 
 const pollMS = 1000;
-const pages = new Map(Object.entries({ "": overview, routes, targets, jobs, batches, pools, cluster, regions, websockets }));
+const pages = new Map(Object.entries({ "": overview, routes, users, targets, jobs, batches, pools, cluster, regions, websockets }));
 const itemPages = new Map(Object.entries({ jobs: job, websockets: transcript }));
 const notFound = {
   title: "Not found",

@@ -3,7 +3,13 @@
 import { badge, muted } from "../components.js";
 import { maskURLs } from "../secrets.js";
 
-export const statusBadge = (job) => badge(job.reason === "cancelled" ? "cancelled" : job.status);
+export const isFinished = (job) => job.status === "completed" || job.status === "failed";
+
+/** A job at a node of an earlier release has no progress, and shows as queued. */
+export function statusBadge(job) {
+  if (job.reason === "cancelled") return badge("cancelled");
+  return badge(isFinished(job) ? job.status : job.progress?.phase ?? job.status);
+}
 
 export const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
 

@@ -4,26 +4,14 @@ import { actionButton, openDialog } from "../actions.js";
 import { get, post } from "../api.js";
 import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
-import { count, duration, plural, time } from "../format.js";
+import { count, duration, elapsed, plural, time } from "../format.js";
 import { observe } from "../job-events.js";
 import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
-import { destination, statusBadge, statusCode } from "./job-summary.js";
+import { destination, isFinished, statusBadge, statusCode } from "./job-summary.js";
+import { explainReason } from "./wait-reasons.js";
 
 const maxPosition = 1000; // stands for every later position too
-
-const waitingReasons = {
-  rate: "The target's rate limit, cost budget or learned limit is reached, or the tenant was slowed down after failures.",
-  concurrency: "The target's limit of concurrent requests is reached.",
-  fair_share: "Other tenants are served first.",
-  retry_after: "The target asked for a wait.",
-  backoff: "The last attempt failed, and a retry is scheduled.",
-  delay: "The job is delayed.",
-  not_ready: "The target is paused, or the node is not starting any jobs.",
-  pool_empty: "The job's pool has no members.",
-  target_down: "The target is down, and hold_while_down keeps the job waiting.",
-  prompt_cache: "The call waits for the backend that has its prompt cached, or for room in a backend's cache.",
-};
 
 export const title = "Job";
 
@@ -40,15 +28,13 @@ export async function load({ id }) {
 
 export const isLive = (job) => job !== null && (!isFinished(job) || job.webhook.state === "pending");
 
-const isFinished = (job) => job.status === "completed" || job.status === "failed";
-
-export function view(job, { stats }) {
+export function view(job) {
   if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired. ", link(href("jobs"), "List the jobs")]);
   return [
     heading([title, " ", statusBadge(job)], code(job.job_id), buttons(job)),
-    job.waiting && waiting(job.waiting),
+    job.waiting ? waiting(job) : waited(job),
     job.reason && job.reason !== "cancelled" && notice("bad", "Failed:", maskURLs(job.reason)),
-    job.model && modelCall(job, stats.time),
+    (job.progress || job.model) && tiles(...timeTiles(job), ...modelTiles(job)),
     h("div", { class: "columns" }, card({ title: "Request" }, request(job)), card({ title: "Request headers" }, headers(job.headers))),
     card({ title: "Attempts" }, job.attempts.length > 0
       ? table(attemptColumns, job.attempts, (attempt) => attempt.number)
@@ -57,22 +43,37 @@ export function view(job, { stats }) {
   ];
 }
 
-function modelCall(job, now) {
-  const last = job.attempts.at(-1);
-  const sum = (name) => job.attempts.reduce((total, attempt) => total + (attempt[name] ?? 0), 0);
-  const [input, output] = [sum("input_tokens"), sum("output_tokens")];
-  const waitEnd = job.waiting ? now : isFinished(job) && last?.started_at;
-  return tiles(
-    ["Model", code(job.model), `route ${job.route}`],
-    input + output > 0 ? ["Tokens", count(input + output), `${count(input)} in, ${count(output)} out`] : ["Tokens", "–", "none reported"],
-    waitEnd ? ["Wait", duration(waitEnd - job.created_at), job.waiting ? "so far" : `then ${duration(last.duration_ms)} to respond`] : ["Wait", "–"],
-    ["Backend", code(job.pool_id ? maskURLs(last?.member_id ?? "–") : new URL(job.url).host)]);
+function timeTiles({ progress: p }) {
+  if (!p) return [];
+  return [
+    ["Duration", elapsed(p.elapsed_ms), p.phase === "finished" ? "in total" : "so far"],
+    ["Waited", elapsed(p.wait_ms), p.wait_reason && `${p.phase === "waiting" ? "now for" : "for"} ${p.wait_reason}`],
+    ["Ran", p.backend || p.run_ms > 0 ? elapsed(p.run_ms) : "–", p.backend && `on ${maskURLs(p.backend)}`],
+  ];
 }
 
-function waiting({ for: reason, position, eta_ms: eta }) {
-  return notice("info", "Waiting.", waitingReasons[reason] ?? reason,
+function modelTiles(job) {
+  if (!job.model) return [];
+  const sum = (name) => job.attempts.reduce((total, attempt) => total + (attempt[name] ?? 0), 0);
+  const [input, output] = [sum("input_tokens"), sum("output_tokens")];
+  const unknown = isFinished(job) ? "none reported" : "counted at the end";
+  return [
+    ["Model", code(job.model), `route ${job.route}`],
+    input + output > 0 ? ["Tokens", count(input + output), `${count(input)} in, ${count(output)} out`] : ["Tokens", "–", unknown],
+  ];
+}
+
+function waited({ progress: p }) {
+  if (!p?.wait_reason) return null;
+  const cause = explainReason(p.wait_reason).replace(/^./, (initial) => `A job waits like this when ${initial.toLowerCase()}`);
+  return notice("info", `Waited ${elapsed(p.wait_ms)} for ${p.wait_reason}.`, cause);
+}
+
+function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta } }) {
+  const reason = progress?.wait_reason ?? coarseReason;
+  return notice("info", reason ? `Waiting for ${reason}.` : "Waiting.", explainReason(reason),
     position && ` Position in its queue: ${count(position)}${position >= maxPosition ? " or later" : ""}.`,
-    eta !== undefined && ` Expected to start in ${duration(eta)}.`);
+    eta > 0 && ` Expected to start in ${duration(eta)}.`);
 }
 
 function buttons(job) {
@@ -128,13 +129,13 @@ function headers(values) {
 }
 
 const attemptColumns = [
-  { label: "Attempt", kind: "wide", cell: (a) => [`#${a.number} `, muted(time(a.started_at)), note(a.member_id && `member ${a.member_id}`)] },
+  { label: "Attempt", kind: "wide", cell: (a) => [`#${a.number} `, muted(time(a.started_at)), note(a.member_id && `on ${a.member_id}`)] },
   {
     label: "Outcome",
     cell: (a) => [a.error ? badge(a.error, "bad") : statusCode(a.response_status),
       note(a.maybe_executed && "may have executed"), note(a.late && "arrived too late")],
   },
-  { label: "Duration", kind: "number", cell: (a) => duration(a.duration_ms) },
+  { label: "Ran", kind: "number", cell: (a) => elapsed(a.duration_ms) },
   {
     label: "Wait after",
     kind: "number",

@@ -2,15 +2,17 @@
 
 import { openDialog } from "../actions.js";
 import { get, post, query } from "../api.js";
-import { actions, badge, card, choice, code, empty, field, filters, heading, link, muted, note, table, tiles } from "../components.js";
+import { actions, badge, card, choice, code, empty, field, filters, heading, link, missingNodes, muted, note, table, tiles } from "../components.js";
 import { h } from "../dom.js";
-import { ago, count, duration, plural, time } from "../format.js";
+import { ago, count, elapsed, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
 import { samples } from "../samples.js";
 import { maskURLs } from "../secrets.js";
-import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
+import { destination, isFinished, shortUser, statusBadge, statusCode } from "./job-summary.js";
+import { reasonName } from "./wait-reasons.js";
 
 const pageSize = 50;
+const largestPage = 200;
 // The node examines a bounded number of jobs for each request, so a filter may need several requests to fill a page.
 const maxRequests = 10;
 
@@ -22,9 +24,12 @@ const minRestMS = 1500;
 
 export async function load({ parameters }) {
   const [start, totals] = [Date.now(), currentTotals()];
-  const found = await search(parameters);
+  const [found, health] = await Promise.all([search(parameters), get("health").catch(() => ({}))]); // a draining node responds with 503
   const took = Date.now() - start;
-  return { ...found, totals, restUntil: Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0) };
+  const clustered = Boolean(health.cluster);
+  const followsTotals = !clustered && found.jobs.every(isFinished);
+  const restUntil = Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0);
+  return { ...found, clustered, totals: followsTotals && totals, restUntil };
 }
 
 export const isLive = ({ error, totals, restUntil }) => !error && Date.now() >= restUntil && !isBeingRead() && (!totals || totals !== currentTotals());
@@ -40,32 +45,38 @@ const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.quer
 
 async function search(parameters) {
   const { user_id, status, target, webhook } = parameters;
+  const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
+  const skipped = new Set();
   let cursor = parameters.cursor;
   try {
     for (let i = 0; i < maxRequests; i++) {
-      const page = await get("jobs", { user_id, status, target: target?.trim(), webhook, cursor, limit: pageSize - jobs.length });
-      jobs.push(...page.jobs);
+      const limit = minMS ? largestPage : pageSize - jobs.length;
+      const page = await get("jobs", { scope: "cluster", user_id, status, target: target?.trim(), webhook, cursor, limit });
+      jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
+      for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
       cursor = page.next_cursor;
-      if (!cursor || jobs.length === pageSize) break;
+      if (!cursor || jobs.length >= pageSize) break;
     }
   } catch (error) {
     if (error.status !== 400 && error.status !== 403) throw error;
     return { jobs: [], error };
   }
-  return { jobs, cursor, searched: Boolean(user_id || status || target || webhook) };
+  return { jobs, cursor, skipped: [...skipped], searched: Boolean(user_id || status || target || webhook || minMS) };
 }
 
 export function view(data, { parameters, stats }) {
   return [
-    heading(title, `The jobs on this node, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
+    heading(title, `The jobs and calls ${data.clustered ? "of all nodes" : "on this node"}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
       h("button", { onclick: () => redriveFailed(parameters) }, "Redrive failed jobs"),
       h("button", { onclick: openByID }, "Open by ID")),
-    stats.started_at && counts(stats),
+    missingNodes(data.skipped),
+    stats.started_at && !data.clustered && counts(stats),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Target", { name: "target", value: parameters.target ?? "", placeholder: "host or host:port" }),
-      choice("Status", "status", ["queued", "completed", "failed"], parameters.status),
+      field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
+      choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook)),
     results(data, parameters, stats.time),
   ];
@@ -75,7 +86,7 @@ export function view(data, { parameters, stats }) {
 function counts(stats) {
   return tiles(
     ["Waiting", count(Math.max(stats.backlog - stats.in_flight, 0)), stats.delayed > 0 ? `and ${count(stats.delayed)} delayed` : "on this node"],
-    ["In flight", count(stats.in_flight), "on this node"],
+    ["Running", count(stats.in_flight), "on this node"],
     ["Completed", count(stats.completed), "since start"],
     ["Failed", count(stats.failed), "since start"],
     ["Cancelled", count(stats.cancelled), "since start"]);
@@ -96,21 +107,28 @@ function results({ jobs, cursor, error }, parameters, now) {
   }
   const footer = h("div", { class: "heading" }, plural(jobs.length, "job"),
     actions(parameters.cursor && pageLink("Newest"), cursor && pageLink("Older", cursor)));
-  return card({ footer }, table(columns(now), jobs, (job) => job.job_id));
+  return card({ footer }, table(columns(now, jobs.some((job) => job.webhook_url)), jobs, (job) => job.job_id));
 }
 
 const clip = (...content) => h("span", { class: "clip" }, content);
 
-const columns = (now) => [
+function servedBy({ model, pool_id: pool, progress }) {
+  return [model && `model ${model}`, pool && progress?.backend && `on ${maskURLs(progress.backend)}`].filter(Boolean).join(" ");
+}
+
+const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
+
+const columns = (now, hasWebhooks) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
-  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(job.model && `model ${job.model}`), job.reason && clip(note(maskURLs(job.reason)))] },
+  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(servedBy(job)), job.reason && clip(note(maskURLs(job.reason)))] },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
-  { label: "Duration", kind: "number", cell: (job) => (job.duration_ms === undefined ? muted("–") : duration(job.duration_ms)) },
-  { label: "Webhook", kind: "short", cell: (job) => (job.webhook.state === "none" ? muted("–") : badge(job.webhook.state)) },
+  { label: "Duration", kind: "number", cell: ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–")) },
+  { label: "Waited", kind: "number", cell: waited },
+  hasWebhooks && { label: "Webhook", kind: "short", cell: (job) => (job.webhook.state === "none" ? muted("–") : badge(job.webhook.state)) },
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
-];
+].filter(Boolean);
 
 function redriveFailed({ user_id: user, target }) {
   openDialog({

@@ -1,9 +1,10 @@
 // The routes page: the quotas, waits and tokens of each API key and model, and the state of each backend.
 
-import { get } from "../api.js";
-import { badge, card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
+import { actionButton } from "../actions.js";
+import { get, post, query } from "../api.js";
+import { actions, badge, card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
-import { compact, count, duration, isUnlimited, plural } from "../format.js";
+import { compact, count, duration, isUnlimited, percent, plural } from "../format.js";
 import { href } from "../router.js";
 import { maskURLs } from "../secrets.js";
 import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
@@ -11,8 +12,6 @@ import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
 const maxRows = 50;
 const maxModels = 5;
 const maxQuotas = 2;
-
-const percent = (fraction) => `${Math.round(fraction * 100)}%`;
 
 export const title = "Routes";
 
@@ -26,7 +25,7 @@ export async function load({ parameters }) {
 }
 
 export function view({ routes, forbidden }, { parameters, stats }) {
-  const top = heading(title, "The calls of SDKs since the node started, by API key and model. The rows omit jobs and batches.");
+  const top = heading(title, "The calls that this node has scheduled since it started, by API key and model. The rows omit jobs and batches.");
   if (routes?.length === 0) {
     return [top, empty("No routes", "A route puts the node between an SDK and its API. Name one in the YAML file:",
       'routes:\n  openai: {url: "https://api.openai.com"}')];
@@ -49,8 +48,13 @@ function route({ name, url, pool_id: pool, owner_id: owner, in_flight: inFlight,
       keys.length > maxRows && ` · The ${maxRows} busiest of ${count(keys.length)} keys and models.`,
       backends.length > maxRows && ` · ${maxRows} of ${count(backends.length)} backends.`],
   },
-  keys.length > 0 ? table(columns(now, pool), listed, (k) => `${k.key} ${k.model}`) : h("p", { class: "muted" }, "No calls yet."),
-  backends.length > 0 && backendTable(backends, now));
+  keys.length > 0 ? table(columns(now, pool), listed, (k) => `${k.key} ${k.model}`) : noCalls(owner),
+  backends.length > 0 && backendTable(name, backends, now));
+}
+
+function noCalls(owner) {
+  const text = owner ? ["No calls yet on this node. ", link(href("users"), "Users"), " shows those of all nodes."] : "No calls yet.";
+  return h("p", { class: "muted" }, text);
 }
 
 /** The rows count only the calls of waiting clients, and the total is the one on the targets page. */
@@ -59,16 +63,34 @@ function inFlightNote(total, keys) {
   return ` · ${count(total)} in flight${others > 0 ? `, ${count(others)} of them not listed below` : ""}`;
 }
 
-function backendTable(backends, now) {
+function backendTable(routeName, backends, now) {
   const restingFirst = backends.toSorted((a, b) => (a.health === "healthy") - (b.health === "healthy"));
   const shown = [...backendColumns(now), ...(backends[0].load ? loadColumns : [])];
   if (backends.some((b) => b.prompt_cache)) shown.push({ label: "Cache hits", kind: "number", cell: cacheHits });
+  if (backends[0].load) shown.push({ label: "Actions", kind: "number wide", cell: (b) => pauseButton(routeName, b) });
   return table(shown, backends.length > maxRows ? restingFirst.slice(0, maxRows) : backends, (b) => b.name);
+}
+
+function health(backend) {
+  const state = backend.health.replace("_", " ");
+  if (!backend.paused) return badge(state);
+  const left = backend.load?.in_flight;
+  return left > 0 ? [badge("draining"), note(`${plural(left, "call")} left`)] : [badge("paused"), note(state)];
+}
+
+function pauseButton(routeName, { name, paused }) {
+  const [label, action, result] = paused ? ["Resume", "resume", "gets calls again"] : ["Pause", "pause", "gets no new calls"];
+  const toggle = async () => {
+    const { missing_nodes: missing } = await post(`targets/${encodeURIComponent(name)}/${action}${query({ route: routeName })}`);
+    if (missing?.length > 0) throw new Error(`${missing.join(", ")} did not confirm. The other nodes have applied it.`);
+    return `${name} ${result}.`;
+  };
+  return actions(actionButton(label, toggle, { "aria-label": `${label} ${name}` }));
 }
 
 const backendColumns = (now) => [
   { label: "Backend", kind: "wide", cell: backendName },
-  { label: "Health", kind: "short", cell: (b) => badge(b.health.replace("_", " ")) },
+  { label: "Health", kind: "short", cell: health },
   { label: "Models", kind: "wide", cell: models },
   { label: "Remaining quota", kind: "short wide", cell: (b) => backendQuotas(b, now) },
 ];
@@ -120,6 +142,7 @@ function quota(q, now) {
 }
 
 function pace(bottleneck) {
+  if (bottleneck.wait_reason) return note(limitName(bottleneck));
   if (isUnlimited(bottleneck.rps)) return note("waits for a backend");
   return [note(bottleneck.rps && `at ${perMinute(bottleneck.rps)}`), note(limitName(bottleneck))];
 }

@@ -18,7 +18,7 @@ export const targetColumns = [
 ];
 
 function state(target) {
-  if (target.state === "paused") return "paused";
+  if (target.state === "paused" || target.rps.source === "paused") return "paused";
   if (target.rps.source === "pool_empty") return "no members";
   if (target.rps.source === "target_down") return "down";
   if (target.breaker.state === "open") return "breaker open";
@@ -40,10 +40,11 @@ function pace(target) {
   const { bottleneck, rps, cost_budget: budget } = target;
   const notes = (...texts) => texts.map(note);
   const cost = budget && `cost ${compact(budget.per_minute)}/min`;
-  if (!bottleneck || ["rps", "paused"].includes(bottleneck.limit) || rps.effective === 0) {
+  const reason = bottleneck?.wait_reason ?? bottleneck?.limit;
+  if (!reason || reason === "rps" || rps.effective === 0) {
     return [rate(rps.effective), notes(paceSource(target), cost, target.learn_limits && bottleneck?.limit !== "rps" && "or a learned limit")];
   }
-  return [bottleneck.rps ? perMinute(bottleneck.rps) : muted("–"),
+  return [bottleneck.rps && !bottleneck.wait_reason ? perMinute(bottleneck.rps) : muted("–"),
     notes(limitName(bottleneck), target.max_concurrent.reason && `auto: ${target.max_concurrent.reason}`, cost,
       `ceiling ${rate(rps.effective)}, ${paceSource(target)}`)];
 }
