@@ -20,9 +20,10 @@ from pathlib import Path
 
 import anthropic
 import openai
-from batch_results import ENV, KEY, PATIENCE, await_ready, free_address
 from google import genai
 from google.genai.errors import ClientError
+
+from batch_results import ENV, KEY, PATIENCE, await_ready, free_address
 from isolation_provider import Provider, gate, seen
 
 TOKENS = {name: f"token-of-{name}-0123456789abcdef0123456789" for name in ("ada", "bob", "admin")}
