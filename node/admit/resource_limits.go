@@ -2,6 +2,8 @@
 // lag. It neither authenticates clients nor creates jobs: package intake creates them, and package inbound computes the advisory
 // rate.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // Decide is the pure decision function. A Gate feeds it the readings of this process, and doubles the Retry-After with each
 // consecutive rejection. Jobs that were already accepted are never checked, so a rejection cannot lose one.
 //

@@ -2,6 +2,8 @@
 // and deletes finished jobs whose retention has expired. It does not pace or order the jobs that are ready to run: packages queue
 // and pace do.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // The schedule is kept in the store, sorted by time. The scheduler holds only the time of its next poll, so it costs the same
 // for ten jobs as for ten million, and a restart loses nothing.
 package agenda

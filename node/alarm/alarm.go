@@ -1,6 +1,8 @@
 // Package alarm is a rate-limited error log. It writes at most one line a second for each kind of failure, so that a persistent
 // failure such as a full disk does not flood the log. It sends no alerts and sets no timers: package agenda schedules work, and the
 // alert rules are in deploy/grafana.
+//
+// This package is the node's own machinery. node/README.md lists the packages to import.
 package alarm
 
 import (

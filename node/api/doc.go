@@ -1,5 +1,7 @@
 // Package api implements the node's HTTP API. It is the only package that maps a fault to an HTTP status.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // It parses and validates requests, passes submissions to intake, returns jobs and streams their events. It makes no
 // decisions about a job and stores nothing. A handler holds no concurrency slot, lock or queue position while it waits for a
 // slow client.

@@ -1,5 +1,7 @@
 // Package crashpoint names the points between the steps of a job's life cycle, so that a test can kill the process at each one.
 //
+// This package is the node's own test machinery. node/README.md lists the packages to import.
+//
 // In a normal build, Reach does nothing and costs nothing. A build with the tag crashpoints can be armed to send itself SIGKILL
 // when it reaches a point.
 package crashpoint

@@ -2,6 +2,8 @@
 // target receives the client's body and headers unchanged, except that hop-by-hop headers are dropped and the node adds its
 // own headers.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // The package does not retry, wait for a rate limit or store anything. Within an attempt, a request is resent only where
 // package egress considers that safe.
 package dispatch

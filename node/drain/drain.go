@@ -2,6 +2,8 @@
 // system, the sink. Once it has been idle for a while, it deletes those jobs and becomes unassigned. It is not the graceful
 // shutdown, which is also called draining: package node runs that, and package handoff moves the jobs.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // The reports are batches of entries from the store's ledger. A batch is resent with the same ID and entries until the sink accepts
 // it, even across a restart. The sink may therefore see a batch twice, but never misses one. The node deletes only jobs whose batch
 // the sink has accepted. Drain mode never rejects work: a new job makes the node active again.

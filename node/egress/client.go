@@ -1,5 +1,7 @@
 // Package egress is the node's outbound HTTP client. Every outgoing request goes through a Client.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A Client never connects to an address that its Guard blocks, however the address is spelled. It follows redirects only if
 // configured to, adds no headers of its own, decodes no bodies and ignores proxy variables. If the target may have read a request, the
 // Client resends it only if its method is safe (RFC 9110, 9.2.1). A request that the target certainly did not read is resent

@@ -1,5 +1,7 @@
 // Package handoff transfers the jobs of a stopping node to the next owners of their tenants.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A Giver is the sending side. It reads the unfinished jobs from its store, groups them by owner and sends them in batches. It
 // first marks a batch as offered, so that the node no longer runs those jobs, and then deletes the jobs that the peer confirms. A
 // Taker is the receiving side. It stores and queues the jobs and returns a verdict for each.

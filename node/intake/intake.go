@@ -1,6 +1,8 @@
 // Package intake turns a request into a durable, queued job, exactly once. It is neither the HTTP handler nor the admission rules:
 // those are packages api and admit.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A request with a known idempotency key returns the existing job, even while the node rejects new ones. A new job passes
 // admission control, reserves its queue position, claims its key in the shared idempotency store if there is one, is stored,
 // and is enqueued, in that order. A rejected job leaves nothing behind, and a job that could not be stored is never

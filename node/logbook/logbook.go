@@ -1,5 +1,7 @@
 // Package logbook records log output in memory, so that tests can inspect it. It is neither the node's logger nor its ledger of
 // finished jobs: see node.Deps.Logger and store.Ledger.
+//
+// This package is the node's own test machinery. node/README.md lists the packages to import.
 package logbook
 
 import (

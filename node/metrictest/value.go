@@ -1,4 +1,6 @@
 // Package metrictest reads Prometheus metrics in tests.
+//
+// This package is the node's own test machinery. node/README.md lists the packages to import.
 package metrictest
 
 import (

@@ -1,6 +1,8 @@
 // Package pace implements rate limiting, fair queueing and circuit breaking for the requests to a target. A dispatch is one
 // attempt that the limits allowed to start, and a flow is one tenant's work at one target.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A Target holds the state of one target. Its Budget limits the rate and concurrency of all tenants together, and its Share
 // divides the dispatches fairly among the flows. ReadSignal extracts rate-limit hints from a response, and Backoff computes a
 // retry delay if the response names none. Each Budget has a Breaker, which decides whether direct attempts may bypass the

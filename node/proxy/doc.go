@@ -1,5 +1,7 @@
 // Package proxy makes a direct attempt for a client that waits on an open connection, and queues the job if that attempt fails.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A proxied request is an ordinary job. It is stored before it is sent, and its result is recorded before the client has the
 // whole response, so neither a crash nor a disconnect loses it. The queue decides whether a direct attempt may start, and
 // the worker classifies its outcome. This package decides whether the client gets the response or the

@@ -1,5 +1,7 @@
 // Package queue decides which waiting job is sent next, and when.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // Each tenant has a FIFO queue per target and priority, identified by a job.Lane. A target's tenant queues are served by start-time fair
 // queueing. The target's pace.Budget decides when the next job gets a permit to run (a Turn) and how many
 // may be in flight. A target therefore never exceeds its limits, however many tenants it has, and a new tenant waits for at

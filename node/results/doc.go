@@ -1,6 +1,8 @@
 // Package results implements the shared idempotency store: a Valkey database in which nodes record which job owns each idempotency
 // key, and that job's result. It is not where a node keeps its own jobs' results: that is package store.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A node claims a key before it stores a job, so that only one job is created even if clients send the key to several nodes at
 // once. A claim is not reported as a duplicate until its job is stored. If the node dies in between, the claim soon expires. Key
 // entries and results are buffered and written in the background, with retries, as long as the buffer has space. The node must

@@ -1,5 +1,7 @@
 // Package retry decides whether and when a job whose attempt has failed is tried again (Policy), and repeats failed operations on
 // the job store (Retrier). Package dispatch classifies an attempt's outcome, and package agenda puts a due retry back in its queue.
+//
+// This package is the node's own machinery. node/README.md lists the packages to import.
 package retry
 
 import (

@@ -1,6 +1,8 @@
 // Package socket reports whether a client has received the bytes of a response. It has nothing to do with WebSockets: the top-level
 // package websocket proxies those.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A write returns as soon as the kernel has copied the bytes, and the kernel buffers megabytes for a client that reads
 // nothing. A server that uses Attach as its ConnContext can get the Socket of a request. With it, a handler can limit that
 // buffering and wait until the client's TCP stack has acknowledged every byte.

@@ -1,5 +1,7 @@
 // Package webhook delivers job results to webhook receivers.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // A delivery is pending from the moment the job's outcome is stored until the delivery reaches a final state. The store records
 // this, so deliveries survive a crash or restart, and a receiver gets each result at least once. Every attempt sends the same body
 // and the same X-Aqueduct-Delivery-Id, which the receiver can use to detect duplicates.

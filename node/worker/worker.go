@@ -1,6 +1,8 @@
 // Package worker runs one attempt of a job. It records the start of the attempt, sends the request, classifies the outcome, and
 // records either the result or a retry. An attempt is queued, relayed or direct (mode.go). Package retry decides when a retry is due.
 //
+// This package is the node's own machinery. node/README.md lists the packages to import.
+//
 // Each step is recorded before the next externally visible one, so the next process can recover the job after a crash at any
 // point. A worker holds its target's slot while it records the start and while the request is in flight, but not while it
 // records the outcome. A node whose store fails therefore stops sending once every slot is waiting to record a start.
