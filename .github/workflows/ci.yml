@@ -26,7 +26,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v6 # Debian 12's is too old for the SDKs
         with:
-          node-version: 20
+          node-version: 22
       - run: .ci/run
 
   python:
