@@ -65,6 +65,12 @@ func checkPlans(t *testing.T, statements map[string]bool) {
 	path := newPath(t)
 	ok(t, open(t, path).Close())
 	db := rawDatabase(t, path)
+	for query := range statements {
+		if strings.HasPrefix(query, "CREATE TABLE IF NOT EXISTS") { // the store adds such a table with its first record
+			_, err := db.ExecContext(t.Context(), query)
+			ok(t, err)
+		}
+	}
 	dml := regexp.MustCompile(`^\s*(SELECT|INSERT|UPDATE|DELETE) `)
 	// These partial indexes hold only the rows that their queries want.
 	allowed := regexp.MustCompile(`INDEX states_(open|flushed)$`)
