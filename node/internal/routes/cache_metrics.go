@@ -1,13 +1,10 @@
 package routes
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"strings"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 )
 
 // cacheCollector reads the prompt caches of the routes' backends at scrape time. Its series are labelled by target, because several
@@ -50,7 +47,7 @@ func (c *cacheCollector) Collect(out chan<- prometheus.Metric) {
 			continue
 		}
 		for _, b := range cfg.Pools.Backends(route.Pool, nil) {
-			c.collect(out, b.PromptCache, target, backendLabel(b.Name))
+			c.collect(out, b.PromptCache, target, calls.BackendLabel(b.Name))
 		}
 	}
 }
@@ -58,14 +55,4 @@ func (c *cacheCollector) Collect(out chan<- prometheus.Metric) {
 func (c *cacheCollector) collect(out chan<- prometheus.Metric, v promptcache.View, target, backend string) {
 	out <- prometheus.MustNewConstMetric(c.prompt, prometheus.CounterValue, v.Prompt, target, backend)
 	out <- prometheus.MustNewConstMetric(c.cached, prometheus.CounterValue, v.Cached, target, backend)
-}
-
-// backendLabel hides the address in a backend's name, because GET /metrics needs no token. The numbers of GET /health would not do:
-// they shift when a backend leaves, and a counter would jump.
-func backendLabel(name string) string {
-	if !strings.ContainsAny(name, ":@") {
-		return name
-	}
-	sum := sha256.Sum256([]byte(name))
-	return hex.EncodeToString(sum[:4])
 }

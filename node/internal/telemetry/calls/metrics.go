@@ -1,6 +1,8 @@
 package calls
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"strings"
 	"sync"
 	"time"
@@ -115,7 +117,7 @@ func (m *metrics) add(l labels) *series {
 }
 
 func (l labels) values() prometheus.Labels {
-	return prometheus.Labels{"route": l.route, "model": l.model, "backend": strings.ToValidUTF8(l.backend, "?")}
+	return prometheus.Labels{"route": l.route, "model": l.model, "backend": BackendLabel(l.backend)}
 }
 
 func (s *series) addRequest(r *Request) {
@@ -125,4 +127,14 @@ func (s *series) addRequest(r *Request) {
 	if r.FirstToken > 0 {
 		s.firstToken.Observe(r.FirstToken.Seconds())
 	}
+}
+
+// BackendLabel hides the address in a backend's name, because GET /metrics needs no token. The numbers of GET /health would not do:
+// they shift when a backend leaves, and a counter would jump.
+func BackendLabel(name string) string {
+	if !strings.ContainsAny(name, ":@") {
+		return strings.ToValidUTF8(name, "?")
+	}
+	sum := sha256.Sum256([]byte(name))
+	return hex.EncodeToString(sum[:4])
 }
