@@ -45,8 +45,8 @@ type Turn struct {
 	cacheUse  *cacheUse // nil unless the target follows the job's prompt
 	slot      pace.Slot[*tenantQueue]
 	load      Load
-	tokens    int64  // see CountTokens
 	runner    Runner // set for a direct attempt; nil means the queue's Runner
+	tokens    int32  // see CountTokens
 	released  bool   // guarded by the target's lock
 
 	heldWhileDown bool // set by Release

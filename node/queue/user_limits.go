@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"maps"
+	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -188,7 +189,7 @@ func (t *target) settleUser(turn *Turn) bool {
 	if ok {
 		delete(t.users.charges, turn.place)
 		u, now := t.users.byKey[userKey(turn.place.price)], time.Now()
-		u.End(charge, turn.tokens, now)
+		u.End(charge, int64(turn.tokens), now)
 		t.unblock(u, now)
 	}
 	return ok
@@ -210,4 +211,4 @@ func (t *target) reloadUsers(now time.Time) {
 }
 
 // CountTokens adds the tokens of a request to what the permit has used of its user's limits. Call it before Release.
-func (t *Turn) CountTokens(n int64) { t.tokens += n }
+func (t *Turn) CountTokens(n int64) { t.tokens = int32(min(int64(t.tokens)+n, math.MaxInt32)) }
