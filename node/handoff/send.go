@@ -51,6 +51,7 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 		return nil, notStored, err
 	}
 	r.Header.Set("Content-Type", ContentType)
+	r.Header.Set(waitReasonsHeader, encodeWaitReasons(work))
 	if g.Sign != nil {
 		g.Sign(r, peer.ID, body)
 	}

@@ -52,7 +52,7 @@ type Attempt struct {
 	MaybeExecuted bool `cbor:"8,keyasint,omitempty"`
 	// Asked is set if RetryWaitMS is the delay that the target requested rather than the node's own backoff.
 	Asked bool `cbor:"10,keyasint,omitempty"`
-	// WaitReason is the main reason of the wait in the queue before this attempt. A handoff drops it.
+	// WaitReason is the main reason of the wait in the queue before this attempt.
 	WaitReason waitreason.Reason `cbor:"20,keyasint,omitempty"`
 	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
 	InputTokens  int32 `cbor:"12,keyasint,omitempty"`

@@ -64,7 +64,7 @@ type State struct {
 	Uncharged int `cbor:"13,keyasint,omitempty"`
 	// Committed is set once the client of a direct-only job has received the start of a response. The job is then never discarded.
 	Committed bool `cbor:"14,keyasint,omitempty"`
-	// WaitReason is the main reason of the last wait of a job that has ended in its queue. A handoff drops it.
+	// WaitReason is the main reason of the last wait of a job that has ended in its queue.
 	WaitReason waitreason.Reason `cbor:"23,keyasint,omitempty"`
 	// RedrivenAs is the ID of the latest job that reruns this finished job, or zero.
 	RedrivenAs ID `cbor:"15,keyasint,omitzero"`
