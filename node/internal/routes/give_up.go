@@ -61,7 +61,7 @@ func (w *waiter) check(
 ) (resp *relay.Response, next time.Duration, err error) {
 	now := time.Now()
 	held := w.checkHold(now)
-	exhausted := w.service.cfg.Users.Exhausted(w.user, w.call, now) // before the outlook, which then shows an attempt that caused it
+	exhausted := w.checkDailyTokens(now) // before the outlook, which then shows an attempt that caused it
 	o := w.outlook()
 	switch {
 	case o.Response != nil:

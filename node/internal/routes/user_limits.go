@@ -24,6 +24,14 @@ func (s *Service) userReason(lane job.Lane, id job.ID) waitreason.Reason {
 	return waitreason.None
 }
 
+// checkDailyTokens returns a fault if the call's user has reached tokens_per_day.
+func (w *waiter) checkDailyTokens(now time.Time) error {
+	if w.user == "" {
+		return nil
+	}
+	return w.service.cfg.Users.Exhausted(userlimit.Key{Route: w.route.Name, User: w.user}, w.call, now)
+}
+
 // userLimitNote returns the end of a rejection's message if a limit of its user delays the call, and otherwise "".
 func (w *waiter) userLimitNote() string {
 	if reason := w.service.userReason(w.lane, w.id); reason != waitreason.None {

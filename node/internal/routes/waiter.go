@@ -25,14 +25,12 @@ type waiter struct {
 	service     *Service
 	route       *routing.Route
 	client      Client
-	async       bool // the client gets a receipt, and does not wait
-	attached    bool // job.Request.Attached
 	arrived     time.Time
 	hold        time.Duration // hold_while_down, once the call has found its target down
 	id          job.ID
 	fingerprint routing.Fingerprint // set if the call is resumable
 	lane        job.Lane
-	user        userlimit.Key
+	user        string // "" if no limits of a user can apply
 	limitKey    job.Tenant
 	call        *job.Call
 	prompt      *promptcache.Call // the queue owns what it points to; may be nil
@@ -40,17 +38,19 @@ type waiter struct {
 	stats       stats.Call
 	relay       *relay.Waiter
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
+	async       bool                 // the client gets a receipt, and does not wait
+	attached    bool                 // job.Request.Attached
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
 	spilled     *payload.Spilled     // nil if the request's body is in memory
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
 	// register. They run one at a time, and so read those fields without the lock.
-	began     time.Time // of the attempt in flight; zero if there is none, or if it began before w joined
-	sentAt    time.Time // when the latest attempt began, unless the node will retry it
-	streamed  bool
+	began     time.Time   // of the attempt in flight; zero if there is none, or if it began before w joined
+	sentAt    time.Time   // when the latest attempt began, unless the node will retry it
 	expiry    *time.Timer // set while w is an orphan
-	unclaimed bool        // w counts in waitlist.unclaimed
+	streamed  bool
+	unclaimed bool // w counts in waitlist.unclaimed
 	progress  progress
 	history   *history
 	position  *list.Element // in history.waiters
@@ -78,7 +78,7 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	if w.resumable() {
 		w.fingerprint = routing.FingerprintOf(q)
 	}
-	w.call, w.user, w.limitKey = q.Call, userlimit.KeyOf(q), q.LimitKey(q.Call.Resource)
+	w.call, w.user, w.limitKey = q.Call, userlimit.KeyOf(q).User, q.LimitKey(q.Call.Resource)
 	w.stats = s.recorders.of(route.Name).NewCall(q, w.limitKey)
 	w.list = s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	w.list.mu.Lock()
