@@ -124,7 +124,8 @@ func (f promptFlags) body(route string) (body map[string]jsontext.Value, _ error
 func (c *batchCommand) warnings(prompt batchrun.Prompt) (warnings []string) {
 	for _, f := range []struct{ flag, text string }{{"--prompt", string(c.Rows.Prompt)}, {"--system", string(c.Rows.System)}} {
 		info, err := os.Stat(f.text)
-		if err == nil && info.Mode().IsRegular() || textFileName.MatchString(f.text) && !strings.Contains(f.text, "{") {
+		isFile := err == nil && info.Mode().IsRegular()
+		if isFile || textFileName.MatchString(f.text) && !strings.Contains(f.text, "{") {
 			warnings = append(warnings, fmt.Sprintf("%s takes %q as its text; use %[1]s-file to send that file", f.flag, f.text))
 		}
 	}

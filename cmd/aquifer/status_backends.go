@@ -23,7 +23,7 @@ func printBackends(b *strings.Builder, routes []client.Route) {
 	_, _ = fmt.Fprintln(w, "\nROUTE\tBACKEND\tHEALTH\tIN FLIGHT\tCALLS\tSHARE\tCACHE HITS\tQUOTA LEFT\tMODELS")
 	hidden := 0
 	for _, r := range routes {
-		backends := restingFirst(r.Backends)
+		backends := unhealthyFirst(r.Backends)
 		hidden += max(0, len(backends)-statusRows)
 		for _, backend := range backends[:min(len(backends), statusRows)] {
 			_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", printable(r.Name), formatBackendName(backend),
@@ -37,16 +37,16 @@ func printBackends(b *strings.Builder, routes []client.Route) {
 	}
 }
 
-func restingFirst(backends []client.RouteBackend) []client.RouteBackend {
-	var resting, healthy []client.RouteBackend
+func unhealthyFirst(backends []client.RouteBackend) []client.RouteBackend {
+	var unhealthy, healthy []client.RouteBackend
 	for _, b := range backends {
 		if b.Health == "healthy" && !b.Paused {
 			healthy = append(healthy, b)
 		} else {
-			resting = append(resting, b)
+			unhealthy = append(unhealthy, b)
 		}
 	}
-	return append(resting, healthy...)
+	return append(unhealthy, healthy...)
 }
 
 func formatBackendHealth(b client.RouteBackend) string {

@@ -36,7 +36,7 @@ llm    paid (after 5s)  healthy    0          10     25%    -           2 of 50 
 
 	s.Routes[0].Backends = append(slices.Repeat(backends[:1], statusRows+1), backends[2])
 	if got := s.format("http://node"); !strings.Contains(got, "no credit") || !strings.Contains(got, "and 2 more; see") {
-		t.Errorf("a long table must show the backend that rests, and count the omitted rows:\n%s", got)
+		t.Errorf("a long table must show the unhealthy backend, and count the omitted rows:\n%s", got)
 	}
 }
 

@@ -151,7 +151,7 @@ func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *
 	return route, s, err
 }
 
-// rejectVia is viaError for a request whose body may be unread.
+// rejectVia responds with an error to a request whose body may be unread.
 func (h *handler) rejectVia(w http.ResponseWriter, r *http.Request, err error) int {
 	mux.DiscardBody(w, r)
 	return h.viaError(w, r, err)

@@ -101,7 +101,9 @@ func (h *handler) forwardHop(w http.ResponseWriter, r *http.Request, route *rout
 
 // withoutRetry replaces the error of a call that may have been executed, if the sender could take it for a rejection.
 func withoutRetry(err error) error {
-	if _, ok := errors.AsType[*routes.TargetError](err); ok || err == nil || fault.Is(err, fault.Conflict) || errors.Is(err, context.Canceled) {
+	_, fromTarget := errors.AsType[*routes.TargetError](err)
+	unambiguous := fromTarget || err == nil || fault.Is(err, fault.Conflict) || errors.Is(err, context.Canceled)
+	if unambiguous {
 		return err
 	}
 	return &routes.TargetError{Detail: asFault(err).Detail, MaybeExecuted: true}

@@ -109,7 +109,8 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	s.NoRetry = s.NoRetry && s.Failed // the header means nothing on a response that needs no retry
 	s.Unreachable = o.unreachable()
 	o.NoRetry, o.Throttled = s.NoRetry, s.Throttled && o.Class == ""
-	s.Down = s.Unreachable && o.Class != job.TLS || o.Throttled && ratelimit.Loading(o.Status, o.Header, o.Body)
+	notListening := s.Unreachable && o.Class != job.TLS
+	s.Down = notListening || o.Throttled && ratelimit.Loading(o.Status, o.Header, o.Body)
 	return o, s
 }
 

@@ -34,7 +34,8 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *
 	body := resp.Body
 	defer func() { _ = body.Close() }() // the outcome is known by then
 	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: c.Sink}
-	if 0 <= limit && limit <= sink.Window && resp.ContentLength < 0 && llm.FormatOf(resp.Header) != llm.Document {
+	fitsWindow := 0 <= limit && limit <= sink.Window
+	if fitsWindow && resp.ContentLength < 0 && llm.FormatOf(resp.Header) != llm.Document {
 		return d.readEvents(src, int(limit), o)
 	}
 	resp.Body = src

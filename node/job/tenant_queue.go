@@ -73,7 +73,7 @@ func (r *Request) queue() Tenant {
 	return r.queueOf(TenantOf(r))
 }
 
-// queueOf is queue for a caller that has the request's tenant.
+// queueOf returns the request's queue, given its tenant.
 func (r *Request) queueOf(t Tenant) Tenant {
 	var branch [3]byte
 	if r.Call != nil && r.Call.Class != 0 {

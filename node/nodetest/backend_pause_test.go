@@ -63,7 +63,7 @@ func TestBackendDrainsOnEveryNode(t *testing.T) {
 }
 
 func TestCallWaitsOnlyIfItNeedsAPausedBackend(t *testing.T) {
-	dear := node.Backend{Name: "b", URL: "http://b.test", SpillAfter: time.Minute, Models: map[string]string{"m": "m"}}
+	expensive := node.Backend{Name: "b", URL: "http://b.test", SpillAfter: time.Minute, Models: map[string]string{"m": "m"}}
 	play(t, func(t *testing.T, s *stage) {
 		s.startModelServer("a.test", 0, nil)
 		s.startModelServer("b.test", 0, nil)
@@ -82,7 +82,7 @@ func TestCallWaitsOnlyIfItNeedsAPausedBackend(t *testing.T) {
 				t.Errorf("a call took %v", took)
 			}
 		}
-	}, listing(backendA, dear))
+	}, listing(backendA, expensive))
 }
 
 func TestUnknownModelDoesNotWaitForAPausedBackend(t *testing.T) {

@@ -100,7 +100,7 @@ func TestRoutesShowAUserNothingOfOtherUsersAtABackend(t *testing.T) {
 	}, shownBackends(node.Backend{Name: "gpu", URL: "http://a.test"}))
 }
 
-func TestRoutesShowWhyABackendRests(t *testing.T) {
+func TestRoutesShowWhyABackendIsUnhealthy(t *testing.T) {
 	for want, reply := range map[string]nodetest.Reply{
 		"bad_key":   nodetest.Status(401).Body(`{"error":{"message":"Incorrect API key provided","code":"invalid_api_key"}}`),
 		"no_credit": nodetest.Status(429).Body(`{"error":{"code":"insufficient_quota"}}`),

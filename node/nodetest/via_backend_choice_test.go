@@ -178,13 +178,13 @@ func TestViaLearnsModelsFromRefusals(t *testing.T) {
 	})
 }
 
-var cheapAndDear = listing(node.Backend{URL: "http://cheap.test", MaxConcurrent: 2}, node.Backend{URL: "http://dear.test", SpillAfter: 5 * time.Second})
+var cheapAndExpensive = listing(node.Backend{URL: "http://cheap.test", MaxConcurrent: 2}, node.Backend{URL: "http://expensive.test", SpillAfter: 5 * time.Second})
 
 func TestViaSpillsOnlyWhatWouldWaitTooLong(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		cheap, dear := s.startModelServer("cheap.test", 2*time.Second, nil), s.startModelServer("dear.test", time.Second, nil)
-		if wantAllServed(t, s.startChats(6, "m")); dear.served.Load() != 0 {
-			t.Errorf("%d calls spilled that start within 4 s", dear.served.Load())
+		cheap, expensive := s.startModelServer("cheap.test", 2*time.Second, nil), s.startModelServer("expensive.test", time.Second, nil)
+		if wantAllServed(t, s.startChats(6, "m")); expensive.served.Load() != 0 {
+			t.Errorf("%d calls spilled that start within 4 s", expensive.served.Load())
 		}
 
 		low := s.startChats(20, "m", "X-Aqueduct-Priority", "low", "X-Aqueduct-User-ID", "0")
@@ -202,13 +202,13 @@ func TestViaSpillsOnlyWhatWouldWaitTooLong(t *testing.T) {
 		for _, c := range low {
 			c.want(t, 200, "cheap.test")
 		}
-	}, cheapAndDear)
+	}, cheapAndExpensive)
 }
 
 func TestViaSpillsAtOnceIfTheOthersCannotStartInTime(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		cheap := s.startModelServer("cheap.test", 0, limitedBy(perMinute(4)))
-		s.startModelServer("dear.test", 0, nil)
+		s.startModelServer("expensive.test", 0, nil)
 		for i := range 8 {
 			if c := s.startChats(1, "m")[0].want(t, 200, ""); c.took > 50*time.Millisecond || i < 3 && c.body != "cheap.test" {
 				t.Errorf("call %d took %v at %s, although the quota returns only after 15 s", i, c.took, c.body)
@@ -220,17 +220,17 @@ func TestViaSpillsAtOnceIfTheOthersCannotStartInTime(t *testing.T) {
 			t.Errorf("while the cheap backend is down, a call took %v", took)
 		}
 		s.startChats(1, "m", "X-Aqueduct-Priority", "low")[0].want(t, http.StatusBadGateway, "connect_refused")
-	}, cheapAndDear)
+	}, cheapAndExpensive)
 }
 
 func TestViaSpillsACallThatTheOthersKeepRejecting(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.startModelServer("cheap.test", 0, func(nodetest.Request) (nodetest.Reply, bool) { return nodetest.Status(429), true })
-		s.startModelServer("dear.test", 0, nil)
+		s.startModelServer("expensive.test", 0, nil)
 		if took := slowest(t, s.startChats(30, "m")); took > 6*time.Second {
 			t.Errorf("a call took %v", took)
 		}
-	}, cheapAndDear)
+	}, cheapAndExpensive)
 }
 
 // startResponsesAPI starts a server that keeps the responses that it has issued.
@@ -313,7 +313,7 @@ func TestViaCallsThatWaitForTheirIssuerDelayNoOthers(t *testing.T) {
 	}, listing(node.Backend{URL: "http://a.test", MaxConcurrent: 1}, node.Backend{URL: "http://b.test", MaxConcurrent: 1}))
 }
 
-func TestViaRestsABackendWhoseKeyIsRefused(t *testing.T) {
+func TestViaAvoidsABackendWhoseKeyIsRefused(t *testing.T) {
 	for _, refusal := range []nodetest.Reply{
 		nodetest.Status(401).Body(`{"error":{"message":"Incorrect API key provided","code":"invalid_api_key"}}`),
 		nodetest.Status(429).Body(`{"error":{"message":"You exceeded your current quota","type":"insufficient_quota","code":"insufficient_quota"}}`),

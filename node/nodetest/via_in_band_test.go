@@ -197,7 +197,7 @@ func TestViaMovesACallThatABackendRejectsInsideA200(t *testing.T) {
 	}
 }
 
-func TestViaRestsABackendThatHangsAfterItsHeaders(t *testing.T) {
+func TestViaAvoidsABackendThatHangsAfterItsHeaders(t *testing.T) {
 	for name, c := range map[string]struct{ request, sent string }{
 		"headers": {"question", ""}, "opening events": {`{"model":"m"}`, openingEvent},
 	} {

@@ -31,7 +31,7 @@ func TestFailingBackendGetsProbesInsteadOfCalls(t *testing.T) {
 					s.wantServedBy("a.test", "m", key...)
 				}
 				if calls, probes := b.posts(); calls != failed || probes < 5 || probes > 15 {
-					t.Errorf("in five minutes of rest, the backend got %d calls and %d probes", calls-failed, probes)
+					t.Errorf("in five minutes, the unhealthy backend got %d calls and %d probes", calls-failed, probes)
 				}
 
 				b.change(func(m *modelBehaviour) { m.inference = nil })
@@ -91,7 +91,7 @@ func TestHungBackendWithoutModelsGetsNoCallUntilItResponds(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		wantAllServed(t, s.startCalls(4))
 		if poolAt(t, s.node).Members[1].Failing {
-			t.Error("the backend still rests")
+			t.Error("the backend is still unhealthy")
 		}
 	}, func(c *node.Config) { c.Targets.Default.Timeout = 5 * time.Second })
 }

@@ -146,11 +146,11 @@ func TestViaKeepsABackendForOthersThatRefusesOneUser(t *testing.T) {
 func TestViaDoesNotSpillAnUnexplainedRefusal(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.startModelServer("cheap.test", 0, refusesIf(anyBody, errorReply(400, "invalid_value", "wrong"), nil))
-		expensive := s.startModelServer("dear.test", 0, nil)
+		expensive := s.startModelServer("expensive.test", 0, nil)
 		if s.startPrompt("ada", "wrong").want(t, 400, "invalid_value"); expensive.served.Load() != 0 {
 			t.Error("the call went to the expensive backend")
 		}
-	}, cheapAndDear)
+	}, cheapAndExpensive)
 }
 
 func TestViaFindsTheWorkingKeyBesideTwoThatRefuseABurst(t *testing.T) {

@@ -48,8 +48,14 @@ func (k *apiKey[T]) admits(p *Price, now time.Time) bool {
 		return k.head == nil
 	}
 	head := k.head.meter
-	return !head.client && k.clients == 0 || p.Tenant != [16]byte{} && p.Tenant == head.tenant ||
-		now.Before(p.StartBy) && k.head.delayed && k.head.wakeAt.After(p.StartBy)
+	if onlyJobsWait := !head.client && k.clients == 0; onlyJobsWait {
+		return true
+	}
+	if sameTenant := p.Tenant != [16]byte{} && p.Tenant == head.tenant; sameTenant {
+		return true
+	}
+	headWakesTooLate := now.Before(p.StartBy) && k.head.delayed && k.head.wakeAt.After(p.StartBy)
+	return headWakesTooLate
 }
 
 // expired reports whether the key has been unused for so long that its state no longer says anything.

@@ -49,7 +49,7 @@ func (t *target) requestSend(turn *Turn, wanted bool) (send bool, later <-chan b
 	defer t.mu.Unlock()
 	now, b := time.Now(), t.pace.Budget()
 	switch {
-	case !wanted || t.sendBarred(turn, now) || !t.pace.DepartCost(turn.slot, now):
+	case !wanted || t.sendBarred(turn, now) || !t.pace.DepartCost(turn.slot, now): // revoke the permit
 	case len(t.delayed) == 0 && b.Depart(now):
 		return true, nil
 	case t.q.run.Load() != nil && b.DepartWait(len(t.delayed), now) <= maxSendDelay:

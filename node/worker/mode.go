@@ -19,7 +19,7 @@ type Clients interface {
 }
 
 // mode is everything that differs between the kinds of attempt. A queued attempt is retried by the node, a relayed one only if the
-// target has not executed it, and a direct one bypasses the queue. That of a batch's line is a queued one that stores its whole response.
+// target has not executed it, and a direct one bypasses the queue. A batch's line is queued, and stores its whole response.
 type mode interface {
 	// begin returns the state in which the job's next attempt starts.
 	begin(s job.State) (_ job.State, ok bool)

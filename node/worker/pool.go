@@ -21,7 +21,7 @@ type Pools interface {
 // Balancer is a Pools whose members have concurrency limits. Each member that it returns holds a slot until Report or Release.
 type Balancer interface {
 	Pools
-	// Pick is Acquire with more to say about the request.
+	// Pick leases a member as Acquire does, and also considers the session, the call and the members already tried.
 	Pick(ctx context.Context, c Choice) (Member, bool)
 	// Release frees the slot of a member for which there is nothing to report.
 	Release(m Member)

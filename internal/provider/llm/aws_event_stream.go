@@ -26,7 +26,7 @@ func (e *events) addFrames(p []byte) {
 		frame := e.kept()
 		size = frameSize(frame)
 		switch {
-		case len(frame) < preludeSize:
+		case len(frame) < preludeSize: // the size is not known yet
 		case size < preludeSize+checksumSize || size > maxFrame:
 			e.stop()
 		case len(frame) == size:

@@ -153,7 +153,7 @@ func (e *estimator) add(v []byte, isName bool) {
 		} else if e.depth > 2 || !e.config { // the names in tool definitions are part of the prompt
 			e.Input++
 		}
-	case (e.depth == 1 || e.depth == 2 && e.config) && e.parameter(v):
+	case (e.depth == 1 || e.depth == 2 && e.config) && e.parameter(v): // a parameter is not part of the prompt
 	case v[0] != '"': // a prompt may be a list of token numbers
 		e.Input++
 	case isAttachment(e.name, v):

@@ -143,8 +143,8 @@ const billingLine = `"x-anthropic-billing-header:`
 
 func (h *promptHasher) addString(v []byte) {
 	switch {
-	case !h.counts(), string(h.name) == `"type"`:
-	case len(v) < blockBytes && bytes.HasPrefix(v, []byte(billingLine)):
+	case !h.counts(), string(h.name) == `"type"`: // not text of the prompt
+	case len(v) < blockBytes && bytes.HasPrefix(v, []byte(billingLine)): // not cached
 	case isAttachment(h.name, v):
 		h.current.addAttachment(v)
 	default:

@@ -55,7 +55,7 @@ func (s *scanner) scan(p []byte) {
 func (s *scanner) match(c byte) {
 	named := s.matched == len(usageName)
 	switch {
-	case named && (c == ':' || c == ' ' || c == '\t' || c == '\r' || c == '\n'):
+	case named && (c == ':' || c == ' ' || c == '\t' || c == '\r' || c == '\n'): // skip to the value
 	case !named && c == usageName[s.matched]:
 		s.matched++
 	case c == '"' && s.matched == shortName:

@@ -107,7 +107,8 @@ func (s *idScanner) Write(p []byte) (int, error) {
 
 // lacksContent reports whether p is whole events without account-bound content, as nearly all of a stream is.
 func (s *idScanner) lacksContent(p []byte) bool {
-	whole := !s.inString && (bytes.HasPrefix(p, []byte("event:")) || bytes.HasPrefix(p, []byte("data:"))) && bytes.HasSuffix(p, []byte("\n"))
+	startsEvent := !s.inString && (bytes.HasPrefix(p, []byte("event:")) || bytes.HasPrefix(p, []byte("data:")))
+	whole := startsEvent && bytes.HasSuffix(p, []byte("\n"))
 	return whole && !bytes.Contains(p, []byte(signatureName)) && !bytes.Contains(p, []byte(encryptedPrefix))
 }
 

@@ -75,7 +75,10 @@ func parseEntry(entry jsontext.Value) (_ Model, ok bool) {
 		ContextLength jsontext.Value `json:"context_length"` // OpenRouter has no object and no type
 		Aliases       []string       `json:"aliases"`        // llama.cpp and Mistral
 	}
-	if json.Unmarshal(entry, &e) != nil || e.ID == "" || e.Object != "model" && e.Type != "model" && e.ContextLength == nil {
+	if json.Unmarshal(entry, &e) != nil || e.ID == "" {
+		return Model{}, false
+	}
+	if isModel := e.Object == "model" || e.Type == "model" || e.ContextLength != nil; !isModel {
 		return Model{}, false
 	}
 	m := Model{ID: e.ID, Owner: e.OwnedBy, Aliases: e.Aliases, Entry: entry}
@@ -126,7 +129,8 @@ func FormatModel(m Model) []byte {
 func ListRequest(path string) (id string, ok bool) {
 	path, _, _ = strings.Cut(path, "?")
 	prefix, rest, found := strings.Cut(path, "/models")
-	if !found || prefix != "" && !strings.HasSuffix(prefix, "/v1") || rest != "" && rest[0] != '/' {
+	atAPIRoot := found && (prefix == "" || strings.HasSuffix(prefix, "/v1"))
+	if !atAPIRoot || rest != "" && rest[0] != '/' {
 		return "", false
 	}
 	id, err := url.PathUnescape(strings.Trim(rest, "/"))

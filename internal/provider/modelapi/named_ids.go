@@ -95,7 +95,7 @@ func pathIDs(url string) (ids []string) {
 		switch segment {
 		case "jobs": // fine_tuning/jobs/ID
 			continue
-		case "compact", "input_tokens", "runs":
+		case "compact", "input_tokens", "runs": // an operation, not an ID
 		default:
 			if isCollection(previous) {
 				id, _, _ := strings.Cut(segment, ":") // Google: batches/ID:cancel

@@ -68,7 +68,7 @@ func throttled(r *response) Verdict {
 	return Verdict{Class: Throttled, Overload: true, Wait: statedWait(r)}
 }
 
-// throttledAlone is throttled for a rejection that says nothing about the sender's other requests.
+// throttledAlone describes a rejection that says nothing about the sender's other requests.
 func throttledAlone(r *response) Verdict { return Verdict{Class: Throttled, Wait: retryAfter(r)} }
 
 func queueFull(r *response) Verdict {
@@ -77,7 +77,7 @@ func queueFull(r *response) Verdict {
 	return v
 }
 
-// throttledFor is throttled with a wait for the responses that state none.
+// throttledFor describes a rejection, with a default wait for the responses that state none.
 func throttledFor(wait time.Duration) func(*response) Verdict {
 	return func(r *response) Verdict {
 		v := throttled(r)

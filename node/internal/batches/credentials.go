@@ -11,7 +11,7 @@ import (
 // the user, cannot be revoked.
 func (d *driver) checkToken(ctx context.Context) {
 	switch {
-	case d.service.HasToken == nil, d.CancellingAt != 0:
+	case d.service.HasToken == nil, d.CancellingAt != 0: // nothing to revoke
 	case d.service.HasToken(d.Owner.User):
 		d.HadToken = true
 	case d.HadToken:

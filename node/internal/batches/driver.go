@@ -151,10 +151,12 @@ func (d *driver) save(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	now, err := d.service.Records.Get(ctx, d.record.Job.ID)
 	switch {
-	case errors.Is(err, store.ErrNotFound), err == nil && (now.Job.Moves != d.record.Job.Moves || now.State.Phase().Ended()):
+	case errors.Is(err, store.ErrNotFound):
 		return errMoved
 	case err != nil:
 		return err
+	case now.Job.Moves != d.record.Job.Moves, now.State.Phase().Ended():
+		return errMoved
 	}
 	state := &d.record.State
 	if state.Progress = encode(&d.progress); bytes.Equal(state.Progress, now.State.Progress) {

@@ -10,7 +10,7 @@ import (
 // A node that runs out of time in its shutdown may hand off a batch and keep some of the lines' jobs, finished or not. The next driver
 // cannot see those jobs, and would pay for their lines again. It therefore waits for the node to return.
 
-// patience is how long a driver waits. It is that of a handoff for a peer that may have received jobs.
+// patience is how long a driver waits. A handoff waits equally long for a peer that may have received jobs.
 const patience = 10 * time.Minute
 
 // awaitSubmitted notes in the progress which open lines have a job, before the driver stops.
@@ -30,7 +30,8 @@ func (d *driver) extendWait() { d.AwaitUntil = time.Now().Add(patience).UnixMill
 
 // awaits reports whether a line whose job no node has returned must not be submitted yet.
 func (d *driver) awaits(n int) bool {
-	return d.service.Peers != nil && d.Awaited.has(n) && time.Now().UnixMilli() < d.AwaitUntil && !d.stopped()
+	mayBeOnPeer := d.service.Peers != nil && d.Awaited.has(n)
+	return mayBeOnPeer && time.Now().UnixMilli() < d.AwaitUntil && !d.stopped()
 }
 
 // RouteOf returns the name of the route of a call, a line or the header of a running batch. It returns "" for any other job.

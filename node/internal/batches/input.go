@@ -93,7 +93,7 @@ func (h *header) checkInput(content io.Reader, maxBodyBytes int64) error {
 			h.reject(0, &batchwire.LineError{Code: "empty_file", Message: "the input file must have at least one request"})
 		case errors.Is(err, io.EOF) && len(h.Invalid) == 0:
 			h.Lines = r.next
-		case errors.Is(err, io.EOF):
+		case errors.Is(err, io.EOF): // an invalid file has no lines
 		case errors.Is(err, bufio.ErrTooLong):
 			h.reject(r.row+1, c.tooLarge())
 		case err != nil:

@@ -144,7 +144,7 @@ func (s *Service) lookUp(ctx context.Context, q query) ([]located, error) {
 	return found[:complete], err
 }
 
-// lookUpHeader is lookUp for a query whose last key is that of a header. It returns an entry for each key.
+// lookUpHeader runs a query whose last key names a header. It returns an entry for each key.
 //
 // After the loss of a disk, no node has the header until a takeover or the node's return. The records are then read from their
 // copies, because a client would take a 404 as final.

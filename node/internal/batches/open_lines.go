@@ -48,7 +48,8 @@ func (d *driver) advance(ctx context.Context) error {
 	if d.destination.err != nil && !d.stopped() {
 		return d.destination.err
 	}
-	if d.Next < d.Lines && len(d.missing) == 0 && !d.stopped() && d.Open.size()+openStep <= maxOpen {
+	needsLines := d.Next < d.Lines && len(d.missing) == 0 && !d.stopped()
+	if needsLines && d.Open.size()+openStep <= maxOpen {
 		from, to := d.Next, min(d.Next+openStep, d.Lines)
 		d.Open.extend(from, to)
 		d.Next, d.missing = to, appendRange(nil, from, to)

@@ -64,7 +64,7 @@ func (d *driver) submitMissing(ctx context.Context) error {
 			left = append(left, n)
 		case lineExists, lineRefused:
 			d.unseen = append(d.unseen, n)
-		case lineStarted:
+		case lineStarted: // this node reports its end
 		}
 	}
 	d.missing = append(left, d.missing[len(lines):]...)

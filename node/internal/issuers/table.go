@@ -56,7 +56,7 @@ func (t *Table) Refused(k Key, a Account, certain bool) {
 // HasRefused reports whether an account other than the issuer has refused the state.
 func (t *Table) HasRefused(k Key, a Account) bool { return slices.Contains(t.get(k).refused, a) }
 
-// EndSearch records that no account is left to ask. certain is that of the last refusal. It reports whether the call should return to
+// EndSearch records that no account is left to ask. certain describes the last refusal. It reports whether the call should return to
 // an account that has refused it for another reason, such as the length of its prompt, so that the client gets that error.
 func (t *Table) EndSearch(k Key, certain bool) (returns bool) {
 	e := t.get(k)

@@ -139,7 +139,9 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 		return h.Store.Finish(ctx, ForBatchLine(f))
 	}
 	crossed := r.Call != nil && r.Call.Crossed // only the job in the call's own region can be redriven
-	if p := h.get(r); p.held && !crossed && f.Next.Status == job.Failed && !f.Job.Voided(f.Next) && !h.diskFull() {
+	p := h.get(r)
+	mayBeRedriven := p.held && !crossed && f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
+	if mayBeRedriven && !h.diskFull() {
 		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {
 				return job.Entry{}, err

@@ -70,7 +70,7 @@ func (h *health) view() stats.Health {
 	switch {
 	case h.healthy():
 		return stats.Healthy
-	case h.rest == hangRest:
+	case h.cooldown == hangCooldown:
 		return stats.Hung
 	case h.refusal == modelapi.BadKey:
 		return stats.BadKey

@@ -25,7 +25,7 @@ const (
 // the result.
 func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 	if call == nil {
-		return cheapest(only(p.members, isLocal))
+		return cheapest(filter(p.members, isLocal))
 	}
 	return p.withoutRefusers(p.capable(call, now), call, now)
 }
@@ -33,16 +33,16 @@ func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 // capable returns the members that may have the object, the model and the endpoint of a call.
 func (p *pool) capable(call *placement.Call, now time.Time) []*member {
 	if holders := p.holders(call, now); holders != nil {
-		return prefer(holders, isActive)
+		return filterOrAll(holders, isActive)
 	}
 	members := withModel(p.reachable(call, now), call, now)
 	if len(members) == 0 && call.MayCross { // the call gets the error of a region
 		members = withModel(p.members, call, now)
 	}
-	members = prefer(members, func(m *member) bool { return !m.refusesEndpoint(call, now) })
+	members = filterOrAll(members, func(m *member) bool { return !m.refusesEndpoint(call, now) })
 	members = issuers.Choose(&p.issuers, call.Object, members, call.Model != "")
 	if call.Priority == job.PriorityLow || call.Spilled {
-		members = withoutDear(members)
+		members = withoutExpensive(members)
 	}
 	return p.withoutPaused(members, call, now)
 }
@@ -53,11 +53,11 @@ func cheapest(members []*member) []*member {
 	for _, m := range members {
 		least = min(least, m.backend.SpillAfter)
 	}
-	return only(members, func(m *member) bool { return m.backend.SpillAfter == least })
+	return filter(members, func(m *member) bool { return m.backend.SpillAfter == least })
 }
 
-// only returns the members that pass a test. It copies them only if one fails.
-func only(members []*member, test func(*member) bool) []*member {
+// filter returns the members that pass a test. It copies them only if one fails.
+func filter(members []*member, test func(*member) bool) []*member {
 	fails := func(m *member) bool { return !test(m) }
 	if !slices.ContainsFunc(members, fails) {
 		return members
@@ -65,9 +65,10 @@ func only(members []*member, test func(*member) bool) []*member {
 	return slices.DeleteFunc(slices.Clone(members), fails)
 }
 
-// prefer is only, but returns all members if none passes. A call that every member has refused thus gets a member's own error.
-func prefer(members []*member, test func(*member) bool) []*member {
-	if passed := only(members, test); len(passed) > 0 {
+// filterOrAll returns the members that pass the test, or all of them if none does. A call that every member has refused thus gets a
+// member's own error.
+func filterOrAll(members []*member, test func(*member) bool) []*member {
+	if passed := filter(members, test); len(passed) > 0 {
 		return passed
 	}
 	return members
@@ -95,7 +96,8 @@ type rank struct {
 }
 
 func (a rank) compare(b rank) int {
-	if order := cmp.Or(cmp.Compare(a.spillAfter, b.spillAfter), cmp.Compare(a.hopDelay, b.hopDelay)); order != 0 || a.overdraws == b.overdraws {
+	order := cmp.Or(cmp.Compare(a.spillAfter, b.spillAfter), cmp.Compare(a.hopDelay, b.hopDelay))
+	if order != 0 || a.overdraws == b.overdraws {
 		return order
 	}
 	if a.overdraws {
@@ -104,17 +106,18 @@ func (a rank) compare(b rank) int {
 	return -1
 }
 
-// options finds the members for a request. overtakes is that of quota.Pooled.Reserve. It narrows c.allDown to the request's candidates.
+// options finds the members for a request. It narrows c.allDown to the request's candidates. overtakes is set for a call
+// that is not first in line, and so may only spill.
 func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) options {
 	o := options{candidates: p.candidates(want.Call, c.now)}
 	c.allDown = allDown(o.candidates, c.now)
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)
 	}
-	usable := only(o.candidates, func(m *member) bool { return !m.paused && !slices.Contains(want.Tried, m.id) })
+	usable := filter(o.candidates, func(m *member) bool { return !m.paused && !slices.Contains(want.Tried, m.id) })
 	if overtakes {
 		first := cheapest(o.candidates)
-		usable = only(usable, func(m *member) bool { return !slices.Contains(first, m) || p.replacesPaused(m) })
+		usable = filter(usable, func(m *member) bool { return !slices.Contains(first, m) || p.replacesPaused(m) })
 	}
 	if len(usable) > 0 || !overtakes {
 		o.recheck = maxRecheck
@@ -143,9 +146,9 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 			o.awaitsSlot = true
 		case awaitsEvidence, p.awaitsList(m, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
-		case r.hopDelay == never, want.Call != nil && want.Call.Spilled && m.spare(c) == 0:
+		case r.hopDelay == never, m.noRoomForSpill(want.Call, c): // skip this member
 		case isLocal(m) && m.room(c, c.bounded || want.Affinity != 0) == 0:
-			o.awaitsSlot = o.awaitsSlot || m.weight(c.now) > 0 && (c.allDown || !m.health.down())
+			o.awaitsSlot = o.awaitsSlot || m.takesRequests(c)
 		case r.compare(best) < 0:
 			best, o.ready = r, append(p.ready[:0], m)
 		case r == best:
@@ -192,4 +195,14 @@ func (o *options) spillWait(to *member, call *placement.Call, now time.Time) tim
 		}
 	}
 	return 0
+}
+
+// noRoomForSpill reports whether a call has spilled from another region, and the member has no spare slot for it.
+func (m *member) noRoomForSpill(call *placement.Call, c *conditions) bool {
+	return call != nil && call.Spilled && m.spare(c) == 0
+}
+
+// takesRequests reports whether the member gets a request once it has a free slot.
+func (m *member) takesRequests(c *conditions) bool {
+	return m.weight(c.now) > 0 && (c.allDown || !m.health.down())
 }

@@ -79,7 +79,7 @@ func (m *member) room(c *conditions, breaker bool) int {
 	switch h := &m.health; {
 	case !breaker || h.healthy() || c.allDown:
 		return free
-	case h.probing || h.restLeft(c.now) > 0 || m.awaitsProbe():
+	case h.probing || h.cooldownLeft(c.now) > 0 || m.awaitsProbe():
 		return 0
 	}
 	return min(free, 1)

@@ -161,7 +161,7 @@ func (r *Registry) dueCheck(id string, p *pool, m *member, now time.Time) func(c
 	return r.dueServerCheck(id, p, m, now)
 }
 
-// refreshList fetches a member's model list. A member that turns out to be down rests before any call has failed on it.
+// refreshList fetches a member's model list. A member that turns out to be down is marked unhealthy before any call has failed on it.
 func (r *Registry) refreshList(ctx context.Context, c *check) {
 	started := time.Now()
 	res := r.fetchList(ctx, c)

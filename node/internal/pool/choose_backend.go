@@ -52,8 +52,9 @@ func (o *options) sessionMember(want worker.Choice, c *conditions) (best *member
 	}
 	var top float64
 	for _, m := range o.candidates {
-		excluded := m.id == want.Avoid || slices.Contains(want.Tried, m.id) || m.backend.SpillAfter != o.ready[0].backend.SpillAfter
-		if excluded || !isLocal(m) || m.weight(c.now) == 0 || m.health.down() && m.room(c, true) == 0 {
+		tried := m.id == want.Avoid || slices.Contains(want.Tried, m.id)
+		excluded := tried || m.backend.SpillAfter != o.ready[0].backend.SpillAfter
+		if excluded || !isLocal(m) || m.losesSessions(c) {
 			continue
 		}
 		if score := m.capacity / -math.Log(uniform(want.Affinity^m.seed)); score > top {
@@ -61,6 +62,11 @@ func (o *options) sessionMember(want worker.Choice, c *conditions) (best *member
 		}
 	}
 	return best
+}
+
+// losesSessions reports whether the member is paused, or is down and cannot be tested now. A member that is only busy keeps its sessions.
+func (m *member) losesSessions(c *conditions) bool {
+	return m.weight(c.now) == 0 || m.health.down() && m.room(c, true) == 0
 }
 
 // uniform maps a number to (0,1) with the finalizer of SplitMix64.

@@ -86,7 +86,7 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	switch {
 	case refusal == modelapi.UnknownModel && call.Model != "":
 		return refusal
-	case call.NamesState() && (refusal == modelapi.UnknownID || refusal == modelapi.NoRefusal && l.mayLackState(out.Status)):
+	case call.NamesState() && l.suggestsUnknownID(refusal, out.Status):
 		l.lacksState = refusal == modelapi.UnknownID || modelapi.LacksEndpoint(out.Status)
 		return modelapi.UnknownID
 	case call.Endpoint != "" && refusal == modelapi.NoRefusal && modelapi.LacksEndpoint(out.Status) && !l.endpointServed:
@@ -95,7 +95,12 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	return l.refusalOfAccount(refusal, &out)
 }
 
-// refusalOfAccount is refusalIn for an error that is not about the call's model, state or endpoint.
+// suggestsUnknownID reports whether an error states or may mean that the member lacks the state that the call names.
+func (l *lease) suggestsUnknownID(refusal modelapi.Refusal, status int) bool {
+	return refusal == modelapi.UnknownID || refusal == modelapi.NoRefusal && l.mayLackState(status)
+}
+
+// refusalOfAccount classifies an error that is not about the call's model, state or endpoint.
 func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome) modelapi.Refusal {
 	backendKey, mayCompare := l.backend.APIKey != "", l.want.Call.Comparable() && l.crossing == nil
 	switch {
@@ -167,7 +172,7 @@ func (p *pool) anotherMayServe(l *lease, refusal modelapi.Refusal, now time.Time
 		case modelapi.UnknownEndpoint:
 			return !m.refusesEndpoint(call, now)
 		default:
-			return m.health.refusal == modelapi.NoRefusal || m.health.restLeft(now) == 0
+			return m.health.refusal == modelapi.NoRefusal || m.health.cooldownLeft(now) == 0
 		}
 	})
 }

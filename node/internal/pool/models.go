@@ -15,7 +15,7 @@ import (
 // refusalTTL is how long a member gets no calls for a model or an endpoint that it has refused, if another member may have it.
 const refusalTTL = time.Minute
 
-// modelSet is a member's model list. It does not change once it is built. The zero modelSet is that of a member without a list.
+// modelSet is a member's model list. It does not change once it is built. A member without a list has the zero modelSet.
 type modelSet struct {
 	list  []modelapi.Model
 	names map[string]bool // the IDs and their aliases
@@ -80,17 +80,17 @@ func withModel(members []*member, call *placement.Call, now time.Time) []*member
 		return members
 	}
 	accepts := func(m *member) bool { return !m.refusesModel(call, now) }
-	allowed := only(members, func(m *member) bool { return m.mayServe(call.Model) })
+	allowed := filter(members, func(m *member) bool { return m.mayServe(call.Model) })
 	if slices.ContainsFunc(allowed, func(m *member) bool { return m.lists(call.Model) }) {
-		return prefer(only(allowed, func(m *member) bool { return m.lists(call.Model) || !m.hasList() }), accepts)
+		return filterOrAll(filter(allowed, func(m *member) bool { return m.lists(call.Model) || !m.hasList() }), accepts)
 	}
-	if fetching := only(allowed, func(m *member) bool { return m.discovery.pending(now) }); len(fetching) > 0 {
+	if fetching := filter(allowed, func(m *member) bool { return m.discovery.pending(now) }); len(fetching) > 0 {
 		return fetching
 	}
 	if !serveSameModels(members) {
-		allowed = prefer(allowed, func(m *member) bool { return !m.substitutes(call.Model) })
+		allowed = filterOrAll(allowed, func(m *member) bool { return !m.substitutes(call.Model) })
 	}
-	return prefer(allowed, accepts)
+	return filterOrAll(allowed, accepts)
 }
 
 // refusesModel reports whether the member has lately refused the model of a call. That depends on the API key, because an account may

@@ -49,7 +49,7 @@ func (p *pool) holders(call *placement.Call, now time.Time) []*member {
 		return nil
 	}
 	if issuer.out() {
-		untried := only(withModel(p.reachable(call, now), call, now), func(m *member) bool {
+		untried := filter(withModel(p.reachable(call, now), call, now), func(m *member) bool {
 			available := !m.out() && !m.refusesModel(call, now) && !p.issuers.HasRefused(k, m.account)
 			return available && m.resembles(issuer) && m.Describe().Ignores(k) == issuer.Describe().Ignores(k)
 		})
@@ -57,8 +57,8 @@ func (p *pool) holders(call *placement.Call, now time.Time) []*member {
 			return untried
 		}
 	}
-	ofAccount := only(p.members, func(m *member) bool { return m.account == issuer.account })
-	return prefer(ofAccount, func(m *member) bool { return m.mayServe(call.Model) })
+	ofAccount := filter(p.members, func(m *member) bool { return m.account == issuer.account })
+	return filterOrAll(ofAccount, func(m *member) bool { return m.mayServe(call.Model) })
 }
 
 // resembles reports whether two members have the same URL, or differ in nothing else. Another kind of server might ignore an ID that
@@ -98,7 +98,8 @@ func (r *Registry) Locate(q *job.Request, content []byte) error {
 		e = new(entry)
 	}
 	mayServe := func(m *member) bool {
-		return m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q)) && (!call.Crossed || !m.substitutes(call.Model))
+		allowed := m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q))
+		return allowed && (!call.Crossed || !m.substitutes(call.Model))
 	}
 	if len(e.members) > 0 && !slices.ContainsFunc(e.members, mayServe) {
 		return fault.New(fault.NotFound, "no backend of route %q lists the model %q; they list %.500s", q.Route, call.Model, e.configuredModels())

@@ -59,13 +59,13 @@ func (r *Registry) applyPause(id string, m *member) {
 // refused it and nothing shows that they would serve it. A misspelled model or path thus gets its error at once.
 func (p *pool) withoutPaused(members []*member, call *placement.Call, now time.Time) []*member {
 	if !allPaused(members) {
-		return only(members, isActive)
+		return filter(members, isActive)
 	}
 	if call.NamesState() || slices.ContainsFunc(members, func(m *member) bool { return m.endpoint(call, now).served }) {
 		return members
 	}
 	listed := slices.ContainsFunc(members, func(m *member) bool { return m.lists(call.Model) })
-	refusers := only(p.reachable(call, now), func(m *member) bool {
+	refusers := filter(p.reachable(call, now), func(m *member) bool {
 		refuses := m.refusesEndpoint(call, now) || !listed && m.refusesModel(call, now)
 		return refuses && !m.paused
 	})

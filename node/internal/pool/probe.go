@@ -26,7 +26,7 @@ const (
 	probeTimeout = 10 * time.Second
 )
 
-// failedCall describes the failure after which a member rests.
+// failedCall describes the failure after which a member is marked unhealthy.
 type failedCall struct {
 	call     *sampleCall // nil if no route's call has failed
 	model    string      // the member's name for it, or ""
@@ -48,7 +48,7 @@ func (m *member) awaitsProbe() bool {
 	return m.static && isLocal(m) && m.health.down() && m.health.refusal == modelapi.NoRefusal && !m.probe.passed
 }
 
-// probeAfter schedules a probe if the outcome of a lease has started or prolonged a static member's rest. The caller holds r.mu.
+// probeAfter schedules a probe if the outcome of a lease has started or prolonged a static member's cooldown. The caller holds r.mu.
 func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now time.Time) {
 	m := l.member
 	if !m.health.down() {
@@ -71,7 +71,7 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 	r.scheduleProbe(m, f, now)
 }
 
-// scheduleProbe schedules the first probe of a rest. The caller holds r.mu.
+// scheduleProbe schedules the first probe of a cooldown. The caller holds r.mu.
 func (r *Registry) scheduleProbe(m *member, f failedCall, now time.Time) {
 	s := &m.probe
 	if now.Sub(s.dueAt) > 2*maxProbeInterval {

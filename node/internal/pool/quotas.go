@@ -105,7 +105,7 @@ func (m *member) quotaWait(call *placement.Call, now time.Time) (wait, overdraft
 // quotaReturn returns when the member's quota has room for a call's estimate, and its pause after a rejection is over.
 func (m *member) quotaReturn(call *placement.Call, now time.Time) time.Duration {
 	wait, overdraft := m.quotaWait(call, now)
-	return max(wait, overdraft, m.limitWait(call, now), m.health.restLeft(now))
+	return max(wait, overdraft, m.limitWait(call, now), m.health.cooldownLeft(now))
 }
 
 // DrainTime implements placement.Pools. One of n members must start at least 1/n of the calls.

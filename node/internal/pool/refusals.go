@@ -25,13 +25,13 @@ func (p *pool) withoutRefusers(members []*member, call *placement.Call, now time
 	case call.NamesState(): // only the state decides
 		return members
 	case !call.Comparable():
-		return prefer(members, func(m *member) bool { return !m.health.inferred })
+		return filterOrAll(members, func(m *member) bool { return !m.health.inferred })
 	}
 	if next := p.nextAfterRefusal(members, call, now); len(next) > 0 {
 		return next
 	}
 	avoided := func(m *member) bool { return m.refusals.Avoided(call.Evidence(), now) }
-	return only(members, func(m *member) bool {
+	return filter(members, func(m *member) bool {
 		return !avoided(m) || !slices.ContainsFunc(members, func(other *member) bool {
 			return (m.health.inferred || other.standsInFor(m)) && other.up(now) && !avoided(other)
 		})
@@ -53,24 +53,24 @@ func (p *pool) nextAfterRefusal(members []*member, call *placement.Call, now tim
 	prospect := func(m *member) refusals.Prospect { return m.prospect(call, now) }
 	disputed := p.find(c.Disputed)
 	waits := disputed == nil || prospect(disputed) == refusals.Refuses // the call is probably no mistake
-	members = only(members, func(m *member) bool {
+	members = filter(members, func(m *member) bool {
 		switch {
 		case c.RefusedBy(m.id), disputed != nil && !m.standsInFor(disputed):
 			return false
 		case m.health.inferred:
 			return prospect(m) != refusals.Refuses
 		case m.health.refusal != modelapi.NoRefusal:
-			return disputed == nil && m.health.restLeft(now) == 0
+			return disputed == nil && m.health.cooldownLeft(now) == 0
 		}
 		return waits || m.up(now) && m.quotaReturn(call, now) <= maxSecondTryWait
 	})
 	if disputed == nil || len(members) == 0 { // without a dispute, every member gets its turn
 		return members
 	}
-	members = prefer(members, func(m *member) bool { return !m.health.inferred || prospect(m) == refusals.Unknown })
+	members = filterOrAll(members, func(m *member) bool { return !m.health.inferred || prospect(m) == refusals.Unknown })
 	compare := func(a, b *member) int { return refusals.Compare(&a.refusals, &b.refusals, call.Evidence(), now) }
 	best := slices.MaxFunc(members, compare)
-	return only(members, func(m *member) bool { return compare(m, best) == 0 })
+	return filter(members, func(m *member) bool { return compare(m, best) == 0 })
 }
 
 func (m *member) prospect(call *placement.Call, now time.Time) refusals.Prospect {

@@ -26,7 +26,7 @@ func (p *pool) hasRegions() bool {
 // reachable returns the members that a call may use: the local ones, and the regions that are up and have not just declined such a call.
 // No member substitutes its model for that of a call from another region, because that region may have the right model.
 func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
-	return only(p.members, func(m *member) bool {
+	return filter(p.members, func(m *member) bool {
 		if isLocal(m) {
 			return !call.Crossed || !m.substitutes(call.Model)
 		}
@@ -39,10 +39,10 @@ func (m *member) takesHops(call *placement.Call, now time.Time) bool {
 	return !m.health.down() && (q == nil || !now.Before(q.declinedUntil))
 }
 
-// withoutDear removes the local members that have a higher spill_after than others. Regions stay, because they cost no more.
-func withoutDear(members []*member) []*member {
+// withoutExpensive removes the local members that have a higher spill_after than others. Regions stay, because they cost no more.
+func withoutExpensive(members []*member) []*member {
 	cheap := cheapest(members)
-	return only(members, func(m *member) bool { return !isLocal(m) || m.backend.SpillAfter == cheap[0].backend.SpillAfter })
+	return filter(members, func(m *member) bool { return !isLocal(m) || m.backend.SpillAfter == cheap[0].backend.SpillAfter })
 }
 
 // failsOver reports whether none of the local candidates is up.
@@ -88,7 +88,7 @@ func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) 
 		switch {
 		case !g.serves(n), n.load.Standby && all.hasOwner:
 			continue
-		case since < n.load.Spare:
+		case since < n.load.Spare: // the call starts at once
 		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
 			r.wait = time.Duration(n.load.Ahead(since)) * all.interval
 		default:

@@ -84,7 +84,7 @@ func (l *lease) observeHop(resp *http.Response) {
 	})
 }
 
-// reportHop is Report for a call that was sent to another region. What that region's backends ask for applies only there, so the
+// reportHop records the outcome of a call to another region. What that region's backends ask for applies only there, so the
 // signal for the pool has no hints.
 func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pace.Signal {
 	whole := pace.Signal{Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, Usage: sig.Usage}

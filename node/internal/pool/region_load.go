@@ -54,7 +54,7 @@ func (r *Registry) Load(id string, backlog int) hop.Load {
 	c := e.conditions(share, time.Now())
 	c.allDown = false
 	var busy, free int
-	for _, m := range only(e.members, isLocal) {
+	for _, m := range filter(e.members, isLocal) {
 		room := min(m.room(&c, true), hop.MaxSpare)
 		load.Down = load.Down && m.out() && room == 0
 		busy += m.slots.inFlight

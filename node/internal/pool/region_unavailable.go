@@ -13,7 +13,7 @@ import (
 const promptRejection = time.Second
 
 // leavesAfter503 reports whether a call moves on after a 503 that states no reason. It does only in a fleet, as a request to /proxy
-// does, and only in its first attempt, because a call that causes the 503 would otherwise keep every backend resting. The caller holds
+// does, and only in its first attempt, because a call that causes the 503 would otherwise keep every backend unhealthy. The caller holds
 // Registry.mu.
 func (l *lease) leavesAfter503(out dispatch.Outcome, now time.Time) bool {
 	call := l.want.Call

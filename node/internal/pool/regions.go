@@ -97,7 +97,7 @@ func (m *member) configureRegion(route *routing.Route) {
 func (m *member) updateRegionHealth() {
 	m.health = health{}
 	if !slices.ContainsFunc(m.region.nodes, m.region.serves) {
-		m.health.rest = maxRest
+		m.health.cooldown = maxCooldown
 	}
 }
 

@@ -64,7 +64,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		}
 		// A fixed list has no rate that failures could lower, so its tenants slow down as they do at a single target.
 		switch {
-		case !m.static:
+		case !m.static: // the member's own rate falls instead
 		case f.verdict == outage && !slices.ContainsFunc(p.members, func(m *member) bool { return !m.health.down() }):
 			whole.Isolated = false
 		case f.lastResort && l.want.Call == nil: // a call's rejection counts in the member's quota
@@ -82,7 +82,7 @@ func (l *lease) saysNothingOfHealth(refusal modelapi.Refusal, out dispatch.Outco
 	return true
 }
 
-// followHealth logs a change of a member's health, and schedules the end of a new rest. The caller holds r.mu.
+// followHealth logs a change of a member's health, and schedules the end of a new cooldown. The caller holds r.mu.
 func (r *Registry) followHealth(id string, m *member, before health) {
 	switch h := &m.health; {
 	case h.refusal == modelapi.Unexplained && h.refusal != before.refusal:
@@ -95,7 +95,7 @@ func (r *Registry) followHealth(id string, m *member, before health) {
 		r.cfg.Logger.Info("pool member recovered", "pool", id, "member", m.id)
 	}
 	if h := &m.health; !h.healthy() && (before.healthy() || h.since.After(before.since)) {
-		time.AfterFunc(h.rest, func() { r.refresh(id) })
+		time.AfterFunc(h.cooldown, func() { r.refresh(id) })
 	}
 }
 

@@ -12,7 +12,7 @@ const (
 const (
 	// minScore bounds the number of successes that a member needs to recover.
 	minScore = 0.001
-	// downScore is the score at or below which a failure makes a member rest. Three consecutive failures reach it.
+	// downScore is the score at or below which a failure marks a member unhealthy. Three consecutive failures reach it.
 	downScore = 0.125
 	// evictionScore is the score at or below which a failing member can be evicted. Five consecutive failures reach it.
 	evictionScore = 0.05

@@ -32,7 +32,10 @@ func (w *waiter) returnsToSender(o *outlook, held bool) bool {
 	if e == nil {
 		return false
 	}
-	return held || o.failure != nil || o.rejection != nil && (e.Spilled || w.service.Load(w.route).Down)
+	if held || o.failure != nil {
+		return true
+	}
+	return o.rejection != nil && (e.Spilled || w.service.Load(w.route).Down)
 }
 
 // Loads returns the Load of each route.

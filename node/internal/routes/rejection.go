@@ -29,9 +29,10 @@ func rejectionOf(a worker.Answer, now time.Time) *rejection {
 	// A 529 that states no wait is an outage, from which a program may want to fall back to another model.
 	outage := a.Status >= http.StatusInternalServerError && !ratelimit.RetryAfter(a.Header, now).OK
 	queueFull := ratelimit.Response(a.Status, a.Header, a.Body, now).QueueFull
+	aboutRate := queueFull || !outage && ratelimit.AboutRate(a.Header, a.Body)
 	return &rejection{
 		status: a.Status, header: a.Header, body: bytes.Clone(a.Body), at: now,
-		aboutRate: queueFull || !outage && ratelimit.AboutRate(a.Header, a.Body), hasLimits: len(ratelimit.Quotas(a.Header, now)) > 0,
+		aboutRate: aboutRate, hasLimits: len(ratelimit.Quotas(a.Header, now)) > 0,
 	}
 }
 

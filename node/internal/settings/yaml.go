@@ -59,7 +59,7 @@ func (f *File) Read(path string, r *Report) {
 	}
 }
 
-// parse is Read for the contents of a file. The error says why data is not one YAML document.
+// parse decodes the contents of a file. The error says why data is not one YAML document.
 func (f *File) parse(data []byte) (Report, error) {
 	var decoded, checked Report
 	doc, err := decode(data, &decoded)

@@ -169,8 +169,10 @@ func (s *sender) connect(ctx context.Context) error {
 // step starts a batch or waits, and then updates the running ones.
 func (s *sender) step(ctx context.Context) error {
 	var err error
-	switch a := s.allowance(); {
-	case s.cursor != nil && s.unfinished() < linesAhead && a.lines > 0 && (!s.oneAtATime || len(s.running) == 0):
+	a := s.allowance()
+	needsLines := s.cursor != nil && s.unfinished() < linesAhead
+	switch {
+	case needsLines && a.lines > 0 && (!s.oneAtATime || len(s.running) == 0):
 		err = s.startPart(ctx, a)
 	case len(s.running) > 0:
 		ctxtime.Sleep(ctx, pollInterval)

@@ -70,7 +70,7 @@ func findHeader(rows [][]string, columns []string) (line int) {
 	for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
 		lacks := func(name string) bool { return textfile.ColumnIndex(row, name) < 0 }
 		switch {
-		case slices.ContainsFunc(columns, lacks):
+		case slices.ContainsFunc(columns, lacks): // not the header
 		case len(row) > 1:
 			return i + 1
 		case line == 0:

@@ -106,7 +106,9 @@ func lockUserDir() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if sys, ok := stat.Sys().(*syscall.Stat_t); !ok || int(sys.Uid) != os.Geteuid() || !stat.IsDir() || stat.Mode().Perm() != 0o700 {
+	sys, ok := stat.Sys().(*syscall.Stat_t)
+	owned := ok && int(sys.Uid) == os.Geteuid()
+	if !owned || !stat.IsDir() || stat.Mode().Perm() != 0o700 {
 		return nil, fmt.Errorf("%s must be your own directory with mode 0700, got %v; remove it or set TMPDIR", path, stat.Mode())
 	}
 	return filelock.Open(path, filelock.Lock)

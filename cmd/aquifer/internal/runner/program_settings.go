@@ -68,7 +68,8 @@ func (f programFile) urlsIn(line string, previous []string) (found []setting) {
 		case len(previous) > 0:
 			s.name = nameIn(previous[0][max(len(previous[0])-maxNameDistance, 0):])
 		}
-		s.forOneCommand = f.isCode() && strings.HasSuffix(strings.TrimRight(before, `"'`), s.name+"=") && nextCommand.MatchString(line[at[1]:])
+		isAssignment := f.isCode() && strings.HasSuffix(strings.TrimRight(before, `"'`), s.name+"=")
+		s.forOneCommand = isAssignment && nextCommand.MatchString(line[at[1]:])
 		found, start = append(found, s), at[1]
 	}
 	return found

@@ -152,7 +152,8 @@ func (v provider) target(entry document, env environment) (target, warning strin
 	}
 	if target = cmp.Or(target, strings.TrimSpace(env[v.variable])); target != "" {
 		u, err := url.Parse(target)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+		if !isHTTP || u.User != nil || u.RawQuery != "" {
 			return "", fmt.Sprintf("calls to %s bypass the node: its URL must be http or https, without credentials and query", v.variable)
 		}
 	}

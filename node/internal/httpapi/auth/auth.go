@@ -131,7 +131,7 @@ func (g *Guard) grantOf(rt mux.Route, r *http.Request) (Role, *rejection) {
 	return Role{Access: mux.Open}, &rejection{reason: reasonInvalid, message: "the token is not valid"}
 }
 
-// check is admit for the token of a client's request.
+// check authorizes the token of a client's request.
 func (g *Guard) check(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
 	if !g.enabled() {
 		return r, nil

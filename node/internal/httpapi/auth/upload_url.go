@@ -69,7 +69,7 @@ func routeName(u *url.URL) string {
 	return name
 }
 
-// admitSigned is admitNamed for a URL with a signature, which it removes. The signature stands in for the token, and allows only
+// admitSigned authorizes a URL with a signature, which it removes. The signature stands in for the token, and allows only
 // the rest of its upload.
 func (g *Guard) admitSigned(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
 	var signature string
@@ -95,5 +95,6 @@ func (t *Tokens) signerOf(u *url.URL, signature string) (_ Role, valid bool) {
 	seconds, _, _ := strings.Cut(rest, ".")
 	expiry, _ := strconv.ParseInt(seconds, 10, 64) // a malformed one fails the comparison
 	hash, known := t.byID[id]
-	return t.roles[hash], known && time.Now().Unix() < expiry && hmac.Equal([]byte(signature), []byte(signatureOf(u, hash, expiry)))
+	current := known && time.Now().Unix() < expiry
+	return t.roles[hash], current && hmac.Equal([]byte(signature), []byte(signatureOf(u, hash, expiry)))
 }

@@ -191,7 +191,7 @@ func (l *Limit) slowed() {
 // may have another cause, such as one tenant's quota, and lowers the limit by only one.
 func (l *Limit) overloaded(inFlight int) {
 	switch base := l.baseValue(); {
-	case inFlight > l.Value() || inFlight == 1:
+	case inFlight > l.Value() || inFlight == 1: // the limit is already lower, or cannot be
 	case 2*inFlight <= base:
 		if l.probe == 0 {
 			l.base, l.last = base-1, finding{rejectedAt: inFlight}

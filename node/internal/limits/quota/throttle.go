@@ -153,7 +153,8 @@ func (o *throttle) drainTime(size, ahead float64, now time.Time) time.Duration {
 		return 0
 	}
 	pause, window := o.until.Sub(now), o.until.Sub(o.resumedAt)
-	if !o.whole || !o.stated || pause < minWindow/2 || window < minWindow || o.accepted < minWindowCalls {
+	sawWholeWindow := o.whole && o.stated
+	if !sawWholeWindow || pause < minWindow/2 || window < minWindow || o.accepted < minWindowCalls {
 		return pause
 	}
 	return ratemath.Add(pause, ratemath.Seconds(math.Floor(ahead/o.accepted)*window.Seconds()))

@@ -110,7 +110,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 		found, err = s.Store.Get(ctx, holder.ID)
 	}
 	switch {
-	case err == nil && (found.Job.Tentative(found.State) && !found.State.Phase().Ended() || found.Job.Voided(found.State)):
+	case err == nil && mayFreeKey(&found):
 		resp.Busy = true
 	case err == nil:
 		resp.Job = &foundJob{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
@@ -128,4 +128,10 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 	}
 	resp.Draining = s.Draining()
 	return resp, nil
+}
+
+// mayFreeKey reports whether a job may still be discarded, which frees its idempotency key.
+func mayFreeKey(s *job.Snapshot) bool {
+	undecided := s.Job.Tentative(s.State) && !s.State.Phase().Ended()
+	return undecided || s.Job.Voided(s.State)
 }

@@ -134,7 +134,7 @@ func (w *LinkWriter) reference(text string) string {
 	return rewritten
 }
 
-// resolve is reference for one base URL and the request to it. under reports whether the URL stays on the route.
+// resolve rewrites a reference for one base URL and the request to it. under reports whether the URL stays on the route.
 func (w *LinkWriter) resolve(text, baseURL, target string) (_ string, under bool) {
 	// The query and the fragment stay as they are, and so does the rest of a URI template.
 	head, tail := text, ""
