@@ -28,8 +28,8 @@ type events struct {
 	// The following fields are set at the end of the body.
 
 	flaw      flaw
-	excerpt   string // the start of a document with a flaw
 	onlyError bool   // the document starts with its error, so it is no stored object
+	excerpt   string // the start of a document with a flaw
 }
 
 // eventName is what the name of a server-sent event says about it.

@@ -42,7 +42,7 @@ type Reader struct {
 	OnOutput func(streamed bool)
 
 	body       io.ReadCloser
-	firstToken time.Time
+	firstToken int64 // Unix ns; a time.Time would put the Reader into the next size class
 }
 
 // NewReader wraps the body of a response. The other arguments are those of NewInspector.
@@ -62,8 +62,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 			r.OnOutput(streamed)
 		}
 	}
-	if r.firstToken.IsZero() && r.events.output && r.events.format != Document {
-		r.firstToken = time.Now()
+	if r.firstToken == 0 && r.events.output && r.events.format != Document {
+		r.firstToken = time.Now().UnixNano()
 		if r.OnFirstToken != nil {
 			r.OnFirstToken()
 		}
@@ -71,8 +71,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// FirstTokenAt returns when the first output of a stream was read, or the zero time.
-func (r *Reader) FirstTokenAt() time.Time { return r.firstToken }
+// FirstTokenAt returns when the first output of a stream was read, if there was one.
+func (r *Reader) FirstTokenAt() (time.Time, bool) {
+	return time.Unix(0, r.firstToken), r.firstToken != 0
+}
 
 // Close closes the body.
 func (r *Reader) Close() error {

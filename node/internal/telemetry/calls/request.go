@@ -31,8 +31,7 @@ func Measure(call *job.Call, body *llm.Reader, sentAt time.Time, runsModel bool)
 	cached, _ := body.CacheHits()
 	r := Request{Input: int64(reported.Input + body.CacheRead()), Output: int64(reported.Output), Whole: body.Whole()}
 	r.Cached = min(int64(cached), r.Input)
-	firstToken := body.FirstTokenAt()
-	streamed := !firstToken.IsZero()
+	firstToken, streamed := body.FirstTokenAt()
 	if streamed {
 		r.FirstToken = max(firstToken.Sub(sentAt), 1)
 	}
