@@ -16,7 +16,7 @@ import (
 
 // addIsolation builds the guard of the routes with isolate_users. It exists without such a route too, because a reload may add one.
 func (n *Node) addIsolation(p *parts) error {
-	records, _ := p.local.(store.OwnerRecords)
+	records, _ := p.local.(store.KeyValues)
 	table := owners.NewTable(records)
 	p.isolation = &isolation.Guard{Owners: table}
 	p.register(feature{

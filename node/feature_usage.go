@@ -19,7 +19,7 @@ const usageFlushTime = time.Second
 
 // addLedger opens the usage ledger.
 func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
-	records, _ := p.local.(store.UsageRecords)
+	records, _ := p.local.(store.KeyValues)
 	if p.ledger, err = usage.Open(ctx, records, n.deps.Logger, time.Now()); err != nil {
 		return fmt.Errorf("read usage: %w", err)
 	}

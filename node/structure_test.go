@@ -33,7 +33,7 @@ var layers = [][]string{
 	{"redirect"},
 	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
 		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery",
-		"node/internal/issuers", "node/internal/waitreason",
+		"node/internal/issuers", "node/internal/waitreason", "node/internal/peers/exchange",
 		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath"},
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
 	{"node/internal/placement", "node/internal/promptcache", "node/internal/refusals", "node/internal/stall", "node/internal/oldnodes",

@@ -196,8 +196,8 @@ type Finish struct {
 	// ReplaceJob stores Job in place of the inserted job, to add a payload that was withheld or to remove the credentials of a batch.
 	// If a store ignores it, the job cannot be redriven, or the credentials stay.
 	ReplaceJob bool
-	// Owners are written with the job by a store that implements OwnerRecords.
-	Owners []OwnerRecord
+	// Pairs are written with the job by a store that implements KeyValues.
+	Pairs []Pair
 }
 
 // Lanes gives access to the tenant queues and the retry schedule. Entries become visible in sequence-number order across all

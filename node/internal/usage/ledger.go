@@ -21,7 +21,7 @@ func firstKept(now time.Time) Day { return DayOf(now) - retentionDays + 1 }
 
 // Ledger holds a node's copy of the cluster's usage. It is safe for concurrent use.
 type Ledger struct {
-	store   store.UsageRecords // nil if all rows stay in memory
+	store   store.KeyValues // nil if all rows stay in memory
 	corrupt *alarm.Alarm
 	failed  *alarm.Alarm
 
@@ -33,7 +33,7 @@ type Ledger struct {
 }
 
 // Open reads the version vectors and today's rows from s, which may be nil.
-func Open(ctx context.Context, s store.UsageRecords, logger *slog.Logger, now time.Time) (*Ledger, error) {
+func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.Time) (*Ledger, error) {
 	l := &Ledger{
 		store: s, days: map[Day]*table{},
 		corrupt: alarm.New(logger, "usage record is unreadable"), failed: alarm.New(logger, "usage not saved; it stays in memory"),

@@ -24,7 +24,7 @@ var (
 	oneCall = Counts{Calls: 1, InputTokens: 7, CachedTokens: 2, OutputTokens: 3}
 )
 
-// memoryStore is a store.UsageRecords whose writes fail with err.
+// memoryStore is a store.KeyValues whose writes fail with err.
 type memoryStore struct {
 	records map[string][]byte
 	err     error
@@ -33,18 +33,25 @@ type memoryStore struct {
 
 func newStore() *memoryStore { return &memoryStore{records: map[string][]byte{}} }
 
-func (s *memoryStore) WriteUsage(_ context.Context, records map[string][]byte) error {
-	if s.writes++; s.err == nil {
-		maps.Copy(s.records, records)
-		maps.DeleteFunc(s.records, func(_ string, value []byte) bool { return value == nil })
+func (s *memoryStore) WritePairs(_ context.Context, pairs []store.Pair) error {
+	if s.writes++; s.err != nil {
+		return s.err
 	}
-	return s.err
+	for _, p := range pairs {
+		if s.records[string(p.Key)] = p.Value; p.Value == nil {
+			delete(s.records, string(p.Key))
+		}
+	}
+	return nil
 }
 
-func (s *memoryStore) ReadUsage(_ context.Context, prefix string) (map[string][]byte, error) {
-	found := maps.Clone(s.records)
-	maps.DeleteFunc(found, func(key string, _ []byte) bool { return !strings.HasPrefix(key, prefix) })
-	return found, nil
+func (s *memoryStore) ReadPairs(_ context.Context, from, to []byte, _ int) (pairs []store.Pair, _ error) {
+	for key, value := range s.records {
+		if string(from) <= key && key < string(to) {
+			pairs = append(pairs, store.Pair{Key: []byte(key), Value: value})
+		}
+	}
+	return pairs, nil
 }
 
 func must(t *testing.T, err error) {
@@ -54,7 +61,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, s store.UsageRecords, now time.Time) *Ledger {
+func open(t *testing.T, s store.KeyValues, now time.Time) *Ledger {
 	t.Helper()
 	l, err := Open(t.Context(), s, slog.New(slog.DiscardHandler), now)
 	must(t, err)
@@ -210,7 +217,7 @@ func TestFirstRecordFormatOpensBesideDamagedRecords(t *testing.T) {
 		"\x04\xa9\x01\x01\x02\x02\x03\x03\x04\x04\x05\x05\x06\x06\x07\x07\x08\x08\x09\x09"
 	for _, versions := range []string{"\xa1\x05\x02", "\xff"} {
 		s := &memoryStore{records: map[string][]byte{
-			"v/2026-01-31": []byte(versions), "r/2026-01-31/5/1": []byte(stored), "r/2026-01-31/6/1": {0xff},
+			"uv/2026-01-31": []byte(versions), "ur/2026-01-31/5/1": []byte(stored), "ur/2026-01-31/6/1": {0xff},
 		}}
 		l := open(t, s, noon.Add(day))
 		got, err := l.Totals(t.Context(), DayOf(noon), Key{})

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // saveInterval bounds the usage that a crash loses.
@@ -18,25 +20,30 @@ const saveInterval = 2 * time.Second
 
 // The store has two kinds of record, both in CBOR. Every later release must read them.
 //
-//	v/DAY                  the day's vector
-//	r/DAY/WRITER/CREATED   a row, with its ID in hexadecimal
-const vectorPrefix = "v/"
+//	uv/DAY                  the day's vector
+//	ur/DAY/WRITER/CREATED   a row, with its ID in hexadecimal
+const vectorPrefix = "uv/"
 
-func vectorKey(day Day) string { return vectorPrefix + day.String() }
+func vectorKey(day Day) []byte { return []byte(vectorPrefix + day.String()) }
 
-func rowPrefix(day Day) string { return "r/" + day.String() + "/" }
+func rowPrefix(day Day) string { return "ur/" + day.String() + "/" }
+
+// read returns all records with a prefix.
+func (l *Ledger) read(ctx context.Context, prefix string) ([]store.Pair, error) {
+	return l.store.ReadPairs(ctx, []byte(prefix), []byte(prefix+"\xff"), math.MaxInt)
+}
 
 // load fills a new ledger.
 func (l *Ledger) load(ctx context.Context, today Day) error {
-	records, err := l.store.ReadUsage(ctx, vectorPrefix)
+	records, err := l.read(ctx, vectorPrefix)
 	if err != nil {
 		return err
 	}
-	for key, value := range records {
-		day, err := ParseDay(strings.TrimPrefix(key, vectorPrefix))
+	for _, record := range records {
+		day, err := ParseDay(strings.TrimPrefix(string(record.Key), vectorPrefix))
 		versions := vector{}
-		if err = errors.Join(err, cbor.Unmarshal(value, &versions)); err != nil {
-			l.corrupt.Raise(ctx, err, "key", key)
+		if err = errors.Join(err, cbor.Unmarshal(record.Value, &versions)); err != nil {
+			l.corrupt.Raise(ctx, err, "key", string(record.Key))
 		} else if day < today {
 			l.days[day] = newTable(versions)
 			continue
@@ -61,12 +68,12 @@ func (l *Ledger) loadRows(ctx context.Context, day Day) error {
 
 // readRows returns the stored rows of a day. It logs and skips those that are unreadable.
 func (l *Ledger) readRows(ctx context.Context, day Day) ([]*row, error) {
-	records, err := l.store.ReadUsage(ctx, rowPrefix(day))
+	records, err := l.read(ctx, rowPrefix(day))
 	rows := make([]*row, 0, len(records))
-	for key, value := range records {
+	for _, record := range records {
 		r := new(row)
-		if err := cbor.Unmarshal(value, r); err != nil {
-			l.corrupt.Raise(ctx, err, "key", key)
+		if err := cbor.Unmarshal(record.Value, r); err != nil {
+			l.corrupt.Raise(ctx, err, "key", string(record.Key))
 			continue
 		}
 		rows = append(rows, r)
@@ -139,12 +146,13 @@ func (l *Ledger) sweep(now time.Time) (changed []unsavedDay, expired []Day) {
 }
 
 func (l *Ledger) write(ctx context.Context, c unsavedDay) error {
-	records := map[string][]byte{vectorKey(c.day): encode(c.versions)}
+	records := []store.Pair{{Key: vectorKey(c.day), Value: encode(c.versions)}}
 	prefix := rowPrefix(c.day)
 	for _, r := range c.rows {
-		records[fmt.Sprintf("%s%x/%x", prefix, r.ID.Writer, r.ID.Created)] = encode(r)
+		key := fmt.Appendf(nil, "%s%x/%x", prefix, r.ID.Writer, r.ID.Created)
+		records = append(records, store.Pair{Key: key, Value: encode(r)})
 	}
-	if err := l.store.WriteUsage(ctx, records); err != nil {
+	if err := l.store.WritePairs(ctx, records); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -155,15 +163,15 @@ func (l *Ledger) write(ctx context.Context, c unsavedDay) error {
 
 func (l *Ledger) expire(ctx context.Context, day Day) error {
 	if l.store != nil {
-		records, err := l.store.ReadUsage(ctx, rowPrefix(day))
+		records, err := l.read(ctx, rowPrefix(day))
 		if err != nil {
 			return err
 		}
-		deletions := map[string][]byte{vectorKey(day): nil}
-		for key := range records {
-			deletions[key] = nil
+		deletions := []store.Pair{{Key: vectorKey(day)}}
+		for _, record := range records {
+			deletions = append(deletions, store.Pair{Key: record.Key})
 		}
-		if err := l.store.WriteUsage(ctx, deletions); err != nil {
+		if err := l.store.WritePairs(ctx, deletions); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ const (
 	kindState    byte = 's' // id -> state; absent until an attempt has ended
 	kindDeadline byte = 't' // ms, id -> nothing
 	kindUser     byte = 'u' // user hash, id -> nothing
-	kindUsage    byte = 'U' // key of a usage record -> its value
+	kindPair     byte = 'V' // key of a store.Pair -> its value
 	kindWebhook  byte = 'w' // id -> pending webhook delivery; absent until its first attempt
 	kindExpiry   byte = 'x' // expiry ms, id -> final state of the webhook delivery
 )

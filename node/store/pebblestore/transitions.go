@@ -145,7 +145,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		if err := s.dequeueJob(c, f, open, isOpen); err != nil {
 			return nil, err
 		}
-		c.setOwners(f.Owners)
+		c.setPairs(f.Pairs)
 		err := s.setFinalState(c, f, lane)
 		if f.ReplaceJob || open.unwritten != nil {
 			err = errors.Join(err, s.setJob(c, f.Job, 0))

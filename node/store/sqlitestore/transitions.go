@@ -87,7 +87,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 				return err
 			}
 		}
-		if err := db.setOwners(f.Owners); err != nil {
+		if err := db.setPairs(f.Pairs); err != nil {
 			return err
 		}
 		if ledgered {

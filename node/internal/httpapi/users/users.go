@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/usage"
 )
@@ -48,7 +49,7 @@ type Service struct {
 	Table    func() routing.Table
 	Activity func(ctx context.Context, target string) []userlimit.Activity
 	Ledger   *usage.Ledger
-	Peers    usage.Peers // nil without a cluster
+	Peers    exchange.Peers // nil without a cluster
 }
 
 // Routes returns GET /users and the route through which it asks other members.

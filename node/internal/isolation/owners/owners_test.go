@@ -27,10 +27,10 @@ type disk struct {
 func newDisk() *disk { return &disk{values: map[string][]byte{}} }
 
 func (d *disk) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
-	return job.Entry{}, d.WriteOwners(ctx, f.Owners)
+	return job.Entry{}, d.WritePairs(ctx, f.Pairs)
 }
 
-func (d *disk) WriteOwners(_ context.Context, records []store.OwnerRecord) error {
+func (d *disk) WritePairs(_ context.Context, records []store.Pair) error {
 	if d.err != nil {
 		return d.err
 	}
@@ -43,10 +43,10 @@ func (d *disk) WriteOwners(_ context.Context, records []store.OwnerRecord) error
 	return nil
 }
 
-func (d *disk) ReadOwners(_ context.Context, from []byte, limit int) (records []store.OwnerRecord, _ error) {
+func (d *disk) ReadPairs(_ context.Context, from, _ []byte, limit int) (records []store.Pair, _ error) {
 	start, _ := slices.BinarySearch(d.keys, string(from))
 	for _, key := range d.keys[start:min(start+limit, len(d.keys))] {
-		records = append(records, store.OwnerRecord{Key: []byte(key), Value: d.values[key]})
+		records = append(records, store.Pair{Key: []byte(key), Value: d.values[key]})
 	}
 	return records, nil
 }

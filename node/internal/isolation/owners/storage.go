@@ -29,7 +29,7 @@ type finisher struct {
 // Finish implements store.Transitions.
 func (s finisher) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	records := s.table.take(f.Job)
-	f.Owners = records.encode()
+	f.Pairs = records.encode()
 	entry, err := s.Store.Finish(ctx, f)
 	if err == nil && records != nil {
 		s.table.markSaved(records)
@@ -71,7 +71,7 @@ func (t *Table) write(ctx context.Context, records Records) error {
 	if len(records) == 0 || t.store == nil {
 		return nil
 	}
-	err := t.store.WriteOwners(ctx, records.encode())
+	err := t.store.WritePairs(ctx, records.encode())
 	if err == nil {
 		t.markSaved(records)
 	}
@@ -109,14 +109,14 @@ func (t *Table) expire(ctx context.Context, now time.Time) error {
 	t.mu.Unlock()
 	for from := firstKey(); from != nil; {
 		records, next, err := t.read(ctx, from, pageSize)
-		var deletions []store.OwnerRecord
+		var deletions []store.Pair
 		for k, r := range records {
 			if r.expired(now) {
-				deletions = append(deletions, store.OwnerRecord{Key: k[:]})
+				deletions = append(deletions, store.Pair{Key: k.stored()})
 			}
 		}
 		if err == nil && deletions != nil {
-			err = t.store.WriteOwners(ctx, deletions)
+			err = t.store.WritePairs(ctx, deletions)
 		}
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -30,6 +31,11 @@ func KeyOf(parts ...string) Key {
 	return Key(sum[:16])
 }
 
+// keyPrefix starts this package's keys in the store.
+const keyPrefix = 'o'
+
+func (k Key) stored() []byte { return append([]byte{keyPrefix}, k[:]...) }
+
 // Record is the owner of an object. The store has its fields in big-endian form, which every later release must read.
 type Record struct {
 	User Key `cbor:"1,keyasint"`
@@ -43,27 +49,27 @@ func (r Record) expired(now time.Time) bool { return r.Expires != 0 && r.Expires
 // Records holds records by their objects.
 type Records map[Key]Record
 
-func (records Records) encode() (encoded []store.OwnerRecord) {
+func (records Records) encode() (encoded []store.Pair) {
 	for k, r := range records {
 		value, _ := binary.Append(nil, binary.BigEndian, r) // a Record has a fixed size
-		encoded = append(encoded, store.OwnerRecord{Key: k[:], Value: value})
+		encoded = append(encoded, store.Pair{Key: k.stored(), Value: value})
 	}
 	return encoded
 }
 
 // Table holds the records of one node. It is safe for concurrent use.
 type Table struct {
-	store store.OwnerRecords // nil if the store cannot keep records
+	store store.KeyValues // nil if the store cannot keep records
 
 	mu      sync.Mutex // guards the following fields, and the values of peers
 	unsaved Records
 	ofJob   map[job.ID][]Key // the unsaved records that each job has made
-	peers   map[string]*peer
+	peers   iter.Seq[*peer]
 }
 
 // NewTable returns a Table. s may be nil.
-func NewTable(s store.OwnerRecords) *Table {
-	return &Table{store: s, unsaved: Records{}, ofJob: map[job.ID][]Key{}, peers: map[string]*peer{}}
+func NewTable(s store.KeyValues) *Table {
+	return &Table{store: s, unsaved: Records{}, ofJob: map[job.ID][]Key{}, peers: slices.Values([]*peer{})}
 }
 
 // Set adds the record of an object that a job has found. It does no I/O.
@@ -74,7 +80,7 @@ func (t *Table) Set(id job.ID, object Key, r Record) {
 	if t.store != nil {
 		t.ofJob[id] = append(t.ofJob[id], object)
 	}
-	for _, p := range t.peers {
+	for p := range t.peers {
 		p.add(object, r)
 	}
 }
@@ -87,7 +93,7 @@ func (t *Table) Get(ctx context.Context, objects ...Key) (Records, error) {
 		r, ok := t.unsaved[k]
 		t.mu.Unlock()
 		if !ok {
-			stored, _, err := t.read(ctx, k[:], 1)
+			stored, _, err := t.read(ctx, k.stored(), 1)
 			if err != nil {
 				return nil, err
 			}
@@ -101,7 +107,7 @@ func (t *Table) Get(ctx context.Context, objects ...Key) (Records, error) {
 }
 
 // firstKey returns the start of the first page.
-func firstKey() []byte { return []byte{0} }
+func firstKey() []byte { return []byte{keyPrefix} }
 
 // read returns a page of the stored records, and the start of the next page or nil. The object of a damaged record has no owner.
 func (t *Table) read(ctx context.Context, from []byte, limit int) (_ Records, next []byte, _ error) {
@@ -109,11 +115,11 @@ func (t *Table) read(ctx context.Context, from []byte, limit int) (_ Records, ne
 	if t.store == nil {
 		return records, nil, nil
 	}
-	page, err := t.store.ReadOwners(ctx, from, limit)
+	page, err := t.store.ReadPairs(ctx, from, []byte{keyPrefix + 1}, limit)
 	for _, stored := range page {
 		var r Record
-		if _, err := binary.Decode(stored.Value, binary.BigEndian, &r); err == nil && len(stored.Key) == len(Key{}) {
-			records[Key(stored.Key)] = r
+		if _, err := binary.Decode(stored.Value, binary.BigEndian, &r); err == nil && len(stored.Key) == 1+len(Key{}) {
+			records[Key(stored.Key[1:])] = r
 		}
 	}
 	if len(page) == limit {

@@ -2,14 +2,12 @@ package pauses
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 )
 
 // Path is where a node serves its peers' exchanges.
@@ -20,27 +18,19 @@ const (
 	// exchangeTimeout is the longest wait for a peer, and for the member list when the node starts.
 	exchangeTimeout = time.Second
 	readyInterval   = 10 * time.Millisecond
-	maxMessageBytes = 1 << 20
 )
 
 // Peers is the node's cluster.
 type Peers interface {
+	exchange.Peers
 	Ready() error
-	PeerIDs() []string
-	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 }
 
 // message is the request and the response of an exchange.
 type message struct {
-	Records records `json:"records"`
+	Records records `cbor:"1,keyasint"`
 	// InFlight counts the responder's requests at each paused backend.
-	InFlight map[string]int `json:"in_flight,omitempty"`
-}
-
-// report is the outcome of the latest exchange with a peer.
-type report struct {
-	inFlight map[string]int
-	missing  bool
+	InFlight map[string]int `cbor:"2,keyasint,omitempty"`
 }
 
 // Run keeps the peers and the store up to date until ctx ends.
@@ -90,45 +80,29 @@ func (s *Service) exchange(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	sent, ids := s.current(), s.cfg.Peers.PeerIDs()
-	body, _ := json.Marshal(message{Records: sent}) // these types always encode
-	reports := make([]report, len(ids))
-	var asking sync.WaitGroup
-	for i, id := range ids {
-		asking.Go(func() { reports[i] = s.ask(ctx, id, body) })
-	}
-	asking.Wait()
+	sent := s.current()
+	responses, missing := exchange.AskAll(s.cfg.Peers, func(id string) (message, error) {
+		response, err := exchange.Send(ctx, s.cfg.Peers, id, Path, message{Records: sent})
+		if err == nil {
+			s.merge(response.Records)
+		}
+		return response, err
+	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reported, s.reports = sent, make(map[string]report, len(ids))
-	for i, id := range ids {
-		s.reports[id] = reports[i]
-	}
-}
-
-func (s *Service) ask(ctx context.Context, id string, body []byte) report {
-	var resp message
-	data, err := s.cfg.Peers.Post(ctx, id, Path, body)
-	if err != nil || json.Unmarshal(data, &resp) != nil {
-		return report{missing: true}
-	}
-	s.merge(resp.Records)
-	return report{inFlight: resp.InFlight}
+	s.reported, s.reports, s.missing = sent, responses, missing
 }
 
 // ServeHTTP responds to a peer's exchange.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var req message
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMessageBytes)).Decode(&req); err != nil {
-		httpjson.Error(w, http.StatusBadRequest, "invalid pauses: "+err.Error())
-		return
-	}
-	s.merge(req.Records)
-	resp := message{Records: s.current(), InFlight: make(map[string]int)}
-	for _, b := range s.cfg.Pools.Members() {
-		if resp.Records.paused(b) {
-			resp.InFlight[b.key()] = b.InFlight
+	exchange.Serve(w, r, func(request message) (message, error) {
+		s.merge(request.Records)
+		response := message{Records: s.current(), InFlight: make(map[string]int)}
+		for _, b := range s.cfg.Pools.Members() {
+			if response.Records.paused(b) {
+				response.InFlight[b.key()] = b.InFlight
+			}
 		}
-	}
-	httpjson.Write(w, http.StatusOK, resp)
+		return response, nil
+	})
 }

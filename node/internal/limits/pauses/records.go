@@ -66,8 +66,8 @@ func (b Backend) keyByAddress(address string) string {
 
 // record is a pause or a resume.
 type record struct {
-	Paused bool  `json:"paused"`
-	At     int64 `json:"at"` // Unix ms
+	Paused bool  `cbor:"1,keyasint"`
+	At     int64 `cbor:"2,keyasint"` // Unix ms
 }
 
 // later returns the record that wins. A pause wins a tie.

@@ -39,9 +39,10 @@ type Service struct {
 
 	mu       sync.Mutex // guards the fields below; lock it before the registry
 	records  records
-	joining  bool              // the node has not asked its peers yet
-	reports  map[string]report // by peer
-	reported records           // what the peers had when they gave those reports
+	joining  bool               // the node has not asked its peers yet
+	reports  map[string]message // the latest response of each peer
+	missing  []string           // the peers without one
+	reported records            // what the peers had when they gave those reports
 }
 
 // Load returns a Service that has applied the stored pauses. In a cluster, no backend gets a request until Run has asked the peers.
@@ -177,12 +178,9 @@ func (s *Service) status(include func(Backend) bool) (status Status) {
 			status.Backends = append(status.Backends, s.view(b))
 		}
 	}
-	for id, r := range s.reports {
-		if r.missing && status.Backends != nil {
-			status.MissingNodes = append(status.MissingNodes, id)
-		}
+	if status.Backends != nil {
+		status.MissingNodes = s.missing
 	}
-	slices.Sort(status.MissingNodes)
 	return status
 }
 
@@ -193,7 +191,7 @@ func (s *Service) view(b Backend) View {
 		return v
 	}
 	for _, r := range s.reports {
-		v.InFlight += r.inFlight[b.key()]
+		v.InFlight += r.InFlight[b.key()]
 	}
 	counted := s.cfg.Peers == nil || s.reported.latest(b) == s.records.latest(b)
 	v.State = "draining"
