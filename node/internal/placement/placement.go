@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -72,8 +73,8 @@ type Call struct {
 	// Hold is positive if the latest Reserve has held the call, for the prompt cache or because it cannot use the backends that have
 	// room. Other calls may pass it for that long.
 	Hold time.Duration
-	// Paused is set if the latest Reserve has found only backends that an operator has paused.
-	Paused bool
+	// Outage is set if the latest Reserve that failed has found only backends that are paused or down.
+	Outage waitreason.Reason
 
 	pools    Pools
 	reserved Reservation
@@ -154,8 +155,8 @@ func (c *Call) DrainTime(d quota.Demand, ahead float64) time.Duration {
 	return c.pools.DrainTime(c, d, ahead)
 }
 
-// AwaitsResume returns Paused.
-func (c *Call) AwaitsResume() bool { return c.Paused }
+// OutageReason returns Outage.
+func (c *Call) OutageReason() waitreason.Reason { return c.Outage }
 
 // Blocked reports whether no backend can start the call now. It returns false if c is nil.
 func (c *Call) Blocked() bool { return c != nil && !c.pools.CanStart(c) }

@@ -26,12 +26,11 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 	r.learnModels(&e.pool, call.Model, nil, now)
 	want, c := choiceOf(call), e.conditions(share, now)
 	o := e.options(want, overtakes, &c)
-	call.Paused = allPaused(o.candidates)
 	o.mayHold = !overtakes
 	if l := e.take(r, want, &o, &c); l != nil {
 		return l, 0
 	}
-	e.blocked = true
+	e.blocked, call.Outage = true, outageOf(o.candidates)
 	if call.Hold = o.hold; o.hold > 0 {
 		return nil, 0
 	}

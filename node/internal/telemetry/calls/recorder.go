@@ -136,6 +136,9 @@ func logAttrs(j *job.Job, key usage.Key, end *job.End, last *Request) []slog.Att
 		slog.Int64("wait_ms", waitOf(j, end).Milliseconds()), slog.Int64("duration_ms", end.At-j.CreatedAt),
 		slog.Int64("input_tokens", last.Input), slog.Int64("cached_tokens", last.Cached), slog.Int64("output_tokens", last.Output),
 	}
+	if reason := attempt.WaitReason.String(); reason != "" {
+		attrs = append(attrs, slog.String("wait_reason", reason))
+	}
 	if last.FirstToken > 0 {
 		attrs = append(attrs, slog.Int64("first_token_ms", last.FirstToken.Milliseconds()))
 	}
