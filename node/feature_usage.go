@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -37,8 +36,7 @@ func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
 func (n *Node) addUsageReport(p *parts) error {
 	reporter := &usage.Reporter{Ledger: p.ledger}
 	f := feature{name: "usage report", routes: []mux.Route{{
-		Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, Handler: reporter,
-		AdminIf: func(r *http.Request) bool { return r.URL.Query().Get("user_id") == "" },
+		Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: reporter,
 	}}}
 	if p.cluster != nil {
 		syncer := usage.NewSyncer(p.ledger, p.cluster, n.hasRoutes)

@@ -37,11 +37,11 @@ func Routes(c Config) []mux.Route {
 	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: alarm.New(c.Logger, "request failed")}
 	h.redriving = make(chan struct{}, 1)
 	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveByFilter)
-	redrive.AdminIf = listsAllUsers
+	redrive.AdminIf = mux.ListsAllUsers
 	cancel := h.forUsers("POST /jobs/cancel", mux.UserInHandler, h.cancelByFilter)
-	cancel.AdminIf = listsAllUsers
+	cancel.AdminIf = mux.ListsAllUsers
 	list := h.forUsers("GET /jobs", mux.UserParam, h.list)
-	list.AdminIf = listsAllUsers
+	list.AdminIf = mux.ListsAllUsers
 	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
 	proxy.Browser = mux.Relay
 	ready := h.declare("GET /ready", mux.Open, h.ready)
@@ -94,7 +94,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		named := h.forUsers(routing.Prefix, mux.UserHeader, h.via)
 		named.BackendAuth, named.RawPath, named.SDKErrors, named.Browser = true, true, true, mux.Relay
 		stats := h.forUsers("GET /routes", mux.UserParam, h.listRoutes)
-		stats.AdminIf = listsAllUsers
+		stats.AdminIf = mux.ListsAllUsers
 		all = append(all, named, h.missingRoute(), stats)
 	}
 	if h.Via != nil && h.Regions != nil {
@@ -139,6 +139,3 @@ func (h *handler) forUsers(pattern string, scope mux.UserScope, serve endpoint) 
 func (h *handler) aboutJob(pattern string, seek func(lookup, http.ResponseWriter, *http.Request) int) mux.Route {
 	return h.forUsers(pattern, mux.UserInHandler, h.onlyOwnJob(h.withSecondLookup(seek)))
 }
-
-// listsAllUsers reports whether a request that selects jobs by a filter is not restricted to one user.
-func listsAllUsers(r *http.Request) bool { return r.URL.Query().Get("user_id") == "" }

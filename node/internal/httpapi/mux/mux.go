@@ -86,6 +86,9 @@ type Route struct {
 	Handler http.Handler
 }
 
+// ListsAllUsers is the Route.AdminIf of a route that shows all users unless its parameter user_id names one.
+func ListsAllUsers(r *http.Request) bool { return r.URL.Query().Get("user_id") == "" }
+
 // New returns a handler that serves routes. Like http.ServeMux.Handle, New panics if two patterns conflict.
 func New(routes []Route) http.Handler {
 	m := http.NewServeMux()

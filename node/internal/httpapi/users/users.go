@@ -8,10 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -22,7 +19,7 @@ import (
 )
 
 const (
-	peerPath    = "/cluster/users"
+	peerPath    = "/internal/cluster/users"
 	peerTimeout = time.Second
 )
 
@@ -54,7 +51,9 @@ type Service struct {
 
 // Routes returns GET /users and the route through which it asks other members.
 func (s *Service) Routes() []mux.Route {
-	routes := []mux.Route{{Pattern: "GET /users", Access: mux.API, User: mux.UserParam, Handler: http.HandlerFunc(s.serveReport)}}
+	routes := []mux.Route{{
+		Pattern: "GET /users", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: http.HandlerFunc(s.serveReport),
+	}}
 	if s.Peers != nil {
 		routes = append(routes, mux.Route{Pattern: "POST " + peerPath, Access: mux.Peer, Handler: http.HandlerFunc(s.servePeer)})
 	}
@@ -62,8 +61,8 @@ func (s *Service) Routes() []mux.Route {
 }
 
 func (s *Service) servePeer(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Type", "application/cbor")
-	_ = cbor.NewEncoder(w).Encode(s.local(r.Context())) // the peer reports this node as missing
+	local := s.local(r.Context())
+	exchange.Serve(w, r, func([]userlimit.Activity) ([]userlimit.Activity, error) { return local, nil })
 }
 
 func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
@@ -151,20 +150,8 @@ func (s *Service) askPeers(ctx context.Context) (_ []userlimit.Activity, missing
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	ids := slices.Sorted(slices.Values(s.Peers.PeerIDs()))
-	responses, failed := make([][]userlimit.Activity, len(ids)), make([]bool, len(ids))
-	var asking sync.WaitGroup
-	for i, id := range ids {
-		asking.Go(func() {
-			body, err := s.Peers.Post(ctx, id, peerPath, nil)
-			failed[i] = err != nil || cbor.Unmarshal(body, &responses[i]) != nil
-		})
-	}
-	asking.Wait()
-	for i, id := range ids {
-		if failed[i] {
-			missing = append(missing, id)
-		}
-	}
-	return slices.Concat(responses...), missing
+	responses, failed := exchange.AskAll(s.Peers, func(id string) ([]userlimit.Activity, error) {
+		return exchange.Send[[]userlimit.Activity](ctx, s.Peers, id, peerPath, nil)
+	})
+	return slices.Concat(slices.Collect(maps.Values(responses))...), append(missing, failed...)
 }

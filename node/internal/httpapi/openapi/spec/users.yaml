@@ -5,7 +5,7 @@ paths:
       operationId: listUsers
       tags: [proxy]
       summary: List each user's calls, tokens and limits on each route
-      description: Covers the whole cluster. A user token sees only its own user.
+      description: Covers the whole cluster. Without `user_id`, an admin token is required. A user token sees only its own user.
       parameters:
         - {name: user_id, in: query, schema: {type: string}, description: Only this user.}
         - {name: route, in: query, schema: {type: string}, description: Only this route.}
