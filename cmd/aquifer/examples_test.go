@@ -22,6 +22,7 @@ import (
 // examplePages are the documents whose examples need only one node.
 var examplePages = []string{
 	"README.md",
+	"docs/guides/inference.md",
 	"docs/guides/jobs.md",
 	"docs/guides/pace.md",
 	"docs/guides/pools.md",
@@ -360,7 +361,7 @@ func (r *reader) configure(b block) {
 		r.t.Fatal(err)
 	}
 	cmd := exec.CommandContext(r.t.Context(), "aquifer", "config")
-	cmd.Env = append(cmd.Environ(), fmt.Sprintf("CONFIG_PATH=%s", path))
+	cmd.Env = append(cmd.Environ(), fmt.Sprintf("CONFIG_PATH=%s", path), "OPENAI_KEY=example-api-key")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		r.t.Errorf("line %d: %v: %s", b.line, err, out)
 	}
