@@ -27,13 +27,28 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the commands into ./bin.
 	go build -o bin/ ./cmd/...
+
+# The site's search needs this shim when it is opened from a disk. Without a copy, each page would load it from a CDN.
+SEARCH_SHIM_VERSION := 1.0.4
+SEARCH_SHIM := .tools/iframe-worker-$(SEARCH_SHIM_VERSION).tgz
+
+$(SEARCH_SHIM):
+	mkdir -p .tools
+	npm pack --loglevel=error --pack-destination .tools iframe-worker@$(SEARCH_SHIM_VERSION)
+
+docs: $(SEARCH_SHIM) ## Build the manual's site into .tools/docs/site, and fail on a broken link or anchor; needs Python 3.11 and npm.
+	.ci/venv .tools/docs-venv .ci/site/requirements.txt
+	.tools/docs-venv/bin/python .ci/site/build.py
+	mkdir .tools/docs/site/iframe-worker
+	tar -xzf $(SEARCH_SHIM) -C .tools/docs/site/iframe-worker --strip-components 1 package/LICENSE package/shim/index.js
+	@echo "Open .tools/docs/site/index.html"
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
@@ -115,7 +130,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
+	$(MAKE) -j1 lint docs compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
