@@ -48,7 +48,7 @@ func (n *Node) addBackendsNeeded(p *parts) error {
 
 // addBackendPauses registers the pauses of backends. It must be added after the cluster.
 func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
-	cfg := pauses.Config{Pools: p.pools, Store: p.store, Logger: n.deps.Logger}
+	cfg := pauses.Config{Pools: p.pools, Hosts: p.targets, Store: p.store, Logger: n.deps.Logger}
 	if p.cluster != nil {
 		cfg.Peers = p.cluster
 	}

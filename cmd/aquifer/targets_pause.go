@@ -73,7 +73,8 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 // drainProgress returns the requests that are now in flight at the targets and backends of a pause.
 func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err error) {
 	for _, t := range now.Targets {
-		if len(paused.Targets) > 0 && t.Host == paused.Targets[0].Host {
+		countedAsRoute := slices.ContainsFunc(paused.Backends, func(b client.BackendState) bool { return b.PoolID == t.Host })
+		if len(paused.Targets) > 0 && t.Host == paused.Targets[0].Host && !countedAsRoute {
 			inFlight += t.InFlight
 		}
 	}
@@ -107,7 +108,7 @@ func (*pauseCommand) examples() string {
   aquifer targets pause 10.0.0.7:8000
 
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
-A route's name wins over a backend's. A backend is paused on every node, and a host or a route only on
+A route's name wins over a backend's. A backend or a route is paused on every node, and a host only on
 the node at --server. A pause survives restarts. With tokens, it needs an admin token.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
 `

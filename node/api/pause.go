@@ -44,15 +44,16 @@ func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Se
 	}
 	knownHost := err == nil && len(h.Targets.Target(host)) > 0
 	if route := h.Via.Routes()[name]; route != nil {
-		if !knownHost {
-			host = job.Lane{Target: route.Target()}.Host()
+		routeHost := job.Lane{Target: route.Target()}.Host()
+		if knownHost && host != routeHost {
+			return host, backends, nil
 		}
-		return host, backends, nil
+		return routeHost, h.Pauses.SelectRoute(routeHost), nil
 	}
 	backends = h.Pauses.Select("", name)
 	alsoHost := knownHost || backends.ByAddress && err == nil // jobs may go to it without a route
 	if backends.Empty() || alsoHost {
-		return host, backends, err
+		return host, h.Pauses.WithPausedRoute(backends, host), err
 	}
 	return "", backends, nil
 }
@@ -63,7 +64,7 @@ func (h *handler) resolveInRoute(routeName, name string) (host string, backends 
 	case route == nil:
 		return "", backends, fault.New(fault.Invalid, "route must be the name of a route, got %.64q", routeName)
 	case name == job.Lane{Target: route.Target()}.Host():
-		return name, backends, nil
+		return name, h.Pauses.SelectRoute(name), nil
 	case route.Pool != "":
 		backends = h.Pauses.Select(route.Pool, name)
 	}

@@ -108,3 +108,29 @@ func TestRouteNameWinsOverBackendName(t *testing.T) {
 		}
 	}, listing(node.Backend{Name: "api", URL: "http://target.test"}))
 }
+
+func TestRouteIsPausedOnEveryNode(t *testing.T) {
+	runCluster(t, "gossip", 2, func(t *testing.T, r *testCluster) {
+		a := r.startModelServer("a.test", 5*time.Second, nil)
+		time.Sleep(10 * time.Second)
+		r.node = r.nodes[1]
+		if servedBy(t, r.startChats(1, "m")) == r.node.Name {
+			r.node = r.nodes[0]
+		}
+		calls := r.startChats(1, "m")
+		time.Sleep(time.Second)
+		if got := setPaused(t, r.node, "api", true).Backends; len(got) != 1 || got[0].State != "draining" || got[0].InFlight != 1 {
+			t.Errorf("got %+v, want the owner's call in flight", got)
+		}
+		before := a.served.Load()
+		calls = append(calls, r.startChats(2, "m")...)
+		time.Sleep(10 * time.Second)
+		if sent := a.served.Load() - before; sent != 0 {
+			t.Errorf("the paused route sent %d calls", sent)
+		}
+		setPaused(t, r.node, "pool@api", false) // as the console does
+		for _, c := range calls {
+			c.want(t, 200, "a.test")
+		}
+	}, listing(backendA))
+}

@@ -39,7 +39,7 @@ func (s *Service) Run(ctx context.Context) error {
 	for {
 		var tick <-chan time.Time
 		if current := s.current(); len(current) > 0 {
-			if slices.ContainsFunc(s.cfg.Pools.Members(), current.paused) {
+			if slices.ContainsFunc(s.members(current), current.paused) {
 				s.exchange(ctx)
 			}
 			_ = s.save(ctx, exchangeInterval) // the next round tries again
@@ -67,6 +67,7 @@ func (s *Service) join(ctx context.Context) {
 		}
 		s.exchange(ctx)
 	}
+	_ = s.applyRoutes(ctx) // Run tries again
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joining = false
@@ -97,8 +98,11 @@ func (s *Service) exchange(ctx context.Context) {
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func(request message) (message, error) {
 		s.merge(request.Records)
+		if err := s.applyRoutes(r.Context()); err != nil {
+			return message{}, err
+		}
 		response := message{Records: s.current(), InFlight: make(map[string]int)}
-		for _, b := range s.cfg.Pools.Members() {
+		for _, b := range s.members(response.Records) {
 			if response.Records.paused(b) {
 				response.InFlight[b.key()] = b.InFlight
 			}

@@ -1,4 +1,4 @@
-// Package pauses holds the backends that an operator has paused, for a whole cluster.
+// Package pauses holds the backends and routes that an operator has paused, for a whole cluster.
 //
 // Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
 // them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a

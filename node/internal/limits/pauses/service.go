@@ -24,6 +24,7 @@ type Pools interface {
 // Config configures a Service.
 type Config struct {
 	Pools  Pools
+	Hosts  Hosts
 	Peers  Peers // nil without a cluster
 	Store  store.Overrides
 	Logger *slog.Logger
@@ -78,7 +79,7 @@ func (s *Service) current() records {
 func (s *Service) merge(others records) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	merged := s.records.with(others, s.cfg.Pools.Members())
+	merged := s.records.with(others, s.members(s.records))
 	if maps.Equal(merged, s.records) {
 		return
 	}
@@ -173,7 +174,7 @@ func (s *Service) Paused() Status {
 func (s *Service) status(include func(Backend) bool) (status Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, b := range s.cfg.Pools.Members() {
+	for _, b := range s.members(s.records) {
 		if include(b) {
 			status.Backends = append(status.Backends, s.view(b))
 		}

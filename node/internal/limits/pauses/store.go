@@ -2,6 +2,7 @@ package pauses
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -48,8 +49,9 @@ func (s *Service) save(ctx context.Context, timeout time.Duration) (err error) {
 	case <-waiting.Done():
 		err = waiting.Err()
 	}
-	if err == nil {
-		return nil
+	var notApplied *fault.Error // from Hosts.Pause
+	if err == nil || errors.As(err, &notApplied) {
+		return err
 	}
 	const detail = "the change is in effect, but a restart may undo it until the node can store it"
 	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second, Err: err}
@@ -61,6 +63,11 @@ func (s *Service) writeChanges(ctx context.Context) error {
 	for key, r := range current {
 		if r == s.stored[key] {
 			continue
+		}
+		if host, ok := routeHost(key); ok {
+			if err := s.cfg.Hosts.Pause(ctx, host, r.Paused); err != nil {
+				return err
+			}
 		}
 		// A store deletes an override without a pause or a limit. The limit, which nothing reads, keeps a resume stored.
 		o := store.Override{Paused: r.Paused, SetAt: r.At, MaxConcurrent: 1}

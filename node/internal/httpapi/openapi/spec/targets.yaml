@@ -34,7 +34,7 @@ paths:
       summary: Pause a target
       description: >-
         Running requests finish. New jobs are accepted and wait, and deadlines still apply. `host` may also be the name of a route, or
-        else a backend's name or address. A backend is paused on every node.
+        else a backend's name or address. A backend or a route is paused on every node.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
@@ -110,7 +110,7 @@ components:
       required: [pool_id, name, state, in_flight]
       properties:
         pool_id: {type: string}
-        name: {type: string}
+        name: {type: string, description: "`all calls` for a whole route in a cluster. `pool_id` is then its host."}
         state: {type: string, enum: [running, draining, paused]}
         in_flight: {type: integer, description: "On all nodes, unless the backend is running."}
     Target:

@@ -1,0 +1,64 @@
+package pauses
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Any member may schedule a route, so a cluster shares the pause of a route too. Its record is that of a Backend whose Pool is the
+// route's host. A node applies it to that host's override when it stores the record.
+
+// wholeRoute is the Name of such a Backend. No real one has a space in its name.
+const wholeRoute = "all calls"
+
+// Hosts pauses hosts on this node.
+type Hosts interface {
+	Pause(ctx context.Context, host string, paused bool) error
+	PauseState(host string) (paused bool, inFlight int)
+}
+
+func routeKey(host string) string { return Backend{Pool: host, Name: wholeRoute}.key() }
+
+func routeHost(key string) (host string, ok bool) { return strings.CutSuffix(key, "/"+wholeRoute) }
+
+// SelectRoute selects the route to a host. Without a cluster, the host's own override is enough.
+func (s *Service) SelectRoute(host string) Selection {
+	if s.cfg.Peers == nil {
+		return s.WithPausedRoute(Selection{}, host)
+	}
+	return Selection{keys: []string{routeKey(host)}}
+}
+
+// WithPausedRoute adds the route to a host if it is paused, so that resuming the host reaches every node as well.
+func (s *Service) WithPausedRoute(sel Selection, host string) Selection {
+	if key := routeKey(host); s.current()[key].Paused {
+		sel.keys = append(sel.keys, key)
+	}
+	return sel
+}
+
+// members returns the members of all pools, and then the routes that rs has a record of.
+func (s *Service) members(rs records) []Backend {
+	all := s.cfg.Pools.Members()
+	for _, key := range slices.Sorted(maps.Keys(rs)) {
+		if host, ok := routeHost(key); ok {
+			_, inFlight := s.cfg.Hosts.PauseState(host)
+			all = append(all, Backend{Pool: host, Name: wholeRoute, InFlight: inFlight})
+		}
+	}
+	return all
+}
+
+// applyRoutes waits until the records of routes are in effect on this node.
+func (s *Service) applyRoutes(ctx context.Context) error {
+	for key, r := range s.current() {
+		if host, ok := routeHost(key); ok {
+			if paused, _ := s.cfg.Hosts.PauseState(host); paused != r.Paused {
+				return s.save(ctx, exchangeTimeout)
+			}
+		}
+	}
+	return nil
+}
