@@ -27,7 +27,7 @@ func (n *Node) addBatches(p *parts) {
 		c.Records.Changed, c.Records.Copy = p.replicator.Changed, p.replicator.Get
 	}
 	if p.cluster != nil {
-		c.Peers, c.TakenOver = p.cluster, p.takenOver
+		c.Peers, c.TakenOver, c.ClaimRoute = p.cluster, p.takenOver, p.cluster.ClaimForBatch
 	}
 	c.Withdraw = p.canceller.DiscardWaiting
 	if n.cfg.Auth.enabled() {

@@ -178,6 +178,23 @@ func TestBatchAndCallsShareAnOwnerThroughARestart(t *testing.T) {
 	})
 }
 
+func TestRouteReturnsToItsBatchAfterAKill(t *testing.T) {
+	runPooled(t, func(t *testing.T, r *testCluster, owner *nodetest.Node) {
+		r.target.Answer(echoAfter(10 * time.Second))
+		c := r.keyHolder()
+		c.create(c.file(numberedLines(5 * poolSlots)))
+		time.Sleep(5 * time.Second)
+		owner.Kill(nodetest.PowerCut)
+		time.Sleep(15 * time.Second)
+		servedBy(t, r.startChats(1, "m")) // another node claims the route
+		owner.Start()
+		time.Sleep(15 * time.Second)
+		if by := servedBy(t, r.startSpread(3)); by != owner.Name {
+			t.Errorf("%s served the calls, and %s has the batch", by, owner.Name)
+		}
+	})
+}
+
 func TestRegionServesHopsThroughEitherNode(t *testing.T) {
 	for _, listed := range []string{"iad-1", "iad-2"} {
 		t.Run(listed, func(t *testing.T) {

@@ -67,6 +67,7 @@ func (d *driver) run(ctx context.Context) {
 			return
 		}
 		if err == nil {
+			d.claimRoute()
 			err = d.work(ctx, ticker.C)
 		}
 		if err != nil && !errors.Is(err, errMoved) && !errors.Is(err, store.ErrStale) {
@@ -78,6 +79,12 @@ func (d *driver) run(ctx context.Context) {
 			close(handled)
 		case <-ctx.Done():
 		}
+	}
+}
+
+func (d *driver) claimRoute() {
+	if claim := d.service.ClaimRoute; claim != nil {
+		claim(d.Owner.Route, time.UnixMilli(d.CreatedAt))
 	}
 }
 

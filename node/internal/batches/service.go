@@ -62,6 +62,8 @@ type Config struct {
 	HasToken func(user string) bool
 	// TakenOver reports whether other nodes have all jobs of a member. It is required with Peers.
 	TakenOver func(member string) bool
+	// ClaimRoute records that this node runs a batch of a route. It is nil without a cluster.
+	ClaimRoute func(route string, createdAt time.Time)
 	// Forecast predicts how the backlog of a target drains.
 	Forecast func(target string) pace.Forecast
 	Logger   *slog.Logger

@@ -28,6 +28,14 @@ func (c *Cluster) ClaimRoute(route string) {
 	}
 }
 
+// ClaimForBatch claims a route from the time when a batch was created. A node that returns from a crash with a batch thus gets the
+// route back. Otherwise two nodes would schedule it, each with a user's whole limits, until the batch ends.
+func (c *Cluster) ClaimForBatch(route string, createdAt time.Time) {
+	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+		c.cfg.RouteOwners.ClaimSince(target, createdAt, time.Now())
+	}
+}
+
 // RouteOwner returns the member that schedules all calls of a route. Its ID is empty if there is no such member.
 func (c *Cluster) RouteOwner(route string) (id string, local bool) {
 	key := c.routeKey(route)

@@ -61,12 +61,15 @@ func New(c Config) *Table {
 }
 
 // Claim records that this node has got work for a target.
-func (t *Table) Claim(target string, now time.Time) {
+func (t *Table) Claim(target string, now time.Time) { t.ClaimSince(target, now, now) }
+
+// ClaimSince is Claim for work that began earlier.
+func (t *Table) ClaimSince(target string, since, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c, claimed := t.claims[target]
-	if !claimed {
-		c.since = now
+	if !claimed || since.Before(c.since) {
+		c.since = since
 	}
 	c.usedAt = now
 	t.claims[target] = c
