@@ -52,10 +52,12 @@ func isClientData(path []string) bool {
 	parent := nameAt(path, 1)
 	switch nameAt(path, 0) {
 	case "metadata", "clientmetadata", "attributes", "annotations", "args", "arguments", "toolcalls", "inputexamples",
-		"properties", "schema", "inputschema", "documents":
+		"properties", "schema", "inputschema", "documents", "headers", "chattemplatekwargs", "guidedjson", "structuredoutputs", "vllmxargs":
 		return parent != "variables" // a prompt's variable has any name, and may be a file
 	case "input":
-		return parent == "content" && nameAt(path, 2) == "messages"
+		return parent == "tooluse" || parent == "content" && nameAt(path, 2) == "messages"
+	case "json":
+		return nameAt(path, 2) == "toolresult"
 	case "response":
 		return strings.HasPrefix(parent, "functionresponse")
 	}

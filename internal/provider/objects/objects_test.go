@@ -49,6 +49,8 @@ func TestReadFindsEachObjectOrFails(t *testing.T) {
 		{"", `{"messages":[{"content":[{"input":{"file_id":"a"}},{"source":{"file_id":"b"}}]}]}`, "files/b"},
 		{"", `{"cachedContent":"cachedContents/c","fileUri":"https://video.test/v","file_uri":"files/f"}`, "cachedContents/c files/f"},
 		{"", `{"fileUri":"files/a?/v1/files/b"}`, "files/a?/v1/files/b"},
+		{"", `{"tools":[{"type":"mcp","headers":{"conversation_id":"c"}}],"chat_template_kwargs":{"assistant":"Al"}}`, ""},
+		{"", `{"content":[{"toolUse":{"input":{"file_id":"a"}}},{"toolResult":{"content":[{"json":{"container":"b"}}]}}]}`, ""},
 		{"upload_id=u&cached_content=c", "", "cachedContents/c upload_sessions/u"},
 		{"", part + "\"image[file_id]\"\r\n\r\nf\r\n--b--", "files/f"},
 		{"", part + "file; filename=x\r\n\r\n{}\n{\"file_id\":\"f\"}\r\n" + part + "purpose\r\n\r\nbatch\r\n--b--", "files/f"},

@@ -32,7 +32,7 @@ func (e *ForbiddenError) Unwrap() error { return fault.New(fault.Invalid, "%s", 
 // Guard checks and sends calls. It is safe for concurrent use once its fields are set.
 type Guard struct {
 	Owners *owners.Table
-	// Peers is nil without a cluster.
+	// Peers is nil without a cluster or replication.
 	Peers *owners.Syncer
 }
 
@@ -129,7 +129,9 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 		return err
 	}
 	for ref, needed := range refs {
-		if r, known := found[c.keyOf(ref)]; r.User != c.user && (known || needed) {
+		r, known := found[c.keyOf(ref)]
+		atProvider := known && !r.Unstored
+		if r.User != c.user && (atProvider || needed) {
 			return fault.New(fault.NotFound, "%.128q is not an object of this user; with isolate_users, any other requires an admin token", ref.ID)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/iotest"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/internal/provider/objects"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
@@ -62,6 +63,25 @@ func TestSocketContinuesOnlyItsUsersResponses(t *testing.T) {
 		io.Copy(s, iotest.OneByteReader(strings.NewReader(message)))
 		if last, _ := io.ReadAll(s); sent.String() != tt.toProvider || !strings.Contains(string(last), tt.reason) {
 			t.Errorf("%s: the provider got %q, and the client %q", tt.user, sent.String(), last)
+		}
+	}
+}
+
+func TestNextTurnMayRepeatTheItemsOfAnUnstoredResponse(t *testing.T) {
+	g, j := &Guard{Owners: owners.NewTable(nil)}, checkedJob("ada")
+	mark.Set(&j.Request, mark.CheckedUnstored, "/v1/responses")
+	g.Wrap(nil, j).(*attempt).record(t.Context(), objects.Ref{Kind: objects.Items, ID: "rs_1"})
+	for _, tt := range []struct {
+		user, body string
+		allowed    bool
+	}{
+		{"ada", `{"input":[{"type":"reasoning","id":"rs_1","summary":[]}]}`, true},
+		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","summary":[]}]}`, false},
+		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","encrypted_content":"his own"}]}`, true},
+	} {
+		q := &job.Request{UserID: tt.user, Route: "llm", Method: "POST", URL: "/responses", Body: []byte(tt.body)}
+		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{}); (err == nil) != tt.allowed {
+			t.Errorf("%s sends %s: got the error %v", tt.user, tt.body, err)
 		}
 	}
 }

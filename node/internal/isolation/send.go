@@ -96,13 +96,14 @@ func (a *attempt) Do(ctx context.Context, c dispatch.Call) (out dispatch.Outcome
 // a client name a file, and the name is free again when that file has expired.
 func (a *attempt) record(ctx context.Context, ref objects.Ref) {
 	keep, expires := retention[ref.Kind]
-	if a.access == mark.CheckedUnstored && expires {
+	unstored := a.access == mark.CheckedUnstored && expires
+	if unstored && ref.Kind != objects.Items { // the next turn repeats the items, and some have only an ID
 		return
 	}
 	k, now := a.keyOf(ref), time.Now()
 	found, err := a.Owners.Get(ctx, k)
 	old, known := found[k]
-	r := owners.Record{User: a.user, At: max(now.UnixNano(), old.At+1)}
+	r := owners.Record{User: a.user, At: max(now.UnixNano(), old.At+1), Unstored: unstored}
 	switch created := a.op.Action == objects.Create && ref.Kind == a.op.Kind; {
 	case a.deletes && known && ref == a.op.Ref:
 		r.User, keep = old.User, deletedRetention

@@ -42,6 +42,8 @@ type Record struct {
 	// At is when the record was made, in Unix ns. Expires is in Unix seconds, or 0 for never.
 	At      int64 `cbor:"2,keyasint"`
 	Expires int64 `cbor:"3,keyasint"`
+	// Unstored is set for an item of a response that the provider does not keep.
+	Unstored bool `cbor:"4,keyasint,omitempty"`
 }
 
 func (r Record) expired(now time.Time) bool { return r.Expires != 0 && r.Expires <= now.Unix() }
