@@ -346,6 +346,9 @@ func (n *Node) newQueue(p *parts, c queue.Config) *queue.Queue {
 	c.Backlog, c.Read, c.Logger, c.Registerer = p.store, p.store.Get, n.deps.Logger, n.deps.Registry
 	c.CountTenants = true // the load report counts users
 	c.TenantMetrics = n.cfg.Pacing.TenantLabels
+	if c.Line == job.Calls && n.cfg.hasUserTokens() {
+		c.HasOneShare = func(user string) bool { return n.tokens.Load().HasUser(user) }
+	}
 	return queue.New(c)
 }
 

@@ -144,10 +144,7 @@ func (n *Node) addHandoff(p *parts) (err error) {
 		return nil
 	}
 	queues := p.lines()
-	queues.Prepare = func(j *job.Job) {
-		j.UserShare = n.hasUserShare(&j.Request)
-		n.via.Load().Adopt(j)
-	}
+	queues.Prepare = func(j *job.Job) { n.via.Load().Adopt(j) }
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
 		Store: p.store, Queues: queues, Holds: p.holds,
 		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,

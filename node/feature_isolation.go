@@ -10,7 +10,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -31,16 +30,26 @@ func (n *Node) addIsolation(p *parts) error {
 	return nil
 }
 
-// addOwnerSharing registers the exchange of the owners of objects with the node's peers.
+// addOwnerSharing registers the exchange of the owners of objects with the node's peers and Valkey.
 func (n *Node) addOwnerSharing(p *parts) error {
-	if p.cluster == nil {
+	var copies owners.Copies
+	if p.replicator != nil {
+		copies = p.replicator
+	}
+	var syncer *owners.Syncer
+	var routes []mux.Route
+	switch {
+	case p.cluster != nil:
+		syncer = owners.NewSyncer(p.isolation.Owners, p.cluster, copies, n.isolatesUsers)
+		routes = []mux.Route{{Pattern: "POST " + owners.PeerPath, Access: mux.Peer, Handler: syncer}}
+	case copies != nil:
+		syncer = owners.NewSyncer(p.isolation.Owners, nil, copies, n.isolatesUsers)
+	default:
 		return nil
 	}
-	syncer := owners.NewSyncer(p.isolation.Owners, p.cluster, n.isolatesUsers)
 	p.isolation.Peers = syncer
 	p.register(feature{
-		name: "object owner sharing", run: syncer.Run,
-		routes: []mux.Route{{Pattern: "POST " + owners.PeerPath, Access: mux.Peer, Handler: syncer}},
+		name: "object owner sharing", run: syncer.Run, routes: routes,
 		stop: func(deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
 			defer cancel()
@@ -60,18 +69,16 @@ func (n *Node) isolatesUsers() bool {
 	return false
 }
 
-// hasUserShare reports whether a request has an API key, and a user with a token. Varying the API key must not enlarge that user's share.
-func (n *Node) hasUserShare(r *job.Request) bool {
-	return n.cfg.Auth.enabled() && n.tokens.Load().HasUser(r.UserID) && job.TenantOf(r) != job.TenantOfUser(r.UserID)
+func (c *Config) hasUserTokens() bool {
+	return len(c.Auth.UserTokens) > 0 || c.Auth.UserTokensFile != ""
 }
 
 // warnOfSharedAccounts reports the routes on which users reach more than the operator may expect.
 func (c *Config) warnOfSharedAccounts(r *settings.Report) {
 	routes := c.viaRoutes()
-	hasUsers := len(c.Auth.UserTokens) > 0 || c.Auth.UserTokensFile != ""
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		switch route, key := routes[name], "routes."+name+".isolate_users"; {
-		case hasUsers && route.HasKeys && route.IsolateUsers == nil:
+		case c.hasUserTokens() && route.HasKeys && route.IsolateUsers == nil:
 			r.Warnf(key, "not set, so every user token reaches the provider's whole account, including other users' files and "+
 				"stored responses; set it to true, or to false to share the account")
 		case !route.HasKeys && route.Isolates():

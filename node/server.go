@@ -127,7 +127,6 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if o := n.observer(); o != nil {
 		c.Queued = o.queued
 	}
-	c.UserShare = n.hasUserShare
 	return intake.New(c)
 }
 

@@ -71,9 +71,9 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	pooled := slices.ContainsFunc(work, func(h store.Handed) bool { return h.Job != nil && h.Job.Request.PoolID != "" })
 	work = slices.Clone(work)
 	for i, h := range work {
-		if h.Job != nil && (h.Job.Request.Call != nil || h.Job.UserShare) { // a peer may not know the fields, and derives them again
+		if h.Job != nil && h.Job.Request.Call != nil { // a peer may not know its fields, and derives it again
 			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Call, work[i].Job.UserShare = nil, false
+			work[i].Job.Request.Call = nil
 		}
 		work[i].State.Attempts = releasedAttempts(h.State.Attempts)
 		work[i].State.WaitReason = waitreason.None

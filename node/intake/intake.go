@@ -104,8 +104,6 @@ type Config struct {
 	// Shared reports whether a job goes into the target's shared queue instead of a queue for its tenant. isolate is
 	// Submission.Isolate. If Shared is nil, every tenant has its own queue.
 	Shared func(target string, isolate bool) bool
-	// UserShare returns the job.Job.UserShare of a request. It may be nil.
-	UserShare func(r *job.Request) bool
 	// Check returns a fault if a request with a new key must be rejected. It runs before admission control, and may be nil.
 	Check func(ctx context.Context, r *job.Request) error
 	// Trace returns the trace context to store with a job that is submitted under ctx. It is nil if tracing is off.
@@ -333,7 +331,6 @@ func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*
 	}
 	return &job.Job{
 		ID: id, Request: r, CreatedAt: now.UnixMilli(), Deadline: deadline, RedriveOf: redriveOf, Trace: trace,
-		Shared:    in.Shared != nil && in.Shared(r.Target(), s.Isolate),
-		UserShare: in.UserShare != nil && in.UserShare(s.Request),
+		Shared: in.Shared != nil && in.Shared(r.Target(), s.Isolate),
 	}, nil
 }

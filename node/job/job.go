@@ -24,8 +24,6 @@ type Job struct {
 	// Reroutable means that the job is discarded if its direct attempt shows that another region should serve the request. The
 	// field is not stored, so after a restart the job is an ordinary one.
 	Reroutable bool `cbor:"-"`
-	// UserShare gives the job's queue the fair share of its user, instead of one for the user and the API key.
-	UserShare bool `cbor:"16,keyasint,omitzero"`
 	// Trace is nil unless the node that accepted the job had tracing on.
 	Trace *TraceContext `cbor:"15,keyasint,omitempty"`
 }
@@ -34,8 +32,6 @@ type Job struct {
 func (j *Job) Lane() Lane {
 	l := Lane{Target: j.Request.Target()}
 	switch {
-	case !j.Shared && j.UserShare:
-		l.Tenant = j.Request.queue().underUser(j.Request.UserID)
 	case !j.Shared:
 		l.Tenant = j.Request.queue()
 	case j.Request.BatchLine != nil:

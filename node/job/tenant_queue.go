@@ -28,8 +28,7 @@ func TenantOf(r *Request) Tenant {
 type QueueName struct {
 	// Owner is the same for all queues of a tenant. It is 0 for the target's shared queue.
 	Owner uint64
-	// Branch distinguishes the queues that a route's calls have for each Call.Resource and Call.Class, and those of each API key
-	// under Job.UserShare. It is 0 for other jobs.
+	// Branch distinguishes the queues that a route's calls have for each Call.Resource and Call.Class. It is 0 for other jobs.
 	Branch   uint32
 	Priority Priority
 }
@@ -55,14 +54,6 @@ func (t Tenant) queue(branch [3]byte, p Priority) Tenant {
 	copy(t[11:], queueMarker)
 	t[15] = byte(1 + cmp.Compare(p, PriorityNormal)) //nolint:gosec // 0 to 2
 	return t
-}
-
-// underUser returns the name of a queue as a branch of its user's tenant. Each API key keeps its own queues, because a target may
-// throttle one of them.
-func (t Tenant) underUser(userID string) Tenant {
-	n := t.Name()
-	branch := [3]byte{byte(n.Branch>>16) ^ t[0]&^batchClass, byte(n.Branch>>8) ^ t[1], byte(n.Branch) ^ t[2]} //nolint:gosec // a hash
-	return TenantOfUser(userID).queue(branch, n.Priority)
 }
 
 // queue returns the name of the queue that the request joins, unless the job is shared.

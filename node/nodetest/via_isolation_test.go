@@ -80,3 +80,25 @@ func TestVaryingTheAPIKeyBuysNoLargerShare(t *testing.T) {
 		c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test", MaxConcurrent: 1}}}}
 	})
 }
+
+func TestStoredJobsOfAUsersAPIKeysHaveOneShareAfterARestart(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Text("done").Late(time.Second) })
+		const body = `{"idempotent_key":"%d","method":"POST","url":"http://target.test/","body":%q,"headers":{"X-Api-Key":"%d"}}`
+		for i := range 30 {
+			user, key := "ada", i
+			if i >= 24 {
+				user, key = "bob", 0
+			}
+			s.as(user, "POST", "/jobs", fmt.Sprintf(body, i, user, key)).want(t, 201, "")
+		}
+		s.node.Kill(nodetest.ProcessDeath)
+		s.node.Start()
+		s.node.WaitIdle()
+		for _, r := range s.target.Requests()[20:] {
+			if string(r.Body) == "bob" {
+				t.Fatal("Bob has not got every second request")
+			}
+		}
+	}, withUserTokens, takes(10, 1))
+}

@@ -31,6 +31,7 @@ func (p *Place) first() bool {
 // Start runs the job immediately. The job must now be in the store as entry e. Start returns false if the job has to wait, and
 // the reservation then remains open. r runs the job if the reservation came from Direct; otherwise the queue's own Runner does.
 func (p *Place) Start(e job.Entry, held *job.Snapshot, r Runner) bool {
+	p.tenantQueue.joinUserShare(p.id, held)
 	p.quote(held)
 	t := p.tenantQueue.target
 	t.mu.Lock()

@@ -51,6 +51,8 @@ type Config struct {
 	Pools placement.Pools
 	// Users, unless nil, limits each user of a route. Call Reconfigure after its limits have changed.
 	Users *userlimit.Policy
+	// HasOneShare, unless nil, reports whether a user gets one fair share for all API keys. It requires Read.
+	HasOneShare func(user string) bool
 	// Prompts, unless nil, lets the calls to pools and to targets with an adaptive limit be scheduled by their prompts.
 	Prompts *placement.Prompts
 	Logger  *slog.Logger // nil: silent

@@ -88,6 +88,7 @@ func (t *target) reserve(ln *tenantQueue, id job.ID) *Place {
 // Push enqueues the job, which must now be in the store as entry e. held is the job's snapshot, or nil. The queue caches the
 // snapshot for the Runner if Config.HeldBytes allows.
 func (p *Place) Push(e job.Entry, held *job.Snapshot) {
+	p.tenantQueue.joinUserShare(p.id, held)
 	p.quote(held)
 	t := p.tenantQueue.target
 	t.mu.Lock()
@@ -138,15 +139,16 @@ func (p *Place) Cancel() {
 // tenant queue.
 func (q *Queue) Restore(e job.Entry) {
 	t := q.lock(e.Lane.Target)
-	defer t.mu.Unlock()
 	ln := t.queueFor(e.Lane.Tenant)
 	t.addBacklog(ln, +1)
 	q.counts.enqueued()
 	if ln.more || len(ln.window) >= q.cfg.Window {
 		ln.more = true
-		return
+	} else {
+		t.loadEntry(ln, e)
 	}
-	t.loadEntry(ln, e)
+	t.mu.Unlock()
+	ln.joinUserShare(e.ID, nil)
 }
 
 // RestoreWaiting adds a job to the backlog count that the previous process scheduled for a retry.

@@ -49,9 +49,10 @@ type target struct {
 
 	unpriced []*tenantQueue // tenant queues with jobs to price; a pricer is running unless the list is empty
 
-	users userLimits
-	holds holds
-	cache *serverCache // nil until a single server has had a call with a prompt
+	users  userLimits
+	shares userShares
+	holds  holds
+	cache  *serverCache // nil until a single server has had a call with a prompt
 
 	idleSince time.Time // when the target became idle
 	dropped   bool      // the target was removed from Queue.targets
@@ -110,7 +111,7 @@ func (t *target) shrink() {
 		t.tenantQueues, t.present, t.grown = map[uint64]*tenantQueue{}, map[job.ID]*Place{}, false
 	}
 	clear(t.tenantQueues)
-	t.holds = holds{}
+	t.holds, t.shares = holds{}, userShares{}
 	t.disarm()
 	t.idleSince = time.Now()
 }

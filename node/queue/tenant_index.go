@@ -133,8 +133,8 @@ func (t *target) prune(l *tenantQueue) {
 		return
 	}
 	owner, g := l.tenant.Name().Owner, l.group
+	t.shares.leave(l.flow())
 	if g != nil {
-		l.flow().LeaveShare()
 		for _, s := range slices.Collect(l.branch) {
 			s.group = nil
 		}

@@ -82,13 +82,13 @@ func (p *onePeer) Post(_ context.Context, _, path string, body []byte) ([]byte, 
 
 func TestEachNewProcessGetsAllRecords(t *testing.T) {
 	table, other := NewTable(newDisk()), new(onePeer)
-	s := NewSyncer(table, other, func() bool { return true })
+	s := NewSyncer(table, other, nil, func() bool { return true })
 	for i := range pageSize + 1 {
 		table.Set(job.ID{}, KeyOf(strconv.Itoa(i)), Record{At: 1})
 	}
 	for range 2 { // first from memory, and then from the store
 		d := newDisk()
-		other.Syncer = NewSyncer(NewTable(d), nil, nil)
+		other.Syncer = NewSyncer(NewTable(d), nil, nil, nil)
 		if s.Flush(t.Context()); len(d.keys) != pageSize+1 {
 			t.Errorf("the peer has %d records, want %d", len(d.keys), pageSize+1)
 		}

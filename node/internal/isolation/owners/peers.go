@@ -50,12 +50,17 @@ func (p *peer) add(object Key, r Record) {
 type Syncer struct {
 	exchange.Rounds[peer]
 	table   *Table
+	copies  Copies
 	process string
 }
 
-// NewSyncer returns a Syncer, which sends records only while enabled returns true. Call it before t is used.
-func NewSyncer(t *Table, peers exchange.Peers, enabled func() bool) *Syncer {
-	s := &Syncer{table: t, process: rand.Text()}
+// NewSyncer returns a Syncer, which sends records only while enabled returns true. Call it before t is used. Either peers or
+// copies may be nil.
+func NewSyncer(t *Table, peers exchange.Peers, copies Copies, enabled func() bool) *Syncer {
+	s := &Syncer{table: t, copies: copies, process: rand.Text()}
+	if copies != nil {
+		peers = withCopies{peers}
+	}
 	s.Rounds = exchange.Rounds[peer]{Peers: peers, Enabled: enabled, Update: s.update}
 	t.peers = s.States
 	return s
@@ -88,7 +93,7 @@ func (s *Syncer) sendPage(ctx context.Context, id string, p *peer) (more bool) {
 		records[k] = r
 	}
 	t.mu.Unlock()
-	response, err := exchange.Send(ctx, s.Peers, id, PeerPath, message{Records: records})
+	response, err := s.send(ctx, id, message{Records: records})
 	if err != nil {
 		return false
 	}
@@ -112,7 +117,7 @@ func (s *Syncer) Ask(ctx context.Context, objects []Key) Records {
 	for _, id := range s.Peers.PeerIDs() {
 		running.Go(func() {
 			for wanted := range slices.Chunk(objects, pageSize) {
-				response, _ := exchange.Send(ctx, s.Peers, id, PeerPath, message{Wanted: wanted}) // the other peers have copies
+				response, _ := s.send(ctx, id, message{Wanted: wanted}) // the other peers have copies
 				mu.Lock()
 				maps.DeleteFunc(response.Records, func(k Key, r Record) bool { return r.At < found[k].At })
 				if maps.Copy(found, response.Records); len(found) == len(objects) {
