@@ -70,6 +70,21 @@ func TestBackendKeyTakesThePlaceOfTheToken(t *testing.T) {
 	}, keyedRoute(), withUserTokens)
 }
 
+func TestUserTokenIsTheAPIKeyOfARouteWithoutOne(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		for name, value := range map[string]string{"Authorization": "Bearer " + adasToken, "X-Api-Key": adasToken} {
+			c := s.startVia(name, value).want(t, 200, "")
+			if got := s.lastCall(); got != "/v1/chat map[]" {
+				t.Errorf("with %s, the backend got %s", name, got)
+			}
+			s.as("ada", "GET", "/jobs/"+c.id(), "").want(t, 200, `"user_id":"ada"`)
+		}
+		s.startVia().want(t, 401, "")
+		s.startVia("X-Api-Key", "another").want(t, 401, "")
+		s.startVia("X-Api-Key", adasToken, "X-Aqueduct-User-ID", "bob").want(t, 403, "the token's user")
+	}, route(0), withUserTokens)
+}
+
 func TestBackendNamesTheHeaderOfItsKey(t *testing.T) {
 	for header, want := range map[string]string{"xi-api-key": "Xi-Api-Key:[KEY]", "authorization": "Authorization:[Bearer KEY]"} {
 		play(t, func(t *testing.T, s *stage) {

@@ -122,6 +122,11 @@ func (g *Guard) grantOf(rt mux.Route, r *http.Request) (Role, *rejection) {
 	if token == "" && rt.MarkAdmin {
 		token = g.tokenAsAPIKey(r.Header)
 	}
+	if token == "" && rt.Pattern == routing.Prefix { // a team's own servers need no API key, so its SDKs carry the users' tokens there
+		if granted, ok := g.roleOf(g.tokenAsAPIKey(r.Header)); ok && granted.User != "" {
+			return granted, nil
+		}
+	}
 	if token == "" {
 		return Role{Access: mux.Open}, missingToken(rt.BackendAuth)
 	}
