@@ -38,6 +38,13 @@ func (s *stage) userCall(route, user, model string, headers ...string) *viaCall 
 	return s.startViaRequest(http.MethodPost, "/via/"+route+"/v1/chat/completions", body, append(headers, "X-Aqueduct-User-Id", user)...)
 }
 
+// echoUsing is echoAfter for a call of one second with the given tokens.
+func echoUsing(tokens int) func(nodetest.Request) nodetest.Reply {
+	return func(q nodetest.Request) nodetest.Reply {
+		return echoAfter(time.Second)(q).Body(fmt.Sprintf(`{"echo": %s, "usage": {"completion_tokens": %d}}`, q.Body, tokens))
+	}
+}
+
 func (s *stage) adasBatches() batchCaller {
 	return s.batchCaller("/via/api/v1", "X-Aqueduct-User-Id", "ada")
 }
@@ -119,17 +126,18 @@ func TestUsersCallForABusyModelKeepsItsTurn(t *testing.T) {
 }
 
 func TestDailyTokensHoldUnderABurstAndARestart(t *testing.T) {
-	playLimited(t, node.UserLimits{TokensPerDay: new(int64(30))}, func(t *testing.T, s *stage) {
+	playLimited(t, node.UserLimits{TokensPerDay: new(int64(3010))}, func(t *testing.T, s *stage) { // no call fits the last ten
+		s.target.Answer(echoUsing(300))
 		s.userCall("api", "ada", "m", "Idempotency-Key", "first").wait()
 		var calls []*viaCall
 		for range 20 {
-			calls = append(calls, s.userCall("api", "ada", "m"))
+			calls = append(calls, s.startViaRequest(http.MethodPost, "/via/api/v1/chat/completions", `{"model": "m"}`, "X-Aqueduct-User-Id", "ada"))
 		}
 		for _, c := range calls[:9] { // although each reserves more than it uses
 			c.want(t, http.StatusOK, "")
 		}
 		for _, c := range calls[9:] {
-			if c.want(t, http.StatusTooManyRequests, "tokens_per_day of 30"); c.header.Get("X-Should-Retry") != "false" {
+			if c.want(t, http.StatusTooManyRequests, "tokens_per_day of 3010"); c.header.Get("X-Should-Retry") != "false" {
 				t.Errorf("an SDK would retry: %v", c.header)
 			}
 		}
@@ -196,7 +204,7 @@ func TestUserLimitsHoldInACluster(t *testing.T) {
 
 func TestDailyTokensHoldForABatchThatIsHandedOff(t *testing.T) {
 	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
-		r.target.Answer(echoAfter(time.Second))
+		r.target.Answer(echoUsing(300))
 		time.Sleep(10 * time.Second) // until the nodes have counted each other
 		r.adasBatches().start(10)
 		for _, n := range r.nodes {
@@ -208,5 +216,5 @@ func TestDailyTokensHoldForABatchThatIsHandedOff(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r.wantAda(8, 0, "user_tokens_per_day")
 		r.wantAtMostPosts(2)
-	}, limitedRoute(node.Route{URL: "http://target.test"}, node.UserLimits{TokensPerDay: new(int64(6))}), takes(1000, 10))
+	}, limitedRoute(node.Route{URL: "http://target.test"}, node.UserLimits{TokensPerDay: new(int64(600))}), takes(1000, 10))
 }

@@ -1,7 +1,7 @@
 // Package userlimit decides when a call may start under the limits that a route sets for its user. It has no clock and no lock.
 //
-// No decision depends on the size of the call that asks, so a user's small calls cannot starve a large one. The call that reaches a
-// token limit therefore runs whole, and only the next one waits.
+// TPM ignores the size of the call that asks, so a user's small calls cannot starve a large one: it runs whole, and the next one waits.
+// TokensPerDay is not made up for later, so a call starts only if its estimate fits.
 package userlimit
 
 import (
@@ -36,6 +36,12 @@ type Call struct {
 	Cleared bool
 	// Yields marks a call that must leave a slot for a Cleared one.
 	Yields bool
+}
+
+// needs returns the tokens that must be left of a daily limit: the prompt and a likely response. Agents state a max_tokens that they
+// rarely reach, which must not keep them from the rest of a small limit.
+func (c Call) needs(tokensPerDay int64) int64 {
+	return int64(c.Input + min(cmp.Or(c.MaxOutput, defaultOutput), defaultOutput, float64(tokensPerDay)/10))
 }
 
 // Wait is the limit that delays a call. The zero Wait lets the call start.
@@ -73,7 +79,7 @@ func (a *Account) SetLimits(l Limits, now time.Time) {
 // Wait returns what delays a call. usedToday counts the tokens of the user's finished calls.
 func (a *Account) Wait(c Call, usedToday int64, now time.Time) Wait {
 	l, usesTokens := &a.limits, c.Input > 0
-	if usesTokens && l.TokensPerDay > 0 && usedToday+a.reserved >= l.TokensPerDay {
+	if usesTokens && l.TokensPerDay > 0 && usedToday+a.reserved+c.needs(l.TokensPerDay) > l.TokensPerDay {
 		return Wait{waitreason.UserTokensPerDay, resetAt(now).Sub(now)}
 	}
 	taken := a.running

@@ -30,8 +30,8 @@ func TestWait(t *testing.T) {
 		"within the burst":      {Limits{TPM: 60_000}, call, call, 0, Wait{}},
 		"above the rate":        {Limits{TPM: 600}, call, call, 0, Wait{waitreason.UserTPM, 59 * time.Second}},
 		"cleared before":        {Limits{TPM: 600}, call, Call{Input: 1, Cleared: true}, 0, Wait{}},
-		"one token left":        {Limits{TokensPerDay: 1000}, call, call, 399, Wait{}},
-		"the rest is reserved":  {Limits{TokensPerDay: 1000}, call, call, 400, midnight},
+		"the estimate fits":     {Limits{TokensPerDay: 1000}, call, call, 200, Wait{}},
+		"the rest is reserved":  {Limits{TokensPerDay: 1000}, call, call, 201, midnight},
 		"an absurd max_tokens":  {Limits{TokensPerDay: 1000}, Call{Input: 1, MaxOutput: 1e30}, call, 0, midnight},
 		"a call without tokens": {Limits{TPM: 1, TokensPerDay: 1}, call, Call{}, 400, Wait{}},
 	} {
@@ -64,7 +64,7 @@ func TestRateFollowsRealTokensWhateverTheEstimate(t *testing.T) {
 }
 
 func TestExhaustedNamesTheLimitAndItsReset(t *testing.T) {
-	used := int64(99)
+	used := int64(40)
 	p := &Policy{
 		Limits:      func(Key) Limits { return Limits{TokensPerDay: 100} },
 		TokensToday: func(string, string, time.Time) int64 { return used },

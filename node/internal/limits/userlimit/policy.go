@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// ReasonTokensPerDay is the fault.Limit.Reason of a call whose user has no tokens left today. An SDK should not send it again.
+// ReasonTokensPerDay is the fault.Limit.Reason of a call whose user has too few tokens left today. An SDK should not send it again.
 const ReasonTokensPerDay = "user_tokens_per_day"
 
 // Key identifies a user on a route.
@@ -40,7 +40,7 @@ func (p *Policy) LimitsOf(k Key) Limits {
 	return p.Limits(k)
 }
 
-// Exhausted returns a fault if a call needs tokens and its user has none left today. Only finished calls count here, because running
+// Exhausted returns a fault if a call needs more tokens than its user has left today. Only finished calls count here, because running
 // ones may use less than they have reserved.
 func (p *Policy) Exhausted(k Key, c *job.Call, now time.Time) error {
 	limit := p.LimitsOf(k).TokensPerDay
@@ -48,14 +48,15 @@ func (p *Policy) Exhausted(k Key, c *job.Call, now time.Time) error {
 		return nil
 	}
 	used := p.TokensToday(k.Route, k.User, now)
-	if used < limit {
+	needed := Call{Input: c.InputTokens, MaxOutput: c.MaxOutputTokens}.needs(limit)
+	if used+needed <= limit {
 		return nil
 	}
 	reset := resetAt(now)
 	return &fault.Error{
 		Kind: fault.Overloaded, RetryAfter: reset.Sub(now), Limit: &fault.Limit{Reason: ReasonTokensPerDay, Limit: limit, Current: used},
-		Detail: fmt.Sprintf("user %q has reached the tokens_per_day of %d on route %q; it resets at %s",
-			k.User, limit, k.Route, reset.Format(time.RFC3339)),
+		Detail: fmt.Sprintf("the call needs about %d tokens, and user %q has %d left of the tokens_per_day of %d on route %q; it resets at %s",
+			needed, k.User, max(limit-used, 0), limit, k.Route, reset.Format(time.RFC3339)),
 	}
 }
 
