@@ -29,7 +29,25 @@ func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
 			return nil
 		},
 	})
+	if p.replicator != nil {
+		n.addUsageCopies(p)
+	}
 	return nil
+}
+
+func (n *Node) addUsageCopies(p *parts) {
+	p.register(feature{
+		name: "usage copies",
+		run:  func(ctx context.Context) error { p.ledger.KeepCopies(ctx, p.replicator, n.hasRoutes); return nil },
+		stop: func(deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
+			defer cancel()
+			if n.hasRoutes() {
+				_ = p.ledger.CompareCopies(ctx, p.replicator, time.Now()) // replication reports an outage of Valkey
+			}
+			return nil
+		},
+	})
 }
 
 // addUsageReport registers GET /usage, and the exchange of usage with the node's peers.

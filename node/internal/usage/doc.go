@@ -8,5 +8,5 @@
 // day's version vector, therefore says exactly which rows a peer lacks.
 //
 // A call changes only memory. The changed rows go to the store every two seconds (storage.go), and to the peers every second
-// (peers.go).
+// (peers.go). With replication they also go to Valkey (copies.go).
 package usage

@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -86,7 +85,7 @@ func (l *Ledger) changesAfter(ctx context.Context, peer map[Day]vector) (m messa
 			return m, err
 		}
 		d := delta{Day: day, After: vector{}}
-		for _, r := range slices.SortedFunc(maps.Values(rows), func(a, b row) int { return cmp.Compare(a.Version, b.Version) }) {
+		for _, r := range slices.SortedFunc(maps.Values(rows), byVersion) {
 			size += rowBytes + len(r.Key.User) + len(r.Key.Route) + len(r.Key.Model)
 			if m.More = size > maxDeltaBytes; m.More {
 				break

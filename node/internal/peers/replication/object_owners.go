@@ -37,11 +37,7 @@ func (r *Replicator) ExchangeOwners(ctx context.Context, records owners.Records,
 		value, _ := binary.Append(nil, binary.BigEndian, record) // a Record has a fixed size
 		args = append(args, hex.EncodeToString(k[:]), strconv.FormatInt(record.At, 10), string(value), strconv.FormatInt(record.Expires, 10))
 	}
-	reply, err := r.run(ctx, r.scripts.owners, args...)
-	if err != nil {
-		return nil, "", err
-	}
-	values, err := reply.AsStrSlice()
+	values, err := r.texts(ctx, r.scripts.owners, args...)
 	if err != nil {
 		return nil, "", err
 	}

@@ -26,6 +26,7 @@ func newScript(body string) script {
 //	key:HASH      string      the ID of the job that has an idempotency key
 //	owner:HASH    hash        the owners.Record of a provider's object, and its time
 //	owners        string      a random text that is lost together with those records
+//	usage:DAY     hash        the version of each writer of usage; usage:DAY:WRITER holds its rows
 //
 // A Valkey that is out of memory rejects only the first write of a script. isFull uses that write as a probe, and then makes one
 // that is always allowed. Leases, outcomes and takeovers therefore work on a full Valkey, and only new copies are refused.
@@ -329,13 +330,18 @@ return 0
 `
 
 // scripts holds the compiled scripts.
-type scripts struct{ renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, owners script }
+type scripts struct {
+	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken script
+
+	owners, usageVersions, readUsage, writeUsage script
+}
 
 func newScripts() scripts {
 	return scripts{
 		renew: newScript(renewScript), write: newScript(writeScript), page: newScript(pageScript), read: newScript(readScript),
 		revoke: newScript(revokeScript), move: newScript(moveScript), clearTaken: newScript(clearTakenScript),
 		countListed: newScript(countListedScript), release: newScript(releaseScript), vouch: newScript(vouchScript),
-		owners: newScript(ownersScript),
+		owners: newScript(ownersScript), usageVersions: newScript(usageVersionsScript),
+		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
 	}
 }

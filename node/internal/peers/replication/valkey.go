@@ -76,6 +76,15 @@ func (r *Replicator) count(ctx context.Context, s script, args ...string) (int, 
 	return int(n), err
 }
 
+// texts runs a script that returns a list of strings.
+func (r *Replicator) texts(ctx context.Context, s script, args ...string) ([]string, error) {
+	reply, err := r.run(ctx, s, args...)
+	if err != nil {
+		return nil, err
+	}
+	return reply.AsStrSlice()
+}
+
 // waited is the reply of a script, and whether enough replicas have confirmed its writes.
 type waited struct {
 	reply     valkey.ValkeyMessage

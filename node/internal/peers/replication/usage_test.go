@@ -1,0 +1,50 @@
+package replication_test
+
+import (
+	"log/slog"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+)
+
+func TestUsageOutlastsADiskOrValkeysData(t *testing.T) {
+	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
+	r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: []string{"secret"}, Logger: logger})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	compare := func(l *usage.Ledger) *usage.Ledger {
+		if err := l.CompareCopies(t.Context(), r, now); err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	onEmptyDisk := func() *usage.Ledger {
+		l, _ := usage.Open(t.Context(), nil, logger, now) // it has no store that could fail
+		return compare(l)
+	}
+	const users = 600
+	lastYear, l := now.AddDate(-1, 0, 0), onEmptyDisk()
+	for i := range users {
+		l.Add(usage.Key{User: strconv.Itoa(i)}, usage.Counts{Calls: 1}, lastYear)
+	}
+	for process := range int64(3) {
+		for range 2 {
+			l.Add(usage.Key{User: "ada", Route: "llm"}, usage.Counts{InputTokens: 5}, now)
+			if process == 1 {
+				w.Do("FLUSHALL")
+			}
+			compare(l)
+		}
+		l = onEmptyDisk()
+		past, err := l.Totals(t.Context(), usage.DayOf(lastYear), usage.Key{})
+		if today := l.TokensToday("llm", "ada", now); today != 10*(process+1) || len(past) != users || err != nil {
+			t.Errorf("after process %d: got %d tokens today, %d earlier rows and %v", process, today, len(past), err)
+		}
+	}
+}
