@@ -1,4 +1,4 @@
-"""Compares aquifer usage with a provider's own totals, after SDK calls, retries, a batch and a rolling restart of three nodes.
+"""Compares aquifer usage with a provider's totals, after SDK calls, retries, batches and a rolling restart.
 
 Usage: usage.py AQUIFER [CALLS]
 """
@@ -40,13 +40,25 @@ lock = threading.Lock()
 
 def openai_response(fresh: int, cached: int, output: int) -> tuple[Event, list[Event]]:
     """Returns a response, and its events as a stream."""
-    usage = {"prompt_tokens": fresh + cached, "completion_tokens": output, "prompt_tokens_details": {"cached_tokens": cached}}
-    events: list[Event] = [{"choices": [{"delta": {"content": "ok"}, "finish_reason": "stop"}]}, {"choices": [], "usage": usage}]
+    usage = {
+        "prompt_tokens": fresh + cached,
+        "completion_tokens": output,
+        "prompt_tokens_details": {"cached_tokens": cached},
+    }
+    events: list[Event] = [
+        {"choices": [{"delta": {"content": "ok"}, "finish_reason": "stop"}]},
+        {"choices": [], "usage": usage},
+    ]
     return {"choices": [{"message": {"content": "ok"}}], "usage": usage}, events
 
 
 def anthropic_response(fresh: int, cached: int, output: int) -> tuple[Event, list[Event]]:
-    usage = {"input_tokens": fresh - 5, "cache_creation_input_tokens": 5, "cache_read_input_tokens": cached, "output_tokens": output}
+    usage = {
+        "input_tokens": fresh - 5,
+        "cache_creation_input_tokens": 5,
+        "cache_read_input_tokens": cached,
+        "output_tokens": output,
+    }
     events: list[Event] = [
         {"type": "message_start", "message": {"usage": usage | {"output_tokens": 1}}},
         {"type": "content_block_delta", "index": 0, "delta": {"type": "text_delta", "text": "ok"}},
@@ -174,7 +186,10 @@ def call(cluster: Cluster, i: int) -> None:
 
 def start_batch(client: OpenAI) -> str:
     body = {"model": "gpt", "messages": [{"role": "user", "content": "nightly"}]}
-    lines = [json.dumps({"custom_id": str(i), "method": "POST", "url": "/v1/chat/completions", "body": body}) for i in range(BATCH_LINES)]
+    lines = [
+        json.dumps({"custom_id": str(i), "method": "POST", "url": "/v1/chat/completions", "body": body})
+        for i in range(BATCH_LINES)
+    ]
     file = client.files.create(file=("batch.jsonl", "\n".join(lines).encode()), purpose="batch")
     return client.batches.create(input_file_id=file.id, endpoint="/v1/chat/completions", completion_window="24h").id
 
@@ -192,7 +207,9 @@ def play(cluster: Cluster, calls: int) -> None:
             cluster.start(i)
         for result in results:
             result.result()
-    while any(nightly.batches.retrieve(batch).status in ("validating", "in_progress", "finalizing") for batch in batches):
+    while any(
+        nightly.batches.retrieve(batch).status in ("validating", "in_progress", "finalizing") for batch in batches
+    ):
         time.sleep(0.5)
     time.sleep(1)  # the last streams end just after their clients have read them
 
@@ -212,10 +229,14 @@ def main() -> None:
     ThreadingHTTPServer.request_queue_size = 512
     provider = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
     threading.Thread(target=provider.serve_forever, daemon=True).start()
-    backends = [{"url": f"http://127.0.0.1:{provider.server_port}", "api_key_env": "PROVIDER_KEY", "max_concurrent": 12}]
+    backends = [
+        {"url": f"http://127.0.0.1:{provider.server_port}", "api_key_env": "PROVIDER_KEY", "max_concurrent": 12}
+    ]
     route = {"backends": backends, "isolate_users": True}
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "aquifer.yaml").write_text(json.dumps({"routes": {"openai": route | {"batches": "local"}, "anthropic": route}}))
+        Path(folder, "aquifer.yaml").write_text(
+            json.dumps({"routes": {"openai": route | {"batches": "local"}, "anthropic": route}})
+        )
         cluster = Cluster(os.path.abspath(sys.argv[1]), Path(folder))
         try:
             for i in range(3):

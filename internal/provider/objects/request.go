@@ -45,7 +45,8 @@ func Read(op Operation, query, contentType string, body []byte) (*Request, error
 	mediaType, parameters, _ := mime.ParseMediaType(contentType)
 	// Some servers ignore Content-Type, so a form must not also be valid as JSON.
 	if mediaType == "multipart/form-data" && bytes.HasPrefix(bytes.TrimSpace(body), []byte("--")) {
-		return r, r.readForm(body, parameters["boundary"])
+		err := r.readForm(body, parameters["boundary"])
+		return r, err
 	}
 	if err := r.readJSON(bytes.NewBuffer(body), nil); err != nil {
 		return r, fmt.Errorf("the body must be JSON or a multipart form: %w", err)
@@ -114,7 +115,7 @@ func eachPart(body []byte, boundary string, read func(*multipart.Part) error) er
 	form := multipart.NewReader(bytes.NewReader(body), boundary)
 	for {
 		part, err := form.NextRawPart()
-		if err == io.EOF { //nolint:errorlint // a form that is cut off wraps io.EOF
+		if err == io.EOF { // a form that is cut off wraps io.EOF
 			return nil
 		}
 		if err != nil {

@@ -41,7 +41,10 @@ func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.
 	if s == nil {
 		return l, nil
 	}
-	return l, l.load(ctx, DayOf(now))
+	if err := l.load(ctx, DayOf(now)); err != nil {
+		return nil, err
+	}
+	return l, nil
 }
 
 // Add counts calls of this node.
