@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
@@ -220,7 +221,7 @@ func (t *forwarding) failOver(m Member, why error) int {
 
 // redirect follows m's redirect to the owner that it named, at most once per request. If m names this node or an unknown node,
 // the cached owner may be stale, so redirect invalidates it and retries once. If m names a node that has left, redirect excludes
-// that node and retries. If the views still disagree, the client gets a 503.
+// that node and retries. It waits briefly for a node that may be joining. If the views still disagree, the client gets a 503.
 func (t *forwarding) redirect(m Member, named string) int {
 	t.f.metrics.redirected.Inc()
 	set := t.f.Owners.candidates.get()
@@ -235,6 +236,11 @@ func (t *forwarding) redirect(m Member, named string) int {
 	case set.hasLeft(named, t.f.Owners.candidates.grace): // m does not know that yet
 		t.tried = append(t.tried, named)
 		return 0
+	case !known && !t.redirected && !t.call.AnyMember:
+		if to, joined := t.awaitMember(named); joined {
+			t.redirected = true
+			return t.toOwner(to)
+		}
 	}
 	if t.call.AnyMember {
 		t.unserved = true
@@ -244,6 +250,21 @@ func (t *forwarding) redirect(m Member, named string) int {
 	return t.retryLater(http.StatusServiceUnavailable, errorBody{
 		Error: fmt.Sprintf("the nodes do not agree on who owns this tenant: %s names %.128q", m.ID, named),
 	})
+}
+
+// joinWait covers a few rounds of gossip.
+const joinWait, joinPoll = time.Second, 25 * time.Millisecond
+
+// awaitMember waits for the news of a member that has just joined, which another node may get first.
+func (t *forwarding) awaitMember(id string) (Member, bool) {
+	ctx, cancel := context.WithTimeout(t.r.Context(), joinWait)
+	defer cancel()
+	for ctxtime.Sleep(ctx, joinPoll) {
+		if m, known := t.f.Owners.candidates.get().member(id); known {
+			return m, true
+		}
+	}
+	return Member{}, false
 }
 
 // refreshOnce invalidates the cached owner and reports whether a retry is worthwhile. It returns true at most once, and only if

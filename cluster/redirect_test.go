@@ -13,6 +13,18 @@ import (
 )
 
 // node-1 knows about node-2, but node-0 does not yet.
+func TestRedirectWaitsForTheNewsOfAJoiningMember(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, w *testCluster) {
+		key := w.tenantRanked("node-2", "node-1", "node-0")
+		w.fleet.Hide("node-0", "node-2")
+		time.AfterFunc(400*time.Millisecond, func() { w.fleet.Reveal("node-0", "node-2") })
+		if got := w.post("node-0", key, "x"); got.body != "node-2" {
+			t.Errorf("%d %s", got.StatusCode, got.body)
+		}
+		w.took("x", "node-2")
+	})
+}
+
 func TestRedirectToUnknownMemberReturns503(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, w *testCluster) {
 		key := w.tenantRanked("node-2", "node-1", "node-0")
