@@ -126,12 +126,16 @@ func TestUsersCallForABusyModelKeepsItsTurn(t *testing.T) {
 }
 
 func TestDailyTokensHoldUnderABurstAndARestart(t *testing.T) {
-	playLimited(t, node.UserLimits{TokensPerDay: new(int64(3010))}, func(t *testing.T, s *stage) { // no call fits the last ten
+	playLimited(t, node.UserLimits{TokensPerDay: new(int64(3010))}, func(t *testing.T, s *stage) {
+		unbounded := func(headers ...string) *viaCall { // without max_tokens, it does not fit the last ten tokens
+			headers = append(headers, "X-Aqueduct-User-Id", "ada")
+			return s.startViaRequest(http.MethodPost, "/via/api/v1/chat/completions", `{"model": "m"}`, headers...)
+		}
 		s.target.Answer(echoUsing(300))
 		s.userCall("api", "ada", "m", "Idempotency-Key", "first").wait()
 		var calls []*viaCall
 		for range 20 {
-			calls = append(calls, s.startViaRequest(http.MethodPost, "/via/api/v1/chat/completions", `{"model": "m"}`, "X-Aqueduct-User-Id", "ada"))
+			calls = append(calls, unbounded())
 		}
 		for _, c := range calls[:9] { // although each reserves more than it uses
 			c.want(t, http.StatusOK, "")
@@ -147,7 +151,7 @@ func TestDailyTokensHoldUnderABurstAndARestart(t *testing.T) {
 		s.node.Stop()
 		s.node.Start()
 		time.Sleep(5 * time.Second)
-		s.userCall("api", "ada", "m", "Prefer", "respond-async").want(t, http.StatusTooManyRequests, "user_tokens_per_day")
+		unbounded("Prefer", "respond-async").want(t, http.StatusTooManyRequests, "user_tokens_per_day")
 		s.userCall("api", "ada", "m", "Idempotency-Key", "first").want(t, http.StatusOK, "")
 		s.wantAda(3, 0, "user_tokens_per_day")
 		if got := s.adasBatches().batch(id).Aquifer; !strings.Contains(got.Waiting, "resets at") {
@@ -161,6 +165,7 @@ func TestDailyTokensHoldUnderABurstAndARestart(t *testing.T) {
 		s.node.Start()
 		time.Sleep(5 * time.Second)
 		s.wantAtMostPosts(10)
+		s.target.Answer(echoAfter(time.Second)) // wantEchoes checks the usage too
 		s.adasBatches().wantEchoes(id, 3)
 	})
 }
