@@ -220,7 +220,7 @@ def check(cluster: Cluster) -> None:
         if counted != billed:
             sys.exit(f"{address} lacks {billed - counted}, and has too much of {counted - billed}")
     if {user for user, _, _ in cluster.usage(cluster.ready[0], "bob")} != {"bob"}:
-        sys.exit("bob sees more than his own usage")
+        sys.exit("a user token sees other users' usage")
     sums = {field: sum(n for key, n in billed.items() if key[2] == field) for field in FIELDS}
     print(f"each node's usage equals the provider's totals: {sums}; the provider's statuses: {dict(statuses)}")
 

@@ -2,7 +2,6 @@ package modelapi
 
 import (
 	"bytes"
-	"io"
 	"net/http"
 	"regexp"
 	"slices"
@@ -41,11 +40,7 @@ func WatchState(resp *http.Response, path string, withContent bool, r StateRecor
 	if mediaType != "application/json" && mediaType != "text/event-stream" {
 		return
 	}
-	w := &idWatcher{ReadCloser: resp.Body, scanner: idScanner{recorder: r, withIDs: withIDs, withContent: withContent}}
-	if codings := contentcoding.Of(resp.Header); codings != nil {
-		w.decoder = contentcoding.NewDecoder(&w.scanner, codings)
-	}
-	resp.Body = w
+	contentcoding.Tee(resp, &idScanner{recorder: r, withIDs: withIDs, withContent: withContent})
 }
 
 func issuesIDs(path string) (issues bool) {
@@ -57,31 +52,6 @@ func issuesIDs(path string) (issues bool) {
 		issues = issues || isCollection(segment)
 	}
 	return issues || strings.HasSuffix(path, ":batchGenerateContent") || strings.HasSuffix(path, ":asyncBatchEmbedContent")
-}
-
-type idWatcher struct {
-	io.ReadCloser
-	scanner idScanner
-	decoder *contentcoding.Decoder // nil unless the body is compressed
-}
-
-// Read implements io.Reader.
-func (w *idWatcher) Read(p []byte) (int, error) {
-	n, err := w.ReadCloser.Read(p)
-	if w.decoder == nil {
-		_, _ = w.scanner.Write(p[:n])
-	} else {
-		w.decoder.Add(p[:n], err == io.EOF)
-	}
-	return n, err
-}
-
-// Close implements io.Closer.
-func (w *idWatcher) Close() error {
-	if w.decoder != nil {
-		w.decoder.Close()
-	}
-	return w.ReadCloser.Close()
 }
 
 // idScanner finds IDs in JSON or server-sent events that arrive in pieces. Generated text cannot match, because it is inside a string.

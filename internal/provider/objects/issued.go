@@ -1,7 +1,6 @@
 package objects
 
 import (
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -54,36 +53,7 @@ func Watch(op Operation, resp *http.Response, found func(Ref)) {
 	if !describesObject || readsFile || resp.Body == http.NoBody {
 		return
 	}
-	w := &watcher{ReadCloser: resp.Body, scanner: NewScanner(op, found)}
-	if codings := contentcoding.Of(resp.Header); codings != nil {
-		w.decoder = contentcoding.NewDecoder(w.scanner, codings)
-	}
-	resp.Body = w
-}
-
-type watcher struct {
-	io.ReadCloser
-	scanner *Scanner
-	decoder *contentcoding.Decoder // nil unless the body is compressed
-}
-
-// Read implements io.Reader.
-func (w *watcher) Read(p []byte) (int, error) {
-	n, err := w.ReadCloser.Read(p)
-	if w.decoder == nil {
-		_, _ = w.scanner.Write(p[:n])
-	} else {
-		w.decoder.Add(p[:n], err == io.EOF)
-	}
-	return n, err
-}
-
-// Close implements io.Closer.
-func (w *watcher) Close() error {
-	if w.decoder != nil {
-		w.decoder.Close()
-	}
-	return w.ReadCloser.Close()
+	contentcoding.Tee(resp, NewScanner(op, found))
 }
 
 // Scanner finds the issued objects in JSON documents or server-sent events that arrive in pieces.

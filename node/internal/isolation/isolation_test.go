@@ -77,7 +77,7 @@ func TestNextTurnMayRepeatTheItemsOfAnUnstoredResponse(t *testing.T) {
 	}{
 		{"ada", `{"input":[{"type":"reasoning","id":"rs_1","summary":[]}]}`, true},
 		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","summary":[]}]}`, false},
-		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","encrypted_content":"his own"}]}`, true},
+		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","encrypted_content":"from bob"}]}`, true},
 	} {
 		q := &job.Request{UserID: tt.user, Route: "llm", Method: "POST", URL: "/responses", Body: []byte(tt.body)}
 		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{}); (err == nil) != tt.allowed {
