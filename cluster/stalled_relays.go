@@ -3,9 +3,12 @@ package cluster
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
@@ -79,16 +82,29 @@ func (f *Forwarder) abortHungRelays(ctx context.Context) {
 	probes.Wait()
 }
 
-// hung reports whether a member leaves probes unanswered. A member that drains or has closed its listener is not hung.
+// hung reports whether a member leaves probes unanswered, or the network has no route to it for as long. A member that drains or
+// has closed its listener is not hung.
 func (f *Forwarder) hung(ctx context.Context, m Member) bool {
 	for range hungProbes {
 		bounded, cancel := context.WithTimeout(ctx, hungProbeTimeout)
 		start := time.Now()
 		err := f.ready(bounded, m)
+		for noRoute(err) && ctxtime.Sleep(bounded, probeInterval) {
+			err = f.ready(bounded, m)
+		}
 		cancel()
 		if err == nil || ctx.Err() != nil || time.Since(start) < min(hungProbeTimeout, f.ConnectTimeout, f.AnswerTimeout) {
 			return false
 		}
 	}
 	return true
+}
+
+// noRoute reports whether err means that packets do not reach a host, for example because it is powered off. New connections then
+// fail at once, but open ones only after many minutes. Linux returns EINVAL for a blackhole route, and EACCES for a prohibited one.
+func noRoute(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return slices.Contains([]syscall.Errno{
+		syscall.EHOSTUNREACH, syscall.EHOSTDOWN, syscall.ENETUNREACH, syscall.ENETDOWN, syscall.EINVAL, syscall.EACCES,
+	}, errno)
 }

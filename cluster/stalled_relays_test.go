@@ -1,12 +1,25 @@
 package cluster_test
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
+
+// noRouteFor fails dials at once: for d as if the host were powered off, and then as if it had closed its listener.
+func noRouteFor(d time.Duration) func(context.Context) error {
+	end := time.Now().Add(d)
+	return func(context.Context) error {
+		if time.Now().Before(end) {
+			return syscall.EHOSTUNREACH
+		}
+		return errRefused
+	}
+}
 
 func TestSilentRelayEndsOnlyIfItsMemberHangs(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -17,6 +30,8 @@ func TestSilentRelayEndsOnlyIfItsMemberHangs(t *testing.T) {
 		"brief pause":     {func(h *host) { h.hold(8 * time.Second) }, false},
 		"closed listener": {func(h *host) { h.setDial(refuse) }, false},
 		"hung":            {func(h *host) { h.hold(time.Hour) }, true},
+		"no route":        {func(h *host) { h.setDial(noRouteFor(time.Hour)) }, true},
+		"brief link loss": {func(h *host) { h.setDial(noRouteFor(8 * time.Second)) }, false},
 	} {
 		withCluster(t, 2, func(t *testing.T, w *testCluster) {
 			ctx, cancel := contextOf(t)
