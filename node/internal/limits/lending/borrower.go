@@ -46,6 +46,35 @@ func (a *account) releaseSlots(excess int) {
 	}
 }
 
+// occupySlots borrows from peers that have just joined the part of excess that no lease covers. Those requests started while the
+// peers' shares belonged to this node.
+func (a *account) occupySlots(joined []string, excess int) {
+	for _, lease := range a.borrowed {
+		excess -= lease.slots - lease.granted.Slots
+	}
+	for _, id := range joined {
+		if excess > 0 && a.borrowed[id] == nil {
+			a.borrowed[id] = &borrowed{slots: min(excess, a.terms.slots())}
+			excess -= a.borrowed[id].slots
+		}
+	}
+}
+
+// joinedPeers returns the peers that have joined within the last lease term. The node count follows the member list with a short delay.
+func (l *Leases) joinedPeers(now time.Time) (joined []string) {
+	ids := l.cfg.Peers.PeerIDs()
+	maps.DeleteFunc(l.listedAt, func(id string, _ time.Time) bool { return !slices.Contains(ids, id) })
+	for _, id := range ids {
+		if _, listed := l.listedAt[id]; !listed {
+			l.listedAt[id] = now
+		}
+		if now.Sub(l.listedAt[id]) < lenderTerm {
+			joined = append(joined, id)
+		}
+	}
+	return joined
+}
+
 // dueRequests returns the next request for each peer that is due for one.
 func (l *Leases) dueRequests(now time.Time) map[string]request {
 	maps.DeleteFunc(l.peers, func(_ string, p *peer) bool { return !p.pending && now.Sub(p.askedAt) >= askInterval })

@@ -11,6 +11,8 @@
 // The owner of a route gets all of its calls, so it asks even while none waits. It also takes the share of a peer that refuses
 // connections. That peer's process is gone, and the third rule covers the next one.
 //
+// A node that joins gets a share that the requests in flight of the others may still occupy. They report those slots as borrowed.
+//
 // See docs/operate/shared-limits.md.
 package lending
 
@@ -108,7 +110,8 @@ type Leases struct {
 	holding  bool       // leases of the previous process may still be in use
 	accounts map[Key]*account
 	peers    map[string]*peer
-	owned    []Key // the latest result of Config.Owned
+	listedAt map[string]time.Time // when each peer joined the member list
+	owned    []Key                // the latest result of Config.Owned, without the limits that cannot be lent
 }
 
 // account holds the leases on one limit.
@@ -123,7 +126,10 @@ type account struct {
 // New returns Leases for a starting node, and holds the node's shared limits until Run releases them.
 func New(cfg Config) *Leases {
 	cfg.Limits.HoldShared(true)
-	return &Leases{cfg: cfg, started: time.Now(), holding: true, accounts: map[Key]*account{}, peers: map[string]*peer{}}
+	return &Leases{
+		cfg: cfg, started: time.Now(), holding: true,
+		accounts: map[Key]*account{}, peers: map[string]*peer{}, listedAt: map[string]time.Time{},
+	}
 }
 
 // Run requests, renews and expires leases until ctx ends. It always returns nil.
@@ -147,12 +153,17 @@ func (l *Leases) advance(now time.Time) map[string]request {
 		l.holding = false
 		l.cfg.Limits.HoldShared(false)
 	}
-	l.owned = slices.DeleteFunc(l.cfg.Owned(), func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
-	for _, key := range slices.Concat(l.cfg.Limits.Waiting(), l.owned) {
+	owned := l.cfg.Owned()
+	for _, key := range slices.Concat(l.cfg.Limits.Waiting(), owned) { // a lone owner too needs an account once a peer joins
 		l.account(key).wantUntil = now.Add(linger)
 	}
+	l.owned = slices.DeleteFunc(owned, func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
+	joined := l.joinedPeers(now)
 	for key, a := range l.accounts {
 		l.settle(key, a, now)
+		if len(joined) > 0 && a.terms != (Terms{}) {
+			a.occupySlots(joined, l.cfg.Limits.Demand(key).Excess)
+		}
 		if len(a.borrowed) == 0 && len(a.lent) == 0 && !now.Before(a.wantUntil) {
 			delete(l.accounts, key)
 		}
