@@ -59,12 +59,16 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	defer cancel()
 	defer context.AfterFunc(p.superseded, t.stopQueues)()
 	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
-	calls.begin(workEnded)
+	calls.begin()
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 
 	quiesce(workCtx, p.server, min(n.cfg.ShutdownQuiesce(), grace/2))
+	// In a rolling restart, a node may learn that its peer is back only from the heartbeat that announced this shutdown.
+	if calls.extendIfPeerServes() {
+		log.Info("a peer has become available", "call_timeout", calls.limit.String())
+	}
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
@@ -80,6 +84,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 		n.finishWork(workCtx, p, t, calls, &work)
 	}
 	close(workEnded)
+	calls.reject()
 	awaitFeatures()
 	if now := time.Now(); calls.extended && now.After(plan.work) {
 		plan = newDeadlines(now, cleanupTime, 0)

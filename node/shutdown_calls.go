@@ -30,34 +30,45 @@ type callDrain struct {
 	log      *slog.Logger
 	began    time.Time
 	limit    time.Duration
-	extended bool // limit exceeds the shutdown timeout
-	logCut   sync.Once
+	// mayExtend is true if no shutdown timeout limits the calls, and extended once limit exceeds the default timeout.
+	mayExtend, extended bool
+	// reject sends the 503 of the calls that the node can neither run nor forward. They wait until a retry can succeed.
+	reject context.CancelFunc
+	logCut sync.Once
 }
 
 // newCallDrain plans the wait for calls. Unless it is extended, it leaves a tenth of the time until workEnd for the last handoff.
 func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *callDrain {
 	d := &callDrain{parts: p, requests: &n.viaRequests, service: n.via.Load(), log: n.deps.Logger, began: time.Now()}
 	d.limit = workEnd.Sub(d.began).Round(time.Millisecond)
-	d.extended = grace > 0 && !n.cfg.hasShutdownTimeout() && p.cluster != nil && p.cluster.HasAvailablePeer()
-	switch {
-	case d.extended:
-		d.limit = extendedCallTime
-	case p.hasSuccessors():
+	d.mayExtend = grace > 0 && !n.cfg.hasShutdownTimeout()
+	if p.hasSuccessors() {
 		d.limit -= d.limit / 10
 	}
 	return d
 }
 
-// begin marks the start of the shutdown. A call that the node can neither run nor forward gets its 503 when workEnded is closed, or at
-// once if a peer can serve its retry.
-func (d *callDrain) begin(workEnded <-chan struct{}) {
-	if c := d.parts.cluster; c != nil && c.HasAvailablePeer() {
-		now := make(chan struct{})
-		close(now)
-		workEnded = now
-		d.requests.SetRetryAfter(0)
+// begin marks the start of the shutdown. The caller must call reject when the node's work has ended.
+func (d *callDrain) begin() {
+	rejecting, reject := context.WithCancel(context.Background())
+	d.reject = reject
+	d.extendIfPeerServes()
+	d.requests.Drain(rejecting.Done())
+}
+
+// extendIfPeerServes gives the calls more time if a peer can serve the routes meanwhile. That peer can also serve a retry at once.
+// The result is true if the limit has changed.
+func (d *callDrain) extendIfPeerServes() bool {
+	if c := d.parts.cluster; c == nil || !c.HasAvailablePeer() {
+		return false
 	}
-	d.requests.Drain(workEnded)
+	d.requests.SetRetryAfter(0)
+	d.reject()
+	if d.extended || !d.mayExtend {
+		return false
+	}
+	d.extended, d.limit = true, extendedCallTime
+	return true
 }
 
 // inProgress returns the least number of calls that this node runs or relays. A call with a waiting client counts in both numbers.

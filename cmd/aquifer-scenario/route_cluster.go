@@ -22,7 +22,7 @@ type routeClusterCmd struct {
 	Provider string   `help:"The membership provider. valkey also enables replication." default:"static" enum:"static,gossip,valkey"`
 	Python   string   `help:"A Python with OpenAI's SDK." default:".tools/e2e-venv/bin/python" type:"path"`
 	Driver   string   `help:"The program that makes the SDK's calls." default:"e2e/sdk/drivers/cluster.py" type:"path"`
-	Only     []string `help:"Run only these scenarios." enum:"quota,auto,rolling,kill,kill-proxied,restart,restart-busy,upgrade"`
+	Only     []string `help:"Run only these scenarios." enum:"quota,auto,rolling,rolling-two,kill,kill-proxied,restart,restart-busy,upgrade"`
 	Keep     bool     `help:"Keep the logs and databases."`
 }
 
@@ -52,7 +52,8 @@ func (c *routeClusterCmd) Run(ctx context.Context, s commandline.Streams) error 
 	var running sync.WaitGroup
 	var mu sync.Mutex // guards the output and err
 	for name, play := range map[string]clusterScenario{
-		"quota": sharedQuota, "auto": sharedServer, "rolling": rollingStreams, "kill": killEach, "kill-proxied": killProxied,
+		"quota": sharedQuota, "auto": sharedServer, "rolling": rollingStreams(3), "rolling-two": rollingStreams(2),
+		"kill": killEach, "kill-proxied": killProxied,
 		"restart": restartAlone(shortCall), "restart-busy": restartAlone(10 * time.Second), "upgrade": upgradeEach,
 	} {
 		if c.Only != nil && !slices.Contains(c.Only, name) {

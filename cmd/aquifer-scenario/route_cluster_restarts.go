@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	fixedPool = "backends: [{url: %q, api_key_env: MODEL_API_KEY, max_concurrent: 6}]"
+	fixedPool  = "backends: [{url: %q, api_key_env: MODEL_API_KEY, max_concurrent: 6}]"
+	fixedSlots = 6
 	// recoverWithin is the time in which calls must succeed after a kill, or after a lone node is ready again.
 	recoverWithin = 5 * time.Second
 
@@ -69,14 +70,19 @@ func (r *clusterRun) deploy(ctx context.Context, binary string, gap time.Duratio
 }
 
 // rollingStreams restarts each node under streams of 60 s and unstreamed calls of 30 s, more than the pool runs at once.
-func rollingStreams(ctx context.Context, s clusterSetup) (figures string, err error) {
-	err = s.run(ctx, fixedPool, func(r *clusterRun) (err error) {
-		figures, err = r.deploy(ctx, s.Node, 0, func(addr, user string, i int) {
-			r.callSDK(ctx, addr, r.add(callRecord{user: user, stream: i%2 == 0, length: time.Minute / time.Duration(1+i%2)}))
+func rollingStreams(nodes int) clusterScenario {
+	return func(ctx context.Context, s clusterSetup) (figures string, err error) {
+		s.nodes = nodes
+		err = s.run(ctx, fixedPool, func(r *clusterRun) (err error) {
+			figures, err = r.deploy(ctx, s.Node, 0, func(addr, user string, i int) {
+				r.callSDK(ctx, addr, r.add(callRecord{user: user, stream: i%2 == 0, length: time.Minute / time.Duration(1+i%2)}))
+			})
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return errors.Join(err, require(r.peak <= fixedSlots, "%d calls were in flight on %d slots", r.peak, fixedSlots))
 		})
-		return err
-	})
-	return figures, err
+		return figures, err
+	}
 }
 
 // upgradeEach upgrades each node under short calls. Half of the users send idempotency keys, and some of those repeat each call.

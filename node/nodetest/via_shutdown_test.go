@@ -1,6 +1,7 @@
 package nodetest_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -261,4 +262,49 @@ func TestClusterThatStopsAsAWholeEndsWithItsCalls(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.wantTargetRequests(3)
 	}, route(0), takes(100, 1), hourLongAttempts)
+}
+
+func TestNodeThatJoinsLeavesItsSlotsToTheCallsInFlight(t *testing.T) {
+	for _, provider := range []string{"static", "gossip"} {
+		for _, size := range []int{2, 3} {
+			t.Run(fmt.Sprint(provider, "/", size), func(t *testing.T) {
+				runCluster(t, provider, size, func(t *testing.T, r *testCluster) {
+					time.Sleep(10 * time.Second) // until the nodes have counted each other
+					restarted := r.enterBesideOwner()
+					restarted.Stop()
+					time.Sleep(10 * time.Second)
+					owner := r.named(servedBy(t, r.startSpread(1)) + ".test")
+					r.target.Reply(nodetest.Text("done").Late(time.Minute))
+					calls := r.startSpread(2 * poolSlots)
+					time.Sleep(5 * time.Second)
+					restarted.Start()
+					r.Until(time.Minute, "the node is ready", func() bool { return restarted.Client().Ready(t.Context()) == nil })
+					owner.Stop()
+					wantAllServed(t, calls)
+					if most := r.target.MostOpen(); most != poolSlots {
+						t.Errorf("the backend had %d calls in flight", most)
+					}
+				}, pooledRoute)
+			})
+		}
+	}
+}
+
+// With Valkey, a node may learn of a peer only from the heartbeat that announces its own shutdown.
+func TestShutdownGivesCallsMoreTimeIfItFindsAPeerLate(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		owner := r.enterBesideOwner()
+		peer := r.node
+		peer.Stop()
+		time.Sleep(10 * time.Second)
+		r.node = owner
+		r.target.Reply(nodetest.Text("done").Late(time.Minute))
+		call, start := r.startVia(), time.Now()
+		time.Sleep(time.Second)
+		owner.Leave()
+		time.Sleep(100 * time.Millisecond)
+		peer.Start()
+		call.want(t, 200, "done")
+		owner.Left(start)
+	}, pooledRoute, func(c *node.Config) { c.ShutdownQuiesceMS = 500 })
 }
