@@ -70,6 +70,9 @@ func (r *clusterRun) generate(c *llmsim.Call) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	call := r.calls[c.Prompt]
+	if call == nil { // a node's probe of an unhealthy backend
+		return
+	}
 	call.executions++
 	call.wait = cmp.Or(call.wait, time.Since(call.sent))
 	c.Text, c.Generation, c.InputTokens, c.OutputTokens = strings.Split(textFor(c.Prompt), ""), call.length, 10, 20
