@@ -113,6 +113,7 @@ func (n *Node) addKeyLookup(p *parts) func(context.Context, *job.Request) (*inta
 	}
 	p.register(feature{
 		name: "key lookup", routes: []mux.Route{{Pattern: "POST " + keylookup.Path, Access: mux.Peer, Handler: p.keys}}, run: p.keys.Run,
+		drain: func(context.Context) func() { p.keys.ProbeNow(); return nil }, // the calls' time depends on which peers are available
 	})
 	return p.keys.Find
 }

@@ -308,3 +308,27 @@ func TestShutdownGivesCallsMoreTimeIfItFindsAPeerLate(t *testing.T) {
 		owner.Left(start)
 	}, pooledRoute, func(c *node.Config) { c.ShutdownQuiesceMS = 500 })
 }
+
+func TestShutdownFindsAPeerThatRestartedBetweenTwoProbes(t *testing.T) {
+	for _, provider := range []string{"static", "gossip"} {
+		t.Run(provider, func(t *testing.T) {
+			runCluster(t, provider, 2, func(t *testing.T, r *testCluster) {
+				time.Sleep(10 * time.Second) // until the nodes have counted each other
+				owner := r.enterBesideOwner()
+				peer := r.node
+				r.target.Reply(nodetest.Text("done").Late(time.Minute))
+				relayed, start := r.startVia(), time.Now()
+				time.Sleep(time.Second)
+				peer.Leave()
+				time.Sleep(50 * time.Second)
+				r.node = owner
+				own := r.startVia()
+				peer.Left(start)
+				peer.Start()
+				r.Until(time.Minute, "the node is ready", func() bool { return peer.Client().Ready(t.Context()) == nil })
+				owner.Stop()
+				wantAllServed(t, []*viaCall{relayed, own})
+			}, pooledRoute, func(c *node.Config) { c.ShutdownQuiesceMS = 500 })
+		})
+	}
+}

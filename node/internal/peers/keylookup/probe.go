@@ -48,6 +48,13 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
+// ProbeNow starts a probe of each peer. A report can be older than its peer's restart, which may take less than probeInterval.
+func (s *Service) ProbeNow() {
+	for _, p := range s.members().peers {
+		p.requestProbe()
+	}
+}
+
 // watch probes a peer until ctx ends.
 func (s *Service) watch(ctx context.Context, p *peer) {
 	defer s.RouteOwners.Forget(p.id)
