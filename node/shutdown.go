@@ -65,10 +65,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 
 	quiesce(workCtx, p.server, min(n.cfg.ShutdownQuiesce(), grace/2))
-	// In a rolling restart, a node may learn that its peer is back only from the heartbeat or the probes that began this shutdown.
-	if calls.extendIfPeerServes() {
-		log.Info("a peer has become available", "call_timeout", calls.limit.String())
-	}
+	calls.recheckPeers()
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)

@@ -71,6 +71,14 @@ func (d *callDrain) extendIfPeerServes() bool {
 	return true
 }
 
+// recheckPeers looks for a peer again. In a rolling restart, a node may learn that its peer is back only from the heartbeat or the
+// probes that began this shutdown.
+func (d *callDrain) recheckPeers() {
+	if d.extendIfPeerServes() {
+		d.log.Info("a peer has become available", "call_timeout", d.limit.String())
+	}
+}
+
 // inProgress returns the least number of calls that this node runs or relays. A call with a waiting client counts in both numbers.
 func (d *callDrain) inProgress() int {
 	running, _ := d.parts.jobRunner.Worker.Running()
