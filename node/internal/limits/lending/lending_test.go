@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -193,5 +194,27 @@ func TestOnlyARoutesOwnerTakesTheSharesOfStoppedNodes(t *testing.T) {
 				t.Errorf("%s: borrowed %v, want %v", name, got, c.want)
 			}
 		})
+	}
+}
+
+func TestExcessSlotsAreBorrowedFromPeersThatJoin(t *testing.T) {
+	for name, c := range map[string]struct {
+		excess int
+		want   map[string]int
+	}{
+		"none":                    {0, map[string]int{"old": 3}},
+		"an old lease covers it":  {3, map[string]int{"old": 3}},
+		"part of a share":         {4, map[string]int{"old": 3, "new-1": 1}},
+		"at most a share of each": {20, map[string]int{"old": 3, "new-1": 3, "new-2": 3}},
+	} {
+		a := &account{terms: threeNodes, borrowed: map[string]*borrowed{"old": {slots: 3}}}
+		a.occupySlots([]string{"new-1", "new-2"}, c.excess)
+		got := make(map[string]int)
+		for id, lease := range a.borrowed {
+			got[id] = lease.slots
+		}
+		if !maps.Equal(got, c.want) {
+			t.Errorf("%s: borrowed %v, want %v", name, got, c.want)
+		}
 	}
 }
