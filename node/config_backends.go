@@ -36,6 +36,7 @@ func (r Route) forRouting() routing.Config {
 	c := routing.Config{
 		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor, LocalBatches: r.LocalBatches,
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
+		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP,
 	}
 	if r.Users != nil {
 		c.Users = convertValues(*r.Users, func(u UserLimits) routing.UserConfig { return routing.UserConfig(u) })
@@ -57,6 +58,7 @@ func routeOf(c routing.Config) Route {
 	r := Route{
 		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor, LocalBatches: c.LocalBatches,
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
+		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP,
 	}
 	if c.Users != nil {
 		r.Users = new(convertValues(c.Users, func(u routing.UserConfig) UserLimits { return UserLimits(u) }))

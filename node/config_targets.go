@@ -74,6 +74,13 @@ type Route struct {
 	IsolateUsers *bool
 	// Users holds limits by user ID. The entry "*" applies to each user separately. It is a pointer so that Route is comparable.
 	Users *map[string]UserLimits
+
+	// Listen is an address, such as "127.0.0.1:3000", at which every path belongs to the route. See docs/guides/web-service.md.
+	Listen string
+	// Anonymous admits clients without a token at Listen. Such a route cannot have API keys.
+	Anonymous bool
+	// PlainHTTP is api: http, and means that no call of the route is a model call.
+	PlainHTTP bool
 }
 
 // UserLimits holds the limits of one user on a Route. A nil field is inherited from the entry "*", and 0 means no limit.

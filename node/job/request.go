@@ -77,6 +77,8 @@ type Call struct {
 	Spilled bool `cbor:"12,keyasint,omitempty"`
 	// RouteQueue keeps the call out of the queues of other routes to its target, which must not wait for the limits of its user.
 	RouteQueue bool `cbor:"20,keyasint,omitempty"`
+	// Plain is set for a call that does not address a model API. The node then looks for no model, tokens or stored objects.
+	Plain bool `cbor:"21,keyasint,omitempty"`
 
 	// The following fields are set only for a call to a pool.
 
@@ -105,3 +107,6 @@ func (r *Request) Key() Key {
 	}
 	return Key{Scope: ScopeUser, UserID: r.UserID, Name: r.KeyName, Hashed: r.KeyHashed}
 }
+
+// IsPlain reports whether c is not nil and has Plain set.
+func (c *Call) IsPlain() bool { return c != nil && c.Plain }

@@ -31,6 +31,9 @@ type Config struct {
 	Adaptive      bool
 	IsolateUsers  *bool
 	Users         map[string]UserConfig
+	Listen        string
+	Anonymous     bool
+	PlainHTTP     bool
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
