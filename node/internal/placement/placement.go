@@ -47,6 +47,7 @@ type Call struct {
 	ID    job.ID
 	Pool  string
 	Model string // "" if the call names none
+	Plain bool   // job.Call.Plain
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
 	// Size is the refusals.Call.Size of a call that asks a model for output, and 0 for any other.
@@ -111,7 +112,10 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	r := &s.Job.Request
 	c := &Call{
 		ID: s.Job.ID, Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
-		MayCross: MayCross(r), Endpoint: modelapi.Endpoint(r.URL), History: HistoryOf(&s.State), pools: pools,
+		MayCross: MayCross(r), Plain: r.Call.IsPlain(), History: HistoryOf(&s.State), pools: pools,
+	}
+	if !c.Plain {
+		c.Endpoint = modelapi.Endpoint(r.URL)
 	}
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {

@@ -62,7 +62,7 @@ func (l *lease) Observe(resp *http.Response) {
 	})
 	name := []string{l.member.id}
 	resp.Header[routing.BackendHeader], resp.Header[routing.BackendHeaderAlias] = name, name
-	if resp.StatusCode < http.StatusMultipleChoices {
+	if resp.StatusCode < http.StatusMultipleChoices && !l.want.Call.Plain {
 		modelapi.WatchState(resp, pathOf(l.url), bindsContent, l)
 	}
 }

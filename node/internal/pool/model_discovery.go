@@ -71,7 +71,7 @@ func (p *pool) awaitsList(m *member, call *placement.Call, now time.Time) bool {
 // discoverModels starts to fetch the model lists of a route's backends. The short form, urls, is also used for APIs without models,
 // so such a route waits for a call that names one.
 func (r *Registry) discoverModels(route *routing.Route) {
-	if route.URLs == "" {
+	if route.URLs == "" && !route.PlainHTTP {
 		r.update(route.Pool, func(p *pool, _ time.Time) { p.servesModels = true })
 		r.wakeChecks()
 	}

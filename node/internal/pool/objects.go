@@ -75,6 +75,9 @@ func (p *pool) bindsContent() bool {
 
 // keysOf returns the keys of the state that a request depends on. They are all Content, one Home, or stored objects.
 func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
+	if q.Call.Plain {
+		return nil
+	}
 	ids, marks := modelapi.NamedState(q.URL, content)
 	for _, id := range ids {
 		keys = append(keys, issuers.OfID(id))

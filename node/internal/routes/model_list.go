@@ -16,6 +16,9 @@ func (s *Service) ModelList(ctx context.Context, route *routing.Route, q *job.Re
 	if q.Method != http.MethodGet || route.Pool == "" || !q.Relayed {
 		return nil
 	}
+	if !route.MayAddressModel(q) {
+		return nil
+	}
 	if modelapi.NativeListRequest(q.URL) {
 		return modelapi.FormatNativeList(s.cfg.Pools.NativeModels(ctx, q))
 	}

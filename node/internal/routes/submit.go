@@ -18,7 +18,7 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 	tenantHints := s.cfg.Queue.HintsPerTenant(q.Target()) // also makes the target known to the queue
 	encoding, _ := q.Header("Content-Encoding")
 	var content []byte
-	if encoding == "" || route.Pool != "" || llm.UsesTokens(q.Method, q.URL) {
+	if encoding == "" || route.MayAddressModel(q) && (route.Pool != "" || llm.UsesTokens(q.Method, q.URL)) {
 		var release func()
 		content, release = s.decoding.Content(q.Body, encoding)
 		defer release()

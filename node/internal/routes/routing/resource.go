@@ -33,15 +33,19 @@ const (
 // Inspect returns the job.Call of a request. content is its decoded body, of which the result keeps no part. session is the result
 // of SessionOf. tenantHints reports whether the target addresses hints to tenants.
 func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHints bool) *job.Call {
-	e := llm.Estimate(q.Method, q.URL, content)
+	var e llm.Request
+	plain := r.IsPlain(q, content)
+	if !plain {
+		e = llm.Estimate(q.Method, q.URL, content)
+	}
 	resource := cmp.Or(e.Resource(), "/"+collection(strings.TrimPrefix(q.URL, r.URL)))
 	model := e.Model
-	if model == "" && r.Pool != "" { // a backend refuses each model on its own
+	if !plain && model == "" && r.Pool != "" { // a backend refuses each model on its own
 		model = modelapi.UnmeteredModel(q.URL, content)
 		resource = strings.TrimSpace(resource + " " + model)
 	}
 	c := &job.Call{Resource: storable(resource), Class: smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
-	c.RouteQueue = r.ownQueues
+	c.Plain, c.RouteQueue = plain, r.ownQueues
 	if !r.HasKeys { // else all clients use the backends' accounts
 		c.Resource += account(q)
 	}

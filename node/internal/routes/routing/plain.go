@@ -1,0 +1,80 @@
+package routing
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// IsPlain reports whether a request addresses no model API. content is its decoded body, or nil if that cannot be decoded. The result
+// depends only on the request and the route's settings, so it is the same on every node.
+func (r *Route) IsPlain(q *job.Request, content []byte) bool {
+	switch m := r.match(q); {
+	case m == modelapi.NoMatch:
+		return true
+	case m == modelapi.ModelPath:
+		return false
+	case len(content) == 0 && len(q.Body) > 0:
+		return m == modelapi.UnknownPath
+	default:
+		return !modelapi.MatchBody(m, q.URL, content)
+	}
+}
+
+// MayAddressModel returns false if a request is plain whatever its body.
+func (r *Route) MayAddressModel(q *job.Request) bool { return r.match(q) != modelapi.NoMatch }
+
+func (r *Route) match(q *job.Request) modelapi.Match {
+	if r.PlainHTTP {
+		return modelapi.NoMatch
+	}
+	traits := r.traitsWith(r.Backends)
+	if traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK) {
+		return modelapi.ModelPath
+	}
+	m := modelapi.MatchURL(q.Method, q.URL, traits.versioned)
+	if m != modelapi.UnknownPath {
+		return m
+	}
+	if contentType, _ := q.Header("Content-Type"); !strings.HasPrefix(contentType, "application/json") {
+		return modelapi.NoMatch
+	}
+	return m
+}
+
+func isFromSDK(h job.Header) bool { return modelapi.FromSDK(h.Name, h.Value) }
+
+// apiTraits is what the settings of a route show about its API.
+type apiTraits struct {
+	// onlyModels is set if the route leads to a known provider, or has a setting that only a model API can use. No call is then plain,
+	// so that a client cannot avoid a limit on tokens by disguising a call.
+	onlyModels bool
+	versioned  bool // the URL of a backend has the API's version
+}
+
+// traitsWith returns the traits of the route, given the backends of its pool.
+func (r *Route) traitsWith(backends []Backend) apiTraits {
+	t := apiTraits{onlyModels: r.LocalBatches || r.Isolates() || isProvider(r.URL)}
+	for _, u := range r.Users {
+		t.onlyModels = t.onlyModels || u.TPM != nil || u.TokensPerDay != nil
+	}
+	for _, b := range backends {
+		hasModelSetting := b.Models != nil || b.TPM > 0
+		t.onlyModels = t.onlyModels || hasModelSetting || isProvider(b.URL)
+		t.versioned = t.versioned || modelapi.HasVersion(b.URL)
+	}
+	return t
+}
+
+func isProvider(baseURL string) bool {
+	u, err := url.Parse(baseURL)
+	if err != nil {
+		return false
+	}
+	_, known := catalog.AtHost(strings.ToLower(u.Hostname()))
+	return known || u.Port() == catalog.OllamaPort
+}
