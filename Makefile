@@ -4,15 +4,21 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
+# Compiling takes most of the time, so all targets use the same flags and share the build cache. Like a release, they omit debug
+# information and cgo, which would compile a C library that the stores do not use.
+BUILD_FLAGS := -gcflags=all=-dwarf=false -ldflags=-w
+export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
+export CGO_ENABLED ?= 0
+
 GOLANGCI_LINT_VERSION := v2.15.0
 GOLANGCI_LINT := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 
-# RELEASED is the commit of the last release, v0.4.0, and EARLIER lists those before it: v0.1.0 to v0.3.0.
+# RELEASED is the commit of the last release, v0.5.0, and EARLIER lists those before it: v0.1.0 to v0.4.0.
 # make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
-RELEASED := 30aba5d7
-EARLIER  := 9262bc6 18ecc2a 6f613e6
+RELEASED := 789af228
+EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7
 RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
@@ -27,7 +33,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,6 +84,16 @@ tools: $(GOLANGCI_LINT) $(APIDIFF)
 # make lint runs the checks of go vet.
 GO_TEST = test -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
 
+# A test binary with one of these modules is slow to link, and most of them start whole nodes.
+LARGE_MODULES := cockroachdb/pebble|modernc.org/sqlite|valkey-io/valkey-go|xuri/excelize|superfly/fly-go
+QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '$(LARGE_MODULES)' | sed -n 's/\.test .*//p'
+
+quick: ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
+	packages=$$($(QUICK_PACKAGES)); go $(GO_TEST) -short $$packages
+ifdef RUN
+	go $(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./node/nodetest ./node ./cmd/aquifer
+endif
+
 test: deps build ## Install what the tests need and run them all: the root module, e2e/ and the Python and TypeScript clients.
 	$(MAKE) --jobs 2 --output-sync test-root test-others
 
@@ -93,7 +109,8 @@ test-others:
 # The timers of one synctest bubble share one race detector context. The detector crashes when two CPUs fire such timers at once,
 # which happens with zero-duration timers and late receivers. So the tests run with -cpu 1.
 # By default the detector also sleeps for a second before each exit, and the tests start hundreds of processes.
-RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1
+# The detector needs cgo. The tag keeps Pebble from compiling its C library.
+RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1 -tags pebblegozstd
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
 RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
@@ -108,7 +125,7 @@ else
 	$(RACE) ./node/nodetest ./... # the slowest package starts first
 	cd e2e && $(RACE) ./console
 endif
-	$(RACE) -tags crashpoints ./node/crashpoint
+	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
 
 lint: $(GOLANGCI_LINT) ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips e2e/jetstream.
 	.ci/lint-go $(GOLANGCI_LINT)
