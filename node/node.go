@@ -27,12 +27,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Deps holds a node's dependencies on its environment. The zero value uses the real network and disk, and discards the log.
 type Deps struct {
-	// Listen opens the API port and the debug port.
+	// Listen opens the API port, the debug port and the ports of routes.
 	Listen func(ctx context.Context, network, address string) (net.Listener, error)
 	// NoListener keeps the node from opening the API port. The API is then reachable only through Node.Handler and
 	// Node.Client. It cannot be combined with a registry, which advertises that port.
@@ -118,6 +119,7 @@ type Node struct {
 	routes   []mux.Route   // every route of the API port; set before ready is closed
 
 	viaRequests routes.Requests
+	ports       ports.Set
 	certificate atomic.Pointer[certificate] // nil without TLS
 	tokens      atomic.Pointer[auth.Tokens] // nil until the API exists
 	reloads     *reloads
@@ -135,7 +137,9 @@ func New(cfg Config, deps Deps) (*Node, error) {
 		return nil, err
 	}
 	deps.NoListener = deps.NoListener || cfg.stdioOnly()
-	return &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}, nil
+	n := &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}
+	n.ports.Listen, n.ports.Logger = n.listenForRoute, n.deps.Logger
+	return n, nil
 }
 
 // Ready returns a channel that is closed once the node serves requests. It stays open if Run fails to start the node.

@@ -141,11 +141,16 @@ func (n *Node) reloadTargets() ([]settings.Warning, error) {
 	if service == nil || routes == nil {
 		return nil, errStarting
 	}
+	table := fresh.viaRoutes()
+	r.AddError("CONFIG_PATH", n.ports.Update(table))
+	if err := errorOf(r); err != nil {
+		return nil, err
+	}
 	service.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
 	if removed := slices.Sorted(maps.Keys(routes.Routes())); len(removed) > 0 && len(fresh.Routes) == 0 {
 		r.Warnf("CONFIG_PATH", "%s has no routes, so the node has removed %s", n.cfg.ConfigPath, strings.Join(removed, ", "))
 	}
-	routes.SetRoutes(fresh.viaRoutes())
+	routes.SetRoutes(table)
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil
 }

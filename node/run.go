@@ -28,6 +28,10 @@ func (n *Node) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer n.ports.Close()
+	if err := n.ports.Update(n.cfg.viaRoutes()); err != nil {
+		return errors.Join(err, l.close())
+	}
 	p, err := n.prepare(ctx, l.port)
 	if err != nil {
 		return errors.Join(err, l.close())
@@ -44,6 +48,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.deps.Logger.Info("serving", slices.Concat([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs(), n.urlAttrs())...)
 
 	t := start(p, l)
+	n.ports.Serve(p.server)
 	n.embedded.set(p.server.Handler)
 	close(n.ready)
 	for _, f := range p.features {

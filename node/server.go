@@ -56,13 +56,16 @@ func (n *Node) addServer(p *parts) error {
 	if err != nil {
 		return err
 	}
-	handler := mux.New(n.cfg.crossSiteGuard().Protect(guard.Protect(n.routes)))
+	guarded := guard.Protect(n.routes)
+	sameSite := mux.New(n.cfg.crossSiteGuard().Protect(guarded))
+	handler := sameSite
 	for _, f := range slices.Backward(p.features) {
 		if f.wrap != nil {
 			handler = f.wrap(handler)
 		}
 	}
 	p.server = api.NewServer(p.load.Handler(handler), n.deps.Logger)
+	n.addPorts(p, guarded, sameSite)
 	return n.addReloadMetrics()
 }
 

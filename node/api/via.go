@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -23,7 +24,13 @@ import (
 
 // via serves every request to a named route.
 func (h *handler) via(w http.ResponseWriter, r *http.Request) int {
-	if call := h.Batches.Match(h.Via.Routes(), r); call != nil {
+	if isGRPC(r.Header) {
+		return h.rejectGRPC(w, r)
+	}
+	if forwarded.In(r.Header) {
+		r = checkPortMark(w, r)
+	}
+	if call := h.matchBatches(r); call != nil {
 		return h.admitVia(w, r, false, func(w http.ResponseWriter, r *http.Request) int { return h.viaBatches(w, r, call) })
 	}
 	return h.admitVia(w, r, h.Draining() && mayRepeat(w, r), h.serveVia)
@@ -88,11 +95,11 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 		defer links.Close()
 		w = links
 	}
-	got, forwarded, err := h.placeVia(w, r, route, s)
+	got, peerStatus, err := h.placeVia(w, r, route, s)
 	s.Request.Body = nil // the memory budget no longer counts it while a slow client reads
 	switch {
-	case forwarded != 0:
-		return forwarded
+	case peerStatus != 0:
+		return peerStatus
 	case fault.Is(err, fault.Draining):
 		return statusDraining
 	}
@@ -135,8 +142,11 @@ func writeViaResponse(w http.ResponseWriter, r *http.Request, got routes.Result)
 // viaSubmission reads and validates a request to a named route. Errors are faults.
 func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *routing.Route, s intake.Submission, err error) {
 	r.URL.RawPath = routing.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
-	route, url, err := h.Via.Routes().Resolve(r.URL.EscapedPath(), r.URL.RawQuery)
+	route, url, err := h.Via.Routes().ResolveRequest(r)
 	if err != nil {
+		return nil, s, err
+	}
+	if err := checkCodexSocket(r); err != nil {
 		return nil, s, err
 	}
 	s.Durability, err = durability(r.Header)
@@ -183,5 +193,6 @@ func (h *handler) viaError(w http.ResponseWriter, r *http.Request, err error) in
 	if plain.LimitReason == routes.ReasonSignatureExpired {
 		w.Header().Set("X-Amzn-Errortype", "ThrottlingException") // some AWS SDKs retry by this name, and not by the status
 	}
+	status = statusForAgent(w.Header(), r, status, plain.LimitReason)
 	return writeJSON(w, status, sdkerror.New(sdkerror.Detail{Code: plain.LimitReason, Message: plain.Error}))
 }

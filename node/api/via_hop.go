@@ -9,6 +9,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
@@ -34,6 +36,9 @@ func (h *handler) viaHop(w http.ResponseWriter, r *http.Request) int {
 	r, envelope, err := hop.Open(r)
 	if err != nil {
 		return h.rejectVia(w, r, err)
+	}
+	if forwarded.In(r.Header) {
+		crosssite.RemoveSandbox(w.Header())
 	}
 	return h.admitVia(w, r, false, func(w http.ResponseWriter, r *http.Request) int { return h.serveHop(w, r, envelope) })
 }
@@ -66,7 +71,7 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	if status := h.forwardHop(w, r, route, s.Request); status != 0 {
 		return status
 	}
-	links := h.Via.RewriteLinks(w, hop.LinkBase(), route, s.Request.URL)
+	links := h.Via.RewriteLinks(w, hop.LinkBase(r), route, s.Request.URL)
 	defer links.Close()
 	w = links
 	got, err := h.Via.DoHop(r.Context(), route, routes.ClientOf(w, r), s, e)

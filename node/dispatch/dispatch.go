@@ -51,8 +51,9 @@ func New(c Config) *Dispatcher {
 type Call struct {
 	Method string
 	URL    string
-	// Address is egress.Request.Address.
+	// Address and Host are those of egress.Request.
 	Address netip.Addr
+	Host    string
 	// Headers are the client's headers. Their names are sent as the client spelled them.
 	Headers []job.Header
 	// Extra are the node's headers. They replace any in Headers with the same name, ignoring case.
@@ -76,6 +77,8 @@ type Call struct {
 	Observe func(*http.Response)
 	// MaskError, if not nil, replaces Outcome.Err, whose text may quote a malformed response.
 	MaskError func(error) error
+	// HasAPIKey marks a request to which the node has added an API key of its own.
+	HasAPIKey bool
 	// Verbatim sends only Headers and Extra, and follows no redirect.
 	Verbatim bool
 	// HoldErrors keeps an error response from Sink, unless it states a large size, so that the caller can still send the request elsewhere.
@@ -117,7 +120,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
 func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
-	r.Address, r.WebSocket = c.Address, c.Sink != nil && c.Sink.WebSocket
+	r.Address, r.Host, r.WebSocket = c.Address, c.Host, c.Sink != nil && c.Sink.WebSocket
 	if c.Timeout > 0 {
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}

@@ -27,6 +27,9 @@ type Request struct {
 	// Address, if valid, is where connections to the URL's host go, in place of a DNS lookup. The Host header and the TLS name stay
 	// those of the URL. A proxy that gets the request itself, and not a tunnel, still resolves the name.
 	Address netip.Addr
+	// Host, if not empty, replaces the URL's host in the Host header. It is ignored if a proxy gets the request itself, because that
+	// proxy would connect to it.
+	Host string
 	// Header yields the header fields in sending order, and their names are sent as spelled. It may be nil. It is iterated
 	// once each time the request is sent. A field for which OfConnection is true makes the request Unsendable.
 	Header iter.Seq2[string, string]
@@ -60,10 +63,11 @@ func (r *Request) openBody() io.Reader {
 func OfConnection(name string) bool { return httpcopy.OfConnection(name) }
 
 var (
-	errMethod = errors.New("the method is invalid or not supported")
-	errScheme = errors.New("the scheme of the URL must be http or https")
-	errHost   = errors.New("the URL has no host")
-	errURL    = errors.New("the URL has a control character")
+	errMethod     = errors.New("the method is invalid or not supported")
+	errScheme     = errors.New("the scheme of the URL must be http or https")
+	errHost       = errors.New("the URL has no host")
+	errHostHeader = errors.New("the Host header is invalid")
+	errURL        = errors.New("the URL has a control character")
 )
 
 // target validates the request's method and URL and returns the parsed URL.
@@ -76,6 +80,8 @@ func (r *Request) target() (*url.URL, error) {
 		return nil, errScheme
 	case u.Host == "":
 		return nil, errHost
+	case !httpguts.ValidHostHeader(r.Host):
+		return nil, errHostHeader
 	case !httpguts.ValidHeaderFieldName(r.Method) || r.Method == http.MethodConnect:
 		return nil, errMethod
 	}

@@ -1,6 +1,7 @@
 package egress
 
 import (
+	"cmp"
 	"net/http"
 	"net/textproto"
 	"net/url"
@@ -50,7 +51,7 @@ func (enc *requestEncoder) write(r *Request, u *url.URL) error {
 	b = append(b, ' ')
 	b = append(b, uri...)
 	b = append(b, " HTTP/1.1\r\nHost: "...)
-	b = append(b, u.Host...)
+	b = append(b, cmp.Or(r.Host, u.Host)...)
 	enc.bytes, enc.err = append(b, "\r\n"...), nil
 	if r.Header != nil {
 		r.Header(enc.field)

@@ -1,6 +1,7 @@
 package egress
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -138,7 +139,7 @@ func switchesToWebSocket(resp *http.Response) bool {
 
 func (a *attempt) httpRequest(ctx context.Context, header http.Header) *http.Request {
 	r := http.Request{
-		Method: a.request.Method, URL: a.url, Host: a.url.Host, Header: header,
+		Method: a.request.Method, URL: a.url, Host: cmp.Or(a.request.Host, a.url.Host), Header: header,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody,
 	}
 	if a.request.bodySize() > 0 {

@@ -37,6 +37,9 @@ func (w *Worker) send(run *jobRun) sink.State {
 
 // request sends the run's call once, and sets the run's outcome and signal.
 func (w *Worker) request(run *jobRun) {
+	if toRegion := run.call.Exchange != nil; run.Job.Request.Route != "" && !toRegion {
+		addressBackend(&run.call, &run.Job.Request)
+	}
 	run.call.Inference = w.runsModel(&run.Job.Request, run.call.URL)
 	w.noteRequest(run)
 	run.mode.request(run)
@@ -55,7 +58,7 @@ func (d decision) withUsage(u pace.Usage) decision {
 
 // runsModel reports whether a request that is sent to url is one to a model API.
 func (w *Worker) runsModel(r *job.Request, url string) bool {
-	return llm.RunsModel(r.Method, url, func() bool {
+	return !r.Call.IsPlain() && llm.RunsModel(r.Method, url, func() bool {
 		if r.Call != nil { // the resource of a route's call is its model, or else a path
 			return r.Call.Model != "" || !strings.HasPrefix(r.Call.Resource, "/")
 		}

@@ -25,6 +25,7 @@ func (l *lease) useBackendKey(c *dispatch.Call) {
 // c.Observe must not be replaced afterwards.
 func authorize(c *dispatch.Call, b *routing.Backend) {
 	c.URL, c.Headers = b.Authorize(c.URL, c.Headers)
+	c.HasAPIKey = b.APIKey != ""
 	keymask.New(string(b.APIKey)).Protect(c)
 }
 

@@ -41,8 +41,9 @@ type Client struct {
 const (
 	// Node's fetch gives up on a response's headers after 300 s, whatever the SDK's timeout. fetchTimeout leaves a minute of
 	// that for a call that is slower than the recent ones.
-	fetchTimeout      = 4 * time.Minute
-	keepAliveInterval = time.Minute
+	fetchTimeout = 4 * time.Minute
+	// keepAliveInterval is well below the 60 s to which Gemini's command line lowers that limit.
+	keepAliveInterval = 20 * time.Second
 	// pyGithubTimeout is the default of a client that does not state its timeout.
 	pyGithubTimeout = 15 * time.Second
 )

@@ -29,6 +29,9 @@ type routeBlock struct {
 	Batches      string               `yaml:"batches"`
 	IsolateUsers *bool                `yaml:"isolate_users"`
 	Users        map[string]userBlock `yaml:"users"`
+	Listen       string               `yaml:"listen"`
+	Anonymous    bool                 `yaml:"anonymous"`
+	API          string               `yaml:"api"`
 	apiKeyBlock  `yaml:",inline"`
 	block        `yaml:",inline"`
 }
@@ -45,6 +48,9 @@ var routeKeys = []key{
 	{"batches", batchesRule, "", normalizeWord},
 	{"isolate_users", boolRule, "", normalizeBool},
 	{"users", usersRule, "", nil},
+	{"listen", listenRule, "", nil},
+	{"anonymous", boolRule, "", normalizeBool},
+	{"api", apiRule, "", normalizeWord},
 	{"api_key_env", apiKeyEnvRule, "", nil},
 	{"api_key_file", apiKeyFileRule, "", nil},
 	{"api_key_header", apiKeyHeaderRule, "", nil},
@@ -103,8 +109,11 @@ func (f *File) setRoutes(d document, r *Report) {
 		r.Check(int64(route.ResumeFor.Seconds()) == b.ResumeFor, path+".resume_for", resumeForRule, b.ResumeFor)
 		route.LocalBatches = b.Batches == batchesLocal
 		r.Check(route.LocalBatches || b.Batches == "" || b.Batches == batchesProvider, path+".batches", batchesRule, b.Batches)
+		route.Listen, route.Anonymous, route.PlainHTTP = strings.TrimSpace(b.Listen), b.Anonymous, b.API == apiHTTP
+		r.Check(slices.Contains([]string{"", apiAuto, apiHTTP}, b.API), path+".api", apiRule, b.API)
 		f.Routes[name] = route
 	}
+	f.checkServices("routes.", r)
 }
 
 func (f File) checkRoute(name string, route routing.Config, path string, r *Report) {
@@ -175,7 +184,7 @@ func (f File) printRoutes(b *strings.Builder) {
 		if len(r.Users) > 0 {
 			b.WriteString(", users: " + formatUsers(r))
 		}
-		b.WriteString("}\n")
+		b.WriteString(formatService(r) + "}\n")
 	}
 }
 

@@ -90,6 +90,7 @@ func (f File) Check(r *Report) {
 		n := route.MaxConcurrent
 		r.Check(n >= 0 && n <= maxMaxConcurrent, "Routes."+RedactURL(name)+".MaxConcurrent", "0 to 65536", n)
 	}
+	f.checkServices("Routes.", r)
 	checkTargets(f.Webhooks, "Webhooks", r)
 }
 

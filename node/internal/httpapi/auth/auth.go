@@ -110,7 +110,7 @@ func (g *Guard) reject(w http.ResponseWriter, r *http.Request, rt mux.Route, e *
 	if rt.SDKErrors {
 		mux.DiscardBody(w, r)
 	}
-	e.write(w, rt)
+	e.write(w, r, rt)
 }
 
 // grantOf returns what a client's request may do.
@@ -199,13 +199,16 @@ func missingToken(backendAuth bool) *rejection {
 }
 
 // write sends the rejection with the challenge of RFC 6750, section 3.
-func (e *rejection) write(w http.ResponseWriter, rt mux.Route) {
+func (e *rejection) write(w http.ResponseWriter, r *http.Request, rt mux.Route) {
 	status, challenge := http.StatusUnauthorized, `Bearer realm="aquifer"`
 	switch e.reason {
 	case reasonInvalid:
 		challenge += `, error="invalid_token"`
 	case reasonForbidden:
 		status, challenge = http.StatusForbidden, challenge+`, error="insufficient_scope"`
+	}
+	if rt.Pattern == routing.Prefix && needsBasicChallenge(r) {
+		challenge = `Basic realm="aquifer"`
 	}
 	w.Header().Set("WWW-Authenticate", challenge)
 	if rt.SDKErrors {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -27,13 +28,19 @@ func (g *Guard) admitNamed(rt mux.Route, r *http.Request) (admitted *http.Reques
 		delete(r.Header, routing.KeyPlacesHeader)
 		delete(r.Header, mark.Header)
 	}
+	r = g.withPasswordAsToken(r)
 	route := g.routes().Of(r.URL.Path)
-	if route != nil && route.HasKeys {
+	switch {
+	case route == nil:
+		return g.check(rt, r)
+	case route.HasKeys:
 		admitted, e = g.admitToKeys(rt, route, r)
-	} else {
+	case route.Anonymous && forwarded.AtPort(r.Context()):
+		admitted = r
+	default:
 		admitted, e = g.check(rt, r)
 	}
-	if e == nil && route != nil && route.Isolates() {
+	if e == nil && route.Isolates() {
 		namesUser := r.Header.Get(userHeader) != "" || r.Header.Get(userAlias) != ""
 		admitted = g.exemptAdmin(rt, admitted, namesUser)
 	}

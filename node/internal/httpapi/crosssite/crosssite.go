@@ -50,6 +50,12 @@ func (g Guard) Protect(routes []mux.Route) []mux.Route {
 	return protected
 }
 
+// RemoveSandbox removes the headers that Protect adds to a relayed response. A route's own port is not the node's origin.
+func RemoveSandbox(h http.Header) {
+	delete(h, "Content-Security-Policy")
+	delete(h, "X-Content-Type-Options")
+}
+
 // check returns the reason to reject r, or "".
 func (g Guard) check(use mux.Browser, r *http.Request) string {
 	origin := r.Header.Get("Origin")

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -110,4 +111,9 @@ func (e Envelope) Apply(q *job.Request) {
 }
 
 // LinkBase returns the client's request for routing.RewriteLinks in the region that serves a hop.
-func LinkBase() *http.Request { return &http.Request{Host: host} }
+func LinkBase(r *http.Request) *http.Request {
+	if forwarded.In(r.Header) { // the call names its public origin
+		return &http.Request{Header: r.Header}
+	}
+	return &http.Request{Host: host}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -152,15 +153,36 @@ func (w *LinkWriter) resolve(text, baseURL, target string) (_ string, under bool
 	u := request.ResolveReference(ref)
 	rest, under := strings.CutPrefix(u.EscapedPath(), base.EscapedPath())
 	under = under && (rest == "" || rest[0] == '/') && checkPath(rest) == nil && u.User == nil && sameOrigin(u, base)
+	atPort := forwarded.In(w.r.Header)
 	switch {
+	case atPort && !under:
+		return text, false
+	case atPort && ref.Host == "" && base.Path == "": // the client resolves it as the backend means it
+		return text, true
+	case ref.Host == "" && w.hasRoutePath(head):
+		return text, true
 	case !under && ref.IsAbs():
 		return text, false
 	case !under:
 		return u.String() + tail, false
 	case ref.Host == "":
-		return w.routePath() + rest + tail, true
+		return w.onRoute(rest) + tail, true
 	}
-	return clientOrigin(w.r) + w.routePath() + rest + tail, true
+	return clientOrigin(w.r) + w.onRoute(rest) + tail, true
+}
+
+// onRoute returns the client's path for one under the backend's base URL.
+func (w *LinkWriter) onRoute(path string) string {
+	if w.hasRoutePath(path) {
+		return path
+	}
+	return cmp.Or(w.routePath()+path, "/")
+}
+
+// hasRoutePath reports whether a path already leads to the route, because the backend is configured with its public URL.
+func (w *LinkWriter) hasRoutePath(path string) bool {
+	prefix := w.routePath()
+	return prefix != "" && strings.HasPrefix(path+"/", prefix+"/")
 }
 
 func sameOrigin(a, b *url.URL) bool {
@@ -175,6 +197,9 @@ func sameOrigin(a, b *url.URL) bool {
 
 // routePath returns the route's path as the client wrote it. A program that embeds the node may have stripped a prefix.
 func (w *LinkWriter) routePath() string {
+	if forwarded.In(w.r.Header) {
+		return ""
+	}
 	path := Prefix + w.route.Name
 	if mount, _, found := strings.Cut(w.r.RequestURI, path); found && strings.HasPrefix(mount, "/") {
 		return mount + path
@@ -189,14 +214,18 @@ func clientOrigin(r *http.Request) string {
 		value, _, _ := strings.Cut(r.Header.Get(name), ",")
 		return strings.TrimSpace(value)
 	}
-	host := r.Host
-	if forwarded := first("X-Forwarded-Host"); forwarded != "" && job.ValidHost(forwarded) {
-		host = forwarded
+	host, secure := r.Host, r.TLS != nil
+	if forwarded.In(r.Header) { // the port may be in another region
+		client := forwarded.ClientIn(r.Header)
+		host, secure = client.Host, client.Scheme == "https"
+	}
+	if stated := first("X-Forwarded-Host"); stated != "" && job.ValidHost(stated) {
+		host = stated
 	}
 	switch {
 	case host == "":
 		return ""
-	case r.TLS != nil || strings.EqualFold(first("X-Forwarded-Proto"), "https"):
+	case secure || strings.EqualFold(first("X-Forwarded-Proto"), "https"):
 		return "https://" + host
 	}
 	return "http://" + host

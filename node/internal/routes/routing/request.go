@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -26,7 +27,9 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	q := &job.Request{
 		Route: route.Name, Method: r.Method, URL: url, PoolID: route.Pool, UserID: userOf(r.Header), KeyName: r.Header.Get("Idempotency-Key"),
 		MaxRetries: job.DefaultMaxRetries, DefaultRetries: true, TimeoutMS: job.UnsetTimeout,
-		Headers: make([]job.Header, 0, len(r.Header)),
+	}
+	if q.UserID == anonymous && forwarded.In(r.Header) {
+		q.UserID = "ip-" + forwarded.ClientIn(r.Header).IP
 	}
 	webSocket := httpcopy.IsWebSocket(r.Header)
 	switch {
@@ -44,30 +47,45 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	if q.Priority, err = job.ParsePriority("X-Aqueduct-Priority", priority); err != nil {
 		return nil, err
 	}
-	otherPreferences, async := cutRespondAsync(r.Header["Prefer"])
+	_, async := cutRespondAsync(r.Header["Prefer"])
 	if webSocket { // a socket belongs to one connection of one client
 		q.KeyName, async = "", false
 	}
-	for name, values := range httpcopy.EndToEnd(r.Header) {
-		switch {
-		case name == KeyPlacesHeader && route.HasKeys, name == mark.Header && route.Isolates():
-		case strings.HasPrefix(name, "X-Aqueduct-"), strings.HasPrefix(name, "X-Aquifer-"):
-			continue
-		case async && name == "Accept-Encoding": // the result is read as JSON text from GET /jobs/{id}
-			continue
-		case async && name == "Prefer":
-			values = otherPreferences
-		}
-		for _, value := range values {
-			q.Headers = append(q.Headers, job.Header{Name: name, Value: value})
-		}
-	}
-	slices.SortStableFunc(q.Headers, func(a, b job.Header) int { return strings.Compare(a.Name, b.Name) })
+	q.Headers = route.jobHeaders(r.Header, async)
 	q.Relayed, q.Attached = !async, !async && q.KeyName == ""
 	if q.KeyName == "" {
 		q.KeyName = rand.Text()
 	}
 	return q, nil
+}
+
+// Attach makes a request an ordinary call that ends with its client, whatever its Idempotency-Key.
+func Attach(q *job.Request) { q.KeyName, q.Relayed, q.Attached = rand.Text(), true, true }
+
+// IsNodeHeader reports whether a request header, in canonical form, is addressed to the node.
+func IsNodeHeader(name string) bool {
+	return strings.HasPrefix(name, "X-Aqueduct-") || strings.HasPrefix(name, "X-Aquifer-")
+}
+
+// jobHeaders returns those of a client's headers that its job keeps, sorted by name.
+func (route *Route) jobHeaders(h http.Header, async bool) []job.Header {
+	headers := make([]job.Header, 0, len(h))
+	for name, values := range httpcopy.EndToEnd(h) {
+		switch {
+		case name == KeyPlacesHeader && route.HasKeys, name == mark.Header && route.Isolates(), name == forwarded.Header:
+		case IsNodeHeader(name):
+			continue
+		case async && name == "Accept-Encoding": // the result is read as JSON text from GET /jobs/{id}
+			continue
+		case async && name == "Prefer":
+			values, _ = cutRespondAsync(values)
+		}
+		for _, value := range values {
+			headers = append(headers, job.Header{Name: name, Value: value})
+		}
+	}
+	slices.SortStableFunc(headers, func(a, b job.Header) int { return strings.Compare(a.Name, b.Name) })
+	return headers
 }
 
 // APIKey returns the API key in a request's headers, or "".

@@ -4,12 +4,14 @@ package routing
 
 import (
 	"cmp"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -75,6 +77,31 @@ func (r *Route) HasRegions() bool {
 	return slices.ContainsFunc(r.Backends, func(b Backend) bool { return b.Regions != nil })
 }
 
+// BaseURLs returns the configured URLs of the route's backends. Those of a pool's registered members are not among them.
+func (r *Route) BaseURLs() (urls []string) {
+	if r.URL != "" {
+		return []string{r.URL}
+	}
+	for _, b := range r.Backends {
+		if b.Regions == nil {
+			urls = append(urls, b.URL)
+		}
+	}
+	return urls
+}
+
+// restrictsUsers reports whether the node must understand each call in order to limit or isolate its user.
+func (r *Route) restrictsUsers() bool { return len(r.Users) > 0 || r.Isolates() }
+
+// confinesPaths reports whether a path such as /a/../b could take a client anywhere that it may not go.
+func (r *Route) confinesPaths() bool {
+	if r.HasKeys || r.restrictsUsers() {
+		return true
+	}
+	urls := r.BaseURLs()
+	return urls == nil || slices.ContainsFunc(urls, func(url string) bool { return strings.Count(url, "/") > len("//") })
+}
+
 // Target returns the name of the target of the route's jobs.
 func (r *Route) Target() string { return (&job.Request{URL: r.URL, PoolID: r.Pool}).Target() }
 
@@ -116,6 +143,15 @@ func (routes Table) Of(path string) *Route {
 // Resolve returns the route that an escaped request path names, and the URL of the request to the target. For a pool, that
 // URL has only a path and a query. The error is a fault.
 func (routes Table) Resolve(path, query string) (_ *Route, url string, err error) {
+	return routes.resolve(path, query, false)
+}
+
+// ResolveRequest is Resolve for a client's request, which may have arrived at the route's own port.
+func (routes Table) ResolveRequest(r *http.Request) (_ *Route, url string, err error) {
+	return routes.resolve(r.URL.EscapedPath(), r.URL.RawQuery, forwarded.In(r.Header))
+}
+
+func (routes Table) resolve(path, query string, atPort bool) (_ *Route, url string, err error) {
 	name, rest := strings.TrimPrefix(path, Prefix), ""
 	if at := strings.IndexByte(name, '/'); at >= 0 {
 		name, rest = name[:at], name[at:]
@@ -124,10 +160,13 @@ func (routes Table) Resolve(path, query string) (_ *Route, url string, err error
 	if route == nil {
 		return nil, "", fault.New(fault.NotFound, "no route is named %.64q; routes are listed under routes in the YAML file", name)
 	}
-	if err := checkPath(rest); err != nil {
+	if err := checkPath(rest); err != nil && (!atPort || route.confinesPaths()) {
 		return nil, "", err
 	}
-	url = route.URL + modelapi.PathUnder(route.URL, rest)
+	if !route.PlainHTTP {
+		rest = modelapi.PathUnder(route.URL, rest)
+	}
+	url = route.URL + rest
 	if query == "" {
 		return route, url, nil
 	}

@@ -1,0 +1,37 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+)
+
+// RouteAddr returns the address of the port that a route has opened for Route.Listen, or nil if there is none.
+func (n *Node) RouteAddr(route string) net.Addr { return n.ports.Addr(route) }
+
+// listenForRoute opens a route's port. It has the API's certificate, because its clients send the same tokens.
+func (n *Node) listenForRoute(address string) (net.Listener, error) {
+	if n.certificate.Load() == nil { // the node has no API port
+		if err := n.loadCertificate(); err != nil {
+			return nil, err
+		}
+	}
+	l, err := n.deps.Listen(context.Background(), "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return n.secure(l), nil
+}
+
+// addPorts lets the server serve the ports of routes. guarded holds the API's routes behind the token check, and sameSite serves them
+// behind the check of browser requests too.
+func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
+	p.server.BaseContext = ports.BaseContext
+	p.server.Handler = &ports.Handler{
+		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed,
+		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
+	}
+}

@@ -1,0 +1,86 @@
+// Package forwarded describes the calls that reach a route from outside /via/: at its own port, or under /.well-known/.
+//
+// The mark of a call to a port is a header, so that it stays with the call in the store, at the route's owner and in another region.
+package forwarded
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// Header has the fields of a Client, separated by spaces. Only a node can set it, and it reaches no backend.
+const Header = "X-Aqueduct-Forwarded"
+
+// Client is where a call came from, and how it has addressed the port.
+type Client struct{ IP, Scheme, Host string }
+
+type atPortKey struct{}
+
+// Mark returns a copy of a request to a route's port that has Header, and for whose context AtPort is true.
+func Mark(r *http.Request) *http.Request {
+	c := Client{IP: "unknown", Scheme: "http", Host: r.Host}
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
+		c.IP = from.Addr().Unmap().WithZone("").String()
+	}
+	if r.TLS != nil {
+		c.Scheme = "https"
+	}
+	r = r.Clone(context.WithValue(r.Context(), atPortKey{}, true))
+	r.Header[Header] = []string{c.IP + " " + c.Scheme + " " + c.Host}
+	if httpguts.HeaderValuesContainsToken(r.Header["Connection"], Header) { // that would remove the mark
+		delete(r.Header, "Connection")
+	}
+	return r
+}
+
+// AtPort reports whether ctx is that of a request to one of this node's own route ports.
+func AtPort(ctx context.Context) bool { return ctx.Value(atPortKey{}) != nil }
+
+// In reports whether the headers of a request have the mark.
+func In(h http.Header) bool { return h[Header] != nil }
+
+// ClientIn returns the Client of a marked request.
+func ClientIn(h http.Header) Client { return parse(h.Get(Header)) }
+
+func parse(value string) (c Client) {
+	c.IP, value, _ = strings.Cut(value, " ")
+	c.Scheme, c.Host, _ = strings.Cut(value, " ")
+	return c
+}
+
+// Cut returns the Client in a call's headers, and a copy of the other headers. Without the mark, it returns headers as they are.
+func Cut(headers []job.Header) (_ Client, rest []job.Header, found bool) {
+	at := slices.IndexFunc(headers, func(h job.Header) bool { return h.Name == Header })
+	if at < 0 {
+		return Client{}, headers, false
+	}
+	return parse(headers[at].Value), slices.Concat(headers[:at], headers[at+1:]), true
+}
+
+// Headers returns the X-Forwarded-* headers for a request that has the given ones. It extends the list of addresses, and keeps the
+// host and the scheme that a gateway in front of the node has stated.
+func (c Client) Headers(sent []job.Header) []job.Header {
+	var addresses []string
+	for _, h := range sent {
+		switch h.Name {
+		case "X-Forwarded-For":
+			addresses = append(addresses, h.Value)
+		case "X-Forwarded-Host":
+			c.Host = h.Value
+		case "X-Forwarded-Proto":
+			c.Scheme = h.Value
+		}
+	}
+	return []job.Header{
+		{Name: "X-Forwarded-For", Value: strings.Join(append(addresses, c.IP), ", ")},
+		{Name: "X-Forwarded-Host", Value: c.Host},
+		{Name: "X-Forwarded-Proto", Value: c.Scheme},
+	}
+}
