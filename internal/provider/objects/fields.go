@@ -18,13 +18,16 @@ var kindOfField = map[string]string{
 
 // kindOfPrefix recognizes an object in any other field for an ID, so that a provider's new field is checked too.
 var kindOfPrefix = map[string]string{
-	"resp": Responses, "chatcmpl": Completions, "conv": "conversations", "file": files, "vs": "vector_stores",
+	"resp": Responses, "conv": "conversations", "file": files, "vs": "vector_stores",
 	"cntr": containers, "container": containers, "asst": "assistants", "thread": "threads", "video": "videos", "skill": "skills",
 	"batch": "batches", "msgbatch": "messages/batches", "ftjob": "fine_tuning/jobs",
 }
 
 // clientIDs lists the fields whose IDs the client chooses.
 var clientIDs = strings.Fields("customid userid callid toolcallid tooluseid eventid requestid sessionid streamid")
+
+// selfLabeled lists the turns of a conversation and their parts. The id of one names only itself, in any form that the backend likes.
+var selfLabeled = strings.Fields("messages content functioncall functionresponse")
 
 // googleFile matches the name or the URI of a file of Gemini.
 var googleFile = regexp.MustCompile(`^/?(?:https?://[\w.:-]+/(?:via/[\w-]+/)?(?:download/)?v1\w*/)?files/(.+?)(?::download(?:\?alt=media)?)?$`)
@@ -56,6 +59,8 @@ func isClientData(path []string) bool {
 		return parent != "variables" // a prompt's variable has any name, and may be a file
 	case "input":
 		return parent == "tooluse" || parent == "content" && nameAt(path, 2) == "messages"
+	case "env": // of a shell command
+		return parent == "action"
 	case "json":
 		return nameAt(path, 2) == "toolresult"
 	case "response":
@@ -105,6 +110,7 @@ func (r *Request) addField(path []string, value string) {
 		r.add(Responses, value)
 	case isLink(name):
 		r.addLink(name, value)
+	case name == "id" && slices.Contains(selfLabeled, parent):
 	case isID && !slices.Contains(clientIDs, name):
 		if end := strings.IndexAny(value, "_-"); end > 0 {
 			r.add(kindOfPrefix[value[:end]], value)

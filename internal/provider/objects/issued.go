@@ -1,8 +1,10 @@
 package objects
 
 import (
+	"bytes"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
@@ -16,11 +18,9 @@ const maxIDBytes = 1024
 var issuedAt = map[string]map[string]string{
 	Responses: {
 		"response.id": Responses, "output.id": Items, "response.output.id": Items, "item.id": Items,
-		"output.container_id": containers, "response.output.container_id": containers, "item.container_id": containers,
 	},
 	"messages": {
 		"id": "", "container.id": containers, "message.container.id": containers, "delta.container.id": containers,
-		"content.content.content.file_id": files, "content_block.content.content.file_id": files,
 	},
 	"threads": {
 		"thread_id": "threads", "data.content.image_file.file_id": files, "data.content.text.annotations.file_path.file_id": files,
@@ -34,6 +34,38 @@ var issuedAt = map[string]map[string]string{
 	"fileSearchStores": {"name": "fileSearchStores"},
 	Interactions:       {"interaction.id": Interactions},
 	"operations":       {"name": "operations", "response.generateVideoResponse.generatedSamples.video.uri": files},
+}
+
+// outputAt has the paths of a model's output, by the operation's kind. The client sends that output back in its next turn.
+var outputAt = map[string][]string{
+	Responses:  {"output.", "response.output.", "item."},
+	"messages": {"content.", "content_block.", "delta."},
+}
+
+// kindInOutput returns the kind of an object that one of the provider's tools names anywhere in a model's output, or "". It ignores
+// what the model or the client has written.
+func kindInOutput(opKind string, path []byte) string {
+	var kind string
+	switch {
+	case bytes.HasSuffix(path, []byte(".container_id")):
+		kind = containers
+	case bytes.HasSuffix(path, []byte(".file_id")):
+		kind = files
+	default:
+		return ""
+	}
+	text := string(path)
+	if !slices.ContainsFunc(outputAt[opKind], func(root string) bool { return strings.HasPrefix(text, root) }) {
+		return ""
+	}
+	names := strings.Split(normalize(text), ".")
+	for i, name := range names {
+		isToolData := name == "input" || name == "tools"
+		if isToolData || isClientData(names[:i+1]) {
+			return ""
+		}
+	}
+	return kind
 }
 
 // Watch passes each object that a successful response issues to found, before the body returns the end of its member.
@@ -115,6 +147,8 @@ func (s *Scanner) report(path []byte) {
 	kind, listed := issuedAt[s.op.Kind][string(path)]
 	if !listed && string(path) == "id" && (s.op.Part == "" || s.op.Part == "/remix") {
 		kind = s.op.Kind
+	} else if !listed {
+		kind = kindInOutput(s.op.Kind, path)
 	}
 	if kind == "" || len(s.text) == 0 || kind == s.last.Kind && string(s.text) == s.last.ID {
 		return

@@ -20,11 +20,12 @@ func TestOnlyKnownOperationsAreAllowed(t *testing.T) {
 		Manage: {
 			"DELETE /v1/organization/projects/p/api_keys/k", "POST /v1/organization/completions", "GET /v1/organization/files",
 			"DELETE /v1/models/ft:m", "POST /v1/realtime/client_secrets", "POST /v1/evals", "GET /v1/%66iles", "GET /v1/files;x",
-			"DELETE /v1/files", "HEAD /v1/files", "POST /api/pull", "GET /v1beta/models/m/%6fperations/o", "POST /v1/new", "GET ",
+			"DELETE /v1/files", "HEAD /v1/files", "POST /api/pull", "GET /v1beta/models/m/%6fperations/o", "POST /v1/new", "POST /", "GET /slots",
 		},
 		Run: {
 			"POST /embeddings", "GET /v1/models/org/m", "POST /v1/responses/compact", "POST /api/chat", "POST /model/a.b%3A0/converse",
 			"POST /v1/projects/p/locations/l/publishers/google/models/m:generateContent", "GET /v1/realtime?model=m",
+			"GET ", "HEAD /", "GET /api/ps",
 		},
 		Create: {"POST /openai/deployments/d/chat/completions", "POST /v1/messages?beta=true", "POST /upload/v1beta/files"},
 		List:   {"GET /v1//files/", "GET /v1/chat/completions", "GET /v1/messages/batches"},
@@ -51,6 +52,8 @@ func TestReadFindsEachObjectOrFails(t *testing.T) {
 		{"", `{"fileUri":"files/a?/v1/files/b"}`, "files/a?/v1/files/b"},
 		{"", `{"tools":[{"type":"mcp","headers":{"conversation_id":"c"}}],"chat_template_kwargs":{"assistant":"Al"}}`, ""},
 		{"", `{"content":[{"toolUse":{"input":{"file_id":"a"}}},{"toolResult":{"content":[{"json":{"container":"b"}}]}}]}`, ""},
+		{"", `{"messages":[{"id":"resp_1","content":[{"id":"chatcmpl-tool-1"},{"id":"file_search_0"},{"file":{"id":"f"}}]}]}`, "files/f"},
+		{"", `{"contents":[{"parts":[{"functionCall":{"id":"batch_edit-1"}}]}],"new_id":"chatcmpl-tool-1"}`, ""},
 		{"upload_id=u&cached_content=c", "", "cachedContents/c upload_sessions/u"},
 		{"", part + "\"image[file_id]\"\r\n\r\nf\r\n--b--", "files/f"},
 		{"", part + "file; filename=x\r\n\r\n{}\n{\"file_id\":\"f\"}\r\n" + part + "purpose\r\n\r\nbatch\r\n--b--", "files/f"},
@@ -83,6 +86,9 @@ func TestWatchIgnoresIDsThatAClientHasChosen(t *testing.T) {
 		{"GET /conversations/c/items/x", `{"id":"x"}`, "conversations/c"},
 		{"POST /batches", `{"id":"b","name":"x","output_file_id":"f"}`, "batches/b files/f"},
 		{"POST /messages", `{"id":"m","content":[{"input":{"file_id":"x"}}],"container":{"id":"c"}}`, "containers/c"},
+		{"POST /responses", `{"output":[{"environment":{"container_id":"c"}},{"results":[{"file_id":"f"}]}]}`, "containers/c files/f"},
+		{"POST /responses", `{"prompt":{"file_id":"x"},"output":[{"action":{"env":{"file_id":"x"}},"arguments":{"file_id":"x"}}]}`, ""},
+		{"POST /messages", `{"content_block":{"content":{"content":[{"file_id":"f"}]}}}`, "files/f"},
 		{"POST /cachedContents", `{"name":"cachedContents\/c"}`, "cachedContents/c"},
 	} {
 		resp := &http.Response{StatusCode: 200, Body: io.NopCloser(iotest.OneByteReader(strings.NewReader(tt.body)))}

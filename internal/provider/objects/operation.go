@@ -72,12 +72,13 @@ var (
 		`(?:completions|embeddings|audio/(?:speech|transcriptions|translations)|images/(?:generations|edits|variations))|` +
 		`moderations|decisions|responses/(?:compact|input_tokens)|messages/count_tokens|fim/completions|ocr|` +
 		`chat|completion|generate|generate_stream|infill|embed|embedding|rerank|reranking|score|classify|pooling|tokenize|detokenize|show|` +
+		`apply-template|` +
 		googleModel + `:(?:generateContent|streamGenerateContent|embedContent|batchEmbedContents|countTokens|computeTokens|` +
 		`predict|rawPredict|streamRawPredict)|` +
 		`model/[\w.:%-]+/(?:converse|converse-stream|invoke|invoke-with-response-stream|count-tokens))$`)
-	// readsModel also matches the handshakes of live sessions.
-	readsModel = regexp.MustCompile(`^(?:models(?:/[\w.:@%/-]+)?|tags|version|health|realtime(?:/translations)?|` +
-		`ws/[\w./]+BidiGenerate(?:Content|Music))$`)
+	// readsModel also matches the handshakes of live sessions, and the root, at which clients check that a server is up.
+	readsModel = regexp.MustCompile(`^(?:models(?:/[\w.:@%/-]+)?|tags|ps|props|version|health|realtime(?:/translations)?|` +
+		`ws/[\w./]+BidiGenerate(?:Content|Music))?$`)
 
 	// inCollection splits a path into a collection, an ID and a part. A collection belongs here only if its objects reach others
 	// solely by their IDs. An eval, for one, can search all stored responses.
@@ -112,7 +113,8 @@ func OperationOf(method, url string) Operation {
 	}
 	match := inCollection.FindStringSubmatch(path)
 	if match == nil {
-		if method == http.MethodGet && readsModel.MatchString(path) && !hidesOperation(path) {
+		reads := method == http.MethodGet || method == http.MethodHead
+		if reads && readsModel.MatchString(path) && !hidesOperation(path) {
 			return Operation{Action: Run}
 		}
 		return Operation{}

@@ -131,9 +131,26 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 	for ref, needed := range refs {
 		r, known := found[c.keyOf(ref)]
 		atProvider := known && !r.Unstored
-		if r.User != c.user && (atProvider || needed) {
+		if allowed := r.User == c.user || !atProvider && !needed; allowed {
+			continue
+		}
+		if !c.alsoGot(ctx, ref) {
 			return fault.New(fault.NotFound, "%.128q is not an object of this user; with isolate_users, any other requires an admin token", ref.ID)
 		}
 	}
 	return nil
+}
+
+// ownCopy returns the Ref under which the user has an item whose ID another user got first. Ollama draws IDs from a million numbers.
+func (c caller) ownCopy(item objects.Ref) objects.Ref {
+	return objects.Ref{Kind: item.Kind + "/" + string(c.user[:]), ID: item.ID}
+}
+
+// alsoGot reports whether the user has an ownCopy of an item.
+func (c caller) alsoGot(ctx context.Context, ref objects.Ref) bool {
+	if ref.Kind != objects.Items {
+		return false
+	}
+	found, _ := c.lookUp(ctx, map[objects.Ref]bool{c.ownCopy(ref): true}) // an error denies access
+	return len(found) > 0
 }

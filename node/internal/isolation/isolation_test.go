@@ -85,3 +85,16 @@ func TestNextTurnMayRepeatTheItemsOfAnUnstoredResponse(t *testing.T) {
 		}
 	}
 }
+
+func TestUsersWhoGotTheSameItemIDMayBothSendItBack(t *testing.T) {
+	g := &Guard{Owners: owners.NewTable(nil)}
+	for _, user := range []string{"ada", "bob"} {
+		g.Wrap(nil, checkedJob(user)).(*attempt).record(t.Context(), objects.Ref{Kind: objects.Items, ID: "msg_7"})
+	}
+	for user, allowed := range map[string]bool{"ada": true, "bob": true, "cy": false} {
+		q := &job.Request{UserID: user, Route: "llm", Method: "POST", URL: "/responses", Body: []byte(`{"input":[{"id":"msg_7","content":"Hi"}]}`)}
+		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{}); (err == nil) != allowed {
+			t.Errorf("%s: got the error %v", user, err)
+		}
+	}
+}

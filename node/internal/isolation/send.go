@@ -104,6 +104,10 @@ func (a *attempt) record(ctx context.Context, ref objects.Ref) {
 	found, err := a.Owners.Get(ctx, k)
 	old, known := found[k]
 	r := owners.Record{User: a.user, At: max(now.UnixNano(), old.At+1), Unstored: unstored}
+	newItem := ref.Kind == objects.Items && a.op.Action != objects.Use
+	if taken := known && old.User != a.user; taken && newItem {
+		k, known = a.keyOf(a.ownCopy(ref)), false
+	}
 	switch created := a.op.Action == objects.Create && ref.Kind == a.op.Kind; {
 	case a.deletes && known && ref == a.op.Ref:
 		r.User, keep = old.User, deletedRetention
