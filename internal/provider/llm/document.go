@@ -28,7 +28,21 @@ func (e *events) addDocument(p []byte) {
 		}
 	}
 	e.keepEvent(p)
+	if e.shortened {
+		e.textBytes = e.outline.textBytes
+	} else if e.isText() {
+		e.textBytes += len(p)
+	}
 	e.begun = e.begun || !mayStartWithError(e.kept())
+}
+
+// isText reports whether the document is plain text or an array of strings.
+func (e *events) isText() bool {
+	start := e.kept()
+	if e.inArray {
+		return bytes.HasPrefix(start, []byte(`"`))
+	}
+	return !bytes.HasPrefix(start, []byte("{")) && strings.HasPrefix(http.DetectContentType(start), "text/")
 }
 
 func mayStartWithError(document []byte) bool {
@@ -56,7 +70,7 @@ func (e *events) endDocument() flaw {
 		e.event(text) // a rejection reaches the client with every byte
 		e.shorten()
 	}
-	text = e.kept()
+	text, e.textBytes = e.kept(), e.outline.textBytes
 	e.event(text)
 	switch {
 	case !e.outline.whole(), e.inArray && !closedArray:

@@ -17,9 +17,9 @@ var (
 		unpause asyncBatchEmbedContent batchGenerateContent computeTokens countTokens fetchPredictOperation predictLongRunning`)
 	// collections lists the path segments under which providers store objects. A stored completion, response or run keeps
 	// its usage, and a request that updates the object gets that usage again.
-	collections = strings.Fields(`agents assistants batches batchPredictionJobs cachedContents chatkit completions containers
+	collections = strings.Fields(`agents assistants batches batchPredictionJobs blobs cachedContents chatkit completions containers
 		conversations environments evals files fileSearchStores fine_tuning memory_stores organization organizations realtime responses
-		sessions skills threads tuningJobs uploads vaults vector_stores videos webhook_endpoints`)
+		sessions skills slots threads tuningJobs uploads vaults vector_stores videos webhook_endpoints`)
 )
 
 // RunsModel reports whether a request certainly asks a model for output, so that its response has the form of a model API. Other
@@ -38,6 +38,24 @@ func RunsModel(method, rawURL string, namesModel func() bool) bool {
 	default:
 		return slices.Contains(inference, action) && namesModel()
 	}
+}
+
+// onlyNamesModel reports whether an endpoint of Ollama or llama.cpp concerns a model without running it.
+func onlyNamesModel(parent, action string) bool {
+	switch action {
+	case "show", "pull", "push", "create", "copy":
+		return strings.HasSuffix(parent, "api/")
+	}
+	return action == "apply-template"
+}
+
+// generatesNothing reports whether an endpoint returns vectors or scores.
+func generatesNothing(action string) bool {
+	switch action {
+	case "embed", "embedding", "embeddings", "embedContent", "batchEmbedContents", "rerank", "reranking", "moderations":
+		return true
+	}
+	return false
 }
 
 // splitAction divides the path of a URL before its last segment, or before Google's method.

@@ -1,6 +1,6 @@
 // Package llm reads the requests and responses of language models. Estimate predicts the tokens of a request. Reader finds the real
 // numbers in a response, its first output, and any error that it reports inside a 200. They understand the formats of OpenAI,
-// Anthropic, Gemini, Bedrock, Cohere and Ollama, and change no byte.
+// Anthropic, Gemini, Bedrock, Cohere, Ollama, llama.cpp, SGLang and TGI, and change no byte.
 package llm
 
 import (
@@ -36,6 +36,7 @@ const (
 	bytesPerToken = 4 // the providers' rule of thumb for English text
 	// attachmentTokens stands in for an inline image or file, whose tokens have little to do with its size in base64.
 	attachmentTokens = 1000
+	attachmentBytes  = attachmentTokens * bytesPerToken
 	// maxOutput caps MaxOutput, because clients write huge numbers to mean "no limit".
 	maxOutput = 200_000
 )
@@ -46,18 +47,24 @@ func UsesTokens(method, url string) bool {
 	return usesTokens
 }
 
-// Estimate inspects a request. It returns the zero Request if the request does not use the provider's token limit, whatever
-// usage its response reports. For every other request, Input is at least 1. body must be decoded.
+// Estimate inspects a request. Input is 0 if the request does not use the provider's token limit, whatever usage its response
+// reports, and otherwise at least 1. body must be decoded.
 func Estimate(method, url string, body []byte) Request {
 	model, usesTokens := endpoint(method, url)
 	if !usesTokens {
 		return Request{}
 	}
 	r, ok := estimateJSON(body)
-	if !ok { // such as audio in a form; only the response can tell its tokens
-		r = Request{Model: formModel(body), Input: 1, MaxOutput: 1}
+	if !ok { // such as audio in a form, which counts like an inline file
+		r = Request{Model: formModel(body), Input: float64(min(1+len(body)/bytesPerToken, attachmentTokens))}
 	}
 	r.Model = cmp.Or(model, r.Model)
+	switch parent, action := splitAction(url); {
+	case onlyNamesModel(parent, action):
+		return Request{Model: r.Model}
+	case generatesNothing(action):
+		r.MaxOutput = 1 // 0 would mean no limit
+	}
 	return r
 }
 
@@ -163,10 +170,10 @@ func (e *estimator) add(v []byte, isName bool) {
 	}
 }
 
-// namesConfig reports whether a member holds the parameters of a request to Gemini, Bedrock or Ollama.
+// namesConfig reports whether a member holds the parameters of a request to Gemini, Bedrock, Ollama, SGLang or TGI.
 func namesConfig(name []byte) bool {
 	switch string(name) {
-	case `"generationConfig"`, `"generation_config"`, `"inferenceConfig"`, `"options"`:
+	case `"generationConfig"`, `"generation_config"`, `"inferenceConfig"`, `"options"`, `"sampling_params"`, `"parameters"`:
 		return true
 	}
 	return false
@@ -189,20 +196,39 @@ func (e *estimator) parameter(v []byte) bool {
 	}
 	n, _ := strconv.ParseFloat(string(v), 64) // infinite if it is out of range
 	switch string(e.name) {
-	case `"max_tokens"`, `"max_completion_tokens"`, `"max_output_tokens"`, `"maxOutputTokens"`, `"maxTokens"`, `"num_predict"`:
+	case `"max_tokens"`, `"max_completion_tokens"`, `"max_output_tokens"`, `"maxOutputTokens"`, `"maxTokens"`, `"num_predict"`,
+		`"n_predict"`, `"max_new_tokens"`:
 		e.MaxOutput = max(e.MaxOutput, n)
-	case `"n"`, `"candidateCount"`, `"candidate_count"`:
+	case `"n"`, `"candidateCount"`, `"candidate_count"`, `"n_cmpl"`:
 		e.choices = min(max(n, 1), maxOutput)
 	}
 	return true
 }
 
-// isAttachment reports whether a string is a data URL (OpenAI) or the base64 of a content block (Anthropic, Gemini).
+// sampleBytes is how much of a long string is enough to tell base64 from text.
+const sampleBytes = 256
+
+// isAttachment reports whether a quoted string is an image or a file: a data URL, or base64 in any member that is not for text.
 func isAttachment(name, v []byte) bool {
-	if len(v) <= attachmentTokens*bytesPerToken {
+	if len(v) <= attachmentBytes {
 		return false
 	}
-	head := v[:256]
-	return bytes.HasPrefix(head, []byte(`"data:`)) && bytes.Contains(head, []byte(";base64,")) ||
-		string(name) == `"data"` && !bytes.Contains(head, []byte(" "))
+	head := v[1:sampleBytes]
+	if bytes.HasPrefix(head, []byte("data:")) {
+		return bytes.Contains(head, []byte(";base64,"))
+	}
+	switch string(name) {
+	case `"text"`, `"content"`, `"prompt"`, `"input"`:
+		return false
+	}
+	return endsInBase64(head) && endsInBase64(v[:len(v)-1])
+}
+
+// endsInBase64 reports whether a part of a JSON string ends in either alphabet of base64, which may have escaped slashes and line breaks.
+func endsInBase64(text []byte) bool {
+	const alphabet = `ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=\`
+	sample := text[max(len(text)-sampleBytes, 0):]
+	escapes := bytes.Count(sample, []byte(`\u`))
+	asciiEscapes := bytes.Count(sample, []byte(`\u00`))                             // .NET escapes "+" and Gson "=", but Python all Chinese text
+	return len(bytes.TrimRight(sample, alphabet)) == 0 && escapes <= asciiEscapes+1 // the last may be cut off
 }

@@ -21,6 +21,8 @@ type events struct {
 	output  bool // the model has generated something
 	failure *Failure
 
+	textBytes int // the size of the text in a document
+
 	count   int      // of the events
 	closers []string // the strings that mark the last event; nil if the stream's dialect is unknown
 	closed  bool     // the last event has arrived

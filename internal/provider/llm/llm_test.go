@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -26,18 +27,25 @@ func TestEstimate(t *testing.T) {
 		{"nested names are no parameters", `{"tools":[{"model":"abcd","max_tokens":900}]}`, Request{Input: 4}},
 		{"data URL", `{"input":[{"url":"data:image/png;base64,` + blob + `"}]}`, Request{Input: 1001}},
 		{"base64 block", `{"messages":[{"data":"` + blob + `"}]}`, Request{Input: 1001}},
+		{"Ollama's image", `{"images":["` + blob + `=="]}`, Request{Input: 1000}},
+		{"escaped base64 under any name", `{"input":[{"result":"\/9j\u002B\u002B` + blob + `\n"}]}`, Request{Input: 1001}},
+		{"base64 that the model reads", `{"prompt":"` + blob + `"}`, Request{Input: 50_000}},
+		{"escaped Chinese", `{"system":"` + strings.Repeat(`\u4e2d`, 2000) + `"}`, Request{Input: 3000}},
+		{"llama.cpp", `{"n_predict":9,"n_cmpl":2}`, Request{Input: 1, MaxOutput: 18}},
+		{"SGLang", `{"sampling_params":{"max_new_tokens":9}}`, Request{Input: 1, MaxOutput: 9}},
+		{"unreadable", "\ufeff" + blob, Request{Input: 1000}},
 		{"text document", `{"messages":[{"data":"` + strings.Repeat(text, 20) + `"}]}`, Request{Input: 2001}},
 		{"huge limit", `{"max_tokens":1e999}`, Request{Input: 1, MaxOutput: maxOutput}},
 		{"negative limit", `{"max_tokens":-1,"n":null}`, Request{Input: 1}},
 		{"Gemini", `{"generationConfig":{"maxOutputTokens":40,"candidateCount":2},"contents":[{"text":"` + text + `"}]}`, Request{Input: 101, MaxOutput: 80}},
 		{"Gemini in snake case", `{"generation_config":{"max_output_tokens":40},"tools":{"maxOutputTokens":900}}`, Request{Input: 2, MaxOutput: 40}},
 		{"Gemini image", `{"contents":[{"inlineData":{"data":"` + blob + `"}}]}`, Request{Input: 1002}},
-		{"empty", ``, Request{Input: 1, MaxOutput: 1}},
-		{"form", "--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nm\r\n--b--", Request{Model: "m", Input: 1, MaxOutput: 1}},
-		{"array", `["a"]`, Request{Input: 1, MaxOutput: 1}},
+		{"empty", ``, Request{Input: 1}},
+		{"form", "--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nm\r\n--b--", Request{Model: "m", Input: 16}},
+		{"array", `["a"]`, Request{Input: 2}},
 		{"escapes and spaces", ` { "input" : "\"}\\\"\\" , "max_tokens" : 5e1 , "model":"m" } `, Request{Model: "m", Input: 3, MaxOutput: 50}},
-		{"unclosed", `{"model":"m"`, Request{Input: 1, MaxOutput: 1}},
-		{"cut off", `{"model":"m","input":"a`, Request{Input: 1, MaxOutput: 1}},
+		{"unclosed", `{"model":"m"`, Request{Input: 4}},
+		{"cut off", `{"model":"m","input":"a`, Request{Input: 6}},
 	} {
 		if got := Estimate("POST", chatURL, []byte(c.body)); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
@@ -62,7 +70,7 @@ func TestCallsThatDoNotRunAModelUseNoTokens(t *testing.T) {
 
 func TestCallsThatRunAModelUseItsTokens(t *testing.T) {
 	for path, model := range map[string]string{
-		"/v1/responses": "m", "/v1/responses/compact": "m", "/v1/embeddings": "m", "/v1/messages?beta=true": "m", "/v1/threads/t/runs": "m",
+		"/v1/responses": "m", "/v1/responses/compact": "m", "/v1/messages?beta=true": "m", "/v1/threads/t/runs": "m",
 		"/v1/completions/": "m", "": "m", "/infer": "m", "/api/generate": "m", "/agents/files/v1/chat/completions": "m",
 		"/v1/chat/completions?next=/cancel": "m",
 
@@ -77,6 +85,55 @@ func TestCallsThatRunAModelUseItsTokens(t *testing.T) {
 		}
 	}
 }
+
+func TestEndpointsWithoutOutput(t *testing.T) {
+	for path, want := range map[string]Request{"/v1/embeddings": {Model: "m", Input: 1, MaxOutput: 1}, "/api/show": {Model: "m"}} {
+		if got := Estimate("POST", path, []byte(`{"model":"m","input":"text"}`)); got != want {
+			t.Errorf("%s: got %+v, want %+v", path, got, want)
+		}
+	}
+}
+
+func TestCachedTokensArePartOfTheInput(t *testing.T) {
+	for _, body := range []string{
+		llamaResult, `{"prompt_eval_count":5,"prompt_eval_cached_count":4}`, `{"usage":{"total_input_tokens":5,"total_cached_tokens":4}}`,
+	} {
+		r := NewInspector(nil, true)
+		r.Add([]byte(body), true)
+		u, _ := r.Usage()
+		if cached, stated := r.CacheHits(); cached != 4 || !stated || u.Input != 5 {
+			t.Errorf("%s: got %v cached tokens of %v", body, cached, u.Input)
+		}
+	}
+}
+
+func TestOutputWithoutUsageIsEstimatedByItsText(t *testing.T) {
+	text := strings.Repeat("the ", 10_000)
+	for name, c := range map[string]struct {
+		body string
+		want int
+	}{
+		"short":      {`{"text":"` + text[:400] + `"}`, 101},
+		"long":       {`{"list":[{"text":"` + text + `"}]}`, 10_002},
+		"array":      {`[{"text":"` + text + `"},{"text":"` + text + `"}]`, 20_002},
+		"plain text": {text, 10_000},
+		"image":      {`{"data":["data:image/png;base64,` + strings.Repeat("QUJD", 100_000) + `"]}`, 1001},
+		"numbers":    {`{"data":[` + strings.Repeat("0.5,", 10_000) + `1]}`, 1},
+		"audio":      {strings.Repeat("\x00\x01", 10_000), 0},
+	} {
+		for _, size := range []int{100, len(c.body)} {
+			r := NewInspector(nil, true)
+			for piece := range slices.Chunk([]byte(c.body), size) {
+				r.Add(piece, false)
+			}
+			if r.Add(nil, true); r.EstimatedOutput() != c.want {
+				t.Errorf("%s in pieces of %d: got %d, want %d", name, size, r.EstimatedOutput(), c.want)
+			}
+		}
+	}
+}
+
+const llamaResult = `{"content":"a","timings":{"cache_n":4,"prompt_n":1,"prompt_ms":111.185,"predicted_n":2},"completion_probabilities":[{}]}`
 
 var responses = []struct {
 	name, body string
@@ -100,7 +157,21 @@ var responses = []struct {
 	{"usage in generated text", `{"content":"\"usage\":{\"input_tokens\":999}"}`, Usage{}, false},
 	{"usage in a tool call", `{"content":[{"input":{"usage":{"input_tokens":999}}}],"usage":{"input_tokens":1,"output_tokens":2}}`, Usage{1, 2}, true},
 	{"after an endless object", `{"usage":{"a":"{` + strings.Repeat(" ", maxUsageBytes) + `"},"usage":{"input_tokens":1}}`, Usage{1, 0}, true},
-	{"nested counts", `{"usage":{"iterations":[{"input_tokens":9},{"output_tokens":9}],"input_tokens":1,"tier":"a, b"}}`, Usage{1, 0}, true},
+	{"nested counts", `{"usage":{"parts":[{"input_tokens":9},{"output_tokens":9}],"input_tokens":1,"tier":"a, {b"}}`, Usage{1, 0}, true},
+	{"Anthropic's iterations", `{"usage":{"input_tokens":23,"iterations":[` +
+		strings.Repeat(`{"cache_creation":{"a":1},"cache_creation_input_tokens":1,"input_tokens":9,"output_tokens":2,"type":"compaction"},`, 100) +
+		`{"input_tokens":23,"output_tokens":5}],"other":{"input_tokens":7},"output_tokens":5}}`, Usage{1023, 205}, true},
+	{"reasoning only in the total", `{"usage":{"prompt_tokens":20,"completion_tokens":30,"total_tokens":2050}}`, Usage{20, 2030}, true},
+	{"only a total", `{"usage":{"total_tokens":8}}`, Usage{8, 0}, true},
+	{"a total with the cache", `{"usage":{"inputTokens":1,"outputTokens":2,"cacheReadInputTokens":90,"totalTokens":93}}`, Usage{1, 2}, true},
+	{"Gemini's tools", `{"usageMetadata":{"promptTokenCount":6,"responseTokenCount":4,"toolUsePromptTokenCount":90,"totalTokenCount":100}}`, Usage{96, 4}, true},
+	{"llama.cpp", llamaResult, Usage{5, 2}, true},
+	{"llama.cpp with two prompts", "[" + llamaResult + "," + llamaResult + "]", Usage{10, 4}, true},
+	{"llama.cpp's stream", data(`{"content":"a"}`, llamaResult, llamaResult), Usage{5, 2}, true},
+	{"llama.cpp's stream of three completions", strings.Repeat(data(`{"content":"a"}`, `{"content":"b"}`, llamaResult), 3), Usage{}, false},
+	{"usage before timings", `{"usage":{"prompt_tokens":5,"completion_tokens":8},"timings":{"predicted_n":2}}`, Usage{5, 8}, true},
+	{"SGLang", `{"text":"a","meta_info":{"finish_reason":{"type":"stop"},"prompt_tokens":5,"completion_tokens":2}}`, Usage{5, 2}, true},
+	{"TGI's stream", data(`{"details":{"generated_tokens":2,"seed":null,"input_length":5}}`), Usage{5, 2}, true},
 	{"both formats", `{"usage":{"input_tokens":1,"cache_creation_input_tokens":2,"prompt_tokens":3}}`, Usage{3, 0}, true},
 	{"implausible counts", `{"usage":{"input_tokens":-1,"output_tokens":1e30}}`, Usage{}, false},
 	{"another meaning", `{"usage":{"input_tokens":"many"}}`, Usage{}, false},
@@ -157,14 +228,14 @@ func FuzzEstimate(f *testing.F) {
 
 func FuzzUsageReader(f *testing.F) {
 	for _, c := range responses {
-		f.Add([]byte(c.body))
+		f.Add([]byte(c.body[:min(len(c.body), maxEvent)]))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		whole, found := read(t, bytes.NewReader(body), body, "")
 		if got, ok := read(t, iotest.OneByteReader(bytes.NewReader(body)), body, ""); got != whole || ok != found {
 			t.Errorf("got %+v byte by byte and %+v at once", got, whole)
 		}
-		if sum := whole.Input + whole.Output; math.IsNaN(sum) || sum < 0 || sum > 4*maxTokens {
+		if sum := whole.Input + whole.Output; math.IsNaN(sum) || sum < 0 || sum > 5*maxTokens {
 			t.Errorf("got %+v", whole)
 		}
 		read(t, bytes.NewReader(body), body, "gzip")

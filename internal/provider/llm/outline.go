@@ -18,6 +18,8 @@ type outline struct {
 	inString bool
 	escaped  bool // the string so far ends with a backslash that escapes the next byte
 	length   int  // of the string so far
+
+	textBytes int // of all strings, in which an image or a file counts as attachmentBytes
 }
 
 // whole reports whether the text so far ends outside any object.
@@ -76,7 +78,7 @@ func (o *outline) skip(out *bytes.Buffer, p []byte) []byte {
 		elements, _, closed := bytes.Cut(between[at:], []byte("]"))
 		o.skipped += bytes.Count(elements, []byte("["))
 		if !closed {
-			o.inString = quoted
+			o.inString, o.length = quoted, 0
 			return rest
 		}
 		at += len(elements) + 1
@@ -102,12 +104,12 @@ func (o *outline) addString(out *bytes.Buffer, p []byte) []byte {
 	} else if quoted {
 		o.inString = false
 	}
+	room := max(min(maxString-o.length, maxOutline-out.Len()), 0)
+	o.countText(text)
 	if o.skipped > 0 {
 		return rest
 	}
-	room := max(min(maxString-o.length, maxOutline-out.Len()), 0)
 	out.Write(text[:min(len(text), room)])
-	o.length += len(text)
 	if !o.inString {
 		if o.length > maxString {
 			dropCutEscape(out)
@@ -115,6 +117,16 @@ func (o *outline) addString(out *bytes.Buffer, p []byte) []byte {
 		put(out, '"')
 	}
 	return rest
+}
+
+// countText counts the next part of a string.
+func (o *outline) countText(text []byte) {
+	counted := len(text)
+	if room := attachmentBytes - o.length; counted > room && endsInBase64(text) {
+		counted = max(room, 0)
+	}
+	o.length += len(text)
+	o.textBytes += counted
 }
 
 // dropCutEscape removes the end of a string that may have been cut inside an escape sequence.

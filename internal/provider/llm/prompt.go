@@ -193,5 +193,5 @@ func (s *section) addText(text []byte) {
 // addAttachment hashes all of an inline image or file, but gives it the size of attachmentTokens.
 func (s *section) addAttachment(data []byte) {
 	_, _ = s.digest.Write(data) // never fails
-	s.addText(make([]byte, attachmentTokens*bytesPerToken))
+	s.addText(make([]byte, attachmentBytes))
 }

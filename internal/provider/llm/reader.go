@@ -168,31 +168,57 @@ func (r *Inspector) Events() int { return r.events.count }
 // Failure returns the first error that the body has reported, or nil.
 func (r *Inspector) Failure() *Failure { return r.events.failure }
 
+// counts returns the best of the response's reports.
+func (r *Inspector) counts() counts {
+	const framingEvents = 4 // a stream's events without a token; with more, it has had several completions
+	switch s := &r.usage; {
+	case r.undecodable():
+		return counts{}
+	case s.standard.found():
+		return s.standard
+	case s.native.found() && r.events.inArray:
+		return s.nativeSum
+	case s.native.found() && r.events.count <= int(s.native.get(outputTokens))+framingEvents:
+		return s.native
+	}
+	if c := firstCounts(headerNames, r.header.Get); c.found() {
+		return c
+	}
+	return r.usage.tail.counts()
+}
+
 // Usage returns the latest usage in the bytes that were read. It returns false if there is none, or if a compressed body cannot
 // be decoded.
 func (r *Inspector) Usage() (Usage, bool) {
-	switch s := &r.usage; {
+	c := r.counts()
+	return c.usage(), c.found()
+}
+
+// EstimatedOutput returns the likely output tokens of a model's response that reports none.
+func (r *Inspector) EstimatedOutput() int {
+	switch e := &r.events; {
 	case r.undecodable():
-		return Usage{}, false
-	case s.found:
-		return Usage{Input: s.input + s.cacheWrite, Output: s.output + s.thoughts}, true
+		return attachmentTokens
+	case e.format == Document && !e.output:
+		return (e.textBytes + bytesPerToken - 1) / bytesPerToken
+	case e.output: // most servers send a token in each event
+		return max(e.count, e.textBytes/bytesPerToken)
 	}
-	if u, ok := headerUsage(r.header); ok {
-		return u, true
-	}
-	return r.usage.tail.usage()
+	return 0
 }
 
 // CacheRead returns the input tokens that Anthropic or Bedrock has read from its cache. Usage omits them, because they do not count
 // against a rate limit.
-func (r *Reader) CacheRead() float64 { return r.usage.cacheRead }
+func (r *Reader) CacheRead() float64 { return r.usage.standard.get(cacheReadTokens) }
 
 // Details returns how many of the input tokens of Usage were cached, and how many of its output tokens were for reasoning.
 func (r *Inspector) Details() (cached, reasoning float64) {
-	return r.usage.cached, r.usage.reasoning + r.usage.thoughts
+	c := r.counts()
+	return c.get(cachedTokens), max(c.get(reasoningTokens), c.usage().Output-c.get(outputTokens))
 }
 
 // CacheHits returns the input tokens that came from a cache, in any provider's form. stated is false if the response does not say.
 func (r *Inspector) CacheHits() (tokens float64, stated bool) {
-	return r.usage.cached + r.usage.cacheRead, r.usage.statesCached
+	c := r.counts()
+	return c.get(cachedTokens) + c.get(cacheReadTokens), c.has(cachedTokens) || c.has(cacheReadTokens)
 }

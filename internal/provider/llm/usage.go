@@ -6,99 +6,84 @@ import "bytes"
 type Usage struct{ Input, Output float64 }
 
 const (
-	maxUsageBytes = 4 << 10 // limit of one usage object
-	maxTokens     = 1e9     // a larger count is not plausible
+	maxUsageBytes = 256 << 10 // limit of one usage object, which may list many iterations
+	maxTokens     = 1e9       // a larger count is not plausible
+	maxNameBytes  = 32        // of a usage object's name, with the colon and white space after it
 )
 
-// scanner finds the objects that follow the name "usage" or "usageMetadata" in text that arrives in pieces. The same
-// search works for a JSON document and for server-sent events, in constant memory. Generated text cannot match, because JSON
-// escapes its quotes.
+// scanner finds the usage objects in text that arrives in pieces, by the name before each opening brace. The same search works for
+// a JSON document and for server-sent events, in constant memory. Generated text cannot match, because JSON escapes its quotes.
 //
 // Each count keeps its latest value. That is right for Anthropic's streams, whose counts are cumulative, and for an argument
 // named usage in a tool call, which precedes the response's own usage.
 type scanner struct {
-	matched int // how many bytes of usageName have matched
-	object  usageObject
-	tail    tail
+	object usageObject
+	tail   tail
 
-	input, cacheWrite, cacheRead, output, thoughts float64
-	cached, reasoning                              float64 // parts of input and output
-	found, statesCached                            bool
+	standard counts
+	// native holds the statistics of a server's own API, which describe one completion. nativeSum adds those of all completions.
+	native, nativeSum counts
 }
-
-// usageName is Gemini's name. The other providers' name ends after shortName bytes.
-const (
-	usageName = `"usageMetadata"`
-	shortName = len(`"usage`)
-)
 
 func (s *scanner) scan(p []byte) {
+	for at := 0; at < len(p); {
+		if s.object.depth > 0 {
+			at += s.capture(p[at:])
+			continue
+		}
+		brace := bytes.IndexByte(p[at:], '{')
+		if brace < 0 {
+			break
+		}
+		s.open(p[:at+brace])
+		at += brace + 1
+	}
 	s.tail.add(p)
-	for len(p) > 0 {
-		if s.matched == 0 { // skips to the name, or else to the bytes that may be its start
-			if at := bytes.Index(p, []byte(usageName[:shortName])); at >= 0 {
-				s.matched, p = shortName, p[at+shortName:]
-				continue
-			}
-			p = p[max(len(p)-shortName, 0):]
-		}
-		if s.object.depth > 0 || s.matched == len(usageName) && p[0] == '{' {
-			p = s.capture(p)
-		} else {
-			s.match(p[0])
-			p = p[1:]
-		}
+}
+
+// open starts a usage object if the text before a brace names one.
+func (s *scanner) open(before []byte) {
+	if len(before) < maxNameBytes { // the name may have begun in an earlier piece
+		var joined [maxNameBytes]byte
+		earlier := copy(joined[:], s.tail[len(s.tail)-maxNameBytes+len(before):])
+		copy(joined[earlier:], before)
+		before = joined[:]
+	}
+	name := before[len(before)-maxNameBytes:]
+	for len(name) > 0 && isSeparator(name[len(name)-1]) {
+		name = name[:len(name)-1]
+	}
+	switch {
+	case endsWith(name, `"usage"`), endsWith(name, `"usageMetadata"`):
+		s.object = usageObject{depth: 1}
+	case endsWith(name, `"timings"`), endsWith(name, `"meta_info"`): // llama.cpp, SGLang
+		s.object = usageObject{depth: 1, native: true}
 	}
 }
 
-// match advances through the name and what separates it from its value.
-func (s *scanner) match(c byte) {
-	named := s.matched == len(usageName)
-	switch {
-	case named && (c == ':' || c == ' ' || c == '\t' || c == '\r' || c == '\n'): // skip to the value
-	case !named && c == usageName[s.matched]:
-		s.matched++
-	case c == '"' && s.matched == shortName:
-		s.matched = len(usageName)
-	case c == '"':
-		s.matched = 1
-	default:
-		s.matched = 0
-	}
+func isSeparator(c byte) bool { return c == ':' || c <= ' ' }
+
+func endsWith(text []byte, suffix string) bool {
+	return len(text) >= len(suffix) && string(text[len(text)-len(suffix):]) == suffix
 }
 
 // capture reads the start of p as part of the usage object, and stores the object's counts once it is complete. It returns the
-// rest of p.
-func (s *scanner) capture(p []byte) []byte {
+// number of bytes that it has read.
+func (s *scanner) capture(p []byte) int {
 	o := &s.object
 	for i, c := range p {
-		if o.add(c); o.depth > 0 && o.size <= maxUsageBytes {
+		switch o.add(c); {
+		case o.size > maxUsageBytes:
+			o.depth = 0
+		case o.depth > 0:
 			continue
+		case o.native:
+			s.native = o.result()
+			s.nativeSum.add(&s.native)
+		default:
+			s.standard.update(o.result())
 		}
-		if o.depth == 0 {
-			s.keep(&s.input, o.prompt, o.input)
-			s.keep(&s.output, o.completion, o.output)
-			s.keep(&s.thoughts, o.thoughts)
-			s.cached, s.reasoning = o.cached.tokens, o.reasoning.tokens
-			if !o.prompt.reported { // a gateway that sends both formats includes the cache in prompt_tokens
-				s.keep(&s.cacheWrite, o.cacheWrite)
-				s.keep(&s.cacheRead, o.cacheRead)
-				s.statesCached = s.statesCached || o.cacheRead.reported
-			}
-			s.statesCached = s.statesCached || o.cached.reported
-		}
-		s.matched, *o = 0, usageObject{}
-		return p[i+1:]
+		return i + 1
 	}
-	return nil
-}
-
-// keep stores the first of the counts that is reported.
-func (s *scanner) keep(to *float64, counts ...count) {
-	for _, c := range counts {
-		if c.reported {
-			*to, s.found = c.tokens, true
-			return
-		}
-	}
+	return len(p)
 }

@@ -1,12 +1,8 @@
 package llm
 
-import (
-	"bytes"
-	"net/http"
-	"strconv"
-)
+import "bytes"
 
-// tail holds the last bytes of a body. Ollama, Cohere and Bedrock's InvokeModelWithResponseStream have no flat usage object, but end
+// tail holds the last bytes of a body. Ollama, Cohere, TGI and Bedrock's InvokeModelWithResponseStream have no flat usage object, but end
 // with their counts. Reading them there spares every other body a second search.
 type tail [256]byte
 
@@ -16,15 +12,26 @@ func (t *tail) add(p []byte) {
 	copy(t[len(t)-len(p):], p)
 }
 
-func (t *tail) usage() (Usage, bool) {
-	text := t[:]
+// countNames has the names under which a server reports its input and output.
+type countNames struct{ input, output string }
+
+var (
+	tailNames = []countNames{
+		{`"prompt_eval_count"`, `"eval_count"`}, {`"inputTokenCount"`, `"outputTokenCount"`}, {`"input_length"`, `"generated_tokens"`},
+	}
+	cohereNames = []countNames{{`"input_tokens"`, `"output_tokens"`}}
+	// headerNames has those of Bedrock's InvokeModel and of TGI.
+	headerNames = []countNames{{"X-Amzn-Bedrock-Input-Token-Count", "X-Amzn-Bedrock-Output-Token-Count"}, {"X-Prompt-Tokens", "X-Generated-Tokens"}}
+)
+
+func (t *tail) counts() counts {
+	text, names := t[:], tailNames
 	if _, units, cohere := bytes.Cut(text, []byte(`"billed_units"`)); cohere {
-		return usageOf(numberIn(units, `"input_tokens"`), numberIn(units, `"output_tokens"`))
+		text, names = units, cohereNames
 	}
-	if u, ok := usageOf(numberIn(text, `"prompt_eval_count"`), numberIn(text, `"eval_count"`)); ok {
-		return u, true
-	}
-	return usageOf(numberIn(text, `"inputTokenCount"`), numberIn(text, `"outputTokenCount"`))
+	c := firstCounts(names, func(name string) string { return numberIn(text, name) })
+	c.addText(cachedTokens, numberIn(text, `"prompt_eval_cached_count"`))
+	return c
 }
 
 // numberIn returns the text of a member that is a number, or "".
@@ -34,24 +41,14 @@ func numberIn(text []byte, name string) string {
 	return string(rest[:max(bytes.IndexAny(rest, ",} \r\n"), 0)])
 }
 
-// headerUsage returns the usage in the headers of a response of Bedrock's InvokeModel.
-func headerUsage(h http.Header) (Usage, bool) {
-	return usageOf(h.Get("X-Amzn-Bedrock-Input-Token-Count"), h.Get("X-Amzn-Bedrock-Output-Token-Count"))
-}
-
-// usageOf parses two counts, either of which may be missing.
-func usageOf(input, output string) (Usage, bool) {
-	in, out := parseCount(input), parseCount(output)
-	return Usage{in.tokens, out.tokens}, in.reported || out.reported
-}
-
-// parseCount returns the zero count unless text is a plausible number of tokens.
-func parseCount(text string) count {
-	if text == "" { // an error would allocate
-		return count{}
+// firstCounts returns the counts under the first names that have a value.
+func firstCounts(all []countNames, valueOf func(name string) string) (c counts) {
+	for _, names := range all {
+		c.addText(inputTokens, valueOf(names.input))
+		c.addText(outputTokens, valueOf(names.output))
+		if c.found() {
+			break
+		}
 	}
-	if n, err := strconv.ParseFloat(text, 64); err == nil && n >= 0 && n <= maxTokens {
-		return count{n, true}
-	}
-	return count{}
+	return c
 }

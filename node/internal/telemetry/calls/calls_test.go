@@ -28,13 +28,15 @@ func TestMeasure(t *testing.T) {
 		runsModel bool
 		want      Request
 	}{
-		"OpenAI":               {report, true, exact},
-		"OpenAI's stream":      {chunk + "data: " + report + "\n\n" + done, true, exact},
-		"Anthropic's stream":   {start + text + stop, true, exact},
-		"cut stream":           {start + strings.Repeat(text, 5), true, Request{Input: 9, Cached: 4, Output: 6, Estimated: true}},
-		"stream without usage": {strings.Repeat(chunk, 20) + done, true, Request{Input: 51, Output: 20, Estimated: true, Whole: true}},
-		"error inside a 200":   {`{"error":{"message":"no"}}`, true, Request{Whole: true}},
-		"another API":          {`{"id":1}`, false, Request{Whole: true}},
+		"OpenAI":                 {report, true, exact},
+		"OpenAI's stream":        {chunk + "data: " + report + "\n\n" + done, true, exact},
+		"Anthropic's stream":     {start + text + stop, true, exact},
+		"cut stream":             {start + strings.Repeat(text, 5), true, Request{Input: 9, Cached: 4, Output: 6, Estimated: true}},
+		"stream without usage":   {strings.Repeat(chunk, 20) + done, true, Request{Input: 51, Output: 20, Estimated: true, Whole: true}},
+		"document without usage": {`{"text":"one two six "}`, true, Request{Input: 51, Output: 4, Estimated: true, Whole: true}},
+		"usage of zero":          {`{"usage":{"prompt_tokens":0}}`, true, Request{Input: 51, Output: 5, Estimated: true, Whole: true}},
+		"error inside a 200":     {`{"error":{"message":"no"}}`, true, Request{Whole: true}},
+		"another API":            {`{"id":1}`, false, Request{Whole: true}},
 	} {
 		header, streamed := http.Header{}, strings.HasPrefix(c.body, "data:")
 		if streamed {

@@ -25,16 +25,16 @@ type Request struct {
 }
 
 // Measure reads the tokens of a request from the body of its successful response, which may have been cut off. It estimates missing
-// ones only if runsModel is set, because any API may be behind a route.
+// ones only if runsModel is set.
 func Measure(call *job.Call, body *llm.Reader, sentAt time.Time, runsModel bool) Request {
-	reported, found := body.Usage()
+	reported, _ := body.Usage()
 	cached, _ := body.CacheHits()
 	r := Request{Input: int64(reported.Input + body.CacheRead()), Output: int64(reported.Output), Whole: body.Whole()}
 	r.Cached = min(int64(cached), r.Input)
-	firstToken, streamed := body.FirstTokenAt()
-	if streamed {
+	if firstToken, streamed := body.FirstTokenAt(); streamed {
 		r.FirstToken = max(firstToken.Sub(sentAt), 1)
 	}
+	found := r.Input+r.Output > 0 // some servers report only zeros
 	final := found && r.Whole && body.Failure() == nil
 	onlyError := body.Failure() != nil && !body.Failure().AfterOutput
 	if final || onlyError || !runsModel {
@@ -44,13 +44,11 @@ func Measure(call *job.Call, body *llm.Reader, sentAt time.Time, runsModel bool)
 	if r.Input == 0 {
 		r.Input = Abandoned(call).Input
 	}
-	if streamed { // most servers send a token in each event
-		generated := int64(body.Events())
-		if call.MaxOutputTokens > 0 {
-			generated = min(generated, int64(call.MaxOutputTokens))
-		}
-		r.Output = max(r.Output, generated)
+	generated := int64(body.EstimatedOutput())
+	if call.MaxOutputTokens > 0 {
+		generated = min(generated, int64(call.MaxOutputTokens))
 	}
+	r.Output = max(r.Output, generated)
 	return r
 }
 
