@@ -48,6 +48,7 @@ func TestPromptMatchesOnlyThoseOfItsUser(t *testing.T) {
 
 func TestSocketContinuesOnlyItsUsersResponses(t *testing.T) {
 	g := &Guard{Owners: owners.NewTable(nil)}
+	const finalBit = 0x80
 	frameOf := func(flags byte, text string) string { return string([]byte{flags, byte(len(text))}) + text }
 	message := frameOf(1, `{"previous_resp`) + frameOf(finalBit, `onse_id":"r"}`)
 	for _, tt := range []struct{ user, fromProvider, toProvider, reason string }{

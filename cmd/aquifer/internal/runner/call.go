@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
+	"github.com/aquifer-fleet/aquifer/internal/wstap"
 )
 
 // maxRequestBytes is the largest max_body of a route.
@@ -58,7 +59,7 @@ func (s *session) serveCall(w http.ResponseWriter, r *http.Request) {
 		}
 		limited := &limitedWriter{ResponseWriter: w, session: s}
 		defer limited.charge(r)
-		w = limited
+		w, r = limited, r.WithContext(wstap.WithLimit(r.Context(), s.checkSocket))
 	}
 	rec := &recorder{ResponseWriter: w, keep: c.keep}
 	rec.onError = func() { // a prompt retry must find the slot free

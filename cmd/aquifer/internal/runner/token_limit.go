@@ -32,6 +32,15 @@ func (s *session) limitReached() bool {
 	return true
 }
 
+// checkSocket ends a WebSocket of the command at --max-tokens. See wstap.WithLimit.
+func (s *session) checkSocket(uncounted int64) error {
+	if !s.limitReached() && uncounted < s.MaxTokens {
+		return nil
+	}
+	s.rejected.Add(1)
+	return fmt.Errorf("this run has used the %d tokens that aquifer run --max-tokens allows", s.MaxTokens)
+}
+
 // cancelWaiting cancels the command's calls that have not been sent. Those in flight are paid for, and finish.
 func (s *session) cancelWaiting() {
 	ctx, c := context.Background(), s.node.Client()

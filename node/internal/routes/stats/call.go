@@ -87,3 +87,11 @@ func (c Call) FailedLate() { c.update(func(t *tally) { t.Failed++ }) }
 
 // AddSockets adds to the open WebSockets.
 func (c Call) AddSockets(n int) { c.update(func(t *tally) { t.OpenSockets += n }) }
+
+// AddTokens counts a response on the call's WebSocket.
+func (c Call) AddTokens(input, output int64) {
+	c.update(func(t *tally) {
+		t.InputTokens += input
+		t.OutputTokens += output
+	})
+}

@@ -50,11 +50,16 @@ func (r *Recorder) RequestEnded(j *job.Job, req *Request) {
 	if !r.records(j) {
 		return
 	}
-	key := r.keyOf(j)
-	req.Model = key.Model
-	if req.Input+req.Output == 0 {
+	req.Model = r.cfg.ModelOf(j.Request.Call)
+	r.AddTokens(j.Request.UserID, j.Request.Route, req)
+}
+
+// AddTokens counts the tokens of a request, or of a response on a WebSocket.
+func (r *Recorder) AddTokens(user, route string, req *Request) {
+	if r == nil || req.Input+req.Output == 0 {
 		return
 	}
+	key := usage.Key{User: user, Route: route, Model: req.Model}
 	c := usage.Counts{InputTokens: req.Input, CachedTokens: req.Cached, OutputTokens: req.Output}
 	if req.Estimated {
 		c.Estimated = 1
