@@ -26,10 +26,13 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/fence"
 )
 
 // Config configures a Client. The zero value is usable.
@@ -138,7 +141,11 @@ func (c *Client) WithoutRedirects() *Client {
 
 // Dial opens a connection for a protocol other than HTTP, subject to the guard. Client.Close also closes that connection.
 func (c *Client) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := c.dialer.dial(ctx, network, address, c.dialer.proxyFor(address, "https", "http"))
+	via := c.dialer.proxyFor(address, "https", "http")
+	if err := checkFence(ctx, fence.FromContext(ctx), address, via); err != nil {
+		return nil, err
+	}
+	conn, err := c.dialer.dial(ctx, network, address, via)
 	if err != nil {
 		return nil, err
 	}
@@ -153,11 +160,21 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 	if err != nil {
 		return nil, &Error{Cause: Unsendable, Err: err}
 	}
+	p := pin{fence: fence.FromContext(ctx)}
 	if r.Address.IsValid() {
-		ctx, c = c.pinnedTo(ctx, u.Hostname(), r.Address)
+		p.host, p.address = strings.ToLower(u.Hostname()), r.Address
+	}
+	if p != (pin{}) {
+		ctx, c = c.pinnedTo(ctx, p)
 	}
 	a := newAttempt(ctx, c, r, u)
 	for followed := 0; ; followed++ {
+		if p.fence != nil {
+			address := net.JoinHostPort(a.url.Hostname(), port(a.url))
+			if err := checkFence(ctx, p.fence, address, c.dialer.proxyFor(a.url.Host, a.url.Scheme)); err != nil {
+				return nil, &Error{Cause: Blocked, Sent: followed > 0, Err: err}
+			}
+		}
 		resp, err := a.send()
 		if err != nil {
 			return nil, a.fail(err)

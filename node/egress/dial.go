@@ -106,6 +106,9 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 			c, err = d.connectProxy(ctx, via, address)
 		} else {
 			c, err = d.open(ctx, network, address, exempt)
+			if err == nil {
+				err = checkFencedConn(ctx, address, c)
+			}
 		}
 		if !exhausted(err) {
 			return c, err

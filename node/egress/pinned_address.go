@@ -7,12 +7,16 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/fence"
 )
 
 // pin makes the connections to a host go to one of its addresses. See Request.Address.
 type pin struct {
 	host    string // in lower case
 	address netip.Addr
+	// fence keeps a request from the connections that were not checked against it. It may be set without a host.
+	fence *fence.Fence
 }
 
 // pinKey is the context key under which a request passes its pin to the dialer.
@@ -32,9 +36,9 @@ type pinnedClient struct {
 	usedAt     time.Time
 }
 
-// pinnedTo returns a client whose connections to host go to address, and the context for its request.
-func (c *Client) pinnedTo(ctx context.Context, host string, address netip.Addr) (context.Context, *Client) {
-	p, now, same := pin{strings.ToLower(host), address}, time.Now(), *c
+// pinnedTo returns a client with the connections of p, and the context for its request.
+func (c *Client) pinnedTo(ctx context.Context, p pin) (context.Context, *Client) {
+	now, same := time.Now(), *c
 	c.pinned.mu.Lock()
 	defer c.pinned.mu.Unlock()
 	own := c.pinned.clients[p]
