@@ -79,6 +79,14 @@ type Call struct {
 	RouteQueue bool `cbor:"20,keyasint,omitempty"`
 	// Plain is set for a call that does not address a model API. The node then looks for no model, tokens or stored objects.
 	Plain bool `cbor:"21,keyasint,omitempty"`
+	// Streamed is set if the body passes from the client's connection to the target. The call can neither leave its node nor be redriven.
+	Streamed bool `cbor:"22,keyasint,omitempty"`
+	// Subject is a hash of what a waiting client's plain call addresses, such as a page or a channel. It is 0 for any other call.
+	Subject uint32 `cbor:"30,keyasint,omitempty"`
+	// ExactPath keeps a version at the start of the path, even if the URL of a pool's member ends with it.
+	ExactPath bool `cbor:"31,keyasint,omitempty"`
+	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
+	SSESession uint64 `cbor:"-"`
 
 	// The following fields are set only for a call to a pool.
 

@@ -36,6 +36,7 @@ type Config struct {
 	Listen        string
 	Anonymous     bool
 	PlainHTTP     bool
+	CountsTokens  bool // the route's target has tpm, or cost: llm_tokens
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
@@ -47,7 +48,8 @@ type Route struct {
 	HasKeys bool
 
 	keyHeaders []string // the headers that may carry that token
-	ownQueues  bool     // see job.Call.RouteQueue
+	traits     apiTraits
+	ownQueues  bool // see job.Call.RouteQueue
 }
 
 // New returns the route with the given name. maxBodyBytes is the default of Config.MaxBodyBytes.
@@ -61,6 +63,7 @@ func New(name string, c Config, maxBodyBytes int64) *Route {
 		r.Pool = name
 	}
 	r.useKeysOf(r.Backends)
+	r.traits = r.traitsWith(r.Backends)
 	return r
 }
 
@@ -119,6 +122,7 @@ func NewTable(configs map[string]Config, maxBodyBytes int64) Table {
 		if owner := routes[r.Pool]; owner != nil { // a route may name the pool of another route's backends
 			r.useKeysOf(owner.Backends)
 			r.IsolateUsers = cmp.Or(r.IsolateUsers, owner.IsolateUsers)
+			r.traits = r.traitsWith(owner.Backends)
 		}
 	}
 	return routes
