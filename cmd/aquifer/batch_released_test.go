@@ -11,8 +11,11 @@ import (
 	"testing"
 )
 
-func TestBatchContinuesTheFilesOfV040(t *testing.T) {
-	archive, err := zip.OpenReader("../../node/nodetest/testdata/released/v0.4.0/command.zip")
+func TestBatchContinuesTheFilesOfV040(t *testing.T) { checkReleasedBatchFiles(t, "v0.4.0") }
+func TestBatchContinuesTheFilesOfV050(t *testing.T) { checkReleasedBatchFiles(t, "v0.5.0") }
+
+func checkReleasedBatchFiles(t *testing.T, release string) {
+	archive, err := zip.OpenReader("../../node/nodetest/testdata/released/" + release + "/command.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

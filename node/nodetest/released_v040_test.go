@@ -13,34 +13,45 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
-// fixturesV040 holds the data that v0.4.0 wrote. Its README.md describes the batches.
-const fixturesV040 = "testdata/released/v0.4.0"
+// The README.md of each release's folder describes its stores.
+var storesOfV040 = releasedStores{"testdata/released/v0.4.0/", time.Date(2026, time.December, 28, 7, 11, 0, 0, time.UTC)}
 
-func TestBatchesOfV040OpenAndContinue(t *testing.T) {
-	written := time.Date(2026, time.December, 28, 7, 11, 0, 0, time.UTC)
+// releasedStores are the archives of a Pebble store and an SQLite store with the same contents.
+type releasedStores struct {
+	prefix  string // of their paths
+	written time.Time
+}
+
+// open runs a test for each store, with a node that has not started yet.
+func (r releasedStores) open(t *testing.T, test func(*testing.T, *stage)) {
 	for _, backend := range []string{"pebble", "sqlite"} {
 		t.Run(backend, func(t *testing.T) {
-			db := filepath.Join(unzip(t, filepath.Join(fixturesV040, backend+".zip")), "aquifer.db")
+			db := filepath.Join(unzip(t, r.prefix+backend+".zip"), "aquifer.db")
 			nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-				time.Sleep(time.Until(written))
-				s := &stage{Fleet: f, t: t, target: f.Add(nodetest.NewServer(f.Net.MachineAt("target.test", "127.0.0.1"), "9000"))}
-				s.node = f.NewNode("one", func(c *node.Config) {
-					c.Routes = map[string]node.Route{"api": {URL: "http://127.0.0.1:9000", LocalBatches: true}}
-				})
+				time.Sleep(time.Until(r.written))
+				s := &stage{Fleet: f, t: t, node: f.NewNode("one")}
 				if backend == "sqlite" {
 					s.node.Configure(func(c *node.Config) { c.StoreBackend, c.DBPath = backend, db })
 				} else if ok, err := vfs.Clone(vfs.Default, s.node.Disk.FS(), db, "/data/aquifer.db"); !ok || err != nil {
 					t.Fatalf("copy the data: found %v, error %v", ok, err)
 				}
-				s.target.Reply(nodetest.Text(`{"choices":[{"message":{"content":"NOW"}}]}`))
-				s.node.Start()
-				checkBatchesOfV040(t, s.batchCaller("/via/api/v1", "Authorization", "Bearer sk-secret"))
+				test(t, s)
 			})
 		})
 	}
 }
 
-func checkBatchesOfV040(t *testing.T, c batchCaller) {
+func TestBatchesOfV040OpenAndContinue(t *testing.T) { storesOfV040.open(t, checkReleasedBatches) }
+
+func checkReleasedBatches(t *testing.T, s *stage) {
+	s.target = s.Add(nodetest.NewServer(s.Net.MachineAt("target.test", "127.0.0.1"), "9000"))
+	s.target.Reply(nodetest.Text(`{"choices":[{"message":{"content":"NOW"}}]}`))
+	s.node.Configure(func(c *node.Config) {
+		c.Routes = map[string]node.Route{"api": {URL: "http://127.0.0.1:9000", LocalBatches: true}}
+	})
+	s.node.Start()
+
+	c := s.batchCaller("/via/api/v1", "Authorization", "Bearer sk-secret")
 	ids, _ := c.list("/batches")
 	if len(ids) != 2 {
 		t.Fatalf("the batches are %q, want two", ids)

@@ -19,9 +19,12 @@ func TestFileOfV030IsReplayed(t *testing.T) {
 	}
 }
 
-// The script node/nodetest/testdata/released/v0.4.0/write.sh made the file with a real run. It must never change.
-func TestFileOfV040IsReplayed(t *testing.T) {
-	data, err := os.ReadFile("testdata/v0.4.0.responses")
+func TestFileOfV040IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.4.0.responses") }
+func TestFileOfV050IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.5.0.responses") }
+
+// The scripts under node/nodetest/testdata/released made these files with real runs. They must never change.
+func checkReleasedFile(t *testing.T, path string) {
+	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,12 +14,14 @@ import (
 const (
 	fixturesV030     = "testdata/v0.3.0/"
 	fixturesV040     = "testdata/v0.4.0/"
+	fixturesV050     = "testdata/v0.5.0/"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
 )
 
 func TestCopiesOfV030AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCopies(t, fixturesV030) }
 func TestCopiesOfV040AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCopies(t, fixturesV040) }
+func TestCopiesOfV050AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCopies(t, fixturesV050) }
 
 func checkReleasedCopies(t *testing.T, fixtures string) {
 	w := newWorld(t)
@@ -43,6 +45,7 @@ func checkReleasedCopies(t *testing.T, fixtures string) {
 
 func TestBackupsOfV030RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV030) }
 func TestBackupsOfV040RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV040) }
+func TestBackupsOfV050RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV050) }
 
 func checkReleasedBackups(t *testing.T, fixtures string) {
 	for _, backend := range []string{"pebble", "sqlite"} {
