@@ -27,7 +27,11 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 	open := t.f.relays.add(m, resp.cancel)
 	resp.Body = open.stall.Watch(resp.Body)
 	defer t.f.relays.remove(open)
-	switch err := httpcopy.NewWriter(t.w, t.f.WriteTimeout).Copy(resp.Response); {
+	timeout := t.f.WriteTimeout
+	if t.call.Transparent {
+		timeout = max(timeout, httpcopy.MaxPause)
+	}
+	switch err := httpcopy.NewWriter(t.w, timeout).Copy(resp.Response); {
 	case err == nil:
 		t.f.metrics.relayed.Inc()
 	case errors.Is(err, httpcopy.ErrClient) || t.r.Context().Err() != nil:

@@ -92,7 +92,7 @@ type UserLimits struct {
 
 const (
 	maxTimeout       = settings.MaxTimeout
-	defaultRouteBody = 32 << 20
+	defaultRouteBody = routing.DefaultMaxBody
 )
 
 // routeBodyBytes returns the default max_body of a route.

@@ -21,6 +21,10 @@ const (
 	rearmDivisor = 32
 )
 
+// MaxPause is the timeout for the client of a route, which may pause a download as it could without the node. The node that runs
+// the call cuts it sooner if that frees a slot for others.
+const MaxPause = time.Hour
+
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // ErrClient is wrapped by the error of a failed write to the client.

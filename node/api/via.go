@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -83,10 +85,12 @@ func (h *handler) trackVia(w http.ResponseWriter, r *http.Request, mayJoin bool,
 
 // serveVia serves a request to a named route that the node has admitted.
 func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
-	route, s, err := h.viaSubmission(w, r)
+	route, s, transfer, err := h.viaSubmission(w, r)
 	if err != nil {
 		return h.rejectVia(w, r, err)
 	}
+	w, r, end := h.watchTransfer(w, r, transfer)
+	defer end()
 	if list := h.Via.ModelList(r.Context(), route, s.Request); list != nil {
 		return writeJSON(w, http.StatusOK, json.RawMessage(list))
 	}
@@ -95,7 +99,7 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 		defer links.Close()
 		w = links
 	}
-	got, peerStatus, err := h.placeVia(w, r, route, s)
+	got, peerStatus, err := h.placeVia(w, r, route, s, transfer)
 	s.Request.Body = nil // the memory budget no longer counts it while a slow client reads
 	switch {
 	case peerStatus != 0:
@@ -108,7 +112,7 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 		setProtocolHeader(header, aqueductPrefix+"Job-Id", aquiferPrefix+"Job-Id", got.ID.String())
 	}
 	if err != nil {
-		return h.viaError(w, r, err)
+		return h.viaError(w, r, cmp.Or(uploadFault(transfer.Upload.Finish()), err))
 	}
 	setDurability(header, got.Durability)
 	if got.Response == nil {
@@ -135,30 +139,35 @@ func writeViaResponse(w http.ResponseWriter, r *http.Request, got routes.Result)
 	}
 	delivered := false
 	defer func() { got.Close(r.Context(), delivered) }()
-	delivered = got.Response.Write(w, r, httpcopy.NewWriter(w, writeTimeout)) == nil
+	delivered = got.Response.Write(w, r, httpcopy.NewWriter(w, httpcopy.MaxPause)) == nil
 	return got.Response.Status
 }
 
 // viaSubmission reads and validates a request to a named route. Errors are faults.
-func (h *handler) viaSubmission(w http.ResponseWriter, r *http.Request) (route *routing.Route, s intake.Submission, err error) {
+func (h *handler) viaSubmission(
+	w http.ResponseWriter, r *http.Request,
+) (route *routing.Route, s intake.Submission, t sink.Transfer, err error) {
 	r.URL.RawPath = routing.EscapeRawPath(r.URL.RawPath) // also for a request that is forwarded to its owner
 	route, url, err := h.Via.Routes().ResolveRequest(r)
 	if err != nil {
-		return nil, s, err
+		return nil, s, t, err
 	}
 	if err := checkCodexSocket(r); err != nil {
-		return nil, s, err
+		return nil, s, t, err
 	}
 	s.Durability, err = durability(r.Header)
 	if err != nil {
-		return nil, s, err
+		return nil, s, t, err
 	}
 	s.Request, err = routing.NewRequest(r, route, url)
 	if err != nil {
-		return nil, s, err
+		return nil, s, t, err
 	}
-	s.Request.Body, err = h.readViaBody(w, r, route)
-	return route, s, err
+	body, err := h.receiveViaBody(w, r, route, s.Request)
+	if err != nil {
+		return nil, s, t, err
+	}
+	return route, s, route.Transfer(s.Request, r.Header, body), nil
 }
 
 // rejectVia responds with an error to a request whose body may be unread.

@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -20,9 +21,14 @@ const holderTries, holderInterval = 12, 250 * time.Millisecond
 // placeVia runs a call on the right node: its owner, the node that has the job that it repeats, or the next owner if this node
 // starts to drain meanwhile. forwarded is the status that the client has got from another node, or else 0.
 func (h *handler) placeVia(
-	w http.ResponseWriter, r *http.Request, route *routing.Route, s intake.Submission,
+	w http.ResponseWriter, r *http.Request, route *routing.Route, s intake.Submission, transfer sink.Transfer,
 ) (got routes.Result, forwarded int, err error) {
 	ctx, client := r.Context(), routes.ClientOf(w, r)
+	client.Transfer = transfer
+	if transfer.Upload != nil { // peers sign whole bodies, so an upload stays at this node
+		got, err = h.Via.Do(ctx, route, client, s)
+		return got, 0, err
+	}
 	hop, _ := cluster.HopOf(r)
 	resumes := client.Retry && s.Request.Attached && route.ResumeFor > 0
 	if seeksOrphan := resumes && hop.Forwarded && !hop.Decide; seeksOrphan && !h.Draining() {

@@ -51,13 +51,15 @@ func (h *handler) fromNode(r *http.Request) bool {
 // serveHop is serveVia for a hop. The call goes on to its route's owner, but not to its user's: the sender has chosen this node for
 // its load, and that owner may run an older release.
 func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelope) int {
-	route, s, err := h.viaSubmission(w, r)
+	route, s, transfer, err := h.viaSubmission(w, r)
 	if err == nil && route.HasKeys && !routing.UsesBackendKeys(s.Request) {
 		err = &statusError{http.StatusForbidden, "the route has API keys in region " + h.Region + ", but not in the region of the call"}
 	}
 	if err != nil {
 		return h.rejectVia(w, r, err)
 	}
+	w, r, end := h.watchTransfer(w, r, transfer)
+	defer end()
 	e.Apply(s.Request)
 	header := w.Header()
 	if list := h.Via.ModelList(r.Context(), route, s.Request); list != nil {
@@ -74,7 +76,9 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	links := h.Via.RewriteLinks(w, hop.LinkBase(r), route, s.Request.URL)
 	defer links.Close()
 	w = links
-	got, err := h.Via.DoHop(r.Context(), route, routes.ClientOf(w, r), s, e)
+	client := routes.ClientOf(w, r)
+	client.Transfer = transfer
+	got, err := h.Via.DoHop(r.Context(), route, client, s, e)
 	header.Set(redirect.LoadHeader, hop.Loads{route.Name: h.Via.Load(route)}.String())
 	if fault.Is(err, fault.NotFound) { // the sender recognizes this code, as it does a backend's
 		h.markServed(header)

@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -112,6 +113,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	s.NoRetry = s.NoRetry && s.Failed // the header means nothing on a response that needs no retry
 	s.Unreachable = o.unreachable()
 	o.NoRetry, o.Throttled = s.NoRetry, s.Throttled && o.Class == ""
+	o.NoRetry = o.NoRetry || c.transfer().Upload.Spent() && o.Retryable()
 	notListening := s.Unreachable && o.Class != job.TLS
 	s.Down = notListening || o.Throttled && ratelimit.Loading(o.Status, o.Header, o.Body)
 	return o, s
@@ -121,7 +123,14 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
 	r.Address, r.Host, r.WebSocket = c.Address, c.Host, c.Sink != nil && c.Sink.WebSocket
-	if c.Timeout > 0 {
+	var t *transfer
+	switch how := c.transfer(); {
+	case how.Upload.Spent():
+		return &egress.Error{Cause: egress.Unsendable, Sent: true, Err: upload.ErrSpent}
+	case how != sink.Transfer{}:
+		ctx, t = startTransfer(ctx, how, c.Timeout, &r)
+		defer t.end()
+	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}
 	resp, err := d.send(ctx, c, r) //nolint:bodyclose // ReadBody closes it
@@ -133,8 +142,13 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		o.Socket, _ = resp.Body.(io.ReadWriteCloser) // egress returns a 101 only with such a body
 		resp.Body = http.NoBody
 	}
+	stands := t != nil && t.receive(resp)
 	if c.Observe != nil {
 		c.Observe(resp)
+	}
+	if stands {
+		o.Standing = t.detach(resp.Body)
+		return nil
 	}
 	mem := reserver{LeaseOf(ctx), ctx, r.Deadline}
 	if c.Inference && llm.HoldsResult(resp.StatusCode) {

@@ -26,6 +26,8 @@ type Outcome struct {
 	Trailer   http.Header
 	// Socket is the target's connection after a WebSocket handshake, which only a Call.Sink can ask for. The caller must close it.
 	Socket io.ReadWriteCloser
+	// Standing is the unread body of a standing stream, to which the same applies. Closing it interrupts a read.
+	Standing io.ReadCloser
 
 	// Class is the kind of failure if there is no complete response, and empty otherwise. Err is the underlying error.
 	Class job.ErrorClass

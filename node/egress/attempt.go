@@ -70,7 +70,8 @@ func (a *attempt) send() (*http.Response, error) {
 // allowResend reports whether a request that was already written may be sent again, and records the resend. Only a safe
 // method is resent, and only once, so a target that closes every connection receives the request at most twice.
 func (a *attempt) allowResend() bool {
-	if a.resent || !isSafeMethod(a.request.Method) {
+	repeatable := isSafeMethod(a.request.Method) && a.request.Upload == nil
+	if a.resent || !repeatable {
 		return false
 	}
 	a.sentEarlier, a.resent = true, true

@@ -24,6 +24,7 @@ type exchange struct {
 	trace      *httptrace.ClientTrace // from the request's context; may be nil
 	stopCancel func() bool            // stops the per-request context watch; nil if there is none
 	upload     <-chan error           // result of a background write of the request; nil if it was written synchronously
+	source     io.Closer              // the open Request.Upload, or nil
 	reusable   bool                   // the connection may be reused after the response is read
 	body       io.Reader
 	bodyErr    error // io.EOF or an error once the body has ended; nil before
@@ -191,6 +192,9 @@ func (e *exchange) finish(complete bool) {
 		return
 	}
 	_ = e.conn.Close()
+	if e.source != nil {
+		_ = e.source.Close() // the upload goroutine may be waiting for it
+	}
 	if e.upload != nil {
 		for range e.upload { // wait for the upload goroutine
 		}

@@ -37,6 +37,8 @@ type Request struct {
 	Body []byte
 	// BodyReader, if not nil, is sent in place of Body. It is read from its start each time the request is sent.
 	BodyReader *io.SectionReader
+	// Upload, if not nil, is sent in place of Body. Such a request is not resent once it was written, and must follow no redirect.
+	Upload Upload
 	// Deadline limits the whole exchange, including reading the response body. The zero value means no deadline.
 	Deadline time.Time
 	// WebSocket makes the request a WebSocket handshake over HTTP/1.1. Header must yield the Sec-WebSocket-* fields. The body of
@@ -44,7 +46,18 @@ type Request struct {
 	WebSocket bool
 }
 
+// Upload is a request body that can be read only once.
+type Upload interface {
+	// Size returns the length of the body, or -1 if it is unknown.
+	Size() int64
+	// Open returns a reader whose Close interrupts a read. It is called again if the reader was closed unread.
+	Open() io.ReadCloser
+}
+
 func (r *Request) bodySize() int64 {
+	if r.Upload != nil {
+		return r.Upload.Size()
+	}
 	if r.BodyReader != nil {
 		return r.BodyReader.Size()
 	}

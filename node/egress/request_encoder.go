@@ -39,7 +39,7 @@ func (p *encoderPool) put(enc *requestEncoder) {
 }
 
 // write serializes the request line and header of r for the URL u. Only the encoder frames the body, with a single
-// Content-Length.
+// Content-Length or Transfer-Encoding.
 func (enc *requestEncoder) write(r *Request, u *url.URL) error {
 	uri := u.RequestURI()
 	for i := range len(uri) {
@@ -60,7 +60,9 @@ func (enc *requestEncoder) write(r *Request, u *url.URL) error {
 		return enc.err
 	}
 	b = enc.bytes
-	if r.bodySize() > 0 || announcesBody(r.Method) {
+	if r.bodySize() < 0 {
+		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+	} else if r.bodySize() > 0 || announcesBody(r.Method) {
 		b = append(b, "Content-Length: "...)
 		b = strconv.AppendInt(b, r.bodySize(), 10)
 		b = append(b, "\r\n"...)

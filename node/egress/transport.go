@@ -142,7 +142,11 @@ func (a *attempt) httpRequest(ctx context.Context, header http.Header) *http.Req
 		Method: a.request.Method, URL: a.url, Host: cmp.Or(a.request.Host, a.url.Host), Header: header,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody,
 	}
-	if a.request.bodySize() > 0 {
+	if u := a.request.Upload; u != nil {
+		r.Body, r.ContentLength = u.Open(), u.Size()
+		body := r.Body
+		context.AfterFunc(ctx, func() { _ = body.Close() }) // a canceled round trip waits for its read
+	} else if a.request.bodySize() > 0 {
 		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(a.request.openBody()), nil }
 		r.Body, _ = r.GetBody()
 		r.ContentLength = a.request.bodySize()

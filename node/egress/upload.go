@@ -3,6 +3,7 @@ package egress
 import (
 	"io"
 	"net"
+	"net/http/httputil"
 	"time"
 )
 
@@ -13,7 +14,8 @@ const smallRequestBytes = 32 << 10
 // send writes the request. A large request is written by a goroutine, so that an early response can be read meanwhile.
 func (e *exchange) send(enc *requestEncoder) error {
 	r := &e.attempt.request
-	if r.BodyReader == nil && len(enc.bytes)+len(r.Body) <= smallRequestBytes {
+	inMemory := r.BodyReader == nil && r.Upload == nil
+	if inMemory && len(enc.bytes)+len(r.Body) <= smallRequestBytes {
 		enc.bytes = append(enc.bytes, r.Body...)
 		return e.writeSmall(enc)
 	}
@@ -23,8 +25,14 @@ func (e *exchange) send(enc *requestEncoder) error {
 	}
 	large, done := *r, make(chan error, 1)
 	e.upload = done
+	write := func() error { return e.conn.writeLarge(enc.bytes, large) }
+	if r.Upload != nil {
+		body := r.Upload.Open()
+		e.source = body
+		write = func() error { return e.conn.writeUpload(enc.bytes, body, large.Upload.Size() < 0) }
+	}
 	go func() {
-		done <- e.conn.writeLarge(enc.bytes, large)
+		done <- write()
 		enc.free()
 		close(done)
 	}()
@@ -44,6 +52,22 @@ func (pc *persistConn) writeLarge(header []byte, r Request) error {
 	if err == nil {
 		_, err = io.Copy(pc, r.openBody())
 	}
+	return err
+}
+
+// writeUpload writes the header, and then each part of the body as it arrives.
+func (pc *persistConn) writeUpload(header []byte, body io.Reader, chunked bool) error {
+	if _, err := pc.Write(header); err != nil {
+		return err
+	}
+	if !chunked {
+		_, err := io.Copy(pc, body)
+		return err
+	}
+	if _, err := io.Copy(httputil.NewChunkedWriter(pc), body); err != nil {
+		return err
+	}
+	_, err := io.WriteString(pc, "0\r\n\r\n")
 	return err
 }
 

@@ -138,9 +138,10 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 	if r.Withheld == nil {
 		return h.Store.Finish(ctx, ForBatchLine(f))
 	}
-	crossed := r.Call != nil && r.Call.Crossed // only the job in the call's own region can be redriven
+	// Only the job in the call's own region can be redriven, and only if the node has its body.
+	partial := r.Call != nil && (r.Call.Crossed || r.Call.Streamed)
 	p := h.get(r)
-	mayBeRedriven := p.held && !crossed && f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
+	mayBeRedriven := p.held && !partial && f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
 	if mayBeRedriven && !h.diskFull() {
 		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {

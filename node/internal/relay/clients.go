@@ -130,8 +130,12 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 	}
 	a := &attempt{id: j.ID, relayed: j.Relayed()}
 	a.keep = j.KeepsResponse() || slices.ContainsFunc(e.waiters, func(w *Waiter) bool { return w.Resumable })
-	if a.keep || a.relayed || c.cfg.ReadAheadBytes > 0 {
-		a.spool = sink.NewSpool(c.cfg.ReadAheadBytes, c.Budget)
+	transfer, readAhead := e.transfer(), c.cfg.ReadAheadBytes
+	if transfer.Transparent {
+		readAhead = min(readAhead, transparentReadAhead)
+	}
+	if a.keep || a.relayed || readAhead > 0 {
+		a.spool = sink.NewSpool(readAhead, c.Budget)
 	}
 	if a.keep {
 		a.spool.Keep(c.disk)
@@ -148,8 +152,19 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 		}
 	}
 	a.sink = sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) })
-	a.sink.WebSocket = webSocket
+	a.sink.WebSocket, a.sink.Transfer = webSocket, transfer
 	return a.sink, ""
+}
+
+// transparentReadAhead covers a page or a script. Reading further ahead of a large download would free no slot.
+const transparentReadAhead = 2 << 20
+
+// transfer returns the Transfer of the call's own client, which is its first waiter.
+func (e *call) transfer() sink.Transfer {
+	if len(e.waiters) == 0 {
+		return sink.Transfer{}
+	}
+	return e.waiters[0].Transfer
 }
 
 // committed gives the waiters the stream of an attempt, or lets them know that they get none.
@@ -198,6 +213,7 @@ func (c *Clients) End(id job.ID, answer worker.Answer) {
 					Attempt: answer.Attempt, Status: answer.Status, Header: answer.Header, Body: answer.Body, Trailer: answer.Trailer,
 				}
 				w.state.Response.Socket, answer.Socket = answer.Socket, nil
+				w.state.Response.Standing, answer.Standing = answer.Standing, nil
 			}
 		}
 		w.state.InFlight, w.state.Lost = false, false
@@ -205,6 +221,7 @@ func (c *Clients) End(id job.ID, answer worker.Answer) {
 		w.notify()
 	}
 	closeSocket(answer.Socket) // its client has left
+	closeSocket(answer.Standing)
 	e.attempt = nil
 	c.prune(id, e)
 }

@@ -28,6 +28,8 @@ type Response struct {
 	Stream *Stream
 	// Socket is the target's connection after a WebSocket handshake. Waiter.Leave closes it.
 	Socket io.ReadWriteCloser
+	// Standing is the open body of a standing stream. Waiter.Leave closes it too.
+	Standing io.ReadCloser
 }
 
 // closeSocket closes a socket, if there is one, in the background. Closing a TLS connection may block.
@@ -100,6 +102,10 @@ func (resp *Response) Write(w http.ResponseWriter, r *http.Request, out *httpcop
 	switch {
 	case resp.Socket != nil:
 		err = httpcopy.WebSocket(r.Context(), w, resp.Socket)
+	case resp.Standing != nil:
+		header.Set("X-Accel-Buffering", "no")
+		defer context.AfterFunc(r.Context(), func() { _ = resp.Standing.Close() })()
+		return out.Copy(&http.Response{StatusCode: resp.Status, ContentLength: -1, Body: resp.Standing})
 	case resp.Stream != nil:
 		if llm.FormatOf(header) != llm.Document {
 			header.Set("X-Accel-Buffering", "no") // nginx would otherwise delay the events until its buffer is full

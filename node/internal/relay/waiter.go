@@ -12,7 +12,8 @@ import (
 )
 
 // Observer learns of the attempts of a waiter's job before the waiter's State shows them. It also learns the rest of an attempt
-// during which the waiter has left. Its methods must not call this package, and only Committed may block.
+// during which the waiter has left. Its methods must not call this package, and only Committed may block. It may also be a
+// sink.PausePolicy.
 type Observer interface {
 	Began()
 	// Committed reports that the attempt has become sink.Streaming, with head, or sink.Overdue.
@@ -52,6 +53,8 @@ type Waiter struct {
 	// WebSocket, if set before Join, makes the job's attempts WebSocket handshakes. The job must have no other waiter. The store
 	// does not have this mark, so neither a redrive nor another node can open a socket that no client takes.
 	WebSocket bool
+	// Transfer, if set before Join, is that of the job's attempts.
+	Transfer sink.Transfer
 
 	clients  *Clients
 	observer Observer
@@ -100,6 +103,9 @@ func (w *Waiter) stream(a *attempt) {
 	h := a.head
 	w.state.Lost = h != nil && w.reader == nil
 	if h != nil && w.reader != nil && w.state.Response == nil {
+		if p, ok := w.observer.(sink.PausePolicy); ok {
+			w.reader.AllowPauses(p)
+		}
 		body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: w.reader, attempt: a}
 		w.state.Response = &Response{Attempt: h.Attempt, Status: h.Status, Header: h.Header, Stream: body}
 	}
@@ -138,6 +144,7 @@ func (w *Waiter) Leave() {
 	defer c.mu.Unlock()
 	if r := w.state.Response; r != nil && !w.left {
 		closeSocket(r.Socket)
+		closeSocket(r.Standing)
 	}
 	w.left = true
 	w.detach()

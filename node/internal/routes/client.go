@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
@@ -29,6 +30,8 @@ type Client struct {
 	SignatureExpiry time.Time
 	// WebSocket is set if the request is a WebSocket handshake.
 	WebSocket bool
+	// Transfer is the result of routing.Route.Transfer.
+	Transfer sink.Transfer
 	// Session is the conversation that the request names, or "".
 	Session string
 	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.

@@ -14,7 +14,8 @@ import (
 func (s *Service) DoHop(ctx context.Context, route *routing.Route, client Client, sub intake.Submission, e hop.Envelope) (Result, error) {
 	limited := *route
 	limited.MaxWait, limited.ResumeFor = min(route.MaxWait, e.MaxWait), 0
-	return s.Do(ctx, &limited, Client{WebSocket: client.WebSocket, SignatureExpiry: client.SignatureExpiry, hop: &e}, sub)
+	sender := Client{WebSocket: client.WebSocket, Transfer: client.Transfer, SignatureExpiry: client.SignatureExpiry, hop: &e}
+	return s.Do(ctx, &limited, sender, sub)
 }
 
 // NotExecuted reports whether it is certain that no backend has executed the call. err is the error of Do.

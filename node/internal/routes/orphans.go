@@ -19,7 +19,14 @@ import (
 const drainResumeFor = 10 * time.Second
 
 // resumable reports whether the call becomes an orphan if its client hangs up.
-func (w *waiter) resumable() bool { return w.attached && w.route.ResumeFor > 0 && !w.client.WebSocket }
+func (w *waiter) resumable() bool {
+	if !w.attached || w.route.ResumeFor == 0 {
+		return false
+	}
+	transfer := w.client.Transfer
+	mayStayOpen := w.client.WebSocket || transfer.MayStand
+	return !mayStayOpen && transfer.Upload == nil
+}
 
 // orphan keeps the call of a client that has gone for the route's ResumeFor, and cancels it then. If offer is set, a retry may take
 // it over. orphan returns false if the call cannot be resumed.

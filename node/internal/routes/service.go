@@ -136,6 +136,7 @@ type Service struct {
 	draining chan struct{} // closed by Drain
 	orphans  atomic.Int64
 	sockets  sockets
+	streams  standingStreams
 	decoding contentcoding.Limiter
 
 	waitlists registry[waitlist]       // by a route's URL or pool
@@ -211,6 +212,7 @@ func (r Result) Close(ctx context.Context, delivered bool) {
 	if r.Response.Socket != nil {
 		r.waiter.countSocket(-1)
 	}
+	r.waiter.closeStanding()
 	r.waiter.close(ctx, r.Response, delivered)
 }
 
@@ -238,8 +240,14 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 		s.cfg.Cluster.ClaimRoute(route.Name)
 	}
 	w := res.waiter
+	if w.replayed && stripeRetries(route, res.Response, err) {
+		return s.sendAgain(ctx, w, sub)
+	}
 	if err == nil && res.Response == nil && !w.async {
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
+	}
+	if res.Response != nil && res.Response.Standing != nil {
+		res.Response, err = w.admitStanding(res.Response, sub.Request.UserID)
 	}
 	res.Replayed = w.replayed
 	res.Movable = w.prepareMove(ctx, sub.Request, err)

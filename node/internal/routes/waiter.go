@@ -42,6 +42,7 @@ type waiter struct {
 	attached    bool                 // job.Request.Attached
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
+	streamUser  string               // the user against whose standing streams the response counts, or ""
 	spilled     *payload.Spilled     // nil if the request's body is in memory
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
@@ -75,6 +76,7 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	}
 	w.relay = s.cfg.Clients.NewWaiter(w)
 	w.relay.WebSocket, w.relay.Resumable = client.WebSocket, w.resumable()
+	w.relay.Transfer, q.Call.Streamed = client.Transfer, client.Transfer.Upload != nil
 	if w.resumable() {
 		w.fingerprint = routing.FingerprintOf(q)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -53,6 +54,10 @@ func (c *Cluster) fitsPeers(q *job.Request) bool { return int64(len(q.Body)) <= 
 func viaCall(r *http.Request, q *job.Request, wait time.Duration) cluster.Call {
 	header := make(http.Header, len(r.Header))
 	for name, values := range httpcopy.EndToEnd(r.Header) {
+		if q.Attached && strings.HasSuffix(name, "Idempotency-Key") {
+			// The owner would not recognize a repeat. In this spelling, neither the forwarder nor net/http resends the request.
+			name = strings.ToLower(name)
+		}
 		header[name] = values
 	}
 	if httpcopy.IsWebSocket(r.Header) {

@@ -50,6 +50,8 @@ type Attempt struct {
 	Number int
 	// WebSocket makes the request a WebSocket handshake. It is set before the exchange.
 	WebSocket bool
+	// Transfer is also set before the exchange.
+	Transfer Transfer
 
 	body      *Spool
 	hints     chan<- http.Header

@@ -22,6 +22,9 @@ type Reader struct {
 	// Spool.mu guards the following fields.
 	offset   int64
 	evicted  bool
+	pauses   PausePolicy   // may be nil
+	readAt   time.Time     // when the writer last saw offset change
+	seen     int64         // the offset at readAt
 	readable chan struct{} // has a token if Next should look again; Next makes it before its first wait
 }
 
@@ -57,8 +60,9 @@ func (r *Reader) tryNext() ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := min(s.total()-s.held-r.offset, Window)
+	overdue := s.err != nil && min(time.Since(s.endedAt), time.Since(r.openedAt)) > drainLimit
 	switch {
-	case r.evicted, s.err != nil && min(time.Since(s.endedAt), time.Since(r.openedAt)) > drainLimit:
+	case r.evicted, overdue && r.pauses == nil:
 		return nil, errSlowClient
 	case n <= 0:
 		if r.readable == nil {

@@ -104,6 +104,7 @@ func (s *Spool) write(ctx context.Context, p []byte, deadline time.Time) error {
 		case <-s.writable:
 		case <-time.After(stallAfter): // also retries the budget
 			stalled = true
+			s.cutPaused(deadline)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -107,8 +107,8 @@ func (c *Client) exchange(ctx context.Context, call *Call, r egress.Request) (*h
 // newRequest returns the unsigned request of a hop, and the hash of its body.
 func newRequest(call *Call, r *egress.Request) (_ *http.Request, bodyHash [sha256.Size]byte, err error) {
 	path, ok := strings.CutPrefix(r.URL, "http://"+host+routing.Prefix)
-	if !ok {
-		return nil, bodyHash, errors.New("the URL of a hop must be that of a region")
+	if !ok || r.Upload != nil {
+		return nil, bodyHash, errors.New("a hop must have the URL of a region and a whole body")
 	}
 	req, err := http.NewRequest(r.Method, call.To.URL+Prefix+path, http.NoBody) //nolint:noctx // the caller sets it
 	if err != nil {

@@ -21,7 +21,12 @@ type lifetime struct {
 
 func newLifetime(attempt context.Context, deadline time.Time) *lifetime {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(attempt))
-	stop := context.AfterFunc(attempt, func() { cancel(context.Canceled) })
+	stop := context.AfterFunc(attempt, func() {
+		if errors.Is(context.Cause(attempt), context.DeadlineExceeded) {
+			cancel(os.ErrDeadlineExceeded)
+		}
+		cancel(context.Canceled)
+	})
 	if deadline.IsZero() {
 		return &lifetime{ctx, cancel, func() { stop() }}
 	}

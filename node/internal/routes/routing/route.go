@@ -49,6 +49,7 @@ type Route struct {
 
 	keyHeaders []string // the headers that may carry that token
 	traits     apiTraits
+	limitsBody bool // an operator has chosen MaxBodyBytes
 	ownQueues  bool // see job.Call.RouteQueue
 }
 
@@ -58,6 +59,7 @@ func New(name string, c Config, maxBodyBytes int64) *Route {
 	r.URL = strings.TrimRight(c.URL, "/")
 	r.MaxWait = cmp.Or(c.MaxWait, defaultMaxWait)
 	r.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, maxBodyBytes)
+	r.limitsBody = c.MaxBodyBytes != 0 || !slices.Contains([]int64{0, DefaultMaxBody}, maxBodyBytes)
 	r.Backends = c.backendsWithDefaults()
 	if r.Backends != nil {
 		r.Pool = name

@@ -1,0 +1,81 @@
+package routing
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/upload"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// DefaultMaxBody is the MaxBodyBytes of a route for which no operator has chosen one.
+	DefaultMaxBody = 32 << 20
+	// maxBufferedUpload is the size up to which the node keeps a plain call's body, so that it can forward and resend the call.
+	maxBufferedUpload = 1 << 20
+
+	mcpSessionHeader, mcpVersionHeader = "Mcp-Session-Id", "Mcp-Protocol-Version"
+	mcpListen                          = "subscriptions/listen"
+)
+
+// servesAnyHTTP reports whether a request has arrived at the route's own port, or the route has api: http.
+func (r *Route) servesAnyHTTP(h http.Header) bool { return r.PlainHTTP || forwarded.In(h) }
+
+// StreamsAbove returns the size above which the body of a request streams to the backend unread, or 0 if it never does. h holds the
+// client's headers.
+func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
+	switch {
+	case !r.servesAnyHTTP(h), r.limitsBody, r.restrictsUsers():
+		return 0
+	case h[mcpSessionHeader] != nil: // the search for the session's server may need the body again
+		return DefaultMaxBody
+	case !r.MayAddressModel(q):
+		return maxBufferedUpload
+	case r.HasKeys: // its tokens must be counted
+		return 0
+	}
+	return DefaultMaxBody
+}
+
+// Transfer returns how the bodies of a request pass, once its body is in q or in body. For a transparent call it also leaves
+// Idempotency-Key and Prefer to the backend.
+func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body) sink.Transfer {
+	if !r.servesAnyHTTP(h) {
+		return sink.Transfer{MayStand: q.Attached && opensMCPStream(q, h) && r.IsPlain(q, q.Body)}
+	}
+	content := q.Body
+	if h["Content-Encoding"] != nil {
+		content = nil
+	}
+	plain := body != nil || r.IsPlain(q, content)
+	if !plain || httpcopy.IsWebSocket(h) {
+		return sink.Transfer{}
+	}
+	if !q.Attached {
+		q.Headers = r.jobHeaders(h, false)
+		Attach(q)
+	}
+	opensStream := q.Method == http.MethodGet || opensMCPStream(q, h)
+	return sink.Transfer{Transparent: true, MayStand: opensStream && body == nil, Upload: body}
+}
+
+// opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.
+func opensMCPStream(q *job.Request, h http.Header) bool {
+	isMCP := h[mcpSessionHeader] != nil || h[mcpVersionHeader] != nil
+	if q.Method == http.MethodGet {
+		path, _, _ := strings.Cut(q.URL, "?")
+		return isMCP || strings.HasSuffix(path, "/sse") // the older transport has no header of its own
+	}
+	if !isMCP || !bytes.Contains(q.Body, []byte("subscriptions")) {
+		return false
+	}
+	var message struct {
+		Method string `json:"method"`
+	}
+	return json.Unmarshal(q.Body, &message) == nil && message.Method == mcpListen
+}

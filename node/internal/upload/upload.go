@@ -1,0 +1,178 @@
+// Package upload passes a large request body from a client's connection to one attempt, without keeping it.
+//
+// The body stays unread until an attempt has a connection, so a call can wait and fail over like any other. From its first byte on it
+// belongs to that attempt. A goroutine copies it through a pipe, because an attempt must be able to stop reading while the client is
+// silent, and interrupting the read itself would end the client's request.
+package upload
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	// idleTimeout is how long a client may send nothing while it holds a slot.
+	idleTimeout = time.Minute
+	// discardTimeout bounds the time for reading the rest of a body that nobody wants.
+	discardTimeout = 30 * time.Second
+	bufferBytes    = 32 << 10
+)
+
+// ErrSpent is the error of a second attempt to send a body.
+var ErrSpent = errors.New("the upload has been sent once, and the node does not keep it")
+
+// Body is the body of a client's request. It is safe for concurrent use.
+type Body struct {
+	// Failed is called if the client's body breaks off, and must cancel the call. The attempt's read waits for that, so that the
+	// failure does not count against the backend. Set it before Open.
+	Failed func()
+
+	request *http.Request
+	conn    *http.ResponseController
+	start   []byte        // what the handler has already read
+	copied  chan struct{} // closed when the goroutine has ended
+
+	mu       sync.Mutex     // guards the fields below, and those of every reader
+	pipe     *io.PipeReader // nil until the first read
+	finished bool
+	err      error
+}
+
+// New returns the body of r, which begins with start. The handler must call Finish.
+func New(w http.ResponseWriter, r *http.Request, start []byte) *Body {
+	b := &Body{request: r, conn: http.NewResponseController(w), start: start, copied: make(chan struct{})}
+	if r.ProtoMajor == 1 {
+		_ = b.conn.EnableFullDuplex()         // the backend may respond while it reads; fails only without a connection
+		w.Header().Set("Connection", "close") // an unread rest must not pass for the next request
+	}
+	return b
+}
+
+// Size returns the length of the body, or -1 if the client has not stated it.
+func (b *Body) Size() int64 { return b.request.ContentLength }
+
+// Spent reports whether an attempt has begun to read the body. b may be nil.
+func (b *Body) Spent() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.pipe != nil
+}
+
+// Open returns the reader of one attempt. Closing it interrupts a read, and leaves an unread body to the next attempt.
+func (b *Body) Open() io.ReadCloser { return &reader{body: b} }
+
+type reader struct {
+	body   *Body
+	pipe   *io.PipeReader // nil until the first read
+	closed bool
+}
+
+func (r *reader) Read(p []byte) (int, error) {
+	pipe, err := r.claim()
+	if err != nil {
+		return 0, err
+	}
+	return pipe.Read(p)
+}
+
+func (r *reader) claim() (*io.PipeReader, error) {
+	b := r.body
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case r.closed:
+		return nil, io.ErrClosedPipe
+	case r.pipe != b.pipe:
+		return nil, ErrSpent
+	case r.pipe == nil:
+		var to *io.PipeWriter
+		r.pipe, to = io.Pipe()
+		b.pipe = r.pipe
+		if !b.finished { // else the call is being cancelled
+			go b.copyTo(to)
+		}
+	}
+	return r.pipe, nil
+}
+
+func (r *reader) Close() error {
+	r.body.mu.Lock()
+	defer r.body.mu.Unlock()
+	r.closed = true
+	if r.pipe == nil {
+		return nil
+	}
+	return r.pipe.Close()
+}
+
+func (b *Body) copyTo(pipe *io.PipeWriter) {
+	defer close(b.copied)
+	from, buf := io.MultiReader(bytes.NewReader(b.start), b.request.Body), make([]byte, bufferBytes)
+	for {
+		_ = b.conn.SetReadDeadline(time.Now().Add(idleTimeout)) // fails only without a connection
+		n, err := from.Read(buf)
+		if err != nil && err != io.EOF {
+			b.fail(err)
+			return
+		}
+		_ = b.conn.SetReadDeadline(time.Time{}) // a slow backend is not the client's fault
+		_, unwanted := pipe.Write(buf[:n])
+		if err == io.EOF {
+			_ = pipe.Close() // never fails
+			return
+		}
+		if unwanted != nil {
+			b.discard()
+			return
+		}
+	}
+}
+
+func (b *Body) fail(err error) {
+	b.mu.Lock()
+	if !b.finished {
+		b.err = err
+	}
+	b.mu.Unlock()
+	b.Failed()
+}
+
+// discard reads the rest of the body. Many HTTP/1 clients send all of it before they read the response.
+func (b *Body) discard() {
+	if b.request.ProtoMajor == 1 {
+		_ = b.conn.SetReadDeadline(time.Now().Add(discardTimeout))
+		_, _ = io.Copy(io.Discard, b.request.Body) // the response is sent in any case
+	}
+}
+
+// Finish ends the use of the client's connection, and returns why its body has broken off, if it has. b may be nil, and a second call
+// does nothing.
+func (b *Body) Finish() error {
+	if b == nil {
+		return nil
+	}
+	b.mu.Lock()
+	pipe, again, err := b.pipe, b.finished, b.err
+	b.finished = true
+	b.mu.Unlock()
+	awaitsContinue := b.start == nil && b.request.Header.Get("Expect") != ""
+	switch {
+	case again:
+	case pipe != nil:
+		_ = pipe.Close() // never fails
+		if b.request.ProtoMajor != 1 {
+			_ = b.request.Body.Close() // interrupts the goroutine's read
+		}
+		<-b.copied
+	case !awaitsContinue:
+		b.discard()
+	}
+	return err
+}
