@@ -14,6 +14,8 @@ type Request struct {
 	WebhookURL string   `cbor:"9,keyasint"`           // empty if the job has no webhook
 	// WebhookHeaders are sent with each delivery of the webhook. They are sorted like Headers.
 	WebhookHeaders []Header `cbor:"40,keyasint,omitempty"`
+	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
+	Confined bool `cbor:"41,keyasint,omitempty"`
 	// ExecuteBefore is the deadline for sending the request, in Unix ms, or 0 for no deadline.
 	ExecuteBefore int64 `cbor:"10,keyasint,omitempty"`
 	MaxRetries    int   `cbor:"11,keyasint"` // -1: until success, bounded by the deadline

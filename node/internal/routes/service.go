@@ -25,9 +25,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -110,6 +112,9 @@ type Config struct {
 	Prompts *placement.Prompts
 	// Users has the limits of users. It may be nil.
 	Users *userlimit.Policy
+	// Calls counts the tokens of WebSockets, and Revocations ends those of revoked users. Both may be nil.
+	Calls       *calls.Recorder
+	Revocations *revocation.List
 	// Cancel fails a job with the given reason and aborts the job's attempt, also if ctx has ended.
 	Cancel  func(ctx context.Context, id job.ID, reason string) (job.Snapshot, error)
 	Queue   Queue
@@ -227,6 +232,9 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 		}
 	}
 	prompt, err := s.inspect(route, sub.Request, client)
+	if err == nil {
+		err = s.prepareSocket(ctx, route, client, sub.Request)
+	}
 	if err != nil {
 		s.metrics.count(route, Result{}, err)
 		return Result{}, err
@@ -261,6 +269,7 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 	}
 	if res.Response != nil && res.Response.Socket != nil {
 		w.countSocket(1)
+		w.meterSocket(ctx, sub.Request, res.Response)
 	}
 	return res, err
 }
