@@ -96,7 +96,7 @@ func (s *Service) newBatch(ctx context.Context, id string, spec *Spec) (*header,
 	}
 	memory := bodymem.Account{Budget: s.Memory}
 	defer memory.Close()
-	if err := h.checkInput(memory.Lines(s.readBlob(ctx, h.Content), s.MaxLineCharge), route.MaxBodyBytes); err != nil {
+	if err := h.checkInput(memory.Lines(s.readBlob(ctx, h.Content), s.MaxLineCharge), bodyLimitOf(route.MaxBodyBytes, 2*s.MaxLineCharge)); err != nil {
 		return nil, err
 	}
 	return h, cmp.Or(ctx.Err(), s.Admit(0)) // a client that has given up would create the batch again

@@ -3,6 +3,7 @@ package batches
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -79,13 +80,25 @@ func (r *lineReader) line(n int) (batchwire.Line, error) {
 	}
 }
 
-// checkInput reads a batch's whole input. It sets Lines and Model, or else Invalid. A maxBodyBytes of 0 means no limit.
-func (h *header) checkInput(content io.Reader, maxBodyBytes int64) error {
-	if maxBodyBytes == 0 {
-		maxBodyBytes = batchwire.MaxFileBytes
+// bodyLimit is the size of the largest body that a line may have, and the setting that decides it.
+type bodyLimit struct {
+	bytes   int64
+	setting string
+}
+
+// bodyLimitOf gives a line the limits of a call: its route's max_body, and the node's memory for bodies. 0 means no limit.
+func bodyLimitOf(maxBody, memory int64) bodyLimit {
+	maxBody = cmp.Or(maxBody, batchwire.MaxFileBytes)
+	if memory > 0 && memory < maxBody {
+		return bodyLimit{memory, "an eighth of AQUIFER_MEMORY_LIMIT_MB"}
 	}
-	r := newLineReader(content, maxBodyBytes+lineOverhead)
-	c := lineChecker{header: h, maxBodyBytes: maxBodyBytes, rows: make(map[[idBytes]byte]int32)}
+	return bodyLimit{maxBody, "the route's max_body"}
+}
+
+// checkInput reads a batch's whole input. It sets Lines and Model, or else Invalid.
+func (h *header) checkInput(content io.Reader, limit bodyLimit) error {
+	r := newLineReader(content, limit.bytes+lineOverhead)
+	c := lineChecker{header: h, limit: limit, rows: make(map[[idBytes]byte]int32)}
 	for len(h.Invalid) < maxLineErrors {
 		text, err := r.read()
 		switch {
@@ -121,9 +134,9 @@ func (h *header) reject(row int, e *batchwire.LineError) {
 
 // lineChecker checks the lines of one file.
 type lineChecker struct {
-	header       *header
-	maxBodyBytes int64
-	rows         map[[idBytes]byte]int32 // by the hash of a custom_id
+	header *header
+	limit  bodyLimit
+	rows   map[[idBytes]byte]int32 // by the hash of a custom_id
 }
 
 func (c *lineChecker) check(text []byte, row int) *batchwire.LineError {
@@ -145,7 +158,7 @@ func (c *lineChecker) check(text []byte, row int) *batchwire.LineError {
 		}
 	}
 	c.rows[id] = int32(row) //nolint:gosec // a file has fewer bytes
-	if int64(len(line.Body)) > c.maxBodyBytes {
+	if int64(len(line.Body)) > c.limit.bytes {
 		return c.tooLarge()
 	}
 	return nil
@@ -153,6 +166,6 @@ func (c *lineChecker) check(text []byte, row int) *batchwire.LineError {
 
 func (c *lineChecker) tooLarge() *batchwire.LineError {
 	return &batchwire.LineError{
-		Code: "request_too_large", Param: "body", Message: fmt.Sprintf("body must have at most %d bytes, the route's max_body, got more", c.maxBodyBytes),
+		Code: "request_too_large", Param: "body", Message: fmt.Sprintf("body must have at most %d bytes, %s, got more", c.limit.bytes, c.limit.setting),
 	}
 }

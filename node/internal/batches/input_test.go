@@ -25,7 +25,7 @@ func TestInvalidInputFailsItsBatchAndNamesTheRow(t *testing.T) {
 		"a line beyond the buffer":          {first + inputLine("b", 2*lineOverhead), "failed, 0 lines, request_too_large at 2"},
 	} {
 		o := object{header: header{Endpoint: chatPath}}
-		err := o.checkInput(strings.NewReader(c.input), maxBody)
+		err := o.checkInput(strings.NewReader(c.input), bodyLimitOf(maxBody, 0))
 		got := fmt.Sprintf("%s, %d lines", o.status(), o.Lines)
 		for _, e := range o.Invalid {
 			got += fmt.Sprintf(", %s at %d", e.Code, e.Line)
@@ -38,8 +38,18 @@ func TestInvalidInputFailsItsBatchAndNamesTheRow(t *testing.T) {
 
 func TestReadErrorIsNoFaultOfTheInput(t *testing.T) {
 	var h header
-	err := h.checkInput(io.MultiReader(strings.NewReader(`{"cus`), iotest.ErrReader(io.ErrClosedPipe)), 0)
+	err := h.checkInput(io.MultiReader(strings.NewReader(`{"cus`), iotest.ErrReader(io.ErrClosedPipe)), bodyLimitOf(0, 0))
 	if !errors.Is(err, io.ErrClosedPipe) || h.Invalid != nil {
 		t.Errorf("error %v, faults %v; want only the reader's error", err, h.Invalid)
+	}
+}
+
+func TestLineMustFitTheMemoryForBodies(t *testing.T) {
+	for maxBody, want := range map[int64]string{0: "100 bytes, an eighth of", 500: "100 bytes, an eighth of", 50: "50 bytes, the route's max_body"} {
+		h := header{Endpoint: chatPath}
+		err := h.checkInput(strings.NewReader(inputLine("a", 200)), bodyLimitOf(maxBody, 100))
+		if err != nil || len(h.Invalid) != 1 || !strings.Contains(h.Invalid[0].Message, want) {
+			t.Errorf("max_body %d: got %v, %v; want %q", maxBody, h.Invalid, err, want)
+		}
 	}
 }
