@@ -57,6 +57,7 @@ func (n *Node) addUsageReport(p *parts) error {
 		Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: reporter,
 	}}}
 	if p.cluster != nil {
+		n.addUserLoads(p)
 		syncer := usage.NewSyncer(p.ledger, p.cluster, n.hasRoutes)
 		reporter.Syncer, f.run = syncer, syncer.Run
 		f.routes = append(f.routes, mux.Route{Pattern: "POST " + usage.PeerPath, Access: mux.Peer, Handler: syncer})

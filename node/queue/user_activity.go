@@ -107,3 +107,18 @@ func (q *Queue) BlockedByUsers(target string) (calls, batchLines int) {
 	}
 	return calls, batchLines
 }
+
+// UserLoads returns the running calls of the users that have limits.
+func (q *Queue) UserLoads() map[userlimit.Key]userlimit.Load {
+	loads := make(map[userlimit.Key]userlimit.Load)
+	q.each(func(t *target) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for key, u := range t.users.byKey {
+			if load := u.Load(); load.Running > 0 {
+				loads[key] = loads[key].Plus(load)
+			}
+		}
+	})
+	return loads
+}

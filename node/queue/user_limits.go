@@ -20,6 +20,8 @@ const (
 	maxBlock = time.Minute
 	// yieldCheck is how soon a queue notices that the call for which it leaves a slot has been withdrawn.
 	yieldCheck = time.Second
+	// peerCheck is how soon a queue notices that the user's calls on another node have ended.
+	peerCheck = 100 * time.Millisecond
 	// minPruneUsers is the number of users below which idle ones are kept.
 	minPruneUsers = 1024
 	// unrampedRPS is a Metering.StartRPS that delays nothing.
@@ -99,6 +101,7 @@ func (t *target) userWait(p *Place, now time.Time) (_ userlimit.Wait, delayed bo
 	if u == nil {
 		return userlimit.Wait{}, false
 	}
+	u.Elsewhere = t.q.cfg.Users.Peers.Elsewhere(userKey(p.price), now)
 	w := u.Wait(u.call(p), t.q.cfg.Users.TokensToday(p.price.Route, p.price.User, now), now)
 	return w, w.Reason != waitreason.None
 }
@@ -125,6 +128,9 @@ func (t *target) blockForUser(l *tenantQueue, now time.Time) bool {
 	wait := min(cmp.Or(w.For, maxBlock), maxBlock)
 	if u.cleared != nil {
 		wait = min(wait, yieldCheck)
+	}
+	if u.Elsewhere != (userlimit.Load{}) {
+		wait = min(wait, peerCheck)
 	}
 	due := now.Add(wait)
 	if len(u.blocked) == 0 || due.Before(u.dueAt) {

@@ -1,4 +1,4 @@
-// Package userlimit decides when a call may start under the limits that a route sets for its user. It has no clock and no lock.
+// Package userlimit decides when a call may start under the limits that a route sets for its user. An Account has no clock and no lock.
 //
 // TPM ignores the size of the call that asks, so a user's small calls cannot starve a large one: it runs whole, and the next one waits.
 // TokensPerDay is not made up for later, so a call starts only if its estimate fits.
@@ -15,6 +15,8 @@ import (
 const (
 	// defaultOutput is the expected length of a response until one was measured, if the request sets no limit.
 	defaultOutput = 500
+	// longOutput is the least that such a call reserves while it runs. Short responses so far do not rule out a burst of long ones.
+	longOutput = 4096
 	// outputWindow is about the number of calls whose lengths are averaged.
 	outputWindow = 16
 	// burst is the part of a minute's tokens that may start at once, so that a few small calls do not wait for each other.
@@ -53,9 +55,11 @@ type Wait struct {
 
 // Account is the state of one user on a route. The zero Account has no calls and no limits.
 type Account struct {
-	limits   Limits
-	running  int
-	reserved int64 // the tokens that the running calls may use
+	// Elsewhere is the load of the user on other nodes.
+	Elsewhere Load
+
+	limits Limits
+	load   Load
 
 	debt   float64 // the tokens that TPM had not covered yet at debtAt
 	debtAt time.Time
@@ -79,10 +83,11 @@ func (a *Account) SetLimits(l Limits, now time.Time) {
 // Wait returns what delays a call. usedToday counts the tokens of the user's finished calls.
 func (a *Account) Wait(c Call, usedToday int64, now time.Time) Wait {
 	l, usesTokens := &a.limits, c.Input > 0
-	if usesTokens && l.TokensPerDay > 0 && usedToday+a.reserved+c.needs(l.TokensPerDay) > l.TokensPerDay {
+	load := a.load.Plus(a.Elsewhere)
+	if usesTokens && l.TokensPerDay > 0 && usedToday+load.Reserved+c.needs(l.TokensPerDay) > l.TokensPerDay {
 		return Wait{waitreason.UserTokensPerDay, resetAt(now).Sub(now)}
 	}
-	taken := a.running
+	taken := load.Running
 	if c.Yields {
 		taken++
 	}
@@ -100,26 +105,26 @@ func (a *Account) Wait(c Call, usedToday int64, now time.Time) Wait {
 // Start counts a call as running. TPM gets its likely size, because an error there is made up for later. TokensPerDay gets its
 // largest size.
 func (a *Account) Start(c Call, now time.Time) Charge {
-	a.running++
+	a.load.Running++
 	if c.Input == 0 {
 		return Charge{}
 	}
 	likely := cmp.Or(c.MaxOutput, defaultOutput)
-	largest := max(likely, a.output)
+	largest := max(cmp.Or(c.MaxOutput, longOutput), a.output)
 	if a.samples > 0 {
 		likely = min(a.output, cmp.Or(c.MaxOutput, a.output))
 	}
 	const maxReserved = 1 << 40 // keeps the sum from overflowing, whatever max_tokens a request states
 	charge := Charge{input: c.Input, expected: c.Input + likely, reserved: int64(min(c.Input+largest, maxReserved))}
-	a.reserved += charge.reserved
+	a.load.Reserved += charge.reserved
 	a.addDebt(charge.expected, now)
 	return charge
 }
 
 // End replaces a call's estimates with the tokens that it has used, which are 0 if it was rejected or not sent.
 func (a *Account) End(c Charge, tokens int64, now time.Time) {
-	a.running--
-	a.reserved -= c.reserved
+	a.load.Running--
+	a.load.Reserved -= c.reserved
 	a.addDebt(float64(tokens)-c.expected, now)
 	if tokens > 0 {
 		a.samples = min(a.samples+1, outputWindow)
@@ -127,8 +132,11 @@ func (a *Account) End(c Charge, tokens int64, now time.Time) {
 	}
 }
 
+// Load returns the load of the user on this node.
+func (a *Account) Load() Load { return a.load }
+
 // Idle reports whether the account delays no call that a new Account would not delay.
-func (a *Account) Idle(now time.Time) bool { return a.running == 0 && a.debtLeft(now) == 0 }
+func (a *Account) Idle(now time.Time) bool { return a.load.Running == 0 && a.debtLeft(now) == 0 }
 
 func (a *Account) debtLeft(now time.Time) float64 {
 	if a.limits.TPM == 0 {

@@ -23,17 +23,19 @@ func TestWait(t *testing.T) {
 		used          int64
 		want          Wait
 	}{
-		"no limits":             {Limits{}, call, call, 1e9, Wait{}},
-		"a free slot":           {Limits{MaxConcurrent: 2}, call, call, 0, Wait{}},
-		"no free slot":          {Limits{MaxConcurrent: 1}, call, Call{}, 0, slot},
-		"a slot that is left":   {Limits{MaxConcurrent: 2}, call, Call{Yields: true}, 0, slot},
-		"within the burst":      {Limits{TPM: 60_000}, call, call, 0, Wait{}},
-		"above the rate":        {Limits{TPM: 600}, call, call, 0, Wait{waitreason.UserTPM, 59 * time.Second}},
-		"cleared before":        {Limits{TPM: 600}, call, Call{Input: 1, Cleared: true}, 0, Wait{}},
-		"the estimate fits":     {Limits{TokensPerDay: 1000}, call, call, 200, Wait{}},
-		"the rest is reserved":  {Limits{TokensPerDay: 1000}, call, call, 201, midnight},
-		"an absurd max_tokens":  {Limits{TokensPerDay: 1000}, Call{Input: 1, MaxOutput: 1e30}, call, 0, midnight},
-		"a call without tokens": {Limits{TPM: 1, TokensPerDay: 1}, call, Call{}, 400, Wait{}},
+		"no limits":                 {Limits{}, call, call, 1e9, Wait{}},
+		"a free slot":               {Limits{MaxConcurrent: 2}, call, call, 0, Wait{}},
+		"no free slot":              {Limits{MaxConcurrent: 1}, call, Call{}, 0, slot},
+		"a slot that is left":       {Limits{MaxConcurrent: 2}, call, Call{Yields: true}, 0, slot},
+		"within the burst":          {Limits{TPM: 60_000}, call, call, 0, Wait{}},
+		"above the rate":            {Limits{TPM: 600}, call, call, 0, Wait{waitreason.UserTPM, 59 * time.Second}},
+		"cleared before":            {Limits{TPM: 600}, call, Call{Input: 1, Cleared: true}, 0, Wait{}},
+		"the estimate fits":         {Limits{TokensPerDay: 1000}, call, call, 200, Wait{}},
+		"the rest is reserved":      {Limits{TokensPerDay: 1000}, call, call, 201, midnight},
+		"a long answer is reserved": {Limits{TokensPerDay: 4000}, Call{Input: 1}, call, 0, midnight},
+		"it need not fit":           {Limits{TokensPerDay: 1000}, call, Call{Input: 1}, 0, Wait{}},
+		"an absurd max_tokens":      {Limits{TokensPerDay: 1000}, Call{Input: 1, MaxOutput: 1e30}, call, 0, midnight},
+		"a call without tokens":     {Limits{TPM: 1, TokensPerDay: 1}, call, Call{}, 400, Wait{}},
 	} {
 		var a Account
 		a.SetLimits(c.limits, now)
@@ -77,5 +79,18 @@ func TestExhaustedNamesTheLimitAndItsReset(t *testing.T) {
 	e, ok := errors.AsType[*fault.Error](p.Exhausted(key, call, now))
 	if !ok || e.RetryAfter != 6*time.Hour || !strings.Contains(e.Detail, `of 100 on route "api"; it resets at 2026-03-02T00:00:00Z`) {
 		t.Errorf("at the limit: %+v", e)
+	}
+}
+
+func TestLoadElsewhereFollowsReportsAndExpires(t *testing.T) {
+	s, ada := &Syncer{reports: map[string][]report{}}, Key{"api", "ada"}
+	s.record(report{From: "crashes", Loads: map[Key]Load{ada: {1, 10}, {"api", "bob"}: {5, 5}}}, now)
+	s.record(report{From: "finishes", Loads: map[Key]Load{ada: {2, 200}}}, now)
+	s.record(report{From: "finishes"}, now.Add(time.Second))
+	if got, want := s.Elsewhere(ada, now.Add(time.Second)), (Load{1, 210}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got := s.Elsewhere(ada, now.Add(reportTTL)); got != (Load{}) {
+		t.Errorf("got %+v from expired reports", got)
 	}
 }

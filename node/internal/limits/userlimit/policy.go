@@ -30,6 +30,8 @@ type Policy struct {
 	TokensToday func(route, user string, now time.Time) int64
 	// Covers reports whether a route to the target has limits for users.
 	Covers func(target string) bool
+	// Peers is nil without a cluster.
+	Peers *Syncer
 }
 
 // LimitsOf returns the limits of a user on a route.

@@ -42,7 +42,7 @@ func (r *Rounds[S]) Run(ctx context.Context) error {
 	}
 }
 
-// Flush makes a last round, after Run has returned.
+// Flush makes a round now, and waits for it. It skips a member whose Update is running.
 func (r *Rounds[S]) Flush(ctx context.Context) {
 	var running sync.WaitGroup
 	r.start(ctx, &running)
