@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
+	"github.com/aquifer-fleet/aquifer/node/internal/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
@@ -40,6 +41,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/internal/usage"
@@ -106,6 +108,8 @@ type parts struct {
 	users        *userlimit.Policy
 	holds        *handoff.Holds // nil without handoff
 	isolation    *isolation.Guard
+	fence        func() *fence.Fence // returns nil if no route restricts its users
+	revocations  *revocation.List    // nil without tokens
 	payloads     *payload.Holder
 	prompts      placement.Prompts
 	webhooks     *queue.Queue
@@ -203,6 +207,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addDelays,
 		func(p *parts) error { return n.addLedger(ctx, p) },
 		n.addIsolation,
+		n.addFence,
 		n.addPipeline,
 		n.addGauges,
 		n.addBackendsNeeded,
@@ -214,6 +219,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addUsageReport,
 		n.addOwnerSharing,
 		n.addUserReport,
+		func(p *parts) error { return n.addRevocations(ctx, p) },
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,
 		n.addDrainMode,
@@ -358,7 +364,7 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 	}
 	dispatcher := dispatch.New(dispatch.Config{Client: p.egress.WithoutRedirects(), MaxResponseBytes: outbound.MaxReceiverBytes})
 	deliverer := webhook.New(webhook.Config{
-		Store: payloads, Sender: &runner.WebhookSender{Dispatcher: dispatcher, Signer: p.signer, Timeout: p.policy.ReceiverTimeout},
+		Store: payloads, Sender: &runner.WebhookSender{Dispatcher: dispatcher, Signer: p.signer, Timeout: p.policy.ReceiverTimeout, Confine: p.confine},
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		Policy: webhook.Policy{
 			MaxAttempts: 1 + job.DefaultWebhookMaxRetries, BackoffMax: n.cfg.RetryMaxBackoff(), RetryAfterMax: n.cfg.RetryAfterMax(),
@@ -398,6 +404,7 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, ReserveResult: p.reserveResult, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Confine: p.confine, Revoked: p.isRevoked,
 		Policy: worker.Policy{
 			BackoffMax: n.cfg.RetryMaxBackoff(), RetryAfterMax: n.cfg.RetryAfterMax(),
 			CompletedTTL: n.cfg.CompletedTTL(), FailedTTL: n.cfg.FailedTTL(), ResultMaxBytes: int(n.cfg.ResultMaxBytes),

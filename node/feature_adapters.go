@@ -20,11 +20,12 @@ func (n *Node) addAdapters(p *parts) error {
 		return nil
 	}
 	api := adapterhost.Isolate(auth.Grant(n.Handler(), mux.API))
+	transport := adapterhost.Outbound{Transport: outbound.Transport{Client: p.egress}, Confine: p.confine}
 	p.adapterEnded = make(chan struct{}, len(n.deps.Adapters))
 	for _, a := range n.deps.Adapters {
 		inProcess, _ := client.New("http://localhost", client.InProcess(api)) // the URL is valid
 		routes, err := adapterhost.Attach(a, adapter.Host{
-			Client: inProcess, Outbound: outbound.Transport{Client: p.egress}, CheckCallback: adapterhost.CallbackCheck(n.cfg.jobRules(), p.egress),
+			Client: inProcess, Outbound: transport, CheckCallback: adapterhost.CallbackCheck(n.cfg.jobRules(), p.egress),
 			Logger: n.deps.Logger, MaxBodyBytes: n.cfg.MaxBodyBytes, Memory: p.gate, TokenRequired: n.cfg.Auth.enabled(),
 		})
 		if err != nil {

@@ -29,10 +29,7 @@ func (n *Node) addBatches(p *parts) {
 	if p.cluster != nil {
 		c.Peers, c.TakenOver, c.ClaimRoute = p.cluster, p.takenOver, p.cluster.ClaimForBatch
 	}
-	c.Withdraw = p.canceller.DiscardWaiting
-	if n.cfg.Auth.enabled() {
-		c.HasToken = func(user string) bool { return n.tokens.Load().HasUser(user) }
-	}
+	c.Withdraw, c.Revoked = p.canceller.DiscardWaiting, p.revocations.EndsBatch
 	p.batches = batches.New(c)
 	f := feature{
 		name: "batches", start: p.batches.Start, run: p.batches.Run,

@@ -77,12 +77,10 @@ func (c *Config) hasUserTokens() bool {
 func (c *Config) warnOfSharedAccounts(r *settings.Report) {
 	routes := c.viaRoutes()
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		switch route, key := routes[name], "routes."+name+".isolate_users"; {
-		case c.hasUserTokens() && route.HasKeys && route.IsolateUsers == nil:
+		route, key := routes[name], "routes."+name+".isolate_users"
+		if undecided := route.HasKeys && route.IsolateUsers == nil; undecided && c.hasUserTokens() {
 			r.Warnf(key, "not set, so every user token reaches the provider's whole account, including other users' files and "+
 				"stored responses; set it to true, or to false to share the account")
-		case !route.HasKeys && route.Isolates():
-			r.Warnf(key, "the route has no API key of its own, so a user can bypass it with a job for its backend; set api_key_env")
 		}
 	}
 }

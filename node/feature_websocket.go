@@ -66,6 +66,9 @@ func (n *Node) addWebSockets(p *parts) error {
 	if n.MemoryLimit() > 0 {
 		cfg.Memory = p.gate
 	}
+	if n.cfg.hasUserTokens() {
+		cfg.SessionContext = p.confineSession
+	}
 	server := websocket.New(cfg)
 	p.register(feature{
 		name:      "websocket",

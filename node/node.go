@@ -26,6 +26,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -120,8 +121,9 @@ type Node struct {
 
 	viaRequests routes.Requests
 	ports       ports.Set
-	certificate atomic.Pointer[certificate] // nil without TLS
-	tokens      atomic.Pointer[auth.Tokens] // nil until the API exists
+	certificate atomic.Pointer[certificate]     // nil without TLS
+	tokens      atomic.Pointer[auth.Tokens]     // nil until the API exists
+	revocations atomic.Pointer[revocation.List] // nil without tokens
 	reloads     *reloads
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -117,6 +118,7 @@ func (n *Node) loadTokens() ([]settings.Warning, error) {
 		return nil, err
 	}
 	n.tokens.Store(tokens)
+	n.revocations.Load().SetUsers(tokens.Users(), time.Now())
 	return r.Warnings, nil
 }
 

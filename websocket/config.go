@@ -29,6 +29,8 @@ type Config struct {
 	SharedStore bool
 	// Dial opens the connections to backends. Clients choose the address, so it should guard private networks.
 	Dial DialFunc
+	// SessionContext derives the context that Dial gets for a session. It may be nil.
+	SessionContext func(ctx context.Context, sessionID string) context.Context
 	// TLS configures the connections to wss:// backends. Nil trusts the system's roots.
 	TLS *tls.Config
 	// AllowHost reports whether a backend's host name is allowed. Nil allows all.

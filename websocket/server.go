@@ -73,6 +73,7 @@ func New(cfg Config) *Server {
 			MaxActive: cfg.MaxUpstreams, MaxWaiting: cfg.MaxWaiting, ConnectRPS: cfg.ConnectRPS, SlowStartRPS: cfg.SlowStartRPS,
 		}),
 		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS},
+		SessionContext:   cfg.SessionContext,
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,

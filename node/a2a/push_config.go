@@ -24,18 +24,24 @@ const (
 	defaultConfigID = "default"
 )
 
+// pushConfig is a stored configuration.
+type pushConfig struct {
+	sdk.PushConfig
+	user string // set if a user token has added it
+}
+
 // notifier stores push configurations and sends their notifications. Each task with a configuration has one goroutine.
 type notifier struct {
 	host     adapter.Host
 	stopping context.Context
 
-	mu       sync.Mutex                  // guards configs, and keeps watchers from growing once stopping has ended
-	configs  map[string][]sdk.PushConfig // by job ID; an entry exists as long as the task's goroutine is waiting
+	mu       sync.Mutex              // guards configs, and keeps watchers from growing once stopping has ended
+	configs  map[string][]pushConfig // by job ID; an entry exists as long as the task's goroutine is waiting
 	watchers sync.WaitGroup
 }
 
 func newNotifier(stopping context.Context, host adapter.Host) *notifier {
-	return &notifier{host: host, stopping: stopping, configs: make(map[string][]sdk.PushConfig)}
+	return &notifier{host: host, stopping: stopping, configs: make(map[string][]pushConfig)}
 }
 
 // awaitWatchers waits for the goroutines of all tasks. The caller must have ended stopping.
@@ -71,7 +77,7 @@ func (n *notifier) checkPushConfig(c *sdk.PushConfig) error {
 }
 
 // addPushConfig stores a checked configuration in place of one with the same ID. It returns the configuration as clients see it.
-func (n *notifier) addPushConfig(ref taskRef, c sdk.PushConfig) (*sdk.PushConfig, error) {
+func (n *notifier) addPushConfig(ctx context.Context, ref taskRef, c sdk.PushConfig) (*sdk.PushConfig, error) {
 	c.ID, c.TaskID, c.Tenant = cmp.Or(c.ID, defaultConfigID), ref.TaskInfo().TaskID, ""
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -82,15 +88,15 @@ func (n *notifier) addPushConfig(ref taskRef, c sdk.PushConfig) (*sdk.PushConfig
 	if configs = without(configs, c.ID); len(configs) >= maxConfigsPerTask {
 		return nil, invalidParams("a task must have at most %d push configurations", maxConfigsPerTask)
 	}
-	n.configs[ref.jobID] = append(configs, c)
+	n.configs[ref.jobID] = append(configs, pushConfig{c, adapter.User(ctx)})
 	if !watched {
 		n.watchers.Go(func() { n.watch(ref.jobID) })
 	}
 	return redacted(c), nil
 }
 
-func without(configs []sdk.PushConfig, id string) []sdk.PushConfig {
-	return slices.DeleteFunc(configs, func(c sdk.PushConfig) bool { return c.ID == id })
+func without(configs []pushConfig, id string) []pushConfig {
+	return slices.DeleteFunc(configs, func(c pushConfig) bool { return c.ID == id })
 }
 
 // redacted returns a configuration without its secrets.
@@ -114,7 +120,7 @@ func (n *notifier) CreateTaskPushConfig(ctx context.Context, c *sdk.PushConfig) 
 	if err := n.checkPushConfig(c); err != nil {
 		return nil, err
 	}
-	return n.addPushConfig(ref, *c)
+	return n.addPushConfig(ctx, ref, *c)
 }
 
 // ListTaskPushConfigs implements a2asrv.RequestHandler.
@@ -127,7 +133,7 @@ func (n *notifier) ListTaskPushConfigs(ctx context.Context, request *sdk.ListTas
 	defer n.mu.Unlock()
 	list := &sdk.ListTaskPushConfigResponse{Configs: []*sdk.PushConfig{}}
 	for _, c := range n.configs[ref.jobID] {
-		list.Configs = append(list.Configs, redacted(c))
+		list.Configs = append(list.Configs, redacted(c.PushConfig))
 	}
 	return list, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 )
 
@@ -57,7 +58,7 @@ func (n *notifier) watch(jobID string) {
 
 // release removes and returns the configurations of a job that has ended or has no configuration left. done is false if the
 // job must still be watched.
-func (n *notifier) release(jobID string, ended bool) (configs []sdk.PushConfig, done bool) {
+func (n *notifier) release(jobID string, ended bool) (configs []pushConfig, done bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	configs = n.configs[jobID]
@@ -69,7 +70,7 @@ func (n *notifier) release(jobID string, ended bool) (configs []sdk.PushConfig, 
 }
 
 // deliver posts the finished task to one receiver, with retries.
-func (n *notifier) deliver(c sdk.PushConfig, outcome agentrpc.Outcome) {
+func (n *notifier) deliver(c pushConfig, outcome agentrpc.Outcome) {
 	ref, _ := parseTaskID(c.TaskID) // addPushConfig has set a valid ID
 	for attempt := 1; ; attempt++ {
 		retry, err := n.post(c, newTask(ref, outcome))
@@ -85,12 +86,12 @@ func (n *notifier) deliver(c sdk.PushConfig, outcome agentrpc.Outcome) {
 }
 
 // post sends one notification. retry reports whether another attempt may succeed.
-func (n *notifier) post(c sdk.PushConfig, task *sdk.Task) (retry bool, err error) {
+func (n *notifier) post(c pushConfig, task *sdk.Task) (retry bool, err error) {
 	body, err := json.Marshal(sdk.StreamResponse{Event: task})
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(n.stopping, pushTimeout)
+	ctx, cancel := context.WithTimeout(auth.WithUser(n.stopping, c.user), pushTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL, bytes.NewReader(body))
 	if err != nil {

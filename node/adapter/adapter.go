@@ -32,6 +32,7 @@ type Host struct {
 	// Client calls the node in process, with the rights of an API token. A call whose context has a User has that user's rights.
 	Client *client.Client
 	// Outbound sends the adapter's own HTTP requests through the node's egress guard. Outbound follows no redirects.
+	// A request whose context has a User reaches only what that user's jobs do.
 	Outbound http.RoundTripper
 	// CheckCallback returns an error if a client may not register url as a callback. CheckCallback applies the rules for
 	// a job's webhook_url and the egress guard. Outbound checks the addresses behind a host name when it connects.

@@ -142,6 +142,8 @@ type Config struct {
 	WebSocket http.Handler
 
 	Rules job.Rules
+	// CheckConfined returns an error if a user token may not submit a job, because of where it leads. It may be nil.
+	CheckConfined func(*job.Request) error
 	// MaxBodyBytes is the largest body of a request; 0 for no limit.
 	MaxBodyBytes int64
 	// Memory must grant a reservation before more than 64 KiB of a request body is buffered.

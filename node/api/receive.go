@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -110,6 +111,9 @@ func (h *handler) submission(w http.ResponseWriter, r *http.Request, body *[]byt
 		return s, err
 	}
 	s.Request, err = draft.Request(h.Rules)
+	if err == nil && auth.Confined(r) {
+		err = h.confineJob(s.Request)
+	}
 	return s, err
 }
 

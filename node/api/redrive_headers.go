@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -22,7 +23,8 @@ type requestEditor interface {
 // redriveRequest is the body of a redrive.
 type redriveRequest struct {
 	changes job.HeaderChanges
-	raw     []byte // for the node that has the job
+	raw     []byte                   // for the node that has the job
+	confine func(*job.Request) error // nil without a user token
 }
 
 // readRedrive reads the body of a redrive, unless the node is draining.
@@ -36,12 +38,16 @@ func (h *handler) readRedrive(w http.ResponseWriter, r *http.Request) (redriveRe
 		return redriveRequest{}, err
 	}
 	changes, err := job.ParseHeaderChanges(*body)
-	return redriveRequest{changes, bytes.Clone(*body)}, err
+	d := redriveRequest{changes: changes, raw: bytes.Clone(*body)}
+	if auth.Confined(r) {
+		d.confine = h.confineJob
+	}
+	return d, err
 }
 
 // submit creates the new job for a job of this node.
 func (d redriveRequest) submit(ctx context.Context, in Intake, id job.ID) (intake.Receipt, error) {
-	if d.changes.Empty() {
+	if d.changes.Empty() && d.confine == nil {
 		return in.Redrive(ctx, id)
 	}
 	editor, ok := in.(requestEditor)
@@ -52,7 +58,10 @@ func (d redriveRequest) submit(ctx context.Context, in Intake, id job.ID) (intak
 		if err := checkRouteHeaders(id, q, d.changes.Headers); err != nil {
 			return err
 		}
-		return d.changes.Apply(q)
+		if err := d.changes.Apply(q); err != nil || d.confine == nil {
+			return err
+		}
+		return d.confine(q)
 	})
 }
 

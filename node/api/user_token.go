@@ -41,6 +41,32 @@ func (h *handler) confineSubmission(r *http.Request, draft *job.Draft, body *[]b
 	return nil
 }
 
+// confineJob keeps a job that a user token submits or redrives within the limits of its user.
+func (h *handler) confineJob(q *job.Request) error {
+	if q.Route != "" {
+		h.countRedrivenCall(q)
+		return nil
+	}
+	q.Confined = true
+	if h.CheckConfined == nil {
+		return nil
+	}
+	if err := h.CheckConfined(q); err != nil {
+		return &statusError{http.StatusForbidden, err.Error()}
+	}
+	return nil
+}
+
+// countRedrivenCall inspects a route's call again if it would not count: it is a peer's copy, or has come from another region.
+func (h *handler) countRedrivenCall(q *job.Request) {
+	if q.Call == nil || q.Call.Crossed {
+		j := job.Job{Request: *q}
+		j.Request.Call = nil
+		h.Via.Adopt(&j)
+		*q = j.Request
+	}
+}
+
 // onlyOwnJob makes the job of another user look to a user token like a job that does not exist.
 //
 // The node finds the job's user before it serves or forwards the request, and a job never changes its user. The check therefore

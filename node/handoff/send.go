@@ -52,6 +52,7 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	}
 	r.Header.Set("Content-Type", ContentType)
 	r.Header.Set(waitReasonsHeader, encodeWaitReasons(work))
+	r.Header.Set(confinedHeader, encodeConfined(work))
 	if g.Sign != nil {
 		g.Sign(r, peer.ID, body)
 	}

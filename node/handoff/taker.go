@@ -88,6 +88,7 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		work, err = t.codec.readBatch(body, finished)
 		restoreWaitReasons(work, r.Header.Get(waitReasonsHeader))
+		restoreConfined(work, r.Header.Get(confinedHeader))
 	}
 	switch {
 	case err != nil:

@@ -71,9 +71,10 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	pooled := slices.ContainsFunc(work, func(h store.Handed) bool { return h.Job != nil && h.Job.Request.PoolID != "" })
 	work = slices.Clone(work)
 	for i, h := range work {
-		if h.Job != nil && h.Job.Request.Call != nil { // a peer may not know its fields, and derives it again
+		if h.Job != nil {
 			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Call = nil
+			work[i].Job.Request.Call = nil       // a peer may not know its fields, and derives it again
+			work[i].Job.Request.Confined = false // see confinedHeader
 		}
 		work[i].State.Attempts = releasedAttempts(h.State.Attempts)
 		work[i].State.WaitReason = waitreason.None

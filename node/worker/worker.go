@@ -51,6 +51,10 @@ type Config struct {
 	Payloads *payload.Holder
 	// Isolation is required if a job is the call of a route with isolate_users.
 	Isolation *isolation.Guard
+	// Confine returns the context for the request of a job that has job.Request.Confined. It may be nil.
+	Confine func(context.Context) context.Context
+	// Revoked reports whether a job must be cancelled, because its user has lost the last token. It may be nil.
+	Revoked func(*job.Job) bool
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.
@@ -121,6 +125,9 @@ func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *
 		return w.verdictAfterError("read", err)
 	}
 	run.isCall.Store(run.Job.Request.Route != "")
+	if run.Job.Request.Confined && w.Confine != nil {
+		run.Context = w.Confine(run.Context)
+	}
 	if suspect(run.State) {
 		leave := w.quarantine.enter(run, run.Job.Deadline)
 		defer leave()
@@ -153,6 +160,8 @@ func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *
 	switch {
 	case run.reason() != "":
 		return w.cancelUnsent(ctx, run, run.reason())
+	case w.Revoked != nil && w.Revoked(run.Job):
+		return w.cancelUnsent(ctx, run, job.ReasonCancelled)
 	case run.Job.Expired(time.Now()): // the deadline passed while the store was slow
 		return w.expire(ctx, run)
 	case !maySend:

@@ -7,14 +7,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// checkToken cancels the batch once its user has lost the last token. A user who never had one, because an API token has named
-// the user, cannot be revoked.
+// checkToken cancels the batch once its user has lost the last token.
 func (d *driver) checkToken(ctx context.Context) {
-	switch {
-	case d.service.HasToken == nil, d.CancellingAt != 0: // nothing to revoke
-	case d.service.HasToken(d.Owner.User):
-		d.HadToken = true
-	case d.HadToken:
+	revoked := d.service.Revoked != nil && d.service.Revoked(d.Owner.User, d.CreatedAt)
+	if revoked && d.CancellingAt == 0 {
 		d.CancellingAt = time.Now().UnixMilli()
 		d.noteError("revoked", "the batch was cancelled, because the token of its user was revoked")
 		d.service.Logger.WarnContext(ctx, "cancelled the batch of a revoked user", "batch_id", d.id, "user_id", d.Owner.User)

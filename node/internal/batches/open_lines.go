@@ -42,6 +42,7 @@ func (d *driver) advance(ctx context.Context) error {
 	finished := d.finished
 	d.finished = nil
 	d.mu.Unlock()
+	d.checkToken(ctx) // a revocation may have ended those lines
 	if err := d.inspect(ctx, finished, query{}); err != nil {
 		return err
 	}

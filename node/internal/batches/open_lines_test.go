@@ -51,8 +51,8 @@ func TestDriverSortsTheLinesThatItLooksUp(t *testing.T) {
 
 func TestOnlyTheLossOfATokenCancelsABatch(t *testing.T) {
 	d := driverOn(new(fakeNode))
-	for step, c := range []struct{ hasToken, stopped bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
-		d.service.HasToken = func(string) bool { return c.hasToken }
+	for step, c := range []struct{ revoked, stopped bool }{{false, false}, {true, true}, {false, true}} {
+		d.service.Revoked = func(string, int64) bool { return c.revoked }
 		d.checkToken(t.Context())
 		if d.stopped() != c.stopped {
 			t.Errorf("step %d: stopped = %t, want %+v", step, d.stopped(), c)

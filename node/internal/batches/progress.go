@@ -25,8 +25,7 @@ type progress struct {
 	CancellingAt int64 `cbor:"9,keyasint,omitempty"`  // Unix ms
 	Overdue      bool  `cbor:"10,keyasint,omitempty"` // a line has failed because the completion window ended
 
-	// HadToken is set once a node has had a token of the batch's user (credentials.go).
-	HadToken bool `cbor:"30,keyasint,omitempty"`
+	// Field 30 is reserved: an earlier release has used it.
 
 	// Awaited holds the lines that had a job when a driver last stopped. Until AwaitUntil, in Unix ms, they get no other (handoff.go).
 	Awaited    lineSet `cbor:"19,keyasint,omitempty"`

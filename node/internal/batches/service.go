@@ -58,8 +58,8 @@ type Config struct {
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	// Withdraw is like Cancel, but discards the job and frees its idempotency key.
 	Withdraw func(ctx context.Context, id job.ID) (job.Snapshot, error)
-	// HasToken reports whether a token of the node identifies the user. It is nil if the node requires no tokens.
-	HasToken func(user string) bool
+	// Revoked reports whether a user has lost the last token since a time in Unix ms. It may be nil.
+	Revoked func(user string, since int64) bool
 	// TakenOver reports whether other nodes have all jobs of a member. It is required with Peers.
 	TakenOver func(member string) bool
 	// ClaimRoute records that this node runs a batch of a route. It is nil without a cluster.

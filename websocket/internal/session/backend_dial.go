@@ -40,6 +40,9 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 	dialer, reached := b.Dialer, false
 	dialer.Raw, dialer.Subprotocols = b.raw, b.target.Subprotocols
 	dialer.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if b.SessionContext != nil {
+			ctx = b.SessionContext(ctx, b.target.Header.Get(protocol.HeaderSessionID))
+		}
 		conn, err := b.Dialer.DialContext(ctx, network, address)
 		reached = err == nil
 		return conn, err

@@ -22,6 +22,8 @@ type Shared struct {
 	Dialer    socket.Dialer
 	// CommandMemory and EventMemory are the memory for large messages from clients and from backends. They may be nil.
 	CommandMemory, EventMemory *budget.Pool
+	// SessionContext derives the context of a session's dial. It may be nil.
+	SessionContext func(ctx context.Context, sessionID string) context.Context
 	// Blocked reports whether a dial error is permanent.
 	Blocked func(error) bool
 

@@ -59,3 +59,18 @@ func Isolate(api http.Handler) http.Handler {
 		api.ServeHTTP(w, r.WithContext(ctx)) //nolint:contextcheck // ctx follows the request's cancellation
 	})
 }
+
+// Outbound is adapter.Host.Outbound.
+type Outbound struct {
+	Transport http.RoundTripper
+	// Confine returns the context for a request on behalf of a user token.
+	Confine func(context.Context) context.Context
+}
+
+// RoundTrip implements http.RoundTripper.
+func (o Outbound) RoundTrip(r *http.Request) (*http.Response, error) {
+	if auth.User(r.Context()) != "" {
+		r = r.WithContext(o.Confine(r.Context()))
+	}
+	return o.Transport.RoundTrip(r)
+}

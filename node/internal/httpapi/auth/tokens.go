@@ -21,7 +21,7 @@ type Role struct {
 type Tokens struct {
 	roles map[tokenHash]Role
 	byID  map[string]tokenHash // by tokenID
-	users map[string]bool
+	users map[string]bool      // true for a user token
 }
 
 type tokenHash = [sha256.Size]byte
@@ -36,12 +36,18 @@ func (t *Tokens) Add(token string, r Role) {
 	if r.User != "" {
 		t.users[r.User] = true
 	} else {
-		t.users[routing.UserOfKey(token)], t.users[routing.UserOfKey("Bearer "+token)] = true, true
+		t.users[routing.UserOfKey(token)], t.users[routing.UserOfKey("Bearer "+token)] = false, false
 	}
 }
 
 // HasUser reports whether a token identifies the user: a user token, or another token that a client uses as its API key.
-func (t *Tokens) HasUser(user string) bool { return t.users[user] }
+func (t *Tokens) HasUser(user string) bool {
+	_, found := t.users[user]
+	return found
+}
+
+// Users returns the users of HasUser, with the value true for those of user tokens. The caller must not change the map.
+func (t *Tokens) Users() map[string]bool { return t.users }
 
 // Role returns the role of a token, or false for an unknown token.
 func (t *Tokens) Role(token string) (Role, bool) {

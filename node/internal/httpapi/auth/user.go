@@ -20,6 +20,22 @@ const (
 	userAlias  = "X-Aquifer-User-Id"
 )
 
+// confinedHeader marks the request of a user token for the nodes to which it is forwarded. A client that sets it only restricts itself.
+const confinedHeader = "X-Aqueduct-Confined"
+
+// Confined reports whether a request has presented a user token, to this node or to one that has forwarded it. It does not apply
+// to a route's call.
+func Confined(r *http.Request) bool { return r.Header[confinedHeader] != nil }
+
+// sessionNamespace starts the ID of every WebSocket session of a user token.
+const sessionNamespace = "user:"
+
+// IsUserSession reports whether a WebSocket session's ID has the SessionPrefix of some user.
+func IsUserSession(id string) bool {
+	rest, found := strings.CutPrefix(id, sessionNamespace)
+	return found && strings.Contains(rest, ":")
+}
+
 type userKey struct{}
 
 // User returns the user whose token a request has presented, or "" if the request is not confined to one user.
@@ -34,7 +50,7 @@ func WithUser(ctx context.Context, user string) context.Context {
 }
 
 // SessionPrefix returns what the IDs of a user's WebSocket sessions start with. No user's prefix starts with another's.
-func SessionPrefix(user string) string { return "user:" + url.QueryEscape(user) + ":" }
+func SessionPrefix(user string) string { return sessionNamespace + url.QueryEscape(user) + ":" }
 
 // OtherUser returns the message for a field that names another user than the token's.
 func OtherUser(field, user, named string) string {
@@ -47,6 +63,9 @@ const NoSharedKeys = `idempotency_scope must be "user" with a user token, got "s
 // confine returns a copy of r that is confined to a user in the way that the route declares.
 func confine(rt mux.Route, r *http.Request, user string) (_ *http.Request, e *rejection) {
 	r = r.Clone(WithUser(r.Context(), user))
+	if rt.User != mux.UserHeader {
+		r.Header.Set(confinedHeader, "true")
+	}
 	switch rt.User {
 	case mux.UserParam:
 		e = editQuery(r.URL, user, setUserParam)

@@ -107,10 +107,15 @@ type WebhookSender struct {
 	Signer     *signing.Signer
 	// Timeout returns the attempt timeout for a receiver.
 	Timeout func(host string) time.Duration
+	// Confine returns the context for a call that has Confined set.
+	Confine func(context.Context) context.Context
 }
 
 // Send signs a delivery and makes one attempt.
 func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook.Reply) {
+	if c.Confined {
+		ctx = s.Confine(ctx)
+	}
 	origin := job.TargetOf(c.URL)
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())
 	err := s.Signer.Deliver(ctx, signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}, func(signature []job.Header, body []byte) int {

@@ -27,3 +27,6 @@ func (c *Cluster) Post(ctx context.Context, id, path string, body []byte) ([]byt
 func (c *Cluster) PostTo(ctx context.Context, m cluster.Member, path string, body []byte) ([]byte, error) {
 	return c.forwarder.PostTo(ctx, m, path, body)
 }
+
+// Members returns all members. The caller must not change them.
+func (c *Cluster) Members() []cluster.Member { return c.source.view.Roster().Members }

@@ -36,3 +36,6 @@ func inherit[T any](own, fallback *T) (value T) {
 	}
 	return value
 }
+
+// RestrictsUsers reports whether the route has users or isolate_users.
+func (r *Route) RestrictsUsers() bool { return len(r.Users) > 0 || r.Isolates() }
