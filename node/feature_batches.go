@@ -17,7 +17,7 @@ func (n *Node) addBatches(p *parts) {
 	c := batches.Config{
 		Records: batches.Records{Store: p.store, Delayer: p.delayer, Delayed: p.delayed},
 		IDs:     job.IDs{Tag: n.cfg.nodeTag(), Rand: n.deps.Rand},
-		Memory:  p.gate, MaxLineCharge: p.gate.Available() / 2, // nothing is reserved yet
+		Memory:  p.gate, MemoryBytes: p.gate.Available(), // nothing is reserved yet
 		Routes: n.via.Load(), Admit: p.gate.Admit, Cancel: p.canceller.CancelWaiting, Forecast: p.jobs.Forecast, Logger: n.deps.Logger,
 		Space: func() space.Readings { return n.batchSpace(p) }, Path: n.cfg.DBPath, Suspend: p.jobs.SetSuspended,
 	}

@@ -118,10 +118,12 @@ func (c *content) Write(p []byte) (int, error) {
 }
 
 func (c *content) add(p []byte) {
-	if c.events.format != AWSEventStream || c.events.opaque { // otherwise each frame passes its content on
+	framed := c.events.format == AWSEventStream && !c.events.opaque // each frame passes its content on
+	c.events.add(p)
+	if !framed {
+		c.usage.inArray = c.events.inArray
 		c.usage.scan(p)
 	}
-	c.events.add(p)
 }
 
 // Add reads the next piece of the body. last marks the end of a whole body.
@@ -176,8 +178,6 @@ func (r *Inspector) counts() counts {
 		return counts{}
 	case s.standard.found():
 		return s.standard
-	case s.native.found() && r.events.inArray:
-		return s.nativeSum
 	case s.native.found() && r.events.count <= int(s.native.get(outputTokens))+framingEvents:
 		return s.native
 	}

@@ -21,8 +21,9 @@ type scanner struct {
 	tail   tail
 
 	standard counts
-	// native holds the statistics of a server's own API, which describe one completion. nativeSum adds those of all completions.
-	native, nativeSum counts
+	// native holds the statistics of a server's own API, which describe one completion.
+	native  counts
+	inArray bool // the body is an array of completions
 }
 
 func (s *scanner) scan(p []byte) {
@@ -77,9 +78,10 @@ func (s *scanner) capture(p []byte) int {
 			o.depth = 0
 		case o.depth > 0:
 			continue
+		case o.native && s.inArray:
+			s.native.add(o.result())
 		case o.native:
 			s.native = o.result()
-			s.nativeSum.add(&s.native)
 		default:
 			s.standard.update(o.result())
 		}

@@ -6,11 +6,9 @@ import "strconv"
 type counter uint8
 
 const (
-	noCounter counter = iota
-
 	// The following counters do not overlap.
-	inputTokens
-	toolTokens // the results of a provider's own tools, which the model reads
+	inputTokens counter = iota
+	toolTokens          // the results of a provider's own tools, which the model reads
 	cacheWriteTokens
 	cacheReadTokens
 	outputTokens
@@ -26,6 +24,7 @@ const (
 	reusedTokens // llama.cpp's cached tokens, which its input omits
 
 	counters
+	noCounter
 )
 
 // counterOf returns the counter for a quoted name in a usage object.
@@ -84,7 +83,7 @@ func (c *counts) addText(k counter, text string) {
 	}
 }
 
-func (c *counts) add(other *counts) {
+func (c *counts) add(other counts) {
 	for k := range counters {
 		if other.has(k) {
 			c.set(k, c.get(k)+other.get(k))

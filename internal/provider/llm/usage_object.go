@@ -2,12 +2,14 @@ package llm
 
 import "bytes"
 
+const maxMemberBytes = 48
+
 // usageObject reads the counts of one usage object byte by byte, and the details in the objects within it. It allocates nothing,
 // because some providers put one in every event.
 type usageObject struct {
-	size, depth int32    // the bytes so far, and their open braces
-	member      [48]byte // the current name and value, without white space; a longer one is no count
-	memberSize  int
+	size, depth int32                // the bytes so far, and their open braces
+	member      [maxMemberBytes]byte // the current name and value, without white space; a longer one is no count
+	memberSize  int32
 
 	native            bool // see scanner.native
 	inString, escaped bool
@@ -30,7 +32,7 @@ func (o *usageObject) add(c byte) {
 	case c <= ' ':
 		return
 	}
-	if o.memberSize < len(o.member) {
+	if o.memberSize < maxMemberBytes {
 		o.member[o.memberSize] = c
 	}
 	o.memberSize++
@@ -38,11 +40,11 @@ func (o *usageObject) add(c byte) {
 
 // endMember reads the text before a brace or a comma.
 func (o *usageObject) endMember(c byte) {
-	name, value, named := bytes.Cut(o.member[:min(o.memberSize, len(o.member))], []byte(":"))
+	name, value, named := bytes.Cut(o.member[:min(o.memberSize, maxMemberBytes)], []byte(":"))
 	if named && o.depth == 1 {
 		o.inIterations = string(name) == `"iterations"`
 	}
-	if k := counterOf(name); k != noCounter && o.memberSize <= len(o.member) {
+	if k := counterOf(name); k != noCounter && o.memberSize <= maxMemberBytes {
 		o.store(k, value)
 	}
 	o.memberSize = 0

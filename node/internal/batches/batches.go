@@ -96,7 +96,8 @@ func (s *Service) newBatch(ctx context.Context, id string, spec *Spec) (*header,
 	}
 	memory := bodymem.Account{Budget: s.Memory}
 	defer memory.Close()
-	if err := h.checkInput(memory.Lines(s.readBlob(ctx, h.Content), s.MaxLineCharge), bodyLimitOf(route.MaxBodyBytes, 2*s.MaxLineCharge)); err != nil {
+	lines := memory.Lines(s.readBlob(ctx, h.Content), s.MemoryBytes/2) // a line that took all of the budget would get 429 on every try
+	if err := h.checkInput(lines, bodyLimitOf(route.MaxBodyBytes, s.MemoryBytes)); err != nil {
 		return nil, err
 	}
 	return h, cmp.Or(ctx.Err(), s.Admit(0)) // a client that has given up would create the batch again

@@ -52,8 +52,8 @@ type Config struct {
 	Suspend func(lane job.Lane, id job.ID, suspend bool)
 	// Memory is the budget for request bodies. It may be nil.
 	Memory bodymem.Budget
-	// MaxLineCharge is the most that one line takes of Memory. A line that exceeded the budget would get 429 on every try.
-	MaxLineCharge int64
+	// MemoryBytes is the size of Memory, or 0 for no limit.
+	MemoryBytes int64
 	// Cancel cancels a job unless it is running.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	// Withdraw is like Cancel, but discards the job and frees its idempotency key.
