@@ -39,8 +39,13 @@ func (s *stage) startVia(headers ...string) *viaCall {
 
 func (s *stage) startViaRequest(method, path, body string, headers ...string) *viaCall {
 	s.t.Helper()
+	return s.startCallTo(method, s.node.URL()+path, strings.NewReader(body), headers...)
+}
+
+func (s *stage) startCallTo(method, url string, body io.Reader, headers ...string) *viaCall {
+	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
-	req, err := http.NewRequestWithContext(ctx, method, s.node.URL()+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 )
 
 // rewritten returns a response header as the client of r gets it from the route "api" to https://api.test/v1.
@@ -76,6 +78,35 @@ func TestURLsLeadToTheAddressThatTheClientUsed(t *testing.T) {
 		edit(r)
 		if got := rewritten(t, r, "Location", "https://api.test/v1/a"); got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestLinkThatAlreadyLeadsToTheRouteKeepsOnePrefix(t *testing.T) {
+	r := httptest.NewRequest(http.MethodGet, "/via/api/items/7", http.NoBody)
+	for link, want := range map[string]string{
+		"/via/api/renamed":                    "/via/api/renamed",
+		"/via/api":                            "/via/api",
+		"https://api.test/v1/via/api/renamed": "http://example.com/via/api/renamed",
+		"/v1/via/apis":                        "/via/api/via/apis",
+	} {
+		if got := rewritten(t, r, "Location", link); got != want {
+			t.Errorf("%s: got %s, want %s", link, got, want)
+		}
+	}
+}
+
+func TestLinksToTheBackendLeadToItsPort(t *testing.T) {
+	r := forwarded.Mark(httptest.NewRequest(http.MethodGet, "/via/api/items/7", http.NoBody))
+	for link, want := range map[string]string{
+		"https://api.test/v1/a?b": "http://example.com/a?b",
+		"/v1/a":                   "/a",
+		"/v1":                     "/",
+		"/login":                  "/login",
+		"https://other.test/v1":   "https://other.test/v1",
+	} {
+		if got := rewritten(t, r, "Location", link); got != want {
+			t.Errorf("%s: got %s, want %s", link, got, want)
 		}
 	}
 }

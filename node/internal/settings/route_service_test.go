@@ -1,0 +1,31 @@
+package settings_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+func TestServiceKeysOfARouteAreChecked(t *testing.T) {
+	for routes, want := range map[string]string{
+		`a: {url: "http://b", listen: 3000}`:                                                  "a host and a port",
+		`a: {url: "http://b", api: rest}`:                                                     "auto or http",
+		`a: {url: "http://b", anonymous: true}`:                                               "without listen",
+		`a: {url: "http://b", listen: ":1", anonymous: true, api_key_env: KEY}`:               "have API keys",
+		`a: {url: "http://b", api_key_env: KEY}, c: {pool: a, listen: ":1", anonymous: true}`: "have API keys",
+		`a: {url: "http://b", listen: ":1"}, c: {url: "http://d", listen: ":1"}`:              "than that of routes.a",
+		`a: {urls: ["http://localhost:3000"], listen: ":3000"}`:                               "the route's backends",
+		`a: {url: "http://b", api: http, users: {"*": {tokens_per_day: 5}}}`:                  "only to model calls",
+	} {
+		problems := problemsOf(t, "KEY=a-secret-key", "CONFIG_PATH="+writeFile(t, "routes: {"+routes+"}"))
+		if len(problems) != 1 || !strings.Contains(fmt.Sprint(problems), want) {
+			t.Errorf("%s: got %v, want one problem with %q", routes, problems, want)
+		}
+	}
+	got := configOfFile(t, `routes: {a: {url: "http://b:3000", listen: ":3000", anonymous: true, api: http}}`).Routes["a"]
+	if want := (node.Route{URL: "http://b:3000", Listen: ":3000", Anonymous: true, PlainHTTP: true}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

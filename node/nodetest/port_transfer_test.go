@@ -1,0 +1,164 @@
+package nodetest_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+const downloadBytes = 24 << 20
+
+// webService has an endless event stream at /events, a large file at /download and an error at /busy. At any other path it responds
+// with the size of the request's body.
+type webService struct{ streams, busy atomic.Int64 }
+
+func (b *webService) serve(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case "/events":
+		b.streams.Add(1)
+		defer b.streams.Add(-1)
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, "data: hello\n\n")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	case "/download":
+		_, _ = w.Write(make([]byte, downloadBytes))
+	case "/busy":
+		b.busy.Add(1)
+		_, _ = r.Body.Read(make([]byte, 1))
+		http.Error(w, "busy", http.StatusTooManyRequests)
+	case "/hang":
+		<-r.Context().Done()
+	default:
+		n, err := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, "read ", n, " ", err)
+	}
+}
+
+func playService(t *testing.T, route string, scene func(*testing.T, *stage, *webService), edit ...func(*node.Config)) {
+	t.Helper()
+	playFile(t, `routes: {api: {listen: ":3000", max_concurrent: 1, `+route+`}}`, func(t *testing.T, s *stage) {
+		b := new(webService)
+		defer serveHTTP(t, s.Fleet, "web.test", b.serve)()
+		scene(t, s, b)
+	}, edit...)
+}
+
+var oneServerAndPool = []string{`url: "http://web.test"`, `urls: ["http://web.test"]`}
+
+func TestStandingStreamHasNoSlotAndNoTimeout(t *testing.T) {
+	for _, route := range oneServerAndPool {
+		playService(t, route+", timeout: 5", func(t *testing.T, s *stage, b *webService) {
+			streams := []*viaCall{
+				s.callPort("GET", "/events"),
+				s.callPort("GET", "/events"),
+				s.startViaRequest("GET", "/via/api/events", "", "Mcp-Session-Id", "s"),
+				s.startViaRequest("POST", "/via/api/events", `{"method":"subscriptions/listen"}`, "Mcp-Protocol-Version", "2026-07-28"),
+			}
+			time.Sleep(time.Minute)
+			s.callPort("GET", "/events").want(t, 429, "route_streams")
+			s.callPort("GET", "/").want(t, 200, "")
+			if c := s.startViaRequest("GET", "/via/api/events", "").wait(); c.err == nil || c.took > 10*time.Second {
+				t.Errorf("any other stream under /via/ ended with %v after %v, want the timeout", c.err, c.took)
+			}
+			streams[0].hangUp()
+			time.Sleep(time.Second)
+			if open := b.streams.Load(); open != 3 {
+				t.Errorf("%s: the backend has %d streams, want 3", route, open)
+			}
+			if took := s.node.Stop(); took > 10*time.Second {
+				t.Errorf("the shutdown took %v", took)
+			}
+			for _, c := range streams {
+				if c.wait().body != "data: hello\n\n" {
+					t.Errorf("a stream has %q", c.body)
+				}
+			}
+		}, func(c *node.Config) { c.WebSocket.MaxClientConnections = 2 })
+	}
+}
+
+func TestNodeThatRelaysAStandingStreamStopsPromptly(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", new(webService).serve)()
+		r.enterBesideOwner()
+		stream := r.callPort("GET", "/events")
+		r.callPort("GET", "/").want(t, 200, "")
+		if took := r.node.Stop(); took > 15*time.Second || stream.wait().body == "" {
+			t.Errorf("the shutdown took %v, and the stream has %q", took, stream.body)
+		}
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 2}))
+}
+
+// pauseFor is an empty reader that takes its time.
+type pauseFor time.Duration
+
+func (p pauseFor) Read([]byte) (int, error) {
+	time.Sleep(time.Duration(p))
+	return 0, io.EOF
+}
+
+func TestLargeUploadIsSentOnce(t *testing.T) {
+	megabytes := func(n int) io.Reader { return bytes.NewReader(make([]byte, n<<20)) }
+	withPause := func(d time.Duration) io.Reader { return io.MultiReader(megabytes(2), pauseFor(d), megabytes(2)) }
+	playService(t, `urls: ["http://web.test:81", "http://web.test"], timeout: 5`, func(t *testing.T, s *stage, b *webService) {
+		base := "http://" + s.routePort()
+		for range 2 { // one of them meets the closed port first
+			s.startCallTo("PUT", base, megabytes(33)).want(t, 200, fmt.Sprint("read ", 33<<20, " <nil>"))
+		}
+		s.startCallTo("PUT", s.node.URL()+"/via/api/", megabytes(33)).want(t, 413, "max_body")
+		s.startCallTo("PUT", base, withPause(30*time.Second)).want(t, 200, fmt.Sprint("read ", 4<<20, " <nil>"))
+		s.callPort("GET", "/hang").want(t, 504, "5s")
+
+		broken := s.startCallTo("PUT", base, withPause(2*time.Minute)).want(t, 400, "pause")
+		time.Sleep(2 * time.Minute)
+		s.startViaRequest("POST", "/jobs/"+broken.id()+"/redrive", "").want(t, 409, "")
+
+		s.startCallTo("PUT", base+"/busy", megabytes(8)).want(t, 429, "busy")
+		if sent := b.busy.Load(); sent != 1 {
+			t.Errorf("the rejected upload was sent %d times", sent)
+		}
+	})
+	playService(t, `url: "http://web.test", max_body: 3MB`, func(t *testing.T, s *stage, _ *webService) {
+		s.startCallTo("PUT", "http://"+s.routePort(), megabytes(4)).want(t, 413, "max_body")
+	})
+}
+
+func TestPausedReaderIsCutOnlyForItsSlot(t *testing.T) {
+	for _, route := range oneServerAndPool {
+		playService(t, route, func(t *testing.T, s *stage, _ *webService) {
+			download := func(url string, meanwhile func()) int64 {
+				resp, err := (&http.Client{Transport: s.Transport("reader.test")}).Get(url + "/download")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer resp.Body.Close()
+				time.Sleep(2 * time.Minute)
+				meanwhile()
+				n, _ := io.Copy(io.Discard, resp.Body)
+				return n
+			}
+			for _, url := range []string{"http://" + s.routePort(), s.node.URL() + "/via/api"} {
+				if n := download(url, func() {}); n != downloadBytes {
+					t.Errorf("%s: a lone reader got %d bytes", url, n)
+				}
+				var other *viaCall
+				n := download(url, func() { other = s.callPort("GET", "/").want(t, 200, "") })
+				if n == downloadBytes || other.took > time.Second {
+					t.Errorf("%s: the reader got %d bytes, and another call took %v", url, n, other.took)
+				}
+			}
+			if logged := strings.Count(strings.Join(s.node.Log(), "\n"), "other calls wait for its slot"); logged != 2 {
+				t.Errorf("%s: the log has %d cuts, want 2", route, logged)
+			}
+		})
+	}
+}
