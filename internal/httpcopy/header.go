@@ -51,7 +51,7 @@ func Names(h http.Header) []string {
 // a Content-Security-Policy is added to the node's own, so that a browser enforces both.
 func Header(to, from http.Header, skip func(name string) bool) {
 	for name, values := range EndToEnd(from) {
-		if name == "Content-Security-Policy" {
+		if name == "Content-Security-Policy" && to[name] != nil {
 			to[name] = slices.Compact(slices.Concat(to[name], values))
 		} else if !skip(name) {
 			to[name] = values

@@ -167,7 +167,7 @@ func (h *handler) viaSubmission(
 	if err != nil {
 		return nil, s, t, err
 	}
-	return route, s, route.Transfer(s.Request, r.Header, body), nil
+	return route, s, route.Transfer(s.Request, r.Header, body, &h.decoding), nil
 }
 
 // rejectVia responds with an error to a request whose body may be unread.

@@ -54,7 +54,11 @@ func (g randomHTTP) body() []byte {
 
 func (g randomHTTP) request(address string) *http.Request {
 	method, body := g.oneOf("GET|GET|HEAD|POST|POST|PUT|PATCH|DELETE|OPTIONS|PROPFIND"), g.body()
-	r, _ := http.NewRequest(method, "http://"+address+g.path(), bytes.NewReader(body))
+	path := g.path()
+	if strings.Contains(path, "/messages") { // with a model, this would be a call of Anthropic's API
+		body = bytes.Replace(body, []byte(`"model"`), []byte(`"topic"`), 1)
+	}
+	r, _ := http.NewRequest(method, "http://"+address+path, bytes.NewReader(body))
 	r.Host, r.Header = "service.example:3000", g.header("Cookie: a=1; b=2|Authorization: Basic YTpi|Authorization: Bearer x|"+
 		"Idempotency-Key: same|X-Idempotency-Key: same|Prefer: respond-async|Prefer: return=minimal|Accept-Encoding: gzip, br|"+
 		"Origin: https://site.test|Sec-Fetch-Site: cross-site|Range: bytes=1-|If-None-Match: *|User-Agent: Gecko|User-Agent: ")

@@ -99,7 +99,7 @@ func TestPortOfARouteWithKeysKeepsItsChecks(t *testing.T) {
 		if q := s.latestRequest(); q.Host != "target.test" || q.Header.Get("Authorization") != "Bearer "+plantedKey {
 			t.Errorf("the backend got Host %s and %v", q.Host, q.Header)
 		}
-	}, keyedRoute(), portOnRoute, func(c *node.Config) { c.Routes["back"] = node.Route{URL: "http://one:3000"} })
+	}, keyedRoute(), portOnRoute, func(c *node.Config) { c.Routes["back"] = node.Route{URL: "http://one.test:3000"} })
 }
 
 func TestReloadOpensMovesAndClosesPorts(t *testing.T) {

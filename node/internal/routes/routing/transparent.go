@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/upload"
@@ -44,15 +45,16 @@ func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
 
 // Transfer returns how the bodies of a request pass, once its body is in q or in body. For a transparent call it also leaves
 // Idempotency-Key and Prefer to the backend.
-func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body) sink.Transfer {
+func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decoding *contentcoding.Limiter) sink.Transfer {
 	if !r.servesAnyHTTP(h) {
 		return sink.Transfer{MayStand: q.Attached && opensMCPStream(q, h) && r.IsPlain(q, q.Body)}
 	}
-	content := q.Body
-	if h["Content-Encoding"] != nil {
-		content = nil
+	plain := body != nil || !r.MayAddressModel(q)
+	if !plain {
+		content, release := decoding.Content(q.Body, h.Get("Content-Encoding"))
+		plain = r.IsPlain(q, content)
+		release()
 	}
-	plain := body != nil || r.IsPlain(q, content)
 	if !plain || httpcopy.IsWebSocket(h) {
 		return sink.Transfer{}
 	}
