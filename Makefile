@@ -33,7 +33,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -147,7 +147,7 @@ $(APIDIFF):
 
 # The steps measure time, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint docs compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
+	$(MAKE) -j1 lint docs compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -194,7 +194,7 @@ e2e-sdk: ## Run official SDKs directly and through a route; SHORT=1 judges no ti
 	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/batch_results.py bin/aquifer
 	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/isolation.py bin/aquifer
 
-e2e-tools: ## Run real tools, such as Codex and promptfoo, directly and under aquifer run; needs Linux.
+e2e-tools: ## Run real tools, such as Codex and promptfoo, directly, under aquifer run and through a team's route; needs Linux.
 	.ci/e2e-tools
 
 e2e-realtime: build ## Run real WebSocket peers through routes and recorded sessions, with cuts and kills; fewer kills with SHORT=1.
@@ -216,6 +216,9 @@ e2e-batch: build ## Run batches through kills, restarts, a lost disk and a resto
 
 e2e-backends: ## Run routes over several API keys, models and prices, beside LiteLLM's proxy; needs Linux.
 	.ci/e2e-backends
+
+e2e-services: ## Run MCP, Git, pip and REST clients directly, through one node and through three; takes AQUIFER_BIN and ONLY.
+	.ci/e2e-services $(AQUIFER_BIN:%=--aquifer %) $(if $(ONLY),--only $(ONLY))
 
 e2e-interop: ## Run the MCP conformance suite, the MCP and A2A clients for Python and Schemathesis against the real binary.
 	.ci/e2e-interop
@@ -250,6 +253,7 @@ e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valk
 e2e-regions: build ## Fail over between three regions of real nodes; no request may be lost, and no POST executed twice.
 	.ci/valkey
 	bin/aquifer-scenario regions $(if $(LONG),--seconds 60)
+	bin/aquifer-scenario fly
 	.ci/e2e-deps
 	bin/aquifer-scenario route-regions $(if $(OLD),--old $(OLD))
 
