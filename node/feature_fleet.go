@@ -63,7 +63,7 @@ func (n *Node) localBackends() []fleet.Route {
 				continue
 			}
 			route.Backends++
-			if b.Health == stats.Healthy {
+			if b.Health == stats.Healthy || b.Health == stats.Unknown { // an idle region has not failed
 				route.Healthy++
 			}
 		}

@@ -17,7 +17,7 @@
 //     lowered rate applies from the next dispatch, which is at most one interval of the new rate away.
 //   - Requests are also sent at that rate, with twice the Slack, no matter how long they stalled after their dispatches
 //     started.
-//   - No dispatch starts while MaxConcurrent or more are in flight.
+//   - No dispatch starts while MaxConcurrent or more are in flight. Those of slotless flows have a limit of their own.
 //   - An adaptive concurrency limit (Settings.Adaptive) never exceeds the configured one or one from a response header. While
 //     background flows hold all its slots, one dispatch of another flow may start beyond it.
 //   - If the configured limits are divided among nodes (Parts), a Budget uses one share, adjusted by a Loan. Limits from

@@ -13,6 +13,8 @@ type Share[T any] struct {
 	added   uint64          // sequence number that breaks ties between equal start times
 	// contended is set while flows wait outside the heap for backends, which the calls of several models may share.
 	contended bool
+	slotless  int  // waiting flows with Flow.Slotless
+	promoted  bool // the top of the heap is out of order; see promoteSlotless
 
 	// idleHead and idleTail delimit the list of flows that have no work but are not forgotten yet, longest idle first.
 	idleHead, idleTail *Flow[T]
@@ -43,6 +45,9 @@ func (s *Share[T]) Add(f *Flow[T]) {
 func (s *Share[T]) push(f *Flow[T]) {
 	s.removeIdle(f)
 	f.waiting = true
+	if f.Slotless {
+		s.slotless++
+	}
 	f.setFinish(max(s.now, f.finish))
 	s.added++
 	s.waiting = append(s.waiting, shareEntry[T]{f.finish, s.added, f})
@@ -54,7 +59,7 @@ func (s *Share[T]) Next() *Flow[T] {
 	if len(s.waiting) == 0 {
 		return nil
 	}
-	for top := &s.waiting[0]; top.start < top.flow.finish; { // Charge raised the flow's cost after it was queued
+	for top := &s.waiting[0]; top.start < top.flow.finish && !s.promoted; { // Charge raised the flow's cost after it was queued
 		top.start = top.flow.finish
 		s.down()
 	}
@@ -66,7 +71,10 @@ func (s *Share[T]) Next() *Flow[T] {
 func (s *Share[T]) Serve(cost, weight float64, more bool) {
 	top := &s.waiting[0]
 	f := top.flow
-	s.now = max(s.now, f.finish)
+	if !s.promoted {
+		s.now = max(s.now, f.finish)
+	}
+	s.promoted = false
 	s.Charge(f, cost, weight)
 	if more {
 		s.added++
@@ -86,7 +94,11 @@ func (s *Share[T]) Charge(f *Flow[T], cost, weight float64) {
 
 // pop removes the flow at the top of the heap.
 func (s *Share[T]) pop() {
-	s.waiting[0].flow.waiting = false
+	f := s.waiting[0].flow
+	f.waiting, s.promoted = false, false
+	if f.Slotless {
+		s.slotless--
+	}
 	n := len(s.waiting) - 1
 	s.waiting[0], s.waiting[n] = s.waiting[n], shareEntry[T]{}
 	s.waiting = s.waiting[:n]

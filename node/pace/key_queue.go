@@ -38,7 +38,7 @@ func (k *apiKey[T]) demand(p *Price, jobs float64) quota.Demand {
 	if p.ClientWaits || k.clients > 0 {
 		jobs = 0
 	}
-	return quota.Demand{Amounts: k.history.amounts(p), ClientWaits: p.ClientWaits, StartBy: p.StartBy, Jobs: jobs}
+	return quota.Demand{Amounts: k.history.amounts(p), ClientWaits: p.ClientWaits, Subject: p.Subject, StartBy: p.StartBy, Jobs: jobs}
 }
 
 // admits reports whether a job that its key's limits allow may start although its flow is not the key's head. A waiting client

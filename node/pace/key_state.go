@@ -61,6 +61,15 @@ func (t *Target[T]) Prospect(key [16]byte) quota.Prospect {
 	return quota.Prospect{}
 }
 
+// SubjectWait returns how long a job must wait because calls with its Price.Subject were rejected. The caller should let other jobs
+// pass it meanwhile.
+func (t *Target[T]) SubjectWait(p *Price, now time.Time) time.Duration {
+	if p.Subject == 0 {
+		return 0
+	}
+	return t.keyOf(p.Key, now).SubjectWait(&quota.Demand{Subject: p.Subject, StartBy: p.StartBy}, now)
+}
+
 // Unthrottle ends the pause and the ramp that rejections have caused for an API key.
 //
 // Deprecated: A key ends its own pause once waiting no longer helps.

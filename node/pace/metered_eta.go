@@ -79,7 +79,7 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 	}
 	n, d := foreign(k.otherFlows(f)), k.demand(own.price(), 0)
 	if p != nil {
-		d.StartBy = p.StartBy
+		d.StartBy, d.Subject = p.StartBy, p.Subject
 	}
 	consider(k.DrainTime(&d, ahead+n, t.ramp(), now), n)
 	if p != nil && p.Pooled != nil {

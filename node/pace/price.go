@@ -27,6 +27,8 @@ type Price struct {
 	// ClientWaits marks a job whose client waits on an open connection. Such a job is neither spread nor ramped, and its rejection
 	// throttles its Key instead of its flow.
 	ClientWaits bool
+	// Subject, unless 0, identifies the calls that a rejection of this one pauses, as long as its Key has no others rejected.
+	Subject uint32
 	// StartBy, unless zero, is when the client gives up. If its Key would delay the job until then, the job starts at once.
 	StartBy time.Time
 	// Pooled, unless nil, must reserve a backend before the job starts. Call Configure when the backends have changed.

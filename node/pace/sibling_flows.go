@@ -48,6 +48,9 @@ func (f *Flow[T]) siblingsFinishAt(k *apiKey[T]) (latest float64) {
 // CanLend reports whether the flow that Next just returned can give its dispatch to a job of its sibling f. p is the price of
 // that job, and own the price of the job that the flow would otherwise start. Either is nil if it is unknown.
 func (t *Target[T]) CanLend(f *Flow[T], p, own *Price, now time.Time) bool {
+	if lender := t.share.Next(); f.Slotless || lender != nil && lender.Slotless {
+		return false
+	}
 	if f.wait(now).For > 0 || t.backgroundFull(f) {
 		return false
 	}

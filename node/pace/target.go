@@ -25,6 +25,8 @@ type Target[T any] struct {
 	done    int        // dispatches that have ended
 	meter   *meter[T]  // nil if the target never had Settings.Metering
 	held    []*Flow[T] // background flows that may wait for a slot
+
+	slotless int // dispatches in flight that the budget does not count
 }
 
 // Slot is the concurrency slot of one dispatch in flight.
@@ -35,6 +37,8 @@ type Slot[T any] struct {
 	charged float64    // the estimate charged to the flow at Start; Done corrects it
 	charge  *charge[T] // nil unless the dispatch is metered
 	trial   *trial     // nil unless the concurrency limit is adaptive
+
+	slotless bool
 }
 
 // NewTarget returns a Target with the given settings and no history.
@@ -70,10 +74,14 @@ func (t *Target[T]) Add(f *Flow[T]) {
 // again. A Wait.For of 0 then means to wait for the next Add or Done. Next takes logarithmic time in the number of flows, for
 // each flow that was throttled or released since the last call.
 func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
+	t.share.promoted = false
 	t.fireTimers(now)
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
 		wait, ok := t.budget.Wait(now)
 		if !ok {
+			f, wait = t.nextWithoutSlot(), t.budget.starts.Wait(t.budget.usableRate(), now)
+		}
+		if f == nil {
 			t.recordWait(waitreason.Concurrency, now)
 			return nil, Wait{Reason: WaitConcurrency}
 		}
@@ -145,7 +153,10 @@ func (t *Target[T]) fireTimers(now time.Time) {
 // cost of the dispatch; pass 1 if all are equal.
 func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s := Slot[T]{flow: f, started: now, cost: cost, trial: t.budget.startTrial(f.Background, now)}
+	s := Slot[T]{flow: f, started: now, cost: cost, slotless: f.Slotless && t.slotless < maxSlotless}
+	if !s.slotless {
+		s.trial = t.budget.startTrial(f.Background, now)
+	}
 	took := f.latency
 	if took == 0 {
 		took = t.latency
@@ -154,6 +165,7 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	t.share.Serve(s.charged, f.weight(), more)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
+	t.countSlotless(s, 1)
 	t.beginFlow(f, now)
 	f.throttle.take(now)
 	f.inFlight++
@@ -193,6 +205,7 @@ func (t *Target[T]) Skip(now time.Time) {
 // throttle only the dispatch's flow. The result is that of Budget.Done.
 func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKind) {
 	s.trial.end(&sig, now)
+	t.countSlotless(s, -1)
 	opened = t.learnHints(s.flow, sig, now)
 	f, took := s.flow, max(now.Sub(s.started), 1)
 	f.inFlight--
@@ -214,7 +227,8 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 // Barred reports whether a started dispatch must not send its request: the concurrency limit has dropped below the number in
 // flight, or a Retry-After has paused the flow, or a rejection its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
-	return t.budget.inFlight > t.budget.usableSlots() || s.flow.throttle.until.After(now) ||
+	lostSlot := !s.slotless && t.budget.inFlight > t.budget.usableSlots()
+	return lostSlot || s.flow.throttle.until.After(now) ||
 		s.charge != nil && s.charge.key.Paused(&s.charge.ticket.Demand, now)
 }
 
@@ -224,6 +238,7 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 		t.undoCharge(s, now)
 	}
 	s.trial.end(&Signal{}, now)
+	t.countSlotless(s, -1)
 	t.budget.Done(Signal{}, now)
 	s.flow.inFlight--
 	s.flow.throttle.undo()

@@ -52,6 +52,9 @@ func (f *Flow[T]) applyLimits() {
 
 // full reports whether the given number of requests reaches the flow's own concurrency limit.
 func (f *Flow[T]) full(inFlight int) bool {
+	if f.Slotless {
+		return inFlight >= maxSlotlessPerFlow
+	}
 	return f.limits != nil && f.limits.concurrency.value > 0 && float64(inFlight) >= f.limits.concurrency.value
 }
 

@@ -18,6 +18,8 @@ type Flow[T any] struct {
 	Waits waitreason.Log
 	// Background marks work that no client waits for, and that must leave room at the target. Set it before the first Add.
 	Background bool
+	// Slotless marks messages that start no work. They obey the rate limit, but use no concurrency slot. Set it before the first Add.
+	Slotless bool
 
 	held       bool    // the flow is in Target.held
 	waiting    bool    // the flow is in Share.waiting

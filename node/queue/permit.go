@@ -86,6 +86,9 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 		t.q.counts.metrics.trips.WithLabelValues(opened.String()).Inc()
 	}
 	turn.cacheUse.end(now)
+	if p := turn.place.price; p != nil && p.Subject != 0 { // the outcome may have ended its subject's pause
+		t.wakeHolds()
+	}
 	t.q.counts.inFlight.Add(-1)
 	t.q.counts.released.Add(1)
 	t.schedule(now)

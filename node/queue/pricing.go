@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -26,7 +27,7 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 		e := q.estimateTokens(r)
 		c = &job.Call{Resource: e.Resource(), Model: e.Model, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	} else {
-		p.Tenant = job.TenantOf(r)
+		p.Tenant, p.Subject = job.TenantOf(r), c.Subject
 	}
 	p.InputTokens, p.MaxOutputTokens, p.Key = c.InputTokens, c.MaxOutputTokens, r.LimitKey(c.Resource)
 	if c.StartBy != 0 && len(s.State.Attempts) == 0 { // after an attempt, the target's rejection is at hand
@@ -44,6 +45,9 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 	}
 	if c.Issuer != "" {
 		p.Key = placement.WaitKey(p.Key, c.Issuer)
+	}
+	if c.Class == job.SlotlessClass { // it must not wait for its user's slots, nor behind a call that waits for a slot
+		p.Route, p.Key = "", placement.WaitKey(p.Key, "slotless")
 	}
 	return p, prompt
 }
@@ -116,6 +120,11 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 		return true
 	}
 	if hold := t.holdTime(first, now); hold > 0 {
+		t.hold(l, hold, now)
+		return true
+	}
+	if hold := t.pace.SubjectWait(price, now); hold > 0 {
+		l.flow().Waits.Record(waitreason.Slowdown, now)
 		t.hold(l, hold, now)
 		return true
 	}

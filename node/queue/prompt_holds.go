@@ -7,8 +7,8 @@ import (
 )
 
 // A call that package promptcache holds is suspended beside its tenant queue, so that the calls behind it pass. So is a call that the
-// backends with room would refuse. All held calls return to their positions when a backend has changed or a hold has ended. The fair
-// queue then decides again which of them is asked first.
+// backends with room would refuse, and a plain call whose subject is paused. All held calls return to their positions when a backend has
+// changed or a hold has ended. The fair queue then decides again which of them is asked first.
 
 // holdCheckCost is about ten times the time that it takes to hold a call again. It spaces the checks of thousands of held calls.
 const holdCheckCost = 50 * time.Microsecond

@@ -19,6 +19,7 @@ func (q *Queue) Observe(owner quota.Owner, e quota.Event) {
 	now := time.Now()
 	resumed := t.pace.Observe(owner.Key, e, now)
 	if resumed {
+		t.wakeHolds()
 		t.schedule(now)
 	}
 }

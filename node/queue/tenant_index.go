@@ -102,6 +102,7 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 	}
 	l = &tenantQueue{target: t, tenant: tenant}
 	l.ownFlow.Lane, l.ownFlow.Background = l, tenant.Name().HoldsBatchLines()
+	l.ownFlow.Slotless = tenant.Name().Slotless()
 	owner := tenant.Name().Owner
 	first := t.tenantQueues[owner]
 	if first == nil {

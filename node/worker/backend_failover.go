@@ -58,9 +58,12 @@ type memberRefusal struct {
 // reports whether another member should be tried.
 func (w *Worker) sendToMember(run *jobRun) (feedback pace.Signal, movesOn bool) {
 	c, out, sig := &run.call, &run.outcome, &run.signal
-	if c.URL == "" {
+	switch call := run.Job.Request.Call; {
+	case c.URL == "":
 		c.URL = run.member.Address
-	} else {
+	case call != nil && call.ExactPath:
+		c.URL = job.JoinURL(run.member.Address, c.URL)
+	default:
 		c.URL = job.JoinURL(run.member.Address, modelapi.PathUnder(run.member.Address, c.URL))
 	}
 	c.Address = run.member.IP

@@ -18,8 +18,8 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 	run.usage, run.request = pace.Usage{}, calls.Request{}
 	_, pooled := job.PoolOfTarget(t.Entry.Lane.Target)
 	measured := pooled || t.Adaptive()
-	readUsage := run.usesTokens() || measured
-	if !t.Metered() && !readUsage {
+	readUsage := run.usesTokens() || measured && !run.Job.Request.Call.IsPlain()
+	if !t.Metered() && !readUsage && !measured {
 		*out, *sig = w.senderOf(run.Job).Do(ctx, *c)
 		return
 	}

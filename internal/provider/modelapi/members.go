@@ -49,6 +49,19 @@ func (s *memberScanner) next() bool {
 	return false
 }
 
+// OuterStrings calls visit for each string in a JSON object, with a nil parent, and in the objects directly inside it. The text may be
+// cut off.
+func OuterStrings(text []byte, visit func(parent, name, value []byte)) {
+	for s := (memberScanner{text: text}); s.next(); {
+		switch s.depth {
+		case 1:
+			visit(nil, s.name, s.value)
+		case 2:
+			visit(s.parent, s.name, s.value)
+		}
+	}
+}
+
 // stringLength returns the index of the first quote in b that is not escaped, or -1.
 func stringLength(b []byte) int {
 	for end := 0; ; end++ {

@@ -27,6 +27,9 @@ func ParseNativeList(body []byte) (models []Model, next string, ok bool) {
 	if json.Unmarshal(body, &page) != nil {
 		return nil, "", false
 	}
+	if page.Models == nil && len(body) > len("{}\n") { // Gemini omits an empty array
+		return nil, "", false
+	}
 	for _, entry := range page.Models {
 		var e struct {
 			Name string `json:"name"`

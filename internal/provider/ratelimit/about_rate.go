@@ -17,6 +17,9 @@ var (
 // response has a message that does not say so, because APIs also use 429 for an empty account and other lasting causes.
 func AboutRate(h http.Header, body []byte) bool {
 	f := flatten(h, body)
+	if awsThrottles(&response{header: h, raw: body, body: f}) {
+		return true
+	}
 	texts := f.messages()
 	if len(texts) == 0 {
 		texts = slices.Concat(slices.Collect(maps.Values(f))...)

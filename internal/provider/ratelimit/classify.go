@@ -56,7 +56,7 @@ func Response(status int, h http.Header, body []byte, now time.Time) Verdict {
 	if status < http.StatusBadRequest && !mayHideError(status, h, body) {
 		return Verdict{}
 	}
-	r := &response{status: status, header: h, body: flatten(h, body), now: now}
+	r := &response{status: status, header: h, raw: body, body: flatten(h, body), now: now}
 	for _, rule := range rules {
 		if slices.Contains(rule.statuses, status) && rule.matches(r) {
 			return rule.verdict(r)
@@ -87,6 +87,7 @@ func RetryAfter(h http.Header, now time.Time) Wait {
 type response struct {
 	status int
 	header http.Header
+	raw    []byte // the body as received
 	body   fields
 	now    time.Time
 }

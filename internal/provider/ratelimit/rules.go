@@ -43,6 +43,8 @@ var rules = []rule{
 	{[]int{403}, hasRetryAfter, throttled},
 	{[]int{403}, hasEmptyBucket, throttled},
 	{[]int{403}, message(`^Token quota is exceeded`), throttled},
+	// AWS, whose services mostly use 400. S3 and EC2 use 503.
+	{[]int{400, 503}, awsThrottles, throttled},
 	// The flex tiers of OpenAI and Groq have no spare capacity.
 	{[]int{429}, field("error.code", "resource_unavailable"), throttledAlone},
 	{[]int{429}, field("error.type", "resource_unavailable"), throttledAlone},

@@ -22,7 +22,7 @@ type Kind uint8
 // The kinds. Every odd Key is an Object, as all those of v0.4.0 are.
 const (
 	None Kind = 0
-	// Object is a stored object that any backend may have, such as a response.
+	// Object is a stored object that any backend may have, such as a response or an MCP session.
 	Object Kind = 1
 	// HostedObject is one that only providers have, such as a conversation. An inference server ignores its ID in a model call.
 	HostedObject Kind = 2
@@ -48,6 +48,9 @@ func OfID(id string) Key {
 	}
 	return Key(hash(id) | uint64(Object))
 }
+
+// OfSession returns the Key of an MCP session, which is an Object.
+func OfSession(id string) Key { return OfID("session " + id) }
 
 // OfContent returns the Key of content with a mark of package modelapi.
 func OfContent(mark string) Key { return newKey(Content, mark) }

@@ -48,6 +48,9 @@ type Call struct {
 	Pool  string
 	Model string // "" if the call names none
 	Plain bool   // job.Call.Plain
+	// Slotless is set for job.SlotlessClass.
+	Slotless bool
+	Subject  uint32 // job.Call.Subject
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
 	// Size is the refusals.Call.Size of a call that asks a model for output, and 0 for any other.
@@ -85,6 +88,9 @@ type Call struct {
 // refusal then says nothing about the backend's other calls.
 func (c *Call) NamesState() bool { return c.Object.NamesState() }
 
+// NeedsSlot reports whether the call counts against its member's concurrency limit. It returns true if c is nil.
+func (c *Call) NeedsSlot() bool { return c == nil || !c.Slotless }
+
 // History is what a job's earlier attempts say about the choice of a member.
 type History struct {
 	Attempts int
@@ -120,6 +126,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	c.Demand.Amounts[ratelimit.Requests] = 1
 	if r.Call != nil {
 		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
+		c.Slotless, c.Subject = r.Call.Class == job.SlotlessClass, r.Call.Subject
 		if r.Call.InputTokens > 0 && llm.RunsModel(r.Method, r.URL, func() bool { return model != "" }) {
 			c.Size = r.Call.InputTokens + r.Call.MaxOutputTokens
 		}

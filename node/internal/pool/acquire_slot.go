@@ -35,7 +35,7 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 		return nil, 0
 	}
 	e.noteBlocked(call, o.candidates, now)
-	if !overtakes && e.leavesRoom(call, o.candidates, &c) {
+	if !overtakes && (e.leavesRoom(call, o.candidates, &c) || e.waitsForSubject(call, now)) {
 		call.Hold = o.recheck
 		return nil, 0
 	}

@@ -77,6 +77,7 @@ func filterOrAll(members []*member, test func(*member) bool) []*member {
 // options are the members that a request can use at one moment.
 type options struct {
 	candidates []*member
+	slotless   bool // the request needs no slot
 	// ready are the members that can start the request now, and of those the best by spill_after, distance and quota.
 	ready []*member
 	// If none is ready, awaitsSlot reports whether a member lacks only a slot, and recheck is when to look again without a change.
@@ -109,7 +110,7 @@ func (a rank) compare(b rank) int {
 // options finds the members for a request. It narrows c.allDown to the request's candidates. overtakes is set for a call
 // that is not first in line, and so may only spill.
 func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) options {
-	o := options{candidates: p.candidates(want.Call, c.now)}
+	o := options{candidates: p.candidates(want.Call, c.now), slotless: !want.Call.NeedsSlot()}
 	c.allDown = allDown(o.candidates, c.now)
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)
@@ -147,7 +148,7 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 		case awaitsEvidence, p.awaitsList(m, want.Call, c.now):
 			o.awaitsSlot = o.awaitsSlot || !m.health.down()
 		case r.hopDelay == never, m.noRoomForSpill(want.Call, c): // skip this member
-		case isLocal(m) && m.room(c, c.bounded || want.Affinity != 0) == 0:
+		case isLocal(m) && !m.hasRoomFor(want, c):
 			o.awaitsSlot = o.awaitsSlot || m.takesRequests(c)
 		case r.compare(best) < 0:
 			best, o.ready = r, append(p.ready[:0], m)
@@ -199,7 +200,15 @@ func (o *options) spillWait(to *member, call *placement.Call, now time.Time) tim
 
 // noRoomForSpill reports whether a call has spilled from another region, and the member has no spare slot for it.
 func (m *member) noRoomForSpill(call *placement.Call, c *conditions) bool {
-	return call != nil && call.Spilled && m.spare(c) == 0
+	return call != nil && call.Spilled && !call.Slotless && m.spare(c) == 0
+}
+
+// hasRoomFor reports whether a local member can take a request now.
+func (m *member) hasRoomFor(want worker.Choice, c *conditions) bool {
+	if !want.Call.NeedsSlot() {
+		return m.takesRequests(c)
+	}
+	return m.room(c, c.bounded || want.Affinity != 0) > 0
 }
 
 // takesRequests reports whether the member gets a request once it has a free slot.

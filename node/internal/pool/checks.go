@@ -29,6 +29,7 @@ type check struct {
 	backend  routing.Backend
 	listPath string
 	call     *sampleCall // may be nil
+	answered bool        // a request of the check has got a response
 	// hop sends the request if the member is a region, which adds its own API key.
 	hop func(context.Context, egress.Request) (*http.Response, error)
 }
@@ -85,7 +86,9 @@ func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (d
 	} else {
 		authorize(&request, &c.backend)
 	}
-	return r.cfg.Send(ctx, request)
+	out, sig := r.cfg.Send(ctx, request)
+	c.answered = c.answered || out.Status != 0
+	return out, sig
 }
 
 // finish calls apply under the lock, unless the member has left or a reload has changed its account meanwhile.
@@ -96,6 +99,7 @@ func (r *Registry) finish(c *check, apply func(m *member, now time.Time)) {
 			return
 		}
 		before := m.health
+		m.answered = m.answered || c.answered
 		apply(m, now)
 		r.followHealth(c.pool, m, before)
 	})

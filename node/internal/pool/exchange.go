@@ -49,7 +49,7 @@ func (l *lease) Observe(resp *http.Response) {
 	limits := ratelimit.Quotas(resp.Header, time.Now())
 	var bindsContent bool
 	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
-		bindsContent = p.bindsContent()
+		bindsContent, l.member.answered = p.bindsContent(), true
 		l.learn(limits, resp, now)
 		l.endpointServed = modelapi.LacksEndpoint(resp.StatusCode) && l.member.endpoint(l.want.Call, now).served
 		if resp.StatusCode < http.StatusBadRequest {
@@ -62,7 +62,13 @@ func (l *lease) Observe(resp *http.Response) {
 	})
 	name := []string{l.member.id}
 	resp.Header[routing.BackendHeader], resp.Header[routing.BackendHeaderAlias] = name, name
-	if resp.StatusCode < http.StatusMultipleChoices && !l.want.Call.Plain {
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		return
+	}
+	if l.want.Call.Model == "" {
+		l.watchSession(resp)
+	}
+	if !l.want.Call.Plain {
 		modelapi.WatchState(resp, pathOf(l.url), bindsContent, l)
 	}
 }
@@ -81,6 +87,9 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	call := l.want.Call
 	if call == nil || out.Class != "" || out.Status < http.StatusBadRequest || out.Truncated {
 		return modelapi.NoRefusal
+	}
+	if call.Plain {
+		return l.refusalOfPlain(&out)
 	}
 	refusal := modelapi.RefusalOf(out.Status, out.Header, out.Body)
 	switch {

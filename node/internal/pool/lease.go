@@ -43,10 +43,13 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if m == nil {
 		return nil
 	}
-	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait), adaptive: m.adaptive(c.share)}
+	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait)}
 	l.holdFor = c.share.HoldWhileDown
-	p.inFlight++
-	m.slots.inFlight++
+	if want.Call.NeedsSlot() {
+		l.adaptive = m.adaptive(c.share)
+		p.inFlight++
+		m.slots.inFlight++
+	}
 	if l.adaptive {
 		l.ticket = m.slots.auto.Start(c.now)
 	}
@@ -83,8 +86,10 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	l.settle(&pace.Signal{Unreachable: true}, now) // unless an outcome has settled the quota, the request was not sent
 	m := l.member
 	l.released = true
-	l.pool.inFlight--
-	m.slots.inFlight--
+	if l.want.Call.NeedsSlot() {
+		l.pool.inFlight--
+		m.slots.inFlight--
+	}
 	m.stalls.End(l.pending)
 	if l.adaptive {
 		m.slots.auto.Done(l.ticket, s, now)

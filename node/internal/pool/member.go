@@ -33,6 +33,7 @@ type member struct {
 	slots         slots
 	static        bool   // listed by a route: it has no heartbeat and no declared rate, and is never evicted
 	paused        bool   // by an operator
+	answered      bool   // it has responded to a request of this node
 	seed          uint64 // hash of id
 	// backend is the route's entry for a static member, and zero for any other.
 	backend routing.Backend
@@ -46,6 +47,7 @@ type member struct {
 
 	stalls      stall.Server
 	refusals    refusals.Backend
+	subjects    refusals.Subjects
 	lastRefusal string // the status and the error code of the latest refusal in refusals, for the log
 
 	region *region // nil unless the member stands for another region
@@ -131,15 +133,15 @@ type feedback struct {
 	responded     bool          // a response has begun, with more than headers and opening events
 	abandoned     bool          // the node or its client stopped waiting for that
 	overQuota     bool          // a rejection that the reported limits of one API key and model explain
+	ofSubject     bool          // a failure that concerns only the calls like this one
 }
 
 // observe updates the member from an attempt and reports whether the member must be evicted.
 func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	if f.responded {
-		m.respondedAt = now
+		m.respondedAt, m.answered = now, true
 	}
-	// No missed heartbeat reveals a static member that hangs, and the retries of its conversations would return to it.
-	if m.static && f.abandoned && now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started) {
+	if m.hangs(&f, now) && !f.ofSubject {
 		m.health.hang(now)
 		return false
 	}
@@ -147,13 +149,14 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 		return false
 	}
 	// A route has clients with their own API keys. The wait in a 429 may apply to one of them only.
-	ofOneKey := m.static && f.verdict == pressure
-	if until := now.Add(f.retryAfter); f.retryAfter > 0 && !ofOneKey && until.After(m.pausedUntil) {
+	ofSomeCalls := f.ofSubject || m.static && f.verdict == pressure
+	if until := now.Add(f.retryAfter); f.retryAfter > 0 && !ofSomeCalls && until.After(m.pausedUntil) {
 		m.pausedUntil = until
 	}
 	m.adjustLimit(f, now)
 	m.slots.observe(f, now)
 	switch {
+	case f.ofSubject:
 	case f.verdict == success:
 		if m.static && m.health.down() { // no heartbeat has raised the score meanwhile
 			m.reputation = newReputation()
@@ -169,6 +172,12 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 		}
 	}
 	return evict
+}
+
+// hangs reports whether an attempt suggests that the member hangs. No missed heartbeat reveals that of a static member, and the
+// retries of its conversations would return to it.
+func (m *member) hangs(f *feedback, now time.Time) bool {
+	return m.static && f.abandoned && now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started)
 }
 
 func (m *member) adjustLimit(f feedback, now time.Time) {

@@ -45,6 +45,8 @@ type discovery struct {
 	call      *sampleCall // for the next fetch
 	// private is set if the list was fetched with a client's credentials, so that another client must not see it.
 	private bool
+	// noNativeListUntil is set if the path of a native list belongs to another kind of API.
+	noNativeListUntil time.Time
 }
 
 func (d *discovery) pending(now time.Time) bool { return now.Before(d.waitUntil) }
@@ -69,10 +71,10 @@ func (p *pool) awaitsList(m *member, call *placement.Call, now time.Time) bool {
 }
 
 // discoverModels starts to fetch the model lists of a route's backends. The short form, urls, is also used for APIs without models,
-// so such a route waits for a call that names one.
+// so such a route waits for a call that names one. With api: http, it ends the fetches.
 func (r *Registry) discoverModels(route *routing.Route) {
-	if route.URLs == "" && !route.PlainHTTP {
-		r.update(route.Pool, func(p *pool, _ time.Time) { p.servesModels = true })
+	if route.URLs == "" || route.PlainHTTP {
+		r.update(route.Pool, func(p *pool, _ time.Time) { p.servesModels = !route.PlainHTTP })
 		r.wakeChecks()
 	}
 }

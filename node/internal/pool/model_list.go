@@ -3,6 +3,7 @@ package pool
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -74,7 +75,11 @@ func (r *Registry) NativeModels(ctx context.Context, q *job.Request) []modelapi.
 	var wg sync.WaitGroup
 	for i, c := range checks {
 		wg.Go(func() {
-			fetched[i] = r.fetchPages(ctx, c, c.call.path, modelapi.ParseNativeList).models.list
+			res := r.fetchPages(ctx, c, c.call.path, modelapi.ParseNativeList)
+			if res.status == http.StatusOK && !res.ok() {
+				r.finish(c, func(m *member, now time.Time) { m.discovery.noNativeListUntil = now.Add(noListTTL) })
+			}
+			fetched[i] = res.models.list
 			if c.backend.Models != nil {
 				fetched[i] = modelapi.RenameNative(fetched[i], c.backend.Models)
 			}
@@ -93,7 +98,7 @@ func (r *Registry) nativeListChecks(q *job.Request) (checks []*check) {
 	}
 	for _, m := range e.members {
 		switch {
-		case !m.static, m.awaitsProbe():
+		case !m.static, m.awaitsProbe(), time.Now().Before(m.discovery.noNativeListUntil):
 		case isLocal(m):
 			checks = append(checks, newCheck(q.PoolID, m, newSampleCall(q.URL, q.Headers)))
 		case placement.MayCross(q):

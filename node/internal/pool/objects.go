@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
@@ -73,8 +74,11 @@ func (p *pool) bindsContent() bool {
 	return len(p.members) > 1 && slices.ContainsFunc(p.members, func(m *member) bool { return isLocal(m) && !m.server.identified })
 }
 
-// keysOf returns the keys of the state that a request depends on. They are all Content, one Home, or stored objects.
+// keysOf returns the keys of the state that a request depends on. They are all Content, one Home, one session, or stored objects.
 func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
+	if id := sessionOf(q, content); id != "" {
+		return []issuers.Key{issuers.OfSession(id)}
+	}
 	if q.Call.Plain {
 		return nil
 	}
@@ -89,6 +93,20 @@ func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
 		keys = append(keys, issuers.OfUser(q.UserID))
 	}
 	return keys
+}
+
+// sessionOf returns the MCP session that a request names, or "".
+func sessionOf(q *job.Request, content []byte) string {
+	if q.Call.Model != "" {
+		return ""
+	}
+	if id, _ := q.Header(mcpwire.SessionHeader); id != "" {
+		return id
+	}
+	if id := mcpwire.SessionInQuery(q.URL); id != "" && mcpwire.KindOf(content) != mcpwire.Other {
+		return id
+	}
+	return ""
 }
 
 // Locate implements routes.Pools.
@@ -158,6 +176,18 @@ func (l *lease) FoundID(id string) { l.found(issuers.OfID(id)) }
 
 // FoundContent implements modelapi.StateRecorder.
 func (l *lease) FoundContent(mark string) { l.found(issuers.OfContent(mark)) }
+
+// watchSession records the MCP session that a successful response issues.
+func (l *lease) watchSession(resp *http.Response) {
+	if id := resp.Header.Get(mcpwire.SessionHeader); id != "" {
+		l.foundSession(id)
+	} else if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
+		mcpwire.WatchEndpoint(resp, l.foundSession)
+	}
+}
+
+// foundSession may be called after the lease has ended.
+func (l *lease) foundSession(id string) { l.found(issuers.OfSession(id)) }
 
 func (l *lease) found(k issuers.Key) {
 	l.registry.update(l.want.Pool, func(p *pool, _ time.Time) { p.issuers.Found(k, l.account) })

@@ -24,6 +24,8 @@ func (p *pool) withoutRefusers(members []*member, call *placement.Call, now time
 		return members
 	case call.NamesState(): // only the state decides
 		return members
+	case call.Subject != 0:
+		return withoutFailed(members, call, now)
 	case !call.Comparable():
 		return filterOrAll(members, func(m *member) bool { return !m.health.inferred })
 	}

@@ -59,7 +59,7 @@ func (o *options) hopDelay(m *member, c *conditions) time.Duration {
 	case m.health.down() && c.allDown: // the call fails at once, as it does at a local member
 		return time.Hour
 	}
-	_, delay := m.region.soonest(o.failsOver())
+	_, delay := m.region.soonest(o.failsOver(), o.slotless)
 	return delay
 }
 
@@ -79,7 +79,7 @@ func (a nodeRank) compare(b nodeRank) int {
 }
 
 // soonest returns the node at which a call would start first, and the time until then. It returns nil and never if no node can take it.
-func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) {
+func (g *region) soonest(failover, slotless bool) (best *regionNode, delay time.Duration) {
 	all := g.summarize()
 	least := nodeRank{wait: never}
 	for _, n := range g.nodes {
@@ -88,7 +88,7 @@ func (g *region) soonest(failover bool) (best *regionNode, delay time.Duration) 
 		switch {
 		case !g.serves(n), n.load.Standby && all.hasOwner:
 			continue
-		case since < n.load.Spare: // the call starts at once
+		case since < n.load.Spare, slotless: // the call starts at once
 		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
 			r.wait = time.Duration(n.load.Ahead(since)) * all.interval
 		default:

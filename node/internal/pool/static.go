@@ -69,7 +69,7 @@ func (m *member) configure(b routing.Backend) {
 	if b.APIKey != m.backend.APIKey || b.URL != m.backend.URL { // what the node has learned belongs to the previous account
 		m.health, m.quotas = health{probing: m.health.probing}, memberQuotas{}
 		m.models, m.discovery, m.server = modelSet{}, discovery{}, serverState{}
-		m.refusals = refusals.Backend{}
+		m.refusals, m.subjects, m.answered = refusals.Backend{}, refusals.Subjects{}, false
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS

@@ -27,6 +27,9 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 	if e := client.hop; e != nil {
 		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
 	}
+	if q.Call.Plain && q.Relayed {
+		s.inspectMessage(route, q, content)
+	}
 	if route.Pool != "" {
 		err = s.cfg.Pools.Locate(q, content)
 	}

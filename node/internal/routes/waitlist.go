@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -24,6 +25,7 @@ type waitlist struct {
 	pruneAt   int                               // number of histories at which expired ones are next dropped
 	orphans   map[routing.Fingerprint][]*waiter // oldest first
 	unclaimed map[job.Lane]int                  // the number of orphans that were suspended while they waited
+	sessions  issuers.Table                     // the MCP sessions that are known to exist
 }
 
 // history holds the waiting calls with one API key and model, and how long the recent ones took.

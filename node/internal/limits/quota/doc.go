@@ -15,6 +15,7 @@
 //   - A waiting client's call is delayed only by what the backend has said: a limit that is used up, or a rejection.
 //   - A call that would have to wait beyond Demand.StartBy starts at once, so that the backend decides.
 //   - A sporadic rejection delays no other call, and a pause does not delay a call of less than half the rejected size.
+//   - The rejections of one or two subjects delay no call with another subject, unless the owner reports its limits.
 //   - A stalled owner ends its own pause. The first accepted call that was sent during the rejections ends the stall.
 //
 // # Constants

@@ -14,7 +14,7 @@ func (s *State) DrainTime(d *Demand, ahead float64, r Ramp, now time.Time) time.
 	if d.Outwaited(s.statedWait(d, now), now) {
 		return 0
 	}
-	drain := s.throttle.drainTime(d.size(), ahead, now)
+	drain := s.throttleOf(d, now).drainTime(d.size(), ahead, now)
 	if rate := s.ramp.rate(r); rate > 0 && !d.ClientWaits {
 		drain = max(drain, s.ramp.drainTime(rate, ahead, now))
 	}

@@ -29,6 +29,8 @@ type Demand struct {
 	Amounts
 	// ClientWaits marks a job whose client waits on an open connection.
 	ClientWaits bool
+	// Subject, unless 0, identifies the calls that are like this one; see subjects.go.
+	Subject uint32
 	// StartBy, unless zero, is when that client gives up.
 	StartBy time.Time
 	// Jobs is the number of queued jobs that wait, this one included. It is 0 if the job must be neither spread nor ramped.
@@ -59,7 +61,9 @@ const maxLimits = 16
 // State is what the node has learned about one Owner. The zero State delays no waiting client.
 type State struct {
 	limits   []reportedLimit
+	run      rejectionRun
 	throttle throttle
+	subjects map[uint32]*throttle // by Demand.Subject
 	ramp     ramp
 	stall    stallClock
 	recent   recentStarts // only while there are limits
@@ -91,7 +95,7 @@ func (s *State) Wait(d *Demand, r Ramp, now time.Time) time.Duration {
 
 // statedWait returns the wait that follows from the target's responses.
 func (s *State) statedWait(d *Demand, now time.Time) time.Duration {
-	wait := s.throttle.wait(d.size(), now)
+	wait := s.throttleOf(d, now).wait(d.size(), now)
 	for i := range s.limits {
 		if q := &s.limits[i]; s.enforces(q, d, now) {
 			wait = max(wait, q.wait(d.Amounts[q.unit], now))
@@ -108,7 +112,7 @@ func (s *State) enforces(q *reportedLimit, d *Demand, now time.Time) bool {
 
 // Paused reports whether the pause after a rejection applies to a call.
 func (s *State) Paused(d *Demand, now time.Time) bool {
-	pause := s.throttle.drainTime(d.size(), 0, now)
+	pause := s.throttleOf(d, now).drainTime(d.size(), 0, now)
 	return pause > 0 && !d.Outwaited(s.statedWait(d, now), now)
 }
 
@@ -123,9 +127,10 @@ func (s *State) Take(t *Ticket, r Ramp, now time.Time) {
 	if len(s.limits) > 0 {
 		t.mayOvertake = s.recent.add(now)
 	}
-	s.throttle.take(now)
+	o := s.throttleOf(&t.Demand, now)
+	o.take(now)
 	if t.ClientWaits && t.Waited {
-		s.throttle.limitedAt = now
+		o.limitedAt = now
 	}
 	s.started++
 	s.inFlight++
@@ -182,7 +187,7 @@ func (s *State) CountsTokens() bool {
 }
 
 // Succeeded records a dispatch that the target has served.
-func (s *State) Succeeded(t *Ticket, now time.Time) { s.throttle.succeeded(t, now) }
+func (s *State) Succeeded(t *Ticket, now time.Time) { s.throttleOf(&t.Demand, now).succeeded(t, now) }
 
 // Throttled records a dispatch that the target has rejected because of a rate limit or its load. The rejection of a waiting
 // client's call may pause the owner, and that of a queued job slows its ramp.
@@ -196,7 +201,7 @@ func (s *State) Throttled(t *Ticket, status int, wait ratelimit.Wait, r Ramp, no
 	case !t.ClientWaits:
 		s.ramp.halve(t, r, now)
 	case wait.OK || status < http.StatusInternalServerError: // a bare 529 is the load of all the target's customers
-		s.throttle.rejected(t, wait, now)
+		s.rejected(t, wait, now)
 	}
 }
 
@@ -226,7 +231,7 @@ func (s *State) close(t *Ticket) []*Ticket {
 }
 
 // Resume ends the pause and the gradual restart that rejections have caused.
-func (s *State) Resume() { s.throttle = throttle{} }
+func (s *State) Resume() { s.run, s.throttle, s.subjects = rejectionRun{}, throttle{}, nil }
 
 // ClearSlowdowns is Resume, and also returns the ramp to its start.
 func (s *State) ClearSlowdowns() {
@@ -244,6 +249,9 @@ func (s *State) Expired(usedAt time.Time, idle time.Duration, now time.Time) boo
 	}
 	for _, q := range s.limits {
 		idle = max(idle, q.window)
+	}
+	for _, o := range s.subjects {
+		usedAt = ratemath.Later(usedAt, o.until)
 	}
 	unused := now.Sub(ratemath.Later(usedAt, s.throttle.until))
 	return unused > idle && s.stall.expired(now)

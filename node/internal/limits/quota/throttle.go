@@ -35,9 +35,6 @@ const (
 type throttle struct {
 	limitedAt time.Time // when a call was last rejected or delayed
 
-	run    uint64 // consecutive rejections
-	latest uint64 // the highest Ticket.number among them
-
 	trippedAt    time.Time // zero unless the key is paused or ramps up
 	until        time.Time // the end of the pause
 	stated       bool      // the target has stated the pause
@@ -76,7 +73,7 @@ func (o *throttle) wait(size float64, now time.Time) time.Duration {
 func (o *throttle) take(now time.Time) {
 	switch {
 	case !o.active(now):
-		*o = throttle{limitedAt: o.limitedAt, run: o.run, latest: o.latest}
+		*o = throttle{limitedAt: o.limitedAt}
 	case now.Before(o.until): // a call that was exempt from the pause
 	case !o.resumedAt.After(o.trippedAt):
 		o.resumedAt, o.sentAt, o.accepted, o.whole = now, now, 1, o.stated
@@ -97,16 +94,12 @@ func (o *throttle) succeeded(t *Ticket, now time.Time) {
 }
 
 // rejected counts a rejection, and pauses the key if it is not sporadic.
-func (o *throttle) rejected(t *Ticket, wait ratelimit.Wait, now time.Time) {
-	o.run++
-	if t.number > o.latest+1 || t.number+o.run < o.latest {
-		o.run = 1
-	}
+func (o *throttle) rejected(t *Ticket, wait ratelimit.Wait, sporadic bool, now time.Time) {
 	if !o.active(now) {
-		*o = throttle{run: o.run, latest: o.latest}
+		*o = throttle{}
 	}
 	active := !o.trippedAt.IsZero()
-	o.limitedAt, o.latest = now, max(o.latest, t.number)
+	o.limitedAt = now
 	if active && !t.at.Before(o.resumedAt) && !t.at.After(o.sentAt) {
 		o.accepted--
 		o.passed--
@@ -114,7 +107,7 @@ func (o *throttle) rejected(t *Ticket, wait ratelimit.Wait, now time.Time) {
 	if active && !t.at.After(o.trippedAt) { // the call was on its way when the key paused
 		return
 	}
-	if o.run < tripRun && (!o.resumedAt.After(o.trippedAt) || o.accepted >= probationCalls) {
+	if sporadic && (!o.resumedAt.After(o.trippedAt) || o.accepted >= probationCalls) {
 		return
 	}
 	o.trip(t, wait, now)

@@ -32,11 +32,10 @@ func (r *Route) match(q *job.Request) modelapi.Match {
 	if r.PlainHTTP {
 		return modelapi.NoMatch
 	}
-	traits := r.traitsWith(r.Backends)
-	if traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK) {
+	if r.traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK) {
 		return modelapi.ModelPath
 	}
-	m := modelapi.MatchURL(q.Method, q.URL, traits.versioned)
+	m := modelapi.MatchURL(q.Method, q.URL, r.traits.versioned)
 	if m != modelapi.UnknownPath {
 		return m
 	}
@@ -55,6 +54,9 @@ type apiTraits struct {
 	onlyModels bool
 	versioned  bool // the URL of a backend has the API's version
 }
+
+// AssumeModels records that the route's target has a limit on tokens. It must be called before the route is in use.
+func (r *Route) AssumeModels() { r.traits.onlyModels = true }
 
 // traitsWith returns the traits of the route, given the backends of its pool.
 func (r *Route) traitsWith(backends []Backend) apiTraits {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
@@ -45,7 +46,10 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 		resource = strings.TrimSpace(resource + " " + model)
 	}
 	c := &job.Call{Resource: storable(resource), Class: smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
-	c.Plain, c.RouteQueue = plain, r.ownQueues
+	c.Plain, c.ExactPath, c.RouteQueue = plain, r.PlainHTTP, r.ownQueues
+	if plain && q.Relayed {
+		c.Subject = subjectOf(q, content)
+	}
 	if !r.HasKeys { // else all clients use the backends' accounts
 		c.Resource += account(q)
 	}
@@ -106,7 +110,8 @@ func ModelOf(c *job.Call) string {
 }
 
 // account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: a project,
-// organization or workspace, and any other credential in the headers or the query of a request without an API key.
+// organization or workspace, and any other credential in the headers or the query of a request without an API key. A session
+// selects no account.
 func account(q *job.Request) string {
 	if UsesBackendKeys(q) {
 		return ""
@@ -115,7 +120,7 @@ func account(q *job.Request) string {
 	keyHeaders := catalog.APIKeyHeaders()
 	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(keyHeaders[:], h.Name) })
 	for _, h := range q.Headers {
-		conversation := q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
+		conversation := h.Name == mcpwire.SessionHeader || q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
 		credential := keyless && !conversation && !isNonce(h.Name) && job.Secret(h.Name)
 		if credential || SelectsAccount(h.Name) {
 			parts = append(parts, h.Value)
@@ -123,7 +128,7 @@ func account(q *job.Request) string {
 	}
 	if _, query, ok := strings.Cut(q.URL, "?"); ok && keyless {
 		for parameter := range strings.SplitSeq(query, "&") {
-			if name, _, _ := strings.Cut(parameter, "="); job.Secret(name) {
+			if name, _, _ := strings.Cut(parameter, "="); job.Secret(name) && !mcpwire.IsSessionParameter(name) {
 				parts = append(parts, parameter)
 			}
 		}

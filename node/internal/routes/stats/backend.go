@@ -13,6 +13,7 @@ type Health string
 // The values of Health.
 const (
 	Healthy    Health = "healthy"
+	Unknown    Health = "unknown" // it takes calls, but has not responded yet
 	Overloaded Health = "overloaded"
 	Down       Health = "down"
 	Hung       Health = "hung"

@@ -1,0 +1,74 @@
+package pool
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+)
+
+// This file has the rules for plain calls, and connects the members to refusals.Subjects.
+
+// refusalOfPlain is refusalIn for a plain call. Only a member that lacks the call's session or refuses its own API key passes it on.
+func (l *lease) refusalOfPlain(out *dispatch.Outcome) modelapi.Refusal {
+	// MCP prescribes 404 for an unknown session. Many servers send 400, which may also mean that the message is invalid.
+	l.lacksState = out.Status == http.StatusNotFound
+	switch {
+	case l.want.Call.NamesState() && (l.lacksState || out.Status == http.StatusBadRequest):
+		return modelapi.UnknownID
+	case l.backend.APIKey == "":
+		return modelapi.NoRefusal
+	}
+	return l.refusalOfAccount(modelapi.RefusalOf(out.Status, out.Header, out.Body), out)
+}
+
+// blamesSubject records an outcome, and reports whether it is a failure that says nothing about the member's other calls. The caller
+// holds Registry.mu.
+func (l *lease) blamesSubject(f *feedback, now time.Time) bool {
+	m, call := l.member, l.want.Call
+	var subject uint32
+	if call != nil {
+		subject = call.Subject
+	}
+	switch {
+	case f.verdict == success:
+		m.subjects.Served(subject, now)
+		return false
+	case subject == 0:
+		return false
+	case m.hangs(f, now):
+		m.subjects.Failed(subject, hangCooldown, now)
+	case f.verdict == inconclusive, f.broken, m.health.down():
+		return false
+	case f.verdict == pressure: // the member's quota pauses the subject
+		m.subjects.Rejected(subject, now)
+		return !m.subjects.Widespread()
+	default:
+		m.subjects.Failed(subject, f.retryAfter, now)
+	}
+	if f.verdict == outage && m.subjects.Widespread() {
+		return false
+	}
+	doesBetter := func(other *member) bool { return other.up(now) && m.subjects.WorseThan(&other.subjects) }
+	return call.NamesState() || !slices.ContainsFunc(l.pool.members, doesBetter)
+}
+
+// withoutFailed removes the members at which a call like this one has just failed, if another one is up.
+func withoutFailed(members []*member, call *placement.Call, now time.Time) []*member {
+	others := filter(members, func(m *member) bool { return !m.subjects.Avoided(call.Subject, now) })
+	if allDown(others, now) {
+		return members
+	}
+	return others
+}
+
+// waitsForSubject reports whether a call waits for a reason that does not apply to the calls behind it.
+func (p *pool) waitsForSubject(call *placement.Call, now time.Time) bool {
+	return call.Subject != 0 && slices.ContainsFunc(p.members, func(m *member) bool {
+		q := m.quotas.find(call, now)
+		return m.subjects.Avoided(call.Subject, now) || q != nil && q.SubjectWait(&call.Demand, now) > 0
+	})
+}
