@@ -199,7 +199,7 @@ func TestViaMovesACallThatABackendRejectsInsideA200(t *testing.T) {
 
 func TestViaAvoidsABackendThatHangsAfterItsHeaders(t *testing.T) {
 	for name, c := range map[string]struct{ request, sent string }{
-		"headers": {"question", ""}, "opening events": {`{"model":"m"}`, openingEvent},
+		"headers": {`{"model":"m"}`, ""}, "opening events": {`{"model":"m"}`, openingEvent},
 	} {
 		play(t, func(t *testing.T, s *stage) {
 			defer serveHTTP(t, s.Fleet, "a.test", modelStream{parts: []string{c.sent}, pause: time.Hour}.ServeHTTP)()

@@ -47,7 +47,10 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 		p.Key = placement.WaitKey(p.Key, c.Issuer)
 	}
 	if c.Class == job.SlotlessClass { // it must not wait for its user's slots, nor behind a call that waits for a slot
-		p.Route, p.Key = "", placement.WaitKey(p.Key, "slotless")
+		p.Route = ""
+		if p.Pooled != nil {
+			p.Key = placement.WaitKey(p.Key, "slotless")
+		}
 	}
 	return p, prompt
 }

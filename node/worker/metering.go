@@ -28,7 +28,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		stream     *streamMeter
 		queueNeeds bool
 	}
-	member, inference, cache := c.Observe, c.Inference, run.cacheObserver()
+	member, inference, cache := c.Observe, c.Inference || run.usesTokens(), run.cacheObserver()
 	ctx, watch := run.watchForStall(ctx)
 	c.Observe = func(resp *http.Response) {
 		if member != nil {
@@ -66,6 +66,9 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 	if measured {
 		sig.Tenant = t.Entry.Lane.Tenant.Name().Owner
 		describeWork(sig, out, run.usage, seen.stream)
+		if call := run.Job.Request.Call; call != nil && call.Streamed { // the client has set its duration
+			sig.Served, sig.TimedOut = pace.Served{}, false
+		}
 	}
 }
 
@@ -80,8 +83,7 @@ func (r *jobRun) readUsage(body *llm.Reader) {
 	u, ok := body.Usage()
 	r.usage = pace.Usage{Input: u.Input, Output: u.Output, CacheRead: body.CacheRead(), Reported: ok, Partial: !body.Ended()}
 	if r.usesTokens() {
-		runsModel := r.call.Inference && llm.HoldsResult(r.outcome.Status)
-		r.request = calls.Measure(r.Job.Request.Call, body, r.outcome.StartedAt, runsModel)
+		r.request = calls.Measure(r.Job.Request.Call, body, r.outcome.StartedAt, llm.HoldsResult(r.outcome.Status))
 	}
 }
 
@@ -90,7 +92,7 @@ func (r *jobRun) readUsage(body *llm.Reader) {
 func (w *Worker) recordRequest(run *jobRun) {
 	out := &run.outcome
 	abandoned := out.Status == 0 && out.MaybeExecuted && (out.Canceled() || out.Class == job.Timeout)
-	if abandoned && !run.stalled && run.call.Inference && run.usesTokens() {
+	if abandoned && !run.stalled && run.usesTokens() {
 		run.request = calls.Abandoned(run.Job.Request.Call)
 	}
 	run.request.ErrorInBody = out.ErrorInBody

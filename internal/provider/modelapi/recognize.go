@@ -1,7 +1,9 @@
 package modelapi
 
 import (
+	"bytes"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
@@ -111,6 +113,9 @@ func runsLoadedModel(path string) bool {
 	return false
 }
 
+// barePrompts lists the members that hold the prompt at such a path. Their values may be numbers, which memberScanner skips.
+var barePrompts = bytes.Fields([]byte(`"prompt" "input" "inputs" "input_ids" "input_prefix" "content" "text" "texts" "documents"`))
+
 // MatchBody reports whether the decoded body of a request with an UnknownPath or a CommonPath makes it a model call. That takes a
 // conversation, a provider's ID, or two of these: a model API's path, a model and a prompt.
 func MatchBody(m Match, url string, body []byte) bool {
@@ -119,7 +124,7 @@ func MatchBody(m Match, url string, body []byte) bool {
 		return m == CommonPath && start < end
 	}
 	path, _, _ := strings.Cut(url, "?")
-	if runsLoadedModel(path) {
+	if runsLoadedModel(path) && slices.ContainsFunc(barePrompts, func(name []byte) bool { return bytes.Contains(body, name) }) {
 		return true
 	}
 	start, end := pathModel(url)

@@ -146,7 +146,10 @@ func (c *Call) Evidence() refusals.Call {
 }
 
 // MayCross returns the Call.MayCross of a request.
-func MayCross(r *job.Request) bool { return r.Route == r.PoolID && (r.Call == nil || !r.Call.Crossed) }
+func MayCross(r *job.Request) bool {
+	mustStay := r.Call != nil && (r.Call.Crossed || r.Call.Streamed)
+	return r.Route == r.PoolID && !mustStay
+}
 
 // WaitKey returns the pace.Price.Key of a call that is bound to a backend, so that it does not delay the calls that can go elsewhere.
 func WaitKey(limitKey job.Tenant, backend string) job.Tenant {

@@ -141,7 +141,8 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	if f.responded {
 		m.respondedAt, m.answered = now, true
 	}
-	if m.hangs(&f, now) && !f.ofSubject {
+	// No missed heartbeat reveals a static member that hangs, and the retries of its conversations would return to it.
+	if m.static && f.abandoned && now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started) {
 		m.health.hang(now)
 		return false
 	}
@@ -172,12 +173,6 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 		}
 	}
 	return evict
-}
-
-// hangs reports whether an attempt suggests that the member hangs. No missed heartbeat reveals that of a static member, and the
-// retries of its conversations would return to it.
-func (m *member) hangs(f *feedback, now time.Time) bool {
-	return m.static && f.abandoned && now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started)
 }
 
 func (m *member) adjustLimit(f feedback, now time.Time) {

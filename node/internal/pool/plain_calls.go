@@ -37,20 +37,18 @@ func (l *lease) blamesSubject(f *feedback, now time.Time) bool {
 	case f.verdict == success:
 		m.subjects.Served(subject, now)
 		return false
-	case subject == 0:
-		return false
-	case m.hangs(f, now):
-		m.subjects.Failed(subject, hangCooldown, now)
-	case f.verdict == inconclusive, f.broken, m.health.down():
+	case subject == 0, f.verdict == inconclusive, f.broken, m.health.down():
 		return false
 	case f.verdict == pressure: // the member's quota pauses the subject
 		m.subjects.Rejected(subject, now)
 		return !m.subjects.Widespread()
+	case f.verdict == outage:
+		m.subjects.Failed(subject, max(f.retryAfter, connectInterval), now)
+		if m.subjects.Widespread() {
+			return false
+		}
 	default:
 		m.subjects.Failed(subject, f.retryAfter, now)
-	}
-	if f.verdict == outage && m.subjects.Widespread() {
-		return false
 	}
 	doesBetter := func(other *member) bool { return other.up(now) && m.subjects.WorseThan(&other.subjects) }
 	return call.NamesState() || !slices.ContainsFunc(l.pool.members, doesBetter)

@@ -25,6 +25,7 @@ func (w *waiter) Committed(state sink.State, head *sink.Head) {
 	if !w.streamed || w.began.IsZero() {
 		return
 	}
+	w.confirmSession(head.Status, head.Header)
 	w.service.cfg.Queue.Observe(w.owner(), quota.Event{Kind: quota.Streaming, SentAt: w.began})
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
@@ -69,6 +70,7 @@ func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) {
 		}
 	case responded && !w.streamed: // a stream was recorded when it started
 		e.Kind = quota.Accepted
+		w.confirmSession(a.Status, a.Header)
 	}
 	w.service.cfg.Queue.Observe(w.owner(), e)
 	w.stats.AttemptEnded(w.id, a)

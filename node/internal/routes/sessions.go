@@ -6,7 +6,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -43,17 +42,17 @@ func (l *waitlist) hasSession(k issuers.Key) bool {
 	return l.sessions.Issuer(k) == confirmed
 }
 
-// confirmSession records the session that a response shows to exist. resp may be nil. Servers repeat the session's ID in later
+// confirmSession records the session that a response shows to exist. Servers repeat the session's ID in later
 // responses, so a node learns it again after a restart.
-func (w *waiter) confirmSession(resp *relay.Response) {
-	if resp == nil || resp.Status >= http.StatusMultipleChoices || !w.call.IsPlain() {
+func (w *waiter) confirmSession(status int, h http.Header) {
+	if status >= http.StatusMultipleChoices || !w.call.IsPlain() {
 		return
 	}
 	var k issuers.Key
-	switch id := resp.Header.Get(mcpwire.SessionHeader); {
+	switch id := h.Get(mcpwire.SessionHeader); {
 	case id != "":
 		k = issuers.OfSession(id)
-	case w.call.SSESession != 0 && resp.Status == http.StatusAccepted: // the result follows on the session's stream
+	case w.call.SSESession != 0 && status == http.StatusAccepted: // the result follows on the session's stream
 		k = issuers.Key(w.call.SSESession)
 	default:
 		return

@@ -1,0 +1,88 @@
+package routing
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// requestFrom parses "METHOD PATH BODY".
+func requestFrom(line string) *job.Request {
+	method, rest, _ := strings.Cut(line, " ")
+	url, body, _ := strings.Cut(rest, " ")
+	return &job.Request{
+		Method: method, URL: url, Body: []byte(body), Relayed: true, Headers: []job.Header{{Name: "Content-Type", Value: "application/json"}},
+	}
+}
+
+func TestIsPlainGoesByTheFormOfACall(t *testing.T) {
+	pool, service := New("r", Config{URLs: "http://a.test"}, 0), New("r", Config{URLs: "http://a.test", PlainHTTP: true}, 0)
+	for want, lines := range map[bool][]string{
+		true: {
+			`POST /messages {"text":"hi"}`, `POST /v1/messages {"to":"ada"}`, `POST /v1/orders {"model":"T"}`, `POST /models {"model":"T"}`,
+			`GET /files/3`, `GET /api/v1/files/3`, `GET /files/file-1.txt`, `GET /models/3`, `POST /api/tags {}`, `POST /deployments/7/statuses {}`,
+			`POST /reports/generate {"year":1}`, `GET /openai/skills`, `POST /r.git/git-receive-pack PACK`,
+			`POST /messages/?session_id=1 {"jsonrpc":"2.0","id":1,"result":{"model":"m","role":"assistant"}}`,
+		},
+		false: {
+			`POST /chat/completions`, `POST /messages {"model":"m"}`, `POST /v1/messages/batches {}`, `POST /v1/files`, `GET /v1/models`,
+			`GET /api/tags`, `GET /responses/resp_1`, `GET /v1beta/files/abc`, `POST /upload/v1beta/files`, `GET /realtime?model=m`,
+			`GET /openai/files?api-version=1`, `POST /api/show {"model":"m"}`, `POST /completion {"prompt":[1]}`, `POST /tokenize {"model":"m"}`,
+			`POST /score {"model":"m","text_1":"a"}`, `POST /invocations {"messages":[{"role":"user"}]}`, `POST /batches {"input_file_id":"file-1"}`,
+		},
+	} {
+		for _, line := range lines {
+			q := requestFrom(line)
+			if got := pool.IsPlain(q, q.Body); got != want {
+				t.Errorf("IsPlain(%s) = %v", line, got)
+			}
+			if service.MayAddressModel(q) {
+				t.Errorf("%s may address a model with api: http", line)
+			}
+		}
+	}
+}
+
+func TestRouteForModelsHasNoPlainCall(t *testing.T) {
+	for name, c := range map[string]Config{
+		"provider":  {URL: "https://api.mistral.ai"},
+		"models":    {Backends: []Backend{{URL: "http://a.test", Models: map[string]string{"m": ""}}}},
+		"isolation": {URL: "http://a.test", IsolateUsers: new(true)},
+		"tokens":    {URL: "http://a.test", Users: map[string]UserConfig{"*": {TPM: new(1.0)}}},
+	} {
+		if New("r", c, 0).IsPlain(requestFrom("POST /anything"), nil) {
+			t.Errorf("%s: the call is plain", name)
+		}
+	}
+}
+
+func TestSubjectIsThePathAndTheDestination(t *testing.T) {
+	for _, tt := range []struct {
+		a, b  string
+		alike bool
+	}{
+		{`GET /search?q=1`, `GET /search?q=2`, true},
+		{`GET /pages/1`, `GET /pages/2`, false},
+		{`POST /post {"channel":"a","text":"1"}`, `POST /post text=2&channel=a`, true},
+		{`POST /post {"channel":"a"}`, `POST /post {"channel":"b"}`, false},
+		{`POST /mcp {"params":{"name":"a"}}`, `POST /mcp {"params":{"name":"b"}}`, false},
+	} {
+		a, b := requestFrom(tt.a), requestFrom(tt.b)
+		if got := subjectOf(a, a.Body) == subjectOf(b, b.Body); got != tt.alike {
+			t.Errorf("%s and %s: alike is %v", tt.a, tt.b, got)
+		}
+	}
+}
+
+func TestSessionIsACredentialButNoAccount(t *testing.T) {
+	inHeader := func(id string) *job.Request {
+		return &job.Request{Headers: []job.Header{{Name: "Mcp-Session-Id", Value: id}}}
+	}
+	inQuery := func(id string) *job.Request { return &job.Request{URL: "/messages?sessionId=" + id} }
+	for _, with := range []func(string) *job.Request{inHeader, inQuery} {
+		if q := with("a"); account(q) != "" || SameCaller(q, with("b")) {
+			t.Errorf("%+v has the account %q, or passes for another session", q, account(q))
+		}
+	}
+}
