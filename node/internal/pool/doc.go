@@ -14,6 +14,8 @@
 // (prompt_cache.go), and exchange.go learns from its response. If that member turns the call away, worker/backend_failover.go asks
 // for another.
 //
+// A plain call has no model, and its only object is an MCP session. plain_calls.go keeps one failing page from making a member unhealthy.
+//
 // A route may also list other regions, which become members too (regions.go).
 //
 // In a cluster, each node has a copy of the membership and owns an equal share of each member's capacity, which it lends while it is
