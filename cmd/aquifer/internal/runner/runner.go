@@ -59,6 +59,10 @@ type ConfigError struct{ error }
 // Run runs the command and returns its exit code. After an error, the command has not run.
 func Run(o Options) (code int, err error) {
 	env := newEnvironment(o.Environ)
+	if !o.Intercept && rejectsBaseURL(o.Command, env) {
+		o.Intercept = true
+		o.printf(geminiNotice)
+	}
 	p, err := newPlan(o, env)
 	if err != nil {
 		return 0, ConfigError{err}
