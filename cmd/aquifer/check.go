@@ -18,10 +18,7 @@ func (c checkCommand) Run(p *process) error {
 	if c.File != "" && c.Config != "" {
 		return fail(exitUsage, "give either FILE or --config")
 	}
-	file := cmp.Or(c.File, c.Config)
-	if found := unloadedFiles(); file == "" && p.env("CONFIG_PATH") == "" && found != nil {
-		file = nonEmpty(found[0].Name)
-	}
+	file := nonEmpty(p.findConfig(cmp.Or(c.File, c.Config)))
 	cfg, warnings, err := p.settings(settingFlags{Config: file})
 	if err != nil {
 		return err
@@ -34,6 +31,15 @@ func (c checkCommand) Run(p *process) error {
 	}
 	_, err = fmt.Fprintln(p.stdout, verdict)
 	return err
+}
+
+// findConfig returns the YAML file that a flag names, or else CONFIG_PATH, or else the one in the working directory, or "".
+func (p *process) findConfig(flag nonEmpty) string {
+	file := cmp.Or(string(flag), p.env("CONFIG_PATH"))
+	if found := unloadedFiles(); file == "" && found != nil {
+		return found[0].Name
+	}
+	return file
 }
 
 func (*checkCommand) examples() string {

@@ -15,6 +15,7 @@ type commands struct {
 	Version versionFlag `help:"Print the version and exit."`
 
 	Serve serveCommand   `cmd:"" default:"1" help:"Run a node. This is the default command."`
+	Proxy proxyCommand   `cmd:"" help:"Balance HTTP servers at localhost:8088, with no configuration."`
 	Wrap  runCommand     `cmd:"" name:"run" help:"Run a program whose calls to OpenAI, Anthropic and Gemini wait for their quota."`
 	Runs  runsCommand    `cmd:"" help:"List and delete the responses that run --resume keeps."`
 	Batch batchCommand   `cmd:"" help:"Send a file of prompts to a model, and write a file of results."`
@@ -23,6 +24,7 @@ type commands struct {
 	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`
 	State statusCommand  `cmd:"" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
 	Usage usageCommand   `cmd:"" help:"Show the calls and tokens of each user, by day, route and model."`
+	Token tokenCommand   `cmd:"" help:"Add, list and remove the tokens in a node's token files."`
 	Hosts targetsCommand `cmd:"" name:"targets" help:"List, pause and limit targets."`
 	WS    wsCommand      `cmd:"" name:"ws" help:"Talk to a WebSocket backend through a node."`
 	MCP   mcpCommand     `cmd:"" name:"mcp" help:"Serve an MCP client on standard input and output with the queue of a running node."`

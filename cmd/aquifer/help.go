@@ -12,6 +12,7 @@ const description = `Accepts HTTP jobs, stores them on disk, and sends them to e
 	`A route does the same for an existing SDK: its calls wait for the quota instead of failing with 429.`
 
 const firstSteps = `Start here:
+  aquifer proxy localhost:3000          protect and balance any HTTP servers, at localhost:8088
   aquifer run -- python eval.py         pace a program's calls to OpenAI, Anthropic and Gemini
   aquifer batch in.jsonl -o out.jsonl   send a file of prompts, and get a file of results
   aquifer demo                          see it work; needs nothing else

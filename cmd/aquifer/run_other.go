@@ -13,9 +13,10 @@ type (
 	runCommand     = unixCommand
 	batchCommand   = unixCommand
 	runsCommand    = unixCommand
+	tokenCommand   = unixCommand
 	runNodeCommand = unixCommand
 )
 
 func (unixCommand) Run() error {
-	return fail(exitUsage, "run, runs and batch need Linux or macOS; use WSL, or aquifer serve with a route")
+	return fail(exitUsage, "run, runs, batch and token need Linux or macOS; use WSL, or aquifer serve with a route")
 }

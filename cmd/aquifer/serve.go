@@ -29,12 +29,7 @@ func (c serveCommand) Run(p *process) error {
 	for _, w := range warnings {
 		logger.Warn("configuration warning", "name", w.Name, "why", w.Text)
 	}
-	if p.env("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-	if p.env("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < minProcs {
-		runtime.GOMAXPROCS(minProcs)
-	}
+	p.tuneRuntime()
 	if cfg.BatchScheduling {
 		if err := scheduleAsBatch(); err != nil {
 			logger.Info("batch scheduling is not available", "error", err)
@@ -44,11 +39,7 @@ func (c serveCommand) Run(p *process) error {
 	if err != nil {
 		return err
 	}
-	// The soft limit makes the runtime collect garbage before that garbage counts against the node's memory limit. It leaves
-	// room for what the runtime does not count: the program's code and, with cgo, the store's cache.
-	if limit := n.MemoryLimit(); limit > 0 && p.env("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit - min(limit/3, 160<<20))
-	}
+	p.limitHeap(n.MemoryLimit())
 	ctx, stop := untilSignal(context.Background(), signalHandlers{
 		hangup: func() { reload(n, logger) },
 		first: func(sig os.Signal) {
@@ -61,6 +52,24 @@ func (c serveCommand) Run(p *process) error {
 	})
 	defer stop()
 	return n.Run(ctx)
+}
+
+// tuneRuntime sets the runtime's defaults for a process that runs a node.
+func (p *process) tuneRuntime() {
+	if p.env("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	if p.env("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < minProcs {
+		runtime.GOMAXPROCS(minProcs)
+	}
+}
+
+// limitHeap makes the runtime collect garbage before that garbage counts against the node's memory limit. It leaves room for what
+// the runtime does not count: the program's code and, with cgo, the store's cache.
+func (p *process) limitHeap(limit int64) {
+	if limit > 0 && p.env("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit - min(limit/3, 160<<20))
+	}
 }
 
 // reload makes the node read its YAML file, its certificate and its token files again.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -125,7 +126,7 @@ func (f File) readKeyFile(name string) (string, error) {
 
 // trimKey removes what editors and environment files leave around an API key.
 func trimKey(data []byte) string {
-	text, _ := unquote(strings.TrimSpace(decodeText(data)))
+	text, _ := unquote(strings.TrimSpace(tokenfile.DecodeText(data)))
 	return strings.TrimSpace(text)
 }
 

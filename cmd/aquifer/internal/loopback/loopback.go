@@ -1,4 +1,4 @@
-// Package loopback runs temporary servers and nodes in this process, on free loopback ports. The demo and the pilot use it.
+// Package loopback runs temporary servers and nodes in this process, on free loopback ports. The demo, the pilot and the proxy use it.
 package loopback
 
 import (
@@ -14,14 +14,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
-const freePort = "127.0.0.1:0"
+// FreePort is the address of any free loopback port.
+const FreePort = "127.0.0.1:0"
 
 // Serve serves h until the server is closed, and stores the address in the server's Addr. It listens with deps.Listen, if that is set.
 func Serve(ctx context.Context, deps node.Deps, h http.Handler) (*http.Server, error) {
 	if deps.Listen == nil {
 		deps.Listen = new(net.ListenConfig).Listen
 	}
-	l, err := deps.Listen(ctx, "tcp", freePort)
+	l, err := deps.Listen(ctx, "tcp", FreePort)
 	if err != nil {
 		return nil, err
 	}
@@ -44,6 +45,7 @@ type NodeOptions struct {
 
 // A Node is a running node.
 type Node struct {
+	*node.Node
 	URL  string
 	Done <-chan struct{} // closed when the node has stopped
 
@@ -57,7 +59,7 @@ func StartNode(ctx context.Context, o NodeOptions) (*Node, error) {
 	if err := os.WriteFile(file, []byte(o.YAML), 0o600); err != nil {
 		return nil, err
 	}
-	environ := []string{"AQUIFER_LISTEN=" + freePort, "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "CONFIG_PATH=" + file, "DB_PATH=" + filepath.Join(o.Dir, "store")}
+	environ := []string{"AQUIFER_LISTEN=" + FreePort, "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "CONFIG_PATH=" + file, "DB_PATH=" + filepath.Join(o.Dir, "store")}
 	cfg, _, err := node.FromEnv(append(environ, o.Environ...), o.ID)
 	if err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func StartNode(ctx context.Context, o NodeOptions) (*Node, error) {
 	}
 	running, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	n := &Node{Done: done, cancel: cancel}
+	n := &Node{Node: inner, Done: done, cancel: cancel}
 	go func() {
 		defer close(done)
 		n.err = inner.Run(running)

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net/url"
@@ -40,6 +41,23 @@ func firstBackend(entry document) string {
 		return err == nil && strings.Trim(u.Path, "/") == ""
 	})
 	return urls[max(i, 0)]
+}
+
+// ModelRoutes returns the target's URL for each route of a YAML file, except those with api: http. A pool's URL is "". Unlike a
+// node, it needs no API key to read the file.
+func ModelRoutes(path string) (map[string]string, error) {
+	config, err := readDocument(path)
+	if err != nil {
+		return nil, err
+	}
+	routes, targets := config.section("routes"), make(map[string]string)
+	for name := range routes {
+		if entry := routes.section(name); entry["api"] != "http" {
+			target, _ := entry["url"].(string)
+			targets[name] = cmp.Or(target, firstBackend(entry))
+		}
+	}
+	return targets, nil
 }
 
 // listedBackends returns the value of urls or backends, or nil.

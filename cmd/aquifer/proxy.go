@@ -1,0 +1,153 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+const (
+	proxyRoute   = "proxy"
+	proxyAPIPort = "8080" // where the client commands look for a node
+	probeTimeout = 3 * time.Second
+)
+
+// proxyCommand balances servers through a temporary node, whose only route owns a port.
+type proxyCommand struct {
+	Listen        listenFlag  `default:"localhost:8088" placeholder:"ADDRESS" help:"Address or port for clients (default: ${default})."`
+	MaxConcurrent nonEmpty    `placeholder:"N" help:"Limit each server to this many requests in flight. By default, the node finds its capacity."`
+	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
+	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
+}
+
+func (c *proxyCommand) Run(p *process) error {
+	return p.inTempDir("aquifer-proxy-", func(ctx context.Context, dir string) error {
+		n, err := c.start(ctx, p, dir, proxyAPIPort)
+		if err != nil {
+			return err
+		}
+		p.tuneRuntime()
+		p.limitHeap(n.MemoryLimit())
+		<-n.Done
+		return n.Stop()
+	})
+}
+
+// start starts the node and prints its addresses. The node's API takes apiPort if that is available.
+func (c *proxyCommand) start(ctx context.Context, p *process, dir, apiPort string) (*loopback.Node, error) {
+	for _, server := range c.Servers {
+		if c.Listen.receives(ctx, server) {
+			return nil, fail(exitUsage, "%s is the proxy's own address; choose another port with --listen", server.url.Redacted())
+		}
+	}
+	config, err := c.yaml()
+	if err != nil {
+		return nil, err
+	}
+	n, err := loopback.StartNode(ctx, loopback.NodeOptions{
+		ID: "proxy", Dir: dir, YAML: string(config), Environ: []string{"AQUIFER_LISTEN=" + c.apiAddress(ctx, apiPort)},
+		Deps: node.Deps{
+			Logger: newLogger(p.stderr, "text", slog.LevelWarn), Registry: processMetrics(), Descriptors: openFileLimit(), Listen: c.listen,
+		},
+	})
+	if err != nil {
+		return nil, explainProxyError(err)
+	}
+	c.announce(ctx, p, n)
+	return n, nil
+}
+
+func (c *proxyCommand) yaml() ([]byte, error) {
+	route := struct {
+		URLs          []string   `yaml:"urls"`
+		Listen        listenFlag `yaml:"listen"`
+		MaxConcurrent nonEmpty   `yaml:"max_concurrent,omitempty"`
+		RPS           nonEmpty   `yaml:"rps,omitempty"`
+	}{Listen: c.Listen, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
+	for _, server := range c.Servers {
+		route.URLs = append(route.URLs, server.url.String())
+	}
+	return yaml.Marshal(map[string]any{"routes": map[string]any{proxyRoute: route}})
+}
+
+// explainProxyError names the arguments in place of the YAML file, which the user has not written.
+func explainProxyError(err error) error {
+	if exit, ok := errors.AsType[*exitError](err); ok {
+		return exit
+	}
+	invalid, ok := errors.AsType[*node.ConfigError](err)
+	if !ok {
+		return err
+	}
+	arguments := map[string]string{"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps"}
+	var lines []string
+	for _, problem := range invalid.Problems {
+		key, _, _ := strings.Cut(strings.TrimPrefix(problem.Name, "routes."+proxyRoute+"."), " ")
+		problem.Name = cmp.Or(arguments[key], problem.Name)
+		lines = append(lines, problem.String())
+	}
+	return fail(exitUsage, "%s", strings.Join(lines, "\n"))
+}
+
+// announce prints the proxy's address, the servers that answer, and the console's address.
+func (c *proxyCommand) announce(ctx context.Context, p *process, n *loopback.Node) {
+	results := make([]string, len(c.Servers))
+	var probes sync.WaitGroup
+	for i, server := range c.Servers {
+		probes.Go(func() { results[i] = probe(ctx, server) })
+	}
+	probes.Wait()
+
+	bound, _ := n.RouteAddr(proxyRoute).(*net.TCPAddr)
+	fmt.Fprintf(p.stdout, "Proxying %s to:\n", c.Listen.url(bound.Port))
+	for i, server := range c.Servers {
+		fmt.Fprintf(p.stdout, "  %s  %s\n", server.url, results[i])
+	}
+	fmt.Fprintf(p.stdout, "Console: %s/console/\n", n.URL)
+	if !bound.IP.IsLoopback() {
+		fmt.Fprintln(p.stderr, "Other machines can use the proxy, and need no token.")
+	}
+}
+
+// probe describes whether a server responds to HTTP. Any status counts, because many APIs have no page at their root.
+func probe(ctx context.Context, server serverURL) string {
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no response within %v", probeTimeout))
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimPrefix(server.url.String(), "dns+"), http.NoBody)
+	if err != nil {
+		return err.Error()
+	}
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return "did not answer: " + printable(err.Error())
+	}
+	defer response.Body.Close()
+	return "answered"
+}
+
+func (*proxyCommand) examples() string {
+	return `Examples:
+  aquifer proxy localhost:3000                             serve it at http://localhost:8088
+  aquifer proxy http://gpu-1:8000 http://gpu-2:8000        balance two model servers
+  aquifer proxy --max-concurrent 4 localhost:3000          further requests wait, fairly between clients
+  aquifer proxy --listen :9000 localhost:3000              reachable from other machines
+
+Clients change only the host and port, so leave a path such as /v1 or /mcp out of a server's URL.
+The node is temporary and ignores the settings in the environment. Its API and console are on port 8080,
+or on a free port. For tokens, TLS or a cluster, use aquifer serve and a route with listen.
+
+Try next: aquifer status
+`
+}

@@ -1,0 +1,36 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+)
+
+func TestConcurrentEditsOfATokenFileAllReachItsOtherLinks(t *testing.T) {
+	path, link := filepath.Join(t.TempDir(), "tokens"), filepath.Join(t.TempDir(), "link")
+	if err := os.WriteFile(path, []byte("\xff\xfea\x00"), 0o600); err != nil { // UTF-16, without a line ending
+		t.Fatal(err)
+	}
+	if err := os.Link(path, link); err != nil {
+		t.Fatal(err)
+	}
+	var edits sync.WaitGroup
+	for i := range 20 {
+		edits.Go(func() {
+			if err := editTokenFile(path, func(f tokenfile.File) tokenfile.File { return append(f, fmt.Sprint(i)) }); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	edits.Wait()
+	data, _ := os.ReadFile(link)
+	if entries := tokenfile.Parse(data).Entries(); len(entries) != 21 || entries[0].Text != "a" {
+		t.Errorf("the file has %q", data)
+	}
+}
