@@ -1,6 +1,6 @@
 // Command tools runs real tools against simulated providers, directly and under aquifer run, and prints a Markdown table.
 // It exits with status 1 if aquifer run breaks a tool, makes it pay for more calls or sends an API key to another host, or if
-// --intercept misses one.
+// --intercept misses one. It then runs coding agents through a team's route.
 // Run it with .ci/e2e-tools, which installs the tools and isolates them from the network.
 package main
 
@@ -49,7 +49,7 @@ func (s *suite) run(ctx context.Context, out io.Writer) error {
 	if s.parallel < 1 {
 		return fmt.Errorf("-parallel must be at least 1, got %d", s.parallel)
 	}
-	tools, err := selectTools(s.pattern)
+	tools, agents, err := selectTools(s.pattern)
 	if err != nil {
 		return err
 	}
@@ -72,22 +72,28 @@ func (s *suite) run(ctx context.Context, out io.Writer) error {
 	for _, c := range comparisons {
 		fmt.Fprintln(out, c.row())
 	}
-	if slices.ContainsFunc(comparisons, func(c comparison) bool { return len(c.faults()) > 0 }) {
+	if err := catchAllHosts(ctx, &s.providers); err != nil {
+		return err
+	}
+	fmt.Fprintln(out)
+	agentFailed := s.checkAgents(ctx, agents, out)
+	if agentFailed || slices.ContainsFunc(comparisons, func(c comparison) bool { return len(c.faults()) > 0 }) {
 		return fmt.Errorf("some tools failed; their output is in %s", s.dir)
 	}
 	return os.RemoveAll(s.dir)
 }
 
-func selectTools(pattern string) ([]tool, error) {
+func selectTools(pattern string) ([]tool, []agent, error) {
 	names, err := regexp.Compile(pattern)
 	if err != nil {
-		return nil, fmt.Errorf("-run: %w", err)
+		return nil, nil, fmt.Errorf("-run: %w", err)
 	}
 	tools := slices.DeleteFunc(allTools(), func(t tool) bool { return !names.MatchString(t.name) })
-	if len(tools) == 0 {
-		return nil, fmt.Errorf("-run: no tool matches %q", pattern)
+	agents := slices.DeleteFunc(allAgents(), func(a agent) bool { return !names.MatchString(a.name) })
+	if len(tools)+len(agents) == 0 {
+		return nil, nil, fmt.Errorf("-run: no tool matches %q", pattern)
 	}
-	return tools, nil
+	return tools, agents, nil
 }
 
 // hostsOf returns the hosts of some tools' APIs. All are served in every run, so that a misdirected API key is seen.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -10,10 +11,15 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/aquifer-fleet/aquifer/internal/harness"
 )
 
 const (
@@ -42,7 +48,7 @@ func listenAs(hosts []string, dir string) (net.Listener, error) {
 	if err := requireLoopbackOnly(interfaces); err != nil {
 		return nil, err
 	}
-	root, certificate, err := issue(hosts)
+	root, config, err := newAuthority()
 	if err != nil {
 		return nil, fmt.Errorf("issue the providers' certificate: %w", err)
 	}
@@ -53,7 +59,33 @@ func listenAs(hosts []string, dir string) (net.Listener, error) {
 	if err := writeMounted(filepath.Join(dir, "certs", filepath.Base(systemRoots)), systemRoots, root); err != nil {
 		return nil, err
 	}
-	return tls.Listen("tcp", "127.0.0.1:443", &tls.Config{Certificates: []tls.Certificate{certificate}, NextProtos: []string{"h2", "http/1.1"}})
+	return tls.Listen("tcp", "127.0.0.1:443", config)
+}
+
+// catchAllHosts makes every other name lead to the listener of listenAs too, and serves h on port 80, so that the harness sees what
+// a tool sends to any host.
+func catchAllHosts(ctx context.Context, h http.Handler) error {
+	queries, err := net.ListenPacket("udp", "127.0.0.1:53")
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = queries.Close() })
+	plain, err := net.Listen("tcp", "127.0.0.1:80")
+	if err != nil {
+		return err
+	}
+	go func() { _ = harness.Serve(ctx, plain, h) }()
+	go func() { _ = dns.ActivateAndServe(nil, queries, dns.HandlerFunc(resolveToLoopback)) }()
+	return nil
+}
+
+func resolveToLoopback(w dns.ResponseWriter, query *dns.Msg) {
+	response := new(dns.Msg).SetReply(query)
+	response.RecursionAvailable = true
+	if q := query.Question[0]; q.Qtype == dns.TypeA {
+		response.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: q.Qclass}, A: net.IPv4(127, 0, 0, 1)}}
+	}
+	_ = w.WriteMsg(response) // the client asks again
 }
 
 // writeMounted writes a file that must be mounted at target.
@@ -66,18 +98,23 @@ func writeMounted(path, target string, data []byte) error {
 	return os.WriteFile(path, data, 0o644)
 }
 
-// issue returns a new CA's certificate as PEM, and a server certificate from that CA for the hosts.
-func issue(hosts []string) (root []byte, server tls.Certificate, err error) {
+// newAuthority returns a new CA's certificate as PEM, and a configuration with a certificate from that CA for any host.
+func newAuthority() (root []byte, server *tls.Config, err error) {
 	ca, err := certify(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "Test CA"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}, nil)
 	if err != nil {
-		return nil, server, err
+		return nil, nil, err
 	}
-	server, err = certify(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "Simulated providers"}, DNSNames: hosts, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}, &ca)
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Leaf.Raw}), server, err
+	server = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	server.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		certificate, err := certify(&x509.Certificate{
+			Subject: pkix.Name{CommonName: "Simulated providers"}, DNSNames: []string{hello.ServerName},
+			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		}, &ca)
+		return &certificate, err
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Leaf.Raw}), server, nil
 }
 
 // certify returns a certificate for a new key. It is self-signed if issuer is nil.

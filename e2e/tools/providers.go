@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
@@ -86,12 +87,12 @@ func (a *account) delivered() []delivery {
 
 func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
+	case r.Header.Get("Upgrade") == "":
+		http.StripPrefix(a.api.prefix, &a.server).ServeHTTP(w, r)
 	case a.api.sockets:
 		a.server.ServeResponsesSocket(w, r)
-	case r.Header.Get("Upgrade") != "":
-		w.WriteHeader(http.StatusUpgradeRequired) // Codex then falls back to HTTP
 	default:
-		http.StripPrefix(a.api.prefix, &a.server).ServeHTTP(w, r)
+		w.WriteHeader(http.StatusUpgradeRequired) // Codex then falls back to HTTP
 	}
 }
 
@@ -99,6 +100,8 @@ func (a *account) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type providers struct {
 	mu       sync.Mutex
 	accounts []*account
+
+	team atomic.Pointer[teamProvider] // replaces the accounts once it is set
 }
 
 func (p *providers) open(a api) *account {
@@ -124,6 +127,10 @@ func (p *providers) find(r *http.Request) (found *account) {
 }
 
 func (p *providers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if team := p.team.Load(); team != nil {
+		team.ServeHTTP(w, r)
+		return
+	}
 	a := p.find(r)
 	if a == nil {
 		http.Error(w, "unknown API key at "+r.Host, http.StatusUnauthorized)

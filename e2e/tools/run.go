@@ -75,22 +75,28 @@ func (s *suite) newRun(t tool, m mode) run {
 	if m.args != nil {
 		r.command = slices.Concat([]string{s.binary}, m.args, r.command)
 	}
-	r.env = []string{
-		fmt.Sprintf("PATH=%s/venv/bin:%[1]s/node_modules/.bin:/usr/bin:/bin", s.installed),
-		"HOME=" + r.dir,
-		"TMPDIR=" + filepath.Join(r.dir, "tmp"),
-		"NODE_EXTRA_CA_CERTS=" + systemRoots, // the roots of Node.js are compiled in
-		"INSTALLED=" + s.installed,
-		"PROGRAMS=" + filepath.Join(s.installed, "programs"),
-		"MODEL=" + t.api.model,
-		"CALLS=" + strconv.Itoa(t.calls),
-		"REPLY_TEXT=" + reply,
-	}
+	r.env = append(s.environ(r.dir),
+		"INSTALLED="+s.installed,
+		"PROGRAMS="+filepath.Join(s.installed, "programs"),
+		"MODEL="+t.api.model,
+		"CALLS="+strconv.Itoa(t.calls),
+		"REPLY_TEXT="+reply,
+	)
 	for name, key := range r.account.keys {
 		r.env = append(r.env, name+"="+key)
 	}
 	r.env = append(r.env, t.env...)
 	return r
+}
+
+// environ returns the variables that every tool gets.
+func (s *suite) environ(home string) []string {
+	return []string{
+		fmt.Sprintf("PATH=%s/bin:%[1]s/venv/bin:%[1]s/node_modules/.bin:/usr/bin:/bin", s.installed),
+		"HOME=" + home,
+		"TMPDIR=" + filepath.Join(home, "tmp"),
+		"NODE_EXTRA_CA_CERTS=" + systemRoots, // the roots of Node.js are compiled in
+	}
 }
 
 func (r run) measure(ctx context.Context) (o outcome) {
@@ -109,26 +115,32 @@ func (r run) measure(ctx context.Context) (o outcome) {
 func (r run) pass(ctx context.Context, name string, o *outcome) error {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	p, err := child.Start(child.Program{Name: name, Path: r.command[0], Args: r.command[1:], Env: r.env, Dir: r.dir})
+	log, err := r.execute(ctx, name)
 	if err != nil {
 		return err
+	}
+	o.add(log)
+	output, err := os.ReadFile(filepath.Join(r.dir, "stdout"))
+	if err != nil {
+		return fmt.Errorf("the tool did not start: %s", log)
+	}
+	succeeded, err := r.tool.successes(r.dir, string(output))
+	o.succeeded += succeeded
+	return err
+}
+
+// execute runs the command to its end, and returns its log.
+func (r run) execute(ctx context.Context, name string) (string, error) {
+	p, err := child.Start(child.Program{Name: name, Path: r.command[0], Args: r.command[1:], Env: r.env, Dir: r.dir})
+	if err != nil {
+		return "", err
 	}
 	defer p.Kill()
 	select {
 	case <-p.Died():
 	case <-ctx.Done():
-		return ctx.Err()
+		return "", ctx.Err()
 	}
 	log, err := os.ReadFile(filepath.Join(r.dir, name+".log"))
-	if err != nil {
-		return err
-	}
-	o.add(string(log))
-	output, err := os.ReadFile(filepath.Join(r.dir, "stdout"))
-	if err != nil {
-		return fmt.Errorf("the tool did not start: %s", p.Tail())
-	}
-	succeeded, err := r.tool.successes(r.dir, string(output))
-	o.succeeded += succeeded
-	return err
+	return string(log), err
 }

@@ -35,7 +35,7 @@ type api struct {
 	variables   []string // in which the tools look for the API key
 	format      llmsim.Format
 	style       llmsim.LimitStyle
-	sockets     bool // accepts only WebSockets, so that a fallback to HTTP cannot hide a broken one
+	sockets     bool // also accepts WebSockets
 }
 
 var (
@@ -73,8 +73,7 @@ const (
 			mkdir codex-$n; CODEX_HOME=$PWD/codex-$n codex exec --skip-git-repo-check --model $MODEL "Question $n" >reply-$n &
 		done; wait; cat reply-*`
 	claudeScript = `for n in $(seq $CALLS); do
-			CLAUDE_CONFIG_DIR=$PWD/claude-$n "$INSTALLED"/node_modules/@anthropic-ai/claude-code-linux-*/claude \
-				--model $MODEL --print "Question $n" </dev/null >reply-$n &
+			CLAUDE_CONFIG_DIR=$PWD/claude-$n claude --model $MODEL --print "Question $n" </dev/null >reply-$n &
 		done; wait; cat reply-*`
 	// Curator would download a tokenizer, of which LiteLLM has a copy.
 	curatorScript = `TIKTOKEN_CACHE_DIR=$(echo "$INSTALLED"/curator/lib/*/site-packages/litellm/litellm_core_utils/tokenizers) \
@@ -98,7 +97,7 @@ func allTools() []tool {
 	inspect.successes = inspectSuccesses
 	promptfoo := newTool("promptfoo", openAIChat, promptfooScript)
 	promptfoo.passes, promptfoo.successes = 2, promptfooSuccesses
-	// Codex prefers a WebSocket. The node does not pace the messages of one, so these calls fit the quota.
+	// Codex prefers a WebSocket. The node makes it fall back to HTTP, so the summary must have its tokens.
 	codexSocket := newTool("codex-websocket", openAIResponses, codexScript)
 	codexSocket.api.sockets, codexSocket.calls = true, burst
 	aider := func(name string, a api, flags string) tool {
@@ -117,6 +116,8 @@ func allTools() []tool {
 	curatorDeepSeek.env, curatorDeepSeek.ignoresProxy = []string{"OPENAI_BASE_URL=https://api.deepseek.com/v1"}, true
 	claude := newTool("claude-code", anthropic, claudeScript)
 	claude.calls = burst + 2 // a process for each
+	geminiCLI := newTool("gemini-cli", gemini, `gemini --skip-trust --model $MODEL --prompt Question`)
+	geminiCLI.api.variables, geminiCLI.calls = []string{"GEMINI_API_KEY"}, 1
 	return []tool{
 		vercel("openai", openAIResponses),
 		vercel("anthropic", anthropic),
@@ -140,6 +141,7 @@ func allTools() []tool {
 		curatorAnthropic,
 		curatorDeepSeek,
 		claude,
+		geminiCLI,
 	}
 }
 

@@ -61,7 +61,7 @@ func (c comparison) fault(o outcome) string {
 		return "" // it is a direct run
 	case o.succeeded < c.tool.calls*c.tool.passes:
 		return "calls failed"
-	case o.outputTokens != reported && !c.tool.api.sockets: // the node does not read WebSocket messages
+	case o.outputTokens != reported:
 		return fmt.Sprintf("the summary has %d output tokens, want %d", o.outputTokens, reported)
 	}
 	return ""
