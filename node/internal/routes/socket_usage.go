@@ -72,7 +72,8 @@ func (w *waiter) meterSocket(ctx context.Context, q *job.Request, resp *relay.Re
 				return fmt.Errorf("the token of user %q was revoked", user.User)
 			}
 			if spent, ok := errors.AsType[*fault.Error](s.checkSocketTokens(user, uncounted)); ok {
-				return errors.New(spent.Detail) // a close frame has little room
+				reason, _, _ := strings.Cut(spent.Detail, "; ") // a close frame has no room for the rest
+				return errors.New(reason)
 			}
 			if limit == nil {
 				return nil
