@@ -294,7 +294,7 @@ func TestEveryFieldIsTransferred(t *testing.T) {
 		fill(reflect.ValueOf(&h).Elem())
 		h.Job.Request.URL, h.Job.Request.PoolID, h.Job.Request.WebhookURL = "http://t.test/", "", "http://r.test/"
 		h.Job.Request.Scope = job.ScopeShared
-		h.Job.Reroutable, h.Job.Request.DelayMS = false, 0 // in memory only
+		h.Job.Reroutable, h.Job.Request.DelayMS, h.Job.Request.Call.SSESession = false, 0, 0 // in memory only
 		h.State.Status, h.State.DueAt, h.Webhook.State = job.Completed, 0, job.WebhookPending
 		h.State.Order, h.Webhook.Order = 0, 0
 		h.State.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
