@@ -71,7 +71,15 @@ const (
 var routeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
 // RouteTable returns the routes with their defaults applied.
-func (f File) RouteTable() routing.Table { return routing.NewTable(f.Routes, f.RouteBodyBytes) }
+func (f File) RouteTable() routing.Table {
+	table := routing.NewTable(f.Routes, f.RouteBodyBytes)
+	for _, r := range table {
+		if f.Targets.For(routeHost(r)).Metering.LLMTokens {
+			r.AssumeModels()
+		}
+	}
+	return table
+}
 
 // routeHost returns the target of a route in the form of job.Lane.Host.
 func routeHost(r *routing.Route) string { return job.Lane{Target: r.Target()}.Host() }

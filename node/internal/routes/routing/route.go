@@ -36,7 +36,6 @@ type Config struct {
 	Listen        string
 	Anonymous     bool
 	PlainHTTP     bool
-	CountsTokens  bool // the route's target has tpm, or cost: llm_tokens
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
