@@ -59,7 +59,6 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	defer cancel()
 	defer context.AfterFunc(p.superseded, t.stopQueues)()
 	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
-	p.shareUserLoads(plan.work) // before the waiting calls move to other nodes
 	calls.begin()
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)

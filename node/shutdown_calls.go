@@ -50,6 +50,7 @@ func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *c
 
 // begin marks the start of the shutdown. The caller must call reject when the node's work has ended.
 func (d *callDrain) begin() {
+	d.parts.shareUserLoads(d.began.Add(d.limit)) // before the waiting calls move to other nodes
 	rejecting, reject := context.WithCancel(context.Background())
 	d.reject = reject
 	d.extendIfPeerServes()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
@@ -20,8 +21,8 @@ const (
 	// maxBufferedUpload is the size up to which the node keeps a plain call's body, so that it can forward and resend the call.
 	maxBufferedUpload = 1 << 20
 
-	mcpSessionHeader, mcpVersionHeader = "Mcp-Session-Id", "Mcp-Protocol-Version"
-	mcpListen                          = "subscriptions/listen"
+	mcpVersionHeader = "Mcp-Protocol-Version"
+	mcpListen        = "subscriptions/listen"
 )
 
 // servesAnyHTTP reports whether a request has arrived at the route's own port, or the route has api: http.
@@ -33,7 +34,7 @@ func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
 	switch {
 	case !r.servesAnyHTTP(h), r.limitsBody, r.restrictsUsers():
 		return 0
-	case h[mcpSessionHeader] != nil: // the search for the session's server may need the body again
+	case h[mcpwire.SessionHeader] != nil: // the search for the session's server may need the body again
 		return DefaultMaxBody
 	case !r.MayAddressModel(q):
 		return maxBufferedUpload
@@ -68,7 +69,7 @@ func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decod
 
 // opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.
 func opensMCPStream(q *job.Request, h http.Header) bool {
-	isMCP := h[mcpSessionHeader] != nil || h[mcpVersionHeader] != nil
+	isMCP := h[mcpwire.SessionHeader] != nil || h[mcpVersionHeader] != nil
 	if q.Method == http.MethodGet {
 		path, _, _ := strings.Cut(q.URL, "?")
 		return isMCP || strings.HasSuffix(path, "/sse") // the older transport has no header of its own
