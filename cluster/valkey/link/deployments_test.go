@@ -53,6 +53,18 @@ func TestUserAndDatabase(t *testing.T) {
 	}
 }
 
+func TestOneWordBeforeTheHostIsAPasswordOrElseAUser(t *testing.T) {
+	s := valkeytest.Start(t)
+	s.Do("ACL", "SETUSER", "open", "on", "nopass", "~*", "+@all")
+	s.Do("CONFIG", "SET", "requirepass", "secret")
+	for word, accepted := range map[string]bool{"secret": true, "open": true, "guess": false} {
+		l := open(t, long, link.Target{URL: "redis://" + word + "@" + s.Addr})
+		if err := set(t.Context(), l, "k", "v"); (err == nil) != accepted {
+			t.Errorf("%s: got %v", word, err)
+		}
+	}
+}
+
 func TestTLS(t *testing.T) {
 	cert, key := certificate(t, "127.0.0.1")
 	port := strconv.Itoa(valkeytest.FreePort(t))

@@ -125,13 +125,26 @@ func (l *Link) connected() (valkey.Client, error) {
 	l.connectMu.Lock()
 	defer l.connectMu.Unlock()
 	if l.client == nil {
-		c, err := valkey.NewClient(l.options)
+		c, err := newClient(l.options)
 		if err != nil {
 			return nil, fmt.Errorf("connect to valkey: %w", err)
 		}
 		l.client = c
 	}
 	return l.client, nil
+}
+
+// newClient connects. A URL with only one word before its @ gives a password, as for valkey-cli and on Fly.io. If the server rejects
+// that password, the word may name a user who needs none.
+func newClient(o valkey.ClientOption) (valkey.Client, error) {
+	if o.Username != "" && o.Password == "" {
+		asPassword := o
+		asPassword.Username, asPassword.Password = "", o.Username
+		if c, err := valkey.NewClient(asPassword); errorCode(err) != "WRONGPASS" {
+			return c, err
+		}
+	}
+	return valkey.NewClient(o)
 }
 
 // leaveReplica closes a client whose server has become read-only, so that the next call finds the new primary.

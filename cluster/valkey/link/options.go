@@ -28,7 +28,7 @@ const (
 
 // Target holds the address and credentials of a Valkey.
 type Target struct {
-	// URL has the form scheme://[user:password@]host[:port][/database]. The scheme is redis or valkey, or rediss or valkeys for
+	// URL has the form scheme://[[user:]password@]host[:port][/database]. The scheme is redis or valkey, or rediss or valkeys for
 	// TLS. The repeatable query parameter addr=host:port adds further Valkey Cluster or Sentinel addresses. The parameters
 	// master_set, sentinel_user and sentinel_password configure Sentinel.
 	URL string
