@@ -134,7 +134,7 @@ func (c *call) start(lock *keyLock, unpin bool, local func() bool) (*Response, e
 	}
 	regions := c.rt.order(c.job)
 	if len(regions) == 0 {
-		return nil, c.rt.exhausted(resultNoRegion, "no other region is live")
+		return nil, c.rt.noRegion()
 	}
 	return c.tour(ctx, tour.New(regions, c.rt.cfg.MaxRegions, c.job.Idempotent))
 }
@@ -199,6 +199,16 @@ func (c *call) failed() error {
 	}
 	c.rt.gates.close(c.job.Target, time.Now(), c.rt.cfg.GateCooldown)
 	return c.rt.exhausted(tour.Exhausted, "every region that was tried declined it or could not be reached")
+}
+
+// noRegion returns the error of a request that found no live region. If none has ever been live, the fleet is probably still being
+// deployed, so the client waits only for the next discovery.
+func (rt *Router) noRegion() error {
+	if rt.table.wasLive.Load() {
+		return rt.exhausted(resultNoRegion, "no other region is live")
+	}
+	rt.metrics.redirect(resultNoRegion)
+	return &ExhaustedError{Reason: "no other region is live yet", RetryAfter: min(rt.cfg.RetryAfter, rt.cfg.PollInterval)}
 }
 
 func (rt *Router) exhausted(result tour.Result, reason string) error {

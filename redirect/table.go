@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"
@@ -37,6 +38,8 @@ func newEndpoint(url string) *endpoint {
 
 // table holds the other regions and the state of their nodes. It is safe for concurrent use.
 type table struct {
+	wasLive atomic.Bool // a region has been live at some time
+
 	mu           sync.Mutex // guards the fields below and the endpoints
 	regions      map[string][]*endpoint
 	discoveryErr string
@@ -100,6 +103,9 @@ func (t *table) update(region, url string, edit func(*endpoint)) (changed bool) 
 	isLive := func(e *endpoint) bool { return e.live }
 	before := slices.ContainsFunc(t.regions[region], isLive)
 	edit(e)
+	if e.live {
+		t.wasLive.Store(true)
+	}
 	return before != slices.ContainsFunc(t.regions[region], isLive)
 }
 
