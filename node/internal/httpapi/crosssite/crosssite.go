@@ -89,7 +89,7 @@ func (g Guard) ownsName(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || !strings.Contains(host, ".") || allows(g.Hosts, host) {
 		return true
 	}
-	return slices.ContainsFunc([]string{".localhost", ".local", ".internal", ".home.arpa", ".svc"}, func(suffix string) bool {
+	return slices.ContainsFunc([]string{".localhost", ".local", ".internal", ".home.arpa", ".svc", ".flycast"}, func(suffix string) bool {
 		return strings.HasSuffix(host, suffix)
 	})
 }

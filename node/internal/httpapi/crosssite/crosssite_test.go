@@ -39,6 +39,7 @@ func TestOnlyCrossSiteBrowserRequestsAreRejected(t *testing.T) {
 		"link to the console":               {url: local, headers: "Sec-Fetch-Site: cross-site|Sec-Fetch-Dest: document"},
 		"frame":                             {url: local, headers: "Sec-Fetch-Site: cross-site|Sec-Fetch-Dest: iframe", want: "cross-site"},
 		"monitor that looks like a browser": {url: public, headers: browser, use: mux.Public},
+		"Flycast name":                      {url: "http://shop.flycast:8080", headers: browser},
 		"Kubernetes service":                {url: "http://aquifer.prod.svc:8080", headers: defaults},
 		"link to a named route":             {url: local, headers: "Sec-Fetch-Site: cross-site|Sec-Fetch-Dest: document", use: mux.Relay, want: "cross-site"},
 		"own origin":                        {url: lan, headers: browser + "Origin: " + lan},
