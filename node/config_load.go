@@ -102,6 +102,7 @@ func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 		all.WarnUnused(vars, c.unmetCondition, &r)
 	}
 	c.warnOfTranscriptStore(&r)
+	c.warnOfOverriddenPlacement(&r)
 	c.Auth.warn(vars, &r)
 	all.WarnLiteral(vars, &r)
 	all.WarnIgnored(vars, c.OutboundProxy.Enabled, &r)

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 
@@ -21,10 +22,11 @@ func (n *Node) addRegistry(p *parts, port string) error {
 	if c.URL == "" {
 		return nil
 	}
-	pings := signing.Pings{Signer: p.signer}
+	pings := &signing.Pings{Signer: p.signer}
 	registration, err := registry.New(registry.Config{
 		URL: c.URL, Port: port, Interval: c.Interval(), Withdrawal: min(registry.DefaultWithdrawal, n.cfg.ShutdownTimeout()/2),
 		Report:    func() registry.Report { return p.report(c.report()) },
+		Ready:     p.ready,
 		Transport: pings, Sealer: pings, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
@@ -52,6 +54,21 @@ func (r RegistryConfig) report() registry.Report {
 		}
 	}
 	return report
+}
+
+// warnOfOverriddenPlacement reports the placement settings that a cluster defeats.
+func (c *Config) warnOfOverriddenPlacement(r *settings.Report) {
+	if !c.Cluster.Enabled || c.Registry.URL == "" {
+		return
+	}
+	warn := func(name, value string) {
+		if value != "" {
+			r.Warnf(name, "the cluster ignores it and forwards any job to any member; unset AQUIFER_CLUSTER_ENABLED to keep the control plane's placement")
+		}
+	}
+	warn("AQUIFER_REGISTRY_RESERVED_FOR", c.Registry.ReservedFor)
+	warn("AQUIFER_REGISTRY_ROLE", c.Registry.Role)
+	warn("AQUIFER_REGISTRY_POOLS", c.Registry.Pools)
 }
 
 // report completes the optional fields of a ping.
@@ -97,7 +114,7 @@ func (n *Node) addDrainMode(p *parts) error {
 		return nil
 	}
 	cfg := drain.Config{
-		Ledger: p.store, Unfinished: p.backlog, Released: p.pingNow,
+		Ledger: p.store, Unfinished: p.backlog, Released: p.pingNow, Assigned: p.pingNow,
 		Quiet: n.cfg.Pacing.Idle(), Timer: seconds(c.TimerSeconds), BatchInterval: c.interval(), BatchMaxEvents: c.BatchMaxEvents,
 		Sink: c.Sink, WebhookURL: c.WebhookURL, Send: p.signer.Poster(outbound.Transport{Client: p.egress}),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,

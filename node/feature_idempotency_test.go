@@ -122,6 +122,7 @@ func (n *testNode) do(method, path, body string) (a response) {
 		n.t.Error(err)
 		return a
 	}
+	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		n.t.Error(err)

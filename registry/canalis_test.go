@@ -3,11 +3,14 @@ package registry_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +49,7 @@ func (s *fixture) post(ctx context.Context, path, body string) (*http.Response, 
 	if err != nil {
 		return nil, err
 	}
+	req.Header.Set("Content-Type", "application/json")
 	return s.net.transport(s.T, "10.0.0.8").RoundTrip(req)
 }
 
@@ -153,10 +157,55 @@ func TestCanalisRelaysStreams(t *testing.T) {
 	})
 }
 
-// A request for an unreachable node gets a 502.
-func TestCanalisCannotReachTheNode(t *testing.T) {
+func TestCanalisQueuesAJobAgainOnlyForAnUnreachableOrDrainingNode(t *testing.T) {
 	withRunning(t, func(s *fixture) {
-		s.answered("/jobs", fmt.Sprintf(bare, "u"), http.StatusBadGateway, "dial tcp: connection refused")
+		var caller sync.WaitGroup
+		caller.Go(func() { s.answered("/jobs", fmt.Sprintf(bare, "u"), http.StatusServiceUnavailable, "response 2") })
+		synctest.Wait()
+		var responses atomic.Int64
+		s.net.serve(s.T, node, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			n := responses.Add(1)
+			if n == 1 {
+				w.Header().Set("X-Aqueduct-Node-State", "draining")
+			}
+			http.Error(w, fmt.Sprint("response ", n), http.StatusServiceUnavailable)
+		}))
+		caller.Wait()
+	})
+}
+
+func TestCanalisNeedsAJSONContentType(t *testing.T) {
+	withRunning(t, func(s *fixture) {
+		w := httptest.NewRecorder()
+		s.canalis.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/jobs", strings.NewReader(fmt.Sprintf(bare, "u"))))
+		if w.Code != http.StatusUnsupportedMediaType {
+			s.Errorf("got %d", w.Code)
+		}
+	})
+}
+
+func TestNodeIsActiveOnlyWhileItIsReady(t *testing.T) {
+	var ready atomic.Bool
+	withRunning(t, func(s *fixture) {
+		for _, want := range []bool{false, true, false, true} {
+			ready.Store(want)
+			for _, wait := range []time.Duration{time.Second / 2, time.Minute} {
+				time.Sleep(wait)
+				if s.live() != want {
+					s.Errorf("ready: %v, but after %v the states are %v", want, wait, s.canalis.States())
+				}
+			}
+		}
+		if got := fmt.Sprint(s.canalis.States()); got != "[draining active draining active]" {
+			s.Errorf("the states are %s", got)
+		}
+	}, func(c *registry.Config) {
+		c.Ready = func() error {
+			if !ready.Load() {
+				return errors.New("not ready")
+			}
+			return nil
+		}
 	})
 }
 

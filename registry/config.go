@@ -39,6 +39,9 @@ type Config struct {
 	Transport http.RoundTripper
 	// Report returns the load and the other optional fields for a ping. If Report is nil, pings have none of these fields.
 	Report func() Report
+	// Ready returns an error while the node cannot accept work. The pings then report Draining, because a control plane may take a
+	// rejection as final. Ready is polled and must not block. If it is nil, the node is always ready.
+	Ready func() error
 	// Sealer signs the pings. If it is nil, pings are sent unsigned.
 	Sealer Sealer
 	// Logger and Registerer receive the logs and metrics. Either may be nil.

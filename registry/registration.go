@@ -13,13 +13,15 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
-// State is the lifecycle state that a node reports. It never moves backward.
+// State is the lifecycle state that a node reports. It moves backward only when an unready node becomes ready; see Config.Ready.
 type State string
 
 // The states of a node, in their order.
@@ -97,9 +99,40 @@ func (r *Registration) keepActive(ctx context.Context) {
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	context.AfterFunc(r.serving, stop)
-	sending, cancel := withGrace(serving, r.Withdrawal/4)
+	for serving.Err() == nil {
+		r.reportReadiness(serving)
+	}
+}
+
+// readyPollInterval is how often Config.Ready is called.
+const readyPollInterval = 250 * time.Millisecond
+
+// reportReadiness pings with the state that matches the node's readiness, until that changes or ctx is canceled.
+func (r *Registration) reportReadiness(ctx context.Context) {
+	unchanged, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	state := r.readiness()
+	if r.Ready != nil {
+		watcher.Go(func() {
+			ctxtime.Every(unchanged, readyPollInterval, func(context.Context) {
+				if r.readiness() != state {
+					stop()
+				}
+			})
+		})
+	}
+	sending, cancel := withGrace(unchanged, r.Withdrawal/4)
 	defer cancel()
-	r.pingLoop(serving, sending, Active)
+	r.pingLoop(unchanged, sending, state)
+}
+
+func (r *Registration) readiness() State {
+	if r.Ready != nil && r.Ready() != nil {
+		return Draining
+	}
+	return Active
 }
 
 // pingLoop pings with state until ctx is canceled. Draining is sent at least once. A ping in flight may continue until sending is

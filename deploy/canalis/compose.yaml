@@ -2,7 +2,7 @@
 #
 #   CANALIS_IMAGE=your-build-of-canalis docker compose -f deploy/canalis/compose.yaml up
 #
-# The nodes' settings are tested against a test double of Canalis only. The secret in this file is public: do not use it in production.
+# The nodes' settings are tested against a test double of Canalis only.
 
 x-image: &image
   image: ${AQUIFER_IMAGE:-aquifer}
@@ -12,16 +12,18 @@ x-node: &node
   <<: *image
   depends_on: [valkey, canalis] # so that both outlive the nodes, which deregister at shutdown
   healthcheck: {test: [CMD, /usr/bin/aquifer, health, --ready], interval: 5s, timeout: 6s}
-  stop_grace_period: 320s # calls in flight get five minutes
+  stop_grace_period: 40s
 
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/targets.yaml
   AQUIFER_REGISTRY_URL: http://canalis:8080/register
-  AQUIFER_INBOUND_RPS_ENABLED: "true" # Canalis sends its backlog at the rate in X-Aqueduct-Rps, and otherwise at 2 a second
-  AQUIFER_CLUSTER_ENABLED: "true"
-  AQUIFER_CLUSTER_PROVIDER: valkey
+  AQUIFER_INBOUND_RPS_ENABLED: "true" # advertises the rate at which Canalis may send its backlog
+  # The nodes form no cluster, which would override Canalis' placement. They share idempotency keys, results and WebSocket
+  # transcripts, so that Canalis can move a user.
   AQUIFER_VALKEY_URL: valkey://valkey:6379
-  AQUIFER_PEER_SECRET: ${AQUIFER_PEER_SECRET:-example secret of this fleet}
+  AQUIFER_REMOTE_IDEMPOTENCY_ENABLED: "true"
+  AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS: "2000" # a wait is better than a 503, which Canalis does not retry
+  AQUIFER_REMOTE_RESULT_ENABLED: "true"
 
 services:
   canalis:
@@ -29,20 +31,21 @@ services:
     depends_on: [valkey]
     environment: {CANALIS_VALKEY_URL: "redis://valkey:6379"}
     ports: ["127.0.0.1:${CANALIS_PORT:-8080}:8080"]
+    volumes: ["canalis:/data"]
 
   valkey:
     image: ${VALKEY_IMAGE:-valkey/valkey:8-alpine}
-    entrypoint: [valkey-server, --save, "", --protected-mode, "no"]
-    user: "65532:65532"
+    command: [valkey-server, --dir, /data, --appendonly, "yes", --protected-mode, "no"]
+    volumes: ["valkey:/data"]
 
   node-1:
     <<: *node
-    environment: {<<: *settings, AQUIFER_CLUSTER_SELF_ID: node-1, AQUIFER_CLUSTER_SELF_ADDR: "http://node-1:8080"}
+    environment: {<<: *settings, AQUIFER_NODE_ID: node-1}
     ports: ["127.0.0.1:${PORT_1:-8081}:8080"]
     volumes: ["node-1:/data", &targets "../targets.yaml:/etc/aquifer/targets.yaml:ro"]
   node-2:
     <<: *node
-    environment: {<<: *settings, AQUIFER_CLUSTER_SELF_ID: node-2, AQUIFER_CLUSTER_SELF_ADDR: "http://node-2:8080"}
+    environment: {<<: *settings, AQUIFER_NODE_ID: node-2}
     ports: ["127.0.0.1:${PORT_2:-8082}:8080"]
     volumes: ["node-2:/data", *targets]
 
@@ -53,5 +56,7 @@ services:
     tmpfs: [/data]
 
 volumes:
+  canalis:
+  valkey:
   node-1:
   node-2:

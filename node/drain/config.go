@@ -32,6 +32,8 @@ type Config struct {
 	Unfinished func() int
 	// Released is called when the node becomes Unassigned. It must not block or call the Drain, and may be nil.
 	Released func()
+	// Assigned is called when the node leaves Unassigned, under the same rules.
+	Assigned func()
 	// Quiet is how long the node must have no work before it counts as idle.
 	Quiet time.Duration
 	// Timer is how long the node must then stay idle before it is released (AQUIFER_DRAIN_TIMER_SECONDS). 0 means DefaultTimer.

@@ -118,6 +118,9 @@ func (d *Drain) poll() bool {
 	d.machine, due = d.machine.observe(time.Now(), reading)
 	if now := d.machine.state; now != before {
 		d.Logger.Info("drain state", "state", string(now))
+		if before == Unassigned && d.Assigned != nil {
+			d.Assigned()
+		}
 	}
 	return due
 }

@@ -97,6 +97,7 @@ func (s *stage) submitViaControlPlane(body string) (status int, answer string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	req.Header.Set("Content-Type", "application/json")
 	resp, err := s.Transport("caller.test").RoundTrip(req)
 	if err != nil {
 		s.t.Errorf("hand in: %v", err)

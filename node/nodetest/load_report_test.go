@@ -2,7 +2,6 @@ package nodetest_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"reflect"
 	"strings"
@@ -88,31 +87,28 @@ func TestPingsReportLoadAndPlacement(t *testing.T) {
 	})
 }
 
-func TestReleasedNodePingsAtOnce(t *testing.T) {
+func TestNodePingsWhenItIsReleasedAndWhenItIsAssignedAgain(t *testing.T) {
 	withControlPlane(t, func(t *testing.T, s *stage, c *controlPlane) {
 		synctest.Wait()
 		if got := c.lastReport().DrainState; got != "active" {
 			t.Errorf("the first ping has the drain state %q", got)
 		}
 		s.Until(10*time.Minute, "unassigned", func() bool { return c.lastReport().DrainState == "unassigned" })
+		s.submitViaControlPlane(fmt.Sprintf(`{"user_id":"u","idempotent_key":"k","method":"GET","url":%q}`, s.target.URL("/")))
+		s.Until(10*time.Second, "active", func() bool { return c.lastReport().DrainState == "active" })
+		s.Until(10*time.Minute, "released again", func() bool { return c.lastReport().DrainState == "unassigned" })
+		if node := c.Assignment("u"); node != "" {
+			t.Errorf("the user is still assigned to %s", node)
+		}
 	}, func(c *node.Config) {
 		c.Drain.Enabled, c.Drain.WebhookURL, c.Registry.IntervalSeconds = true, "http://receiver.test/drain", 3600
+		c.Pacing.IdleTimeoutSeconds, c.Drain.TimerSeconds = 1, 1 // so that neither the registration nor the assignment expires
 	})
 }
 
-func TestStreamsAndSocketsThroughTheControlPlane(t *testing.T) {
+func TestSocketsThroughTheControlPlane(t *testing.T) {
 	withControlPlane(t, func(t *testing.T, s *stage, _ *controlPlane) {
-		_, receipt := s.submitViaControlPlane(fmt.Sprintf(`{"user_id":"u","idempotent_key":"k","method":"GET","url":%q}`, s.target.URL("/")))
-		id := strings.Split(receipt, `"`)[3]
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://canalis.test:8080/jobs/"+id+"/stream", http.NoBody)
-		resp, err := s.Transport("caller.test").RoundTrip(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		if events, _ := io.ReadAll(resp.Body); !strings.Contains(string(events), "event: completed") {
-			t.Errorf("the stream is %s", events)
-		}
+		synctest.Wait()
 		client, backend := newWSStage(t, s.Fleet).open("http://canalis.test:8080", "session_id=s")
 		backend.event("e1")
 		client.expect("event e1")

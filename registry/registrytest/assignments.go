@@ -1,6 +1,7 @@
 package registrytest
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -22,6 +23,12 @@ const (
 	assignmentIdle = 300 * time.Second
 )
 
+// The kinds of traffic to which a node can restrict itself.
+const (
+	roleHTTP = "http"
+	roleWS   = "ws"
+)
+
 // instance is a registered node.
 type instance struct {
 	expires time.Time
@@ -29,6 +36,8 @@ type instance struct {
 }
 
 func (i *instance) live() bool { return i != nil && time.Now().Before(i.expires) }
+
+func (i *instance) serves(role string) bool { return i.report.Role == "" || i.report.Role == role }
 
 // hasRoom reports whether a node that has the given number of users may get another.
 func (i *instance) hasRoom(users int) bool {
@@ -101,13 +110,13 @@ func (c *Canalis) observe(address string, h http.Header) {
 	}
 }
 
-// place returns the address of a user's node, or "" if no node has room. A new user goes to the node with the fewest users. The
-// caller must hold c.mu.
-func (c *Canalis) place(userID string) string {
+// place returns the address of a user's node, or "" if no node has room. A new user goes to a node that is reserved for it, or
+// else to an unreserved one. The caller must hold c.mu.
+func (c *Canalis) place(userID, role string) string {
 	c.expireAssignments()
 	address := c.assignments[userID].address
-	if address == "" {
-		if address = c.leastUsed(); address == "" {
+	if address == "" || !c.instances[address].serves(role) {
+		if address = cmp.Or(c.leastUsed(userID, role), c.leastUsed("", role)); address == "" {
 			return ""
 		}
 	}
@@ -124,14 +133,19 @@ func (c *Canalis) expireAssignments() {
 	})
 }
 
-// leastUsed returns the address of the node with the fewest users among those with room, or "". The caller must hold c.mu.
-func (c *Canalis) leastUsed() (best string) {
+// leastUsed returns the address of the node with the fewest users among those with the reservation, the role and room, or "".
+// The caller must hold c.mu.
+func (c *Canalis) leastUsed(reservedFor, role string) (best string) {
 	users := make(map[string]int)
 	for _, a := range c.assignments {
 		users[a.address]++
 	}
 	for _, address := range slices.Sorted(maps.Keys(c.instances)) {
-		if c.instances[address].hasRoom(users[address]) && (best == "" || users[address] < users[best]) {
+		i := c.instances[address]
+		if i.report.ReservedFor != reservedFor || !i.serves(role) {
+			continue
+		}
+		if i.hasRoom(users[address]) && (best == "" || users[address] < users[best]) {
 			best = address
 		}
 	}

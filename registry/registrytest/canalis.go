@@ -1,8 +1,8 @@
 // Package registrytest provides a fake of the Canalis control plane, for testing nodes that run behind it. The fake accepts
 // registrations, expires those that are not renewed, and assigns users to nodes by the capacity and the fullness that nodes report.
 //
-// The fake serves POST /register, /jobs and /proxy, GET /jobs/{id}/stream and GET /websocket. It keeps everything in memory and
-// sends a backlog one job at a time. It records the fields reserved_for, role and pools of a ping, and does not act on them.
+// The fake serves POST /register, /jobs and /proxy, and GET /websocket. It keeps everything in memory and sends a backlog one job at
+// a time. It honors the fields reserved_for and role of a ping, and only records pools.
 package registrytest
 
 import (
@@ -44,7 +44,8 @@ type Canalis struct {
 	instances   map[string]*instance // by address
 	lapses      int
 	assignments map[string]assignment // by user
-	jobs        map[string]string     // job ID to address
+	introduced  map[string]bool       // source IPs that have made the L8 handshake
+	signedOnly  bool
 	valkey      func(command ...string)
 	registrar   http.Handler // serves the routes for pings and L8
 	pending     map[string][]*queuedRequest
@@ -55,7 +56,7 @@ type Canalis struct {
 func NewCanalis(nodes http.RoundTripper) *Canalis {
 	c := &Canalis{
 		mux: http.NewServeMux(), nodes: nodes, instances: make(map[string]*instance), assignments: make(map[string]assignment),
-		jobs: make(map[string]string), pending: make(map[string][]*queuedRequest), valkey: func(...string) {},
+		introduced: make(map[string]bool), pending: make(map[string][]*queuedRequest), valkey: func(...string) {},
 	}
 	c.mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") })
 	for _, pattern := range []string{"POST /register", "GET /.well-known/l8", "POST /l8/challenge"} {
@@ -64,17 +65,17 @@ func NewCanalis(nodes http.RoundTripper) *Canalis {
 	c.registrar = c.registerHandler()
 	c.mux.HandleFunc("POST /jobs", c.serve)
 	c.mux.HandleFunc("POST /proxy", c.serve)
-	c.mux.HandleFunc("GET /jobs/{id}/stream", c.stream)
 	c.mux.HandleFunc("GET /websocket", c.webSocket)
 	return c
 }
 
 // RequireSignedPings puts verify in front of POST /register. verify must serve the L8 handshake and respond with 401 to a ping
-// without a valid signature, as the method Handler of an l8.Receiver does. Pings does not list the pings that verify rejects.
+// without a valid signature, as the method Handler of an l8.Receiver does. A ping also gets 401 until its source IP has made the
+// handshake. Pings does not list rejected pings.
 func (c *Canalis) RequireSignedPings(verify func(next http.Handler) http.Handler) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.registrar = verify(c.registerHandler())
+	c.registrar, c.signedOnly = verify(c.registerHandler()), true
 }
 
 func (c *Canalis) registerHandler() http.Handler {
@@ -84,9 +85,17 @@ func (c *Canalis) registerHandler() http.Handler {
 }
 
 func (c *Canalis) serveRegistrar(w http.ResponseWriter, r *http.Request) {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	c.mu.Lock()
-	registrar := c.registrar
+	if r.URL.Path == "/l8/challenge" {
+		c.introduced[host] = true
+	}
+	registrar, unknown := c.registrar, c.signedOnly && !c.introduced[host]
 	c.mu.Unlock()
+	if unknown && r.URL.Path == "/register" {
+		http.Error(w, "the sender has made no handshake", http.StatusUnauthorized)
+		return
+	}
 	registrar.ServeHTTP(w, r)
 }
 
@@ -140,6 +149,15 @@ func (c *Canalis) Forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.instances)
+}
+
+// LoseState drops every registration, assignment and handshake, as a restart of Canalis and its Valkey without volumes would.
+func (c *Canalis) LoseState() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.instances)
+	clear(c.assignments)
+	clear(c.introduced)
 }
 
 // register handles a ping. The port and reported_at fields must be strings.

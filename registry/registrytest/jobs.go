@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"mime"
 	"net/http"
 	"strconv"
 	"strings"
@@ -12,7 +13,7 @@ import (
 )
 
 // jobRequest is the body of a request to /jobs or /proxy. It is re-encoded for the node, so an absent body or webhook_url arrives
-// as null.
+// as null, and all other fields are dropped.
 type jobRequest struct {
 	UserID     string            `json:"user_id"`
 	Key        string            `json:"idempotent_key"`
@@ -25,6 +26,7 @@ type jobRequest struct {
 
 // queuedRequest is a request whose tenant has no node yet.
 type queuedRequest struct {
+	tenant string
 	path   string
 	body   []byte
 	answer chan reply // buffered for one reply
@@ -38,6 +40,10 @@ type reply struct {
 }
 
 func (c *Canalis) serve(w http.ResponseWriter, r *http.Request) {
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
+		http.Error(w, "Content-Type must be application/json", http.StatusUnsupportedMediaType)
+		return
+	}
 	var in jobRequest
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -48,66 +54,68 @@ func (c *Canalis) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	address, queued := c.assign(in.UserID, &queuedRequest{r.URL.Path, body, make(chan reply, 1)})
-	if queued != nil {
-		select {
-		case a := <-queued.answer:
-			a.write(w)
-		case <-r.Context().Done():
+	req := &queuedRequest{in.UserID, r.URL.Path, body, make(chan reply, 1)}
+	if address := c.assign(req); address != "" {
+		if resp := c.deliver(r.Context(), address, req); resp != nil {
+			defer func() { _ = resp.Body.Close() }()
+			relay(w, resp)
+			return
 		}
-		return
 	}
-	resp, err := c.forward(r.Context(), address, r.URL.Path, body)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadGateway)
-		return
+	select {
+	case a := <-req.answer:
+		a.write(w)
+	case <-r.Context().Done():
 	}
-	defer func() { _ = resp.Body.Close() }()
-	c.relay(w, address, resp)
 }
 
-// assign returns the address of a tenant's node. If the tenant has none and no node has room, assign queues w and returns it.
-func (c *Canalis) assign(tenant string, w *queuedRequest) (string, *queuedRequest) {
+// assign returns the address of a tenant's node. If the tenant has none and no node has room, assign queues req and returns "".
+func (c *Canalis) assign(req *queuedRequest) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if address := c.place(tenant); address != "" {
-		return address, nil
+	address := c.place(req.tenant, roleHTTP)
+	if address == "" {
+		c.enqueue(req)
 	}
-	if len(c.pending[tenant]) == 0 {
-		c.tenants = append(c.tenants, tenant)
+	return address
+}
+
+// enqueue adds req to its tenant's backlog. The caller must hold c.mu.
+func (c *Canalis) enqueue(req *queuedRequest) {
+	if len(c.pending[req.tenant]) == 0 {
+		c.tenants = append(c.tenants, req.tenant)
 	}
-	c.pending[tenant] = append(c.pending[tenant], w)
-	return "", w
+	c.pending[req.tenant] = append(c.pending[req.tenant], req)
 }
 
 // assignWaiting assigns nodes to the longest-waiting tenants and sends their backlogs. The caller must hold c.mu.
 func (c *Canalis) assignWaiting() {
-	for len(c.tenants) > 0 {
-		tenant := c.tenants[0]
-		address, backlog := c.place(tenant), c.pending[tenant]
+	var waiting []string
+	for _, tenant := range c.tenants {
+		address, backlog := c.place(tenant, roleHTTP), c.pending[tenant]
 		if address == "" {
-			return
+			waiting = append(waiting, tenant)
+			continue
 		}
-		c.tenants = c.tenants[1:]
 		delete(c.pending, tenant)
 		c.backlog.Go(func() { c.send(address, backlog) })
 	}
+	c.tenants = waiting
 }
 
 // initialRPS is the rate at which a backlog is sent until the node specifies one.
-const initialRPS = 2
+const initialRPS = 100
 
 // send sends a backlog to a node at the rate that the node's responses specify.
 func (c *Canalis) send(address string, backlog []*queuedRequest) {
 	rps := float64(initialRPS)
-	for i, w := range backlog {
+	for i, req := range backlog {
 		if i > 0 {
 			timer := time.NewTimer(time.Duration(float64(time.Second) / rps))
 			<-timer.C
 		}
-		resp, err := c.forward(context.Background(), address, w.path, w.body)
-		if err != nil {
-			w.answer <- reply{http.StatusBadGateway, "text/plain", []byte(err.Error())}
+		resp := c.deliver(context.Background(), address, req)
+		if resp == nil {
 			continue
 		}
 		rps = pace(resp.Header, rps)
@@ -116,9 +124,28 @@ func (c *Canalis) send(address string, backlog []*queuedRequest) {
 		if err != nil {
 			resp.StatusCode, body = http.StatusBadGateway, []byte(err.Error())
 		}
-		c.rememberJob(address, body)
-		w.answer <- reply{resp.StatusCode, resp.Header.Get("Content-Type"), body}
+		req.answer <- reply{resp.StatusCode, resp.Header.Get("Content-Type"), body}
 	}
+}
+
+// deliver returns a node's response to req, which is final even if it is a rejection. Only if the node is unreachable or draining,
+// deliver queues req again, drops the node until its next ping, and returns nil. It also returns nil if ctx ends.
+func (c *Canalis) deliver(ctx context.Context, address string, req *queuedRequest) *http.Response {
+	resp, err := c.forward(ctx, address, req.path, req.body)
+	if err == nil {
+		if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("X-Aqueduct-Node-State") != "draining" {
+			return resp
+		}
+		_ = resp.Body.Close()
+	}
+	if ctx.Err() == nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.instances, address)
+		c.enqueue(req)
+		c.assignWaiting()
+	}
+	return nil
 }
 
 // pace returns the rate in the response headers, or before if they have none.
@@ -145,14 +172,13 @@ func (c *Canalis) forward(ctx context.Context, address, path string, body []byte
 }
 
 // relay copies the status, content type and body of a node's response. It flushes an event stream as it arrives.
-func (c *Canalis) relay(w http.ResponseWriter, address string, resp *http.Response) {
+func relay(w http.ResponseWriter, resp *http.Response) {
 	if contentType := resp.Header.Get("Content-Type"); !strings.HasPrefix(contentType, "text/event-stream") {
 		body, err := io.ReadAll(resp.Body)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 			return
 		}
-		c.rememberJob(address, body)
 		reply{resp.StatusCode, contentType, body}.write(w)
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -23,16 +24,31 @@ func (s *Signer) Poster(t outbound.Transport) func(ctx context.Context, url stri
 	}
 }
 
-// Pings signs and sends the pings to a registry. It implements registry.Sealer and http.RoundTripper.
-type Pings struct{ Signer *Signer }
+// renewInterval is the least time between two handshakes with a registry that keeps rejecting pings.
+const renewInterval = 30 * time.Second
 
-// Introduce performs the handshake if it is due.
-func (p Pings) Introduce(ctx context.Context, to *url.URL) {
-	p.Signer.receiver(ctx, job.TargetOf(to.String()))
+// Pings signs and sends the pings to a registry. It implements registry.Sealer and http.RoundTripper, for one ping at a time.
+type Pings struct {
+	Signer *Signer
+
+	rejected  bool      // the last response was a 401
+	nextRenew time.Time // zero until a rejection has caused a handshake
+}
+
+// Introduce performs the handshake if it is due. It repeats the handshake after a 401, because a registry that has lost its state
+// no longer has the node's key. If that fails, the earlier trust stays.
+func (p *Pings) Introduce(ctx context.Context, to *url.URL) {
+	s, origin := p.Signer, job.TargetOf(to.String())
+	if !p.rejected || time.Now().Before(p.nextRenew) {
+		s.receiver(ctx, origin)
+		return
+	}
+	p.nextRenew = time.Now().Add(renewInterval)
+	s.receivers.Update(ctx, origin, func(r *receiver) *receiver { return s.probe(ctx, origin, *s.reload(origin, r)) })
 }
 
 // Seal signs a ping. It makes no request.
-func (p Pings) Seal(to *url.URL, body []byte) (http.Header, []byte, error) {
+func (p *Pings) Seal(to *url.URL, body []byte) (http.Header, []byte, error) {
 	origin := job.TargetOf(to.String())
 	r := p.Signer.reload(origin, p.Signer.receivers.Load(origin))
 	headers, body, err := p.Signer.sign(Delivery{Origin: origin, Body: body}, r.trust)
@@ -40,13 +56,19 @@ func (p Pings) Seal(to *url.URL, body []byte) (http.Header, []byte, error) {
 }
 
 // RoundTrip sends a ping. If the registry rejects the ping after a failed handshake, the next ping repeats the handshake.
-func (p Pings) RoundTrip(req *http.Request) (*http.Response, error) {
+func (p *Pings) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := p.Signer.cfg.Transport.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	if p.rejected = resp.StatusCode == http.StatusUnauthorized; !p.rejected {
+		p.nextRenew = time.Time{}
+	}
 	origin := job.TargetOf(req.URL.String())
-	if r := p.Signer.receivers.Load(origin); err == nil && r != nil {
+	if r := p.Signer.receivers.Load(origin); r != nil {
 		p.Signer.retryHandshake(origin, r, resp.StatusCode)
 	}
-	return resp, err
+	return resp, nil
 }
 
 func httpHeader(headers []job.Header) http.Header {
