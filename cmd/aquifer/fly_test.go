@@ -1,14 +1,17 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/aquifer-fleet/aquifer/internal/flytest"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -20,8 +23,8 @@ func TestFlyDeployScript(t *testing.T) {
 	}
 	testscript.Run(t, testscript.Params{Dir: "testdata/fly", Setup: func(env *testscript.Env) error {
 		env.Setenv("DEPLOY", script)
-		env.Setenv("PATH", filepath.Join(env.WorkDir, "bin")+string(os.PathListSeparator)+env.Getenv("PATH"))
-		return os.Chmod(filepath.Join(env.WorkDir, "bin", "fly"), 0o755)
+		env.Setenv("PATH", env.WorkDir+string(os.PathListSeparator)+env.Getenv("PATH"))
+		return flytest.InstallFlyctl(env.WorkDir)
 	}})
 }
 
@@ -29,10 +32,7 @@ func TestFlyDeployScript(t *testing.T) {
 func flyEnv(t *testing.T) []string {
 	t.Helper()
 	environ := []string{"FLY_APP_NAME=shop", "FLY_REGION=ord", "FLY_MACHINE_ID=e2865641be9786", "FLY_PRIVATE_IP=fdaa::2", "AQUIFER_FLY_REGIONS=ord,ams"}
-	for _, m := range regexp.MustCompile(`(?m)^([A-Z_]+) = "(.*)"`).FindAllStringSubmatch(readFile(t, "../../fly.toml"), -1) {
-		environ = append(environ, m[1]+"="+m[2])
-	}
-	return environ
+	return append(environ, flytest.Environ(readFile(t, "../../fly.toml"))...)
 }
 
 func TestFlyConfigurationStartsANodeAndLetsItStop(t *testing.T) {
@@ -48,7 +48,14 @@ func TestFlyConfigurationStartsANodeAndLetsItStop(t *testing.T) {
 	if err != nil || kill <= cfg.ShutdownTimeout() {
 		t.Errorf("kill_timeout is %v, %v; the shutdown may take %v", kill, err, cfg.ShutdownTimeout())
 	}
-	if regexp.MustCompile(`(?m)^\[+(http_service|services)`).Match(toml) {
-		t.Error("a service section would expose the node")
+	if !slices.Contains(flyEnv(t), fmt.Sprint("AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=", cfg.ShutdownTimeoutSeconds)) {
+		t.Error("without an explicit shutdown timeout, calls may outlast kill_timeout")
+	}
+	wait, err := time.ParseDuration(string(regexp.MustCompile(`(?m)^wait_timeout = "(\w+)"`).FindSubmatch(toml)[1]))
+	if err != nil || wait <= kill {
+		t.Errorf("wait_timeout is %v, %v; a stop may take %v", wait, err, kill)
+	}
+	if regexp.MustCompile(`(?m)^(\[http_service|port = (80|443)\b)`).Match(toml) {
+		t.Error("a plain fly deploy would give a service on a standard port a public address without asking")
 	}
 }

@@ -1,15 +1,19 @@
 #!/usr/bin/env bash
-# Creates or updates an Aquifer fleet on Fly.io. It is safe to run again, and never removes a Machine or replaces a secret.
+# Creates or updates an Aquifer fleet on Fly.io. It is safe to run again, and never removes a Machine or replaces a secret
+# that it has generated.
 set -euo pipefail
 
 usage() {
 	cat <<'USAGE'
-Usage: deploy/fly/deploy.sh [--org ORG] [--machines N] APP REGION...
+Usage: deploy/fly/deploy.sh [OPTION...] APP REGION...
 
-  APP           name of the Fly.io app; it is created if it does not exist
-  REGION...     all regions of the fleet, such as: ord iad ams
-  --org ORG     organization of a new app
-  --machines N  least number of Machines in each region (default 2)
+  APP             name of the Fly.io app; it is created if it does not exist
+  REGION...       all regions of the fleet, such as: ord iad ams
+  --config FILE   YAML file with routes and limits; pass it every time
+  --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them
+  --valkey URL    Valkey that all regions share, for WebSocket replay; the app keeps it
+  --org ORG       organization of a new app
+  --machines N    least number of Machines in each region (default 2)
 USAGE
 }
 
@@ -18,13 +22,16 @@ fail() {
 	exit 2
 }
 
-org='' machines=2 positional=()
+generated=(AQUIFER_PEER_SECRET AQUIFER_CLUSTER_GOSSIP_KEY)
+config_path=/etc/aquifer-config.yaml
+
+config='' secrets='' valkey='' org='' machines=2 positional=()
 while (($#)); do
 	case $1 in
 	-h | --help) usage && exit ;;
-	--org | --machines)
+	--config | --secrets | --valkey | --org | --machines)
 		(($# > 1)) || fail "$1 needs a value"
-		if [[ $1 == --org ]]; then org=$2; else machines=$2; fi
+		printf -v "${1#--}" %s "$2"
 		shift
 		;;
 	-*) fail "unknown option $1; see --help" ;;
@@ -39,6 +46,18 @@ IFS=', ' read -ra regions <<<"${positional[*]:1}"
 for region in "${regions[@]}"; do
 	[[ $region =~ ^[a-z]{3}$ ]] || fail "a region must be a code of three lower-case letters, got \"$region\""
 done
+[[ -z $config || -f $config ]] || fail "--config must be a file, got \"$config\""
+[[ -z $config || $config == /* ]] || config=$PWD/$config
+[[ -z $secrets || -r $secrets ]] || fail "--secrets must be a readable file, got \"$secrets\""
+[[ -z $valkey || $valkey =~ ^(redis|valkey)s?:// ]] || fail "--valkey must begin with redis://, rediss://, valkey:// or valkeys://"
+staged=''
+[[ -z $secrets ]] || staged=$(<"$secrets")$'\n'
+[[ -z $valkey ]] || staged+=AQUIFER_VALKEY_URL=$valkey$'\n'
+for name in "${generated[@]}"; do
+	if grep -q "^$name=" <<<"$staged"; then
+		fail "--secrets must not set $name: the script generates it, and the running Machines would reject a new value"
+	fi
+done
 command -v fly >/dev/null || fail "fly is not installed; see https://fly.io/docs/flyctl/install/"
 
 cd "$(dirname "$0")/../.."
@@ -47,21 +66,39 @@ if ! fly status --app "$app" >/dev/null 2>&1; then
 	fly apps create "$app" ${org:+--org "$org"}
 fi
 
-# Secrets go through standard input, so that they do not appear in the process list.
-secrets=$(fly secrets list --app "$app")
-for name in AQUIFER_PEER_SECRET AQUIFER_CLUSTER_GOSSIP_KEY; do
-	if ! grep -qw "$name" <<<"$secrets"; then
-		value=$(head -c 32 /dev/urandom | base64)
-		fly secrets import --app "$app" --stage <<<"$name=$value"
-	fi
+stored=$(fly secrets list --app "$app")
+addresses=$(fly ips list --app "$app")
+existing=$(fly machine list --app "$app" --json)
+
+# has_secret reports whether the app has or is about to get a secret whose name matches a pattern.
+has_secret() {
+	grep -qwE "$1" <<<"$stored" || grep -qE "^$1=." <<<"$staged"
+}
+
+tokens='AQUIFER_(API|ADMIN|USER)_TOKENS(_FILE)?'
+if grep -qE 'v[46].*public' <<<"$addresses" && ! has_secret "$tokens"; then
+	fail "$app has a public address and no tokens, so anyone could submit jobs; run fly ips release, or pass tokens in --secrets"
+fi
+if [[ -z $config && $existing == *"$config_path"* ]]; then
+	fail "$app was deployed with --config; pass it again, or its routes and limits would be removed"
+fi
+
+for name in "${generated[@]}"; do
+	has_secret "$name" || staged+=$name=$(head -c 32 /dev/urandom | base64)$'\n'
 done
+# Secrets reach fly through standard input, so that they do not appear in the process list.
+[[ -z $staged ]] || printf %s "$staged" | fly secrets import --app "$app" --stage
+
+[[ $addresses == *fdaa:* ]] || fly ips allocate-v6 --private --app "$app"
 
 # With one region redirects stay off. Otherwise a failing target would get 429 responses where it should get a queue.
 fleet=''
 if ((${#regions[@]} > 1)); then
 	fleet=$(IFS=, && echo "${regions[*]}")
 fi
-fly deploy --app "$app" --primary-region "${regions[0]}" --env "AQUIFER_FLY_REGIONS=$fleet" --ha=false --no-public-ips --yes
+settings=(--env "AQUIFER_FLY_REGIONS=$fleet")
+[[ -z $config ]] || settings+=(--env "CONFIG_PATH=$config_path" --file-local "$config_path=$config")
+fly deploy --app "$app" --primary-region "${regions[0]}" "${settings[@]}" --ha=false --no-public-ips --yes
 
 # fly scale count gives each new Machine a volume. It would also destroy surplus Machines, so it runs only to add some.
 existing=$(fly machine list --app "$app" --json)
@@ -72,4 +109,13 @@ for region in "${regions[@]}"; do
 	fi
 done
 
-echo "Aquifer is at http://top1.nearest.of.$app.internal:8080 in your private network."
+echo "Aquifer is at http://$app.flycast:8080 in your private network."
+if [[ -z $config ]]; then
+	echo "Without --config, it has no routes of your own, and every target has the default limits."
+fi
+if ! has_secret AQUIFER_VALKEY_URL; then
+	echo "Without --valkey, a WebSocket session cannot resume in another region, or while its Machine restarts."
+fi
+if has_secret "$tokens" && ! has_secret 'AQUIFER_ADMIN_TOKENS(_FILE)?'; then
+	echo "Without the secret AQUIFER_ADMIN_TOKENS, nobody can pause a backend or read the whole usage."
+fi

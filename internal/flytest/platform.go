@@ -1,6 +1,6 @@
 // Package flytest simulates the two Fly.io services that region discovery uses: the DNS server of the private network, and
-// the endpoint of the Machines API that lists an app's Machines. It follows Fly.io's documentation and was not compared
-// with the platform.
+// the endpoint of the Machines API that lists an app's Machines. It also has a stand-in for flyctl. It follows
+// Fly.io's documentation and was not compared with the platform.
 package flytest
 
 import (

@@ -1,0 +1,29 @@
+#!/bin/sh
+# A stand-in for flyctl, which keeps one app in the files beside it. The subcommand named in FAIL fails.
+set -eu
+state=$(dirname "$0")
+echo "$*" >>"$state/calls"
+case "$1 $2" in
+"${FAIL:-} "*) exit 1 ;;
+"status "*) test -e "$state/secrets" ;;
+"apps create") touch "$state/secrets" "$state/addresses" "$state/machines" ;;
+"secrets list") cut -d= -f1 "$state/secrets" ;;
+"secrets import") cat >>"$state/secrets" ;;
+"ips list") cat "$state/addresses" ;;
+"ips allocate-v6") echo "v6 fdaa:0:1::2 private global" >>"$state/addresses" ;;
+"machine list") cat "$state/machines" ;;
+"scale count") ;;
+"deploy "*)
+	cp fly.toml "$state"
+	: >"$state/environment"
+	while shift && [ $# -gt 1 ]; do
+		case $1 in
+		--env) echo "$2" >>"$state/environment" ;;
+		--file-local) cp "${2#*=}" "$state/file" && guest=${2%%=*} ;;
+		esac
+	done
+	# Without a Machine's file system, settings must name the copy.
+	[ -z "${guest:-}" ] || sed -i.bak "s|=$guest\$|=$state/file|" "$state/environment"
+	;;
+*) echo "unknown command: $*" >&2 && exit 1 ;;
+esac
