@@ -95,7 +95,7 @@ func (m *member) logged(msg string, after time.Time) error {
 
 // read gets path directly from the node, bypassing all faults, and decodes the JSON response.
 func (m *member) read(ctx context.Context, path string, into any) error {
-	resp, err := harness.Get(ctx, "http://"+m.Addr+path)
+	resp, err := harness.GetWithToken(ctx, "http://"+m.Addr+path, m.Env["AQUIFER_ADMIN_TOKENS"])
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", m.id, err)
 	}

@@ -33,6 +33,7 @@ const (
 	nodesPerRegion = 2
 	flyApp         = "aquifer-e2e"
 	flyToken       = "fm2_simulated"
+	valkeyPassword = "simulated"
 )
 
 // roundTrip is the simulated latency between two regions.
@@ -49,6 +50,8 @@ type fleetOptions struct {
 	binaries map[string]string
 	// routes returns the routes of a node in YAML. It may be nil.
 	routes func(nodeID string) string
+	// deploy replaces the nodes' settings before they start. It may be nil.
+	deploy func(context.Context, *regionalFleet) error
 }
 
 // regionalFleet is three regions of real nodes with a simulated Fly.io around them.
@@ -62,12 +65,14 @@ type regionalFleet struct {
 	target  *regionalTarget
 	http    *http.Client
 	cleanup []func()
+	// valkeyAddrs has the address at which each region reaches the shared Valkey.
+	valkeyAddrs map[endpoint]string
 }
 
 // withRegionalFleet starts a fleet, waits until all regions see each other, calls use, and stops the fleet.
 func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFleet) error) error {
 	f := &regionalFleet{
-		fleetOptions: o, nodes: make(map[endpoint][]*member), net: newNetwork(),
+		fleetOptions: o, nodes: make(map[endpoint][]*member), net: newNetwork(), valkeyAddrs: make(map[endpoint]string),
 		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}},
 	}
 	defer func() {
@@ -79,7 +84,7 @@ func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFl
 	if err := f.build(ctx); err != nil {
 		return err
 	}
-	all := slices.Concat(f.nodes[ord], f.nodes[iad], f.nodes[ams])
+	all := f.members()
 	for _, m := range all {
 		f.cleanup = append(f.cleanup, m.kill)
 	}
@@ -87,6 +92,10 @@ func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFl
 		return err
 	}
 	return use(f)
+}
+
+func (f *regionalFleet) members() []*member {
+	return slices.Concat(f.nodes[ord], f.nodes[iad], f.nodes[ams])
 }
 
 // build starts everything but the nodes, and writes their configuration.
@@ -111,6 +120,11 @@ func (f *regionalFleet) build(ctx context.Context) (err error) {
 	}
 	if f.sharedClaims {
 		if err := f.addValkey(ctx); err != nil {
+			return err
+		}
+	}
+	if f.deploy != nil {
+		if err := f.deploy(ctx, f); err != nil {
 			return err
 		}
 	}
@@ -161,7 +175,7 @@ func (f *regionalFleet) addPlatform(from int, sharedPort uint16) error {
 	f.cleanup = append(f.cleanup, func() { _ = platform.Close() }) // The run is over.
 	for _, m := range f.nodes[self] {
 		m.Env["PORT"] = fmt.Sprint(sharedPort)
-		if self == iad {
+		if self == iad && f.deploy == nil {
 			m.Env["AQUIFER_REGION_PROVIDER"], m.Env["AQUIFER_FLY_API_URL"], m.Env["FLY_API_TOKEN"] = "fly-machines", platform.APIURL, flyToken
 		} else {
 			m.Env["AQUIFER_FLY_REGIONS"], m.Env["AQUIFER_DNS_SERVER"] = "ord,iad,ams,syd", platform.DNSServer
@@ -184,11 +198,13 @@ func (f *regionalFleet) addValkey(ctx context.Context) error {
 			return err
 		}
 		f.cleanup = append(f.cleanup, d.close)
+		f.valkeyAddrs[region] = d.addr
 		for _, m := range f.nodes[region] {
-			m.Env["AQUIFER_VALKEY_URL"], m.Env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "redis://"+d.addr, "true"
+			m.Env["AQUIFER_VALKEY_URL"], m.Env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "redis://:"+valkeyPassword+"@"+d.addr, "true"
 			m.Env["AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"] = "2000"
 		}
 	}
+	db.Args = append(db.Args, "--requirepass", valkeyPassword)
 	f.cleanup = append(f.cleanup, db.Kill)
 	return db.Start(ctx)
 }
@@ -225,18 +241,24 @@ func (f *regionalFleet) heal(ctx context.Context) error {
 	})
 }
 
-// awaitAllLive waits until each node sees all nodes of the other two regions as live, and syd as asleep.
+// awaitAllLive waits until each node sees all nodes of the other two regions as live, and syd as asleep if the fleet has it.
 func (f *regionalFleet) awaitAllLive(ctx context.Context) error {
-	for _, nodes := range f.nodes {
-		for _, m := range nodes {
-			err := m.Process().Await(ctx, startTimeout, func(ctx context.Context) bool {
-				var view nodeclient.Regions
-				return m.read(ctx, "/regions", &view) == nil && len(view.Regions) == 3 && view.Regions[2].State == "asleep" &&
-					view.Regions[0].LiveNodes == nodesPerRegion && view.Regions[1].LiveNodes == nodesPerRegion
-			})
-			if err != nil {
-				return fmt.Errorf("wait for all regions: %w", err)
+	want := []string{fmt.Sprint("live ", nodesPerRegion), fmt.Sprint("live ", nodesPerRegion)}
+	if f.deploy == nil {
+		want = append(want, "asleep 0")
+	}
+	for _, m := range f.members() {
+		err := m.Process().Await(ctx, startTimeout, func(ctx context.Context) bool {
+			var view nodeclient.Regions
+			err := m.read(ctx, "/regions", &view)
+			var got []string
+			for _, r := range view.Regions {
+				got = append(got, fmt.Sprint(r.State, " ", r.LiveNodes))
 			}
+			return err == nil && slices.Equal(got, want)
+		})
+		if err != nil {
+			return fmt.Errorf("wait for all regions: %w", err)
 		}
 	}
 	return nil

@@ -34,6 +34,8 @@ type feedEvent struct {
 type feed struct {
 	mu       sync.Mutex // guards commands
 	commands map[string]int
+	// lastSent has the number of each connection's newest event, by its Opened in Unix nanoseconds.
+	lastSent sync.Map
 }
 
 // ServeHTTP serves one connection until it ends.
@@ -58,7 +60,9 @@ func (f *feed) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			e := protocol.Envelope{Type: protocol.TypeEvent, MessageID: fmt.Sprint(event.Number), Payload: message}
 			message = e.AppendJSON(nil)
 		}
-		err = conn.Write(r.Context(), websocket.MessageText, message)
+		if err = conn.Write(r.Context(), websocket.MessageText, message); err == nil {
+			f.lastSent.Store(event.Opened.UnixNano(), event.Number)
+		}
 	}
 }
 

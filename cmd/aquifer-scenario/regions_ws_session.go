@@ -20,6 +20,8 @@ const commandEvery = 5
 type feedSession struct {
 	cfg  wsclient.Config
 	kind string
+	// graceful is true if the session's nodes shut down in order, which need not leave a loss marker.
+	graceful bool
 	// opened is when the backend connection of the newest event was opened.
 	opened atomic.Pointer[time.Time]
 	// newest is the payload of the newest command.
@@ -108,7 +110,7 @@ func (s *feedSession) checkEvents(recorded []protocol.Envelope) error {
 		return fmt.Errorf("its %d messages are not the first of the %d recorded ones", len(s.seen), len(recorded))
 	}
 	if s.kind != backendResends {
-		if !slices.ContainsFunc(s.seen, func(e protocol.Envelope) bool { return e.Type == protocol.TypeLoss }) {
+		if !s.graceful && !slices.ContainsFunc(s.seen, func(e protocol.Envelope) bool { return e.Type == protocol.TypeLoss }) {
 			return errors.New("it has no loss marker")
 		}
 		return nil

@@ -48,9 +48,16 @@ func (r Request) Send(ctx context.Context, client *http.Client, timeout time.Dur
 }
 
 // Get sends a status request. It closes the connection, which would otherwise count among the server's open files.
-func Get(ctx context.Context, url string) (Response, error) {
+func Get(ctx context.Context, url string) (Response, error) { return GetWithToken(ctx, url, "") }
+
+// GetWithToken is like Get, and sends a bearer token unless it is empty.
+func GetWithToken(ctx context.Context, url, token string) (Response, error) {
+	header := make(http.Header)
+	if token != "" {
+		header.Set("Authorization", "Bearer "+token)
+	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	return Request{Method: http.MethodGet, URL: url}.Send(ctx, client, 5*time.Second)
+	return Request{Method: http.MethodGet, URL: url, Header: header}.Send(ctx, client, 5*time.Second)
 }
 
 // Serve serves requests on ln until ctx ends, and then closes all connections.
