@@ -32,7 +32,7 @@ CASES = [
     Case("elicitations in all slots of one server", "elicitation", 1, {"max_concurrent": 2}),
     Case("elicitations in all slots of two servers", "elicitation", 2, {"max_concurrent": 2}),
     Case("OAuth discovery", "oauth", 2, {}),
-    Case("the older SSE transport", "sse", 1, {"max_concurrent": 2, "api": "http"}),
+    Case("the older SSE transport on two `urls`", "sse", 2, {"max_concurrent": 2, "api": "http"}),
 ]
 
 
