@@ -60,6 +60,8 @@ type Call struct {
 	Resource string `cbor:"1,keyasint"`
 	// Class selects one of the tenant's queues for the resource. 0 is the tenant's main queue.
 	Class uint8 `cbor:"2,keyasint,omitempty"`
+	// Subject is a hash of what a waiting client's plain call addresses, such as a page or a channel. It is 0 for any other call.
+	Subject uint32 `cbor:"30,keyasint,omitempty"`
 	// InputTokens is the estimated size of the prompt, or 0 if the request does not use the token limit. MaxOutputTokens is 0 if
 	// the request sets no limit.
 	InputTokens     float64 `cbor:"3,keyasint,omitzero"`
@@ -83,8 +85,6 @@ type Call struct {
 	Plain bool `cbor:"21,keyasint,omitempty"`
 	// Streamed is set if the body passes from the client's connection to the target. The call can neither leave its node nor be redriven.
 	Streamed bool `cbor:"22,keyasint,omitempty"`
-	// Subject is a hash of what a waiting client's plain call addresses, such as a page or a channel. It is 0 for any other call.
-	Subject uint32 `cbor:"30,keyasint,omitempty"`
 	// ExactPath keeps a version at the start of the path, even if the URL of a pool's member ends with it.
 	ExactPath bool `cbor:"31,keyasint,omitempty"`
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.

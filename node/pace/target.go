@@ -37,8 +37,6 @@ type Slot[T any] struct {
 	charged float64    // the estimate charged to the flow at Start; Done corrects it
 	charge  *charge[T] // nil unless the dispatch is metered
 	trial   *trial     // nil unless the concurrency limit is adaptive
-
-	slotless bool
 }
 
 // NewTarget returns a Target with the given settings and no history.
@@ -79,7 +77,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
 		wait, ok := t.budget.Wait(now)
 		if !ok {
-			f, wait = t.nextWithoutSlot(), t.budget.starts.Wait(t.budget.usableRate(), now)
+			f, wait = t.share.promoteSlotless(), t.budget.starts.Wait(t.budget.usableRate(), now)
 		}
 		if f == nil {
 			t.recordWait(waitreason.Concurrency, now)
@@ -93,6 +91,9 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		case delay.For > 0:
 			f.Waits.Record(f.ownReason(), now)
 			t.delay(f, now.Add(delay.For))
+		case t.slotlessFull(f):
+			f.Waits.Record(waitreason.Concurrency, now)
+			t.delay(f, now.Add(slotlessRecheck))
 		case t.backgroundFull(f):
 			f.Waits.Record(waitreason.Concurrency, now)
 			t.holdBackground(f, now)
@@ -153,8 +154,8 @@ func (t *Target[T]) fireTimers(now time.Time) {
 // cost of the dispatch; pass 1 if all are equal.
 func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s := Slot[T]{flow: f, started: now, cost: cost, slotless: f.Slotless && t.slotless < maxSlotless}
-	if !s.slotless {
+	s := Slot[T]{flow: f, started: now, cost: cost}
+	if !f.Slotless {
 		s.trial = t.budget.startTrial(f.Background, now)
 	}
 	took := f.latency
@@ -177,7 +178,8 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 // throttled.
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	t.fireTimers(now)
-	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || f.full(f.inFlight) || t.backgroundFull(f) || t.meterIsBusy(now) {
+	full := f.full(f.InFlight()) || t.backgroundFull(f) || t.slotlessFull(f)
+	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || full || t.meterIsBusy(now) {
 		return 0
 	}
 	return t.budget.Room(now)
@@ -227,7 +229,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 // Barred reports whether a started dispatch must not send its request: the concurrency limit has dropped below the number in
 // flight, or a Retry-After has paused the flow, or a rejection its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
-	lostSlot := !s.slotless && t.budget.inFlight > t.budget.usableSlots()
+	lostSlot := !s.flow.Slotless && t.budget.inFlight > t.budget.usableSlots()
 	return lostSlot || s.flow.throttle.until.After(now) ||
 		s.charge != nil && s.charge.key.Paused(&s.charge.ticket.Demand, now)
 }

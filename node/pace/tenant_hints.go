@@ -60,7 +60,7 @@ func (f *Flow[T]) full(inFlight int) bool {
 
 // wait returns how long the flow's own limits delay its next dispatch, and why.
 func (f *Flow[T]) wait(now time.Time) Wait {
-	if f.full(f.inFlight) {
+	if f.full(f.InFlight()) {
 		return Wait{time.Hour, WaitConcurrency} // Done ends the wait
 	}
 	return f.throttle.wait(now)

@@ -25,8 +25,8 @@ type Flow[T any] struct {
 	waiting    bool    // the flow is in Share.waiting
 	delayed    bool    // the flow has work but is throttled, so it is in Target.timers
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent
+	inFlight   int32   // dispatches in flight that Target.Start began
 	finish     float64 // virtual finish time of the last dispatch; for a waiting flow, the start of its next
-	inFlight   int     // dispatches in flight that Target.Start began
 	wakeAt     time.Time
 	prev, next *Flow[T]
 	sibling    *Flow[T] // the next flow in the ring of those that have one share; nil if there are none
@@ -45,7 +45,7 @@ func (f *Flow[T]) weight() float64 {
 }
 
 // InFlight returns the number of the flow's dispatches that have started and are not done.
-func (f *Flow[T]) InFlight() int { return f.inFlight }
+func (f *Flow[T]) InFlight() int { return int(f.inFlight) }
 
 // OwnRate returns the rate, in dispatches per second, to which its own failures, hints or slow start limit the flow. It
 // returns 0 if only the target's rate limit applies.
