@@ -20,9 +20,31 @@ import (
 // fleet is what a Registry knows about the other regions.
 type fleet struct {
 	self    string
-	client  *hop.Client   // nil without regions
-	changed chan struct{} // capacity 1; wakes FollowRegions
-	names   []string      // sorted; dnsNames.mu guards it
+	client  *hop.Client            // nil without regions
+	changed chan struct{}          // capacity 1; wakes FollowRegions
+	names   []string               // sorted; dnsNames.mu guards it
+	loads   map[string]parsedLoads // by the node's URL; dnsNames.mu guards it
+}
+
+// parsedLoads is what a node has reported in its latest probe.
+type parsedLoads struct {
+	header string
+	routes hop.Loads
+}
+
+// parseLoads parses the headers that have changed. Each lists all routes, so parsing it for each route would take quadratic time.
+func (f *fleet) parseLoads(table map[string][]redirect.Node) {
+	loads := make(map[string]parsedLoads, len(f.loads))
+	for _, nodes := range table {
+		for _, n := range nodes {
+			parsed := f.loads[n.URL]
+			if parsed.header != n.Load {
+				parsed = parsedLoads{n.Load, hop.ParseLoads(n.Load)}
+			}
+			loads[n.URL] = parsed
+		}
+	}
+	f.loads = loads
 }
 
 // region is the state of a member that stands for another region.
@@ -141,6 +163,7 @@ func (r *Registry) syncRegions() {
 	names := slices.Sorted(maps.Keys(table))
 	discovered := !slices.Equal(names, r.fleet.names)
 	r.fleet.names = names
+	r.fleet.parseLoads(table)
 	for _, route := range r.dns.routes {
 		if !route.HasRegions() {
 			continue
@@ -152,7 +175,7 @@ func (r *Registry) syncRegions() {
 			for _, m := range p.members {
 				if m.region != nil {
 					before := m.health
-					m.region.setNodes(table[m.backend.Region], route.Name)
+					m.region.setNodes(table[m.backend.Region], r.fleet.loads, route.Name)
 					m.updateRegionHealth()
 					r.followHealth(route.Pool, m, before)
 				}
@@ -162,16 +185,18 @@ func (r *Registry) syncRegions() {
 }
 
 // setNodes replaces the region's nodes. A node that stays keeps its load until its next probe, because a hop may have brought a newer one.
-func (g *region) setNodes(live []redirect.Node, route string) {
+func (g *region) setNodes(live []redirect.Node, loads map[string]parsedLoads, route string) {
 	before := g.nodes
 	g.nodes = make([]*regionNode, len(live))
 	for i, node := range live {
-		n := new(regionNode)
+		var n *regionNode
 		if at := slices.IndexFunc(before, func(old *regionNode) bool { return old.URL == node.URL }); at >= 0 {
 			n = before[at]
+		} else {
+			n = new(regionNode)
 		}
 		if !node.Probed.Equal(n.Probed) {
-			n.report(hop.ParseLoads(node.Load), route)
+			n.report(loads[node.URL].routes, route)
 		}
 		n.Node, g.nodes[i] = node, n
 	}
