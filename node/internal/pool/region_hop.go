@@ -40,6 +40,7 @@ func (l *lease) cross(failover bool, now time.Time) {
 		Route:    call.Pool, To: redirect.Node{Region: l.member.backend.Region},
 	}}
 	if failover {
+		x.OnlyRegion = len(withModel(l.pool.members, call, now)) == 1
 		x.MaxWait = time.Hour // the route's max_wait in that region applies
 		if !call.StartBy.IsZero() {
 			x.MaxWait = max(call.StartBy.Sub(now), spillPatience)

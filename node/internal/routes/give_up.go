@@ -22,7 +22,7 @@ import (
 //     and would use up their tries.
 //   - The target has rejected every call with its API key and model for seconds (stalled, and limits/quota/stall.go).
 //   - The target keeps rejecting this call while it accepts others (hopeless).
-//   - The call has come from another region, and its attempt has failed (returnsToSender).
+//   - The call has come from another region, and its attempt has failed or its backends are paused (returnsToSender).
 //
 // The client then gets the outcome of the last attempt, or a 429 if there was none.
 

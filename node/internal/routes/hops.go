@@ -5,8 +5,10 @@ import (
 	"errors"
 
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -33,10 +35,19 @@ func (w *waiter) returnsToSender(o *outlook, held bool) bool {
 	if e == nil {
 		return false
 	}
-	if held || o.failure != nil {
+	if held || o.failure != nil || w.leavesPause() {
 		return true
 	}
 	return o.rejection != nil && (e.Spilled || w.service.Load(w.route).Down)
+}
+
+// leavesPause reports whether a call from another region waits for an operator's resume although it could run elsewhere.
+func (w *waiter) leavesPause() bool {
+	if w.client.hop.OnlyRegion || issuers.Key(w.call.Object).NamesState() {
+		return false
+	}
+	reason, _ := w.service.cfg.Queue.WaitReason(w.lane, w.id, w.arrived)
+	return reason == waitreason.Paused
 }
 
 // Loads returns the Load of each route.

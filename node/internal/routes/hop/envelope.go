@@ -49,6 +49,8 @@ type Envelope struct {
 	Priority job.Priority
 	Affinity uint64 // job.Call.Affinity
 	Spilled  bool   // job.Call.Spilled
+	// OnlyRegion is set if no other region or backend has the call's model.
+	OnlyRegion bool
 	// MaxWait is how long the call may wait in the other region.
 	MaxWait time.Duration
 
@@ -63,6 +65,9 @@ func (e Envelope) writeTo(h http.Header) {
 		"affinity":    {strconv.FormatUint(e.Affinity, 10)},
 		"spilled":     {strconv.FormatBool(e.Spilled)},
 		"max_wait_ms": {strconv.FormatInt(e.MaxWait.Milliseconds(), 10)},
+	}
+	if e.OnlyRegion {
+		fields.Set("only_region", "true")
 	}
 	for _, name := range replayHeaders {
 		fields[name] = h[name]
@@ -85,7 +90,7 @@ func Open(r *http.Request) (*http.Request, Envelope, error) {
 	r.URL.Path = strings.Replace(r.URL.Path, Prefix, routing.Prefix, 1)
 	r.URL.RawPath = strings.Replace(r.URL.RawPath, Prefix, routing.Prefix, 1)
 	return r, Envelope{
-		User: fields.Get("user"), Priority: priority, Affinity: affinity, Spilled: spilled,
+		User: fields.Get("user"), Priority: priority, Affinity: affinity, Spilled: spilled, OnlyRegion: fields.Has("only_region"),
 		MaxWait: time.Duration(waitMS) * time.Millisecond, replay: fields,
 	}, nil
 }
