@@ -92,7 +92,7 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 		return false
 	}
 	if o.health != responsive {
-		resp.Routes = &routeowner.Report{Unavailable: true}
+		resp.Routes = &routeowner.Report{Unavailable: true, Unreachable: true}
 	}
 	s.RouteOwners.Observe(p.id, resp.Routes)
 	valid := o.health == responsive && p.apply(resp.Summary, began, m)

@@ -10,6 +10,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -166,7 +167,24 @@ func (c *Cluster) Status() cluster.Status {
 	if c.source.failures != nil {
 		s.CoordinationFailures = c.source.failures()
 	}
+	if c.source.assignments == nil { // the placement then covers only routes
+		s.Algorithm = "rendezvous"
+	}
+	if _, static := c.source.view.(*cluster.Static); static {
+		s.Nodes = c.withProbedStates(s.Nodes)
+	}
 	return s
+}
+
+// withProbedStates returns a copy of a static list, whose members announce no state, with the states that probes have found.
+func (c *Cluster) withProbedStates(members []cluster.Member) []cluster.Member {
+	members = slices.Clone(members)
+	for i, m := range members {
+		if m.ID != c.cfg.SelfID {
+			members[i].State = c.cfg.RouteOwners.StateOf(m.ID)
+		}
+	}
+	return members
 }
 
 // Authenticate wraps next with the verification of peer signatures. The wrapper removes the peer-only headers from all other

@@ -27,6 +27,8 @@ type Report struct {
 	Unavailable bool `json:"unavailable,omitempty"`
 	// Draining means that the node is shutting down, and may still run calls.
 	Draining bool `json:"draining,omitempty"`
+	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
+	Unreachable bool `json:"-"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
 	Claims map[string]int64 `json:"claims,omitempty"`
 	// Loads is what the node reports to other regions. Its peers pass that on for the routes that it owns.
@@ -157,6 +159,19 @@ func (t *Table) MayBeDraining(id string, skipped bool) bool {
 	defer t.mu.Unlock()
 	r := t.peers[id]
 	return r != nil && (r.Draining || skipped && !r.Unavailable)
+}
+
+// StateOf returns the state of a peer according to its latest probe.
+func (t *Table) StateOf(id string) cluster.State {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch r := t.peers[id]; {
+	case r != nil && r.Unreachable:
+		return cluster.Offline
+	case r != nil && r.Draining:
+		return cluster.Draining
+	}
+	return cluster.Active
 }
 
 // Loads returns the latest Report.Loads of a peer, or nil. The caller must not modify it.
