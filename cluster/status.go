@@ -32,6 +32,8 @@ type Status struct {
 	PrunedIDs     []string `json:"pruned_ids,omitempty"`
 	// CoordinationFailures counts the provider's failed calls to the shared coordinator. The caller of Owners.Status sets it.
 	CoordinationFailures int64 `json:"coordination_failures"`
+	// DifferingIDs lists the members whose configuration differs from this node's. The caller of Owners.Status sets it.
+	DifferingIDs []string `json:"differing_ids,omitempty"`
 }
 
 // Status returns the current cluster status.

@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
@@ -69,7 +70,7 @@ func (n *Node) addCluster(p *parts) error {
 		configure: func(c *api.Config) { c.Cluster = p.cluster },
 		routes:    p.cluster.Routes(),
 		wrap:      p.cluster.Authenticate,
-		health:    func(h *api.Health) { h.Cluster = p.cluster.Status() },
+		health:    func(h *api.Health) { h.Cluster = n.clusterStatus(p) },
 		ready:     p.cluster.Ready,
 		run: func(ctx context.Context) error {
 			defer p.membership.Done()
@@ -79,11 +80,27 @@ func (n *Node) addCluster(p *parts) error {
 		drain: func(ctx context.Context) func() { p.cluster.AnnounceDraining(ctx); return nil },
 		close: p.cluster.Close,
 	})
+	n.addDriftMonitor(p)
 	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Owned: p.ownedLimits, Logger: n.deps.Logger})
 	p.register(feature{
 		name: "leases", routes: []mux.Route{{Pattern: "POST " + lending.Path, Access: mux.Peer, Handler: leases}}, run: leases.Run,
 	})
 	return nil
+}
+
+// clusterStatus returns the cluster entry of GET /health.
+func (n *Node) clusterStatus(p *parts) cluster.Status {
+	s := p.cluster.Status()
+	s.DifferingIDs = n.reloads.drift.Load().Differing()
+	return s
+}
+
+// otherMembers returns the other members as the peers of an exchange.
+func (p *parts) otherMembers() exchange.Peers {
+	if p.cluster == nil {
+		return exchange.None{}
+	}
+	return p.cluster
 }
 
 // ownedTarget returns the target of a route that has a pool, users or max_concurrent: auto, and otherwise "". route may be nil.

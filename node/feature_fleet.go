@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 )
 
-// addFleet registers GET /fleet. A node without regions serves it too, because a member of its cluster may have some.
+// addFleet registers the routes under /fleet. A node without regions serves them too, because it may have a cluster.
 func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 	signer, err := cluster.NewSeal(n.cfg.memberID(), n.cfg.Cluster.PeerSecret...)
 	if err != nil {
@@ -27,6 +27,7 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 	startedAt := time.Now().UnixMilli()
 	service := &fleet.Service{
 		NodeID: n.cfg.memberID(), Members: p.members, Draining: n.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
+		Regions: p.regions, Reload: n.reloadAndReport, Compare: n.compareMembers,
 		Load: func() fleet.Load {
 			load := fleet.Load{
 				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: in.Accepted(), Backlog: p.jobs.Stats().Backlog,
@@ -38,8 +39,8 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 			return load
 		},
 	}
-	if p.regions != nil {
-		service.Regions = p.regions.Status
+	if p.cluster != nil {
+		service.Vanished = p.cluster.Vanished
 	}
 	p.register(feature{name: "fleet", routes: service.Routes(), close: peers.Close})
 	return nil
@@ -50,7 +51,7 @@ func (p *parts) members() []cluster.Member {
 	if p.cluster == nil {
 		return nil
 	}
-	return p.cluster.Status().Nodes
+	return p.cluster.Members()
 }
 
 // localBackends counts each route's backends in this region.

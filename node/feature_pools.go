@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
@@ -52,6 +55,9 @@ func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 	if p.cluster != nil {
 		cfg.Peers = p.cluster
 	}
+	if p.regions != nil {
+		cfg.Regions, cfg.RouteHosts = exchange.Regions{Router: p.regions}, n.routeHosts
+	}
 	service, err := pauses.Load(ctx, cfg)
 	if err != nil {
 		return err
@@ -60,6 +66,19 @@ func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 	if p.cluster != nil {
 		f.routes = []mux.Route{{Pattern: "POST " + pauses.Path, Access: mux.Peer, Handler: service}}
 	}
+	if p.regions != nil {
+		f.routes = append(f.routes, mux.Route{Pattern: "POST " + pauses.RegionPath, Access: mux.Peer, Handler: http.HandlerFunc(service.ServeRegion)})
+	}
 	p.register(f)
 	return nil
+}
+
+// routeHosts returns the hosts of the routes that have no pool.
+func (n *Node) routeHosts() (hosts []string) {
+	for _, route := range n.currentRoutes() {
+		if route.Pool == "" {
+			hosts = append(hosts, job.Lane{Target: route.Target()}.Host())
+		}
+	}
+	return hosts
 }

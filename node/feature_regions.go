@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -69,6 +70,14 @@ func (n *Node) addRegions(p *parts) error {
 	}
 	p.register(f)
 	return nil
+}
+
+// otherRegions returns the other regions as the peers of an exchange.
+func (p *parts) otherRegions() exchange.Peers {
+	if p.regions == nil {
+		return exchange.None{}
+	}
+	return exchange.Regions{Router: p.regions}
 }
 
 // pinsOf returns the part of s that records which region has the job of an idempotency key.

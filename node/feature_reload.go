@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -16,22 +17,37 @@ func (n *Node) addReload(p *parts) {
 	p.register(feature{name: "reload", routes: []mux.Route{route}})
 }
 
-func (n *Node) serveReload(w http.ResponseWriter, _ *http.Request) {
-	id := n.cfg.NodeID
-	sources, warnings, err := n.reload()
+func (n *Node) serveReload(w http.ResponseWriter, r *http.Request) {
+	result, err := n.reloadAndReport()
 	switch {
 	case errors.Is(err, errStarting):
-		httpjson.Error(w, http.StatusServiceUnavailable, errStarting.Error())
-	case errors.Is(err, errNoFile):
-		httpjson.Error(w, http.StatusUnprocessableEntity, fmt.Sprintf("node %s has no file to reload; restart it with --config or CONFIG_PATH", id))
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 	case err != nil:
-		httpjson.Error(w, http.StatusUnprocessableEntity, fmt.Sprintf("node %s keeps the previous contents of each invalid file: %v", id, err))
+		httpjson.Error(w, http.StatusUnprocessableEntity, err.Error())
 	default:
-		n.deps.Logger.Info("reloaded the configuration")
-		result := client.Reloaded{Node: id, Sources: sources}
-		for _, warning := range warnings {
-			result.Warnings = append(result.Warnings, warning.Name+": "+warning.Text)
+		if _, forFleet := cluster.HopOf(r); !forFleet {
+			result.Warnings = append(result.Warnings, n.localReloadWarnings(r.Context())...)
 		}
 		httpjson.Write(w, http.StatusOK, result)
 	}
+}
+
+// reloadAndReport reloads the node, and describes the outcome for an operator.
+func (n *Node) reloadAndReport() (client.Reloaded, error) {
+	result := client.Reloaded{Node: n.cfg.NodeID}
+	sources, warnings, err := n.reload()
+	switch {
+	case errors.Is(err, errStarting):
+		return result, errStarting
+	case errors.Is(err, errNoFile):
+		return result, fmt.Errorf("node %s has no file to reload; restart it with --config or CONFIG_PATH", result.Node)
+	case err != nil:
+		return result, fmt.Errorf("node %s keeps the previous contents of each invalid file: %w", result.Node, err)
+	}
+	n.deps.Logger.Info("reloaded the configuration")
+	result.Sources = sources
+	for _, warning := range warnings {
+		result.Warnings = append(result.Warnings, warning.Name+": "+warning.Text)
+	}
+	return result, nil
 }

@@ -50,26 +50,29 @@ func (n *Node) addUsageCopies(p *parts) {
 	})
 }
 
-// addUsageReport registers GET /usage, and the exchange of usage with the node's peers.
+// addUsageReport registers GET /usage, and the exchange of usage with the other members and regions.
 func (n *Node) addUsageReport(p *parts) error {
 	reporter := &usage.Reporter{Ledger: p.ledger}
-	f := feature{name: "usage report", routes: []mux.Route{{
-		Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: reporter,
-	}}}
-	if p.cluster != nil {
+	routes := []mux.Route{{Pattern: "GET /usage", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: reporter}}
+	if p.cluster != nil || p.regions != nil {
 		n.addUserLoads(p)
-		syncer := usage.NewSyncer(p.ledger, p.cluster, n.hasRoutes)
-		reporter.Syncer, f.run = syncer, syncer.Run
-		f.routes = append(f.routes, mux.Route{Pattern: "POST " + usage.PeerPath, Access: mux.Peer, Handler: syncer})
-		f.stop = func(deadline time.Time) error {
-			ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
-			defer cancel()
-			syncer.Flush(ctx)
-			return nil
-		}
+		reporter.Syncer = usage.NewSyncer(p.ledger, p.otherMembers(), n.hasRoutes)
+		reporter.Regions = usage.NewRegionSyncer(p.ledger, p.otherRegions(), n.hasRoutes)
+		routes = append(routes, mux.Route{Pattern: "POST " + usage.PeerPath, Access: mux.Peer, Handler: reporter.Syncer})
+		p.register(usageExchange("usage of regions", reporter.Regions))
+		p.register(usageExchange("usage of members", reporter.Syncer))
 	}
-	p.register(f)
+	p.register(feature{name: "usage report", routes: routes})
 	return nil
+}
+
+func usageExchange(name string, syncer *usage.Syncer) feature {
+	return feature{name: name, run: syncer.Run, stop: func(deadline time.Time) error {
+		ctx, cancel := context.WithDeadline(context.Background(), usageDeadline(deadline))
+		defer cancel()
+		syncer.Flush(ctx)
+		return nil
+	}}
 }
 
 func usageDeadline(featuresStopped time.Time) time.Time {

@@ -2,20 +2,29 @@ package node
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 )
 
-// addUserLoads makes the limits of users cover the calls that run on other members.
+// addUserLoads makes the limits of users cover the calls that run on other members and in other regions.
 func (n *Node) addUserLoads(p *parts) {
-	syncer := userlimit.NewSyncer(n.cfg.Cluster.SelfID, p.cluster, p.jobs.UserLoads, n.hasUserLimits)
+	syncer := userlimit.NewSyncer(n.cfg.Cluster.SelfID, p.otherMembers(), p.jobs.UserLoads, n.hasUserLimits)
 	p.users.Peers = syncer
 	p.register(feature{
 		name: "user loads", run: syncer.Run,
 		routes: []mux.Route{{Pattern: "POST " + userlimit.PeerPath, Access: mux.Peer, Handler: syncer}},
 		stop:   func(deadline time.Time) error { p.shareUserLoads(usageDeadline(deadline)); return nil },
+	})
+	if p.regions == nil {
+		return
+	}
+	p.register(feature{
+		name:   "user loads of regions",
+		routes: []mux.Route{{Pattern: "POST " + userlimit.RegionPath, Access: mux.Peer, Handler: http.HandlerFunc(syncer.ServeRegion)}},
+		run:    func(ctx context.Context) error { return syncer.FollowRegions(ctx, p.otherRegions(), n.hasUserLimits) },
 	})
 }
 

@@ -63,7 +63,8 @@ func servedLabels(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := map[string][]string{certificateExpiry: {"job", "instance"}} // only a node with TLS serves it
+	served := map[string][]string{certificateExpiry: {"job", "instance"}}     // only a node with TLS serves it
+	served["aquifer_cluster_differing_members"] = []string{"job", "instance"} // only a member does
 	for _, f := range families {
 		name, labels := f.GetName(), []string{"job", "instance"}
 		for _, l := range f.GetMetric()[0].GetLabel() {

@@ -1,17 +1,21 @@
 package node
 
 import (
+	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/drift"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
@@ -25,6 +29,9 @@ type reloads struct {
 	mu       sync.Mutex // keeps an earlier version of a file from replacing a later one
 	failures *prometheus.CounterVec
 	failed   *prometheus.GaugeVec
+
+	fileSum [sha256.Size]byte             // of the YAML file in effect; mu guards it
+	drift   atomic.Pointer[drift.Monitor] // nil without a cluster
 }
 
 // The values of the metric label source.
@@ -66,6 +73,9 @@ func (n *Node) reloadSources() []reloadSource {
 // as a *ConfigError that lists every problem.
 func (n *Node) Reload() error {
 	_, _, err := n.reload()
+	if differing, _ := n.compareMembers(context.Background()); len(differing) > 0 {
+		n.deps.Logger.Warn("the configuration differs from that of other members", "members", differing)
+	}
 	return err
 }
 
@@ -118,6 +128,7 @@ func (n *Node) loadTokens() ([]settings.Warning, error) {
 		return nil, err
 	}
 	n.tokens.Store(tokens)
+	n.updateDigest()
 	n.revocations.Load().SetUsers(tokens.Users(), time.Now())
 	return r.Warnings, nil
 }
@@ -153,6 +164,8 @@ func (n *Node) reloadTargets() ([]settings.Warning, error) {
 		r.Warnf("CONFIG_PATH", "%s has no routes, so the node has removed %s", n.cfg.ConfigPath, strings.Join(removed, ", "))
 	}
 	routes.SetRoutes(table)
+	n.reloads.fileSum = fresh.fileSum()
+	n.updateDigest()
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil
 }

@@ -78,6 +78,8 @@ func formatNote(m client.Member, c *client.Cluster) string {
 		return "this node"
 	case slices.Contains(c.PrunedIDs, m.ID):
 		return "unreachable"
+	case slices.Contains(c.DifferingIDs, m.ID):
+		return "configuration differs"
 	default:
 		return ""
 	}

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -12,11 +14,15 @@ import (
 
 // reloadCommand makes a node read its files again.
 type reloadCommand struct {
-	JSON bool `name:"json" help:"Print the node's response as JSON."`
+	Fleet bool `help:"Reload every node of every region."`
+	JSON  bool `name:"json" help:"Print the node's response as JSON."`
 	nodeFlags
 }
 
 func (c *reloadCommand) Run(p *process, node *client.Client) error {
+	if c.Fleet {
+		return c.reloadFleet(p, node)
+	}
 	r, err := node.Reload(context.Background())
 	switch {
 	case err != nil:
@@ -31,6 +37,45 @@ func (c *reloadCommand) Run(p *process, node *client.Client) error {
 	return err
 }
 
+func (c *reloadCommand) reloadFleet(p *process, node *client.Client) error {
+	r, err := node.ReloadFleet(context.Background())
+	switch {
+	case errors.Is(err, client.ErrForeign):
+		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which cannot reload other nodes", c.Server)
+	case err != nil:
+		return c.explain(err)
+	case c.JSON:
+		err = printJSON(p.stdout, r)
+	default:
+		for _, n := range r.Nodes {
+			printNodeReload(p, n)
+		}
+	}
+	if slices.ContainsFunc(r.Nodes, func(n client.NodeReload) bool { return n.Error != "" }) {
+		return errors.New("not every node has reloaded; repeat the command once the cause is fixed")
+	}
+	return err
+}
+
+func printNodeReload(p *process, n client.NodeReload) {
+	var parts []string
+	if n.Node != "" {
+		parts = append(parts, "node "+n.Node)
+	}
+	if n.Region != "" {
+		parts = append(parts, "region "+n.Region)
+	}
+	name := cmp.Or(printable(strings.Join(parts, " in ")), "discovery")
+	if n.Error != "" {
+		fmt.Fprintf(p.stdout, "%s failed: %s\n", name, printableLines(n.Error))
+	} else {
+		fmt.Fprintf(p.stdout, "%s reloaded: %s\n", name, printable(strings.Join(n.Sources, ", ")))
+	}
+	for _, warning := range n.Warnings {
+		fmt.Fprintf(p.stderr, "warning: %s: %s\n", name, printable(warning))
+	}
+}
+
 func (c *reloadCommand) explainReload(err error) error {
 	if errors.Is(err, client.ErrForeign) {
 		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which reloads only on SIGHUP", c.Server)
@@ -39,22 +84,29 @@ func (c *reloadCommand) explainReload(err error) error {
 	if !ok || response.Status != http.StatusUnprocessableEntity {
 		return c.explain(err)
 	}
-	lines := strings.Split(response.Fault.Detail, "\n")
+	return fail(exitUsage, "%s", printableLines(response.Fault.Detail))
+}
+
+func printableLines(text string) string {
+	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		lines[i] = printable(line)
 	}
-	return fail(exitUsage, "%s", strings.Join(lines, "\n"))
+	return strings.Join(lines, "\n")
 }
 
 func (*reloadCommand) examples() string {
 	return `Examples:
   aquifer reload
+  aquifer reload --fleet
   aquifer reload --server http://node-b:8080
 
 The node reads its YAML file, its TLS certificate and its token files again, as on SIGHUP. If a file is
 invalid, the node keeps that file's previous contents, and the command lists the problems and exits
-with 2. Only the node at --server reloads, so run the command once for each node of a cluster. It needs
-an admin token if the node has tokens.
+with 2. It needs an admin token if the node has tokens.
+
+Only the node at --server reloads. With --fleet, every node of every region reads its own files, so copy
+them there first. The command then reports on each node, and exits with 1 unless all have reloaded.
 
 Try next: aquifer targets
 `

@@ -92,6 +92,9 @@ func (s nodeStatus) format(base string) string {
 	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
 	if c := s.Health.Cluster; c != nil {
 		row("cluster", "%s, of which this is %s", plural(c.Members, "node"), printable(c.Self.ID))
+		if len(c.DifferingIDs) > 0 {
+			row("config", "differs on %s; copy the files there, and run aquifer reload --fleet", printable(strings.Join(c.DifferingIDs, ", ")))
+		}
 	}
 	if r := s.Health.Replication; r != nil {
 		row("copies", "%s, %s without a copy, %d to adopt, %d unreadable",

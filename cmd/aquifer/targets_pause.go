@@ -18,6 +18,7 @@ const drainPollInterval = 500 * time.Millisecond
 type pauseFlags struct {
 	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT] as in a job's URL, or pool@ID."`
 	Route nonEmpty `placeholder:"ROUTE" help:"Look for the backend only in this route."`
+	Fleet bool     `xor:"regions" help:"Include the other regions' backends at the same address."`
 	targetFlags
 }
 
@@ -27,7 +28,11 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 	if host := resolveRoute(ctx, remote, name); route == "" && host != name {
 		name, route = host, name
 	}
-	list, err := remote.SetPaused(ctx, name, route, paused)
+	setPaused := remote.SetPaused
+	if f.Fleet {
+		setPaused = remote.SetPausedInFleet
+	}
+	list, err := setPaused(ctx, name, route, paused)
 	if err != nil {
 		return list, f.explain(err)
 	}
@@ -38,25 +43,72 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so only future jobs "+
 			"to that host are affected; aquifer status lists the names\n", printable(name))
 	}
-	return list, f.printList(p, list)
+	err = f.printList(p, list)
+	if silent := regionsIn("unknown", list, list); f.Fleet && silent != "" {
+		err = fmt.Errorf("not confirmed by every node of %s; repeat the command once they are back or upgraded", silent)
+	}
+	return list, err
+}
+
+// otherRegions returns the other regions' present use of the servers of a pause.
+func otherRegions(paused, now client.TargetList) []client.RegionBackend {
+	return slices.DeleteFunc(slices.Clone(now.OtherRegions), func(r client.RegionBackend) bool {
+		return !slices.ContainsFunc(paused.Backends, func(b client.BackendState) bool { return b.PoolID == r.PoolID && b.Name == r.Name })
+	})
+}
+
+// regionsIn names those of otherRegions that are in a state.
+func regionsIn(state string, paused, now client.TargetList) string {
+	var names []string
+	for _, r := range otherRegions(paused, now) {
+		if name := "region " + r.Region; r.State == state && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return printable(strings.Join(names, ", "))
+}
+
+// checkRegions returns an error if another region may start requests at the servers of a pause.
+func checkRegions(paused, now client.TargetList) error {
+	if names := regionsIn("running", paused, now); names != "" {
+		return fmt.Errorf("the same address is still in use in %s; add --fleet to pause it there too, or --local if it is another server", names)
+	}
+	if names := regionsIn("unknown", paused, now); names != "" {
+		return fmt.Errorf("no confirmation from %s, which may use the same server; --local ignores other regions", names)
+	}
+	return nil
 }
 
 // pauseCommand stops dispatch to a host or a backend.
 type pauseCommand struct {
-	Wait bool `help:"Wait until its requests in flight have finished."`
+	Wait  bool `help:"Wait until its requests in flight have finished."`
+	Local bool `xor:"regions" help:"Ignore other regions that use the same address."`
 	pauseFlags
 }
 
 func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 	paused, err := c.set(p, remote, true)
-	if err != nil || !c.Wait {
+	if err != nil {
 		return err
 	}
+	if c.Wait {
+		return c.wait(p, remote, paused)
+	}
+	if warning := checkRegions(paused, paused); warning != nil && !c.Local {
+		fmt.Fprintln(p.stderr, "aquifer: warning:", warning)
+	}
+	return nil
+}
+
+func (c *pauseCommand) wait(p *process, remote *client.Client, paused client.TargetList) error {
 	ctx, shown := context.Background(), 0
 	for {
 		now, err := remote.ListTargets(ctx)
 		if err != nil {
 			return c.explain(err)
+		}
+		if c.Local {
+			now.OtherRegions = nil
 		}
 		inFlight, empty, err := drainProgress(paused, now)
 		if inFlight != shown && err == nil {
@@ -87,6 +139,15 @@ func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err
 		inFlight += now.Backends[at].InFlight
 		empty = empty && now.Backends[at].State == "paused"
 	}
+	for _, r := range otherRegions(paused, now) {
+		if r.State == "draining" {
+			inFlight += r.InFlight
+			empty = false
+		}
+	}
+	if empty {
+		err = checkRegions(paused, now)
+	}
 	if empty && len(paused.Backends) > 0 && len(now.MissingNodes) > 0 {
 		err = fmt.Errorf("the backend is empty, except for any requests of %s", printable(strings.Join(now.MissingNodes, ", ")))
 	}
@@ -108,9 +169,10 @@ func (*pauseCommand) examples() string {
   aquifer targets pause 10.0.0.7:8000
 
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
-A route's name wins over a backend's. A backend or a route is paused on every node, and a host only on
+A route's name wins over a backend's. A backend or a route is paused in the cluster, and a host only on
 the node at --server. A pause survives restarts. With tokens, it needs an admin token.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
+If another region sends to the same address, --wait fails without --fleet or --local.
 `
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// usageCommand prints the calls and tokens of a cluster's users.
+// usageCommand prints the calls and tokens of a fleet's users.
 type usageCommand struct {
 	From  string   `placeholder:"DAY" help:"The first day in UTC: today, or a date such as 2026-01-31. The default gives 30 days."`
 	To    string   `placeholder:"DAY" help:"The last day. The default is today."`
@@ -36,8 +36,12 @@ func (c *usageCommand) Run(p *process, node *client.Client) error {
 	if err != nil {
 		return c.explain(err)
 	}
-	if missing := strings.Join(used.MissingNodes, ", "); missing != "" {
-		fmt.Fprintf(p.stderr, "No response from %s: the report may lack the latest calls there.\n", printable(missing))
+	missing := slices.Clone(used.MissingNodes)
+	for _, region := range used.MissingRegions {
+		missing = append(missing, "region "+region)
+	}
+	if len(missing) > 0 {
+		fmt.Fprintf(p.stderr, "No response from %s: the report may lack the latest calls there.\n", printable(strings.Join(missing, ", ")))
 	}
 	used.Usage = groupUsage(used.Usage, c.By)
 	switch {

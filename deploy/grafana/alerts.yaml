@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not reload its {{ $labels.source }}."
           description: The node uses the previous contents, and would not start with the current files. The log names the problem.
+      - alert: AquiferConfigurationDiffers
+        expr: aquifer_cluster_differing_members > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The configuration of {{ $labels.instance }} differs from that of {{ $value }} other members."
+          description: A limit may not apply, or a revoked token may still work. Give all members the same files, and run aquifer reload --fleet.
       - alert: AquiferSlowDisk
         expr: aquifer_wal_sync_lag_seconds > 1
         for: 5m

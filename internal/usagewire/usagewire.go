@@ -14,6 +14,8 @@ type Report struct {
 	Usage []Row `json:"usage"` // sorted by day, user, route and model
 	// MissingNodes lists the members that have not responded. Usage has what they counted until their last contact.
 	MissingNodes []string `json:"missing_nodes"`
+	// MissingRegions is the same for the other regions.
+	MissingRegions []string `json:"missing_regions,omitempty"`
 }
 
 // Row describes one user's calls to one model of a route on one day.

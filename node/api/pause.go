@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"slices"
 
@@ -18,9 +19,13 @@ func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.
 func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
 	host, backends, err := h.resolvePause(r)
 	list := targetList{Targets: []Target{}}
-	if !backends.Empty() {
-		err = h.Pauses.Set(r.Context(), backends, paused)
-		list.Status = h.Pauses.Status(backends)
+	switch scope := r.URL.Query().Get("scope"); {
+	case scope != "" && scope != "fleet":
+		err = fault.New(fault.Invalid, "scope must be fleet or absent, got %.64q", scope)
+	case !backends.Empty():
+		list.Status, err = h.setBackends(r.Context(), backends, paused, scope == "fleet")
+	case err == nil && scope == "fleet" && h.Regions != nil:
+		err = fault.New(fault.Invalid, "with the scope fleet, the target must be a route or a backend, got %.200q", host)
 	}
 	if err == nil && host != "" {
 		err = h.Targets.Pause(r.Context(), host, paused)
@@ -30,6 +35,20 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 		return h.fail(w, r, err)
 	}
 	return writeJSON(w, http.StatusOK, list)
+}
+
+// setBackends pauses or resumes backends in the cluster, and with fleet also those of other regions at the same servers.
+func (h *handler) setBackends(ctx context.Context, backends pauses.Selection, paused, fleet bool) (pauses.Status, error) {
+	var others []pauses.RegionView
+	if fleet { // first, so that the states that Set collects are those after the change
+		others = h.Pauses.SetInRegions(ctx, backends, paused)
+	}
+	err := h.Pauses.Set(ctx, backends, paused)
+	status := h.Pauses.Status(backends)
+	if fleet {
+		status.OtherRegions = others
+	}
+	return status, err
 }
 
 // resolvePause returns the host, the backends, or both, that the name in a request's path stands for.

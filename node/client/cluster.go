@@ -26,6 +26,8 @@ type Cluster struct {
 	PrunedMembers        int      `json:"pruned_members"`
 	PrunedIDs            []string `json:"pruned_ids,omitzero"`
 	CoordinationFailures int64    `json:"coordination_failures"`
+	// DifferingIDs lists the members whose routes, limits, API keys or tokens differ from those of Self.
+	DifferingIDs []string `json:"differing_ids,omitzero"`
 }
 
 // Member is the last known state of a node in a cluster.

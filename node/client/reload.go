@@ -20,3 +20,27 @@ func (r *Reloaded) valid() bool { return len(r.Sources) > 0 }
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	return fetch[Reloaded](ctx, c, request{method: http.MethodPost, path: "/reload"})
 }
+
+// FleetReload is the result of Client.ReloadFleet.
+type FleetReload struct {
+	Nodes []NodeReload `json:"nodes"` // sorted by region and node
+}
+
+func (r *FleetReload) valid() bool { return len(r.Nodes) > 0 }
+
+// NodeReload is the outcome of a reload on one node.
+type NodeReload struct {
+	Region string `json:"region,omitempty"`
+	// Node is empty if the entry stands for nodes that were not reached and whose IDs are unknown.
+	Node string `json:"node,omitempty"`
+	// Sources and Warnings are as in Reloaded.
+	Sources  []string `json:"sources,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Error is set unless the node has confirmed that it accepts all its files.
+	Error string `json:"error,omitempty"`
+}
+
+// ReloadFleet makes every node of every region read its own files again. The caller must check the Error of each node.
+func (c *Client) ReloadFleet(ctx context.Context) (FleetReload, error) {
+	return fetch[FleetReload](ctx, c, request{method: http.MethodPost, path: "/fleet/reload"})
+}

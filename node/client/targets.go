@@ -83,6 +83,15 @@ type TargetList struct {
 	Backends []BackendState `json:"backends,omitzero"`
 	// MissingNodes have not confirmed the state of Backends.
 	MissingNodes []string `json:"missing_nodes,omitzero"`
+	// OtherRegions lists the regions that have a backend at the server of one of Backends, or have not responded.
+	OtherRegions []RegionBackend `json:"other_regions,omitzero"`
+}
+
+// RegionBackend is the state of another region's backends at the server of the backend with PoolID and Name. State is unknown if
+// the region or one of its nodes has not responded.
+type RegionBackend struct {
+	Region string `json:"region"`
+	BackendState
 }
 
 func (l *TargetList) valid() bool { return l.Targets != nil }
@@ -103,7 +112,16 @@ func (c *Client) ListTargets(ctx context.Context) (TargetList, error) {
 // SetPaused pauses or resumes a route, a host, or the backends with a name or address. route, unless it is "", restricts the
 // backends to those of one route. A change to a backend applies to the whole cluster.
 func (c *Client) SetPaused(ctx context.Context, name, route string, paused bool) (TargetList, error) {
-	q := request{method: http.MethodPost, path: targetPath(name) + "/resume", query: queryOf(map[string]string{"route": route})}
+	return c.setPaused(ctx, name, map[string]string{"route": route}, paused)
+}
+
+// SetPausedInFleet is SetPaused that also covers the other regions' backends at the same servers.
+func (c *Client) SetPausedInFleet(ctx context.Context, name, route string, paused bool) (TargetList, error) {
+	return c.setPaused(ctx, name, map[string]string{"route": route, "scope": "fleet"}, paused)
+}
+
+func (c *Client) setPaused(ctx context.Context, name string, params map[string]string, paused bool) (TargetList, error) {
+	q := request{method: http.MethodPost, path: targetPath(name) + "/resume", query: queryOf(params)}
 	if paused {
 		q.path = targetPath(name) + "/pause"
 	}

@@ -20,7 +20,7 @@ type UsageQuery struct {
 	UserID, Route, Model string
 }
 
-// Usage returns the usage of the whole cluster. A user token gets only that of its user.
+// Usage returns the usage of the whole fleet. A user token gets only that of its user.
 func (c *Client) Usage(ctx context.Context, q UsageQuery) (UsageReport, error) {
 	query := queryOf(map[string]string{"from": q.From, "to": q.To, "user_id": q.UserID, "route": q.Route, "model": q.Model})
 	return fetch[UsageReport](ctx, c, request{method: http.MethodGet, path: "/usage", query: query})

@@ -1,4 +1,5 @@
-// Package fleet serves GET /fleet, the state of every region and node, which the console's Regions page draws.
+// Package fleet serves GET /fleet, the state of every region and node, which the console's Regions page draws, and
+// POST /fleet/reload.
 //
 // The node asks one node of each other region, and that node asks the members of its cluster. A report therefore costs one request
 // to each other region, and covers the nodes behind a region's load balancer. Nothing is collected between requests.
@@ -19,6 +20,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -41,23 +43,28 @@ const (
 	down     = "down"
 )
 
-var errOlderRelease = errors.New("the node does not have the route")
+var errOlderRelease = errors.New("the node runs an earlier release, which lacks the route")
 
-// Service collects reports. It is safe for concurrent use.
+// Service collects reports and passes reloads on. It is safe for concurrent use.
 type Service struct {
 	NodeID string
-	// Regions returns this node's view of the other regions. It is nil if none are configured.
-	Regions func() redirect.Status
+	// Regions is nil if none are configured.
+	Regions *redirect.Router
 	// Members returns the members of this node's cluster, or nil without a cluster.
 	Members  func() []cluster.Member
 	Load     func() Load
 	Draining func() bool
+	// Vanished returns the former members that have dropped out unannounced. It is nil without a cluster.
+	Vanished func() []string
+	// Reload reloads this node, and Compare compares its configuration with those of the other members.
+	Reload  func() (client.Reloaded, error)
+	Compare func(context.Context) (differing, unknown []string)
 
 	Seal      cluster.Seal
 	Transport http.RoundTripper
 }
 
-// Routes returns GET /fleet and the routes through which it asks other nodes.
+// Routes returns the public routes, and those through which they reach other nodes.
 func (s *Service) Routes() []mux.Route {
 	region := func(w http.ResponseWriter, r *http.Request) {
 		httpjson.Write(w, http.StatusOK, s.localNodes(r.Context()))
@@ -67,6 +74,8 @@ func (s *Service) Routes() []mux.Route {
 		{Pattern: "GET /fleet", Access: mux.API, Handler: http.HandlerFunc(s.serveFleet)},
 		{Pattern: "GET " + regionPath, Access: mux.Peer, Handler: http.HandlerFunc(region)},
 		{Pattern: "GET " + nodePath, Access: mux.Peer, Handler: http.HandlerFunc(node)},
+		{Pattern: "POST /fleet/reload", Access: mux.Admin, Handler: http.HandlerFunc(s.serveReload)},
+		{Pattern: "POST " + regionReloadPath, Access: mux.Peer, Handler: http.HandlerFunc(s.serveRegionReload)},
 	}
 }
 
@@ -80,15 +89,13 @@ func (s *Service) serveFleet(w http.ResponseWriter, r *http.Request) {
 
 // fleet asks all regions in parallel.
 func (s *Service) fleet(ctx context.Context) Report {
-	status := s.Regions()
-	regions := make([]Region, len(status.Regions))
-	var asking sync.WaitGroup
-	for i, r := range status.Regions {
-		asking.Go(func() { regions[i] = s.askRegion(ctx, r) })
-	}
-	local := Region{Name: status.Self, State: redirect.Live, Nodes: s.localNodes(ctx)}
-	asking.Wait()
-	regions = append(regions, local)
+	status := s.Regions.Status()
+	regions := inParallel(append(status.Regions, redirect.RegionStatus{Name: status.Self}), func(r redirect.RegionStatus) Region {
+		if r.Name == status.Self {
+			return Region{Name: r.Name, State: redirect.Live, Nodes: s.localNodes(ctx)}
+		}
+		return s.askRegion(ctx, r)
+	})
 	slices.SortFunc(regions, func(a, b Region) int { return cmp.Compare(a.Name, b.Name) })
 	return Report{Self: status.Self, Regions: regions}
 }
@@ -101,7 +108,7 @@ func (s *Service) askRegion(ctx context.Context, r redirect.RegionStatus) Region
 	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
 	defer cancel()
 	var nodes []Node
-	if err := s.get(ctx, "", r.URL+regionPath, &nodes); err != nil && !errors.Is(err, errOlderRelease) {
+	if err := s.send(ctx, http.MethodGet, "", r.URL+regionPath, &nodes); err != nil && !errors.Is(err, errOlderRelease) {
 		region.Error = err.Error()
 	}
 	region.Nodes = append(region.Nodes, nodes...)
@@ -112,20 +119,14 @@ func (s *Service) askRegion(ctx context.Context, r redirect.RegionStatus) Region
 func (s *Service) localNodes(ctx context.Context) []Node {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	peers := slices.DeleteFunc(slices.Clone(s.Members()), func(m cluster.Member) bool { return m.ID == s.NodeID })
-	nodes := make([]Node, len(peers))
-	var asking sync.WaitGroup
-	for i, m := range peers {
-		asking.Go(func() { nodes[i] = s.askNode(ctx, m) })
-	}
-	asking.Wait()
+	nodes := inParallel(s.peers(), func(m cluster.Member) Node { return s.askNode(ctx, m) })
 	nodes = append(nodes, s.self())
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	return nodes
 }
 
 func (s *Service) askNode(ctx context.Context, m cluster.Member) (node Node) {
-	switch err := s.get(ctx, m.ID, m.Address+nodePath, &node); {
+	switch err := s.send(ctx, http.MethodGet, m.ID, m.Address+nodePath, &node); {
 	case errors.Is(err, errOlderRelease):
 		return Node{ID: m.ID, State: live}
 	case err != nil:
@@ -142,9 +143,9 @@ func (s *Service) self() Node {
 	return node
 }
 
-// get sends a signed request and decodes the response into report. to is the receiver's ID, or "" if it is not known.
-func (s *Service) get(ctx context.Context, to, url string, report any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+// send sends a signed request and decodes the response into report. to is the receiver's ID, or "" if it is not known.
+func (s *Service) send(ctx context.Context, method, to, url string, report any) error {
+	req, err := http.NewRequestWithContext(ctx, method, url, http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,29 @@ func (s *Service) get(ctx context.Context, to, url string, report any) error {
 		return json.UnmarshalRead(io.LimitReader(resp.Body, maxReportBytes), report)
 	case http.StatusNotFound:
 		return errOlderRelease
+	case http.StatusUnprocessableEntity: // a node has rejected its files
+		var body struct {
+			Error string `json:"error"`
+		}
+		_ = json.UnmarshalRead(io.LimitReader(resp.Body, maxReportBytes), &body) // the status then has to do
+		return errors.New(cmp.Or(body.Error, resp.Status))
 	default:
 		return fmt.Errorf("the response had status %d", resp.StatusCode)
 	}
+}
+
+// peers returns the other members of this node's cluster.
+func (s *Service) peers() []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(s.Members()), func(m cluster.Member) bool { return m.ID == s.NodeID })
+}
+
+// inParallel returns the result of ask for each item.
+func inParallel[T, R any](items []T, ask func(T) R) []R {
+	results := make([]R, len(items))
+	var asking sync.WaitGroup
+	for i, item := range items {
+		asking.Go(func() { results[i] = ask(item) })
+	}
+	asking.Wait()
+	return results
 }

@@ -19,7 +19,7 @@ const retentionDays = 400
 // firstKept returns the oldest day that has not expired.
 func firstKept(now time.Time) Day { return DayOf(now) - retentionDays + 1 }
 
-// Ledger holds a node's copy of the cluster's usage. It is safe for concurrent use.
+// Ledger holds a node's copy of the fleet's usage. It is safe for concurrent use.
 type Ledger struct {
 	store   store.KeyValues // nil if all rows stay in memory
 	corrupt *alarm.Alarm
@@ -56,7 +56,7 @@ func (l *Ledger) Add(key Key, c Counts, now time.Time) {
 }
 
 // TokensToday returns the input and output tokens of a user's finished attempts on a route. It reads only memory, and has the tokens
-// of other nodes after about a second.
+// of other nodes after about a second, or two from other regions.
 func (l *Ledger) TokensToday(route, user string, now time.Time) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

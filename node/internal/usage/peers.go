@@ -8,7 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 )
 
-// PeerPath is the route of the exchange between members.
+// PeerPath is the route of the exchange between nodes.
 const PeerPath = "/internal/cluster/usage"
 
 // exchangeTimeout ends the exchange with a peer that hangs. A long exchange keeps what it has merged, and the next one continues.
@@ -19,6 +19,7 @@ const exchangeTimeout = 5 * time.Second
 type Syncer struct {
 	exchange.Rounds[lastExchange]
 	ledger *Ledger
+	polls  bool // it makes an exchange in every round
 }
 
 // lastExchange describes the last complete exchange with a peer.
@@ -37,10 +38,19 @@ func NewSyncer(l *Ledger, peers exchange.Peers, hasRoutes func() bool) *Syncer {
 	return s
 }
 
+// NewRegionSyncer returns a Syncer for the other regions. It contacts them in every round, because their own exchanges reach only one
+// node of this region. Rows thus also pass through a third region while two are cut off from each other.
+func NewRegionSyncer(l *Ledger, regions exchange.Peers, hasRoutes func() bool) *Syncer {
+	s := NewSyncer(l, regions, hasRoutes)
+	s.polls = true
+	return s
+}
+
 // update runs an exchange if the peer may lack something. The next round repeats a failed one.
 func (s *Syncer) update(ctx context.Context, id string, last *lastExchange) {
 	added, _ := s.ledger.progress()
-	if last.day != 0 && last.added == added {
+	upToDate := last.day != 0 && last.added == added
+	if upToDate && !s.polls {
 		return
 	}
 	now := time.Now()
@@ -50,8 +60,11 @@ func (s *Syncer) update(ctx context.Context, id string, last *lastExchange) {
 	}
 }
 
-// Refresh gets the peers' latest rows since from. It returns the peers that have not responded, sorted.
+// Refresh gets the peers' latest rows since from. It returns the peers that have not responded, sorted. s may be nil.
 func (s *Syncer) Refresh(ctx context.Context, from Day) (missing []string) {
+	if s == nil {
+		return nil
+	}
 	_, missing = exchange.AskAll(s.Peers, func(id string) (struct{}, error) { return struct{}{}, s.exchangeWith(ctx, id, from) })
 	return missing
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
@@ -23,8 +24,9 @@ const (
 
 // Reporter serves GET /usage.
 type Reporter struct {
-	Ledger *Ledger
-	Syncer *Syncer // nil without a cluster
+	Ledger  *Ledger
+	Syncer  *Syncer // nil without a cluster
+	Regions *Syncer // nil without regions
 }
 
 // ServeHTTP implements http.Handler.
@@ -34,7 +36,8 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	report := usagewire.Report{Usage: []usagewire.Row{}, MissingNodes: h.refresh(r.Context(), q.from)}
+	report := usagewire.Report{Usage: []usagewire.Row{}}
+	report.MissingNodes, report.MissingRegions = h.refresh(r.Context(), q.from)
 	for day := q.from; day <= q.to; day++ {
 		totals, err := h.Ledger.Totals(r.Context(), day, q.filter)
 		if err != nil {
@@ -58,14 +61,15 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = usagewire.WriteCSV(w, report.Usage) // the client has gone
 }
 
-func (h *Reporter) refresh(ctx context.Context, from Day) (missing []string) {
-	missing = []string{}
-	if h.Syncer == nil {
-		return missing
-	}
+// refresh gets the latest rows, and returns the members and the regions that have not responded.
+func (h *Reporter) refresh(ctx context.Context, from Day) (members, regions []string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
-	return append(missing, h.Syncer.Refresh(ctx, from)...)
+	var asking sync.WaitGroup
+	asking.Go(func() { regions = h.Regions.Refresh(ctx, from) })
+	members = append([]string{}, h.Syncer.Refresh(ctx, from)...)
+	asking.Wait()
+	return members, regions
 }
 
 func wireRow(day Day, t Total) usagewire.Row {

@@ -41,6 +41,7 @@ func (s *Service) Run(ctx context.Context) error {
 		if current := s.current(); len(current) > 0 {
 			if slices.ContainsFunc(s.members(current), current.paused) {
 				s.exchange(ctx)
+				s.refreshRegions(ctx)
 			}
 			_ = s.save(ctx, exchangeInterval) // the next round tries again
 			tick = time.After(exchangeInterval)

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // maxRecords bounds the records of backends that no longer exist, such as the addresses of former pods.
@@ -24,7 +26,8 @@ type Backend struct {
 	Pool, Name, URL string
 	// IP is set if the backend is one address of a dns+ entry. Name is then the entry's name, "@" and IP.
 	IP       netip.Addr
-	InFlight int // on this node
+	InFlight int  // on this node
+	IsRegion bool // the backend stands for another region
 }
 
 func (b Backend) key() string { return b.Pool + "/" + b.Name }
@@ -62,6 +65,23 @@ func (b Backend) keyByAddress(address string) string {
 		return b.key()
 	}
 	return ""
+}
+
+// server returns the address of the backend's server in the form of job.HostOf, or "" if it has none.
+func (b Backend) server() string {
+	u, err := url.Parse(b.URL)
+	switch {
+	case err != nil, b.IsRegion:
+		return ""
+	case b.IP.IsValid():
+		return job.HostOf(net.JoinHostPort(b.IP.String(), cmp.Or(u.Port(), "80"))) // HostOf drops either default port
+	}
+	return job.HostOf(u.Host)
+}
+
+func isLoopback(hostPort string) bool {
+	host := (&url.URL{Host: hostPort}).Hostname()
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 // record is a pause or a resume.

@@ -23,9 +23,9 @@ func routeKey(host string) string { return Backend{Pool: host, Name: wholeRoute}
 
 func routeHost(key string) (host string, ok bool) { return strings.CutSuffix(key, "/"+wholeRoute) }
 
-// SelectRoute selects the route to a host. Without a cluster, the host's own override is enough.
+// SelectRoute selects the route to a host. Without a cluster or regions, the host's own override is enough.
 func (s *Service) SelectRoute(host string) Selection {
-	if s.cfg.Peers == nil {
+	if s.cfg.Peers == nil && s.cfg.Regions == nil {
 		return s.WithPausedRoute(Selection{}, host)
 	}
 	return Selection{keys: []string{routeKey(host)}}
@@ -44,11 +44,15 @@ func (s *Service) members(rs records) []Backend {
 	all := s.cfg.Pools.Members()
 	for _, key := range slices.Sorted(maps.Keys(rs)) {
 		if host, ok := routeHost(key); ok {
-			_, inFlight := s.cfg.Hosts.PauseState(host)
-			all = append(all, Backend{Pool: host, Name: wholeRoute, InFlight: inFlight})
+			all = append(all, s.routeTo(host))
 		}
 	}
 	return all
+}
+
+func (s *Service) routeTo(host string) Backend {
+	_, inFlight := s.cfg.Hosts.PauseState(host)
+	return Backend{Pool: host, Name: wholeRoute, InFlight: inFlight}
 }
 
 // applyRoutes waits until the records of routes are in effect on this node.

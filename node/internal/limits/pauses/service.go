@@ -28,6 +28,10 @@ type Config struct {
 	Peers  Peers // nil without a cluster
 	Store  store.Overrides
 	Logger *slog.Logger
+
+	// Regions is nil without regions. RouteHosts returns the hosts of the routes that have no pool.
+	Regions    Regions
+	RouteHosts func() []string
 }
 
 // Service pauses and resumes backends. It is safe for concurrent use.
@@ -44,6 +48,7 @@ type Service struct {
 	reports  map[string]message // the latest response of each peer
 	missing  []string           // the peers without one
 	reported records            // what the peers had when they gave those reports
+	regions  regionReports
 }
 
 // Load returns a Service that has applied the stored pauses. In a cluster, no backend gets a request until Run has asked the peers.
@@ -130,8 +135,14 @@ func (s *Service) Select(pool, name string) Selection {
 	return Selection{ByAddress: addressed != nil, keys: named}
 }
 
-// Set pauses or resumes backends on every node that responds. The change applies even if it cannot be stored, which the error reports.
+// Set pauses or resumes backends on every member that responds. The change applies even if it cannot be stored, which the error reports.
 func (s *Service) Set(ctx context.Context, sel Selection, paused bool) error {
+	err := s.setInCluster(ctx, sel, paused)
+	s.refreshRegions(context.WithoutCancel(ctx))
+	return err
+}
+
+func (s *Service) setInCluster(ctx context.Context, sel Selection, paused bool) error {
 	changes, at := make(records), s.current().nextTime(time.Now())
 	for _, key := range sel.keys {
 		changes[key] = record{Paused: paused, At: at}
@@ -146,7 +157,12 @@ type Status struct {
 	Backends []View `json:"backends,omitempty"`
 	// MissingNodes did not respond to the latest exchange, so they may still send requests.
 	MissingNodes []string `json:"missing_nodes,omitempty"`
+	// OtherRegions lists the regions that have a backend at the server of a paused one, or have not responded.
+	OtherRegions []RegionView `json:"other_regions,omitempty"`
 }
+
+// The values of View.State.
+const stateRunning, stateDraining, statePaused, stateUnknown = "running", "draining", "paused", "unknown"
 
 // View is the state of one backend.
 type View struct {
@@ -176,7 +192,9 @@ func (s *Service) status(include func(Backend) bool) (status Status) {
 	defer s.mu.Unlock()
 	for _, b := range s.members(s.records) {
 		if include(b) {
-			status.Backends = append(status.Backends, s.view(b))
+			v, others := s.viewWithRegions(b)
+			status.Backends = append(status.Backends, v)
+			status.OtherRegions = append(status.OtherRegions, others...)
 		}
 	}
 	if status.Backends != nil {
@@ -187,7 +205,7 @@ func (s *Service) status(include func(Backend) bool) (status Status) {
 
 // view describes a backend. The caller holds s.mu.
 func (s *Service) view(b Backend) View {
-	v := View{Pool: b.Pool, Name: b.Name, State: "running", InFlight: b.InFlight}
+	v := View{Pool: b.Pool, Name: b.Name, State: stateRunning, InFlight: b.InFlight}
 	if !s.records.paused(b) {
 		return v
 	}
@@ -195,9 +213,9 @@ func (s *Service) view(b Backend) View {
 		v.InFlight += r.InFlight[b.key()]
 	}
 	counted := s.cfg.Peers == nil || s.reported.latest(b) == s.records.latest(b)
-	v.State = "draining"
+	v.State = stateDraining
 	if counted && v.InFlight == 0 {
-		v.State = "paused"
+		v.State = statePaused
 	}
 	return v
 }

@@ -44,6 +44,7 @@ type report struct {
 	Loads map[Key]Load `cbor:"2,keyasint,omitempty"`
 
 	received time.Time
+	ofRegion bool
 }
 
 // Syncer follows the loads of users on the other members. It is safe for concurrent use.
@@ -53,7 +54,7 @@ type Syncer struct {
 	local  func() map[Key]Load
 
 	mu      sync.Mutex          // guards the fields below
-	reports map[string][]report // by member, oldest first
+	reports map[string][]report // by member or region, oldest first
 	tried   map[string]bool     // the members with which an exchange has ended; nil after joinTime
 }
 
@@ -124,8 +125,8 @@ func (s *Syncer) expire(now time.Time) {
 	}
 }
 
-// Elsewhere returns the load of a user on the other members. A reservation lasts until its report expires, because the call's
-// usage arrives separately. s may be nil.
+// Elsewhere returns the load of a user on the other members and regions. A reservation lasts until its report expires, because the
+// call's usage arrives separately. s may be nil.
 func (s *Syncer) Elsewhere(k Key, now time.Time) (sum Load) {
 	if s == nil {
 		return sum

@@ -1,9 +1,11 @@
 // Package exchange carries the messages with which the members of a cluster keep copies of some state: usage, the owners of objects
-// and paused backends. Each of those decides what a message holds and how it is merged.
+// and paused backends. Each of those decides what a message holds and how it is merged. Regions carries the same messages
+// between the regions of a fleet.
 package exchange
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -22,6 +24,17 @@ type Peers interface {
 	PeerIDs() []string
 	// Post sends a signed request to a member and returns the body of its 200 response, up to 1 MiB.
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+}
+
+// None is the Peers of a node that has no cluster, or no other regions.
+type None struct{}
+
+// PeerIDs implements Peers.
+func (None) PeerIDs() []string { return nil }
+
+// Post implements Peers.
+func (None) Post(context.Context, string, string, []byte) ([]byte, error) {
+	return nil, errors.ErrUnsupported
 }
 
 // Send sends a message to a member as CBOR, and returns its response.

@@ -90,6 +90,7 @@ components:
         prune_ttl_seconds: {type: integer}
         pruned_members: {type: integer}
         pruned_ids: {type: array, items: {type: string}}
+        differing_ids: {type: array, description: "The members whose routes, limits, API keys or tokens differ from this node's.", items: {type: string}}
         coordination_failures: {type: integer, format: int64}
     ClusterMember:
       type: object

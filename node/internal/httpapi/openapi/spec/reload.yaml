@@ -19,8 +19,34 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Error"}
         default: {$ref: "#/components/responses/Error"}
+  /fleet/reload:
+    post:
+      operationId: reloadFleet
+      tags: [node]
+      summary: Make every node of every region reload its own files
+      security: [{bearerToken: [admin]}, {headerToken: [admin]}]
+      responses:
+        "200":
+          description: The outcome on each node, even if some have failed.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/FleetReload"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
+    FleetReload:
+      type: object
+      required: [nodes]
+      properties:
+        nodes: {type: array, items: {$ref: "#/components/schemas/NodeReload"}}
+    NodeReload:
+      type: object
+      properties:
+        region: {type: string}
+        node: {type: string, description: Absent if the entry stands for nodes that were not reached and whose IDs are unknown.}
+        sources: {type: array, items: {type: string}}
+        warnings: {type: array, items: {type: string}}
+        error: {type: string, description: Present unless the node has confirmed that it accepts all its files.}
     Reloaded:
       type: object
       required: [node, sources]

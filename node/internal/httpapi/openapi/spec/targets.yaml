@@ -34,13 +34,14 @@ paths:
       summary: Pause a target
       description: >-
         Running requests finish. New jobs are accepted and wait, and deadlines still apply. `host` may also be the name of a route, or
-        else a backend's name or address. A backend or a route is paused on every node.
+        else a backend's name or address. A backend or a route is paused on every node of the cluster.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
       parameters:
         - {$ref: "#/components/parameters/Host"}
         - {$ref: "#/components/parameters/BackendRoute"}
+        - {$ref: "#/components/parameters/PauseScope"}
       responses: &overrideResponses
         "200": {$ref: "#/components/responses/Targets"}
         "400": {$ref: "#/components/responses/Invalid"}
@@ -56,6 +57,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Host"}
         - {$ref: "#/components/parameters/BackendRoute"}
+        - {$ref: "#/components/parameters/PauseScope"}
       responses: *overrideResponses
   /targets/{host}/limits:
     put:
@@ -76,6 +78,7 @@ paths:
 components:
   parameters:
     BackendRoute: {name: route, in: query, description: Restricts the backends to those of this route., schema: {type: string}}
+    PauseScope: {name: scope, in: query, description: Includes the other regions' backends at the same servers., schema: {type: string, enum: [fleet]}}
     Host:
       name: host
       in: path
@@ -105,6 +108,17 @@ components:
         total: {type: integer, description: The number of targets before `top` was applied.}
         backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
         missing_nodes: {type: array, description: The nodes that have not confirmed the state of `backends`., items: {type: string}}
+        other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
+    RegionBackend:
+      type: object
+      description: Another region's backends at the server of the backend with `pool_id` and `name`.
+      required: [region, pool_id, name, state, in_flight]
+      properties:
+        region: {type: string}
+        pool_id: {type: string}
+        name: {type: string}
+        state: {type: string, enum: [running, draining, paused, unknown]}
+        in_flight: {type: integer}
     BackendState:
       type: object
       required: [pool_id, name, state, in_flight]

@@ -4,7 +4,7 @@ paths:
     get:
       operationId: getUsage
       tags: [proxy]
-      summary: Get the cluster's calls, waits and tokens by day, user, route and model
+      summary: Get the fleet's calls, waits and tokens by day, user, route and model
       description: Without `user_id`, an admin token is required. A user token gets only its own usage.
       parameters:
         - {name: from, in: query, description: "The first day in UTC: `today` or a date. The default gives 30 days.", schema: {type: string}}
@@ -34,6 +34,7 @@ components:
           type: array
           description: The members that have not responded. The rows have what they counted until their last contact.
           items: {type: string}
+        missing_regions: {type: array, description: The same for the other regions., items: {type: string}}
     UsageRow:
       type: object
       required: [day, user_id, route, model, calls, failures, wait_seconds, input_tokens, cached_tokens, output_tokens, total_tokens,

@@ -21,6 +21,8 @@ export function view({ cluster }) {
     top,
     cluster.unsettled && notice("warn", "The membership is not settled:", cluster.unsettled),
     cluster.stale_since && notice("warn", "The membership is stale.", `The last update arrived on ${time(cluster.stale_since)}.`),
+    cluster.differing_ids && notice("warn", `The configuration differs on ${cluster.differing_ids.join(", ")}.`,
+      "Give all members the same files, and run aquifer reload --fleet."),
     tiles(
       ["Members", count(cluster.members), `membership: ${cluster.provider}`],
       ["Unreachable", count(cluster.pruned_members), "skipped for now"],

@@ -25,7 +25,8 @@ export async function load({ parameters: { user_id, days } }) {
     const samples = range.days
       ? dailySamples(range.days, report.usage, loadedAt)
       : liveSamples(`${token.get()} ${user_id}`, report.usage, loadedAt);
-    const missing = [...new Set([...report.missing_nodes, ...(current.missing_nodes ?? [])])];
+    const regions = (report.missing_regions ?? []).map((name) => `region ${name}`);
+    const missing = [...new Set([...report.missing_nodes, ...(current.missing_nodes ?? []), ...regions])];
     return { range, users: byUser(report.usage, current.users), samples, missing, loadedAt };
   } catch (error) {
     if (error.status !== 400 && error.status !== 403) throw error;

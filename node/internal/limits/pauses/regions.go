@@ -1,0 +1,202 @@
+package pauses
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// Other regions may send to the server of a paused backend. They do not share its record: one name often stands for a different server
+// in each region, and even one private address can. A node instead reports what they do with that address, and pauses their backends
+// only at the operator's request.
+
+// RegionPath is where a node serves the requests of other regions.
+const RegionPath = "/internal/regions/pauses"
+
+// regionTimeout leaves a region time for an exchange between its members.
+const regionTimeout = 3 * exchangeTimeout
+
+// Regions reaches the other regions.
+type Regions interface {
+	exchange.Peers
+	// Host returns the host[:port] of a node of a region.
+	Host(region string) string
+}
+
+// RegionView is the state of another region's backends at the server of one of this region's.
+type RegionView struct {
+	Region string `json:"region"`
+	View          // Pool and Name are those in this region; State may also be unknown
+}
+
+// regionMessage is a request to another region, or its response.
+type regionMessage struct {
+	// Servers holds the addresses of the sender's backends, by key.
+	Servers map[string][]string `cbor:"1,keyasint,omitempty"`
+	// Except holds the addresses of the sender's other backends, such as further API keys of one provider. Their namesakes do not count.
+	Except map[string]string `cbor:"2,keyasint,omitempty"`
+	// Paused is set to pause or resume the backends at Servers.
+	Paused *bool `cbor:"3,keyasint,omitempty"`
+	// Views is the response, for each key of Servers that the region has backends for.
+	Views map[string]View `cbor:"4,keyasint,omitempty"`
+}
+
+// SetInRegions pauses or resumes the other regions' backends at the selected servers, and returns their states.
+func (s *Service) SetInRegions(ctx context.Context, sel Selection, paused bool) []RegionView {
+	selected := make(records)
+	for _, key := range sel.keys {
+		selected[key] = record{Paused: true}
+	}
+	return s.askRegions(context.WithoutCancel(ctx), selected, &paused)
+}
+
+// askRegions returns the other regions' use of the servers that rs pauses. change may be nil.
+func (s *Service) askRegions(ctx context.Context, rs records, change *bool) (views []RegionView) {
+	if s.cfg.Regions == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
+	defer cancel()
+	backends := slices.DeleteFunc(s.members(rs), func(b Backend) bool { return !rs.paused(b) })
+	byRegion, _ := exchange.AskAll(s.cfg.Regions, func(region string) ([]RegionView, error) {
+		return s.askRegion(ctx, region, backends, change), nil
+	})
+	for _, region := range slices.Sorted(maps.Keys(byRegion)) {
+		views = append(views, byRegion[region]...)
+	}
+	return views
+}
+
+func (s *Service) askRegion(ctx context.Context, region string, backends []Backend, change *bool) (views []RegionView) {
+	request := regionMessage{Servers: map[string][]string{}, Except: map[string]string{}, Paused: change}
+	sharesLoopback := isLoopback(s.cfg.Regions.Host(region))
+	for sender, server := range s.senders() {
+		if isLoopback(server) && !sharesLoopback {
+			continue
+		}
+		request.Except[sender.key()] = server
+		for _, b := range backends {
+			if b.key() == sender.key() || b.key() == sender.route().key() {
+				request.Servers[b.key()] = append(request.Servers[b.key()], server)
+				delete(request.Except, sender.key())
+			}
+		}
+	}
+	if len(request.Servers) == 0 {
+		return nil
+	}
+	response, err := exchange.Send(ctx, s.cfg.Regions, region, RegionPath, request)
+	for _, b := range backends {
+		v, used := response.Views[b.key()]
+		if unanswered := err != nil && request.Servers[b.key()] != nil; used || unanswered {
+			views = append(views, RegionView{region, View{b.Pool, b.Name, cmp.Or(v.State, stateUnknown), v.InFlight}})
+		}
+	}
+	return views
+}
+
+// senders returns the members of pools and the routes with one URL, each with the address of its server.
+func (s *Service) senders() map[Backend]string {
+	servers := make(map[Backend]string)
+	for _, b := range s.cfg.Pools.Members() {
+		if server := b.server(); server != "" {
+			servers[b] = server
+		}
+	}
+	for _, host := range s.cfg.RouteHosts() {
+		servers[s.routeTo(host)] = host
+	}
+	return servers
+}
+
+// route returns the whole route of a pool's member.
+func (b Backend) route() Backend { return Backend{Pool: job.PoolHost(b.Pool), Name: wholeRoute} }
+
+// sendersFor returns this region's backends for each key of a request.
+func (s *Service) sendersFor(request regionMessage) map[string][]Backend {
+	found := make(map[string][]Backend)
+	for b, server := range s.senders() {
+		for key, servers := range request.Servers {
+			if slices.Contains(servers, server) && request.Except[b.key()] != server {
+				found[key] = append(found[key], b)
+			}
+		}
+	}
+	return found
+}
+
+// ServeRegion serves RegionPath.
+func (s *Service) ServeRegion(w http.ResponseWriter, r *http.Request) {
+	exchange.Serve(w, r, func(request regionMessage) (response regionMessage, err error) {
+		var sel Selection
+		for _, b := range slices.Concat(slices.Collect(maps.Values(s.sendersFor(request)))...) {
+			sel.keys = append(sel.keys, b.key())
+		}
+		if request.Paused != nil && !sel.Empty() {
+			err = s.setInCluster(r.Context(), sel, *request.Paused)
+		}
+		response.Views = make(map[string]View)
+		for key, backends := range s.sendersFor(request) { // again, for the requests in flight after the change
+			response.Views[key] = s.sumViews(backends)
+		}
+		return response, err
+	})
+}
+
+// sumViews returns the requests in flight at some backends, and the state of the one that is the furthest from being paused.
+func (s *Service) sumViews(backends []Backend) (sum View) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	order := []string{statePaused, stateUnknown, stateDraining, stateRunning}
+	for _, b := range backends {
+		if !s.records.paused(b) && s.records.paused(b.route()) {
+			b = s.routeTo(b.route().Pool)
+		}
+		v := s.view(b)
+		if v.State == statePaused && len(s.missing) > 0 {
+			v.State = stateUnknown
+		}
+		if slices.Index(order, v.State) > slices.Index(order, sum.State) {
+			sum.State = v.State
+		}
+		sum.InFlight += v.InFlight
+	}
+	return sum
+}
+
+// regionReports is what the other regions have said about the backends that some records pause.
+type regionReports struct {
+	about   records
+	askedAt time.Time
+	views   []RegionView
+}
+
+// refreshRegions asks the other regions about the paused backends.
+func (s *Service) refreshRegions(ctx context.Context) {
+	reports := regionReports{about: s.current(), askedAt: time.Now()}
+	reports.views = s.askRegions(ctx, reports.about, nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !reports.askedAt.Before(s.regions.askedAt) {
+		s.regions = reports
+	}
+}
+
+// viewWithRegions is view that also returns the other regions' use of a paused backend's server. The backend is draining until they
+// were asked. The caller holds s.mu.
+func (s *Service) viewWithRegions(b Backend) (v View, others []RegionView) {
+	if v = s.view(b); s.cfg.Regions == nil || v.State == stateRunning {
+		return v, nil
+	}
+	if s.regions.about.latest(b) != s.records.latest(b) {
+		v.State = stateDraining
+		return v, nil
+	}
+	return v, slices.DeleteFunc(slices.Clone(s.regions.views), func(r RegionView) bool { return r.Pool != b.Pool || r.Name != b.Name })
+}

@@ -1,0 +1,41 @@
+package drift
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+// peer is a cluster whose only other member is b.
+type peer struct{ b *Monitor }
+
+func (peer) PeerIDs() []string { return []string{"b"} }
+
+func (p peer) Post(ctx context.Context, _, path string, body []byte) ([]byte, error) {
+	w := httptest.NewRecorder()
+	p.b.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(body)))
+	return w.Body.Bytes(), nil
+}
+
+func TestMembersAgreeUnderAnySharedSecret(t *testing.T) {
+	for _, c := range []struct {
+		secrets       []string
+		configuration string
+		differing     int
+	}{
+		{[]string{"old"}, "same", 0},
+		{[]string{"new", "old"}, "same", 0},
+		{[]string{"new", "old"}, "other", 1},
+		{[]string{"new"}, "same", 1},
+	} {
+		b := NewMonitor("b", nil, c.secrets)
+		b.Set([]byte(c.configuration))
+		a := NewMonitor("a", peer{b}, []string{"old"})
+		a.Set([]byte("same"))
+		if unknown := a.Refresh(t.Context()); unknown != nil || len(a.Differing()) != c.differing {
+			t.Errorf("%+v: unknown %v, differing %v", c, unknown, a.Differing())
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package exchange
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+const maxResponseBytes = 1 << 20
+
+// Regions is the Peers whose IDs are the other regions. A message reaches any one node of a region, which may be behind a load
+// balancer, so that node must respond for its whole cluster.
+type Regions struct{ Router *redirect.Router }
+
+// PeerIDs returns the regions that have nodes, whether or not those respond.
+func (g Regions) PeerIDs() (names []string) {
+	for _, r := range g.Router.Status().Regions {
+		if r.State != redirect.Asleep {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// Post tries the live nodes of a region in turn, because one may have stopped or may run an earlier release.
+func (g Regions) Post(ctx context.Context, region, path string, body []byte) (response []byte, err error) {
+	nodes := g.Router.Nodes()[region]
+	if len(nodes) == 0 {
+		return nil, fmt.Errorf("region %s is down", region)
+	}
+	for _, node := range nodes {
+		if response, err = g.postTo(ctx, node, path, body); err == nil {
+			break
+		}
+	}
+	return response, err
+}
+
+func (g Regions) postTo(ctx context.Context, node redirect.Node, path string, body []byte) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, node.URL+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/json") // as between members
+	req.Header["Idempotency-Key"] = nil                // the transport retries on a stale connection, so the node is not marked as down
+	resp, _, err := g.Router.Send(req, node, sha256.Sum256(body))
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	response, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("status %d", resp.StatusCode)
+	}
+	return response, err
+}
+
+// Host returns the host[:port] of a node of a region, or "" if it has none.
+func (g Regions) Host(region string) string {
+	for _, r := range g.Router.Status().Regions {
+		if u, err := url.Parse(r.URL); err == nil && r.Name == region {
+			return u.Host
+		}
+	}
+	return ""
+}
