@@ -3,6 +3,7 @@ package routes
 import (
 	"context"
 	"errors"
+	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
@@ -38,7 +39,11 @@ func (w *waiter) returnsToSender(o *outlook, held bool) bool {
 	if held || o.failure != nil || w.leavesPause() {
 		return true
 	}
-	return o.rejection != nil && (e.Spilled || w.service.Load(w.route).Down)
+	if o.rejection == nil {
+		return false
+	}
+	unavailable := w.call.Plain && o.rejection.status == http.StatusServiceUnavailable // its backend may stay up for other calls
+	return e.Spilled || unavailable || w.service.Load(w.route).Down
 }
 
 // leavesPause reports whether a call from another region waits for an operator's resume although it could run elsewhere.
