@@ -127,6 +127,6 @@ func (h *handler) markServed(header http.Header) {
 // reportLoads adds the loads of the routes to the response to another node's probe.
 func (h *handler) reportLoads(w http.ResponseWriter, r *http.Request) {
 	if h.Via != nil && h.Regions != nil && h.fromNode(r) {
-		w.Header().Set(redirect.LoadHeader, h.Via.Loads().String())
+		w.Header().Set(redirect.LoadHeader, h.Via.LoadHeader())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
@@ -55,13 +56,36 @@ func (w *waiter) leavesPause() bool {
 	return reason == waitreason.Paused
 }
 
-// Loads returns the Load of each route.
-func (s *Service) Loads() hop.Loads {
-	loads := make(hop.Loads)
-	for name, route := range s.Routes() {
+// Every node of the fleet probes this one, and a report takes time for each route. A node with many routes therefore reuses its
+// report for longer. The response to a hop always has the current load of its route.
+const reportAgePerRoute, maxReportAge = 2 * time.Millisecond, time.Second
+
+// loadReport is the Load of each route at one moment.
+type loadReport struct {
+	loads   hop.Loads
+	header  string
+	expires time.Time
+}
+
+// Loads returns a recent Load of each route. The caller must not change it.
+func (s *Service) Loads() hop.Loads { return s.recentLoads().loads }
+
+// LoadHeader returns Loads as the value of redirect.LoadHeader.
+func (s *Service) LoadHeader() string { return s.recentLoads().header }
+
+func (s *Service) recentLoads() *loadReport {
+	now := time.Now()
+	if r := s.loadReport.Load(); r != nil && now.Before(r.expires) {
+		return r
+	}
+	table := s.Routes()
+	loads := make(hop.Loads, len(table))
+	for name, route := range table {
 		loads[name] = s.Load(route)
 	}
-	return loads
+	r := &loadReport{loads, loads.String(), now.Add(min(time.Duration(len(table))*reportAgePerRoute, maxReportAge))}
+	s.loadReport.Store(r)
+	return r
 }
 
 // Load returns what the node can do for the calls of other regions on a route. A node on standby reports the load of the route's

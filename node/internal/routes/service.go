@@ -146,6 +146,8 @@ type Service struct {
 
 	waitlists registry[waitlist]       // by a route's URL or pool
 	recorders registry[stats.Recorder] // by a route's name
+
+	loadReport atomic.Pointer[loadReport]
 }
 
 // New returns a Service.
