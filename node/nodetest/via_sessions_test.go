@@ -77,6 +77,25 @@ func TestSessionStaysWithItsServerThroughARestart(t *testing.T) {
 	}
 }
 
+func TestSessionOfAStoppedServerIsNotFound(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		keepSessions(s.Target("a.test"), 404)
+		b := keepSessions(s.Target("b.test"), 404)
+		sessions := s.openSessions(2)
+		b.Stop()
+		for range 2 {
+			for range 3 {
+				if c := s.sendInSession(sessions[1], rpcPing).want(t, 404, ""); c.took > time.Second {
+					t.Errorf("the error took %v", c.took)
+				}
+			}
+			s.wantSessionsServed(sessions[:1])
+			s.node.Stop()
+			s.node.Start()
+		}
+	}, backends(2))
+}
+
 func TestSessionSurvivesAChangeOfOwner(t *testing.T) {
 	runCluster(t, "static", 3, func(_ *testing.T, r *testCluster) {
 		keepSessions(r.Target("a.test"), 400)

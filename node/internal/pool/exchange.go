@@ -128,6 +128,10 @@ func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome
 // conclude records what the outcome of a route's call says about the member. The caller holds Registry.mu.
 func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now time.Time) {
 	p, m, call := l.pool, l.member, l.want.Call
+	m.stopped = out.Class == job.ConnectRefused
+	if m.stopped && call.Plain && call.NamesState() { // the others are asked again; see lostSessions
+		p.issuers.EndSearch(call.Object, false)
+	}
 	l.othersLeft = slices.ContainsFunc(p.candidates(call, now), func(other *member) bool {
 		return other != m && !slices.Contains(l.want.Tried, other.id)
 	})

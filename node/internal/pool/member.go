@@ -34,6 +34,7 @@ type member struct {
 	static        bool   // listed by a route: it has no heartbeat and no declared rate, and is never evicted
 	paused        bool   // by an operator
 	answered      bool   // it has responded to a request of this node
+	stopped       bool   // it has refused the connection of its latest call
 	seed          uint64 // hash of id
 	// backend is the route's entry for a static member, and zero for any other.
 	backend routing.Backend

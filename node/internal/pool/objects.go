@@ -219,7 +219,7 @@ func (l *lease) searchOn(certain bool, now time.Time) bool {
 	p.issuers.Refused(k, l.account, certain)
 	untried := func(m *member) bool {
 		alike := k.Kind() == issuers.Content && m.server.identified && l.member.server.identified
-		return !alike && !p.issuers.HasRefused(k, m.account)
+		return !alike && !l.lostSessions(m) && !p.issuers.HasRefused(k, m.account)
 	}
 	return slices.ContainsFunc(p.candidates(call, now), untried) || p.issuers.EndSearch(k, certain)
 }

@@ -25,6 +25,13 @@ func (l *lease) refusalOfPlain(out *dispatch.Outcome) modelapi.Refusal {
 	return l.refusalOfAccount(modelapi.RefusalOf(out.Status, out.Header, out.Body), out)
 }
 
+// lostSessions reports whether the search for a call's session skips a member, because its process has ended. The client then gets
+// another member's 404, which makes it start a new session. With hold_while_down, it waits for the member.
+func (l *lease) lostSessions(m *member) bool {
+	gone := m.stopped && m.health.down()
+	return gone && l.want.Call.Plain && l.holdFor == 0
+}
+
 // blamesSubject records an outcome, and reports whether it is a failure that says nothing about the member's other calls. The caller
 // holds Registry.mu.
 func (l *lease) blamesSubject(f *feedback, now time.Time) bool {
