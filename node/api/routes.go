@@ -16,6 +16,7 @@ type routeView struct {
 	Name     string        `json:"name"`
 	URL      string        `json:"url"`
 	PoolID   string        `json:"pool_id,omitzero"`
+	Listen   string        `json:"listen,omitzero"`
 	OwnerID  string        `json:"owner_id,omitzero"`
 	InFlight int           `json:"in_flight,omitzero"`
 	Keys     []keyView     `json:"keys"`
@@ -92,6 +93,7 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 	list := routeList{make([]routeView, len(all))}
 	for i, s := range all {
 		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), PoolID: s.Route.Pool, Keys: make([]keyView, len(s.Keys))}
+		list.Routes[i].Listen = s.Route.Listen
 		list.Routes[i].OwnerID, list.Routes[i].InFlight = s.Owner, s.InFlight
 		list.Routes[i].PromptCache = promptCacheViewOf(s.PromptCache)
 		list.Routes[i].Backends = backendViewsOf(s.Backends, user == "")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -22,8 +23,12 @@ func (h *handler) receiveViaBody(w http.ResponseWriter, r *http.Request, route *
 	case r.ContentLength > limit:
 		return upload.New(w, r, nil), nil
 	case r.ContentLength < 0:
-		start, err := h.readStart(w, r, limit+1)
-		if int64(len(start)) > limit {
+		from := &startReader{body: r.Body, left: limit + 1}
+		if !route.MayAddressModel(q) {
+			from.until = time.Now().Add(slowBodyTime)
+		}
+		start, err := h.readStart(w, r, from)
+		if from.cut && err == nil {
 			return upload.New(w, r, start), nil
 		}
 		q.Body = start
@@ -33,12 +38,36 @@ func (h *handler) receiveViaBody(w http.ResponseWriter, r *http.Request, route *
 	return nil, err
 }
 
-// readStart returns up to size bytes of a request's body. Errors are faults.
-func (h *handler) readStart(w http.ResponseWriter, r *http.Request, size int64) ([]byte, error) {
+// slowBodyTime is when a plain body of unknown length starts to stream although it is still small. A live log would otherwise
+// exceed bodyTimeout.
+const slowBodyTime = 10 * time.Second
+
+// startReader reads a body until that has proved too large or too slow to keep.
+type startReader struct {
+	body  io.Reader
+	left  int64
+	until time.Time // zero for no limit
+	cut   bool
+}
+
+func (s *startReader) Read(p []byte) (int, error) {
+	n, err := s.body.Read(p[:min(int64(len(p)), s.left)])
+	s.left -= int64(n)
+	late := !s.until.IsZero() && time.Now().After(s.until)
+	slow := late && err == nil
+	if s.left == 0 || slow {
+		s.cut = true
+		return n, io.EOF
+	}
+	return n, err
+}
+
+// readStart returns the start of a request's body. Errors are faults.
+func (h *handler) readStart(w http.ResponseWriter, r *http.Request, from *startReader) ([]byte, error) {
 	start := h.buffer()
 	defer h.release(start)
 	limited := *r
-	limited.Body = io.NopCloser(io.LimitReader(r.Body, size))
+	limited.Body = io.NopCloser(from)
 	if err := h.readRawBody(w, &limited, start, 0); err != nil {
 		return nil, err
 	}

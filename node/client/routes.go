@@ -11,6 +11,8 @@ type Route struct {
 	URL    string     `json:"url"` // empty if the route has a pool
 	PoolID string     `json:"pool_id,omitzero"`
 	Keys   []RouteKey `json:"keys"`
+	// Listen is the configured address of the route's own port, if it has one.
+	Listen string `json:"listen,omitzero"`
 	// OwnerID is the cluster member that schedules and counts all calls of a route with a pool or max_concurrent: auto.
 	OwnerID string `json:"owner_id,omitzero"`
 	// InFlight counts all requests in flight to the route's target, also those of jobs and batches. It is 0 in the view of one user.

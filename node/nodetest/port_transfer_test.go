@@ -132,6 +132,71 @@ func TestLargeUploadIsSentOnce(t *testing.T) {
 	})
 }
 
+func TestSlowBodyOfUnknownLengthStreams(t *testing.T) {
+	playService(t, `url: "http://web.test"`, func(t *testing.T, s *stage, _ *webService) {
+		var lines []io.Reader
+		for range 6 {
+			lines = append(lines, strings.NewReader("line\n"), pauseFor(20*time.Second))
+		}
+		s.startCallTo("PUT", "http://"+s.routePort(), io.MultiReader(lines...)).want(t, 200, "read 30 <nil>")
+	})
+}
+
+func TestDrainingNodeMovesUnsentUploads(t *testing.T) {
+	const size = 2 << 20
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", new(webService).serve)()
+		r.node = r.enterBesideOwner()
+		base := "http://" + r.routePort()
+		upload := func(size int) *viaCall { return r.startCallTo("PUT", base, bytes.NewReader(make([]byte, size))) }
+		holdsSlot := r.callPort("GET", "/hang")
+		time.Sleep(5 * time.Second)
+		waiting := upload(size)
+		chunked := r.startCallTo("PUT", base, io.MultiReader(bytes.NewReader(make([]byte, size))))
+		time.Sleep(time.Second)
+
+		stopped := make(chan time.Duration, 1)
+		go func() { stopped <- r.node.Stop() }()
+		time.Sleep(time.Second)
+		late := upload(size)
+		upload(33<<20).want(t, 503, "draining")
+		time.Sleep(time.Second)
+		holdsSlot.hangUp()
+		for _, c := range []*viaCall{waiting, chunked, late} {
+			c.want(t, 200, fmt.Sprint("read ", size, " <nil>"))
+		}
+		<-stopped
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 1}))
+}
+
+func TestUploadBesideABusyOwnerGetsASlot(t *testing.T) {
+	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			time.Sleep(time.Second)
+		})()
+		r.enterBesideOwner()
+		var backlog []*viaCall
+		for range 60 {
+			backlog = append(backlog, r.callPort("GET", "/"))
+		}
+		time.Sleep(5 * time.Second)
+		c := r.startCallTo("PUT", "http://"+r.routePort(), bytes.NewReader(make([]byte, 2<<20)), "Authorization", "Bearer other")
+		if took := c.want(t, 200, "").took; took > 20*time.Second {
+			t.Errorf("another user's upload took %v", took)
+		}
+		for _, c := range backlog {
+			c.want(t, 200, "")
+		}
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 1}))
+}
+
+func TestRouteListHasThePort(t *testing.T) {
+	playService(t, `url: "http://web.test"`, func(t *testing.T, s *stage, _ *webService) {
+		s.startViaRequest("GET", "/routes", "").want(t, 200, `"listen":":3000"`)
+	})
+}
+
 func TestPausedReaderIsCutOnlyForItsSlot(t *testing.T) {
 	for _, route := range oneServerAndPool {
 		playService(t, route, func(t *testing.T, s *stage, _ *webService) {

@@ -30,6 +30,7 @@ components:
         name: {type: string}
         url: {type: string, description: Empty if the route has a pool.}
         pool_id: {type: string, description: "The pool of a route with `urls`, `backends` or `pool`."}
+        listen: {type: string, description: "The configured address of the route's own port, if it has one."}
         owner_id: {type: string, description: "The cluster member that schedules and counts all calls of a route with a pool or `max_concurrent: auto`."}
         in_flight: {type: integer, description: "All requests in flight to the route's target, as in `GET /targets`. Absent if 0, and in the view of one user."}
         keys: {type: array, items: {$ref: "#/components/schemas/RouteKey"}}

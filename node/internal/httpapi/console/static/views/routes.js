@@ -37,11 +37,11 @@ export function view({ routes, forbidden }, { parameters, stats }) {
   ];
 }
 
-function route({ name, url, pool_id: pool, owner_id: owner, in_flight: inFlight, keys, backends = [], prompt_cache: cache }, now) {
+function route({ name, url, listen, pool_id: pool, owner_id: owner, in_flight: inFlight, keys, backends = [], prompt_cache: cache }, now) {
   const listed = keys.length > maxRows ? keys.toSorted((a, b) => b.waiting - a.waiting || b.calls - a.calls).slice(0, maxRows) : keys;
   return card({
     title: name,
-    aside: muted([code(`/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys),
+    aside: muted([code(listen ?? `/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys),
       owner && ` · scheduled by ${owner}`,
       cache && ` · ${percent(cache.hit_rate)} cache hits${cache.estimated ? " (estimated)" : ""}`]),
     footer: keys.length + backends.length > 0 && [link(href("jobs", { target: pool ? `pool@${pool}` : new URL(url).host }), "Show jobs"),
