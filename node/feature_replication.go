@@ -106,6 +106,10 @@ func (n *Node) startReplication(ctx context.Context, p *parts) (err error) {
 	} else if node.Taker, err = handoff.NewTaker(handoff.TakerConfig{Store: p.store, Lines: p.lines(), Room: p.gate.Admit}); err != nil {
 		return err
 	}
+	if p.revocations != nil {
+		keepCopy := func(ctx context.Context) error { p.revocations.KeepCopy(ctx, p.replicator); return nil }
+		p.register(feature{name: "revocation copy", run: keepCopy})
+	}
 	return p.replicator.Start(ctx, node)
 }
 

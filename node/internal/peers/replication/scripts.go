@@ -27,6 +27,7 @@ func newScript(body string) script {
 //	owner:HASH    hash        the owners.Record of a provider's object, and its time
 //	owners        string      a random text that is lost together with those records
 //	usage:DAY     hash        the version of each writer of usage; usage:DAY:WRITER holds its rows
+//	users:NODE    string      the node's revocation.List
 //
 // A Valkey that is out of memory rejects only the first write of a script. isFull uses that write as a probe, and then makes one
 // that is always allowed. Leases, outcomes and takeovers therefore work on a full Valkey, and only new copies are refused.
@@ -333,7 +334,7 @@ return 0
 type scripts struct {
 	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken script
 
-	owners, usageVersions, readUsage, writeUsage script
+	owners, usageVersions, readUsage, writeUsage, readUsers, writeUsers script
 }
 
 func newScripts() scripts {
@@ -343,5 +344,6 @@ func newScripts() scripts {
 		countListed: newScript(countListedScript), release: newScript(releaseScript), vouch: newScript(vouchScript),
 		owners: newScript(ownersScript), usageVersions: newScript(usageVersionsScript),
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
+		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript),
 	}
 }

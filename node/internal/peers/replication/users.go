@@ -1,0 +1,35 @@
+package replication
+
+import (
+	"context"
+	"strconv"
+	"time"
+)
+
+const (
+	readUsersScript = `return {call('GET', prefix .. 'users:' .. me) or ''}`
+	// writeUsersScript takes the value and its lifetime in seconds.
+	writeUsersScript = `return call('SET', prefix .. 'users:' .. me, ARGV[3], 'EX', ARGV[4])`
+	// usersField is authenticated with the encrypted value.
+	usersField = "users"
+)
+
+// ReadUsers implements revocation.Copy.
+func (r *Replicator) ReadUsers(ctx context.Context) ([]byte, error) {
+	values, err := r.texts(ctx, r.scripts.readUsers)
+	if err != nil || values[0] == "" {
+		return nil, err
+	}
+	users, _ := r.codec.ring.Open(nil, usersField, []byte(values[0])) // the encryption key may be retired
+	return users, nil
+}
+
+// WriteUsers implements revocation.Copy.
+func (r *Replicator) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
+	sealed, err := r.codec.ring.Seal(nil, usersField, users)
+	if err != nil {
+		return err
+	}
+	_, err = r.run(ctx, r.scripts.writeUsers, string(sealed), strconv.Itoa(int(ttl.Seconds())))
+	return err
+}

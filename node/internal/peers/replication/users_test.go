@@ -1,0 +1,46 @@
+package replication_test
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
+)
+
+// oneWrite ends KeepCopy after its first write.
+type oneWrite struct {
+	*replication.Replicator
+	stop func()
+}
+
+func (c oneWrite) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
+	defer c.stop()
+	return c.Replicator.WriteUsers(ctx, users, ttl)
+}
+
+func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
+	w := newWorld(t)
+	for i, start := range []struct {
+		node, user string
+		revokesBob bool
+	}{{"a", "bob", false}, {"b", "ada", false}, {"a", "ada", true}, {"a", "ada", true}, {"a", "bob", false}} {
+		r, err := replication.New(replication.Config{
+			Target: link.Target{URL: w.URL()}, Group: "default", NodeID: start.node, Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		users, _ := revocation.Open(ctx, nil)
+		users.SetUsers(map[string]bool{start.user: true}, time.Now())
+		users.KeepCopy(ctx, oneWrite{r, stop})
+		r.Close()
+		if got := users.EndsCall("bob", 1); got != start.revokesBob {
+			t.Errorf("start %d, %+v: got %t", i, start, got)
+		}
+	}
+}

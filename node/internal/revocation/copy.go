@@ -1,0 +1,51 @@
+package revocation
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+)
+
+// Copy keeps one node's List outside its disk.
+type Copy interface {
+	// ReadUsers returns nil if there is no copy.
+	ReadUsers(ctx context.Context) ([]byte, error)
+	WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error
+}
+
+// KeepCopy restores the users that the node had on an earlier disk, and then updates c until ctx ends. Call it after SetUsers.
+// It reads c only once, because in a rolling deployment the node's successor writes its new users there.
+func (l *List) KeepCopy(ctx context.Context, c Copy) {
+	for restored := false; ctx.Err() == nil; ctxtime.Sleep(ctx, syncInterval) {
+		if restored = restored || l.restore(ctx, c) == nil; restored {
+			value, _ := cbor.Marshal(l.snapshot())  // records always encode
+			_ = c.WriteUsers(ctx, value, retention) // replication reports an outage
+		}
+	}
+}
+
+func (l *List) restore(ctx context.Context, c Copy) error {
+	value, err := c.ReadUsers(ctx)
+	if err != nil || value == nil {
+		return err
+	}
+	var earlier records
+	if err := cbor.Unmarshal(value, &earlier); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for user, r := range earlier {
+		if _, known := l.users[user]; !known {
+			r.RevokedAt = cmp.Or(r.RevokedAt, time.Now().UnixMilli())
+			l.users[user] = r
+		}
+	}
+	chans.Notify(l.changed)
+	return nil
+}
