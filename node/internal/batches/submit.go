@@ -21,6 +21,9 @@ import (
 // submitWorkers is how many lines are submitted at once, so that they share syncs and round trips to Valkey.
 const submitWorkers = 16
 
+// submitBytes ends a step of submissions, so that large lines are in memory one at a time.
+const submitBytes = 4 << 20
+
 // submitted is the outcome of submitting a line.
 type submitted uint8
 
@@ -45,7 +48,7 @@ func (d *driver) submitMissing(ctx context.Context) error {
 	group, failed := errgroup.WithContext(ctx)
 	group.SetLimit(submitWorkers)
 	var readErr error
-	for i := 0; i < len(lines) && failed.Err() == nil; i++ {
+	for i, size := 0, 0; i < len(lines) && failed.Err() == nil; i++ {
 		var line batchwire.Line
 		if line, readErr = d.input.line(lines[i]); readErr != nil {
 			d.input = nil
@@ -55,6 +58,9 @@ func (d *driver) submitMissing(ctx context.Context) error {
 			outcomes[i], err = d.submit(context.WithoutCancel(ctx), lines[i], line)
 			return err
 		})
+		if size += len(line.Body); size >= submitBytes {
+			break
+		}
 	}
 	err := cmp.Or(group.Wait(), readErr)
 	var left []int

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,18 @@ func driverOn(n *fakeNode) *driver {
 	d.object = &object{header: header{ID: d.id, Endpoint: chatPath, Lines: 1, Deadline: time.Now().Add(time.Hour).UnixMilli()}}
 	d.Open.extend(0, 1)
 	return d
+}
+
+func TestLargeLinesAreSubmittedOneAtATime(t *testing.T) {
+	d := driverOn(&fakeNode{})
+	d.Open.extend(1, 4)
+	input := strings.Repeat(inputLine("large", submitBytes), 2) + strings.Repeat(inputLine("small", 0), 2)
+	d.input, d.missing = newLineReader(strings.NewReader(input), 2*submitBytes), d.Open.numbers()
+	for _, want := range []int{3, 2, 0} {
+		if err := d.submitMissing(t.Context()); err != nil || len(d.missing) != want {
+			t.Fatalf("%d lines are left, and the error is %v; want %d", len(d.missing), err, want)
+		}
+	}
 }
 
 func TestOutcomeOfSubmittingALine(t *testing.T) {
