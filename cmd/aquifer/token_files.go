@@ -62,11 +62,11 @@ func (p *process) listTokens() ([]listedToken, error) {
 			continue
 		}
 		hasFile = true
-		data, err := os.ReadFile(path)
+		file, err := tokenfile.Read(path)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", role.variable(), err)
 		}
-		for _, e := range tokenfile.Parse(data).Entries() {
+		for _, e := range file.Entries() {
 			id := fmt.Sprintf("%.4x", sha256.Sum256([]byte(e.Text)))
 			tokens = append(tokens, listedToken{Name: role.nameOf(e), Role: role, ID: id, File: path, Line: e.Line, entry: e.Text})
 		}
@@ -92,7 +92,11 @@ func editTokenFile(path string, edit func(tokenfile.File) tokenfile.File) error 
 	if err != nil {
 		return err
 	}
-	if err := overwrite(f, edit(tokenfile.Parse(old)).Bytes(), len(old)); err != nil {
+	lines, err := tokenfile.Parse(old)
+	if err != nil {
+		return err
+	}
+	if err := overwrite(f, edit(lines).Bytes(), len(old)); err != nil {
 		return errors.Join(err, overwrite(f, old, 0)) // a full disk must not leave half a token
 	}
 	return nil

@@ -30,7 +30,8 @@ func TestConcurrentEditsOfATokenFileAllReachItsOtherLinks(t *testing.T) {
 	}
 	edits.Wait()
 	data, _ := os.ReadFile(link)
-	if entries := tokenfile.Parse(data).Entries(); len(entries) != 21 || entries[0].Text != "a" {
+	file, _ := tokenfile.Parse(data)
+	if entries := file.Entries(); len(entries) != 21 || entries[0].Text != "a" {
 		t.Errorf("the file has %q", data)
 	}
 }

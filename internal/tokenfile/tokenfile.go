@@ -4,17 +4,15 @@ package tokenfile
 
 import (
 	"bytes"
-	"encoding/binary"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf16"
+
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
-var (
-	lineEnding = regexp.MustCompile(`\r\n|\r|\n`)
-	comment    = regexp.MustCompile(`(^|\s)#.*`)
-)
+var comment = regexp.MustCompile(`(^|\s)#.*`)
 
 // A File holds the lines of a token file.
 type File []string
@@ -27,12 +25,21 @@ type Entry struct {
 }
 
 // Parse splits a file into lines. A blank file has none.
-func Parse(data []byte) File {
-	text := DecodeText(data)
-	if strings.TrimSpace(text) == "" {
-		return nil
+func Parse(data []byte) (File, error) {
+	text, err := textfile.Decode(data)
+	if err != nil || len(bytes.TrimSpace(text)) == 0 {
+		return nil, err
 	}
-	return lineEnding.Split(strings.TrimRight(text, "\r\n"), -1)
+	return strings.Split(strings.TrimRight(string(text), "\n"), "\n"), nil
+}
+
+// Read parses the file at path.
+func Read(path string) (File, error) {
+	data, err := os.ReadFile(path) //nolint:gosec // the operator names the file
+	if err != nil {
+		return nil, err
+	}
+	return Parse(data)
 }
 
 // Entries returns the entries in order.
@@ -88,17 +95,4 @@ func unquote(item string) string {
 		}
 	}
 	return item
-}
-
-// DecodeText returns the text of a file without its byte order mark. It decodes the UTF-16 that Windows PowerShell writes.
-func DecodeText(data []byte) string {
-	encoded, isUTF16 := bytes.CutPrefix(data, []byte("\xff\xfe"))
-	if !isUTF16 || len(encoded)%2 != 0 {
-		return strings.TrimPrefix(string(data), "\ufeff")
-	}
-	var units []uint16
-	for pair := range slices.Chunk(encoded, 2) {
-		units = append(units, binary.LittleEndian.Uint16(pair))
-	}
-	return string(utf16.Decode(units))
 }

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -126,7 +126,10 @@ func (f File) readKeyFile(name string) (string, error) {
 
 // trimKey removes what editors and environment files leave around an API key.
 func trimKey(data []byte) string {
-	text, _ := unquote(strings.TrimSpace(tokenfile.DecodeText(data)))
+	if decoded, err := textfile.Decode(data); err == nil { // checkKeyText rejects what is not text
+		data = decoded
+	}
+	text, _ := unquote(strings.TrimSpace(string(data)))
 	return strings.TrimSpace(text)
 }
 

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
 )
@@ -11,11 +10,10 @@ import (
 //
 // A blank file is an error, because a failed write leaves one behind. A file with only a comment lists no token.
 func readTokenFile(setting, path string) (entries []tokenEntry, err error) {
-	data, err := os.ReadFile(path) //nolint:gosec // the operator names the file
+	file, err := tokenfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
-	file := tokenfile.Parse(data)
 	if len(file) == 0 {
 		return nil, fmt.Errorf("%s is empty; to list no token, write a line that starts with #", path)
 	}
