@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coder/websocket"
+
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -157,7 +159,7 @@ func TestMaxTokensRejectsLaterCalls(t *testing.T) {
 func TestMaxTokensCountsAStreamWithoutUsageAndRejectsWaitingCalls(t *testing.T) {
 	w := newRunWorld(t)
 	console := w.console()
-	c := w.start("--max-tokens", "5", "--rpm", "1")
+	c := w.start("--max-tokens", "1", "--rpm", "1")
 	stream, err := c.send(t.Context(), "POST", "/stream")
 	if err != nil {
 		t.Fatal(err)
@@ -176,6 +178,31 @@ func TestMaxTokensCountsAStreamWithoutUsageAndRejectsWaitingCalls(t *testing.T) 
 	if got := <-status; got != http.StatusPaymentRequired || w.executed.Load() != 1 {
 		t.Errorf("status %d after %d executions", got, w.executed.Load())
 	}
+}
+
+func TestMaxTokensClosesAWebSocket(t *testing.T) {
+	w := newRunWorld(t)
+	provider := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		conn, err := websocket.Accept(out, r, nil)
+		for err == nil {
+			if _, _, err = conn.Read(t.Context()); err == nil {
+				w.executed.Add(1)
+				err = conn.Write(t.Context(), websocket.MessageText, []byte(`{"response":{"usage":{"input_tokens":500,"output_tokens":100}}}`))
+			}
+		}
+	}))
+	defer provider.Close()
+	w.env = append(w.env, "OPENAI_BASE_URL="+provider.URL+"/v1")
+	c := w.start("--max-tokens", "1000")
+	conn, _, err := websocket.Dial(t.Context(), c.base+"/responses", nil)
+	for i := 0; i < 5 && err == nil; i++ {
+		_ = conn.Write(t.Context(), websocket.MessageText, []byte(`{"type":"response.create"}`)) // Read reports a closed socket
+		_, _, err = conn.Read(t.Context())
+	}
+	if websocket.CloseStatus(err) != websocket.StatusPolicyViolation || w.executed.Load() != 2 {
+		t.Errorf("got %v after %d responses, want the status 1008 after 2", err, w.executed.Load())
+	}
+	c.expect("POST", "/chat/completions", "402")
 }
 
 func TestRunWithoutCallsSaysWhatToTry(t *testing.T) {

@@ -58,7 +58,12 @@ func (s *session) serveCall(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		limited := &limitedWriter{ResponseWriter: w, session: s}
-		defer limited.charge(r)
+		if err := limited.estimate(r); err != nil {
+			s.release(c)
+			reject(w, http.StatusBadRequest, "cannot read the request body: "+err.Error())
+			return
+		}
+		defer limited.charge()
 		w, r = limited, r.WithContext(wstap.WithLimit(r.Context(), s.checkSocket))
 	}
 	rec := &recorder{ResponseWriter: w, keep: c.keep}

@@ -47,7 +47,7 @@ type session struct {
 	backgroundCall time.Time // when the latest call of a background process ended
 
 	cachesByURL, overLimit atomic.Bool
-	estimated              atomic.Int64 // the tokens of streams without usage; counted only under --max-tokens
+	estimated              atomic.Int64 // the tokens of responses without usage; counted only under --max-tokens
 	rejected               atomic.Int64 // by --max-tokens
 }
 

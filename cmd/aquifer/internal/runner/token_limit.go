@@ -1,8 +1,11 @@
 package runner
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -11,9 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
-
-// bytesPerToken is the node's estimate for text.
-const bytesPerToken = 4
 
 // limitReached reports whether the command has used its --max-tokens. The first time, it cancels the calls that wait.
 func (s *session) limitReached() bool {
@@ -77,8 +77,20 @@ func (s *session) rejectOverLimit(w http.ResponseWriter) {
 type limitedWriter struct {
 	http.ResponseWriter
 	session  *session
-	replaced bool           // the client has got rejectOverLimit instead
-	stream   *llm.Inspector // nil unless the response is a successful stream
+	replaced bool // the client has got rejectOverLimit instead
+	request  llm.Request
+	response *llm.Inspector // nil unless the response is successful, and a stream or a model's
+}
+
+// estimate inspects the request, whose body stays readable.
+func (w *limitedWriter) estimate(r *http.Request) error {
+	if !llm.UsesTokens(r.Method, r.URL.Path) {
+		return nil
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxRequestBytes))
+	w.request = llm.Estimate(r.Method, r.URL.Path, body)
+	r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(body), r.Body))
+	return err
 }
 
 // Unwrap is for http.ResponseController.
@@ -91,8 +103,9 @@ func (w *limitedWriter) WriteHeader(status int) {
 		w.session.rejectOverLimit(w.ResponseWriter)
 		return
 	}
-	if status == http.StatusOK && llm.FormatOf(w.Header()) != llm.Document {
-		w.stream = llm.NewInspector(w.Header(), true)
+	fromModel := w.request.Model != "" || llm.FormatOf(w.Header()) != llm.Document
+	if status == http.StatusOK && fromModel {
+		w.response = llm.NewInspector(w.Header(), true)
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
@@ -101,19 +114,21 @@ func (w *limitedWriter) Write(b []byte) (int, error) {
 	if w.replaced {
 		return len(b), nil
 	}
-	if w.stream != nil {
-		w.stream.Add(b, false)
+	if w.response != nil {
+		w.response.Add(b, false)
 	}
 	return w.ResponseWriter.Write(b)
 }
 
-// charge applies the limit after a call. A stream without usage, which is OpenAI's default, counts by its request and its events.
-func (w *limitedWriter) charge(r *http.Request) {
-	if w.stream != nil {
-		if _, reported := w.stream.Usage(); !reported {
-			w.session.estimated.Add(max(r.ContentLength, 0)/bytesPerToken + int64(w.stream.Events()))
+// charge applies the limit after a call. It estimates a response without usage, such as OpenAI's default stream.
+func (w *limitedWriter) charge() {
+	if w.response != nil {
+		w.response.Add(nil, true)
+		if _, reported := w.response.Usage(); !reported && w.request.Input > 0 {
+			output := float64(max(w.response.EstimatedOutput(), w.response.Events()))
+			w.session.estimated.Add(int64(w.request.Input + min(output, cmp.Or(w.request.MaxOutput, output))))
 		}
-		w.stream.Close()
+		w.response.Close()
 	}
 	w.session.limitReached()
 }
