@@ -123,6 +123,9 @@ func formatRouteTarget(r client.Route) string {
 	case r.PromptCache != nil:
 		text += ", cache hits " + formatHitRate(r.PromptCache)
 	}
+	if r.Listen != "" {
+		text += ", listens on " + printable(r.Listen)
+	}
 	if r.OwnerID != "" {
 		text += ", scheduled by " + printable(r.OwnerID)
 	}
