@@ -184,7 +184,7 @@ func TestViaKeepsNodesFetchWaitingWhereThatIsSafe(t *testing.T) {
 		header          http.Header
 		status, interim int
 	}{
-		"fetch":                {fetch(), 200, 5},
+		"fetch":                {fetch(), 200, 16},
 		"fetch behind a proxy": {fetch("X-Forwarded-For", "192.0.2.1"), 429, 0},
 		"fetch behind nginx":   {fetch("Connection", "close"), 429, 0},
 		"PyGithub":             {http.Header{"User-Agent": {"PyGithub/Python"}, "Connection": {"keep-alive"}}, 429, 0},

@@ -94,12 +94,9 @@ func (r *Route) BaseURLs() (urls []string) {
 	return urls
 }
 
-// restrictsUsers reports whether the node must understand each call in order to limit or isolate its user.
-func (r *Route) restrictsUsers() bool { return len(r.Users) > 0 || r.Isolates() }
-
 // confinesPaths reports whether a path such as /a/../b could take a client anywhere that it may not go.
 func (r *Route) confinesPaths() bool {
-	if r.HasKeys || r.restrictsUsers() {
+	if r.HasKeys || r.RestrictsUsers() {
 		return true
 	}
 	urls := r.BaseURLs()

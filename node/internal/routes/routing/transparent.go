@@ -32,7 +32,7 @@ func (r *Route) servesAnyHTTP(h http.Header) bool { return r.PlainHTTP || forwar
 // client's headers.
 func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
 	switch {
-	case !r.servesAnyHTTP(h), r.limitsBody, r.restrictsUsers():
+	case !r.servesAnyHTTP(h), r.limitsBody, r.RestrictsUsers():
 		return 0
 	case h[mcpwire.SessionHeader] != nil: // the search for the session's server may need the body again
 		return DefaultMaxBody
