@@ -31,7 +31,7 @@ const (
 	transcriptTimeout = 2 * time.Second
 	// transcriptDiskDivisor limits one transcript to an eighth of the half of AQUIFER_DB_MAX_BYTES that all may take.
 	transcriptDiskDivisor = 16
-	// socketCloseTimeout is how long sockets have for their closing handshakes at shutdown.
+	// socketCloseTimeout is how long sockets have for their closing handshakes in a shutdown of the default length.
 	socketCloseTimeout = 3 * time.Second
 )
 
@@ -82,13 +82,19 @@ func (n *Node) addWebSockets(p *parts) error {
 		run:    transcripts.run,
 		drain: func(ctx context.Context) func() {
 			deadline, _ := ctx.Deadline()
-			left := max(time.Until(deadline), 0)
-			closeTimeout := min(socketCloseTimeout, left/2)
-			closed := server.Shutdown(min(seconds(c.DrainGraceSeconds), left-closeTimeout), closeTimeout)
+			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
 			return func() { <-closed }
 		},
 	})
 	return nil
+}
+
+// socketShutdownTimes divides the time left of a shutdown. A session that is cut loses the events that a slow or distant store has
+// not yet recorded, so a long shutdown gives a tenth of its time to closing.
+func socketShutdownTimes(wantGrace, left time.Duration) (grace, closeTimeout time.Duration) {
+	least := min(socketCloseTimeout, left/2)
+	grace = min(wantGrace, left-least)
+	return grace, min(max(least, left/10), left-grace)
 }
 
 // routeSocketMemory charges the buffers of routes' WebSockets to the budget for bodies. It is nil without a memory limit.
