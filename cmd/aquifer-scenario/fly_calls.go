@@ -119,9 +119,7 @@ func (r *flyRun) partition(ctx context.Context) (string, error) {
 // usageNames requires that a region's usage report lists the missing regions.
 func (r *flyRun) usageNames(at endpoint, missing ...string) step {
 	return func(ctx context.Context) error {
-		var report struct {
-			MissingRegions []string `json:"missing_regions"`
-		}
+		var report nodeclient.UsageReport
 		err := r.fleet.nodes[at][0].read(ctx, "/usage", &report)
 		if err == nil && !slices.Equal(report.MissingRegions, missing) {
 			err = fmt.Errorf("%s reports %v as missing, expected %v", at, report.MissingRegions, missing)
@@ -162,9 +160,10 @@ func (r *flyRun) drain(ctx context.Context) (string, error) {
 		}
 	}
 	load := slices.Repeat([]step{r.call(r.fleet.nodes[ord][0], "ada", "slow", http.StatusOK)}, calls)
+	// The simulated servers share an address, hence --local.
 	operator := inOrder(
 		eventually(executed(flySlots)), after(time.Second),
-		together(r.operate(ams, "targets", "pause", "gpu", "--wait"), r.operate(iad, "targets", "resume", "gpu")),
+		together(r.operate(ams, "targets", "pause", "gpu", "--wait", "--local"), r.operate(iad, "targets", "resume", "gpu")),
 	)
 	drained := inOrder(
 		r.operate(ord, "targets", "pause", "gpu"), r.operate(iad, "targets", "pause", "gpu"), after(2*time.Second),

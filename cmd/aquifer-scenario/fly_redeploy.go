@@ -49,6 +49,7 @@ func (r *flyRun) restartUnderSessions(ctx context.Context, w *wsRun) error {
 	w.entry.Store(ord)
 	for _, s := range w.sessions {
 		s.cfg.Token, s.graceful = tokenOf("ada"), true
+		s.cfg.IdleTimeout = 0 // the default, which exceeds the recipe's ping interval
 		clients.Go(func() { s.run(ctx) })
 	}
 	if err := errors.Join(w.awaitEvents(ctx, time.Time{}), r.deploy(ctx, "new-client")); err != nil {
@@ -102,7 +103,8 @@ func (s *feedSession) checkNoEventSkipped(backend *feed) error {
 	delete(seen, newest) // the client left it while it was open
 	for connection, got := range seen {
 		if sent, _ := backend.lastSent.Load(connection); sent != got {
-			return fmt.Errorf("session %s got %d of the %v events of a connection", s.cfg.SessionID, got, sent)
+			return fmt.Errorf("session %s got %d of the %v events of the connection opened at %s",
+				s.cfg.SessionID, got, sent, time.Unix(0, connection).UTC().Format(time.TimeOnly))
 		}
 	}
 	return nil
