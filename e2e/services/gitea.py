@@ -156,7 +156,8 @@ async def measured_round_trip(arm: Arm) -> str:
         before = {pid: memory_mb(pid, "VmRSS") for pid in pids}
         result = await round_trip(arm, "huge", 500)
         growth = [round(memory_mb(pid, "VmHWM") - before[pid]) for pid in pids]
-    report.progress(f"  each node's peak memory above its start, in MB: {growth}")
+    if growth:
+        report.progress(f"  each node's peak memory above its start, in MB: {growth}")
     return result if all(mb < MAX_GROWTH_MB for mb in growth) else f"a node grew by {max(growth)} MB"
 
 
