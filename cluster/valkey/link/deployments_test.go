@@ -65,6 +65,18 @@ func TestOneWordBeforeTheHostIsAPasswordOrElseAUser(t *testing.T) {
 	}
 }
 
+func TestOneWordIsAUserIfTheDefaultUserHasNoPassword(t *testing.T) {
+	s := valkeytest.Start(t)
+	s.Do("ACL", "SETUSER", "writer", "on", "nopass", "~*", "+@all")
+	for _, rule := range []string{"-@write", "-@all"} {
+		s.Do("ACL", "SETUSER", "default", rule)
+		l := open(t, long, link.Target{URL: "redis://writer@" + s.Addr})
+		if err := set(t.Context(), l, "k", "v"); err != nil {
+			t.Errorf("default user with %s: %v", rule, err)
+		}
+	}
+}
+
 func TestTLS(t *testing.T) {
 	cert, key := certificate(t, "127.0.0.1")
 	port := strconv.Itoa(valkeytest.FreePort(t))

@@ -134,17 +134,32 @@ func (l *Link) connected() (valkey.Client, error) {
 	return l.client, nil
 }
 
-// newClient connects. A URL with only one word before its @ gives a password, as for valkey-cli and on Fly.io. If the server rejects
-// that password, the word may name a user who needs none.
+// newClient connects. A single word before a URL's @ is a password, as for valkey-cli and on Fly.io, or else a user who needs none.
+// The password is tried first, because a server logs the user names that it rejects. But an open server accepts any password.
 func newClient(o valkey.ClientOption) (valkey.Client, error) {
-	if o.Username != "" && o.Password == "" {
-		asPassword := o
-		asPassword.Username, asPassword.Password = "", o.Username
-		if c, err := valkey.NewClient(asPassword); errorCode(err) != "WRONGPASS" {
-			return c, err
-		}
+	if o.Username == "" || o.Password != "" {
+		return valkey.NewClient(o)
 	}
-	return valkey.NewClient(o)
+	first, second := o, o
+	first.Username, first.Password = "", o.Username
+	if isOpen(o) {
+		first, second = second, first
+	}
+	if c, err := valkey.NewClient(first); errorCode(err) != "WRONGPASS" {
+		return c, err
+	}
+	return valkey.NewClient(second)
+}
+
+// isOpen reports whether the server's default user needs no password.
+func isOpen(o valkey.ClientOption) bool {
+	o.Username = ""
+	c, err := valkey.NewClient(o)
+	if err != nil {
+		return errorCode(err) == "NOPERM"
+	}
+	c.Close()
+	return true
 }
 
 // leaveReplica closes a client whose server has become read-only, so that the next call finds the new primary.
