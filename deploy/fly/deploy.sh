@@ -30,7 +30,7 @@ while (($#)); do
 	case $1 in
 	-h | --help) usage && exit ;;
 	--config | --secrets | --valkey | --org | --machines)
-		(($# > 1)) || fail "$1 needs a value"
+		[[ $# -gt 1 && $2 != --* ]] || fail "$1 needs a value"
 		printf -v "${1#--}" %s "$2"
 		shift
 		;;
@@ -39,16 +39,17 @@ while (($#)); do
 	esac
 	shift
 done
-((${#positional[@]} >= 2)) || fail "name the app and at least one region; see --help"
-app=${positional[0]}
 IFS=', ' read -ra regions <<<"${positional[*]:1}"
+((${#regions[@]})) || fail "name the app and at least one region; see --help"
+app=${positional[0]}
 [[ $machines =~ ^[1-9][0-9]*$ ]] || fail "--machines must be a positive number, got \"$machines\""
 for region in "${regions[@]}"; do
 	[[ $region =~ ^[a-z]{3}$ ]] || fail "a region must be a code of three lower-case letters, got \"$region\""
+	[[ ${regions[*]} != *$region*$region* ]] || fail "each region must be named once, got \"$region\" again"
 done
 [[ -z $config || -f $config ]] || fail "--config must be a file, got \"$config\""
 [[ -z $config || $config == /* ]] || config=$PWD/$config
-[[ -z $secrets || -r $secrets ]] || fail "--secrets must be a readable file, got \"$secrets\""
+[[ -z $secrets || (-r $secrets && ! -d $secrets) ]] || fail "--secrets must be a readable file, got \"$secrets\""
 [[ -z $valkey || $valkey =~ ^(redis|valkey)s?:// ]] || fail "--valkey must begin with redis://, rediss://, valkey:// or valkeys://"
 staged=''
 [[ -z $secrets ]] || staged=$(<"$secrets")$'\n'
