@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,11 +44,29 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so only future jobs "+
 			"to that host are affected; aquifer status lists the names\n", printable(name))
 	}
-	err = f.printList(p, list)
-	if silent := regionsIn("unknown", list, list); f.Fleet && silent != "" {
-		err = fmt.Errorf("not confirmed by every node of %s; repeat the command once they are back or upgraded", silent)
+	if err := f.printList(p, list); err != nil || !f.Fleet {
+		return list, err
 	}
-	return list, err
+	return list, reportFleetChange(p, list)
+}
+
+// reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
+func reportFleetChange(p *process, list client.TargetList) error {
+	if list.Scope == "" {
+		return errors.New("the node runs an earlier release, which has ignored --fleet; repeat the command in each region without it")
+	}
+	if len(list.OtherRegions) == 0 {
+		fmt.Fprintln(p.stderr, "aquifer: warning: no other region uses the same address, so only this region is affected")
+	}
+	for _, state := range []string{"running", "draining", "paused"} {
+		if names := regionsIn(state, list, list); names != "" {
+			fmt.Fprintln(p.stderr, state, "in", names)
+		}
+	}
+	if silent := regionsIn("unknown", list, list); silent != "" {
+		return fmt.Errorf("not confirmed by every node of %s; repeat the command once they are back or upgraded", silent)
+	}
+	return nil
 }
 
 // otherRegions returns the other regions' present use of the servers of a pause.
@@ -158,8 +177,18 @@ func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err
 type resumeCommand struct{ pauseFlags }
 
 func (c *resumeCommand) Run(p *process, remote *client.Client) error {
-	_, err := c.set(p, remote, false)
-	return err
+	// The node follows other regions only while a backend is paused. The list serves a warning, so its error does not stop the resume.
+	before, _ := remote.ListTargets(context.Background())
+	resumed, err := c.set(p, remote, false)
+	if err != nil || c.Fleet {
+		return err
+	}
+	for _, state := range []string{"draining", "paused"} {
+		if names := regionsIn(state, resumed, before); names != "" {
+			fmt.Fprintf(p.stderr, "aquifer: warning: the same address is still %s in %s; add --fleet to resume it there too\n", state, names)
+		}
+	}
+	return nil
 }
 
 func (*pauseCommand) examples() string {

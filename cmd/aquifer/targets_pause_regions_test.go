@@ -1,8 +1,12 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -24,5 +28,35 @@ func TestDrainDependsOnOtherRegions(t *testing.T) {
 		if _, ends, err := drainProgress(list, list); ends != c.ends || (err != nil) != c.fails {
 			t.Errorf("%+v: got %v, %v", c, ends, err)
 		}
+	}
+}
+
+func TestPauseAndResumeReportTheRegionsThatTheyReach(t *testing.T) {
+	gpu := client.BackendState{Name: "gpu", State: "paused"}
+	ams := []client.RegionBackend{{Region: "ams", BackendState: gpu}}
+	for _, c := range []struct {
+		command, scope string
+		others         []client.RegionBackend
+		fails          bool
+		want           string
+	}{
+		{"pause gpu --fleet --wait", "", nil, true, "has ignored --fleet"},
+		{"pause gpu --fleet", "fleet", nil, false, "only this region is affected"},
+		{"pause gpu --fleet", "fleet", ams, false, "paused in region ams"},
+		{"resume gpu", "", ams, false, "still paused in region ams"},
+	} {
+		list := client.TargetList{Targets: []client.Target{}, Backends: []client.BackendState{gpu}, OtherRegions: c.others, Scope: c.scope}
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, http.StatusOK, list) }))
+		got := invoke("", strings.Fields("targets "+c.command+" --server "+server.URL)...)
+		server.Close()
+		if failed := got.code != exitDone; failed != c.fails || !strings.Contains(got.stderr, c.want) {
+			t.Errorf("%s: got %+v, want %q", c.command, got, c.want)
+		}
+	}
+}
+
+func TestNodeConfirmsTheScopeOfAPause(t *testing.T) {
+	if got := invoke("", "targets", "pause", "api.test", "--fleet", "--server", serve(t).url); got.code != exitDone {
+		t.Errorf("got %+v", got)
 	}
 }

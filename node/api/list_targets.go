@@ -29,7 +29,7 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 		found = []Target{}
 	}
 	if !params.Has("top") {
-		return writeJSON(w, http.StatusOK, targetList{found, h.Pauses.Paused()})
+		return writeJSON(w, http.StatusOK, targetList{Targets: found, Status: h.Pauses.Paused()})
 	}
 	top, err := strconv.Atoi(params.Get("top"))
 	if err != nil || top < 1 {

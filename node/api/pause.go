@@ -18,8 +18,8 @@ func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.
 
 func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
 	host, backends, err := h.resolvePause(r)
-	list := targetList{Targets: []Target{}}
-	switch scope := r.URL.Query().Get("scope"); {
+	list := targetList{Targets: []Target{}, Scope: r.URL.Query().Get("scope")}
+	switch scope := list.Scope; {
 	case scope != "" && scope != "fleet":
 		err = fault.New(fault.Invalid, "scope must be fleet or absent, got %.64q", scope)
 	case !backends.Empty():

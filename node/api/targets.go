@@ -105,6 +105,7 @@ type QueueView struct {
 
 type targetList struct {
 	Targets []Target `json:"targets"`
+	Scope   string   `json:"scope,omitempty"` // of a pause or a resume
 	pauses.Status
 }
 

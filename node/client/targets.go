@@ -85,6 +85,8 @@ type TargetList struct {
 	MissingNodes []string `json:"missing_nodes,omitzero"`
 	// OtherRegions lists the regions that have a backend at the server of one of Backends, or have not responded.
 	OtherRegions []RegionBackend `json:"other_regions,omitzero"`
+	// Scope is "fleet" after SetPausedInFleet, unless the node runs an earlier release and has changed only its own region.
+	Scope string `json:"scope,omitzero"`
 }
 
 // RegionBackend is the state of another region's backends at the server of the backend with PoolID and Name. State is unknown if
