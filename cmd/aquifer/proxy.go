@@ -133,7 +133,7 @@ func probe(ctx context.Context, server serverURL) string {
 	if err != nil {
 		return "did not answer: " + printable(err.Error())
 	}
-	defer response.Body.Close()
+	_ = response.Body.Close()
 	return "answered"
 }
 

@@ -167,7 +167,8 @@ func (h *handler) viaSubmission(
 	if err != nil {
 		return nil, s, t, err
 	}
-	return route, s, route.Transfer(s.Request, r.Header, body, &h.decoding), nil
+	t = route.Transfer(s.Request, r.Header, body, &h.decoding)
+	return route, s, t, nil
 }
 
 // rejectVia responds with an error to a request whose body may be unread.

@@ -14,8 +14,6 @@ type Request struct {
 	WebhookURL string   `cbor:"9,keyasint"`           // empty if the job has no webhook
 	// WebhookHeaders are sent with each delivery of the webhook. They are sorted like Headers.
 	WebhookHeaders []Header `cbor:"40,keyasint,omitempty"`
-	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
-	Confined bool `cbor:"41,keyasint,omitempty"`
 	// ExecuteBefore is the deadline for sending the request, in Unix ms, or 0 for no deadline.
 	ExecuteBefore int64 `cbor:"10,keyasint,omitempty"`
 	MaxRetries    int   `cbor:"11,keyasint"` // -1: until success, bounded by the deadline
@@ -39,6 +37,8 @@ type Request struct {
 	Relayed bool `cbor:"20,keyasint,omitempty"`
 	// Attached is set for a relayed request without an idempotency key. The job is cancelled when the client's connection ends.
 	Attached bool `cbor:"21,keyasint,omitempty"`
+	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
+	Confined bool `cbor:"41,keyasint,omitempty"`
 	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
 	// tenant's main queue.
 	Call *Call `cbor:"27,keyasint,omitempty"`
