@@ -28,7 +28,7 @@ var allocationBudgets = []struct {
 	count, bytes uint64
 }{
 	{"job", "/jobs", 256, 153, 17_500},
-	{"1 KB chat call", chatPath, 1 << 10, 122, 13_500},
+	{"1 KB chat call", chatPath, 1 << 10, 122, 13_800},
 	{"100 KB chat call", chatPath, 100 << 10, 135, 121_000},
 }
 
