@@ -42,7 +42,7 @@ var (
 	shellWord = regexp.MustCompile(`(?:'[^']*'|"(?:\\.|[^"\\])*"|[^'"\s])+`)
 	quoted    = regexp.MustCompile(`'[^']*'|"(?:\\.|[^"\\])*"`)
 	// nodeURL matches the addresses that the pages use for nodes, and captures the path and the query.
-	nodeURL = regexp.MustCompile(`^(?:http://)?(?:localhost:(?:808\d|\$port)|\$node)(/.*)?$`)
+	nodeURL = regexp.MustCompile(`^(?:http://)?(?:localhost:(?:808[0-7]|\$port)|\$node)(/.*)?$`) // 8088 is the port of aquifer proxy
 )
 
 // exchanges returns the calls to a node in a block of the language sh or console.

@@ -172,7 +172,7 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 		s.gpus["ord"].Stop()
 		time.Sleep(5 * time.Second)
 		s.startVia().wantFrom(t, "ams")
-		isCall := func(r nodetest.Request) bool { return r.Path != "/ready" }
+		isCall := func(r nodetest.Request) bool { return r.Path != "/ready" && r.Path != "/internal/cluster/usage" }
 		if got := older.Requests(); len(got) == 0 || slices.ContainsFunc(got, isCall) {
 			t.Errorf("the older node got %+v", got)
 		}

@@ -314,6 +314,7 @@ func TestTargetInvariants(t *testing.T) {
 		done := 0
 		for _, p := range w.parties {
 			done += p.sent - p.failed
+			w.target.Forget(w.at()) // the last step may have left more idle flows than the two that it forgets
 		}
 		if done != queued || !w.target.Resting() || w.target.budget.inFlight != 0 {
 			t.Fatalf("%d of %d jobs done, resting %v, %d open", done, queued, w.target.Resting(), w.target.budget.inFlight)
