@@ -114,7 +114,7 @@ RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1 -tags p
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
 RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
-	./node/internal/{limits/{lending,targets},pool,relay/...,routes} ./cluster ./websocket/{client,internal/...}
+	./node/internal/{limits/{lending,targets},pool,relay/...,routes,upload} ./cluster ./websocket/{client,internal/...}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
 race: PACKAGES = $(CORES)
