@@ -104,7 +104,7 @@ func (n *Node) addInboundPacing(p *parts) *inbound.Meter {
 func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	c := intake.Config{
 		Store: p.store, Calls: p.jobs, Deliveries: p.webhooks, Admission: p.admission, Draining: n.draining.Load, Wake: p.scheduler.Wake,
-		Delayer: p.delayer, Delayed: p.delayed, Record: p.store.Record, FindOnPeers: n.addKeyLookup(p),
+		Delayer: p.delayer, Delayed: p.delayed, Record: p.store.Record, FindOnPeers: n.addKeyLookup(p), AdmitAttached: p.gate.AdmitAttached,
 		QueuedTTL: n.cfg.QueuedTTL(), Strict: n.cfg.IdempotencyStrict, IDs: job.IDs{Tag: n.cfg.nodeTag(), Rand: n.deps.Rand},
 		// The target's header decides whether tenants share one queue. Without it the setting decides, and a client can opt out.
 		Shared: func(target string, isolate bool) bool {

@@ -79,8 +79,23 @@ func (g *Gate) count(rejected *fault.Error) {
 
 // Admit returns nil if the node can accept a job whose record is about the given size. Otherwise it returns the fault of
 // Decide with a Retry-After.
-func (g *Gate) Admit(bytes int64) error {
-	rejected := Decide(g.config.Limits, g.read())
+func (g *Gate) Admit(bytes int64) error { return g.admit(g.config.Limits, bytes) }
+
+// hungDiskLag is the sync lag at which a disk is no longer merely busy.
+const hungDiskLag = time.Minute
+
+// AdmitAttached is Admit for a call that ends with its client. A power cut would end that call anyway, so a busy disk does not
+// reject it. A backend on the same disk causes seconds of lag with one large upload.
+func (g *Gate) AdmitAttached(bytes int64) error {
+	limits := g.config.Limits
+	if limits.SyncLag > 0 {
+		limits.SyncLag = max(limits.SyncLag, hungDiskLag)
+	}
+	return g.admit(limits, bytes)
+}
+
+func (g *Gate) admit(limits Limits, bytes int64) error {
+	rejected := Decide(limits, g.read())
 	if rejected == nil {
 		g.config.Sampler.Add(bytes)
 		if g.streak.Load() != 0 {

@@ -372,3 +372,14 @@ func BenchmarkAdmit(b *testing.B) {
 		})
 	})
 }
+
+func TestAttachedCallIsRejectedOnlyByAHungDisk(t *testing.T) {
+	for lag, admitted := range map[time.Duration]bool{30 * time.Second: true, 2 * time.Minute: false} {
+		var m machine
+		m.set(admit.Readings{SyncLag: lag})
+		g := admit.New(admit.Config{Limits: admit.Limits{SyncLag: time.Second}, Sampler: m.sampler()})
+		if err := g.AdmitAttached(1); (err == nil) != admitted || g.Admit(1) == nil {
+			t.Errorf("with a lag of %v, a call got %v and a job %v", lag, err, g.Admit(1))
+		}
+	}
+}

@@ -88,6 +88,8 @@ type Config struct {
 	Calls      Calls
 	Deliveries Deliveries
 	Admission  Admission
+	// AdmitAttached, if not nil, replaces Admission.Admit for a call that ends with its client.
+	AdmitAttached func(bytes int64) error
 	// Delayer stores delayed jobs, and Delayed counts them. If both are nil, delayed jobs are rejected.
 	Delayer store.Delayer
 	Delayed *atomic.Int64
@@ -254,10 +256,17 @@ func (in *Intake) checkDraining() error {
 	return nil
 }
 
+func (in *Intake) admit(bytes int64, endsWithClient bool) error {
+	if endsWithClient && in.AdmitAttached != nil {
+		return in.AdmitAttached(bytes)
+	}
+	return in.Admission.Admit(bytes)
+}
+
 // accept stores and queues a new job.
 func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (Receipt, error) {
 	bytes, stored := size(s.Request), false
-	if err := in.Admission.Admit(bytes); err != nil {
+	if err := in.admit(bytes, s.Request.Attached && redriveOf.IsZero()); err != nil {
 		return Receipt{}, err
 	}
 	defer func() {

@@ -168,3 +168,16 @@ func TestStripeGetsTheRepeatsThatItsSDKRetries(t *testing.T) {
 		}
 	}, func(c *node.Config) { c.Routes = map[string]node.Route{"api": {URL: "http://api.stripe.com"}} })
 }
+
+func TestBusyDiskRejectsOnlyCallsThatMustSurviveACrash(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.node.Disk.Stick(true)
+		defer s.node.Disk.Stick(false)
+		s.callPort("GET", "/").want(t, 200, "")
+		time.Sleep(5 * time.Second)
+		s.startVia("Idempotency-Key", "k").want(t, 429, "sync_lag")
+		if c := s.callPort("GET", "/").want(t, 200, ""); c.took > time.Second {
+			t.Errorf("the call took %v", c.took)
+		}
+	}, ownPort(node.Route{URL: "http://target.test"}))
+}
