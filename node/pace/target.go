@@ -179,7 +179,8 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	t.fireTimers(now)
 	full := f.full(f.InFlight()) || t.backgroundFull(f) || t.slotlessFull(f)
-	if f.delayed || t.share.Len() > 0 || f.throttle.slowed(now) || full || t.meterIsBusy(now) {
+	mustWait := f.delayed || t.share.Len() > 0 || f.throttle.slowed(now)
+	if mustWait || full || t.meterIsBusy(now) {
 		return 0
 	}
 	return t.budget.Room(now)

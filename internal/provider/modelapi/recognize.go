@@ -51,7 +51,8 @@ func HasVersion(baseURL string) bool {
 }
 
 func isVersion(segment string) bool {
-	return len(segment) > 1 && segment[0] == 'v' && isNumber(segment[1:2]) && !strings.Contains(segment, ".")
+	numbered := len(segment) > 1 && segment[0] == 'v' && isNumber(segment[1:2])
+	return numbered && !strings.Contains(segment, ".")
 }
 
 func isNumber(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

@@ -141,7 +141,8 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 	// Only the job in the call's own region can be redriven, and only if the node has its body.
 	partial := r.Call != nil && (r.Call.Crossed || r.Call.Streamed)
 	p := h.get(r)
-	mayBeRedriven := p.held && !partial && f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
+	keptAsFailed := f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
+	mayBeRedriven := keptAsFailed && p.held && !partial
 	if mayBeRedriven && !h.diskFull() {
 		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {

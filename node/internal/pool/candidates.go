@@ -200,7 +200,8 @@ func (o *options) spillWait(to *member, call *placement.Call, now time.Time) tim
 
 // noRoomForSpill reports whether a call has spilled from another region, and the member has no spare slot for it.
 func (m *member) noRoomForSpill(call *placement.Call, c *conditions) bool {
-	return call != nil && call.Spilled && !call.Slotless && m.spare(c) == 0
+	spilled := call != nil && call.Spilled
+	return spilled && call.NeedsSlot() && m.spare(c) == 0
 }
 
 // hasRoomFor reports whether a local member can take a request now.

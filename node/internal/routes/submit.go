@@ -18,7 +18,7 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 	tenantHints := s.cfg.Queue.HintsPerTenant(q.Target()) // also makes the target known to the queue
 	encoding, _ := q.Header("Content-Encoding")
 	var content []byte
-	if encoding == "" || route.MayAddressModel(q) && (route.Pool != "" || llm.UsesTokens(q.Method, q.URL)) {
+	if encoding == "" || needsContent(route, q) {
 		var release func()
 		content, release = s.decoding.Content(q.Body, encoding)
 		defer release()
@@ -39,6 +39,11 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 		}
 	}
 	return prompt, err
+}
+
+// needsContent reports whether a request's body may name a model, tokens or objects that the node uses.
+func needsContent(route *routing.Route, q *job.Request) bool {
+	return route.MayAddressModel(q) && (route.Pool != "" || llm.UsesTokens(q.Method, q.URL))
 }
 
 // start finds or submits the job of a request. The result has a response if that job has already ended.
