@@ -21,7 +21,8 @@ type Orderer interface {
 	AllOrdered(ctx context.Context) iter.Seq2[OrderEntry, error]
 	// Reschedule makes a parked job an ordinary delayed job that is due at dueAt. It returns ErrStale if the job is not parked.
 	Reschedule(ctx context.Context, id job.ID, dueAt int64) error
-	// DropOrdered deletes an entry whose job is corrupt, or was ended by a release without order keys.
+	// DropOrdered deletes an entry whose job is corrupt, or was ended by a release without order keys. It returns ErrStale if the
+	// job is unfinished.
 	DropOrdered(ctx context.Context, e OrderEntry) error
 }
 
