@@ -245,11 +245,11 @@ func TestRetryWithoutAnOrphanPassesADrainingNode(t *testing.T) {
 func TestClusterThatStopsAsAWholeEndsWithItsCalls(t *testing.T) {
 	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
 		r.node = r.enterBesideOwner()
-		r.node.KeepsWork = true
 		r.target.Reply(nodetest.Text("done").Late(40 * time.Second))
 		call, start := r.startVia(), time.Now()
 		r.startVia("Prefer", "respond-async").want(t, 202, "") // waits, and stays on disk
 		for _, n := range r.nodes {
+			n.KeepsWork = true
 			n.Leave()
 		}
 		for _, n := range r.nodes {
@@ -258,7 +258,9 @@ func TestClusterThatStopsAsAWholeEndsWithItsCalls(t *testing.T) {
 			}
 		}
 		call.want(t, 200, "done")
-		r.node.Start()
+		for _, n := range r.nodes { // the job may have been offered to a peer just before that one stopped
+			n.Start()
+		}
 		time.Sleep(time.Minute)
 		r.wantTargetRequests(3)
 	}, route(0), takes(100, 1), hourLongAttempts)
