@@ -86,7 +86,7 @@ func cancelFilterOf(r *http.Request) (jobFilter, error) {
 // checkCancelParams rejects a filter that selects no unfinished job, or that selects all of them without saying so.
 func checkCancelParams(params url.Values) error {
 	all, err := flagParam(params, "all")
-	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until"}
+	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key"}
 	switch status := job.Status(params.Get("status")); {
 	case err != nil:
 		return err

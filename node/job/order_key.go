@@ -30,6 +30,14 @@ func (r *Request) OrderHash() OrderHash { return OrderHash(tenant(r.UserID, r.Or
 // by itself, so it is counted, cancelled, expired and copied like one.
 func (s State) Parked() bool { return s.DueAt == ParkedDueAt }
 
+// NotBefore returns the earliest time at which the job can join its queue, in Unix ms, or 0 if no time holds it back.
+func (s Snapshot) NotBefore() int64 {
+	if s.State.Parked() {
+		return s.Job.Request.ExecuteAfter
+	}
+	return s.State.DueAt
+}
+
 // CheckOrderKey returns a fault of kind Invalid unless key is empty or a valid order key. field names its source.
 func CheckOrderKey(field, key string) error {
 	switch {
