@@ -23,6 +23,23 @@ func (p *commonPrefixes) add(blocks []uint64, continues bool) {
 	}
 }
 
+// withdraw forgets the opening of a call that its backend has not run. With its retry, it would look like two conversations that
+// share all of their prompt.
+func (p *commonPrefixes) withdraw(blocks []uint64) {
+	if at := slices.IndexFunc(p.openings[:], func(other []uint64) bool { return slices.Equal(other, blocks) }); at >= 0 {
+		p.openings[at] = nil
+	}
+}
+
+// forgetTurn lets the retry of a call that the backend has not run count as the same turn.
+func (u *Use) forgetTurn() {
+	if u.continues {
+		u.entry.messages--
+	} else {
+		u.scheduler.prefixes.withdraw(u.call.Prompt.Blocks)
+	}
+}
+
 // common is the common prefix of a prompt.
 type common struct {
 	blocks int
