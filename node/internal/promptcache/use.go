@@ -149,6 +149,8 @@ func (u *Use) Done(r Result, now time.Time) (leastLimit int) {
 		blocks := u.cachedBlocks
 		if computed {
 			blocks = len(u.entry.blocks)
+		} else {
+			u.forgetTurn()
 		}
 		u.model.end(u.entry, blocks, now)
 	}
