@@ -27,7 +27,7 @@ func ownedBy(list []Model, owners ...string) bool {
 
 // FromServer reports whether a model list is that of an inference server, and not of a provider.
 func FromServer(list []Model) bool {
-	return ownedBy(list, vllmOwner, sglangOwner, llamaCppOwner, ollamaOwner)
+	return ownedBy(list, vllmOwner, sglangOwner, llamaCppOwner, ollamaOwner) || fromDynamo(list)
 }
 
 // FromLlamaCpp reports whether a model list is that of llama.cpp.
@@ -84,7 +84,8 @@ type Cache struct {
 
 // ReadCache asks an inference server about its cache. get returns the body of a successful GET of a path under ServerRoot, or nil.
 func ReadCache(get func(path string) []byte) Cache {
-	if c := parseVLLM(get("/metrics")); c != (Cache{}) {
+	metrics := get("/metrics")
+	if c := cmp.Or(parseVLLM(metrics), readDynamo(metrics, get)); c != (Cache{}) {
 		return c
 	}
 	for _, path := range []string{"/props", "/server_info", "/get_server_info"} { // the last is that of older SGLang releases
