@@ -46,6 +46,9 @@ func (w *Worker) request(run *jobRun) {
 	run.sink.SetAtBackend(!toRegion)
 	run.mode.request(run)
 	run.sink.SetAtBackend(false)
+	if reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted; reached && !toRegion {
+		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)
+	}
 	w.recordRequest(run)
 	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)
 }
