@@ -36,6 +36,9 @@ async def create_repository(arm: Arm) -> None:
     for command in "init --initial-branch=main", "add .", "commit --message=Data":
         await execute("git", *command.split(), cwd=folder)
     await execute("git", "push", gitea.remote(arm, "storm"), "main", cwd=folder)
+    async with asyncio.timeout(60):
+        while not await servers.responds(f"{BACKEND}/{REPOSITORY}"):  # it redirects until Gitea has processed the push
+            await asyncio.sleep(0.1)
 
 
 def front(name: str, binary: Path) -> tuple[str, contextlib.AbstractAsyncContextManager[object]]:
