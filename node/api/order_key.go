@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -19,6 +20,13 @@ func checkOrderRoute(r *http.Request, q *job.Request) error {
 			"order_key is not available at %s, whose request may bypass the queue or leave the region; use POST /jobs", publicPath(r))
 	}
 	return nil
+}
+
+func (j selected) ordered() bool   { return j.summary.OrderKey != "" }
+func (j selected) unordered() bool { return !j.ordered() }
+
+func (j selected) parked() bool {
+	return j.summary.Progress.Phase == progress.Waiting && j.summary.Progress.WaitReason == waitreason.Order.String()
 }
 
 // orderOf describes the wait of a parked job.
