@@ -13,6 +13,9 @@ import (
 // holdCheckCost is about ten times the time that it takes to hold a call again. It spaces the checks of thousands of held calls.
 const holdCheckCost = 50 * time.Microsecond
 
+// holdTick lets 16 bits cover a hold of 20 minutes, which keeps a Place small.
+const holdTick = 20 * time.Millisecond
+
 // holds are the held calls of a target.
 type holds struct {
 	places    []*Place

@@ -47,6 +47,7 @@ type model struct {
 	// tokenRatio converts estimated tokens to the server's.
 	tokenRatio average
 	usedAt     time.Time
+	waiting    waitingTokens
 }
 
 // HadLongPrompt reports whether the backend has had a call that could be held.

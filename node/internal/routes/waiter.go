@@ -110,7 +110,7 @@ func (w *waiter) register(j *job.Job) {
 func (w *waiter) holdable(p promptcache.Call) *promptcache.Call {
 	p.ClientWaits, p.Arrived = true, w.arrived
 	if !w.call.Crossed { // its own region may have held it
-		p.HoldLimit, p.StartBy = promptcache.HoldLimit(w.route.MaxWait, w.client.Timeout), w.startBy()
+		p.AllowHolds(w.route.MaxWait, w.client.Timeout, w.startBy())
 	}
 	return &p
 }
