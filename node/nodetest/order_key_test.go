@@ -30,16 +30,22 @@ func (s *stage) submitToRepo(body, fields string) (id string) {
 	return got.JobID
 }
 
-// wantSentInOrder checks the bodies of all requests to the target, separated by spaces.
+// postedTo returns the bodies of a server's requests, without the node's health checks.
+func postedTo(server *nodetest.Server) (bodies []string) {
+	for _, q := range server.Requests() {
+		if len(q.Body) > 0 {
+			bodies = append(bodies, string(q.Body))
+		}
+	}
+	return bodies
+}
+
+// wantSentInOrder checks the bodies posted to the target, separated by spaces.
 func (s *stage) wantSentInOrder(want string) {
 	s.t.Helper()
-	s.Until(10*time.Minute, "the requests "+want, func() bool { return s.calls() >= len(strings.Fields(want)) })
+	s.Until(10*time.Minute, "the requests "+want, func() bool { return len(postedTo(s.target)) >= len(strings.Fields(want)) })
 	<-time.After(5 * time.Second)
-	var got []string
-	for _, q := range s.target.Requests() {
-		got = append(got, string(q.Body))
-	}
-	if !slices.Equal(got, strings.Fields(want)) {
+	if got := postedTo(s.target); !slices.Equal(got, strings.Fields(want)) {
 		s.t.Errorf("the target got %v, want %s", got, want)
 	}
 }
@@ -162,4 +168,19 @@ func TestOnlyAsyncCallsTakeAnOrderKey(t *testing.T) {
 		}
 		s.wantSentInOrder("1 1 2")
 	}, route(time.Minute))
+}
+
+func TestOrderKeyHoldsWhileACallMovesBetweenBackends(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		busy := s.Target("busy.test")
+		<-time.After(time.Minute) // until a health check has found the backend
+		busy.Reply(nodetest.Status(429).Late(time.Second))
+		for _, body := range []string{"1", "2", "3", "4"} {
+			s.startViaRequest("POST", "/via/api/work", body, "Prefer", "respond-async", "X-Aqueduct-Order-Key", "repo").wait()
+		}
+		s.wantSentInOrder("1 2 3 4")
+		if len(postedTo(busy)) == 0 {
+			t.Error("no call has moved")
+		}
+	}, listing(node.Backend{URL: "http://busy.test"}, node.Backend{URL: "http://target.test", SpillAfter: time.Second}))
 }

@@ -96,10 +96,13 @@ func (s *Sequencer) advanced(k *keyState, empty bool, err error) {
 	case err != nil:
 		k.pause = backoff.Next(pause, firstPause, maxPause)
 		k.retry = time.AfterFunc(k.pause, func() { s.Wake(k.hash) })
-	case empty && k.accepting+k.finishing == 0:
+	case empty && k.unused():
 		delete(s.keys, k.hash)
 	}
 }
+
+// unused reports whether no job has claimed the key since it was found empty.
+func (k *keyState) unused() bool { return k.accepting+k.finishing == 0 && k.current.IsZero() }
 
 // advance makes the first job of a key its current job, unless it has one. It reports whether the key has no jobs.
 func (s *Sequencer) advance(ctx context.Context, k *keyState) (empty bool, _ error) {
