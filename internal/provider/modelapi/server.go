@@ -47,9 +47,9 @@ func ChecksNames(list []Model, hosted bool) bool {
 	return hosted || ownedBy(list, llamaCppOwner, openAIOwner) // llama.cpp lists several models only as a router
 }
 
-// IgnoresIDs reports whether a model list is that of Ollama, which runs a call without the previous response that it names. Ollama's
+// FromOllama reports whether a model list is that of Ollama, which runs a call without the previous response that it names. Ollama's
 // names have a tag, and its owners are their namespaces.
-func IgnoresIDs(list []Model) bool {
+func FromOllama(list []Model) bool {
 	return slices.ContainsFunc(list, func(m Model) bool {
 		return m.Owner == ollamaOwner || m.Owner != "" && strings.Contains(m.ID, m.Owner+"/") && strings.Contains(m.ID, ":")
 	})
@@ -133,6 +133,10 @@ func parseVLLM(metrics []byte) Cache {
 	}
 }
 
+// llama.cpp's default slots share one cache, and each reports all of it. Four slots from --parallel look the same although they do not
+// share it, and hits then raise the size.
+const llamaCppDefaultSlots = 4
+
 // parseServerInfo reads SGLang's /server_info or llama.cpp's /props.
 func parseServerInfo(body []byte) Cache {
 	var info struct {
@@ -146,6 +150,9 @@ func parseServerInfo(body []byte) Cache {
 	}
 	if json.Unmarshal(body, &info) != nil {
 		return Cache{}
+	}
+	if info.Slots == llamaCppDefaultSlots {
+		info.Slots = 1
 	}
 	return Cache{Tokens: cmp.Or(int(info.Tokens), int(info.Slots)*int(info.Slot.Tokens)), Disabled: info.Disabled}
 }
