@@ -15,9 +15,11 @@ type commonPrefixes struct {
 }
 
 func (p *commonPrefixes) add(blocks []uint64, continues bool) {
+	sameCall := func(other []uint64) bool { return len(other) > 0 && &other[0] == &blocks[0] }
+	opens := !continues && !slices.ContainsFunc(p.calls[:], sameCall) // a turn that moves to another backend continues nothing there
 	p.calls[p.called%len(p.calls)] = blocks
 	p.called++
-	if !continues {
+	if opens {
 		p.openings[p.opened%len(p.openings)] = blocks
 		p.opened++
 	}
