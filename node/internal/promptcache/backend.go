@@ -39,10 +39,12 @@ type Backend struct {
 type model struct {
 	index
 	evidence sizeEstimate
+	trial    sizeTrial
 	useless  bool // the cache has no hits
 	reports  bool // a response has stated its cached tokens
 	estimate int  // of the cache's size, in tokens, or 0; see resize
 	prefill  prefillTime
+	hitStart samples // the first token of a stream that was mostly cached and had no prompt ahead
 	hitTime  samples // of each output token of a whole response that should have hit
 	// tokenRatio converts estimated tokens to the server's.
 	tokenRatio average
@@ -114,6 +116,9 @@ func (m *model) resize(c modelapi.Cache) {
 	if m.size > 0 || m.reports || m.evidence.missesBeyond(m.estimate) {
 		m.size = m.estimate
 	}
+	if m.size > 0 {
+		m.size = max(m.size, m.trial.size)
+	}
 	m.trim()
 }
 
@@ -142,7 +147,12 @@ type Totals struct {
 	Prompt, Cached float64
 	// Estimated is set if the latest response did not state its cached tokens.
 	Estimated bool
+
+	guessed float64 // the part of Cached that neither a size nor a hit supports
 }
+
+// HasHitRate reports whether there were prompts, and evidence for all but a tenth of their tokens.
+func (t Totals) HasHitRate() bool { return t.guessed < t.Prompt/10 }
 
 // View describes a backend's cache to operators.
 type View struct {

@@ -11,7 +11,7 @@ func TestSizeEstimate(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		reported     int
-		hits, misses []int // depths in thousands of tokens, each observed four times
+		hits, misses []int // depths in thousands of tokens, each observed six times
 		min, max     int
 		useless      bool
 	}{
@@ -22,10 +22,12 @@ func TestSizeEstimate(t *testing.T) {
 		{name: "a stray miss", hits: []int{20, 40, 80, 160, 360}, misses: []int{30, 440}, min: 360_000, max: 440_000},
 		{name: "offloaded", reported: 8000, hits: []int{5, 20, 40, 80}, misses: []int{100}, min: 80_000, max: 100_000},
 		{name: "other clients", reported: 400_000, hits: []int{50, 100}, misses: []int{120, 200}, min: 100_000, max: 120_000},
+		{name: "denser tokens", reported: 400_000, hits: []int{100, 280}, misses: []int{320}, min: 280_000, max: 320_000},
+		{name: "a router moves conversations", hits: []int{10, 300}, misses: []int{20, 40, 80, 160}},
 		{name: "no cache", misses: []int{5, 50}, useless: true},
 	} {
 		var s sizeEstimate
-		for range 4 {
+		for range 6 {
 			for _, depth := range c.hits {
 				s.observe(1000*depth, true)
 			}
