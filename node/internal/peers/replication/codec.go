@@ -101,7 +101,11 @@ const arrayOfOne = 0x81
 
 // hideFromOlderNodes returns the value to encode for a job. A v0.3.0 node ignores unknown fields, so it would adopt a job without
 // its webhook headers or its batch. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
+// A job with an order key is wrapped twice, because later releases without order keys remove one array.
 func hideFromOlderNodes(j *job.Job) any {
+	if j.Request.Ordered() {
+		return [1][1]*job.Job{{j}}
+	}
 	if oldnodes.CannotKeep(j) {
 		return [1]*job.Job{j}
 	}
@@ -123,8 +127,11 @@ func (c codec) marshal(id job.ID, field string, v any) ([]byte, error) {
 
 func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
 	plain, err := c.open(id, field, []byte(stored))
+	for bytes.HasPrefix(plain, []byte{arrayOfOne}) {
+		plain = plain[1:]
+	}
 	if err == nil {
-		err = c.dec.Unmarshal(bytes.TrimPrefix(plain, []byte{arrayOfOne}), v)
+		err = c.dec.Unmarshal(plain, v)
 	}
 	return err
 }
