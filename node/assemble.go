@@ -218,6 +218,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addCluster,
 		(*parts).traceForwards,
 		n.addHandoff,
+		func(p *parts) error { return p.addOrderPeers(ctx) },
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
 		n.addOwnerSharing,

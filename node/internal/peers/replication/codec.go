@@ -40,6 +40,7 @@ type write struct {
 	moves int
 	keep  int64  // the time until a finished job expires, in ms
 	key   string // the hash of the idempotency key; empty if the job has none
+	order string // the hash of the order key in 32 digits, and then the job's number; empty if the job has none
 	// For opSet, job is empty, and any payload means that the copy must already have one.
 	job, state, payload []byte
 }
@@ -71,7 +72,7 @@ func newCodec(keys []string) (codec, error) {
 // encode returns the write that brings a copy up to date with h.
 func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
-	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued}
+	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued, order: orderOf(j)}
 	if h.Finished() {
 		w.keep = max(1, h.State.ExpiresAt-now)
 	} else if h.Line() == job.Deliveries {
