@@ -36,6 +36,7 @@ func ordered(w *testbed) []step {
 	return []step{
 		func(ctx context.Context) error { return w.start(ctx, initialNodes) },
 		together(w.submitOrdered, faults),
+		do(func() error { w.times.settle = defaultTimes().settle; return nil }), // each order key catches up one job at a time
 		w.expect(w.finish),
 		do(func() error { w.unmet = append(w.unmet, overtakes(w.ledger.snapshot())...); return nil }),
 	}

@@ -106,7 +106,8 @@ func stopScenarios() []scenario {
 		},
 		{
 			name: "ordered", about: "10,000 jobs with 100 order keys meet a rolling restart, a new node, kill -9 and two lost disks", nodes: 4,
-			script: ordered, maxAckWait: 30 * time.Second, replicated: true,
+			script: ordered, replicated: true,
+			maxAckWait: 45 * time.Second, // with shared idempotency, a dead node's claim blocks its key for 30 s
 		},
 	}
 }

@@ -4,9 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+// movingFor is how long Part reports a move. It outlasts any search that began before the move.
+const movingFor = 10 * time.Second
 
 // Position is a job's place within its order key. Two nodes may choose the same Seq, so the ID breaks ties.
 type Position struct {
@@ -24,11 +28,14 @@ type Part struct {
 	Span
 	// First is nil if there is no job. Its ID is zero for a job that is being stored, and all of it for an unconfirmed outcome.
 	First *Position `json:"first,omitempty"`
+	// MayMove means that a job may have just gone to another node.
+	MayMove bool `json:"may_move,omitempty"`
 }
 
 // Add adds the jobs of another place.
 func (p *Part) Add(other Part) {
 	p.Jobs += other.Jobs
+	p.MayMove = p.MayMove || other.MayMove
 	p.extend(other.LastSeq, other.ExecuteAfter)
 	if p.First == nil || other.First.Before(*p.First) {
 		p.First = other.First
@@ -40,6 +47,7 @@ func (p *Part) Add(other Part) {
 func (s *Sequencer) Part(ctx context.Context, hash job.OrderHash, seq uint64) (part Part, _ error) {
 	s.mu.Lock()
 	k := s.keys[hash]
+	part.MayMove = k != nil || time.Since(s.movedAt) < movingFor
 	if k == nil {
 		s.mu.Unlock()
 		return part, nil
@@ -63,6 +71,10 @@ func (s *Sequencer) Part(ctx context.Context, hash job.OrderHash, seq uint64) (p
 	s.update(func() {
 		if k.finishing > 0 || len(k.ended) > 0 {
 			part.First = new(Position)
+		}
+		// The peer may have just finished the job that this node waits for. Only the earlier side wakes, so two nodes cannot loop.
+		if k.retry != nil && len(entries) > 0 && entries[0].Seq < seq {
+			s.wake(k)
 		}
 	})
 	return part, err

@@ -75,9 +75,10 @@ type Sequencer struct {
 	failures *alarm.Alarm
 	signal   chan struct{} // holds a token after ready has grown
 
-	mu    sync.Mutex // guards the fields below, and every keyState
-	keys  map[job.OrderHash]*keyState
-	ready []*keyState // the keys that wait for Run
+	mu      sync.Mutex // guards the fields below, and every keyState
+	keys    map[job.OrderHash]*keyState
+	ready   []*keyState // the keys that wait for Run
+	movedAt time.Time   // of the last call of Changed
 }
 
 // keyState describes an order key with unfinished jobs. Its Span includes the jobs that are being inserted.
@@ -253,7 +254,7 @@ func (s *Sequencer) Changed(j *job.Job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := s.track(store.OrderEntryOf(j))
-	k.moved = true
+	k.moved, s.movedAt = true, time.Now()
 	k.clearCurrent(j.ID)
 }
 
@@ -263,12 +264,10 @@ type Status struct {
 	// Current is the job that the parked jobs wait for. It is zero between two jobs.
 	Current job.ID
 	// ReleasedAt is when Current was unparked, in Unix ms, or 0.
-	ReleasedAt int64
-	// Accepting is set while a new job may be missing from the store's index, and Unconfirmed while a job may have left the index
-	// without a durable outcome.
 	Accepting, Unconfirmed bool
 }
 
+// Status reports false for a key that has no unfinished job, no submission in progress and no unconfirmed outcome.
 // Status reports false for a key that has no unfinished job, and is neither Accepting nor Unconfirmed.
 func (s *Sequencer) Status(hash job.OrderHash) (Status, bool) {
 	s.mu.Lock()
@@ -278,7 +277,6 @@ func (s *Sequencer) Status(hash job.OrderHash) (Status, bool) {
 		return Status{}, false
 	}
 	return Status{
-		Span: k.Span, Current: cmp.Or(k.waitsFor, k.current), ReleasedAt: k.releasedAt,
 		Accepting: k.accepting > 0, Unconfirmed: k.finishing > 0 || len(k.ended) > 0,
 	}, true
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A search takes at least minOrderRounds, because a job may move to a peer that has responded from one that has yet to respond.
-const minOrderRounds, maxOrderRounds = 2, 4
+// maxOrderRounds bounds a search whose rounds keep showing a holder that has not responded.
+const maxOrderRounds = 3
 
 // OrderQuery asks for the unfinished jobs of an order key.
 type OrderQuery struct {
@@ -58,8 +58,11 @@ func (s *Service) FindOrdered(ctx context.Context, q OrderQuery) (found ordering
 		if len(got.responded) == len(m.peers) {
 			s.summary.markAnnounced(l.tenant)
 		}
+		// A job may have moved to a peer that had responded, from one that had yet to respond.
+		mayHaveMoved := found.MayMove || got.leaving
+		complete := n > 1 || !mayHaveMoved
 		switch missing := s.missingHolder(l.tenant, got); {
-		case found.First.Before(q.Next), missing == "" && n >= minOrderRounds:
+		case found.First.Before(q.Next), missing == "" && complete:
 			return found, nil
 		case n == maxOrderRounds:
 			return found, unavailable("node " + missing + " may have earlier jobs with this order_key, and is unavailable")
@@ -117,16 +120,17 @@ func (s *Service) reportOrdered(ctx context.Context, q *OrderQuery) *orderReport
 	return r
 }
 
-// CheckOrderSupport returns a fault if a member would ignore an order key, or has yet to show that it would not.
-func (s *Service) CheckOrderSupport() error {
+// CheckOrderSupport reports whether all running members are known to support order keys. It returns a fault if one is known not to.
+func (s *Service) CheckOrderSupport() (sure bool, _ error) {
+	sure = true
 	for _, p := range s.members().peers {
 		switch at := p.presence(); {
 		case at.process.Started != 0, s.givenUp(p):
 		case at.seen:
-			return unavailable("node " + p.id + " runs an older release, which does not support order_key; upgrade that node")
-		case at.health == responsive:
-			return unavailable("node " + p.id + " has just joined, and may not support order_key")
+			return false, unavailable("node " + p.id + " runs an older release, which does not support order_key; upgrade that node")
+		case at.health != down:
+			sure = false
 		}
 	}
-	return nil
+	return sure, nil
 }

@@ -12,7 +12,7 @@ import (
 
 // ordered implements Config.Ordered for a single order key.
 func (n *testNode) ordered(context.Context, job.OrderHash, uint64) (ordering.Part, error) {
-	return ordering.Part{First: n.firstOrdered.Load()}, nil
+	return ordering.Part{First: n.firstOrdered.Load(), MayMove: true}, nil
 }
 
 func (n *testNode) findOrdered() (ordering.Part, error) {
@@ -58,7 +58,7 @@ func TestOrderKeysNeedEveryMemberUpgraded(t *testing.T) {
 		for _, old := range []bool{true, false} {
 			b.old.Store(old)
 			b.restart()
-			if err := a.service.Load().CheckOrderSupport(); (err != nil) != old {
+			if sure, err := a.service.Load().CheckOrderSupport(); sure == old || (err != nil) != old {
 				t.Errorf("with an older member: %t, got %v", old, err)
 			}
 		}

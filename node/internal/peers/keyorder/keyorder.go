@@ -32,7 +32,7 @@ type Gate struct {
 func (g Gate) MayAccept(ctx context.Context, j *job.Job) (ordering.Span, error) {
 	found, err := g.find(ctx, keylookup.OrderQuery{Key: j.Request.OrderHash()})
 	if err == nil && g.Members != nil {
-		err = g.Members.CheckOrderSupport()
+		_, err = g.Members.CheckOrderSupport()
 	}
 	return found.Span, err
 }
@@ -60,7 +60,7 @@ func (g Gate) find(ctx context.Context, q keylookup.OrderQuery) (found ordering.
 			return found, err
 		}
 	}
-	if g.Members == nil || found.First.Before(q.Next) {
+	if g.Members == nil {
 		return found, nil
 	}
 	if err := g.Ready(); err != nil {
