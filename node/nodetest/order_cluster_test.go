@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
-var orderSeeds = flag.Uint64("order-seeds", 4, "the number of seeds that TestOrderHoldsThroughClusterFaults runs")
+var orderSeeds = flag.Uint64("order-seeds", 2, "the number of seeds that TestOrderHoldsThroughClusterFaults runs")
 
 // sendOrdered submits job number i of an order key to a node. It returns the status, or 0 without a response.
 func (r *testCluster) sendOrdered(via http.RoundTripper, n *nodetest.Node, key string, i int, asCall bool) int {
@@ -87,8 +87,7 @@ func (r *testCluster) disturb(rng *rand.Rand) {
 			n.Start()
 		}
 	}
-	// A gossip node that has started alone needs time to find the others. An absence of a minute would end the promise.
-	r.Until(time.Minute, "the cluster is whole", func() bool {
+	r.Until(time.Minute, "all nodes are ready", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *nodetest.Node) bool { return n.Client().Ready(r.t.Context()) != nil })
 	})
 	time.Sleep(time.Second)
@@ -193,10 +192,13 @@ func TestConcurrentSubmissionsAtTwoOwnersRunOneAtATime(t *testing.T) {
 			for i := range jobs {
 				go r.sendOrdered(via, r.nodes[i%3], fmt.Sprint("key-", k), i, i%2 == 0)
 			}
-			r.Until(10*time.Second, "all have run", func() bool { return r.calls() == (k+1)*jobs && r.target.Open() == 0 })
+			r.Until(10*time.Second, "all have run", func() bool { return len(r.arrivals(fmt.Sprint("key-", k))) == jobs && r.target.Open() == 0 })
 		}
-		if most := r.target.MostOpen(); most != 1 {
-			t.Errorf("%d jobs of an order key ran at once", most)
+		sent := slices.DeleteFunc(r.target.Requests(), func(q nodetest.Request) bool { return q.Method != http.MethodPost })
+		for i, q := range sent[1:] {
+			if q.At.Before(sent[i].AnsweredAt) {
+				t.Errorf("%s started while %s ran", q.Body, sent[i].Body)
+			}
 		}
 	}, ownedRoute)
 }

@@ -264,11 +264,10 @@ type Status struct {
 	// Current is the job that the parked jobs wait for. It is zero between two jobs.
 	Current job.ID
 	// ReleasedAt is when Current was unparked, in Unix ms, or 0.
-	Accepting, Unconfirmed bool
+	ReleasedAt int64
 }
 
 // Status reports false for a key that has no unfinished job, no submission in progress and no unconfirmed outcome.
-// Status reports false for a key that has no unfinished job, and is neither Accepting nor Unconfirmed.
 func (s *Sequencer) Status(hash job.OrderHash) (Status, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -276,7 +275,5 @@ func (s *Sequencer) Status(hash job.OrderHash) (Status, bool) {
 	if !ok {
 		return Status{}, false
 	}
-	return Status{
-		Accepting: k.accepting > 0, Unconfirmed: k.finishing > 0 || len(k.ended) > 0,
-	}, true
+	return Status{Span: k.Span, Current: cmp.Or(k.waitsFor, k.current), ReleasedAt: k.releasedAt}, true
 }
