@@ -38,5 +38,6 @@ func readDynamo(metrics []byte, get func(path string) []byte) (c Cache) {
 			c.Tokens += perWorker
 		}
 	}
+	c.Routed = c.Tokens > perWorker
 	return c
 }

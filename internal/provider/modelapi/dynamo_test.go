@@ -11,15 +11,16 @@ dynamo_frontend_model_total_kv_blocks{model="m"} 2500
 		{"component":"backend","endpoint":"worker_kv_query_source_6c"},{"component":"prefill","endpoint":"generate"}]}`
 	for _, c := range []struct {
 		name, metrics, health string
-		want                  int
+		want                  Cache
 	}{
-		{"two workers", model, twoWorkers, 320_000},
-		{"two models", model + model, twoWorkers, 0},
-		{"no list of workers", model, "", 0},
+		{"two workers", model, twoWorkers, Cache{Tokens: 320_000, Routed: true}},
+		{"one worker", model, `{"instances":[{"endpoint":"generate"}]}`, Cache{Tokens: 160_000}},
+		{"two models", model + model, twoWorkers, Cache{}},
+		{"no list of workers", model, "", Cache{}},
 	} {
 		bodies := map[string]string{"/metrics": c.metrics, "/health": c.health}
-		if got := ReadCache(func(path string) []byte { return []byte(bodies[path]) }); got.Tokens != c.want {
-			t.Errorf("%s: got %+v, want %d tokens", c.name, got, c.want)
+		if got := ReadCache(func(path string) []byte { return []byte(bodies[path]) }); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }

@@ -80,6 +80,8 @@ type Cache struct {
 	Tokens int
 	// Disabled is set if the server keeps no prompt after its call.
 	Disabled bool
+	// Routed is set if a router spreads the calls over several workers, whose caches Tokens sums.
+	Routed bool
 }
 
 // ReadCache asks an inference server about its cache. get returns the body of a successful GET of a path under ServerRoot, or nil.

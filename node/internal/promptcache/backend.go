@@ -43,6 +43,7 @@ type model struct {
 	useless  bool // the cache has no hits
 	reports  bool // a response has stated its cached tokens
 	estimate int  // of the cache's size, in tokens, or 0; see resize
+	reported int  // the server's figure in estimated tokens, or 0
 	prefill  prefillTime
 	hitStart samples // the first token of a stream that was mostly cached and had no prompt ahead
 	hitTime  samples // of each output token of a whole response that should have hit
@@ -109,7 +110,11 @@ func (b *Backend) oldestModel() (name string) {
 // resize estimates the cache's size anew. Several replicas behind one URL also report a size, that of one of them. So the index gets a
 // size only once misses have confirmed it, unless responses state their hits and would soon correct it.
 func (m *model) resize(c modelapi.Cache) {
-	m.estimate, m.useless = m.evidence.estimate(int(float64(c.Tokens) / m.tokenRatio.or(1)))
+	m.reported = int(float64(c.Tokens) / m.tokenRatio.or(1))
+	m.estimate, m.useless = m.evidence.estimate(m.reported)
+	if c.Routed { // a router causes misses at any depth, and a smaller size would only leave its workers idle
+		m.estimate, m.useless = max(m.estimate, m.reported), false
+	}
 	if c.Disabled {
 		m.estimate, m.useless = 0, true
 	}

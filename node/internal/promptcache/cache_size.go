@@ -9,12 +9,13 @@ const (
 
 	// A miss weighs more than a hit, because too large a size loses all of the gain, and too small a size only some.
 	hitScore, missScore = 1, -2
-	// Six misses convince the node of a size. Two confirm a size near the one that the server reports.
-	convincing, confirming = -6 * missScore, -2 * missScore
+	// Four misses convince the node of a size. Two confirm a size near the one that the server reports.
+	convincing, confirming = -4 * missScore, -2 * missScore
 	// A bucket is bounded, so that a few calls correct it after the server has changed.
 	minScore, maxScore = -convincing, 4 * hitScore
 
-	// A trial adds 1/trialShare to the size. It takes hitsPerTrial hits, and as many more for each miss that supports the size.
+	// A trial adds 1/trialShare to the size. It takes hitsPerTrial hits, and as many more for each miss that supports the size. The
+	// size that the server reports has the most support.
 	trialShare, hitsPerTrial, maxSupport = 8, 8, 32
 )
 
@@ -111,7 +112,11 @@ func (m *model) advanceTrial(depth int, hit bool) {
 		if beyond {
 			t.support /= 2
 		}
-		if t.hits++; t.hits >= hitsPerTrial*(1+t.support) {
+		support := t.support
+		if m.size == m.reported {
+			support = maxSupport
+		}
+		if t.hits++; t.hits >= hitsPerTrial*(1+support) {
 			t.size, t.hits = m.size+m.size/trialShare, 0
 		}
 	}

@@ -19,7 +19,7 @@ const (
 	timedFactor = 4
 	// A miss takes the time of at least 1/missShare of the tested part. The time of a token is overestimated, because it includes a share
 	// of each call's fixed time.
-	missShare = 5
+	missShare = 4
 	// maxTokenRatio bounds the ratio between real and estimated tokens. A call beyond it has a part of its prompt on the server, as
 	// with previous_response_id.
 	maxTokenRatio = 3

@@ -19,6 +19,20 @@ func TestTwoMissesSetNoSize(t *testing.T) {
 	}
 }
 
+func TestMissesDoNotShrinkTheCacheBehindARouter(t *testing.T) {
+	for _, routed := range []bool{true, false} {
+		var m model
+		for range 10 {
+			m.evidence.observe(100_000, true)
+			m.evidence.observe(200_000, false)
+		}
+		m.resize(modelapi.Cache{Tokens: 320_000, Routed: routed})
+		if kept := m.estimate == 320_000; kept != routed {
+			t.Errorf("routed %t: the estimate is %d", routed, m.estimate)
+		}
+	}
+}
+
 // Holds keep every call within the size that the node assumes, so only a trial can show a larger one.
 func TestSizeIsTestedAgain(t *testing.T) {
 	const small, large = 40_000, 400_000

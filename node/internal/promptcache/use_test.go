@@ -11,7 +11,7 @@ func TestSizeEstimate(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		reported     int
-		hits, misses []int // depths in thousands of tokens, each observed six times
+		hits, misses []int // depths in thousands of tokens, each observed four times
 		min, max     int
 		useless      bool
 	}{
@@ -27,7 +27,7 @@ func TestSizeEstimate(t *testing.T) {
 		{name: "no cache", misses: []int{5, 50}, useless: true},
 	} {
 		var s sizeEstimate
-		for range 6 {
+		for range 4 {
 			for _, depth := range c.hits {
 				s.observe(1000*depth, true)
 			}
