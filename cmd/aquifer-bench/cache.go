@@ -18,6 +18,7 @@ type cacheCmd struct {
 	Old         string        `help:"An older aquifer binary to measure too." type:"existingfile"`
 	Peer        []string      `help:"The other balancers: ${enum}." enum:"haproxy,sglang-router,sglang-router-tuned,smg-tuned,dynamo-router,node-no-usage,node-on-router"`
 	Workload    string        `help:"agents, documents, or the path of a trace in Mooncake's format, plain or gzipped." default:"agents"`
+	Recording   string        `help:"A file of recorded sessions for the agents to replay, one JSON object on each line." type:"existingfile"`
 	Load        float64       `help:"The number of agents (default 80), the questions a second (5), or how many times as fast a trace plays (1)."`
 	Span        time.Duration `help:"Simulated time in which questions, a trace's calls and the light user's chats arrive." default:"10m"`
 	Seed        uint64        `help:"Seed of the generated workloads." default:"1"`
@@ -52,6 +53,9 @@ func (c *cacheCmd) Validate() error {
 	}
 	if c.Load < 0 || c.Workload == workloadAgents && c.Load != float64(int(c.Load)) {
 		return fmt.Errorf("--load must be positive, and a whole number of agents, got %v", c.Load)
+	}
+	if c.Recording != "" && c.Workload != workloadAgents {
+		return fmt.Errorf("--recording needs --workload agents, got %s", c.Workload)
 	}
 	if c.Cache < llmsim.BlockTokens {
 		return fmt.Errorf("--cache must be at least %d, got %d", llmsim.BlockTokens, c.Cache)
