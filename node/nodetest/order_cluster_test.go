@@ -59,6 +59,10 @@ func (r *testCluster) disturb(rng *rand.Rand) {
 	upTo := func(d time.Duration) { time.Sleep(time.Duration(rng.Int64N(int64(d)))) }
 	nodes := slices.Clone(r.nodes)
 	rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	for _, n := range nodes { // a node that has started alone may have no peer to hand off to
+		n.KeepsWork = true
+		defer func() { n.KeepsWork = false }()
+	}
 	kind := rng.IntN(6)
 	r.t.Logf("%s: fault %d at %s", time.Now().Format(time.TimeOnly), kind, nodes[0].Name)
 	switch kind {
