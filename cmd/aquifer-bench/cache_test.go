@@ -60,3 +60,15 @@ func TestCacheCountsHitsAndIncompleteResponses(t *testing.T) {
 		}
 	}
 }
+
+func TestCacheFailsANodeThatSlowsItsRouter(t *testing.T) {
+	for finished, fails := range map[float64]bool{104: false, 106: true} {
+		r := cacheReport{Contenders: []cacheFigures{
+			{Contender: nodeOnRouter, Calls: 1, Finished: finished},
+			{Contender: dynamoRouter, Calls: 1, Finished: 100},
+		}}
+		if err := r.check(io.Discard); (err != nil) != fails {
+			t.Errorf("%v s: got %v", finished, err)
+		}
+	}
+}
