@@ -67,6 +67,8 @@ func dynamoTotals(ctx context.Context, addr string) (llmsim.Totals, error) {
 		counts[match[1]], _ = strconv.Atoi(match[2]) // only digits match
 	}
 	return llmsim.Totals{
-		Calls: counts["input_sequence_tokens_count"], PromptTokens: counts["input_sequence_tokens_sum"], CachedTokens: counts["cached_tokens_sum"],
+		Calls:        counts["input_sequence_tokens_count"],
+		PromptTokens: counts["input_sequence_tokens_sum"],
+		CachedTokens: counts["cached_tokens_sum"],
 	}, nil
 }

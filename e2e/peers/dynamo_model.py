@@ -1,4 +1,4 @@
-"""Writes the model that Dynamo's mocker serves, which needs a tokenizer and no weights: python dynamo_model.py DIRECTORY."""
+"""Writes a model without weights for Dynamo's mocker: python dynamo_model.py DIRECTORY."""
 
 import json
 import sys
@@ -11,7 +11,9 @@ CONTEXT = 131_072
 
 CHANGES: dict[str, dict[str, object]] = {
     # Dynamo's fast tokenizer lacks the model's other pre-tokenizer, Digits.
-    "tokenizer.json": {"pre_tokenizer": {"type": "ByteLevel", "add_prefix_space": False, "trim_offsets": True, "use_regex": True}},
+    "tokenizer.json": {
+        "pre_tokenizer": {"type": "ByteLevel", "add_prefix_space": False, "trim_offsets": True, "use_regex": True}
+    },
     "tokenizer_config.json": {"model_max_length": CONTEXT},
     "config.json": {"max_position_embeddings": CONTEXT},
 }
