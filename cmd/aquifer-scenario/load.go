@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -94,9 +93,6 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 	}
 	if has(key, delayedSuffix) {
 		fields["delay_ms"] = jobDelay.Milliseconds()
-	}
-	if orderKey, _, ok := strings.Cut(key, orderSeparator); ok {
-		fields["order_key"] = orderKey
 	}
 	body, err := json.Marshal(fields)
 	if err != nil {

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 
@@ -68,7 +67,7 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (s intake.Submission, status int) {
 	s, err := h.submission(w, r, body)
 	if err == nil {
-		err = cmp.Or(checkDelayRoute(r, s.Request), checkOrderRoute(r, s.Request))
+		err = checkDelayRoute(r, s.Request)
 	}
 	if err == nil {
 		err = h.stripHop(r, body)

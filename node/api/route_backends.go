@@ -41,9 +41,9 @@ type promptCacheView struct {
 	SizeTokens   int     `json:"size_tokens,omitzero"`
 }
 
-// promptCacheViewOf returns the JSON form of a cache, or nil if its hit rate is unknown.
+// promptCacheViewOf returns the JSON form of a cache, or nil if its backend has served no prompt.
 func promptCacheViewOf(c promptcache.View) *promptCacheView {
-	if !c.HasHitRate() {
+	if c.Prompt == 0 {
 		return nil
 	}
 	return &promptCacheView{

@@ -33,8 +33,7 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 		case refusal != nil && lease != nil && lease.Misleads():
 			run.member, run.outcome, run.signal = refusal.member, refusal.outcome, refusal.signal
 		}
-		mayMove := run.Job.Request.Route != "" && len(tried) < maxFailovers
-		if !movesOn || !mayMove || run.sink.HungUp() {
+		if run.Job.Request.Route == "" || !movesOn || len(tried) == maxFailovers {
 			return feedback
 		}
 		tried = append(tried, run.member.ID)

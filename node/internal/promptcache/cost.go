@@ -41,9 +41,7 @@ func (s *Scheduler) setCosts(c *Call, candidates []Candidate, now time.Time) {
 		} else {
 			k.cost = providerCost(k, now)
 		}
-		if k.continues {
-			c.follow(k.found.last)
-		}
+		c.continues = c.continues || k.continues
 		if k.Preferred {
 			preferred = k
 		}

@@ -108,13 +108,8 @@ func (w *waiter) expire(ctx context.Context) {
 	ended := w.progress.ended
 	l.mu.Unlock()
 
-	abandoned := !ended && unattended > 0
-	if abandoned && inFlight {
-		w.hangUp(ctx)
-		return
-	}
 	w.unregister()
-	if abandoned {
+	if !ended && unattended > 0 {
 		w.service.cancel(ctx, w.id, job.ReasonCancelled)
 	}
 	w.relay.Leave() // last, because it ends the suspension

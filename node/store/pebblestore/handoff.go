@@ -218,7 +218,6 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 		}
 		c.remove(appendUser(buf[:0], j.Request.UserID, id))
 		c.removeDelayHint(id, h.State)
-		c.removeOrdered(j)
 		kinds := []byte{kindJob, kindState}
 		if h.Line() == job.Deliveries {
 			kinds = append(kinds, kindWebhook, kindPayload, kindFlushed)

@@ -18,17 +18,10 @@ type point struct{ inFlight, throughput float64 }
 
 // Explain returns the reason for the current value, for operators.
 func (l *Limit) Explain() string {
-	reason := l.last.String()
 	if l.probe != 0 {
-		reason = fmt.Sprintf("testing %d against %d; %s", l.probe, l.baseValue(), reason)
+		return fmt.Sprintf("testing %d against %d; %s", l.probe, l.baseValue(), l.last)
 	}
-	if polls := l.plain.polls.inFlight; polls > 0 {
-		reason += fmt.Sprintf("; raised by %d for long polls", polls)
-	}
-	if l.hasSpare() {
-		reason += "; raised by 1 for light users"
-	}
-	return reason
+	return l.last.String()
 }
 
 func (f finding) String() string {
