@@ -33,7 +33,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -183,6 +183,10 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
 	bin/aquifer-bench fleet $(if $(LONG),,--only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s)
 
+bench-dynamo: build ## Run agents on NVIDIA Dynamo's simulated servers, beside smg and Dynamo's router; downloads a tokenizer, needs Linux.
+	.ci/bench-dynamo --cache 160000 --peer node-no-usage,smg-tuned,dynamo-router
+	.ci/bench-dynamo --cache 960000 --peer node-on-router,dynamo-router
+
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)
 	bin/aquifer-bench e2e --only node --rounds 1 --jobs $(E2E_JOBS) --durability sync
@@ -219,6 +223,9 @@ e2e-backends: ## Run routes over several API keys, models and prices, beside Lit
 
 e2e-services: ## Run MCP, Git, pip and REST clients directly, through one node and through three; takes AQUIFER_BIN and ONLY.
 	.ci/e2e-services $(AQUIFER_BIN:%=--aquifer %) $(if $(ONLY),--only $(ONLY))
+
+e2e-clone-storm: ## Time a page of Gitea under 30 clones: directly, behind HAProxy and behind a node; takes AQUIFER_BIN and ARMS.
+	.ci/e2e-services clone-storm $(AQUIFER_BIN:%=--aquifer %) $(if $(ARMS),--arms $(ARMS))
 
 e2e-interop: ## Run the MCP conformance suite, the MCP and A2A clients for Python and Schemathesis against the real binary.
 	.ci/e2e-interop

@@ -27,6 +27,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/runner"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
@@ -118,6 +119,7 @@ type parts struct {
 	jobRunner    *runner.Jobs
 	jobs         *queue.Queue
 	scheduler    *agenda.Agenda
+	order        *ordering.Sequencer // nil if the store does not support order keys
 	canceller    *cancellation.Canceller
 	batches      *batches.Service
 	targets      *targets.Service
@@ -209,12 +211,14 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addIsolation,
 		n.addFence,
 		n.addPipeline,
+		n.addOrderKeys,
 		n.addGauges,
 		n.addBackendsNeeded,
 		n.addRegions,
 		n.addCluster,
 		(*parts).traceForwards,
 		n.addHandoff,
+		func(p *parts) error { return p.addOrderPeers(ctx) },
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
 		n.addOwnerSharing,

@@ -73,11 +73,17 @@ func (p *parts) jobJoined(j *job.Job) {
 		p.cluster.ClaimRoute(j.Request.Route)
 	}
 	p.batches.Joined(j)
+	if p.isOrdered(j) {
+		p.order.Changed(j)
+	}
 }
 
 func (p *parts) jobFinished(s job.Snapshot) {
 	if s.Job.Request.BatchLine != nil {
 		p.batches.Finished(s)
+	}
+	if p.isOrdered(s.Job) {
+		p.order.Finished(s.Job)
 	}
 }
 

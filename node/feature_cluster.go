@@ -176,7 +176,7 @@ func (n *Node) addHandoff(p *parts) (err error) {
 
 // lines returns the queues that jobs from other nodes join.
 func (p *parts) lines() handoff.Lines {
-	return handoff.Lines{Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Wake: p.scheduler.Wake, Joined: p.jobJoined}
+	return handoff.Lines{Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Wake: p.scheduler.Wake, Joined: p.jobJoined, Left: p.jobsLeft}
 }
 
 // memberID returns the ID by which other nodes identify this one.

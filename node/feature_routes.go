@@ -73,6 +73,11 @@ func (n *Node) addRoutes(p *parts, in *intake.Intake) {
 
 // viaOwner forwards a request to its owner.
 func (p *parts) viaOwner(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int {
+	if q.Ordered() {
+		if sure, _ := p.keys.CheckOrderSupport(); !sure {
+			return 0 // the owner might ignore the order key, so this node accepts or rejects the call
+		}
+	}
 	return p.cluster.ViaOwner(w, r, q, p.peerWait(q, maxWait))
 }
 

@@ -55,6 +55,7 @@ type Deps struct {
 	//   - Failed: without it, the node keeps running after the store has failed.
 	//   - Full: without it, GET /ready does not report a full store.
 	//   - The method of store.Delayer: without it, the node rejects delayed jobs.
+	//   - The methods of store.Orderer: without them, the node rejects jobs with an order key.
 	//   - Identity: without it, a restarted node must wait for its own unconfirmed claims in Valkey to expire.
 	//   - Finished and Import: without them, a handoff moves unfinished work but does not copy finished jobs. Replication needs
 	//     them and store.Delayer.

@@ -83,6 +83,9 @@ func (n *Node) prepare(ctx context.Context, port string) (*parts, error) {
 		Store: p.store, Jobs: p.jobs, Webhooks: p.webhooks, FailedTTL: n.cfg.FailedTTL(), Tracer: p.completion.Tracer,
 		Finished: p.completion.Finished,
 	})
+	if err == nil {
+		err = p.recoverOrderKeys(ctx)
+	}
 	if err != nil {
 		return nil, errors.Join(err, n.close(p))
 	}

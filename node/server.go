@@ -120,6 +120,9 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if p.replicator != nil {
 		c.Copies = p.replicator
 	}
+	if p.order != nil {
+		c.ReserveOrder = p.order.Reserve
+	}
 	c.Check = p.checkRequest
 	if p.tracer != nil {
 		c.Trace = tracing.Capture

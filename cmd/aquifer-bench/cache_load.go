@@ -36,7 +36,10 @@ func (b *balancer) measure(ctx context.Context, work, chat []llmsim.Script, prog
 	if ctx.Err() != nil {
 		return cacheFigures{}, ctx.Err()
 	}
-	f := cacheFiguresOf(calls, chats, b.engines)
+	f, err := cacheFiguresOf(calls, chats, b.servers)
+	if err != nil {
+		return f, fmt.Errorf("servers of %s: %w", b.name, err)
+	}
 	f.Contender, f.Finished = b.name, finished
 	if f.Mean == 0 {
 		return f, fmt.Errorf("%s served no call: %s", b.name, f.FirstError)
@@ -66,7 +69,7 @@ func (b *balancer) play(ctx context.Context, scripts []llmsim.Script, user func(
 func (b *balancer) call(ctx context.Context, user string, turn llmsim.Turn) (r callResult) {
 	ctx, cancel := context.WithTimeout(ctx, b.options.realTime(callTimeout))
 	defer cancel()
-	path, body := turn.Request(!b.options.Completions, !b.options.Unstreamed)
+	path, body := b.request(turn)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, b.url+path, bytes.NewReader(body))
 	if err != nil {
 		return callResult{err: err}
@@ -86,10 +89,10 @@ func (b *balancer) call(ctx context.Context, user string, turn llmsim.Turn) (r c
 		if len(lines.Bytes()) > 0 {
 			text = append(text[:0], lines.Bytes()...)
 		}
-		if r.firstToken == 0 && bytes.Contains(text, []byte(llmsim.OutputToken)) {
+		if r.firstToken == 0 && bytes.Contains(text, []byte(`"choices"`)) {
 			r.firstToken = b.secondsSince(start)
 		}
-		complete = complete || bytes.Contains(text, []byte(`"completion_tokens"`)) // the usage ends a response
+		complete = complete || bytes.Contains(text, []byte(`"finish_reason":"`))
 	}
 	r.latency = b.secondsSince(start)
 	if response.StatusCode != http.StatusOK || r.firstToken == 0 || !complete {
@@ -97,6 +100,15 @@ func (b *balancer) call(ctx context.Context, user string, turn llmsim.Turn) (r c
 	}
 	r.err = errors.Join(r.err, lines.Err())
 	return r
+}
+
+func (b *balancer) request(turn llmsim.Turn) (path string, body []byte) {
+	turn.OutputTokens = min(turn.OutputTokens, b.options.MaxOutput)
+	turn.OmitUsage = b.name == nodeNoUsage
+	if b.options.Dynamo != "" { // the mocker always generates max_tokens
+		turn.MaxTokens = turn.OutputTokens
+	}
+	return turn.Request(!b.options.Completions, !b.options.Unstreamed)
 }
 
 func (b *balancer) secondsSince(start time.Time) float64 {

@@ -2,11 +2,10 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
-
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 )
 
 type cacheReport struct {
@@ -31,20 +30,23 @@ type cacheFigures struct {
 	Finished   float64 `json:"time_to_finish"`
 }
 
-func cacheFiguresOf(calls, chats []callResult, engines []*llmsim.Engine) (f cacheFigures) {
+func cacheFiguresOf(calls, chats []callResult, servers []inferenceServer) (f cacheFigures, _ error) {
 	firsts, mean := f.count(calls)
 	chatFirsts, _ := f.count(chats)
 	f.Mean, f.ChatP90 = mean, percentile(chatFirsts, 90)
 	f.FirstP50, f.FirstP90 = percentile(firsts, 50), percentile(firsts, 90)
 	f.FirstP99, f.FirstMax = percentile(firsts, 99), percentile(firsts, 100)
 	var completed, most, prompt, cached int
-	for _, engine := range engines {
-		t := engine.Totals()
+	for _, server := range servers {
+		t, err := server.totals()
+		if err != nil {
+			return f, err
+		}
 		completed, most = completed+t.Calls, max(most, t.Calls)
 		prompt, cached = prompt+t.PromptTokens, cached+t.CachedTokens
 	}
 	f.Cached, f.Busiest = float64(cached)/float64(max(prompt, 1)), float64(most)/float64(max(completed, 1))
-	return f
+	return f, nil
 }
 
 // count adds calls to the counts. It returns the sorted first-token times and the mean latency of those that succeeded.
@@ -94,6 +96,29 @@ func (r cacheReport) write(w io.Writer) error {
 	}
 	fmt.Fprintf(w, "%s\nThe servers are simulated, and times are simulated seconds.\n", r.Machine)
 	return writeTables(w, figures, ratios, failures)
+}
+
+// check compares the time of each variant of the node with that of its baseline, if both have run.
+func (r cacheReport) check(w io.Writer) (err error) {
+	figures := make(map[string]cacheFigures)
+	for _, f := range r.Contenders {
+		figures[f.Contender] = f
+	}
+	for _, bound := range []struct {
+		variant, baseline string
+		most              float64
+	}{{nodeNoUsage, contenderNode, 1.1}, {nodeOnRouter, dynamoRouter, 1.05}} {
+		variant, baseline := figures[bound.variant], figures[bound.baseline]
+		if variant.Calls == 0 || baseline.Calls == 0 {
+			continue
+		}
+		ratio := variant.Finished / baseline.Finished
+		fmt.Fprintf(w, "%s took %.2f of the time of %s\n", bound.variant, ratio, bound.baseline)
+		if ratio > bound.most || variant.Failed > 0 {
+			err = errors.Join(err, fmt.Errorf("%s must serve every call within %v of the time of %s", bound.variant, bound.most, bound.baseline))
+		}
+	}
+	return err
 }
 
 func decimals(values ...float64) (cells []string) {

@@ -17,7 +17,9 @@ import (
 
 const (
 	contenderOld = "old"
-	sglangRouter = "sglang-router"
+	nodeNoUsage  = "node-no-usage"
+	nodeOnRouter = "node-on-router"
+	dynamoRouter = "dynamo-router"
 
 	defaultMaxWait = 5 * time.Minute // of a route
 	discoveryTime  = 2 * time.Second // for a balancer that is ready to find all of its servers
@@ -28,25 +30,50 @@ type balancer struct {
 	options *cacheCmd
 	name    string
 	url     string // before /v1
-	engines []*llmsim.Engine
+	servers []inferenceServer
 	client  *http.Client
 }
 
-// startBalancer starts a contender for the given number of clients. Its servers run in this process until ctx ends.
+type inferenceServer struct {
+	addr   string
+	totals func() (llmsim.Totals, error)
+}
+
+func usesDynamoRouter(contender string) bool {
+	return contender == dynamoRouter || contender == nodeOnRouter
+}
+
+// startServer starts Dynamo with the given workers, or else an engine that runs in this process until ctx ends.
+func (c *cacheCmd) startServer(ctx context.Context, r rig, workers int) (inferenceServer, error) {
+	if c.Dynamo != "" {
+		return c.startDynamo(ctx, r, workers)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return inferenceServer{}, fmt.Errorf("listen: %w", err)
+	}
+	engine := llmsim.NewEngine(llmsim.EngineOptions{
+		CacheTokens: c.Cache, Speed: c.Speed, CachedTokens: c.Details != "none", Metrics: c.Details == "all",
+	})
+	go func() { _ = harness.Serve(ctx, ln, engine) }() // a failure shows up as failed calls
+	return inferenceServer{addr: ln.Addr().String(), totals: func() (llmsim.Totals, error) { return engine.Totals(), nil }}, nil
+}
+
+// startBalancer starts a contender for the given number of clients.
 func (c *cacheCmd) startBalancer(ctx context.Context, r rig, name string, clients int) (*balancer, error) {
 	b := &balancer{options: c, name: name, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+	servers, workers := c.Servers, 1
+	if usesDynamoRouter(name) {
+		servers, workers = 1, c.Servers
+	}
 	var addrs, urls []string
-	for range c.Servers {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
+	for range servers {
+		server, err := c.startServer(ctx, r, workers)
 		if err != nil {
-			return nil, fmt.Errorf("listen: %w", err)
+			return nil, err
 		}
-		engine := llmsim.NewEngine(llmsim.EngineOptions{
-			CacheTokens: c.Cache, Speed: c.Speed, CachedTokens: c.Details != "none", Metrics: c.Details == "all",
-		})
-		go func() { _ = harness.Serve(ctx, ln, engine) }() // a failure shows up as failed calls
-		b.engines = append(b.engines, engine)
-		addrs, urls = append(addrs, ln.Addr().String()), append(urls, "http://"+ln.Addr().String())
+		b.servers = append(b.servers, server)
+		addrs, urls = append(addrs, server.addr), append(urls, "http://"+server.addr)
 	}
 	var (
 		d    *dispatcher
@@ -57,13 +84,16 @@ func (c *cacheCmd) startBalancer(ctx context.Context, r rig, name string, client
 	case contenderOld:
 		r.options.Node = c.Old
 		fallthrough
-	case contenderNode:
+	case contenderNode, nodeNoUsage, nodeOnRouter:
 		path = "/via/llm"
 		d, err = r.startNode(ctx, name, c.nodeSetup(urls))
+	case dynamoRouter:
+		b.url = urls[0]
+		return b, nil
 	case haproxy:
 		d, err = r.startHAProxy(ctx, addrs, "", clients)
 	default:
-		d, err = r.startSGLangRouter(ctx, urls, name != sglangRouter)
+		d, err = r.startSGLangRouter(ctx, name, urls)
 	}
 	if err != nil {
 		return nil, err
@@ -89,11 +119,12 @@ func (c *cacheCmd) realTime(simulated time.Duration) time.Duration {
 	return time.Duration(float64(simulated) / c.Speed)
 }
 
-// startSGLangRouter starts the router with its default policy, which is cache-aware. It is one process.
-func (r rig) startSGLangRouter(ctx context.Context, urls []string, tuned bool) (*dispatcher, error) {
+// startSGLangRouter starts the router, or its successor smg, with its default policy, which is cache-aware. It is one process.
+func (r rig) startSGLangRouter(ctx context.Context, name string, urls []string) (*dispatcher, error) {
+	program, tuned := strings.CutSuffix(name, "-tuned")
 	metrics, err := port.Take()
 	_, metricsPort, _ := net.SplitHostPort(metrics)
-	router := thirdParty{program: sglangRouter, readyPath: "/readiness", configure: func(port, _ string) settings {
+	router := thirdParty{program: program, readyPath: "/readiness", configure: func(port, _ string) settings {
 		args := []string{
 			"launch", "--host=127.0.0.1", "--port=" + port, "--prometheus-host=127.0.0.1", "--prometheus-port=" + metricsPort,
 			"--log-level=error", "--worker-startup-check-interval=1",

@@ -44,18 +44,31 @@ func TestCacheCountsHitsAndIncompleteResponses(t *testing.T) {
 		engine := llmsim.NewEngine(llmsim.EngineOptions{Speed: 10})
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("X-Aqueduct-User-ID") == "light" {
-				io.WriteString(w, "data: "+llmsim.OutputToken+"\n\n")
+				io.WriteString(w, `data: {"choices":[{"finish_reason":null}]}`+"\n\n")
 				return
 			}
 			engine.ServeHTTP(w, r)
 		}))
 		t.Cleanup(server.Close)
-		options.Speed, options.Users = 10, 1
-		b := balancer{options: &options, url: server.URL, engines: []*llmsim.Engine{engine}, client: server.Client()}
+		options.Speed, options.Users, options.MaxOutput = 10, 1, 2
+		servers := []inferenceServer{{totals: func() (llmsim.Totals, error) { return engine.Totals(), nil }}}
+		b := balancer{options: &options, url: server.URL, servers: servers, client: server.Client()}
 		turn := llmsim.Turn{Blocks: []int{1, 2}, InputTokens: 1024, OutputTokens: 2}
 		f, err := b.measure(t.Context(), []llmsim.Script{{turn, turn}}, []llmsim.Script{{turn}}, io.Discard)
 		if err != nil || f.Calls != 3 || f.Failed != 1 || f.Cached < 0.49 || f.Cached > 0.5 || f.FirstP50 == 0 {
 			t.Errorf("got %+v, %v", f, err)
+		}
+	}
+}
+
+func TestCacheFailsANodeThatSlowsItsRouter(t *testing.T) {
+	for finished, fails := range map[float64]bool{104: false, 106: true} {
+		r := cacheReport{Contenders: []cacheFigures{
+			{Contender: nodeOnRouter, Calls: 1, Finished: finished},
+			{Contender: dynamoRouter, Calls: 1, Finished: 100},
+		}}
+		if err := r.check(io.Discard); (err != nil) != fails {
+			t.Errorf("%v s: got %v", finished, err)
 		}
 	}
 }

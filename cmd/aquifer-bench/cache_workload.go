@@ -19,7 +19,11 @@ const workloadAgents = "agents"
 func (c *cacheCmd) workload(g *llmsim.Generator) ([]llmsim.Script, error) {
 	switch c.Workload {
 	case workloadAgents:
-		return g.Agents(int(cmp.Or(c.Load, 80))), nil
+		agents := int(cmp.Or(c.Load, 80))
+		if c.Recording != "" {
+			return recordedAgents(g, c.Recording, agents)
+		}
+		return g.Agents(agents), nil
 	case "documents":
 		return g.Documents(cmp.Or(c.Load, 5), c.Span), nil
 	}

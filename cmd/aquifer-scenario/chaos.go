@@ -120,8 +120,12 @@ func (c *chaosCmd) rounds() []round {
 			continue
 		}
 		for _, p := range c.Provider {
+			r := round{scenario: s, provider: p}
+			if s.replicated {
+				r.replication = &replicationSetup{store: "pebble"}
+			}
 			if s.with == nil || slices.Contains(s.with, p) {
-				list = append(list, round{scenario: s, provider: p})
+				list = append(list, r)
 			}
 		}
 	}

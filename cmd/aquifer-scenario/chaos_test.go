@@ -55,7 +55,7 @@ func TestListNamesEveryScenario(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, s := range scenarios() {
-		if s.name == "" || s.about == "" || s.run == nil || s.maxAckWait == 0 || seen[s.name] {
+		if s.name == "" || s.about == "" || (s.run == nil) == (s.script == nil) || s.maxAckWait == 0 || seen[s.name] {
 			t.Errorf("scenario %+v is incomplete or duplicated", s.name)
 		}
 		seen[s.name] = true

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -93,6 +94,9 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 	}
 	if has(key, delayedSuffix) {
 		fields["delay_ms"] = jobDelay.Milliseconds()
+	}
+	if orderKey, _, ok := strings.Cut(key, orderSeparator); ok {
+		fields["order_key"] = orderKey
 	}
 	body, err := json.Marshal(fields)
 	if err != nil {

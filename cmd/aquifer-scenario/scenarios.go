@@ -18,6 +18,8 @@ type scenario struct {
 	run   func(ctx context.Context, w *testbed) error
 	// script replaces run and the steady load. It returns the steps for a testbed that has not started.
 	script func(w *testbed) []step
+	// replicated turns replication on.
+	replicated bool
 	// calm requires that every client request gets a 2xx response.
 	calm bool
 	// resubmit makes clients repeat each acknowledged key.
@@ -101,6 +103,11 @@ func stopScenarios() []scenario {
 		{
 			name: "scale", about: "two nodes join, then three leave for good, while clients repeat every key", short: true, nodes: 5,
 			run: scale, maxAckWait: 5 * time.Second, calm: true, resubmit: true,
+		},
+		{
+			name: "ordered", about: "10,000 jobs with 100 order keys meet a rolling restart, a new node, kill -9 and two lost disks", nodes: 4,
+			script: ordered, replicated: true,
+			maxAckWait: 45 * time.Second, // with shared idempotency, a dead node's claim blocks its key for 30 s
 		},
 	}
 }

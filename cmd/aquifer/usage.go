@@ -17,7 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// usageCommand prints the calls and tokens of a fleet's users.
+// usageCommand prints the calls, tokens and backend time of a fleet's users.
 type usageCommand struct {
 	From  string   `placeholder:"DAY" help:"The first day in UTC: today, or a date such as 2026-01-31. The default gives 30 days."`
 	To    string   `placeholder:"DAY" help:"The last day. The default is today."`
@@ -69,7 +69,7 @@ func usageColumn(r *client.UsageRow, name string) *string {
 	return &r.Model
 }
 
-// groupUsage adds up the rows that agree in the given columns. It sorts them by day, and then with the most tokens first.
+// groupUsage adds up the rows that agree in the given columns. It sorts them by day, and then with the most tokens or time first.
 func groupUsage(rows []client.UsageRow, by []string) []client.UsageRow {
 	sums := make(map[client.UsageRow]client.UsageRow)
 	for _, r := range rows {
@@ -79,15 +79,20 @@ func groupUsage(rows []client.UsageRow, by []string) []client.UsageRow {
 		}
 		sums[key] = cmp.Or(sums[key], key).Plus(r)
 	}
-	return slices.SortedFunc(maps.Values(sums), func(a, b client.UsageRow) int {
-		return cmp.Or(cmp.Compare(a.Day, b.Day), cmp.Compare(b.TotalTokens, a.TotalTokens),
+	grouped := slices.SortedFunc(maps.Values(sums), func(a, b client.UsageRow) int {
+		return cmp.Or(cmp.Compare(a.Day, b.Day), cmp.Compare(b.TotalTokens, a.TotalTokens), cmp.Compare(b.BackendSeconds, a.BackendSeconds),
 			cmp.Compare(a.UserID, b.UserID), cmp.Compare(a.Route, b.Route), cmp.Compare(a.Model, b.Model))
 	})
+	hasShares := slices.ContainsFunc(rows, func(r client.UsageRow) bool { return r.BackendShare > 0 })
+	if hasShares {
+		usagewire.SetShares(grouped)
+	}
+	return grouped
 }
 
 func printUsageTable(out io.Writer, rows []client.UsageRow, by []string) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, strings.ToUpper(strings.Join(by, "\t"))+"\tCALLS\tFAILED\tMEAN WAIT\tINPUT\tCACHED\tOUTPUT")
+	fmt.Fprintln(w, strings.ToUpper(strings.Join(by, "\t"))+"\tCALLS\tFAILED\tMEAN WAIT\tINPUT\tCACHED\tOUTPUT\tBACKEND TIME")
 	var total client.UsageRow
 	for _, r := range rows {
 		for _, name := range by {
@@ -111,9 +116,13 @@ func printUsageCounts(w io.Writer, r client.UsageRow) {
 	if r.EstimatedCalls > 0 {
 		mark = "~"
 	}
-	fmt.Fprintf(w, "%s\t%s\t%.1f s\t%s\t%s\t%s\n",
+	backend := humanize.FormatFloat("#,###.#", r.BackendSeconds) + " s"
+	if r.BackendShare > 0 {
+		backend += fmt.Sprintf(" (%.0f%%)", 100*r.BackendShare)
+	}
+	fmt.Fprintf(w, "%s\t%s\t%.1f s\t%s\t%s\t%s\t%s\n",
 		humanize.Comma(r.Calls), humanize.Comma(r.Failures), r.WaitSeconds/float64(max(r.Calls, 1)),
-		mark+humanize.Comma(r.InputTokens), humanize.Comma(r.CachedTokens), mark+humanize.Comma(r.OutputTokens))
+		mark+humanize.Comma(r.InputTokens), humanize.Comma(r.CachedTokens), mark+humanize.Comma(r.OutputTokens), backend)
 }
 
 func (*usageCommand) examples() string {
@@ -122,6 +131,7 @@ func (*usageCommand) examples() string {
   aquifer usage --from 2026-01-01 --to 2026-01-31 --csv > january.csv
 
 Any node reports for the whole cluster. Cached tokens are a part of the input tokens.
+A percentage is the share of backend time among the rows with the same day and route.
 A user token sees only its own usage. That of all users needs an admin token.
 `
 }

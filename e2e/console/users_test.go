@@ -45,6 +45,7 @@ func TestUsersPageShowsWhoUsedTheMostAndWhoWaits(t *testing.T) {
 	n.completeAs("ada", "respond-async")
 	p.inspect("users", "#/users", "67% of all tokens", "3 at a time, 2M tokens/day", "84 used today", "paused", "Time to first token")
 	p.waitFor(fmt.Sprintf(`%s.startsWith("bob") && %s.startsWith("1")`, tile("Used the most today"), tile("Waiting now")))
+	p.waitFor(`/s\s*\d+% of all/.test(document.querySelector('tr[data-key="bob"]').textContent)`) // the backend time
 	p.visit("#/users?days=7")
 	p.waitFor(`document.querySelector('[aria-label="Tokens per day: Input 90, Output 36"]')`)
 

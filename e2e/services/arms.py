@@ -7,7 +7,9 @@ import asyncio
 import contextlib
 import json
 import re
+import socket
 import subprocess
+import sys
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -117,17 +119,22 @@ listen nodes
     return servers.running(command, f"http://{HOST}:{FRONT_PORT}/balancer", config)
 
 
+def require_loopback() -> None:
+    if [name for _, name in socket.if_nameindex()] != ["lo"]:
+        sys.exit("the network must have only a loopback interface; run .ci/e2e-services")
+
+
 def describe(error: BaseException) -> str:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return f"{type(error).__name__}: {' '.join(str(error).split())[:400]}"
 
 
-async def execute(*command: str | Path, cwd: Path | None = None) -> str:
-    """Returns a program's output, or raises RuntimeError. The program has no terminal on which to prompt."""
+async def execute(*command: str | Path, cwd: Path | None = None, detach: bool = True) -> str:
+    """Returns a program's output, or raises RuntimeError. A detached program has no terminal on which to prompt."""
     pipe = subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
-        *command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, start_new_session=True
+        *command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, start_new_session=detach
     )
     try:
         output, errors = await process.communicate()

@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import os
 import re
-import socket
 import sys
 import tempfile
 from collections.abc import Awaitable, Callable
@@ -17,7 +16,7 @@ import package_index
 import refusals
 import report
 import stripe_retries
-from arms import Arm, Results
+from arms import Arm, Results, require_loopback
 
 ARMS = {0: "Directly", 1: "One node", 3: "Three nodes"}
 
@@ -63,8 +62,7 @@ async def run(args: argparse.Namespace) -> bool:
 
 
 if __name__ == "__main__":
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        sys.exit("the network must have only a loopback interface; run .ci/e2e-services")
+    require_loopback()
     try:
         sys.exit(0 if asyncio.run(run(parse_arguments())) else 1)
     except KeyboardInterrupt:

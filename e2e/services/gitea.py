@@ -26,7 +26,8 @@ def new_folder() -> Path:
 
 
 @contextlib.asynccontextmanager
-async def server(arm: Arm) -> AsyncIterator[None]:
+async def server(arm: Arm) -> AsyncIterator[int]:
+    """Runs Gitea with one account, and yields its process ID."""
     folder = new_folder()
     (folder / "app.ini").write_text(f"""
 [server]
@@ -45,13 +46,13 @@ core.compression = 0
 """)
     unprivileged = ["unshare", "--map-user=nobody"]  # the harness is root in its namespace, and Gitea must not be
     gitea = [*unprivileged, "gitea", f"--work-path={folder}", f"--config={folder}/app.ini"]
-    async with servers.running([*gitea, "web"], f"{BACKEND}/api/healthz", HOME=str(folder)):
+    async with servers.running([*gitea, "web"], f"{BACKEND}/api/healthz", HOME=str(folder)) as process:
         account = [f"--username={USER}", f"--password={PASSWORD}", "--email=ada@example.com"]
         await execute(*gitea, "admin", "user", "create", *account, "--must-change-password=false")
         for setting in ("user.name", USER), ("user.email", "ada@example.com"), ("core.compression", "0"):
             await execute("git", "config", "--global", *setting)
         await execute("git", "lfs", "install", "--skip-repo", cwd=folder)
-        yield
+        yield process.pid
 
 
 async def api(arm: Arm, method: str, path: str, **fields: object) -> None:

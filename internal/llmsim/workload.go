@@ -1,6 +1,7 @@
 package llmsim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -18,6 +19,8 @@ type Turn struct {
 	SystemBlocks int // the leading blocks that form the system message
 	InputTokens  int // the last block is cut to fit
 	OutputTokens int
+	MaxTokens    int  // 0 means 4,096
+	OmitUsage    bool // a stream does not ask for its usage
 }
 
 // Request returns the path and the body of a chat completion, or else of a completion. Each block after the system message is a
@@ -25,9 +28,12 @@ type Turn struct {
 func (t Turn) Request(chat, stream bool) (path string, body []byte) {
 	const blockBytes = BlockTokens * BytesPerToken
 	path, body = "/v1/completions", make([]byte, 0, len(t.Blocks)*(blockBytes+40)+300)
-	body = append(body, `{"model":"`+EngineModel+`","max_tokens":4096,`...)
+	body = fmt.Appendf(body, `{"model":%q,"max_tokens":%d,`, EngineModel, cmp.Or(t.MaxTokens, 4096))
 	if stream {
-		body = append(body, `"stream":true,"stream_options":{"include_usage":true},`...)
+		body = append(body, `"stream":true,`...)
+	}
+	if stream && !t.OmitUsage {
+		body = append(body, `"stream_options":{"include_usage":true},`...)
 	}
 	opening, end := `"prompt":"`, `"}`
 	if chat {
@@ -46,12 +52,24 @@ func (t Turn) Request(chat, stream bool) (path string, body []byte) {
 		if i > 0 && i >= t.SystemBlocks {
 			startMessage([]string{"user", "assistant"}[(i-t.SystemBlocks)%2])
 		}
-		word := fmt.Sprintf("%015x ", rand.NewPCG(uint64(id), 0).Uint64()>>4)
+		phrase := phraseOf(id)
 		size := min(max(t.InputTokens*BytesPerToken-i*blockBytes, 0), blockBytes)
-		body = append(body, strings.Repeat(word, blockBytes/len(word))[:size]...)
+		body = append(body, strings.Repeat(phrase, blockBytes/len(phrase))[:size]...)
 	}
 	startMessage("user")
 	return path, append(body, AskForTokens(t.OutputTokens)+end...)
+}
+
+// phraseOf returns the text that a block repeats. Each of its 16 words is one token for a real tokenizer too.
+func phraseOf(id int) string {
+	const words = " the and for you are not but can all one has was our out new use"
+	var phrase strings.Builder
+	random := rand.New(rand.NewPCG(uint64(id), 0))
+	for range 16 {
+		at := random.IntN(len(words)/BytesPerToken) * BytesPerToken
+		phrase.WriteString(words[at : at+BytesPerToken])
+	}
+	return phrase.String()
 }
 
 // A Generator makes workloads. They have no block in common with each other, or with a trace, whose IDs are not negative.

@@ -39,11 +39,16 @@ type Row struct {
 	// Streams counts the streams that had output. FirstTokenSeconds sums their times from the request to that output.
 	Streams           int64   `json:"streams"`
 	FirstTokenSeconds float64 `json:"first_token_seconds"`
+
+	// BackendSeconds sums the times that the calls' requests have spent at a backend, including those that failed.
+	BackendSeconds float64 `json:"backend_seconds"`
+	// BackendShare is the row's fraction of the BackendSeconds of its day and route, from 0 to 1. It is 0 in the report of one user.
+	BackendShare float64 `json:"backend_share,omitzero"`
 }
 
-// Plus returns r with the counts of more added.
+// Plus returns r with the counts of more added. It leaves BackendShare to SetShares.
 func (r Row) Plus(more Row) Row {
-	addSeconds := func(a, b float64) float64 { return math.Round((a+b)*1000) / 1000 }
+	addSeconds := func(a, b float64) float64 { return math.Round((a+b)*1e6) / 1e6 }
 	r.Calls += more.Calls
 	r.Failures += more.Failures
 	r.WaitSeconds = addSeconds(r.WaitSeconds, more.WaitSeconds)
@@ -54,7 +59,22 @@ func (r Row) Plus(more Row) Row {
 	r.EstimatedCalls += more.EstimatedCalls
 	r.Streams += more.Streams
 	r.FirstTokenSeconds = addSeconds(r.FirstTokenSeconds, more.FirstTokenSeconds)
+	r.BackendSeconds = addSeconds(r.BackendSeconds, more.BackendSeconds)
 	return r
+}
+
+// SetShares sets the BackendShare of each row among the rows with its day and route.
+func SetShares(rows []Row) {
+	type group struct{ day, route string }
+	totals := make(map[group]float64)
+	for _, r := range rows {
+		totals[group{r.Day, r.Route}] += r.BackendSeconds
+	}
+	for i, r := range rows {
+		if r.BackendSeconds > 0 {
+			rows[i].BackendShare = r.BackendSeconds / totals[group{r.Day, r.Route}]
+		}
+	}
 }
 
 // WriteCSV writes rows under a header with their JSON names.
@@ -65,12 +85,17 @@ func WriteCSV(w io.Writer, rows []Row) error {
 	_ = out.Write([]string{
 		"day", "user_id", "route", "model", "calls", "failures", "wait_seconds",
 		"input_tokens", "cached_tokens", "output_tokens", "total_tokens", "estimated_calls", "streams", "first_token_seconds",
+		"backend_seconds", "backend_share",
 	})
 	for _, r := range rows {
+		share := ""
+		if r.BackendShare > 0 {
+			share = strconv.FormatFloat(r.BackendShare, 'f', 4, 64)
+		}
 		_ = out.Write([]string{
 			r.Day, asText(r.UserID), asText(r.Route), asText(r.Model), count(r.Calls), count(r.Failures), seconds(r.WaitSeconds),
 			count(r.InputTokens), count(r.CachedTokens), count(r.OutputTokens), count(r.TotalTokens),
-			count(r.EstimatedCalls), count(r.Streams), seconds(r.FirstTokenSeconds),
+			count(r.EstimatedCalls), count(r.Streams), seconds(r.FirstTokenSeconds), seconds(r.BackendSeconds), share,
 		})
 	}
 	out.Flush()

@@ -74,20 +74,30 @@ type result struct {
 
 func (a *Agenda) process(ctx context.Context, d store.Due) result {
 	if d.Kind == store.DueDelivery {
-		return a.requeue(ctx, a.Deliveries, d)
+		return resultOf(a.requeue(ctx, a.Deliveries, d, nil))
 	}
 	if !a.TryLock(d.ID) {
 		return result{}
 	}
 	defer a.Unlock(d.ID)
 	if d.Kind == store.DueCall {
-		return a.requeue(ctx, a.Calls, d)
+		return resultOf(a.requeue(ctx, a.Calls, d, nil))
 	}
 	return a.failOverdue(ctx, d)
 }
 
-// requeue moves a job or webhook delivery that is due into its tenant queue.
-func (a *Agenda) requeue(ctx context.Context, line Line, d store.Due) result {
+// Unpark moves a parked job into its tenant queue. It returns store.ErrStale if the job is locked or no longer parked.
+func (a *Agenda) Unpark(ctx context.Context, j *job.Job) error {
+	if !a.TryLock(j.ID) {
+		return store.ErrStale
+	}
+	defer a.Unlock(j.ID)
+	d := store.Due{At: job.ParkedDueAt, Kind: store.DueCall, ID: j.ID, Lane: j.Lane(), Delayed: true}
+	return a.requeue(ctx, a.Calls, d, &job.Snapshot{Job: j})
+}
+
+// requeue moves a job or webhook delivery that is due into its tenant queue. held saves the worker a read, and may be nil.
+func (a *Agenda) requeue(ctx context.Context, line Line, d store.Due, held *job.Snapshot) error {
 	reserve, delayed := line.Resume, d.Delayed && a.Delayed != nil
 	if delayed {
 		reserve = a.Reserve
@@ -108,18 +118,21 @@ func (a *Agenda) requeue(ctx context.Context, line Line, d store.Due) result {
 		})
 	if err != nil {
 		place.Cancel()
-		return resultOf(err)
+		return err
 	}
 	if delayed {
 		a.Delayed.Add(-1)
 	}
-	place.Push(e, nil)
-	return result{done: true}
+	place.Push(e, held)
+	return nil
 }
 
 // resultOf converts a store error to a result. An item is done if its job has since changed state or been deleted. An item with
 // a corrupt record stays due and counts as neither done nor failed.
 func resultOf(err error) result {
+	if err == nil {
+		return result{done: true}
+	}
 	return result{done: store.MovedOn(err) && !errors.Is(err, store.ErrCorrupt), err: ignoreStale(err)}
 }
 

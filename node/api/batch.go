@@ -78,20 +78,37 @@ func groupByUser(jobs [][]byte, tokenUser string) map[string][]int {
 // the remaining jobs are rejected unsent, because each would wait for the same timeout.
 func (h *handler) submitInOrder(r *http.Request, jobs [][]byte, indexes []int, results []batchResult) {
 	unreachable := false
+	heldKeys := make(map[string]bool) // the order keys of the jobs that the client will retry
 	for _, i := range indexes {
 		if r.Context().Err() != nil {
 			return
 		}
 		w, single := &bufferedResponse{header: make(http.Header)}, singleRequest(r, jobs[i])
 		var status int
-		if unreachable {
+		switch {
+		case unreachable:
 			status = h.fail(w, single, fault.New(fault.Unavailable, "not submitted, because the owner of this tenant did not respond"))
-		} else {
+		case len(heldKeys) > 0 && heldKeys[orderKeyOf(r, jobs[i])]:
+			status = h.fail(w, single, fault.New(fault.Unavailable, "not submitted, because an earlier job with its order_key must be sent again"))
+		default:
 			status = h.submit(w, single)
+		}
+		if status == http.StatusTooManyRequests || status >= http.StatusInternalServerError {
+			key := orderKeyOf(r, jobs[i])
+			heldKeys[key] = key != ""
 		}
 		unreachable = unreachable || status == http.StatusBadGateway || status == http.StatusGatewayTimeout
 		results[i] = w.result(status)
 	}
+}
+
+// orderKeyOf returns the order key of one job of a batch, or "".
+func orderKeyOf(batch *http.Request, body []byte) string {
+	draft, err := job.Parse(body, job.Hints{OrderKey: orderKeyHeader(batch.Header)})
+	if err != nil {
+		return ""
+	}
+	return draft.OrderKey()
 }
 
 // singleRequest returns the POST /jobs request for one job of a batch.

@@ -33,16 +33,7 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	outcomes := make([]jobOutcome, len(found.jobs))
-	var group errgroup.Group
-	group.SetLimit(cancelParallelism)
-	for i, j := range found.jobs {
-		group.Go(func() error {
-			outcomes[i] = h.actOnJob(r, j.id, "cancel", lookup.cancel)
-			return nil
-		})
-	}
-	_ = group.Wait() // errors are in outcomes
+	outcomes := h.cancelAll(r, found.jobs)
 	cancelled := []string{}
 	for i, o := range outcomes {
 		if o.status == http.StatusOK {
@@ -57,6 +48,26 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 		found.resumeAt(found.jobs[rejected].id)
 	}
 	return writeJSON(w, http.StatusOK, cancelPage{cancelled, found.end()})
+}
+
+// cancelAll cancels the parked jobs first, because the end of the job ahead of them would start them.
+func (h *handler) cancelAll(r *http.Request, jobs []selected) []jobOutcome {
+	outcomes := make([]jobOutcome, len(jobs))
+	for _, parked := range []bool{true, false} {
+		var group errgroup.Group
+		group.SetLimit(cancelParallelism)
+		for i, j := range jobs {
+			if j.parked() != parked {
+				continue
+			}
+			group.Go(func() error {
+				outcomes[i] = h.actOnJob(r, j.id, "cancel", lookup.cancel)
+				return nil
+			})
+		}
+		_ = group.Wait() // errors are in outcomes
+	}
+	return outcomes
 }
 
 // cancelFilterOf reads the filter from the query string, and confines it to the user of a user token.
@@ -86,7 +97,7 @@ func cancelFilterOf(r *http.Request) (jobFilter, error) {
 // checkCancelParams rejects a filter that selects no unfinished job, or that selects all of them without saying so.
 func checkCancelParams(params url.Values) error {
 	all, err := flagParam(params, "all")
-	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until"}
+	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key"}
 	switch status := job.Status(params.Get("status")); {
 	case err != nil:
 		return err

@@ -23,6 +23,7 @@ type summary struct {
 	CreatedAt         int64       `json:"created_at"`
 	ExecuteBefore     int64       `json:"execute_before"` // 0 if unset
 	ExecuteAfter      int64       `json:"execute_after,omitempty"`
+	OrderKey          string      `json:"order_key,omitempty"`
 	MaxRetries        int         `json:"max_retries"`
 	WebhookMaxRetries *int        `json:"webhook_max_retries,omitempty"` // absent: the default
 	TimeoutMS         *int64      `json:"timeout_ms,omitempty"`          // absent: the target's timeout applies
@@ -130,7 +131,7 @@ func summaryOf(s job.Snapshot) summary {
 			LastError: s.Webhook.LastError, LastLocation: s.Webhook.LastLocation, DeliveredAt: s.Webhook.DeliveredAt,
 		},
 	}
-	v.IdempotentKey, v.ResponseStatus = shownKey(r), latestStatus(s.State)
+	v.IdempotentKey, v.OrderKey, v.ResponseStatus = shownKey(r), r.OrderKey, latestStatus(s.State)
 	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS

@@ -80,6 +80,7 @@ func Routes(c Config) []mux.Route {
 // peerRoutes returns the routes that only other nodes use.
 func (h *handler) peerRoutes() []mux.Route {
 	return []mux.Route{
+		h.declare("POST "+orderedPath, mux.Peer, h.submit),
 		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
 		h.declare("POST "+HeadersPrefix+"/jobs", mux.Peer, h.submit),
 		h.declare("POST "+HeadersPrefix+"/proxy", mux.Peer, h.proxy),

@@ -32,7 +32,7 @@ const minUnixMS = 100_000_000_000
 func filterParams() []string {
 	return []string{
 		"user_id", "status", "target", "webhook", "response_status", "reason", "key_prefix", "since", "until", "redrivable",
-		"scope", "limit", "cursor",
+		"order_key", "scope", "limit", "cursor",
 	}
 }
 
@@ -51,6 +51,7 @@ type conditions struct {
 	minStatus, maxStatus int    // bounds of the latest response's status; 0 for none
 	reason, keyPrefix    string // prefixes of the failure reason and of the idempotency key
 	since, until         int64  // bounds of the time at which the job got its status, in Unix ms; 0 for none
+	orderKey             string
 	redrivable           bool
 }
 
@@ -126,7 +127,7 @@ func storeQueryOf(params url.Values, limit int) (q store.Query, err error) {
 }
 
 func conditionsOf(params url.Values) (c conditions, err error) {
-	c = conditions{reason: params.Get("reason"), keyPrefix: params.Get("key_prefix")}
+	c = conditions{reason: params.Get("reason"), keyPrefix: params.Get("key_prefix"), orderKey: params.Get("order_key")}
 	if c.minStatus, c.maxStatus, err = statusRange(params.Get("response_status")); err != nil {
 		return c, err
 	}
@@ -181,6 +182,7 @@ func (c conditions) match(s job.Snapshot) bool {
 	return (c.maxStatus == 0 || c.minStatus <= status && status <= c.maxStatus) &&
 		strings.HasPrefix(s.State.Reason, c.reason) &&
 		strings.HasPrefix(shownKey(&s.Job.Request), c.keyPrefix) &&
+		(c.orderKey == "" || c.orderKey == s.Job.Request.OrderKey) &&
 		changedAt >= c.since && (c.until == 0 || changedAt < c.until) &&
 		(!c.redrivable || c.mayRedrive(s))
 }

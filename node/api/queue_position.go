@@ -30,6 +30,7 @@ type waiting struct {
 	Position int    `json:"position,omitempty"` // absent while the job is not in its queue
 	ETAMS    *int64 `json:"eta_ms,omitempty"`   // absent if there is no estimate
 	Since    int64  `json:"since"`
+	WaitsFor string `json:"waits_for,omitempty"` // the first unfinished job of its order key
 }
 
 // The reasons for waiting that this package sets or checks.
@@ -49,6 +50,8 @@ func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
 	switch {
 	case st.Phase().Ended():
 		return nil
+	case st.Parked():
+		return h.orderOf(s.Job)
 	case st.Delayed():
 		return delayOf(s)
 	case st.DueAt != 0:

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -67,7 +68,7 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (s intake.Submission, status int) {
 	s, err := h.submission(w, r, body)
 	if err == nil {
-		err = checkDelayRoute(r, s.Request)
+		err = cmp.Or(checkDelayRoute(r, s.Request), checkOrderRoute(r, s.Request))
 	}
 	if err == nil {
 		err = h.stripHop(r, body)

@@ -1,7 +1,11 @@
 package api
 
 import (
+	"context"
+	"maps"
 	"net/http"
+	"slices"
+	"strconv"
 
 	"github.com/go-json-experiment/json"
 
@@ -17,6 +21,8 @@ type redrivePage struct {
 
 // redriveByFilter serves POST /jobs/redrive, which redrives one page of the jobs that match a filter, from newest to oldest. It
 // stops at the first job that is rejected. The cursor then leads to that job, or its rejection is the response if it was the first.
+//
+// Jobs with an order key go from oldest to newest instead. The cursor stays at the first page that has one until all are redriven.
 func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	filter, err := redriveFilterOf(r)
 	if err != nil {
@@ -36,8 +42,21 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	ordered, err := h.orderedFrom(r.Context(), filter, found)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	others := h.notRedriven(r.Context(), slices.DeleteFunc(slices.Clone(found.jobs), selected.ordered))
 	redriven := []receipt{}
-	for _, id := range h.notRedriven(r.Context(), found.jobs) {
+	for i, id := range slices.Concat(ordered, others) {
+		resume := id
+		if i < len(ordered) {
+			resume = found.jobs[0].id
+		}
+		if len(redriven) == filter.query.Limit {
+			found.resumeAt(resume)
+			break
+		}
 		o := h.actOnJob(r, id, "redrive", d.serve)
 		if o.movedOn() {
 			continue
@@ -47,12 +66,31 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 			if len(redriven) == 0 {
 				return o.relay(w)
 			}
-			found.resumeAt(id)
+			found.resumeAt(resume)
 			break
 		}
 		redriven = append(redriven, got)
 	}
 	return writeJSON(w, http.StatusOK, redrivePage{redriven, found.end()})
+}
+
+// orderedFrom returns the jobs with an order key that are left to redrive on a page and all later ones, oldest first. If the page
+// itself has none, it reads no further.
+func (h *handler) orderedFrom(ctx context.Context, f jobFilter, page selection) (ids []job.ID, err error) {
+	f.params, f.query.Limit = maps.Clone(f.params), maxLimit
+	f.params.Set("limit", strconv.Itoa(maxLimit))
+	for {
+		ids = append(ids, h.notRedriven(ctx, slices.DeleteFunc(slices.Clone(page.jobs), selected.unordered))...)
+		if len(ids) == 0 || page.next.IsZero() {
+			slices.Reverse(ids)
+			return ids, nil
+		}
+		f.query.Before = page.next
+		f.params.Set("cursor", cursorOf(page.next))
+		if page, err = h.selectJobs(ctx, f); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // redriveFilterOf reads the filter from the query string. Without status and response_status, it selects only failed jobs.

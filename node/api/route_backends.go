@@ -41,9 +41,9 @@ type promptCacheView struct {
 	SizeTokens   int     `json:"size_tokens,omitzero"`
 }
 
-// promptCacheViewOf returns the JSON form of a cache, or nil if its backend has served no prompt.
+// promptCacheViewOf returns the JSON form of a cache, or nil if its hit rate is unknown.
 func promptCacheViewOf(c promptcache.View) *promptCacheView {
-	if c.Prompt == 0 {
+	if !c.HasHitRate() {
 		return nil
 	}
 	return &promptCacheView{

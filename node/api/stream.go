@@ -177,7 +177,7 @@ type queueTracker struct {
 }
 
 func newQueueTracker(s job.Snapshot) queueTracker {
-	return queueTracker{entry: job.Entry{Lane: s.Job.Lane(), Order: s.State.Order, ID: s.Job.ID}, due: s.State.DueAt}
+	return queueTracker{entry: job.Entry{Lane: s.Job.Lane(), Order: s.State.Order, ID: s.Job.ID}, due: s.NotBefore()}
 }
 
 // update applies an event that the stream is about to send.

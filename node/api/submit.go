@@ -65,6 +65,7 @@ func (h *handler) draft(w http.ResponseWriter, r *http.Request, body *[]byte) (*
 		MaxRetries:        protocolHeader(r.Header, aqueductPrefix+"Max-Retries", aquiferPrefix+"Max-Retries"),
 		WebhookMaxRetries: protocolHeader(r.Header, aqueductPrefix+"Webhook-Max-Retries", aquiferPrefix+"Webhook-Max-Retries"),
 		Priority:          protocolHeader(r.Header, aqueductPrefix+"Priority", aquiferPrefix+"Priority"),
+		OrderKey:          orderKeyHeader(r.Header),
 		IdempotencyKey:    r.Header.Get("Idempotency-Key"),
 	})
 	if err != nil {

@@ -37,6 +37,8 @@ type Submission struct {
 	StreamResponse bool `json:"stream_response,omitzero"`
 	// Priority orders the tenant's jobs at the target: "high", "normal" or "low". Empty means normal.
 	Priority string `json:"priority,omitzero"`
+	// OrderKey makes the job wait until the user's earlier jobs with the same order key have finished.
+	OrderKey string `json:"order_key,omitzero"`
 	// WebhookHeaders are sent with each delivery of the webhook.
 	WebhookHeaders map[string]string `json:"webhook_headers,omitzero"`
 }

@@ -42,7 +42,7 @@ type RouteBackend struct {
 	PromptCache *PromptCache `json:"prompt_cache,omitzero"`
 }
 
-// PromptCache counts the prompts that a node has sent to a backend. It is nil before the first prompt, and in the view of one user.
+// PromptCache counts the prompts that a node has sent to a backend. It is nil without a hit rate, and in the view of one user.
 type PromptCache struct {
 	HitRate      float64 `json:"hit_rate"` // CachedTokens as a fraction of PromptTokens, from 0 to 1
 	PromptTokens int64   `json:"prompt_tokens"`

@@ -10,7 +10,7 @@ import (
 // UsageReport is the body of GET /usage. Its field Usage holds the rows, and MissingNodes the members that have not responded.
 type UsageReport = usagewire.Report
 
-// UsageRow has one user's calls, waits and tokens for one model of a route on one day.
+// UsageRow has one user's calls, waits, tokens and backend time for one model of a route on one day.
 type UsageRow = usagewire.Row
 
 // UsageQuery selects usage. Its zero value selects everything of the last 30 days, which needs an admin token.

@@ -133,6 +133,9 @@ func (p *pass) applyResult(ctx context.Context, w *peerWorker, r result) (record
 
 // release removes jobs that a peer has taken over from the node's backlog.
 func (p *pass) release(work []store.Handed) {
+	if left := p.giver.Lines.Left; left != nil {
+		left(work)
+	}
 	if p.giver.Release == nil {
 		return
 	}

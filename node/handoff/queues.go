@@ -29,6 +29,8 @@ type Lines struct {
 	Wake func(at time.Time)
 	// Joined is called for each job that a handoff has stored or returned to its queue. It may be nil and must not block.
 	Joined func(j *job.Job)
+	// Left is called for jobs that were deleted because another node has them. It may be nil and must not block.
+	Left func(work []store.Handed)
 	// Prepare may complete a peer's unfinished job before it is stored. It may be nil.
 	Prepare func(j *job.Job)
 }

@@ -10,7 +10,7 @@ import (
 
 // acceptDelayed stores a job that is not due yet, and reports whether the job is in the store. The job does not join its tenant
 // queue, so the target's backlog limit does not apply.
-func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job) (_ Receipt, stored bool, err error) {
+func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job, dueAt int64) (_ Receipt, stored bool, err error) {
 	if in.Delayer == nil {
 		return Receipt{}, false, fault.New(fault.Invalid, "execute_after and delay_ms are not available with this node's store")
 	}
@@ -24,10 +24,10 @@ func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job) (
 		return got, false, err
 	}
 	in.Delayed.Add(1) // before the write, because the scheduler may uncount the job as soon as it is stored
-	done, stored, err := in.insertUnique(ctx, &job.Snapshot{Job: j, State: job.State{DueAt: j.Request.ExecuteAfter}}, s)
+	done, stored, err := in.insertUnique(ctx, &job.Snapshot{Job: j, State: job.State{DueAt: dueAt}}, s)
 	in.resolveClaim(ctx, j, stored, err)
 	if stored {
-		in.Wake(time.UnixMilli(j.Request.ExecuteAfter))
+		in.Wake(time.UnixMilli(min(dueAt, j.Deadline)))
 	} else {
 		in.Delayed.Add(-1)
 	}
@@ -39,5 +39,5 @@ func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job) (
 		return got, false, err
 	}
 	in.full.reset()
-	return Receipt{ID: j.ID, Status: job.Queued, Durability: done.Durability}, true, nil
+	return Receipt{ID: j.ID, Status: job.Queued, Durability: done.Durability, RedriveOf: j.RedriveOf}, true, nil
 }

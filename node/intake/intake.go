@@ -93,6 +93,9 @@ type Config struct {
 	// Delayer stores delayed jobs, and Delayed counts them. If both are nil, delayed jobs are rejected.
 	Delayer store.Delayer
 	Delayed *atomic.Int64
+	// ReserveOrder numbers a job that has an order key, and reports whether it must be parked. Its errors are faults. The Intake calls
+	// done once the job is stored or rejected. If ReserveOrder is nil, such jobs are rejected.
+	ReserveOrder func(ctx context.Context, j *job.Job) (parked bool, done func(stored bool), err error)
 	// Record is store.Transitions.Record. If it is nil, Redrive does not set State.RedrivenAs.
 	Record func(ctx context.Context, id job.ID, next job.State) error
 	// Region is the shared idempotency store, which knows the keys of other nodes. If it is nil, only this node's keys are
@@ -278,29 +281,38 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 	if err != nil {
 		return Receipt{}, err
 	}
+	var got Receipt
+	if j.Request.Ordered() {
+		got, stored, err = in.acceptOrdered(ctx, s, j)
+	} else {
+		got, stored, err = in.acceptJob(ctx, s, j)
+	}
+	return got, err
+}
+
+// acceptJob stores a job that waits for no other, and reports whether the job is in the store.
+func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Receipt, stored bool, _ error) {
 	if j.Request.ExecuteAfter > j.CreatedAt {
-		var got Receipt
-		got, stored, err = in.acceptDelayed(ctx, s, j)
-		return got, err
+		return in.acceptDelayed(ctx, s, j, j.Request.ExecuteAfter)
 	}
 	place, load, err := in.reserve(s, j)
 	if place != nil {
 		defer place.Cancel() // does nothing once the job is started or enqueued
 	}
 	if err != nil {
-		return Receipt{Load: load}, err
+		return Receipt{Load: load}, false, err
 	}
 	if r, err := in.claim(ctx, s, j); err != nil {
-		return Receipt{}, err
+		return Receipt{}, false, err
 	} else if r != nil {
-		return in.remoteDuplicate(s.Request, r)
+		got, err := in.remoteDuplicate(s.Request, r)
+		return got, false, err
 	}
 	held := &job.Snapshot{Job: j}
 	if storeAsStarted(j, place) {
 		held.State = j.Begun()
 	}
-	var done store.Inserted
-	done, stored, err = in.insertUnique(ctx, held, s)
+	done, stored, err := in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)
 	direct := stored && in.startOrEnqueue(ctx, s, held, place, done.Entry)
 	if stored && !direct && !j.DirectOnly {
@@ -308,17 +320,18 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 	}
 	switch {
 	case err != nil:
-		return Receipt{}, in.full.toFault(err)
+		return Receipt{}, stored, in.full.toFault(err)
 	case done.Holder != nil:
-		return in.duplicate(ctx, s.Request, *done.Holder)
+		got, err := in.duplicate(ctx, s.Request, *done.Holder)
+		return got, false, err
 	case j.DirectOnly && !direct:
 		in.Void(ctx, j)
-		return Receipt{}, ErrNotDirect
+		return Receipt{}, stored, ErrNotDirect
 	}
 	in.full.reset()
 	return Receipt{
-		ID: j.ID, Status: job.Queued, Durability: done.Durability, Direct: direct, Load: load, RedriveOf: redriveOf,
-	}, nil
+		ID: j.ID, Status: job.Queued, Durability: done.Durability, Direct: direct, Load: load, RedriveOf: j.RedriveOf,
+	}, true, nil
 }
 
 func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*job.Job, error) {

@@ -327,3 +327,14 @@ func TestSubmitWithoutRandomness(t *testing.T) {
 		r.backlog(0, 0)
 	})
 }
+
+func TestOrderKeyNeedsAStoreThatIndexesIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newFixture(t)
+		_, err := r.submit(request("u", "k", func(q *job.Request) { q.OrderKey = "repo" }))
+		if got := r.fails(err, fault.Invalid); !strings.Contains(got.Detail, "store.Orderer") {
+			t.Errorf("got %v", got)
+		}
+		r.backlog(0, 0)
+	})
+}

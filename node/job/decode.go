@@ -40,7 +40,7 @@ func (d *Draft) Request(rules Rules) (*Request, error) {
 	r := &Request{
 		UserID: f.userID, KeyName: f.key, URL: f.url, PoolID: f.poolID, Method: upper(f.method), Headers: slices.Clone(f.headers),
 		Body: body, WebhookURL: f.webhookURL, ExecuteBefore: f.executeBefore, MaxRetries: int(f.retries.n), TimeoutMS: UnsetTimeout,
-		Cost: f.cost, StreamResponse: f.streamResponse, Priority: f.priority,
+		Cost: f.cost, StreamResponse: f.streamResponse, Priority: f.priority, OrderKey: f.orderKey,
 	}
 	r.ExecuteAfter, r.DelayMS = f.executeAfter, f.delayMS
 	if f.scope == "shared" {
@@ -89,6 +89,11 @@ func (f *fields) checkRanges() error {
 		return fault.New(fault.Invalid, "timeout_ms must be between 0 and %d, got %d", MaxTimeoutMS, *f.timeoutMS)
 	case f.scope != "" && f.scope != "user" && f.scope != "shared":
 		return fault.New(fault.Invalid, `idempotency_scope must be "user" or "shared", got %q`, f.scope)
+	case f.scope == "shared" && f.orderKey != "":
+		return fault.New(fault.Invalid, `order_key and idempotency_scope "shared" exclude each other, because a shared job may be another user's`)
+	}
+	if err := CheckOrderKey("order_key", f.orderKey); err != nil {
+		return err
 	}
 	return f.checkDelay()
 }

@@ -24,6 +24,10 @@ type Job struct {
 	// Reroutable means that the job is discarded if its direct attempt shows that another region should serve the request. The
 	// field is not stored, so after a restart the job is an ordinary one.
 	Reroutable bool `cbor:"-"`
+	// OrderSync is set for a job with an order key whose client has asked for the durability "sync". Its outcome is synced too.
+	OrderSync bool `cbor:"17,keyasint,omitempty"`
+	// OrderSeq sorts the unfinished jobs of an order key. IDs cannot, because they follow each node's clock. It is 0 for other jobs.
+	OrderSeq uint64 `cbor:"16,keyasint,omitempty"`
 	// Trace is nil unless the node that accepted the job had tracing on.
 	Trace *TraceContext `cbor:"15,keyasint,omitempty"`
 }

@@ -20,6 +20,7 @@ type Hints struct {
 	IdempotencyKey    string // used if idempotent_key is absent
 	WebhookMaxRetries string // overrides webhook_max_retries unless empty
 	Priority          string // overrides priority unless empty
+	OrderKey          string // overrides order_key unless empty
 }
 
 // Draft is a request that has been parsed but not yet validated.
@@ -28,7 +29,7 @@ type Draft struct{ fields fields }
 // fields are the members of a request's JSON object. A null counts as absent, and so does the zero value of a field that is
 // not a pointer.
 type fields struct {
-	userID, key, url, poolID, method, webhookURL, scope string
+	userID, key, url, poolID, method, webhookURL, scope, orderKey string
 
 	headers, webhookHeaders []Header
 
@@ -72,6 +73,9 @@ func Parse(body []byte, h Hints) (*Draft, error) {
 
 // UserID returns the draft's user_id, which may be empty.
 func (d *Draft) UserID() string { return d.fields.userID }
+
+// OrderKey returns the draft's order_key, which may be empty.
+func (d *Draft) OrderKey() string { return d.fields.orderKey }
 
 // DirectOnly reports whether the draft asks for a direct attempt and must not be queued.
 func (d *Draft) DirectOnly() bool { return d.fields.directOnly }
@@ -121,6 +125,8 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 		f.userID, err = identifier(name, v)
 	case "idempotent_key":
 		f.key, err = identifier(name, v)
+	case "order_key":
+		f.orderKey, err = identifier(name, v)
 	case "url":
 		f.url, err = stringValue(name, v)
 	case "pool_id":
@@ -183,6 +189,10 @@ func (f *fields) applyHints(h Hints) (err error) {
 	if err := f.webhookRetries.override("X-Aqueduct-Webhook-Max-Retries", h.WebhookMaxRetries); err != nil {
 		return err
 	}
+	if err := CheckOrderKey("X-Aqueduct-Order-Key", h.OrderKey); err != nil {
+		return err
+	}
+	f.orderKey = cmp.Or(h.OrderKey, f.orderKey)
 	if !utf8.ValidString(h.IdempotencyKey) {
 		return fault.New(fault.Invalid, "Idempotency-Key must be UTF-8 text, got %q", h.IdempotencyKey)
 	}

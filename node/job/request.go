@@ -19,8 +19,6 @@ type Request struct {
 	MaxRetries    int   `cbor:"11,keyasint"` // -1: until success, bounded by the deadline
 	// TimeoutMS limits one attempt, in ms. 0 means no limit, and UnsetTimeout means the timeout configured for the target.
 	TimeoutMS int64 `cbor:"12,keyasint"`
-	// DefaultRetries is set if the client did not set max_retries. Only such a job gets ThrottleGrace.
-	DefaultRetries bool `cbor:"13,keyasint,omitempty"`
 	// WebhookMaxRetries is nil if the client did not set it. With -1, the webhook is retried for 24 hours.
 	WebhookMaxRetries *int `cbor:"14,keyasint,omitempty"`
 	// ExecuteAfter is the earliest time for sending the request, in Unix ms, or 0 for no delay.
@@ -29,8 +27,8 @@ type Request struct {
 	DelayMS int64 `cbor:"-"`
 	// Cost is what an attempt uses of the target's cost budget. It is 0 if the client did not set it.
 	Cost float64 `cbor:"17,keyasint,omitzero"`
-	// KeyHashed is set for a job from a migrated store that kept only the hash of the key. KeyName is then that hash.
-	KeyHashed bool `cbor:"26,keyasint,omitempty"`
+	// OrderKey makes the user's jobs with the same value run one at a time, in the order of acceptance. It may be empty.
+	OrderKey string `cbor:"42,keyasint,omitempty"`
 	// Route is the name of the route through which the request arrived, or empty. The node adds no headers to such a request.
 	Route string `cbor:"19,keyasint,omitempty"`
 	// Relayed is set if the client of the route waits for the response. The node then retries only what the target has not executed.
@@ -42,6 +40,10 @@ type Request struct {
 	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
 	// tenant's main queue.
 	Call *Call `cbor:"27,keyasint,omitempty"`
+	// DefaultRetries is set if the client did not set max_retries. Only such a job gets ThrottleGrace.
+	DefaultRetries bool `cbor:"13,keyasint,omitempty"`
+	// KeyHashed is set for a job from a migrated store that kept only the hash of the key. KeyName is then that hash.
+	KeyHashed bool `cbor:"26,keyasint,omitempty"`
 	// StreamResponse keeps the response for GET /jobs/{id}/response.
 	StreamResponse bool `cbor:"29,keyasint,omitempty"`
 	// Priority selects one of the tenant's queues.

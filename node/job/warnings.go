@@ -19,7 +19,7 @@ func FieldNames() []string {
 	return []string{
 		"user_id", "idempotent_key", "idempotency_scope", "method", "url", "pool_id", "headers", "body", "body_base64", "webhook_url",
 		"max_retries", "webhook_max_retries", "timeout_ms", "cost", "execute_before", "execute_after", "delay_ms", "stream_response",
-		"priority", "webhook_headers",
+		"priority", "webhook_headers", "order_key",
 	}
 }
 
@@ -56,6 +56,8 @@ func intendedField(name string) string {
 		return "user_id"
 	case "key", "idempotencykey", "dedupkey", "deduplicationid":
 		return "idempotent_key"
+	case "orderingkey", "messagegroupid", "partitionkey":
+		return "order_key"
 	case "scope":
 		return "idempotency_scope"
 	case "uri", "endpoint", "target", "targeturl", "destination":

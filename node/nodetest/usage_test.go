@@ -94,3 +94,24 @@ func TestUsageOfADeadNodeIsReportedByItsPeers(t *testing.T) {
 		}
 	})
 }
+
+func TestUsageCountsBackendTimeOnceAndWithoutTheWaitInAnotherRegion(t *testing.T) {
+	playSpill(t, []string{"ord", "iad-1", "iad-2"}, func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		var calls []*viaCall
+		for _, user := range slices.Repeat([]string{"ada", "bob", "bob", "bob"}, gpuSlots) {
+			calls = append(calls, s.startVia("X-Aqueduct-User-Id", user))
+		}
+		wantAllServed(t, calls)
+		time.Sleep(5 * time.Second)
+		for name, n := range s.nodes {
+			report, err := n.Client().Usage(t.Context(), client.UsageQuery{})
+			if err != nil || len(report.Usage) != 2 {
+				t.Fatalf("%s: got %+v, %v", name, report, err)
+			}
+			if ada := report.Usage[0]; ada.BackendSeconds != gpuSlots*gpuTime.Seconds() || ada.BackendShare != 0.25 {
+				t.Errorf("%s: got %+v", name, ada)
+			}
+		}
+	})
+}

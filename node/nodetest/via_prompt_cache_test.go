@@ -153,7 +153,7 @@ func TestViaBoundsAHold(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			underPressure(t, c.keys, func(t *testing.T, s *stage) {
 				call := s.startTurn(prompt(9, c.blocks, 10), true, c.headers...).want(t, 200, "[DONE]")
-				if call.took < c.hold || call.took > c.hold+8*time.Second {
+				if call.took < c.hold*3/4 || call.took > c.hold+8*time.Second { // protection shrinks before the bound
 					t.Errorf("the call took %v, want a hold of %v", call.took, c.hold)
 				}
 			})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 )
 
 // Served is the work behind a response. The zero value means that the response was not read to its end.
@@ -14,6 +15,8 @@ type Served struct {
 	Tokens float64
 	// FirstByte is the time until the first byte of a stream's body, or 0 if the response is not a stream.
 	FirstByte time.Duration
+	// Bytes is the size of a plain call's response, which has neither Tokens nor FirstByte.
+	Bytes int64
 }
 
 // Sample returns what the attempt says about the target's capacity.
@@ -22,7 +25,7 @@ func (s *Signal) Sample() adaptive.Sample {
 	case s.TimedOut, s.Throttled && !s.Exhausted, s.Failed && s.Status == http.StatusServiceUnavailable:
 		return adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant}
 	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest:
-		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Tenant: s.Tenant}
+		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Bytes: s.Served.Bytes, Tenant: s.Tenant}
 	}
 	return adaptive.Sample{}
 }
@@ -35,11 +38,13 @@ type trial struct {
 	countsRejections bool
 }
 
-// startTrial returns nil unless an adaptive limit applies to the dispatch.
-func (b *Budget) startTrial(background bool, now time.Time) *trial {
+// startTrial returns nil unless an adaptive limit applies to the dispatch. d may be nil.
+func (b *Budget) startTrial(background bool, d *quota.Demand, now time.Time) *trial {
 	switch {
 	case background && b.limitsBackground():
 		return &trial{b.adaptive, b.adaptive.StartBackground(now), b.settings.Adaptive}
+	case b.settings.Adaptive && d != nil:
+		return &trial{b.adaptive, b.adaptive.StartPlain(d.Subject, d.Light, now), true}
 	case b.settings.Adaptive:
 		return &trial{b.adaptive, b.adaptive.Start(now), true}
 	}
@@ -56,6 +61,14 @@ func (t *trial) end(sig *Signal, now time.Time) {
 		sample = sig.Sample()
 	}
 	t.limit.Done(t.ticket, sample, now)
+}
+
+// reviewLongCalls frees the slots of calls that may be long polls. It returns when to call again, or 0.
+func (b *Budget) reviewLongCalls(now time.Time) time.Duration {
+	if b.settings.Adaptive && b.adaptive.Review(now) {
+		return adaptive.ReviewInterval
+	}
+	return 0
 }
 
 // RaiseAdaptive lifts the adaptive concurrency limit, if there is one, to a value that the target is known to have room for.

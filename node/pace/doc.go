@@ -27,6 +27,8 @@
 //     of n rises by one after n successes, up to the configured values.
 //   - While two flows have work, each gets its weighted share to within one dispatch of each flow. A flow that gets new work
 //     waits for at most one dispatch of every other flow. Virtual time never decreases.
+//   - While flows wait for slots, a plain call (Price.Plain) costs the time for which it holds one, and the last free slot may be
+//     kept for a light user (package timeshare).
 //   - Sibling flows (JoinShare) together get the share of one flow, and one can give its dispatch to another (Lend).
 //   - A flow halves its own rate, down to MinRPS, when an attempt signals overload or most of its jobs fail. Attempts that were
 //     in flight together halve it once. Each success doubles the rate up to half of what it was before the failures, and from

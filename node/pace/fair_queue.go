@@ -13,8 +13,9 @@ type Share[T any] struct {
 	added   uint64          // sequence number that breaks ties between equal start times
 	// contended is set while flows wait outside the heap for backends, which the calls of several models may share.
 	contended bool
-	slotless  int  // waiting flows with Flow.Slotless
-	promoted  bool // the top of the heap is out of order; see promoteSlotless
+	held      []*Flow[T] // flows that wait outside the heap for a slot
+	slotless  int        // waiting flows with Flow.Slotless
+	promoted  bool       // the top of the heap is out of order; see promoteSlotless
 
 	// idleHead and idleTail delimit the list of flows that have no work but are not forgotten yet, longest idle first.
 	idleHead, idleTail *Flow[T]
@@ -35,7 +36,7 @@ func (s *Share[T]) Add(f *Flow[T]) {
 	if f.waiting {
 		return
 	}
-	if len(s.waiting) == 0 && !s.contended { // no flow is waiting, so earlier usage is forgiven
+	if s.drained() { // earlier usage is forgiven
 		s.now = max(s.now, s.last)
 	}
 	s.push(f)
@@ -48,7 +49,7 @@ func (s *Share[T]) push(f *Flow[T]) {
 	if f.Slotless {
 		s.slotless++
 	}
-	f.setFinish(max(s.now, f.finish))
+	f.skipTo(s.now)
 	s.added++
 	s.waiting = append(s.waiting, shareEntry[T]{f.finish, s.added, f})
 	s.up(len(s.waiting) - 1)
@@ -92,6 +93,16 @@ func (s *Share[T]) Charge(f *Flow[T], cost, weight float64) {
 	s.last = max(s.last, f.finish)
 }
 
+// applyRefunds moves the waiting flows forward whose cost Charge has lowered. It takes linear time.
+func (s *Share[T]) applyRefunds() {
+	for i := range s.waiting {
+		if e := &s.waiting[i]; e.flow.finish < e.start {
+			e.start = e.flow.finish
+			s.up(i)
+		}
+	}
+}
+
 // pop removes the flow at the top of the heap.
 func (s *Share[T]) pop() {
 	f := s.waiting[0].flow
@@ -107,11 +118,14 @@ func (s *Share[T]) pop() {
 
 // Now returns the virtual time, in units of cost divided by weight.
 func (s *Share[T]) Now() float64 {
-	if len(s.waiting) == 0 && !s.contended {
+	if s.drained() {
 		return max(s.now, s.last)
 	}
 	return s.now
 }
+
+// drained reports whether no flow waits, in the heap or for a slot.
+func (s *Share[T]) drained() bool { return len(s.waiting) == 0 && len(s.held) == 0 && !s.contended }
 
 // Len returns the number of flows with work.
 func (s *Share[T]) Len() int { return len(s.waiting) }

@@ -48,7 +48,7 @@ func (b *Budget) Limits(now time.Time) Limits {
 	}
 	l.MaxBacklog, _ = k.backlog(now)
 	if slots := &l.MaxConcurrent; b.settings.Adaptive {
-		if value := float64(b.adaptive.Value()); value < slots.Value {
+		if value := float64(b.adaptive.Slots()); value < slots.Value {
 			*slots = Level{Value: value, Configured: slots.Configured, Source: SourceAuto, Said: value}
 		}
 		slots.Reason = b.adaptive.Explain()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
@@ -20,6 +21,9 @@ type meter[T any] struct {
 	parked   int // flows parked at any key
 
 	awaitBackend []*apiKey[T] // keys whose head may wait for a backend of a pool
+
+	users        timeshare.Ledger // of plain calls
+	otherLatency movingAverage    // of all other dispatches
 }
 
 // charge is what a dispatch at a metered target has been charged.
@@ -29,6 +33,9 @@ type charge[T any] struct {
 	ticket      quota.Ticket
 	cost        float64 // the estimate; Settle corrects it
 	start, send booking // send is zero until the request is sent
+
+	user   *timeshare.User // nil unless the dispatch is a plain call that holds a slot
+	unused float64         // flowMeter.unused at its start
 }
 
 // configureMeter applies a change of Settings.Metering. The cost budget is not part of it: its rate is read at each use.
@@ -73,14 +80,19 @@ func (t *Target[T]) meterIsBusy(now time.Time) bool {
 // StartMetered replaces Start for a target with Settings.Metering. p describes the next job of the flow that Next just returned.
 //
 // StartMetered returns false if the job has to wait. If wait is positive, the cost budget delays every flow for that long.
-// Otherwise the job waits for its API key or for a backend, and Next returns another flow.
+// Otherwise the job waits for its API key, a slot or a backend, and Next returns another flow.
 func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T], wait time.Duration, ok bool) {
 	f, k := t.share.Next(), t.keyOf(p.Key, now)
 	t.useKey(f, k)
 	if t.share.Next() != f { // another flow now comes first, such as the next one of the key whose head f was
 		return s, 0, false
 	}
+	if t.mustLeaveSlot(f, p, now) {
+		t.leaveSlot(f, now)
+		return s, 0, false
+	}
 	d := k.demand(p, f.meter.jobs(more))
+	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), now)
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
 	behindHead := k.head != f && !k.admits(p, now)
 	if wait := k.Wait(&d, t.ramp(), now); wait > 0 || behindHead && p.Pooled == nil {
@@ -105,12 +117,12 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		}
 	}
 	c := t.charge(p, k, k.head == f, maxCostDebt, now)
+	c.ticket.Light = d.Light
 	f.Weight = t.meter.weights[p.User]
 	k.virtual = max(k.virtual, f.meter.finish)
 	f.meter.finish = max(k.virtual, f.siblingsFinishAt(k)) + c.cost/f.weight()
 	contended := more && len(k.parked) > 0 && k.head == f
-	s = t.Start(c.cost, more && !contended, now)
-	s.charge = c
+	s = t.start(Slot[T]{cost: c.cost, charge: c}, more, more && !contended, now)
 	if contended {
 		f.Waits.Record(k.reason, now)
 		t.park(f)
@@ -162,6 +174,14 @@ func (t *Target[T]) charge(p *Price, k *apiKey[T], waited bool, maxDebt time.Dur
 // clientWaits reports whether the dispatch is the call of a waiting client, which its key throttles instead of its flow.
 func (s Slot[T]) clientWaits() bool { return s.charge != nil && s.charge.price.ClientWaits }
 
+// demand returns what a metered dispatch has asked of its key, and nil for any other.
+func (s Slot[T]) demand() *quota.Demand {
+	if s.charge == nil {
+		return nil
+	}
+	return &s.charge.ticket.Demand
+}
+
 // Metered reports whether the dispatch was started with a Price.
 func (s Slot[T]) Metered() bool { return s.charge != nil }
 
@@ -196,6 +216,9 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 	}
 	if f := s.flow; f != nil && f.meter.key == c.key {
 		f.meter.finish += (cost - c.cost) / f.weight()
+	}
+	if c.user != nil {
+		t.meter.users.End(c.user, now.Sub(s.started), now)
 	}
 	c.cost = cost
 	c.key.End(&c.ticket)

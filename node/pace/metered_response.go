@@ -14,7 +14,7 @@ func (t *Target[T]) Learn(s Slot[T], status int, h http.Header, now time.Time) (
 	if m.LearnLimits {
 		c.key.Learn(&c.ticket, ratelimit.Quotas(h, now), now)
 		t.budget.reportsQuota = t.budget.reportsQuota || c.key.ReportsLimits()
-		t.releaseBackground()
+		t.releaseHeld()
 	}
 	if status >= http.StatusBadRequest { // Settle wakes the key, once the rejection is known
 		return false

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // A job with a Price.Pooled also waits for a backend. It does so as the head of its key, so that the backends of one model are
@@ -17,6 +18,9 @@ func (t *Target[T]) reserveBackend(f *Flow[T], p *Price, d quota.Demand, now tim
 		return true
 	}
 	k.delayed, k.reason = p.Pooled, backendReason(p, d)
+	if k.reason == waitreason.Concurrency {
+		t.noteSlotWait()
+	}
 	t.share.contended = true
 	t.holdForKey(f, recheck, now)
 	t.wakeIfParked(f, recheck, now)

@@ -27,8 +27,12 @@ type Price struct {
 	// ClientWaits marks a job whose client waits on an open connection. Such a job is neither spread nor ramped, and its rejection
 	// throttles its Key instead of its flow.
 	ClientWaits bool
+	// Plain marks a call that addresses no model. While slots are scarce, it costs the time for which it holds one.
+	Plain bool
 	// Subject, unless 0, identifies the calls that a rejection of this one pauses, as long as its Key has no others rejected.
 	Subject uint32
+	// Backend, unless empty, is the only backend of the pool that can serve the job.
+	Backend string
 	// StartBy, unless zero, is when the client gives up. If its Key would delay the job until then, the job starts at once.
 	StartBy time.Time
 	// Pooled, unless nil, must reserve a backend before the job starts. Call Configure when the backends have changed.

@@ -165,7 +165,7 @@ func (b *Budget) InFlight() int { return b.inFlight }
 func (b *Budget) Rate() float64 { return b.learned.rps(b.settings.RPS) }
 
 // MaxConcurrent returns the current concurrency limit.
-func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limit).Value) }
+func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limit).Slots) }
 
 // slots returns the lowest of the concurrency limits. value reads the adaptive one.
 func (b *Budget) slots(value func(*adaptive.Limit) int) int {

@@ -22,11 +22,11 @@ type Target[T any] struct {
 	share   Share[T]
 	timers  timerHeap[T]
 	latency movingAverage
-	done    int        // dispatches that have ended
-	meter   *meter[T]  // nil if the target never had Settings.Metering
-	held    []*Flow[T] // background flows that may wait for a slot
+	done    int       // dispatches that have ended
+	meter   *meter[T] // nil if the target never had Settings.Metering
 
-	slotless int // dispatches in flight that the budget does not count
+	scarceUntil int // the value of done until which slots count as scarce
+	slotless    int // dispatches in flight that the budget does not count
 }
 
 // Slot is the concurrency slot of one dispatch in flight.
@@ -52,7 +52,7 @@ func (t *Target[T]) Configure(s Settings) {
 	t.budget.Configure(s)
 	t.configureMeter(before)
 	t.backendsChanged()
-	t.releaseBackground()
+	t.releaseHeld()
 }
 
 // Budget returns the target's rate and concurrency limiter. The caller may use it to account for direct attempts and for sent
@@ -75,13 +75,15 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 	t.share.promoted = false
 	t.fireTimers(now)
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
+		review := t.budget.reviewLongCalls(now)
 		wait, ok := t.budget.Wait(now)
 		if !ok {
 			f, wait = t.share.promoteSlotless(), t.budget.starts.Wait(t.budget.usableRate(), now)
 		}
 		if f == nil {
 			t.recordWait(waitreason.Concurrency, now)
-			return nil, Wait{Reason: WaitConcurrency}
+			t.noteSlotWait()
+			return nil, Wait{review, WaitConcurrency}
 		}
 		if wait > 0 {
 			t.recordWait(waitreason.Rate, now)
@@ -96,7 +98,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 			t.delay(f, now.Add(slotlessRecheck))
 		case t.backgroundFull(f):
 			f.Waits.Record(waitreason.Concurrency, now)
-			t.holdBackground(f, now)
+			t.holdForSlot(f, now.Add(time.Hour))
 		default:
 			return f, Wait{}
 		}
@@ -153,17 +155,25 @@ func (t *Target[T]) fireTimers(now time.Time) {
 // Start begins a dispatch for the flow that Next just returned. more says whether the flow has more work. cost is the relative
 // cost of the dispatch; pass 1 if all are equal.
 func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
+	return t.start(Slot[T]{cost: cost}, more, more, now)
+}
+
+// start is Start for a Slot that has its cost and its charge. stays says whether the flow remains in the fair queue.
+func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s := Slot[T]{flow: f, started: now, cost: cost}
+	s.flow, s.started = f, now
 	if !f.Slotless {
-		s.trial = t.budget.startTrial(f.Background, now)
+		s.trial = t.budget.startTrial(f.Background, s.demand(), now)
+	}
+	if s.charge != nil && s.charge.price.Plain {
+		t.startPlain(s, more, now)
 	}
 	took := f.latency
 	if took == 0 {
 		took = t.latency
 	}
-	s.charged = cost * t.usage(time.Duration(took))
-	t.share.Serve(s.charged, f.weight(), more)
+	s.charged = s.cost * t.usage(s.charge, time.Duration(took))
+	t.share.Serve(s.charged, f.weight(), stays)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
 	t.countSlotless(s, 1)
@@ -217,13 +227,20 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 	t.done++
 	if s.charge != nil {
 		s.cost = s.charge.cost
+		if !s.charge.price.Plain {
+			t.meter.otherLatency.add(took)
+		}
 	}
-	t.share.Charge(f, s.cost*t.usage(took)-s.charged, f.weight())
+	if extra := s.cost*t.usage(s.charge, took) - s.charged; t.chargesTime(s.charge) {
+		t.correctTime(s, extra)
+	} else {
+		t.share.Charge(f, extra, f.weight())
+	}
 	if !s.clientWaits() {
 		f.throttle.learn(&sig, t.budget.Rate(), t.budget.settings.RPS, s.started, now)
 	}
 	t.reschedule(f, now)
-	t.releaseBackground()
+	t.releaseHeld()
 	return opened
 }
 
@@ -247,12 +264,15 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 	s.flow.throttle.undo()
 	t.share.Charge(s.flow, -s.charged, s.flow.weight())
 	t.reschedule(s.flow, now)
-	t.releaseBackground()
+	t.releaseHeld()
 }
 
 // usage returns the cost of a dispatch in units of the rate limit. With ByUse, a dispatch that holds its concurrency slot for
-// long costs proportionally more than 1.
-func (t *Target[T]) usage(took time.Duration) float64 {
+// long costs proportionally more than 1. c may be nil.
+func (t *Target[T]) usage(c *charge[T], took time.Duration) float64 {
+	if t.chargesTime(c) {
+		return t.timeCost(c, took)
+	}
 	if t.budget.settings.Fairness != ByUse {
 		return 1
 	}

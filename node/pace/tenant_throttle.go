@@ -21,7 +21,7 @@ type Flow[T any] struct {
 	// Slotless marks messages that start no work. They obey the rate limit, but use no concurrency slot. Set it before the first Add.
 	Slotless bool
 
-	held       bool    // the flow is in Target.held
+	held       bool    // the flow is in Share.held
 	waiting    bool    // the flow is in Share.waiting
 	delayed    bool    // the flow has work but is throttled, so it is in Target.timers
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent

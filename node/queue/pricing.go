@@ -27,7 +27,7 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 		e := q.estimateTokens(r)
 		c = &job.Call{Resource: e.Resource(), Model: e.Model, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	} else {
-		p.Tenant, p.Subject = job.TenantOf(r), c.Subject
+		p.Tenant, p.Subject, p.Plain = job.TenantOf(r), c.Subject, c.Plain
 	}
 	p.InputTokens, p.MaxOutputTokens, p.Key = c.InputTokens, c.MaxOutputTokens, r.LimitKey(c.Resource)
 	if c.StartBy != 0 && len(s.State.Attempts) == 0 { // after an attempt, the target's rejection is at hand
@@ -44,7 +44,7 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 		p.Key = placement.WaitKey(p.Key, "spilled")
 	}
 	if c.Issuer != "" {
-		p.Key = placement.WaitKey(p.Key, c.Issuer)
+		p.Key, p.Backend = placement.WaitKey(p.Key, c.Issuer), c.Issuer
 	}
 	if c.Class == job.SlotlessClass { // it must not wait for its user's slots, nor behind a call that waits for a slot
 		p.Route = ""

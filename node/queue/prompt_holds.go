@@ -11,13 +11,18 @@ import (
 // changed or a hold has ended. The fair queue then decides again which of them is asked first.
 
 // holdCheckCost is about ten times the time that it takes to hold a call again. It spaces the checks of thousands of held calls.
-const holdCheckCost = 50 * time.Microsecond
+// promptCheckCost is added for a call whose prompt must be matched with each cache.
+const holdCheckCost, promptCheckCost = 50 * time.Microsecond, 100 * time.Microsecond
+
+// holdTick lets 16 bits cover a hold of 20 minutes, which keeps a Place small.
+const holdTick = 20 * time.Millisecond
 
 // holds are the held calls of a target.
 type holds struct {
 	places    []*Place
-	dueAt     time.Time // when they return
-	checkedAt time.Time // when they last returned
+	dueAt     time.Time     // when they return
+	checkedAt time.Time     // when they last returned
+	spacing   time.Duration // the least time between the two
 }
 
 // hold takes the first job of l out of its window, for at most the given time.
@@ -27,6 +32,10 @@ func (t *target) hold(l *tenantQueue, wait time.Duration, now time.Time) {
 		h.dueAt = due
 	}
 	h.places = append(h.places, p)
+	h.spacing += holdCheckCost
+	if p.prompt.Held() {
+		h.spacing += promptCheckCost
+	}
 	l.held++
 	t.setAside(p)
 	t.arm(now, h.dueAt.Sub(now))
@@ -41,8 +50,7 @@ func (t *target) checkHolds(now time.Time) {
 	if len(h.places) == 0 {
 		return
 	}
-	spacing := h.checkedAt.Add(time.Duration(len(h.places)) * holdCheckCost)
-	if wait := max(h.dueAt.Sub(now), spacing.Sub(now)); wait > 0 {
+	if wait := max(h.dueAt.Sub(now), h.checkedAt.Add(h.spacing).Sub(now)); wait > 0 {
 		t.arm(now, wait)
 		return
 	}
@@ -56,7 +64,7 @@ func (t *target) checkHolds(now time.Time) {
 		}
 	}
 	clear(h.places)
-	h.places, h.checkedAt = h.places[:0], now
+	*h = holds{places: h.places[:0], checkedAt: now}
 }
 
 // isHeld reports whether a job waits for the prompt cache.

@@ -30,8 +30,8 @@ type Place struct {
 	reroutable bool
 	// expectsStart marks a job that is being stored with its first attempt already started.
 	expectsStart bool
-	// heldMS is how long a running call has waited for the prompt cache, which is at most a minute.
-	heldMS uint16
+	// heldTicks is how long a running call has waited for the prompt cache, in units of holdTick.
+	heldTicks uint16
 }
 
 type placeState uint8

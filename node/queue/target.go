@@ -151,7 +151,7 @@ func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], 
 	p := l.window[0]
 	l.remove(p)
 	l.countPass()
-	p.heldMS = uint16(min(p.prompt.HeldFor(now).Milliseconds(), math.MaxUint16))
+	p.heldTicks = uint16(min(p.prompt.HeldFor(now)/holdTick, math.MaxUint16))
 	slot = t.pace.Lend(slot, l.flow(), now)
 	t.q.counts.started()
 	t.q.counts.metrics.wait.Observe(p.waited(now).Seconds())

@@ -34,7 +34,7 @@ func (q *Queue) WaitReason(lane job.Lane, id job.ID, since time.Time) (current, 
 // heldFor returns how long a call has waited for the prompt cache. The prompt of a running call belongs to its Runner.
 func (p *Place) heldFor(now time.Time) time.Duration {
 	if p.state == running {
-		return time.Duration(p.heldMS) * time.Millisecond
+		return time.Duration(p.heldTicks) * holdTick
 	}
 	return p.prompt.HeldFor(now)
 }

@@ -33,7 +33,8 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 		case refusal != nil && lease != nil && lease.Misleads():
 			run.member, run.outcome, run.signal = refusal.member, refusal.outcome, refusal.signal
 		}
-		if run.Job.Request.Route == "" || !movesOn || len(tried) == maxFailovers {
+		mayMove := run.Job.Request.Route != "" && len(tried) < maxFailovers
+		if !movesOn || !mayMove || run.sink.HungUp() {
 			return feedback
 		}
 		tried = append(tried, run.member.ID)

@@ -59,6 +59,8 @@ type EndingConfig struct {
 	Void func(j *job.Job)
 	// Dispatched is called before each attempt, and Finished after any end is recorded. Both may be nil and must not block.
 	Dispatched, Finished func(s job.Snapshot)
+	// FinishingOrdered is called before the end of a job with an order key is recorded, and done afterwards. It may be nil.
+	FinishingOrdered func(j *job.Job) (done func())
 	// WaitReason returns what has delayed a queued job the longest since the given time. It may be nil.
 	WaitReason func(j *job.Job, since time.Time) waitreason.Reason
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
@@ -124,6 +126,10 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	}
 	if f.End.Last == nil {
 		next.WaitReason = e.waitReason(f.Job, &next, time.UnixMilli(f.End.At))
+	}
+	if f.Job.Request.Ordered() && e.FinishingOrdered != nil {
+		done := e.FinishingOrdered(f.Job)
+		defer done()
 	}
 	if !f.Job.HasWebhook() {
 		return e.endWithoutWebhook(ctx, f, next)

@@ -36,7 +36,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		}
 		seen.queueNeeds = t.Metered() && t.Learn(resp.StatusCode, resp.Header)
 		if measured {
-			seen.stream = meterStream(resp)
+			seen.stream = meterStream(resp, run.Job.Request.Call)
 		}
 		if (seen.queueNeeds || readUsage && resp.StatusCode < http.StatusBadRequest) && resp.Body != http.NoBody {
 			seen.body = llm.NewReader(resp.Body, resp.Header, inference && llm.HoldsResult(resp.StatusCode))

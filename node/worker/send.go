@@ -37,12 +37,18 @@ func (w *Worker) send(run *jobRun) sink.State {
 
 // request sends the run's call once, and sets the run's outcome and signal.
 func (w *Worker) request(run *jobRun) {
-	if toRegion := run.call.Exchange != nil; run.Job.Request.Route != "" && !toRegion {
+	toRegion := run.call.Exchange != nil
+	if run.Job.Request.Route != "" && !toRegion {
 		addressBackend(&run.call, &run.Job.Request)
 	}
 	run.call.Inference = w.runsModel(&run.Job.Request, run.call.URL)
 	w.noteRequest(run)
+	run.sink.SetAtBackend(!toRegion)
 	run.mode.request(run)
+	run.sink.SetAtBackend(false)
+	if reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted; reached && !toRegion {
+		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)
+	}
 	w.recordRequest(run)
 	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)
 }

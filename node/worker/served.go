@@ -19,13 +19,17 @@ const inputWeight = 0.05
 // the number of tokens, which most streams do not report.
 type streamMeter struct {
 	io.ReadCloser
-	separator []byte // occurs once in each event
+	separator []byte // occurs once in each event; nil for a plain call, whose bytes count instead
 	firstByte time.Time
 	events    int
+	bytes     int64
 }
 
-// meterStream wraps the response's body if it is a stream, and returns nil otherwise.
-func meterStream(resp *http.Response) *streamMeter {
+// meterStream wraps the response's body if it is a stream. It returns nil if there is nothing to measure. call may be nil.
+func meterStream(resp *http.Response, call *job.Call) *streamMeter {
+	if call != nil && call.Subject != 0 {
+		return meterPlain(resp)
+	}
 	m := &streamMeter{ReadCloser: resp.Body}
 	switch format := llm.FormatOf(resp.Header); {
 	case resp.Body == http.NoBody, resp.Header.Get("Content-Encoding") != "":
@@ -41,9 +45,23 @@ func meterStream(resp *http.Response) *streamMeter {
 	return m
 }
 
+// meterPlain measures the size of the response to a plain call.
+func meterPlain(resp *http.Response) *streamMeter {
+	if resp.ContentLength >= 0 || resp.Body == http.NoBody {
+		return &streamMeter{bytes: max(resp.ContentLength, 0)}
+	}
+	m := &streamMeter{ReadCloser: resp.Body}
+	resp.Body = m
+	return m
+}
+
 // Read implements io.Reader.
 func (m *streamMeter) Read(p []byte) (int, error) {
 	n, err := m.ReadCloser.Read(p)
+	if m.separator == nil {
+		m.bytes += int64(n)
+		return n, err
+	}
 	if n > 0 && m.firstByte.IsZero() {
 		m.firstByte = time.Now()
 	}
@@ -55,6 +73,9 @@ func (m *streamMeter) Read(p []byte) (int, error) {
 func describeWork(sig *pace.Signal, out *dispatch.Outcome, usage pace.Usage, stream *streamMeter) {
 	sig.TimedOut = out.Class == job.Timeout
 	sig.Served.Complete = out.Class == ""
+	if stream != nil {
+		sig.Served.Bytes = stream.bytes
+	}
 	if stream != nil && !stream.firstByte.IsZero() {
 		sig.Served.FirstByte, sig.Served.Tokens = max(stream.firstByte.Sub(out.StartedAt), 1), float64(stream.events)
 	}

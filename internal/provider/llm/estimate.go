@@ -8,6 +8,8 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+
+	"github.com/go-json-experiment/json"
 )
 
 // Request is what a request says about its tokens.
@@ -61,11 +63,22 @@ func Estimate(method, url string, body []byte) Request {
 	r.Model = cmp.Or(model, r.Model)
 	switch parent, action := splitAction(url); {
 	case onlyNamesModel(parent, action):
-		return Request{Model: r.Model}
+		return Request{Model: cmp.Or(r.Model, ManagedModel(body))}
 	case generatesNothing(action):
 		r.MaxOutput = 1 // 0 would mean no limit
 	}
 	return r
+}
+
+// ManagedModel returns the model of a request that shows, copies or changes one at Ollama, whose own client still sends "name".
+func ManagedModel(body []byte) string {
+	var request struct {
+		Model  string `json:"model"`
+		Name   string `json:"name"`
+		Source string `json:"source"`
+	}
+	_ = json.Unmarshal(body, &request) // the server reports an invalid body
+	return cmp.Or(request.Model, request.Name, request.Source)
 }
 
 // formModel returns the field "model" of a multipart form, or "".

@@ -46,8 +46,23 @@ func sectionOf(name []byte, url string) (section int, ok bool) {
 		return conversationSection, true
 	case `"input"`:
 		return conversationSection, strings.Contains(url, "/responses") || strings.Contains(url, "/interactions")
+	case `"input_extra"`: // llama.cpp's /infill
+		return toolsSection, true
+	case `"input_prefix"`:
+		return systemSection, true
+	case `"input_suffix"`:
+		return conversationSection, true
+	case `"context"`: // Ollama's earlier turns, as token numbers
+		return systemSection, generatesNatively(url)
+	case `"text"`, `"input_ids"`, `"inputs"`: // SGLang and TGI
+		return conversationSection, generatesNatively(url)
 	}
 	return 0, false
+}
+
+func generatesNatively(url string) bool {
+	_, action := splitAction(url)
+	return action == "generate" || action == "generate_stream"
 }
 
 // HashPrompt hashes the prompt of a request whose body is decoded. It returns the zero Prompt unless the body is a JSON object.

@@ -73,3 +73,24 @@ func FuzzHashPrompt(f *testing.F) {
 		}
 	})
 }
+
+func TestPromptsOfNativeAPIsAreHashed(t *testing.T) {
+	text, numbers := `"`+strings.Repeat("a b ", 600)+`"`, "["+strings.Repeat("1234,", 600)+"1]"
+	for _, c := range []struct {
+		url, member, value string
+		blocks             int
+	}{
+		{"/generate", "text", text, 2},
+		{"/generate", "input_ids", numbers, 2},
+		{"/generate_stream", "inputs", text, 2},
+		{"/api/generate", "context", numbers, 2},
+		{"/completion", "prompt", numbers, 2},
+		{"/infill", "input_prefix", text, 2},
+		{"/embed", "inputs", text, 0},
+		{"/v1/responses", "text", text, 0},
+	} {
+		if got := HashPrompt(c.url, []byte(`{"`+c.member+`":`+c.value+`}`)); len(got.Blocks) != c.blocks {
+			t.Errorf("%s of %s has %d blocks, want %d", c.member, c.url, len(got.Blocks), c.blocks)
+		}
+	}
+}

@@ -36,6 +36,8 @@ func MatchURL(method, url string, versioned bool) Match {
 		return ModelPath
 	case method == http.MethodGet && (path == "/models" || NativeListRequest(path)): // only the backends' responses can tell
 		return ModelPath
+	case deletesModel(method, path):
+		return CommonPath
 	case method != http.MethodPost:
 		return NoMatch
 	case takesModel(path), runsLoadedModel(path), llm.RunsModel(method, url, func() bool { return true }):

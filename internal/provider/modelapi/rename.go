@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 )
 
 // WithModel returns a request with another model. The model is in the path (Gemini, Azure, Bedrock), in the query of a realtime
@@ -39,6 +41,10 @@ func UnmeteredModel(url string, body []byte) string {
 	case "countTokens", "computeTokens", "batchGenerateContent", "asyncBatchEmbedContent", "predictLongRunning":
 		start, end := pathModel(url)
 		return url[start:end]
+	case "delete":
+		if strings.HasSuffix(path, "/api/delete") {
+			return llm.ManagedModel(body)
+		}
 	case "count_tokens", "input_tokens", "tokenize", "detokenize":
 		for s := (memberScanner{text: body}); s.next(); {
 			if s.depth == 1 && string(s.name) == "model" {

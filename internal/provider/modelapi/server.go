@@ -27,7 +27,7 @@ func ownedBy(list []Model, owners ...string) bool {
 
 // FromServer reports whether a model list is that of an inference server, and not of a provider.
 func FromServer(list []Model) bool {
-	return ownedBy(list, vllmOwner, sglangOwner, llamaCppOwner, ollamaOwner)
+	return ownedBy(list, vllmOwner, sglangOwner, llamaCppOwner, ollamaOwner) || fromDynamo(list)
 }
 
 // FromLlamaCpp reports whether a model list is that of llama.cpp.
@@ -47,9 +47,9 @@ func ChecksNames(list []Model, hosted bool) bool {
 	return hosted || ownedBy(list, llamaCppOwner, openAIOwner) // llama.cpp lists several models only as a router
 }
 
-// IgnoresIDs reports whether a model list is that of Ollama, which runs a call without the previous response that it names. Ollama's
+// FromOllama reports whether a model list is that of Ollama, which runs a call without the previous response that it names. Ollama's
 // names have a tag, and its owners are their namespaces.
-func IgnoresIDs(list []Model) bool {
+func FromOllama(list []Model) bool {
 	return slices.ContainsFunc(list, func(m Model) bool {
 		return m.Owner == ollamaOwner || m.Owner != "" && strings.Contains(m.ID, m.Owner+"/") && strings.Contains(m.ID, ":")
 	})
@@ -80,11 +80,14 @@ type Cache struct {
 	Tokens int
 	// Disabled is set if the server keeps no prompt after its call.
 	Disabled bool
+	// Routed is set if a router spreads the calls over several workers, whose caches Tokens sums.
+	Routed bool
 }
 
 // ReadCache asks an inference server about its cache. get returns the body of a successful GET of a path under ServerRoot, or nil.
 func ReadCache(get func(path string) []byte) Cache {
-	if c := parseVLLM(get("/metrics")); c != (Cache{}) {
+	metrics := get("/metrics")
+	if c := cmp.Or(parseVLLM(metrics), readDynamo(metrics, get)); c != (Cache{}) {
 		return c
 	}
 	for _, path := range []string{"/props", "/server_info", "/get_server_info"} { // the last is that of older SGLang releases
@@ -132,6 +135,10 @@ func parseVLLM(metrics []byte) Cache {
 	}
 }
 
+// llama.cpp's default slots share one cache, and each reports all of it. Four slots from --parallel look the same although they do not
+// share it, and hits then raise the size.
+const llamaCppDefaultSlots = 4
+
 // parseServerInfo reads SGLang's /server_info or llama.cpp's /props.
 func parseServerInfo(body []byte) Cache {
 	var info struct {
@@ -145,6 +152,9 @@ func parseServerInfo(body []byte) Cache {
 	}
 	if json.Unmarshal(body, &info) != nil {
 		return Cache{}
+	}
+	if info.Slots == llamaCppDefaultSlots {
+		info.Slots = 1
 	}
 	return Cache{Tokens: cmp.Or(int(info.Tokens), int(info.Slots)*int(info.Slot.Tokens)), Disabled: info.Disabled}
 }

@@ -17,7 +17,8 @@ func TestReadCache(t *testing.T) {
 		{"/metrics", "llamacpp:prompt_tokens_total 5", Cache{}},
 		{"/server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":false}`, Cache{Tokens: 5000}},
 		{"/get_server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":true}`, Cache{Tokens: 5000, Disabled: true}},
-		{"/props", `{"default_generation_settings":{"params":{},"n_ctx":2048},"total_slots":4}`, Cache{Tokens: 8192}},
+		{"/props", `{"default_generation_settings":{"params":{},"n_ctx":2048},"total_slots":4}`, Cache{Tokens: 2048}},
+		{"/props", `{"default_generation_settings":{"n_ctx":2048},"total_slots":2}`, Cache{Tokens: 4096}},
 		{"/props", `{"total_slots":-1,"default_generation_settings":{"n_ctx":2048}}`, Cache{}},
 		{"/props", `<html>`, Cache{}},
 	} {

@@ -18,5 +18,5 @@ func AsksForStream(url string, body []byte) bool {
 		return *request.Stream
 	}
 	path, _, _ := strings.Cut(url, "?")
-	return strings.HasSuffix(path, "/api/chat") || strings.HasSuffix(path, "/api/generate") // Ollama streams by default
+	return isOllamaGeneration(path) // Ollama streams by default
 }

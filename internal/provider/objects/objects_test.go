@@ -25,7 +25,7 @@ func TestOnlyKnownOperationsAreAllowed(t *testing.T) {
 		Run: {
 			"POST /embeddings", "GET /v1/models/org/m", "POST /v1/responses/compact", "POST /api/chat", "POST /model/a.b%3A0/converse",
 			"POST /v1/projects/p/locations/l/publishers/google/models/m:generateContent", "GET /v1/realtime?model=m",
-			"GET ", "HEAD /", "GET /api/ps",
+			"GET ", "HEAD /", "GET /api/ps", "GET /api/status",
 		},
 		Create: {"POST /openai/deployments/d/chat/completions", "POST /v1/messages?beta=true", "POST /upload/v1beta/files"},
 		List:   {"GET /v1//files/", "GET /v1/chat/completions", "GET /v1/messages/batches"},

@@ -77,7 +77,7 @@ var (
 		`predict|rawPredict|streamRawPredict)|` +
 		`model/[\w.:%-]+/(?:converse|converse-stream|invoke|invoke-with-response-stream|count-tokens))$`)
 	// readsModel also matches the handshakes of live sessions, and the root, at which clients check that a server is up.
-	readsModel = regexp.MustCompile(`^(?:models(?:/[\w.:@%/-]+)?|tags|ps|props|version|health|realtime(?:/translations)?|` +
+	readsModel = regexp.MustCompile(`^(?:models(?:/[\w.:@%/-]+)?|tags|ps|status|props|version|health|realtime(?:/translations)?|` +
 		`ws/[\w./]+BidiGenerate(?:Content|Music))?$`)
 
 	// inCollection splits a path into a collection, an ID and a part. A collection belongs here only if its objects reach others

@@ -147,6 +147,9 @@ func (c *Call) Evidence() refusals.Call {
 
 // MayCross returns the Call.MayCross of a request.
 func MayCross(r *job.Request) bool {
+	if r.Ordered() { // a region that stops responding could still run it after its successor
+		return false
+	}
 	mustStay := r.Call != nil && (r.Call.Crossed || r.Call.Streamed)
 	return r.Route == r.PoolID && !mustStay
 }

@@ -157,6 +157,8 @@ func (r *Registry) dueCheck(id string, p *pool, m *member, now time.Time) func(c
 	case m.awaitsProbe():
 		pr := newProbe(id, p, m)
 		return func(ctx context.Context) { r.runProbe(ctx, pr) }
+	case m.suspicion.call != nil && !now.Before(m.suspicion.dueAt):
+		return r.confirmation(id, m, now)
 	case p.fetchDue(m, now):
 		c := newCheck(id, m, m.discovery.call)
 		m.discovery.call = nil

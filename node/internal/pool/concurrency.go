@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
 const (
@@ -25,6 +26,7 @@ type slots struct {
 	hintUntil time.Time
 	auto      adaptive.Limit // each node finds its own
 	search    bool           // a static member has auto; declared is then its maximum
+	reviewing bool           // a timer of reviewLongCalls is set
 }
 
 // total returns the limit for all nodes together, or 0 if there is none.
@@ -45,7 +47,7 @@ func (m *member) maxConcurrent(share targets.PoolShare) int {
 		n = max(total*min(share.Slots, share.Nodes)/share.Nodes, min(share.Slots, 1))
 	}
 	if m.adaptive(share) {
-		n = min(n, m.slots.auto.Value())
+		n = min(n, m.slots.auto.Slots())
 	}
 	return n
 }
@@ -73,4 +75,47 @@ func (s *slots) observe(f feedback, now time.Time) {
 	if s.hint >= maxHint {
 		s.hint = 0
 	}
+}
+
+// Slots implements placement.SlotCounter.
+func (r *Registry) Slots(call *placement.Call) (free, total int) {
+	share := r.cfg.Share(call.Pool)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.pools[call.Pool]; e != nil {
+		for _, m := range filter(e.candidates(call, time.Now()), isLocal) {
+			limit := m.maxConcurrent(share)
+			free, total = free+max(limit-m.slots.inFlight, 0), total+limit
+		}
+	}
+	return free, total
+}
+
+// startAdaptive counts the request in its member's adaptive limit.
+func (l *lease) startAdaptive(now time.Time) {
+	s, call := &l.member.slots, l.want.Call
+	if call == nil {
+		l.ticket = s.auto.Start(now)
+		return
+	}
+	l.ticket = s.auto.StartPlain(call.Subject, call.Demand.Light, now)
+	l.registry.reviewLongCalls(l.want.Pool, s, now)
+}
+
+// IsLongPoll reports whether the member's adaptive limit does not count the request.
+func (l *lease) IsLongPoll() bool { return l.ticket.IsLongPoll() }
+
+// reviewLongCalls frees the slots of calls that may be long polls, now and for as long as there may be more. The caller holds
+// r.mu.
+func (r *Registry) reviewLongCalls(id string, s *slots, now time.Time) {
+	if s.reviewing || !s.auto.Review(now) {
+		return
+	}
+	s.reviewing = true
+	time.AfterFunc(adaptive.ReviewInterval, func() {
+		r.update(id, func(_ *pool, now time.Time) {
+			s.reviewing = false
+			r.reviewLongCalls(id, s, now)
+		})
+	})
 }

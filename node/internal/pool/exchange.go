@@ -19,6 +19,7 @@ import (
 type exchange struct {
 	backend       routing.Backend // a copy, because a reload changes the member's
 	account       issuers.Account // likewise
+	ollama        bool            // the call names a model, and the member is an Ollama server
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
@@ -41,6 +42,7 @@ func (l *lease) Prepare(c *dispatch.Call) {
 	} else {
 		l.useBackendKey(c)
 		l.refuseSubstitution(c)
+		l.broadcastRemoval(c)
 	}
 }
 
@@ -163,7 +165,11 @@ func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now tim
 // served records that the member has the model, the endpoint and the object of a call.
 func (l *lease) served(now time.Time) {
 	call := l.want.Call
-	l.member.quotas.use(call, now).refusedUntil = time.Time{}
+	q := l.member.quotas.use(call, now)
+	q.served, q.refusedUntil = true, time.Time{}
+	if l.ollama && call.Prompt == nil { // such as a pull
+		l.registry.modelsChanged(l.member, now)
+	}
 	if call.Endpoint != "" {
 		l.member.setEndpoint(call, endpoint{served: true}, now)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/residency"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
@@ -34,6 +35,7 @@ type lease struct {
 	substitution string           // the message with which the node refuses the call in the member's place, or ""
 	cacheUse     *promptcache.Use // nil unless the call has a prompt
 	cacheResult  promptcache.Result
+	modelUse     residency.Use
 	crossing     *crossing // nil unless the member is a region
 }
 
@@ -71,6 +73,9 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if want.Call != nil {
 		l.charge(c.now)
 		l.startTrial(c.now)
+		if l.ollama = isOllama(m) && want.Call.Model != ""; l.ollama && loadsModel(want.Call) {
+			l.modelUse = m.loaded.Start(m.ollamaName(want.Call.Model), c.now.Sub(want.Call.Arrived), c.now)
+		}
 		l.chooseWatch(o.candidates)
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
@@ -91,6 +96,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 		m.slots.inFlight--
 	}
 	m.stalls.End(l.pending)
+	l.modelUse.End(l.cacheResult.Served, now)
 	if l.adaptive {
 		m.slots.auto.Done(l.ticket, s, now)
 	}

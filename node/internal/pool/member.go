@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/residency"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/stall"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -43,12 +44,15 @@ type member struct {
 	quotas  memberQuotas
 	limits  quota.Configured
 	cache   promptcache.Backend
+	loaded  residency.Server
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400
 
 	stalls      stall.Server
 	refusals    refusals.Backend
 	subjects    refusals.Subjects
+	users       refusals.Users
+	suspicion   suspicion
 	lastRefusal string // the status and the error code of the latest refusal in refusals, for the log
 
 	region *region // nil unless the member stands for another region
@@ -134,7 +138,7 @@ type feedback struct {
 	responded     bool          // a response has begun, with more than headers and opening events
 	abandoned     bool          // the node or its client stopped waiting for that
 	overQuota     bool          // a rejection that the reported limits of one API key and model explain
-	ofSubject     bool          // a failure that concerns only the calls like this one
+	ofSubject     bool          // a failure that concerns only the calls like this one, or those of its user
 }
 
 // observe updates the member from an attempt and reports whether the member must be evicted.

@@ -80,9 +80,13 @@ func (l *lease) refuseSubstitution(c *dispatch.Call) {
 		if err != nil {
 			return nil, err
 		}
-		return &http.Response{
-			StatusCode: http.StatusNotFound, Header: http.Header{"Content-Type": {"application/json"}},
-			ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body)),
-		}, nil
+		return jsonResponse(http.StatusNotFound, body), nil
+	}
+}
+
+func jsonResponse(status int, body []byte) *http.Response {
+	return &http.Response{
+		StatusCode: status, Header: http.Header{"Content-Type": {"application/json"}},
+		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body)),
 	}
 }

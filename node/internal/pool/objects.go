@@ -24,7 +24,7 @@ const unknownIssuer = "?"
 // Describe implements issuers.Member.
 func (m *member) Describe() issuers.Backend {
 	return issuers.Backend{
-		Account: m.account, Server: m.server.identified, IgnoresIDs: m.server.ignoresIDs,
+		Account: m.account, Server: m.server.identified, IgnoresIDs: m.server.ollama,
 		Remote: !isLocal(m), Down: m.out(), SpillAfter: m.backend.SpillAfter,
 	}
 }

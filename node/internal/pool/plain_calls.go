@@ -61,10 +61,10 @@ func (l *lease) blamesSubject(f *feedback, now time.Time) bool {
 	return call.NamesState() || !slices.ContainsFunc(l.pool.members, doesBetter)
 }
 
-// withoutFailed removes the members at which a call like this one has just failed, if another one is up.
-func withoutFailed(members []*member, call *placement.Call, now time.Time) []*member {
-	others := filter(members, func(m *member) bool { return !m.subjects.Avoided(call.Subject, now) })
-	if allDown(others, now) {
+// withoutAvoided removes the members that a call avoids after failures, if another one is up.
+func withoutAvoided(members []*member, now time.Time, avoided func(*member) bool) []*member {
+	others := filter(members, func(m *member) bool { return !avoided(m) })
+	if len(others) == len(members) || allDown(others, now) {
 		return members
 	}
 	return others

@@ -9,6 +9,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // A static member that is down gets no call that another member can serve, until it passes a probe. A probe has two steps:
@@ -58,10 +60,7 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 	if !m.static || before.down() && m.health.since.Equal(before.since) {
 		return
 	}
-	f := failedCall{accepted: out.Status != 0 || out.MaybeExecuted}
-	if call := l.want.Call; call != nil {
-		f.call, f.model = newSampleCall(l.calledPath(), l.clientHeaders), cmp.Or(l.backend.Models[call.Model], call.Model)
-	}
+	f := l.failedCall(out.Status != 0 || out.MaybeExecuted)
 	if before.down() && !m.probe.passed { // the probes are under way, and a call was sent because no member is up
 		if f.accepted {
 			m.probe.failedCall = f
@@ -71,8 +70,17 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 	r.scheduleProbe(m, f, now)
 }
 
+func (l *lease) failedCall(accepted bool) failedCall {
+	f := failedCall{accepted: accepted}
+	if call := l.want.Call; call != nil {
+		f.call, f.model = newSampleCall(l.calledPath(), l.clientHeaders), cmp.Or(l.backend.Models[call.Model], call.Model)
+	}
+	return f
+}
+
 // scheduleProbe schedules the first probe of a cooldown. The caller holds r.mu.
 func (r *Registry) scheduleProbe(m *member, f failedCall, now time.Time) {
+	m.users, m.suspicion = refusals.Users{}, suspicion{} // the failures were the member's
 	s := &m.probe
 	if now.Sub(s.dueAt) > 2*maxProbeInterval {
 		s.interval = 0
@@ -98,13 +106,17 @@ type probe struct {
 	failed    failedCall
 	fetchList bool
 	timeout   time.Duration
+	inService bool // the member gets calls, so it may be too busy for the probe
 }
 
 // newProbe returns the next probe of a member. The caller holds Registry.mu.
 func newProbe(id string, p *pool, m *member) *probe {
 	call := cmp.Or(m.discovery.call, m.probe.call)
 	m.discovery.call, m.probe.call = nil, cmp.Or(m.probe.call, call)
-	return &probe{newCheck(id, m, call), m.probe.failedCall, p.servesModels && m.learnsModels(), probeTimeout + m.probe.interval}
+	return &probe{
+		check: newCheck(id, m, call), failed: m.probe.failedCall,
+		fetchList: p.servesModels && m.learnsModels(), timeout: probeTimeout + m.probe.interval,
+	}
 }
 
 // probeResult is what a probe has found out about a member.
@@ -167,6 +179,8 @@ func (r *Registry) infer(ctx context.Context, pr *probe) probeResult {
 	for _, body := range modelapi.ProbeBodies(path, f.model) {
 		out, sig := r.send(ctx, pr.check, dispatch.Call{Method: http.MethodPost, URL: path, Body: body, Timeout: pr.timeout})
 		switch {
+		case pr.inService && (out.Class == job.Timeout || sig.QueueFull):
+			return responding
 		case out.Class != "", out.Status >= http.StatusInternalServerError:
 			return failing
 		case out.Status == http.StatusOK && !sig.Failed:

@@ -33,6 +33,10 @@ func (p *pool) pickByCache(want worker.Choice, o *options, c *conditions) *membe
 	slices.SortFunc(members, c.compare) // for equal costs
 	candidates := p.cacheCandidates(members, want, o, c)
 	p.peersBuffer = members
+	prompt.MaySpill = slices.ContainsFunc(o.candidates, func(m *member) bool {
+		fallback := !isLocal(m) || m.backend.SpillAfter > o.ready[0].backend.SpillAfter
+		return fallback && !m.health.down()
+	})
 
 	choose := p.prompts.Choose
 	if !o.mayHold {

@@ -33,6 +33,7 @@ type memberQuota struct {
 	firstAt, usedAt time.Time
 	overdrawnAt     time.Time
 	responded       bool
+	served          bool
 	delayed         bool      // the quota has delayed a call since the latest one started
 	refusedUntil    time.Time // the member does not have the model
 	declinedUntil   time.Time // the member is a region, and has declined a call

@@ -19,13 +19,13 @@ const maxSecondTryWait = time.Minute
 
 // withoutRefusers returns those of a call's candidates that are not expected to refuse it, or all if there is no better choice.
 func (p *pool) withoutRefusers(members []*member, call *placement.Call, now time.Time) []*member {
+	if len(members) < 2 || call.NamesState() { // only the state decides
+		return members
+	}
+	members = withoutAvoided(members, now, func(m *member) bool { return m.users.Avoided(call.User, now) })
 	switch {
-	case len(members) < 2:
-		return members
-	case call.NamesState(): // only the state decides
-		return members
 	case call.Subject != 0:
-		return withoutFailed(members, call, now)
+		return withoutAvoided(members, now, func(m *member) bool { return m.subjects.Avoided(call.Subject, now) })
 	case !call.Comparable():
 		return filterOrAll(members, func(m *member) bool { return !m.health.inferred })
 	}
@@ -123,9 +123,10 @@ func (l *lease) endTrial() {
 
 // leavesRoom reports whether a call that waits passes over a member that could start the calls behind it.
 func (p *pool) leavesRoom(call *placement.Call, candidates []*member, c *conditions) bool {
-	return call.Comparable() && slices.ContainsFunc(p.members, func(m *member) bool {
-		refuses := m.refusals.Avoided(call.Evidence(), c.now) || p.cases.Of(call.ID).RefusedBy(m.id)
-		return refuses && m.health.healthy() && !slices.Contains(candidates, m) && m.room(c, true) > 0
+	return slices.ContainsFunc(p.members, func(m *member) bool {
+		refuses := call.Comparable() && (m.refusals.Avoided(call.Evidence(), c.now) || p.cases.Of(call.ID).RefusedBy(m.id))
+		avoided := refuses || m.users.Avoided(call.User, c.now)
+		return avoided && m.health.healthy() && !slices.Contains(candidates, m) && m.room(c, true) > 0
 	})
 }
 

@@ -47,7 +47,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 			f.verdict = inconclusive
 		}
 		f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
-		f.ofSubject = !sig.Down && l.blamesSubject(&f, now)
+		f.ofSubject = !sig.Down && (l.blamesSubject(&f, now) || l.blamesUser(&f, now))
 		if m.observe(f, now) {
 			r.evict(to.Pool, p, m.id, evictedFailing)
 		}

@@ -14,7 +14,7 @@ import (
 // serverState says whether a static member is an inference server. Its model list shows that.
 type serverState struct {
 	identified bool
-	ignoresIDs bool // see modelapi.IgnoresIDs
+	ollama     bool
 	// neededUntil is set once a call names state. Such calls wait for the list until then.
 	neededUntil time.Time
 	// A member whose models are configured has its list fetched only for this. askAt is when that is due, unless answered is set.
@@ -27,7 +27,7 @@ type serverState struct {
 // an API key.
 func (m *member) identify(list []modelapi.Model) {
 	m.cache.Exclusive = modelapi.FromLlamaCpp(list)
-	m.server.identified, m.server.ignoresIDs = modelapi.FromServer(list), modelapi.IgnoresIDs(list)
+	m.server.identified, m.server.ollama = modelapi.FromServer(list), modelapi.FromOllama(list)
 	m.refusals.Context = modelapi.ContextLength(list)
 	m.setSearch()
 }
@@ -68,7 +68,7 @@ func (p *pool) needsIdentity(m *member) bool {
 	return watched || m.lacksLimit() || m.cache.HadLongPrompt() || !m.server.neededUntil.IsZero()
 }
 
-// dueServerCheck returns the check that identifies a member or reads the size of its cache, if one is due. The caller holds r.mu.
+// dueServerCheck returns the check that identifies a member or reads the state of its memory, if one is due. The caller holds r.mu.
 func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) func(context.Context) {
 	switch s := &m.server; {
 	case !m.static || !isLocal(m) || m.health.down():
@@ -80,6 +80,9 @@ func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) 
 		s.askAt = now.Add(s.retry)
 		c := newCheck(id, m, nil)
 		return func(ctx context.Context) { r.identify(ctx, c) }
+	case p.tracksLoads(m) && m.loaded.ReportDue(now):
+		c := newCheck(id, m, nil)
+		return func(ctx context.Context) { r.readLoadedModels(ctx, c) }
 	case s.identified && m.cache.ReportDue(now):
 		c := newCheck(id, m, nil)
 		return func(ctx context.Context) {

@@ -23,7 +23,7 @@ func (l *lease) Watched() (watched, mayMove bool) {
 func (l *lease) Watch(c *dispatch.Call, move func()) {
 	call, url, body := l.want.Call, c.URL, c.Body
 	l.pending = &stall.Call{
-		Model: call.Model, Tokens: float64(call.Prompt.Prompt.Tokens), Move: move,
+		Model: call.Model, Tokens: float64(call.Prompt.Prompt.Tokens), Move: move, Buffered: l.ollama && modelapi.OffersTools(body),
 		Streams: func() bool { return modelapi.AsksForStream(url, body) },
 	}
 	l.registry.mu.Lock()

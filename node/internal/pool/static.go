@@ -70,6 +70,7 @@ func (m *member) configure(b routing.Backend) {
 		m.health, m.quotas = health{probing: m.health.probing}, memberQuotas{}
 		m.models, m.discovery, m.server = modelSet{}, discovery{}, serverState{}
 		m.refusals, m.subjects, m.answered = refusals.Backend{}, refusals.Subjects{}, false
+		m.users, m.suspicion = refusals.Users{}, suspicion{}
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS

@@ -31,8 +31,9 @@ type View struct {
 
 // Live is the part of an unfinished job's state that is only in memory.
 type Live struct {
-	Attempt job.Attempt       // the start of the attempt in flight; zero if there is none
-	Queued  waitreason.Reason // what delays the job's tenant queue
+	Attempt  job.Attempt       // the start of the attempt in flight; zero if there is none
+	Queued   waitreason.Reason // what delays the job's tenant queue
+	WaitsFor job.ID            // the current job of its order key; zero if there is none
 }
 
 // QueuedAt returns when a job joined its queue for its next attempt.
@@ -73,6 +74,8 @@ func Of(s job.Snapshot, live Live, now time.Time) View {
 	switch {
 	case v.Phase != Waiting:
 		reason = longestReason(s, attempts, end)
+	case s.State.Parked():
+		reason = waitreason.Order
 	case s.State.DueAt != 0:
 		_, _, reason = scheduledWait(s.Job, attempts)
 	}

@@ -39,14 +39,18 @@ type Backend struct {
 type model struct {
 	index
 	evidence sizeEstimate
+	trial    sizeTrial
 	useless  bool // the cache has no hits
 	reports  bool // a response has stated its cached tokens
 	estimate int  // of the cache's size, in tokens, or 0; see resize
+	reported int  // the server's figure in estimated tokens, or 0
 	prefill  prefillTime
+	hitStart samples // the first token of a stream that was mostly cached and had no prompt ahead
 	hitTime  samples // of each output token of a whole response that should have hit
 	// tokenRatio converts estimated tokens to the server's.
 	tokenRatio average
 	usedAt     time.Time
+	waiting    waitingTokens
 }
 
 // HadLongPrompt reports whether the backend has had a call that could be held.
@@ -106,12 +110,19 @@ func (b *Backend) oldestModel() (name string) {
 // resize estimates the cache's size anew. Several replicas behind one URL also report a size, that of one of them. So the index gets a
 // size only once misses have confirmed it, unless responses state their hits and would soon correct it.
 func (m *model) resize(c modelapi.Cache) {
-	m.estimate, m.useless = m.evidence.estimate(int(float64(c.Tokens) / m.tokenRatio.or(1)))
+	m.reported = int(float64(c.Tokens) / m.tokenRatio.or(1))
+	m.estimate, m.useless = m.evidence.estimate(m.reported)
+	if c.Routed { // a router causes misses at any depth, and a smaller size would only leave its workers idle
+		m.estimate, m.useless = max(m.estimate, m.reported), false
+	}
 	if c.Disabled {
 		m.estimate, m.useless = 0, true
 	}
 	if m.size > 0 || m.reports || m.evidence.missesBeyond(m.estimate) {
 		m.size = m.estimate
+	}
+	if m.size > 0 {
+		m.size = max(m.size, m.trial.size)
 	}
 	m.trim()
 }
@@ -141,7 +152,12 @@ type Totals struct {
 	Prompt, Cached float64
 	// Estimated is set if the latest response did not state its cached tokens.
 	Estimated bool
+
+	guessed float64 // the part of Cached that neither a size nor a hit supports
 }
+
+// HasHitRate reports whether there were prompts, and evidence for all but a tenth of their tokens.
+func (t Totals) HasHitRate() bool { return t.guessed < t.Prompt/10 }
 
 // View describes a backend's cache to operators.
 type View struct {

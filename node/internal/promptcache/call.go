@@ -9,20 +9,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-const (
-	// shortPrompt is the size in tokens up to which a prompt evicts little and is cheap to compute again. It is never held.
-	shortPrompt = 2048
-	maxHold     = time.Minute
-)
-
-// HoldLimit returns how long a call may be held. timeout is that of its client, or 0.
-func HoldLimit(maxWait, timeout time.Duration) time.Duration {
-	limit := min(maxHold, maxWait/5)
-	if timeout > 0 {
-		limit = min(limit, timeout/2)
-	}
-	return limit
-}
+// shortPrompt is the size in tokens up to which a prompt evicts little and is cheap to compute again. It is never held.
+const shortPrompt = 2048
 
 // Call is a call to a model.
 type Call struct {
@@ -33,18 +21,24 @@ type Call struct {
 	// ClientWaits is not set for an asynchronous call or a line of a batch.
 	ClientWaits bool
 	Arrived     time.Time
-	// HoldLimit is how long the call may be held, or 0. StartBy is when its client gives up, and must be set with HoldLimit.
-	HoldLimit time.Duration
-	StartBy   time.Time
+	// MaySpill is set if other backends take the call once it has waited for a slot. A longer hold would leave them unused.
+	MaySpill bool
+
+	// AllowHolds sets these.
+	holdLimit       time.Duration // of all holds but the wait for room; 0 if the call is never held
+	bound, maxBound time.Duration // of the wait for room, which grows from holdLimit
+	holdUntil       time.Time
 
 	// The latest Choose has found these.
 	common    common
-	continues bool // at any backend
+	continues bool          // at any backend
+	pause     time.Duration // since the previous turn, if the call continues one
 
 	rejectedFor time.Duration // the waits that WorthWaiting has allowed
 	firstHeld   time.Time
 	heldSince   time.Time // zero unless the call is held now
 	heldFor     time.Duration
+	countedAt   int64 // the latest second in which waitForRoom has counted the call
 }
 
 // Isolate makes the prompt match only those of its user, so that neither a backend's name nor a hold reveals another user's prompt.
@@ -82,6 +76,17 @@ func (c *Call) HeldFor(now time.Time) time.Duration {
 	return c.heldFor
 }
 
+// follow records an earlier turn of the call's conversation. A conversation that has moved has one at several backends.
+func (c *Call) follow(turn *entry) {
+	var pause time.Duration
+	if !turn.running() {
+		pause = max(c.Arrived.Sub(turn.endedAt), 0)
+	}
+	if !c.continues || pause < c.pause {
+		c.continues, c.pause = true, pause
+	}
+}
+
 func (c *Call) hold(now time.Time) {
 	c.Release(now)
 	c.heldSince = now
@@ -93,20 +98,6 @@ func (c *Call) passOver(now time.Time) {
 	if c.firstHeld.IsZero() {
 		c.firstHeld = now
 	}
-}
-
-// holdLeft returns what is left of a hold of the given length, within the call's limits. A hold counts from the first time that the
-// call was passed over. If it counted from the arrival, a long queue would end all holds, and the misses would keep that queue long.
-func (c *Call) holdLeft(length time.Duration, now time.Time) time.Duration {
-	if c.HoldLimit == 0 || !c.Long() {
-		return 0
-	}
-	left := min(length, c.HoldLimit)
-	if !c.firstHeld.IsZero() {
-		left -= now.Sub(c.firstHeld)
-	}
-	patience := c.StartBy.Sub(c.Arrived)
-	return max(min(left, c.Arrived.Add(patience*3/4).Sub(now)), 0) // the call may still have to wait for a slot
 }
 
 // rank orders calls for the protection of their prompts. No call waits for the prompts of a lower rank.

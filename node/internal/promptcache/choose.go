@@ -58,13 +58,14 @@ type Choice struct {
 // Choose selects the backend of a call, or holds the call. Among equal candidates it selects the first.
 func (s *Scheduler) Choose(c *Call, candidates []Candidate, now time.Time) Choice {
 	choice := s.ChooseNow(c, candidates, now)
-	left := c.holdLeft(maxHold, now)
+	left := c.leftOf(c.bound, now)
 	if choice.Index < 0 || left == 0 {
 		return choice
 	}
 	s.markEvictions(c, candidates, now)
 	choice.Index = cheapest(candidates)
 	if best := &candidates[choice.Index]; best.evicts {
+		c.waitForRoom(candidates, now)
 		choice.Hold = min(left, s.turns.recheck(c))
 	} else {
 		choice.Hold = cmp.Or(waitForBetter(c, candidates, best, now), yieldToShorter(c, best, now))

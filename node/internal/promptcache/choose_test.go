@@ -29,7 +29,7 @@ func newFleet(servers int) *fleet {
 
 // chat returns a turn of a conversation that shares nothing with any other.
 func chat(conversation, tokens, messages int) *Call {
-	c := &Call{Prompt: llm.Prompt{Tokens: tokens, Messages: messages}, ClientWaits: true, HoldLimit: time.Minute}
+	c := &Call{Prompt: llm.Prompt{Tokens: tokens, Messages: messages}, ClientWaits: true}
 	for i := range tokens / llm.BlockTokens {
 		c.Prompt.Blocks = append(c.Prompt.Blocks, uint64(conversation<<20+i))
 	}
@@ -41,7 +41,10 @@ func question(tokens int) *Call { return chat(0, tokens, 2) }
 
 func (f *fleet) arrive(c *Call) *Call {
 	if c.Arrived.IsZero() {
-		c.Arrived, c.StartBy = f.now, f.now.Add(5*time.Minute)
+		c.Arrived = f.now
+		if c.ClientWaits {
+			c.AllowHolds(5*time.Minute, 0, f.now.Add(5*time.Minute))
+		}
 	}
 	return c
 }
@@ -233,8 +236,8 @@ func TestLargePromptWaitsForRoom(t *testing.T) {
 		{"next turn", same, func(c *Call) { *c = *chat(0, 34_000, 5) }, false},
 		{"higher priority", same, func(c *Call) { c.Priority = job.PriorityHigh }, false},
 		{"lower priority", same, func(c *Call) { c.Priority = job.PriorityLow }, true},
-		{"no client", same, func(c *Call) { c.ClientWaits, c.HoldLimit = false, 0 }, false},
-		{"behind a batch", func(c *Call) { c.ClientWaits = false }, same, false},
+		{"no client", same, func(c *Call) { c.ClientWaits = false }, false},
+		{"behind a batch", func(c *Call) { c.ClientWaits = c.Prompt.Messages < 3 }, same, false},
 		{"no conversations", func(c *Call) { c.Prompt.Messages = 1 }, same, false},
 		{"another user", same, func(c *Call) { c.User = "light" }, false},
 	} {
@@ -255,15 +258,5 @@ func TestHoldEnds(t *testing.T) {
 	f.pass(4 * time.Second) // the idle conversations have not returned
 	if got := f.choose(c); got.Index != 0 || c.HeldFor(f.now) != 4*time.Second {
 		t.Errorf("got %+v after a hold of %v", got, c.HeldFor(f.now))
-	}
-}
-
-func TestHoldLimit(t *testing.T) {
-	for _, c := range []struct{ maxWait, timeout, want time.Duration }{
-		{time.Hour, 0, time.Minute}, {100 * time.Second, 0, 20 * time.Second}, {time.Hour, 30 * time.Second, 15 * time.Second},
-	} {
-		if got := HoldLimit(c.maxWait, c.timeout); got != c.want {
-			t.Errorf("HoldLimit(%v, %v) = %v, want %v", c.maxWait, c.timeout, got, c.want)
-		}
 	}
 }

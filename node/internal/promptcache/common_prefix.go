@@ -15,11 +15,30 @@ type commonPrefixes struct {
 }
 
 func (p *commonPrefixes) add(blocks []uint64, continues bool) {
+	sameCall := func(other []uint64) bool { return len(other) > 0 && &other[0] == &blocks[0] }
+	opens := !continues && !slices.ContainsFunc(p.calls[:], sameCall) // a turn that moves to another backend continues nothing there
 	p.calls[p.called%len(p.calls)] = blocks
 	p.called++
-	if !continues {
+	if opens {
 		p.openings[p.opened%len(p.openings)] = blocks
 		p.opened++
+	}
+}
+
+// withdraw forgets the opening of a call that its backend has not run. With its retry, it would look like two conversations that
+// share all of their prompt.
+func (p *commonPrefixes) withdraw(blocks []uint64) {
+	if at := slices.IndexFunc(p.openings[:], func(other []uint64) bool { return slices.Equal(other, blocks) }); at >= 0 {
+		p.openings[at] = nil
+	}
+}
+
+// forgetTurn lets the retry of a call that the backend has not run count as the same turn.
+func (u *Use) forgetTurn() {
+	if u.continues {
+		u.entry.messages--
+	} else {
+		u.scheduler.prefixes.withdraw(u.call.Prompt.Blocks)
 	}
 }
 

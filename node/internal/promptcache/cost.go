@@ -41,7 +41,9 @@ func (s *Scheduler) setCosts(c *Call, candidates []Candidate, now time.Time) {
 		} else {
 			k.cost = providerCost(k, now)
 		}
-		c.continues = c.continues || k.continues
+		if k.continues {
+			c.follow(k.found.last)
+		}
 		if k.Preferred {
 			preferred = k
 		}

@@ -6,8 +6,8 @@
 //   - index.go mirrors a backend's cache from the hashes of the prompts that the node has sent there.
 //   - choose.go sends a call where it ends soonest (cost.go), and lets it wait briefly for the backend that has its conversation, or for
 //     shorter prompts.
-//   - pressure.go holds a large new prompt while it would evict conversations that are about to continue. Without that, each agent
-//     evicts another's prompt just before its next turn, and nearly every call misses.
+//   - pressure.go admits conversations. A cached one goes on, and another waits while it would evict those that are about to continue.
+//     Without that, each agent evicts another's prompt just before its next turn. hold_bound.go limits the wait.
 //   - use.go follows a call. evidence.go learns from it the cache's size (cache_size.go) and the server's speed (prefill_time.go).
 //
 // A server's times are learned from its calls. docs/internals/prompt-cache.md has a summary and the measured results.

@@ -17,6 +17,9 @@ const (
 	minEvidence = 1024
 	// timedFactor is how much larger than the new part of a prompt the tested part must be to show in a call's time.
 	timedFactor = 4
+	// A miss takes the time of at least 1/missShare of the tested part. The time of a token is overestimated, because it includes a share
+	// of each call's fixed time.
+	missShare = 4
 	// maxTokenRatio bounds the ratio between real and estimated tokens. A call beyond it has a part of its prompt on the server, as
 	// with previous_response_id.
 	maxTokenRatio = 3
@@ -50,10 +53,11 @@ func (m *model) testOf(found match, continues bool, now time.Time) test {
 func (u *Use) observe(hit bool) {
 	if m := u.model; u.test.tokens > 0 && (hit || !u.test.expired) {
 		m.evidence.observe(u.test.depth, hit)
-		if hit && !m.reports && u.streaming {
-			m.evidence.doubtMisses(m.estimate)
-		}
+		m.advanceTrial(u.test.depth, hit)
 		m.resize(u.backend.report)
+	}
+	if !hit {
+		u.lost = u.test.tokens
 	}
 	u.test = test{}
 }
@@ -63,25 +67,45 @@ func (u *Use) showsInTime() bool {
 	return !u.model.reports && u.test.tokens >= timedFactor*max(u.unseen, minEvidence)
 }
 
-// learnFromFirstToken learns the server's speed from a stream, and tells a hit from a miss by it.
+// learnFromFirstToken tells a hit from a miss by a stream's first token, and learns the server's speed.
 func (u *Use) learnFromFirstToken(now time.Time) {
-	b, prefill, took := u.backend, &u.model.prefill, now.Sub(u.startedAt)
-	if u.ahead <= minEvidence && !u.mayQueue && u.unseen >= minEvidence {
-		prefill.add(took, u.unseen)
+	m, took := u.model, now.Sub(u.startedAt)
+	mostlyCached := u.test.tokens > u.unseen
+	m.prefill.addQueued(took, u.missing, u.ahead)
+	if hit, known := u.timedHit(now); known {
+		if u.observe(hit); !hit {
+			return // its time would make later misses look like hits
+		}
 	}
-	prefill.addQueued(took, u.missing, u.ahead)
-	// The time of a token is overestimated, because it includes a share of each call's fixed time.
-	halfway := prefill.of(u.unseen + u.test.tokens/3)
-	if halfway == 0 || !u.showsInTime() {
-		return
+	alone := u.ahead <= minEvidence && !u.mayQueue
+	if alone && mostlyCached {
+		m.hitStart.add(took)
+	}
+	// After a burst, no call may ever be alone again. The fastest of its first calls has hardly waited.
+	firstOfBurst := m.prefill.perToken == 0 && u.unseen >= longPrefill
+	if firstOfBurst || alone && u.unseen >= minEvidence {
+		m.prefill.add(took, u.unseen)
+	}
+}
+
+// timedHit judges a first token by two measures, which must agree: the time to compute the tested part, and the usual time of a hit.
+// On a fast server, a call's fixed time alone can exceed the former.
+func (u *Use) timedHit(now time.Time) (hit, known bool) {
+	b, prefill, took := u.backend, &u.model.prefill, now.Sub(u.startedAt)
+	threshold := prefill.of(u.unseen + u.test.tokens/missShare)
+	if threshold == 0 || !u.showsInTime() {
+		return false, false
+	}
+	median := u.model.hitStart.lowest(2)
+	if took < threshold {
+		return true, median == 0 || took <= median+prefill.of(u.unseen+u.ahead)
+	}
+	if median == 0 { // with only one measure, a miss must be clear
+		threshold = prefill.of(u.unseen + u.test.tokens*2/3)
 	}
 	// A server computes one prompt after the other, but may start the next one before this one's first token.
 	own := min(took, now.Sub(b.firstTokenAt)) - prefill.of(min(b.backlog, u.test.tokens/4))
-	if took < halfway {
-		u.observe(true)
-	} else if own > halfway && !u.mayQueue {
-		u.observe(false)
-	}
+	return false, own > max(threshold, 2*median) && !u.mayQueue
 }
 
 // learnFromDuration compares a response that should have missed with those that should have hit.
@@ -93,6 +117,7 @@ func (u *Use) learnFromDuration(output float64, now time.Time) {
 	perToken := time.Duration(float64(now.Sub(u.startedAt)) / output)
 	if u.test.depth <= m.estimate {
 		m.hitTime.add(perToken)
+		m.advanceTrial(u.test.depth, true)
 		return
 	}
 	switch usual := float64(m.hitTime.lowest(usualShare)); {
@@ -118,10 +143,7 @@ func (u *Use) learnFromUsage(r Result) {
 		m.resize(u.backend.report)
 	}
 	if totals.Estimated = !m.reports || r.Prompt == 0; totals.Estimated {
-		totals.Prompt += m.tokenRatio.or(1) * float64(u.tokens)
-		if !m.useless {
-			totals.Cached += m.tokenRatio.or(1) * float64(u.tokens-u.missing)
-		}
+		u.countEstimate()
 		return
 	}
 	totals.Prompt += r.Prompt
@@ -129,4 +151,19 @@ func (u *Use) learnFromUsage(r Result) {
 	if calibrates {
 		u.observe(r.Cached/ratio >= float64(u.tokens-u.unseen-u.test.tokens/2))
 	}
+}
+
+// countEstimate counts a call whose response states no hits. Unless its time has settled the test, the cache's size does.
+func (u *Use) countEstimate() {
+	m, totals, ratio := u.model, &u.backend.totals, u.model.tokenRatio.or(1)
+	totals.Prompt += ratio * float64(u.tokens)
+	switch {
+	case m.useless:
+		return
+	case m.estimate > 0 && u.test.depth > max(m.estimate, m.size):
+		u.lost = u.test.tokens
+	case m.estimate == 0 && u.test.depth > m.evidence.deepestHit:
+		totals.guessed += ratio * float64(u.test.tokens)
+	}
+	totals.Cached += ratio * float64(u.tokens-max(u.missing, u.unseen+u.lost))
 }

@@ -43,7 +43,7 @@ type prefillTime struct {
 	delay    average       // see minSerialDelay
 }
 
-// add records the time to the first token of a call that had no other prompt ahead of it. Many things slow a call down, and only an
+// add records the time to the first token of a call that computed at least the given tokens. Many things slow a call down, and only an
 // unexpected hit speeds it up, so the estimate is near the fastest sample.
 func (p *prefillTime) add(took time.Duration, tokens int) {
 	p.samples.add(took / time.Duration(tokens))

@@ -10,6 +10,8 @@ import (
 const (
 	// usableShare is the part of a cache that new prompts may fill. The conversations in it need the rest to grow.
 	usableShare = 0.85
+	// residentShare is the part of a cache in which a prompt is surely whole. The index knows neither the outputs nor the exact size.
+	residentShare = 0.95
 	// An idle prompt is protected for pauseFactor times the mean pause between two turns, which covers 95 % of exponential pauses.
 	pauseFactor   = 3
 	minProtection = 50 * time.Millisecond
@@ -24,29 +26,29 @@ type turns struct {
 }
 
 func (t *turns) observe(c *Call, found match) {
-	if c.HoldLimit == 0 || !c.Long() {
+	if c.holdLimit == 0 || !c.Long() {
 		return
 	}
-	var pause time.Duration
-	continues := found.continues(&c.Prompt)
-	if continues && !found.last.running() {
-		pause = max(c.Arrived.Sub(found.last.endedAt), 0)
+	if found.continues(&c.Prompt) {
+		c.follow(found.last)
 	}
-	if !continues || pause > c.HoldLimit/2 {
+	if !c.continues || c.pause > c.holdLimit/2 {
 		t.continued.add(0)
 		return
 	}
 	t.continued.add(1)
-	t.pause.add(pause.Seconds())
+	t.pause.add(c.pause.Seconds())
 }
 
 // protection returns how long after its call a prompt is expected back.
 func (t *turns) protection(c *Call) time.Duration {
-	return min(minProtection+time.Duration(pauseFactor*t.pause.or(0)*float64(time.Second)), c.HoldLimit/4)
+	return min(minProtection+time.Duration(pauseFactor*t.pause.or(0)*float64(time.Second)), c.holdLimit/2)
 }
 
 // recheck returns how often a held call looks for prompts whose protection has ended.
-func (t *turns) recheck(c *Call) time.Duration { return max(t.protection(c)/8, minProtection) }
+func (t *turns) recheck(c *Call) time.Duration {
+	return min(max(t.protection(c)/8, minProtection), maxRecheck)
+}
 
 // users tracks the users who compete for the caches.
 type users struct {
@@ -59,7 +61,7 @@ func (u *users) count(c *Call, now time.Time) int {
 	if u.activeUntil == nil {
 		u.activeUntil = make(map[string]time.Time)
 	}
-	u.activeUntil[c.User] = now.Add(c.HoldLimit)
+	u.activeUntil[c.User] = now.Add(c.holdLimit)
 	if now.Sub(u.prunedAt) > time.Second {
 		maps.DeleteFunc(u.activeUntil, func(_ string, until time.Time) bool { return until.Before(now) })
 		u.prunedAt = now
@@ -72,7 +74,9 @@ func (s *Scheduler) markEvictions(c *Call, candidates []Candidate, now time.Time
 	if s.turns.continued.or(0) < minContinued {
 		return
 	}
-	since := now.Add(-s.turns.protection(c))
+	// Protection shrinks in the second half of the wait. The oldest call thus fits first, and evicts the prompts least likely to return.
+	strength := min(2*float64(c.leftOf(c.bound, now))/float64(c.bound), 1)
+	since := now.Add(-time.Duration(strength * float64(s.turns.protection(c))))
 	var size, own int
 	for i := range candidates {
 		k := &candidates[i]
@@ -81,9 +85,9 @@ func (s *Scheduler) markEvictions(c *Call, candidates []Candidate, now time.Time
 		}
 		protected, ofUser := k.model.protected(c, since)
 		size, own = size+k.model.size, own+ofUser
-		large := k.missing > max(c.Prompt.Tokens/4, shortPrompt)
-		full := protected > 0 && float64(protected+k.missing) > usableShare*float64(k.model.size)
-		k.evicts = large && full && k.Backend.inFlight.Len() > 0 // an idle server has nothing better to do
+		busy := protected > 0 && k.Backend.inFlight.Len() > 0 // an idle server has nothing better to do
+		full := float64(protected+k.missing) > usableShare*float64(k.model.size)
+		k.evicts = busy && full && !k.resident(c)
 	}
 	// A user with well under an equal share of the caches does not wait for the others' prompts. With a full share, the many users of
 	// a team would take turns to evict each other.
@@ -95,6 +99,19 @@ func (s *Scheduler) markEvictions(c *Call, candidates []Candidate, now time.Time
 			candidates[i].evicts = false
 		}
 	}
+}
+
+// resident reports whether the cache has so much of a prompt that its call needs no admission. When conversations outgrow a cache, the
+// one that starts to lose its prompt must leave. If it went on, it would evict the next one, and all would miss in turn.
+func (k *Candidate) resident(c *Call) bool {
+	if k.missing > max(c.Prompt.Tokens/4, shortPrompt) {
+		return false
+	}
+	if !k.continues {
+		return true
+	}
+	end := k.model.depth(k.found.last) + k.found.last.tokens()
+	return float64(end) <= residentShare*float64(k.model.size)
 }
 
 // protected returns the tokens that a call must not evict, and the part of them that belongs to its user.

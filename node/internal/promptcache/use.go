@@ -27,6 +27,7 @@ type Use struct {
 	tokens, missing int // of the prompt
 	unseen          int // the part of missing that the backend has never had
 	ahead           int // Backend.backlog at the start
+	lost            int // the tested tokens, if they have missed
 	cachedBlocks    int
 	interactive     bool // a client waits for the response to a long prompt
 	mayQueue        bool // the server may have had no slot for it
@@ -149,6 +150,8 @@ func (u *Use) Done(r Result, now time.Time) (leastLimit int) {
 		blocks := u.cachedBlocks
 		if computed {
 			blocks = len(u.entry.blocks)
+		} else {
+			u.forgetTurn()
 		}
 		u.model.end(u.entry, blocks, now)
 	}

@@ -22,6 +22,8 @@ func TestSizeEstimate(t *testing.T) {
 		{name: "a stray miss", hits: []int{20, 40, 80, 160, 360}, misses: []int{30, 440}, min: 360_000, max: 440_000},
 		{name: "offloaded", reported: 8000, hits: []int{5, 20, 40, 80}, misses: []int{100}, min: 80_000, max: 100_000},
 		{name: "other clients", reported: 400_000, hits: []int{50, 100}, misses: []int{120, 200}, min: 100_000, max: 120_000},
+		{name: "denser tokens", reported: 400_000, hits: []int{100, 280}, misses: []int{320}, min: 280_000, max: 320_000},
+		{name: "a router moves conversations", hits: []int{10, 300}, misses: []int{20, 40, 80, 160}},
 		{name: "no cache", misses: []int{5, 50}, useless: true},
 	} {
 		var s sizeEstimate

@@ -156,6 +156,35 @@ func (w *Waiter) Leave() {
 	}
 }
 
+// AwaitBackend waits until the backend that has the job's request begins to respond, the attempt ends, or stop is closed. The attempt
+// tries no other backend. w must have left.
+func (w *Waiter) AwaitBackend(stop <-chan struct{}) {
+	a := w.unanswered()
+	if a == nil || !a.sink.HangUp() {
+		return
+	}
+	for w.unanswered() == a {
+		select {
+		case <-w.changed:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// unanswered returns w's attempt in flight if its response has not begun, and otherwise nil.
+func (w *Waiter) unanswered() *attempt {
+	w.clients.mu.Lock()
+	defer w.clients.mu.Unlock()
+	if !w.state.InFlight || w.state.Overdue {
+		return nil
+	}
+	if a := w.clients.calls[w.id].attempt; a.head == nil {
+		return a
+	}
+	return nil
+}
+
 // Park keeps the job of a client that has gone from being cancelled for lack of a waiter. w gets no response any more.
 //
 // suspend is called with true whenever the job has no other client, and with false when it gets one or w leaves. It must not call

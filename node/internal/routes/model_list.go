@@ -36,5 +36,8 @@ func (s *Service) ModelList(ctx context.Context, route *routing.Route, q *job.Re
 	if at := slices.IndexFunc(models, func(m modelapi.Model) bool { return m.ID == id }); at >= 0 {
 		return modelapi.FormatModel(models[at])
 	}
+	if at := slices.IndexFunc(models, func(m modelapi.Model) bool { return modelapi.OllamaName(m.ID) == id }); at >= 0 {
+		return modelapi.FormatModel(modelapi.Model{ID: id, Entry: models[at].Entry})
+	}
 	return nil
 }

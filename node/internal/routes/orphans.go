@@ -108,8 +108,13 @@ func (w *waiter) expire(ctx context.Context) {
 	ended := w.progress.ended
 	l.mu.Unlock()
 
+	abandoned := !ended && unattended > 0
+	if abandoned && inFlight {
+		w.hangUp(ctx)
+		return
+	}
 	w.unregister()
-	if !ended && unattended > 0 {
+	if abandoned {
 		w.service.cancel(ctx, w.id, job.ReasonCancelled)
 	}
 	w.relay.Leave() // last, because it ends the suspension

@@ -38,7 +38,7 @@ func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.
 
 // join makes w wait for a job that an earlier request has submitted. It returns the outcome of a finished job.
 func (w *waiter) join(s job.Snapshot) (*relay.Response, error) {
-	w.progress.retryAt = time.UnixMilli(s.State.DueAt)
+	w.progress.retryAt = time.UnixMilli(s.NotBefore())
 	w.register(s.Job)
 	state := w.relay.State()
 	if !s.State.Phase().Ended() || state.InFlight {

@@ -110,7 +110,7 @@ func (w *waiter) register(j *job.Job) {
 func (w *waiter) holdable(p promptcache.Call) *promptcache.Call {
 	p.ClientWaits, p.Arrived = true, w.arrived
 	if !w.call.Crossed { // its own region may have held it
-		p.HoldLimit, p.StartBy = promptcache.HoldLimit(w.route.MaxWait, w.client.Timeout), w.startBy()
+		p.AllowHolds(w.route.MaxWait, w.client.Timeout, w.startBy())
 	}
 	return &p
 }
@@ -127,11 +127,21 @@ func (w *waiter) unregister() {
 
 // hangUp ends the wait of a client that has gone, and cancels an attached job.
 func (w *waiter) hangUp(ctx context.Context) {
-	w.unregister()
 	w.relay.Leave()
+	if w.keepsSlot() {
+		w.relay.AwaitBackend(w.service.draining)
+	}
+	w.unregister()
 	if w.attached {
 		w.service.cancel(ctx, w.id, job.ReasonCancelled)
 	}
+}
+
+// keepsSlot reports whether a request that a backend has outlives its client. Unlike a model server, a web service or a database
+// usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
+func (w *waiter) keepsSlot() bool {
+	t := w.client.Transfer
+	return t.Transparent && !t.Upload.Incomplete()
 }
 
 // hangUpGrace is how long an attempt may outlive its client. Some SDKs close the connection after the last event of a stream, just

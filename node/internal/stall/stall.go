@@ -3,8 +3,8 @@
 // It measures silence: the time in which a server produces nothing for any call. A call that waits behind others therefore never
 // looks stalled, however long it waits. The silence that a prompt may cause is learned for each model, from the slowest prompt so far.
 //
-// A server also says nothing while it generates a response that is not streamed, or while it loads a model. Such a call moves only if
-// the server does not respond to any request, like a stopped process.
+// A server also says nothing while it generates a response that is not streamed or a tool call that it buffers, or while it loads a
+// model. Such a call moves only if the server does not respond to any request, like a stopped process.
 //
 // The package has no clock, lock or goroutine. Only Server.Output may be called concurrently with the rest.
 package stall
@@ -64,6 +64,8 @@ type Call struct {
 	Tokens float64 // the estimated prompt
 	// Streams reports whether the request asks for a stream. It is called once, and only after a long silence.
 	Streams func() bool
+	// Buffered is set if the server may withhold a part of the stream. That also explains its silence on the calls behind this one.
+	Buffered bool
 	// Responded is set once the headers of a successful response have arrived.
 	Responded bool
 	// Move ends the request so that it can go elsewhere. It is nil if the call must stay. The package never calls it.
@@ -83,6 +85,7 @@ func (c *Call) asksForStream() bool {
 // Server is the state of one server. The zero Server has no calls.
 type Server struct {
 	pending  []*Call
+	buffered int          // the calls in flight that are Buffered, also after their first output
 	outputAt atomic.Int64 // in Unix nanoseconds
 	model    string       // of the latest first output
 	askedAt  time.Time    // when Overdue last asked for a test of the server
@@ -91,11 +94,22 @@ type Server struct {
 // Start adds a call.
 func (s *Server) Start(c *Call, now time.Time) {
 	c.started = now
+	if c.Buffered {
+		s.buffered++
+	}
 	s.pending = append(s.pending, c)
 }
 
-// End removes a call, and reports whether it had no output.
-func (s *Server) End(c *Call) bool {
+// End removes a call, which may be nil.
+func (s *Server) End(c *Call) {
+	if c != nil && c.Buffered {
+		s.buffered--
+	}
+	s.endWait(c)
+}
+
+// endWait removes a call from the pending ones, and reports whether it was one.
+func (s *Server) endWait(c *Call) bool {
 	at := slices.Index(s.pending, c)
 	if at >= 0 {
 		s.pending = slices.Delete(s.pending, at, at+1)
@@ -108,8 +122,8 @@ func (s *Server) Output(now time.Time) { s.outputAt.Store(now.UnixNano()) }
 
 // FirstOutput is Output for the first output of a call. It ends the call's wait, and learns from it.
 func (s *Server) FirstOutput(c *Call, streamed bool, t *Times, now time.Time) {
-	if silence := s.silence(c, now); s.End(c) {
-		t.learn(c, silence, streamed)
+	if silence := s.silence(c, now); s.endWait(c) {
+		t.learn(c, silence, streamed && s.buffered == 0)
 	}
 	s.model = c.Model
 	s.Output(now)
@@ -129,6 +143,9 @@ func (s *Server) silence(c *Call, now time.Time) time.Duration {
 
 // owesToken reports whether a working server would have no other reason than the prompts to be silent on a call.
 func (s *Server) owesToken(c *Call) bool {
+	if s.buffered > 0 {
+		return false
+	}
 	loaded := s.model == c.Model && c.started.Sub(time.Unix(0, s.outputAt.Load())) < loadedFor
 	return c.Responded || loaded && c.asksForStream()
 }

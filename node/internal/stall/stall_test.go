@@ -67,3 +67,19 @@ func TestAMoveDoublesTheBound(t *testing.T) {
 		t.Errorf("%d calls have moved, and the bound is %v", len(calls), times.firstToken(c))
 	}
 }
+
+func TestBufferedCallExplainsSilenceUntilItEnds(t *testing.T) {
+	s, times := warmServer()
+	tool := newCall(0, true)
+	tool.Buffered = true
+	s.Start(tool, at(0))
+	s.Start(newCall(0, true), at(0))
+	s.FirstOutput(tool, true, times, at(1))
+	if calls, _ := s.Overdue(times, at(100)); len(calls) != 0 {
+		t.Error("the call behind it moves")
+	}
+	s.End(tool)
+	if calls, _ := s.Overdue(times, at(200)); len(calls) != 1 {
+		t.Error("a later stall is missed")
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -35,6 +36,7 @@ type Body struct {
 	conn    *http.ResponseController
 	start   []byte        // what the handler has already read
 	copied  chan struct{} // closed when the goroutine has ended
+	whole   atomic.Bool   // the goroutine has read the last byte
 
 	mu       sync.Mutex     // guards the fields below, and those of every reader
 	pipe     *io.PipeReader // nil until the first read
@@ -64,6 +66,9 @@ func (b *Body) Spent() bool {
 	defer b.mu.Unlock()
 	return b.pipe != nil
 }
+
+// Incomplete reports whether a part of the body is still unread. b may be nil.
+func (b *Body) Incomplete() bool { return b != nil && !b.whole.Load() }
 
 // Open returns the reader of one attempt. Closing it interrupts a read, and leaves an unread body to the next attempt.
 func (b *Body) Open() io.ReadCloser { return &reader{body: b} }
@@ -123,6 +128,7 @@ func (b *Body) copyTo(pipe *io.PipeWriter) {
 			return
 		}
 		_ = b.conn.SetReadDeadline(time.Time{}) // a slow backend is not the client's fault
+		b.whole.Store(err == io.EOF)
 		_, unwanted := pipe.Write(buf[:n])
 		if err == io.EOF {
 			_ = pipe.Close() // never fails

@@ -11,7 +11,7 @@ const (
 	// maxDeltaBytes keeps a message well below the 1 MiB that a node reads of a peer's response.
 	maxDeltaBytes = 384 << 10
 	// rowBytes is the most that a row and its writer take in a message, besides the names.
-	rowBytes = 160
+	rowBytes = 170
 )
 
 // message is a request or a response of an exchange, after which two nodes have the same rows.

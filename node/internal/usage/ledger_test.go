@@ -222,7 +222,7 @@ func TestFirstRecordFormatOpensBesideDamagedRecords(t *testing.T) {
 		l := open(t, s, noon.Add(day))
 		got, err := l.Totals(t.Context(), DayOf(noon), Key{})
 		must(t, err)
-		if len(got) != 1 || got[0] != (Total{ada, Counts{1, 2, 3, 4, 5, 6, 7, 8, 9}}) || l.vectors(0)[DayOf(noon)][5] != 2 {
+		if len(got) != 1 || got[0] != (Total{ada, Counts{1, 2, 3, 4, 5, 6, 7, 8, 9, 0}}) || l.vectors(0)[DayOf(noon)][5] != 2 {
 			t.Errorf("got %v and %v", got, l.vectors(0))
 		}
 	}

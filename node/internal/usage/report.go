@@ -53,6 +53,9 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			report.Usage = append(report.Usage, wireRow(day, t))
 		}
 	}
+	if q.filter.User == "" { // the report of one user reveals nothing about the others
+		usagewire.SetShares(report.Usage)
+	}
 	if !q.csv {
 		httpjson.Write(w, http.StatusOK, report)
 		return
@@ -78,6 +81,7 @@ func wireRow(day Day, t Total) usagewire.Row {
 		Calls: t.Calls, Failures: t.Failures, WaitSeconds: float64(t.WaitMS) / 1000,
 		InputTokens: t.InputTokens, CachedTokens: t.CachedTokens, OutputTokens: t.OutputTokens, TotalTokens: t.Tokens(),
 		EstimatedCalls: t.Estimated, Streams: t.Streams, FirstTokenSeconds: float64(t.FirstTokenMS) / 1000,
+		BackendSeconds: float64(t.BackendUS) / 1e6,
 	}
 }
 

@@ -51,6 +51,9 @@ type Counts struct {
 	// Streams counts the streams that had output. FirstTokenMS sums their times from the request to that output.
 	Streams      int64 `cbor:"8,keyasint,omitempty"`
 	FirstTokenMS int64 `cbor:"9,keyasint,omitempty"`
+
+	// BackendUS sums the times of all requests at a backend, in microseconds, because many take less than a millisecond.
+	BackendUS int64 `cbor:"10,keyasint,omitempty"`
 }
 
 // Tokens returns the sum of the input and output tokens.
@@ -66,6 +69,7 @@ func (c *Counts) add(more Counts) {
 	c.Estimated += more.Estimated
 	c.Streams += more.Streams
 	c.FirstTokenMS += more.FirstTokenMS
+	c.BackendUS += more.BackendUS
 }
 
 // row is what one writer has counted for one key on one day. It has this form in the store and between nodes.

@@ -26,6 +26,7 @@ const (
 	UserConcurrency
 	UserTPM
 	UserTokensPerDay
+	Order
 
 	count
 )
@@ -49,6 +50,7 @@ var names = [count]string{
 	UserConcurrency:  "user_max_concurrent",
 	UserTPM:          "user_tpm",
 	UserTokensPerDay: "user_tokens_per_day",
+	Order:            "order",
 }
 
 // String returns the reason's name. It is empty for None, and for a reason that a later release has stored.

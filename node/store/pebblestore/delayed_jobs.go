@@ -15,13 +15,12 @@ func (s *Store) InsertDelayed(ctx context.Context, j *job.Job, dueAt int64, d st
 	return got, err
 }
 
-// scheduleNew adds the state, the schedule entry and the deadline of a new delayed job to c.
-func (s *Store) scheduleNew(c *change, j *job.Job, lane job.Lane, dueAt int64) error {
-	c.set(appendDue(nil, dueAt, byte(store.DueCall), j.ID), appendLane(nil, lane))
-	c.setDeadline(j.ID, j.Deadline)
-	state := job.State{DueAt: dueAt}
-	c.setDelayHint(j.ID, state)
-	return s.setRecord(c, appendID(nil, kindState, j.ID), &state, 0)
+// schedule adds the state and the schedule entry of a delayed job to c.
+func (s *Store) schedule(c *change, id job.ID, lane job.Lane, state job.State) error {
+	var key, value [128]byte
+	c.set(appendDue(key[:0], state.DueAt, byte(store.DueCall), id), appendLane(value[:0], lane))
+	c.setDelayHint(id, state)
+	return s.setRecord(c, appendID(key[:0], kindState, id), &state, 0)
 }
 
 // setDelayHint records that a job is delayed, if it is. The hints sort like the retry schedule, so Pending recognizes a million

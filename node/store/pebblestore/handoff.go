@@ -218,6 +218,7 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 		}
 		c.remove(appendUser(buf[:0], j.Request.UserID, id))
 		c.removeDelayHint(id, h.State)
+		c.removeOrdered(j)
 		kinds := []byte{kindJob, kindState}
 		if h.Line() == job.Deliveries {
 			kinds = append(kinds, kindWebhook, kindPayload, kindFlushed)

@@ -180,6 +180,7 @@ func (s *Store) adoptOne(c *change, h store.Handed) error {
 	c.set(appendUser(buf[:0], j.Request.UserID, id), nil)
 	if !ended {
 		c.set(appendTimed(buf[:0], kindDeadline, j.Deadline, id), nil)
+		c.setOrdered(j)
 	}
 	if j.RedriveOf.IsZero() {
 		c.setHolder(j, j.Request.Key().Hash())
@@ -191,6 +192,7 @@ func (s *Store) adoptOne(c *change, h store.Handed) error {
 		c.stampRecord()
 	}
 	if ended {
+		c.removeOrdered(j)
 		err = errors.Join(err, s.removeFinished(c, id), s.adoptDelivery(c, h))
 	}
 	c.setDelayHint(id, h.State)

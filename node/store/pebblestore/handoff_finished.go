@@ -143,6 +143,7 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 		c.singleDelete(appendID(buf[:0], kindOffer, id))
 		c.remove(appendID(buf[:0], kindWebhook, id))
 		c.remove(appendID(buf[:0], kindPayload, id))
+		c.removeOrdered(h.Job)
 	}
 	c.set(appendUser(buf[:0], h.Job.Request.UserID, id), nil)
 	if h.Payload != nil && h.Webhook.State.Owable() {

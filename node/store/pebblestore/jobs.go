@@ -93,11 +93,13 @@ func (s *Store) buildInsert(j *job.Job, entry job.Entry, hash job.KeyHash, at st
 	if keyed {
 		c.setHolder(j, hash)
 	}
+	c.setOrdered(j)
 	switch {
 	case at.begun != nil:
 		err = errors.Join(err, s.beginFirstAttempt(c, j, entry, at.begun))
 	case at.dueAt != 0:
-		err = errors.Join(err, s.scheduleNew(c, j, entry.Lane, at.dueAt))
+		c.setDeadline(j.ID, j.Deadline)
+		err = errors.Join(err, s.schedule(c, j.ID, entry.Lane, job.State{DueAt: at.dueAt}))
 	default:
 		s.enqueueNew(c, j, entry)
 	}

@@ -20,6 +20,7 @@ const (
 	kindKey      byte = 'k' // idempotency key hash -> id, payload hash
 	kindQueue    byte = 'l' // queue kind, tenant, target, 0, sequence number -> id
 	kindMeta     byte = 'm' // name -> number
+	kindOrdered  byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after
 	kindOverride byte = 'o' // host -> override
 	kindPayload  byte = 'p' // id -> full response body
 	kindState    byte = 's' // id -> state; absent until an attempt has ended

@@ -146,6 +146,10 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			return nil, err
 		}
 		c.setPairs(f.Pairs)
+		if f.Job.Request.Ordered() {
+			c.removeOrdered(f.Job)
+			c.durable = s.wal.syncMode || f.Job.OrderSync
+		}
 		err := s.setFinalState(c, f, lane)
 		if f.ReplaceJob || open.unwritten != nil {
 			err = errors.Join(err, s.setJob(c, f.Job, 0))

@@ -31,6 +31,7 @@ type database struct {
 	run          int64           // identifies this process in the attempts that it opens
 	changed      bool            // the latest transaction changed a row
 	deleted      bool            // the latest transaction deleted a row
+	hasOrdered   bool            // the table ordered is known to exist
 	corrupt      map[job.ID]bool // jobs with a record that could not be decoded
 	corruptCount atomic.Int64    // len(corrupt), for readers without the connection
 }

@@ -159,6 +159,9 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 			if !r.offeredAs(peer, h) {
 				return false, nil
 			}
+			if err := db.indexOrdered(r.job, false); err != nil {
+				return false, err
+			}
 			return true, db.remove(h.Job.ID, h.Job.Moves)
 		})
 		return err

@@ -155,6 +155,9 @@ func (db *database) create(r *record, ownsKey bool) error {
 	if err != nil {
 		return err
 	}
+	if err := db.indexOrdered(j, !r.State.Phase().Ended()); err != nil {
+		return err
+	}
 	return db.save(r)
 }
 

@@ -90,6 +90,9 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		if err := db.setPairs(f.Pairs); err != nil {
 			return err
 		}
+		if err := db.indexOrdered(r.job, false); err != nil {
+			return err
+		}
 		if ledgered {
 			if err := db.appendLedgerEntry(r); err != nil {
 				return err
@@ -106,6 +109,10 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	})
 	if err == nil && ledgered {
 		s.ledgered.Add(1)
+	}
+	durable := f.Job.OrderSync || f.Job.Request.Ordered() && s.syncMode()
+	if err == nil && durable {
+		err = s.Sync(ctx)
 	}
 	return e, err
 }

@@ -20,7 +20,7 @@ type Opener func(t *testing.T) (open func() (store.Store, error))
 func Run(t *testing.T, opener Opener) {
 	suites := []map[string]func(*harness){
 		jobTests(), begunTests(), listTests(), transitionTests(), deliveryTests(), laneTests(), dueTests(), expiryTests(),
-		overrideTests(), ledgerTests(), handOffTests(), lifecycleTests(), delayTests(), deleteTests(), keyValueTests(),
+		overrideTests(), ledgerTests(), handOffTests(), lifecycleTests(), delayTests(), deleteTests(), keyValueTests(), orderTests(),
 	}
 	for _, suite := range suites {
 		for name, test := range suite {

@@ -18,10 +18,17 @@ type point struct{ inFlight, throughput float64 }
 
 // Explain returns the reason for the current value, for operators.
 func (l *Limit) Explain() string {
+	reason := l.last.String()
 	if l.probe != 0 {
-		return fmt.Sprintf("testing %d against %d; %s", l.probe, l.baseValue(), l.last)
+		reason = fmt.Sprintf("testing %d against %d; %s", l.probe, l.baseValue(), reason)
 	}
-	return l.last.String()
+	if polls := l.plain.polls.inFlight; polls > 0 {
+		reason += fmt.Sprintf("; raised by %d for long polls", polls)
+	}
+	if l.hasSpare() {
+		reason += "; raised by 1 for light users"
+	}
+	return reason
 }
 
 func (f finding) String() string {

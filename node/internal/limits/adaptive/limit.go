@@ -33,6 +33,8 @@ type Sample struct {
 	FirstByte time.Duration
 	// Tenant identifies the sender of the request.
 	Tenant uint64
+	// Bytes is the size of a plain call's response.
+	Bytes int64
 }
 
 // Ticket identifies a request between Start and Done.
@@ -41,8 +43,10 @@ type Ticket struct {
 	clock    float64 // Limit.clock at the start
 	inFlight int     // at the start, with this request
 	quiet    bool    // the limit was mostly unused at the start
+	longPoll bool
 
-	background int // like inFlight, for a background request; otherwise 0
+	background int        // like inFlight, for a background request; otherwise 0
+	plain      *plainCall // nil unless the request is a plain call
 }
 
 // Limit is the concurrency limit of one backend. The zero Limit is ready for use. A Limit is not safe for concurrent use.
@@ -71,9 +75,10 @@ type Limit struct {
 	tenants   tenants
 	last      finding
 	startup   startup
+	plain     plainCalls
 }
 
-// Value returns the number of requests that may be in flight.
+// Value returns the limit. Slots adds the calls that do not count against it.
 func (l *Limit) Value() int { return cmp.Or(l.probe, l.baseValue()) }
 
 func (l *Limit) baseValue() int { return cmp.Or(l.base, max(Initial, l.startup.limit)) }
@@ -89,6 +94,9 @@ func (l *Limit) Start(now time.Time) Ticket {
 // Done records the end of a request, and may change Value.
 func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 	l.advance(now)
+	if t.plain != nil && !l.endPlain(t.plain, s, now) {
+		return
+	}
 	cost := l.clock - t.clock
 	switch s.Outcome {
 	case Served:
@@ -97,9 +105,12 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
 		r := response{work: l.work(s.Tokens), sized: s.Tokens > 0, cost: cost, took: now.Sub(t.started), firstByte: s.FirstByte}
-		if t.background > 0 && l.startingUp() {
+		switch {
+		case t.background > 0 && l.startingUp():
 			l.servedInStartup(r, t.background)
-		} else {
+		case t.plain != nil && l.tokens == 0:
+			l.servedPlain(r, s)
+		default:
 			l.served(r)
 		}
 	case Overloaded:

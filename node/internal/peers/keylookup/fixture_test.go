@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -34,6 +35,8 @@ type testNode struct {
 	unreadable atomic.Bool  // the store fails
 	old        atomic.Bool  // the node behaves like a release without summaries
 	lookups    atomic.Int64 // requests for a key that the node has received
+
+	firstOrdered atomic.Pointer[ordering.Position]
 
 	mu   sync.Mutex // guards jobs
 	jobs []*job.Job // oldest first
@@ -79,6 +82,9 @@ func (n *testNode) start() {
 	never := func() bool { return false }
 	owners := routeowner.New(routeowner.Config{SelfID: n.id, Unavailable: never})
 	s := New(Config{SelfID: n.id, Store: n, Peers: n, RouteOwners: owners, Draining: never, Logger: slog.New(slog.DiscardHandler)})
+	if !n.old.Load() {
+		s.Ordered = n.ordered
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	n.service.Store(s)

@@ -33,6 +33,11 @@ type request struct {
 	CopyOf string `json:"copy_of,omitempty"`
 	// WitnessFor is the digest of the sender's member list, if the receiver is a witness of the key's tenant.
 	WitnessFor uint64 `json:"witness_for,omitempty"`
+	// Order asks for the jobs of an order key, and announces that key.
+	Order   *OrderQuery `json:"order,omitempty"`
+	Process process     `json:"process,omitzero"`
+	// Retires means that the sender stops, and has no ordered jobs.
+	Retires bool `json:"retires,omitempty"`
 }
 
 // response is the JSON body of the response to a lookup.
@@ -54,6 +59,17 @@ type response struct {
 	Report *witnessReport `json:"report,omitempty"`
 	// Routes comes with each Summary. A release that places all calls by user omits it.
 	Routes *routeowner.Report `json:"routes,omitempty"`
+	// Order is the response to request.Order.
+	Order   *orderReport `json:"order,omitempty"`
+	Process process      `json:"process,omitzero"`
+}
+
+// holds reports whether the node has jobs of the lookup's tenant.
+func (r *response) holds() bool {
+	if r.Order != nil {
+		return r.Order.First != nil
+	}
+	return r.Holder != 0 || r.Job != nil
 }
 
 type foundJob struct {
@@ -74,13 +90,17 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if key.Name != "" {
 		q.Tenants = append(q.Tenants, tenantOf(key))
 	}
+	if q.Order != nil {
+		q.Tenants = append(q.Tenants, orderTenant(q.Order.Key))
+	}
 	// The tenants are recorded first, so a concurrent submission either is seen by this lookup or asks the sender. Likewise, of two
 	// concurrent announcements to a witness, at least one is reported to the sender of the other.
 	m := s.members()
-	sender := m.byID[q.From]
+	sender := s.find(q.From)
 	if sender != nil {
 		sender.addTenants(q.Tenants...)
 		sender.markSeen()
+		sender.observe(q.Process, q.Retires)
 	}
 	resp, err := s.lookUp(r.Context(), key)
 	if err != nil {
@@ -90,6 +110,10 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.Summary.Members = m.digest
 		resp.Routes = s.RouteOwners.Report()
 		resp.Routes.Draining = s.Draining()
+	}
+	resp.Process = s.process()
+	if q.Order != nil && s.Ordered != nil {
+		resp.Order = s.reportOrdered(r.Context(), q.Order)
 	}
 	if q.WitnessFor == m.digest {
 		resp.Report = m.report(tenantOf(key), sender, time.Now())

@@ -7,6 +7,8 @@
 // Each node keeps a summary of the tenants whose jobs it can hold, and a copy of each peer's summary. A peer that hangs therefore
 // affects only the tenants in its summary. Their new keys are unknown until it responds, dies or is given up. See
 // docs/internals/cluster.md.
+//
+// The same summaries and requests find the jobs of an order key, for package keyorder.
 package keylookup
 
 import (
@@ -21,8 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -48,6 +50,9 @@ type Config struct {
 	Peers  Peers
 	// RouteOwners supplies and receives the reports that probes carry.
 	RouteOwners *routeowner.Table
+	// Ordered is ordering.Sequencer.Part, or nil without order keys. Copies is nil without replication. Both may be set until Run.
+	Ordered func(ctx context.Context, key job.OrderHash, seq uint64) (ordering.Part, error)
+	Copies  Copies
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
 	Logger   *slog.Logger
@@ -63,14 +68,16 @@ type Service struct {
 	summary     *summary
 	lookups     prometheus.Counter
 
-	mu   sync.Mutex // guards list
-	list *memberList
+	mu     sync.Mutex // guards the fields below
+	list   *memberList
+	former map[string]*peer // the members that list lacks
 }
 
 // New returns a Service.
 func New(c Config) *Service {
 	return &Service{
 		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), list: new(memberList),
+		former: make(map[string]*peer),
 		lookups: promauto.With(c.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "aquifer_cluster_key_lookups_total", Help: "Requests to other nodes for the job of an idempotency key.",
 		}),
@@ -99,13 +106,10 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	case got.job != nil:
 		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload(), Cancelled: got.job.Cancelled}, done, nil
 	case got.busy:
-		return nil, done, &fault.Error{
-			Kind: fault.Unavailable, Detail: "another node is accepting a job with this idempotent_key", RetryAfter: time.Second,
-		}
+		return nil, done, unavailable("another node is accepting a job with this idempotent_key")
 	case got.silent != "":
-		return nil, done, fmt.Errorf("%w: %w", intake.ErrKeyUnknown, &fault.Error{
-			Kind: fault.Unavailable, Detail: got.silent + " may have a job with this idempotent_key, and does not respond", RetryAfter: time.Second,
-		})
+		return nil, done, fmt.Errorf("%w: %w", intake.ErrKeyUnknown,
+			unavailable(got.silent+" may have a job with this idempotent_key, and does not respond"))
 	}
 	return nil, done, nil
 }
@@ -119,6 +123,7 @@ func (s *Service) Holder(ctx context.Context, key job.Key) string {
 // lookup is the search for one key.
 type lookup struct {
 	key      job.Key
+	order    *OrderQuery // replaces key
 	tenant   tenant
 	deadline time.Time
 	announce bool // also ask the peers that cannot hold the key
@@ -129,13 +134,15 @@ type lookup struct {
 
 // round is the combined response of the peers.
 type round struct {
-	job       *foundJob
-	holder    string // the ID of the peer that has job
-	busy      bool
-	leaving   bool   // a peer is draining, or has just closed its port
-	silent    string // the ID of a peer that can hold the key and has not responded
-	responded []*peer
-	reports   []*witnessReport
+	job        *foundJob
+	holder     string // the ID of the peer that has job
+	busy       bool
+	leaving    bool   // a peer is draining, or has just closed its port
+	silent     string // the ID of a peer that can hold the key and has not responded
+	responded  []*peer
+	reports    []*witnessReport
+	orders     []*orderReport
+	incomplete string // the ID of a peer whose orderReport is incomplete
 }
 
 func (r *round) merge(other round) {
@@ -143,7 +150,8 @@ func (r *round) merge(other round) {
 		r.job, r.holder = other.job, other.holder
 	}
 	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving
-	r.silent = max(r.silent, other.silent)
+	r.silent, r.incomplete = max(r.silent, other.silent), max(r.incomplete, other.incomplete)
+	r.orders = append(r.orders, other.orders...)
 	r.responded, r.reports = append(r.responded, other.responded...), append(r.reports, other.reports...)
 }
 
@@ -177,7 +185,7 @@ func (s *Service) ask(ctx context.Context, l lookup, peers []*peer) (got round) 
 }
 
 func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.Duration) round {
-	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name)}
+	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name), Order: l.order}
 	if slices.Contains(l.witnesses, p) {
 		q.WitnessFor = l.digest
 	}
@@ -192,10 +200,16 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	case o.health != responsive:
 		return round{}
 	}
-	if resp.Holder != 0 || resp.Job != nil { // this node may have missed the peer's announcement
+	if resp.holds() { // this node may have missed the peer's announcement
 		p.addTenants(l.tenant)
 	}
 	got := round{job: resp.Job, holder: p.id, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
+	if resp.Order != nil {
+		got.orders = []*orderReport{resp.Order}
+		if resp.Order.Incomplete {
+			got.incomplete = p.id
+		}
+	}
 	if resp.Report != nil {
 		got.reports = []*witnessReport{resp.Report}
 	}
@@ -220,11 +234,9 @@ func (s *Service) NonHolders(key job.Key) func(id string) bool {
 func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
 	var tenants []tenant
 	for _, h := range jobs {
-		t := tenantOf(h.Job.Request.Key())
-		if unannounced := s.summary.add(t); unannounced {
-			tenants = append(tenants, t)
-		}
+		tenants = appendTenants(tenants, h.Job, &h.State)
 	}
+	tenants = slices.DeleteFunc(tenants, func(t tenant) bool { return !s.summary.add(t) })
 	if len(tenants) == 0 {
 		return
 	}

@@ -18,7 +18,7 @@ type memberList struct {
 	digest uint64
 }
 
-// members returns the current list. A former member's state is forgotten.
+// members returns the current list. A member that returns starts without state.
 func (s *Service) members() *memberList {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -31,12 +31,18 @@ func (s *Service) members() *memberList {
 		p := s.list.byID[id]
 		if p == nil {
 			p = newPeer(id)
+			delete(s.former, id)
 		}
 		next.peers, next.byID[id] = append(next.peers, p), p
 	}
 	slices.Sort(next.sorted)
 	sum := sha256.Sum256([]byte(strings.Join(next.sorted, ","))) // an ID has no comma
 	next.digest = binary.BigEndian.Uint64(sum[:]) | 1
+	for _, p := range s.list.peers {
+		if next.byID[p.id] == nil {
+			s.addFormer(p)
+		}
+	}
 	s.list = next
 	return next
 }

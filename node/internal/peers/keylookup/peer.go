@@ -52,13 +52,18 @@ type peer struct {
 	// announced lists the tenants that the peer has announced since the last probe began. That probe's update may lack them.
 	announced []tenant
 
+	contact contact
+	former  bool // the member list lacks the peer
+
 	health health
 	// failedAt is when the peer stopped responding, and missed counts the probes that have failed since.
 	failedAt time.Time
 	missed   int
 }
 
-func newPeer(id string) *peer { return &peer{id: id, wake: make(chan struct{}, 1)} }
+func newPeer(id string) *peer {
+	return &peer{id: id, wake: make(chan struct{}, 1), contact: contact{seenAt: time.Now()}}
+}
 
 // step is what a submission does about one peer.
 type step int

@@ -126,7 +126,7 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 	deadline := time.Now().Add(timeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	q.From = s.SelfID
+	q.From, q.Process = s.SelfID, s.process()
 	body, _ := json.Marshal(q) // every field can be encoded
 	for try := 1; ; try++ {
 		text, err := s.Peers.Post(ctx, p.id, Path, body)
@@ -139,6 +139,7 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 		case err == nil && resp.Unreadable:
 			return response{}, outcome{health: silent, err: errUnreadable}
 		case err == nil:
+			p.observe(resp.Process, false)
 			return resp, outcome{health: responsive}
 		case timedOut && timeout <= announceTimeout:
 			return response{}, outcome{health: slow, unsent: outbound.Unsent(err), err: err}

@@ -176,8 +176,8 @@ func addStored(ctx context.Context, jobs Store, f filter) error {
 			return err
 		}
 		for _, found := range page.Jobs {
-			if r := &found.Job.Request; !r.Attached {
-				f.add(tenantOf(r.Key()))
+			if !found.Job.Request.Attached {
+				f.add(appendTenants(make([]tenant, 0, 2), found.Job, &found.State)...)
 			}
 		}
 		if q.Before = page.Next; q.Before.IsZero() {

@@ -63,6 +63,9 @@ func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request
 	if len(q.WebhookHeaders) > 0 {
 		call.Feature = "webhook_headers"
 	}
+	if q.Ordered() {
+		call.Feature = "order_key"
+	}
 	if path.Base(r.URL.Path) == "proxy" {
 		call.ExtraWait = c.cfg.RedirectWait
 	}

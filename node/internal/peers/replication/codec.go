@@ -40,6 +40,7 @@ type write struct {
 	moves int
 	keep  int64  // the time until a finished job expires, in ms
 	key   string // the hash of the idempotency key; empty if the job has none
+	order string // the hash of the order key in 32 digits, and then the job's number; empty if the job has none
 	// For opSet, job is empty, and any payload means that the copy must already have one.
 	job, state, payload []byte
 }
@@ -71,7 +72,7 @@ func newCodec(keys []string) (codec, error) {
 // encode returns the write that brings a copy up to date with h.
 func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
-	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued}
+	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued, order: orderOf(j)}
 	if h.Finished() {
 		w.keep = max(1, h.State.ExpiresAt-now)
 	} else if h.Line() == job.Deliveries {
@@ -101,7 +102,11 @@ const arrayOfOne = 0x81
 
 // hideFromOlderNodes returns the value to encode for a job. A v0.3.0 node ignores unknown fields, so it would adopt a job without
 // its webhook headers or its batch. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
+// A job with an order key is wrapped twice, because later releases without order keys remove one array.
 func hideFromOlderNodes(j *job.Job) any {
+	if j.Request.Ordered() {
+		return [1][1]*job.Job{{j}}
+	}
 	if oldnodes.CannotKeep(j) {
 		return [1]*job.Job{j}
 	}
@@ -123,8 +128,11 @@ func (c codec) marshal(id job.ID, field string, v any) ([]byte, error) {
 
 func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
 	plain, err := c.open(id, field, []byte(stored))
+	for bytes.HasPrefix(plain, []byte{arrayOfOne}) {
+		plain = plain[1:]
+	}
 	if err == nil {
-		err = c.dec.Unmarshal(bytes.TrimPrefix(plain, []byte{arrayOfOne}), v)
+		err = c.dec.Unmarshal(plain, v)
 	}
 	return err
 }

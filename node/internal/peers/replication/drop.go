@@ -70,7 +70,7 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 	}
 	offered, err := d.cfg.Local.Offer(ctx, takenBy, d.work)
 	if err == nil {
-		err = d.cfg.Local.Forget(ctx, takenBy, offered)
+		err = d.forget(ctx, takenBy, offered)
 	}
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (d *drop) add(ctx context.Context, id job.ID, version int) (done bool, err 
 	case s.Job.Moves >= version || h.Finished():
 		return true, nil
 	case offered && (!d.serving || o.Peer == takenBy):
-		return true, d.cfg.Local.Forget(ctx, o.Peer, []store.Handed{o.Handed})
+		return true, d.forget(ctx, o.Peer, []store.Handed{o.Handed})
 	case d.serving && (offered || open || !d.node.Withdraw(h)):
 		return false, nil
 	case open: // the previous process left the attempt open
@@ -118,6 +118,13 @@ func (d *drop) add(ctx context.Context, id job.ID, version int) (done bool, err 
 	}
 	d.work = append(d.work, h)
 	return false, nil
+}
+
+func (d *drop) forget(ctx context.Context, peer string, work []store.Handed) error {
+	if left := d.node.Taker.Lines.Left; left != nil && d.serving {
+		defer left(work)
+	}
+	return d.cfg.Local.Forget(ctx, peer, work)
 }
 
 func ignoreMovedOn(err error) error {

@@ -24,6 +24,7 @@ func newScript(body string) script {
 //	taken:NODE    hash        job ID to the version under which another node has the job
 //	job:ID        hash        the copy; finished is 1, or else write.keep; large says that it has a payload
 //	key:HASH      string      the ID of the job that has an idempotency key
+//	order:HASH    sorted set  the IDs of an order key's copies that have not ended, scored by job.Job.OrderSeq
 //	owner:HASH    hash        the owners.Record of a provider's object, and its time
 //	owners        string      a random text that is lost together with those records
 //	usage:DAY     hash        the version of each writer of usage; usage:DAY:WRITER holds its rows
@@ -40,6 +41,7 @@ local function inbox(node) return prefix .. 'inbox:' .. node end
 local function taken(node) return prefix .. 'taken:' .. node end
 local function copy(id) return prefix .. 'job:' .. id end
 local function index(key) return prefix .. 'key:' .. key end
+local function ordered(key) return prefix .. 'order:' .. string.sub(key, 1, 32) end
 local time = call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local function isFull()
@@ -64,7 +66,8 @@ local function markTaken(node, id, moves)
 end
 local function ownsKey(id, key) return key and key ~= '' and call('GET', index(key)) == id end
 local function delete(id, holder)
-  local key = call('HGET', copy(id), 'key')
+  local key, order = unpack(call('HMGET', copy(id), 'key', 'order'))
+  if order then call('ZREM', ordered(order), id) end
   if ownsKey(id, key) then call('DEL', index(key)) end
   call('UNLINK', copy(id))
   unlist(holder, id)
@@ -155,7 +158,14 @@ local function inInbox(id) return anyInbox and call('ZSCORE', inbox(me), id) end
 local toHold, toIndex = {}, {}
 local function push(list, a, b) list[#list + 1], list[#list + 2] = a, b end
 
-local function insert(op, id, moves, _, key, job, state)
+local function setOrder(id, order, keep)
+  if order == '' then return end
+  if keep ~= '0' then return call('ZREM', ordered(order), id) end
+  call('HSET', copy(id), 'order', order)
+  call('ZADD', ordered(order), string.sub(order, 33), id)
+end
+
+local function insert(op, id, moves, keep, key, job, state, _, order)
   local other = op == 'claim' and key ~= '' and call('GET', index(key))
   if other and other ~= id then
     local holder = call('HGET', copy(other), 'holder')
@@ -164,12 +174,13 @@ local function insert(op, id, moves, _, key, job, state)
   if full then return FULL end
   if call('EXISTS', copy(id)) == 1 then return OK end
   call('HSET', copy(id), 'holder', me, 'moves', moves, 'finished', '0', 'key', key, 'cipher', cipher, 'job', job, 'state', state)
+  setOrder(id, order, keep)
   push(toHold, '0', id)
   if key ~= '' then push(toIndex, index(key), id) end
   return OK
 end
 
-local function update(op, id, moves, keep, key, job, state, payload)
+local function update(op, id, moves, keep, key, job, state, payload, order)
   local version, finished = tonumber(moves), tonumber(keep) > 0
   local name = copy(id)
   local old = call('HMGET', name, 'holder', 'moves', 'finished', 'cipher', 'key', 'large')
@@ -203,6 +214,7 @@ local function update(op, id, moves, keep, key, job, state, payload)
   -- A job that finishes keeps its own version, which a redelivery from any node that has it must match.
   if version < oldVersion and (wasFinished or not finished) then moves = old[2] end
   call('HSET', name, 'holder', me, 'moves', moves, 'finished', finished and '1' or keep, 'state', state)
+  setOrder(id, order, keep)
   key = old[5] or key
   if op == 'put' then
     call('HSET', name, 'key', key, 'cipher', cipher, 'job', job)
@@ -231,7 +243,7 @@ end
 local function check(_, id) return call('EXISTS', copy(id)) == 1 and OK or MISSING end
 
 local ops, outcomes = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, check = check}, {}
-for i = 8, #ARGV, 8 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 7)) end
+for i = 8, #ARGV, 9 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 8)) end
 if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end
 return outcomes
@@ -332,7 +344,7 @@ return 0
 
 // scripts holds the compiled scripts.
 type scripts struct {
-	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken script
+	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered script
 
 	owners, usageVersions, readUsage, writeUsage, readUsers, writeUsers script
 }
@@ -344,6 +356,6 @@ func newScripts() scripts {
 		countListed: newScript(countListedScript), release: newScript(releaseScript), vouch: newScript(vouchScript),
 		owners: newScript(ownersScript), usageVersions: newScript(usageVersionsScript),
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
-		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript),
+		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 	}
 }

@@ -61,11 +61,11 @@ func (r *Replicator) sendOn(ctx context.Context, l *link.Link, w *writer, batch 
 
 func (r *Replicator) sendOnce(ctx context.Context, l *link.Link, w *writer, batch []write) (got waited, err error) {
 	w.sent++
-	args := make([]string, 0, 5+8*len(batch))
+	args := make([]string, 0, 5+9*len(batch))
 	args = append(args, r.token, w.name, strconv.FormatInt(w.confirmed.Load(), 10), strconv.FormatInt(w.sent, 10), r.codec.keyID())
 	for _, x := range batch {
 		args = append(args, x.op, x.id.String(), strconv.Itoa(x.moves), strconv.FormatInt(x.keep, 10), x.key,
-			valkey.BinaryString(x.job), valkey.BinaryString(x.state), valkey.BinaryString(x.payload))
+			valkey.BinaryString(x.job), valkey.BinaryString(x.state), valkey.BinaryString(x.payload), x.order)
 	}
 	// While the replicas are behind, only the renewals wait for them. A write that has not waited must not undo a renewal's result.
 	if r.state() == replicasBehind {

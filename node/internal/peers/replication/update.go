@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -27,6 +28,9 @@ type updater struct {
 	wake chan struct{}
 	// sem is a one-slot semaphore. It is held from reading a job until Valkey has replied, so a copy's state never goes back.
 	sem chan struct{}
+	// rounds counts the rounds of copyChanged that have begun. lastCopied, which sem guards, is the last that succeeded.
+	rounds     atomic.Int64
+	lastCopied int64
 
 	mu      sync.Mutex // guards the fields below
 	changed map[job.ID]struct{}
@@ -128,7 +132,12 @@ func (r *Replicator) copyChanged(ctx context.Context) error {
 		return errUnavailable
 	}
 	u := &r.updater
+	before := u.rounds.Load()
 	return r.exclusively(ctx, func() error {
+		if u.lastCopied > before { // a round that began after this call has sent its changes
+			return nil
+		}
+		round := u.rounds.Add(1)
 		u.mu.Lock()
 		changed := u.changed
 		u.changed = make(map[job.ID]struct{})
@@ -139,8 +148,10 @@ func (r *Replicator) copyChanged(ctx context.Context) error {
 			for _, id := range ids {
 				r.markChanged(id)
 			}
+			return err
 		}
-		return err
+		u.lastCopied = round
+		return nil
 	})
 }
 

@@ -60,6 +60,8 @@ type Attempt struct {
 	// settled is set, under mu, when the exchange is over. Settled reads it without mu, which is held while committed runs.
 	settled atomic.Bool
 
+	atBackend, hungUp atomic.Bool // see HangUp
+
 	mu        sync.Mutex // guards what follows, so that exactly one state is chosen
 	rules     Rules
 	cancel    context.CancelCauseFunc

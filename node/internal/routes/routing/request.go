@@ -51,12 +51,26 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 	if webSocket { // a socket belongs to one connection of one client
 		q.KeyName, async = "", false
 	}
+	if q.OrderKey, err = orderKeyOf(r.Header, async); err != nil {
+		return nil, err
+	}
 	q.Headers = route.jobHeaders(r.Header, async)
 	q.Relayed, q.Attached = !async, !async && q.KeyName == ""
 	if q.KeyName == "" {
 		q.KeyName = rand.Text()
 	}
 	return q, nil
+}
+
+// orderKeyOf returns the order key in a request's headers, or "". The error is a fault.
+func orderKeyOf(h http.Header, async bool) (string, error) {
+	const name = "X-Aqueduct-Order-Key"
+	values := slices.Concat(h[name], h["X-Aquifer-Order-Key"])
+	key := cmp.Or(values...)
+	if key != "" && !async {
+		return "", fault.New(fault.Invalid, "%s needs Prefer: respond-async, because a call whose client waits can lose its place", name)
+	}
+	return key, job.CheckOrderKey(name, key)
 }
 
 // Attach makes a request an ordinary call that ends with its client, whatever its Idempotency-Key.

@@ -36,9 +36,10 @@ func New(c Config) *Recorder { return &Recorder{c, newMetrics(c.Registerer)} }
 
 // records reports whether a job is a call that this node records. A call from another region is recorded there.
 func (r *Recorder) records(j *job.Job) bool {
-	q := &j.Request
-	return r != nil && q.Route != "" && q.Call != nil && !q.Call.Crossed
+	return r != nil && isCall(j) && !j.Request.Call.Crossed
 }
+
+func isCall(j *job.Job) bool { return j.Request.Route != "" && j.Request.Call != nil }
 
 func (r *Recorder) keyOf(j *job.Job) usage.Key {
 	return usage.Key{User: j.Request.UserID, Route: j.Request.Route, Model: r.cfg.ModelOf(j.Request.Call)}
@@ -52,6 +53,14 @@ func (r *Recorder) RequestEnded(j *job.Job, req *Request) {
 	}
 	req.Model = r.cfg.ModelOf(j.Request.Call)
 	r.AddTokens(j.Request.UserID, j.Request.Route, req)
+}
+
+// AddBackendTime counts the time that a request of a job has spent at a backend of this region. That includes a call from another
+// region, whose sender cannot distinguish this time from the wait here.
+func (r *Recorder) AddBackendTime(j *job.Job, sentAt time.Time, took time.Duration) {
+	if r != nil && isCall(j) {
+		r.cfg.Ledger.Add(r.keyOf(j), usage.Counts{BackendUS: took.Microseconds()}, sentAt.Add(took))
+	}
 }
 
 // AddTokens counts the tokens of a request, or of a response on a WebSocket.

@@ -53,7 +53,7 @@ components:
         prompt_cache: {$ref: "#/components/schemas/PromptCache"}
     PromptCache:
       type: object
-      description: "The prompts that this node has sent to a backend, or to the `url` of a route with `max_concurrent: auto`. Absent before the first prompt, and in the view of one user."
+      description: "The prompts that this node has sent to a backend, or to the `url` of a route with `max_concurrent: auto`. Absent while the hit rate is unknown, and in the view of one user."
       required: [hit_rate, prompt_tokens, cached_tokens, estimated]
       properties:
         hit_rate: {type: number, format: double, description: "`cached_tokens` as a fraction of `prompt_tokens`, from 0 to 1."}

@@ -4,7 +4,7 @@ paths:
     get:
       operationId: getUsage
       tags: [proxy]
-      summary: Get the fleet's calls, waits and tokens by day, user, route and model
+      summary: Get the fleet's calls, waits, tokens and backend time by day, user, route and model
       description: Without `user_id`, an admin token is required. A user token gets only its own usage.
       parameters:
         - {name: from, in: query, description: "The first day in UTC: `today` or a date. The default gives 30 days.", schema: {type: string}}
@@ -38,7 +38,7 @@ components:
     UsageRow:
       type: object
       required: [day, user_id, route, model, calls, failures, wait_seconds, input_tokens, cached_tokens, output_tokens, total_tokens,
-        estimated_calls, streams, first_token_seconds]
+        estimated_calls, streams, first_token_seconds, backend_seconds]
       properties:
         day: {type: string, description: The date in UTC on which the calls ended.}
         user_id: {type: string}
@@ -54,3 +54,8 @@ components:
         estimated_calls: {type: integer, format: int64, description: The calls whose tokens the node has estimated.}
         streams: {type: integer, format: int64, description: The streams that had output.}
         first_token_seconds: {type: number, format: double, description: The sum of those streams' times from the request to the first output.}
+        backend_seconds: {type: number, format: double, description: The sum of the times that the calls' requests have spent at a backend.}
+        backend_share:
+          type: number
+          format: double
+          description: The row's fraction of the report's `backend_seconds` for its day and route. Absent if it is 0, and in the report of one user.

@@ -7,7 +7,7 @@ import { compact } from "../format.js";
 const retentionMS = 60 * 60_000;
 const rateWindowMS = 10_000; // a call's tokens count when it ends, so a shorter window shows only spikes
 const counters = ["calls", "failures", "wait_seconds", "input_tokens", "cached_tokens", "output_tokens", "total_tokens",
-  "estimated_calls", "streams", "first_token_seconds"];
+  "estimated_calls", "streams", "first_token_seconds", "backend_seconds"];
 
 const eachCounter = (value) => Object.fromEntries(counters.map((name) => [name, value(name)]));
 export const sum = (rows, name) => rows.reduce((total, row) => total + row[name], 0);

@@ -12,6 +12,7 @@ import { reasonName } from "./wait-reasons.js";
 
 const maxRows = 50;
 const restMS = 1500; // each load makes the node ask its whole cluster
+const units = { total_tokens: "tokens", backend_seconds: "backend time", calls: "calls" };
 const ranges = [{ label: "Today" }, { label: "7 days", days: 7 }, { label: "31 days", days: 31 }];
 
 export const title = "Users";
@@ -36,14 +37,15 @@ export async function load({ parameters: { user_id, days } }) {
 
 export const isLive = ({ error, loadedAt }) => !error && Date.now() - loadedAt > restMS;
 
-/** Joins the rows of GET /usage and GET /users into one for each user, the most tokens first. */
+/** Joins the rows of GET /usage and GET /users into one for each user, the most tokens or backend time first. */
 function byUser(usage, current) {
   const [used, active] = [usage, current].map((rows) => Map.groupBy(rows, (row) => row.user_id));
   const users = [...new Set([...used.keys(), ...active.keys()])].map((id) => {
     const routes = active.get(id) ?? [];
     return { id, routes, waiting: sum(routes, "waiting"), running: sum(routes, "running"), ...totals(used.get(id) ?? []) };
   });
-  return users.sort((a, b) => b.total_tokens - a.total_tokens || b.calls - a.calls || a.id.localeCompare(b.id));
+  return users.sort((a, b) => b.total_tokens - a.total_tokens || b.backend_seconds - a.backend_seconds ||
+    b.calls - a.calls || a.id.localeCompare(b.id));
 }
 
 export function view(data, { parameters }) {
@@ -64,8 +66,8 @@ function results({ range, users, samples, error }) {
   if (error) return empty("Enter a user ID", `The node responded: ${error.message}.`);
   if (users.length === 0) return empty(`No calls ${when}`, "A user appears with their first call through a route.");
   const all = totals(users);
-  const unit = all.total_tokens > 0 ? "total_tokens" : "calls"; // not every API has tokens
-  const share = (user) => user[unit] / Math.max(all[unit], 1);
+  const unit = Object.keys(units).find((name) => all[name] > 0); // not every API has tokens
+  const share = (user, of = unit) => user[of] / all[of];
   const footer = users.length > maxRows && `The ${maxRows} largest of ${count(users.length)} users. Search to find the others.`;
   const figures = [
     [`Tokens ${when}`, compact(all.total_tokens), inAndOut(all)],
@@ -77,7 +79,7 @@ function results({ range, users, samples, error }) {
   }
   const compares = users.length > 1 && all.calls > 0;
   if (compares) {
-    figures.unshift([`Used the most ${when}`, userName(users[0]), `${percent(share(users[0]))} of all ${unit.replace("total_", "")}`]);
+    figures.unshift([`Used the most ${when}`, userName(users[0]), `${percent(share(users[0]))} of all ${units[unit]}`]);
   }
   return [
     tiles(...figures),
@@ -94,6 +96,7 @@ const columns = (share) => [
   { label: "User", kind: "wide", cell: (u) => link(href("jobs", { user_id: u.id }), userName(u)) },
   share && { label: "Share", kind: "short", cell: (u) => [meter(share(u), 1), percent(share(u))] },
   { label: "Tokens", kind: "number", cell: tokens },
+  { label: "Backend time", kind: "number", cell: (u) => backendTime(u, share) },
   { label: "Calls", kind: "number", cell: (u) => [count(u.calls), note(u.failures > 0 && `${count(u.failures)} failed`)] },
   { label: "Mean wait", kind: "number", cell: (u) => (u.calls > 0 ? elapsed((1000 * u.wait_seconds) / u.calls) : muted("–")) },
   { label: "Running", kind: "number", cell: (u) => count(u.running) },
@@ -105,6 +108,11 @@ function tokens(user) {
   return [count(user.total_tokens), note(inAndOut(user)),
     note(user.cached_tokens > 0 && `${percent(user.cached_tokens / user.input_tokens)} of input cached`),
     note(user.estimated_calls > 0 && `${plural(user.estimated_calls, "call")} estimated`)];
+}
+
+function backendTime(user, share) {
+  if (!user.backend_seconds) return muted("–");
+  return [elapsed(1000 * user.backend_seconds), note(share && `${percent(share(user, "backend_seconds"))} of all`)];
 }
 
 function waiting(user) {

@@ -1,0 +1,166 @@
+"""Measures one user's page loads at Gitea while another user keeps 30 clones running. See e2e/README.md."""
+
+import argparse
+import asyncio
+import contextlib
+import os
+import random
+import re
+import tempfile
+import time
+from pathlib import Path
+
+import httpx
+
+import gitea
+import report
+import servers
+from arms import BACKEND, BACKEND_PORT, FRONT_PORT, HOST, MB, Arm, execute, require_loopback
+
+CLONES = 30
+FILES = 12
+REPOSITORY = f"{gitea.USER}/storm"
+READER_ADDRESS = "127.0.0.2"
+PAUSE = 0.25
+NODE = f"http://{HOST}:8080"
+
+Span = tuple[float, float]  # a start and an end
+
+
+async def create_repository(arm: Arm) -> None:
+    """Pushes so few files that Gitea leaves them unpacked. It then searches them for deltas in every clone."""
+    await gitea.api(arm, "POST", "/user/repos", name="storm")
+    folder = gitea.new_folder()
+    for i in range(FILES):
+        (folder / f"data-{i}").write_bytes(random.Random(i).randbytes(MB))
+    for command in "init --initial-branch=main", "add .", "commit --message=Data":
+        await execute("git", *command.split(), cwd=folder)
+    await execute("git", "push", gitea.remote(arm, "storm"), "main", cwd=folder)
+    async with asyncio.timeout(60):
+        while not await servers.responds(f"{BACKEND}/{REPOSITORY}"):  # it redirects until Gitea has processed the push
+            await asyncio.sleep(0.1)
+
+
+def front(name: str, binary: Path) -> tuple[str, contextlib.AbstractAsyncContextManager[object]]:
+    """Returns the URL of an arm, and the context in which its proxy runs."""
+    if name == "direct":
+        return BACKEND, contextlib.nullcontext()
+    if name == "aquifer":
+        command: list[str | Path] = [binary, "proxy", BACKEND]
+        return f"http://{HOST}:8088", servers.running(command, f"{NODE}/ready", TMPDIR=str(Path.home()))
+    config = f"""
+listen gitea
+    bind {HOST}:{FRONT_PORT}
+    mode http
+    monitor-uri /ready
+    timeout connect 10s
+    timeout queue 10m
+    timeout client 10m
+    timeout server 10m
+    server gitea {HOST}:{BACKEND_PORT} maxconn {name.removeprefix("haproxy-")}
+"""
+    url = f"http://{HOST}:{FRONT_PORT}"
+    return url, servers.running(["haproxy", "-db", "-n", "1000", "-f", "config"], f"{url}/ready", config)
+
+
+async def keep_cloning(url: str, window: Span) -> float:
+    """Returns the number of clones in the window. They end in waves, so a clone at its edge counts in part."""
+    clones = 0.0
+    while (start := time.monotonic()) < window[1]:
+        with tempfile.TemporaryDirectory(dir=Path.home()) as folder:
+            clone = ["git", "clone", "--bare", "--template=", f"{url}/{REPOSITORY}.git", folder]
+            await execute("nice", *clone, detach=False)  # Linux may apply a priority only within a session
+        end = time.monotonic()
+        clones += max(min(end, window[1]) - max(start, window[0]), 0) / (end - start)
+    return clones
+
+
+async def keep_reading(url: str, window: Span) -> list[float]:
+    """Returns the sorted times of the page loads that overlap the window."""
+    times = []
+    transport = httpx.AsyncHTTPTransport(local_address=READER_ADDRESS)
+    async with httpx.AsyncClient(transport=transport, timeout=None) as client:
+        while (start := time.monotonic()) < window[1]:
+            (await client.get(f"{url}/{REPOSITORY}")).raise_for_status()
+            if (end := time.monotonic()) > window[0]:
+                times.append(end - start)
+            await asyncio.sleep(PAUSE)
+    return sorted(times)
+
+
+def tree_memory_mb(pid: int) -> float:
+    """Returns the memory of a process and its descendants, without the mapped files, which they share."""
+    total = 0.0
+    with contextlib.suppress(OSError, KeyError):  # the process has ended
+        total = gitea.memory_mb(pid, "RssAnon")
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            total += sum(tree_memory_mb(int(child)) for child in children.read_text().split())
+    return total
+
+
+async def peak_memory_mb(pid: int, until: float) -> float:
+    peak = 0.0
+    while time.monotonic() < until:
+        peak = max(peak, tree_memory_mb(pid))
+        await asyncio.sleep(0.25)
+    return peak
+
+
+async def print_limit(until: float) -> None:
+    start, last = time.monotonic(), None
+    while (now := time.monotonic()) < until:
+        [route] = [r for r in (await servers.get(f"{NODE}/routes")).json()["routes"] if r["name"] == "proxy"]
+        limit = route["backends"][0]["load"].get("max_concurrent")
+        if limit != last:
+            report.progress(f"  {now - start:3.0f} s: the limit is {limit}")
+        last = limit
+        await asyncio.sleep(1)
+
+
+async def measure(name: str, args: argparse.Namespace) -> list[object]:
+    """Returns an arm's row of the table. Each arm has a new Gitea, and a failed clone or page ends the run."""
+    direct = Arm(args.aquifer.absolute(), 0, re.compile(""), {})
+    url, proxy = front(name, direct.binary)
+    async with gitea.server(direct) as pid, proxy, asyncio.TaskGroup() as tasks:
+        await create_repository(direct)
+        start = time.monotonic() + args.warm_up
+        end = start + args.duration
+        clones = [tasks.create_task(keep_cloning(url, (start, end))) for _ in range(CLONES)]
+        memory = tasks.create_task(peak_memory_mb(pid, end))
+        if name == "aquifer":
+            tasks.create_task(print_limit(end))
+        pages = await keep_reading(url, (start, end))
+    p50, p90 = (f"{pages[int(q * len(pages))]:.2f} s" for q in (0.5, 0.9))
+    rate = sum(task.result() for task in clones) * 60 / args.duration
+    return [name, len(pages), p50, p90, round(rate), f"{memory.result():.0f} MB"]
+
+
+def arm_name(text: str) -> str:
+    if not re.fullmatch(r"direct|aquifer|haproxy-[1-9]\d*", text):
+        raise argparse.ArgumentTypeError(f"must be direct, aquifer or haproxy-MAXCONN, got {text!r}")
+    return text
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    arms = ["direct", *(f"haproxy-{maxconn}" for maxconn in (2, 4, 8, 16)), "aquifer"]
+    add("--aquifer", type=Path, required=True, help="the binary")
+    add("--arms", nargs="+", type=arm_name, default=arms, help=f"by default, {' '.join(arms)}")
+    add("--warm-up", type=int, default=30, help="seconds of load in which only memory is measured")
+    add("--duration", type=int, default=60, help="seconds of measurement in each arm")
+    args = parser.parse_args()
+    if args.duration < 1:
+        parser.error(f"--duration must be at least 1, got {args.duration}")
+    rows = []
+    for name in args.arms:
+        with tempfile.TemporaryDirectory(prefix="aquifer-clone-storm-") as home:
+            os.environ["HOME"] = home  # keeps the developer's settings from git
+            rows.append(asyncio.run(measure(name, args)))
+        report.progress(", ".join(map(str, rows[-1])))
+    report.print_table(["Arm", "Pages", "Page p50", "Page p90", "Clones a minute", "Gitea's peak memory"], rows)
+
+
+if __name__ == "__main__":
+    require_loopback()
+    main()

@@ -1,0 +1,52 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// addOrderPeers extends order keys to the node's cluster and its copies in Valkey.
+func (p *parts) addOrderPeers(ctx context.Context) error {
+	alone := p.keys == nil && p.replicator == nil
+	if p.order == nil || alone {
+		return nil
+	}
+	p.order.Peers = keyorder.Gate{Members: p.keys, Ready: p.cluster.Ready, Copies: p.replicator}
+	if p.keys == nil {
+		return nil
+	}
+	p.keys.Ordered = p.order.Part
+	if p.replicator != nil {
+		p.keys.Copies = p.replicator
+	}
+	p.register(feature{name: "order key lookup", stop: p.retireOrderKeys})
+	records, ok := p.local.(store.KeyValues)
+	if !ok {
+		return nil
+	}
+	p.register(feature{name: "member list", run: func(ctx context.Context) error { p.keys.SaveMembers(ctx, records); return nil }})
+	return p.keys.LoadMembers(ctx, records)
+}
+
+// retireOrderKeys lets the peers go on without this node, unless it keeps an ordered job or cannot read its store.
+func (p *parts) retireOrderKeys(deadline time.Time) error {
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	for range p.order.Store.AllOrdered(ctx) {
+		return nil
+	}
+	p.keys.Retire(ctx)
+	return nil
+}
+
+// jobsLeft is called for jobs that have gone to another node.
+func (p *parts) jobsLeft(work []store.Handed) {
+	for _, h := range work {
+		if p.isOrdered(h.Job) {
+			p.order.Changed(h.Job)
+		}
+	}
+}

@@ -1,0 +1,279 @@
+// Package ordering runs one user's jobs with the same order key one at a time, in the order of acceptance.
+//
+// Only a key's first unfinished job, its current job, is in a tenant queue, so packages queue and pace need no notion of order. The
+// others are parked in the store. A Sequencer keeps a small record for each key with unfinished jobs, and nothing for each job.
+//
+// The release of a job is a write of its own, which follows once its predecessor's outcome is durable. A crash in between leaves a
+// key whose first job is parked, and the next process releases it.
+package ordering
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/alarm"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Store is the part of the job store that a Sequencer uses.
+type Store interface {
+	store.Orderer
+	store.Getter
+}
+
+// Scheduler owns the delayed jobs. *agenda.Agenda implements it.
+type Scheduler interface {
+	// Unpark moves a parked job into its tenant queue. It returns store.ErrStale if something else is moving the job.
+	Unpark(ctx context.Context, j *job.Job) error
+	Wake(at time.Time)
+}
+
+// Peers extends the order to the jobs and copies outside this node's store. After a false, the Sequencer asks again within a second.
+type Peers interface {
+	// MayAccept is called before a new job gets its number. It returns the key's jobs on other nodes, or a fault.
+	MayAccept(ctx context.Context, j *job.Job) (elsewhere Span, err error)
+	// MayAdvance reports whether the outcomes of a key's jobs that have ended here are as durable as their acceptance.
+	MayAdvance(ctx context.Context, key job.OrderHash, ended []job.ID) bool
+	// MayStart reports whether the first job of a key on this node may be released, and otherwise the job that it waits for.
+	MayStart(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool)
+}
+
+// Span summarizes unfinished jobs of an order key.
+type Span struct {
+	Jobs int
+	// LastSeq is the highest job.Job.OrderSeq so far, and ExecuteAfter the latest execute_after.
+	LastSeq      uint64
+	ExecuteAfter int64
+}
+
+func (s *Span) extend(seq uint64, executeAfter int64) {
+	s.LastSeq, s.ExecuteAfter = max(s.LastSeq, seq), max(s.ExecuteAfter, executeAfter)
+}
+
+// Config configures a Sequencer.
+type Config struct {
+	Store     Store
+	Scheduler Scheduler
+	// Peers is nil on a single node. It must not change after the first Reserve or Run.
+	Peers Peers
+	// Draining reports whether the node is shutting down. Parked jobs then stay parked.
+	Draining func() bool
+	// QueuedTTL is how long a job without execute_before may wait after the delays of the jobs ahead of it.
+	QueuedTTL time.Duration
+	Logger    *slog.Logger
+}
+
+// Sequencer numbers the jobs of each order key and releases them in turn. It is safe for concurrent use.
+type Sequencer struct {
+	Config
+	failures *alarm.Alarm
+	signal   chan struct{} // holds a token after ready has grown
+
+	mu      sync.Mutex // guards the fields below, and every keyState
+	keys    map[job.OrderHash]*keyState
+	ready   []*keyState // the keys that wait for Run
+	movedAt time.Time   // of the last call of Changed
+}
+
+// keyState describes an order key with unfinished jobs. Its Span includes the jobs that are being inserted.
+type keyState struct {
+	Span
+	hash      job.OrderHash
+	firstSeq  uint64   // no job is earlier, so a read skips the deleted entries before it
+	inserting []uint64 // the numbers of the jobs that are being inserted, in order
+	ended     []job.ID // the jobs that await Peers.MayAdvance
+	// accepting and finishing count the calls of Reserve and Finishing that are not done.
+	accepting, finishing int
+
+	current    job.ID // zero between the end of a job and the release of the next
+	releasedAt int64  // when current was unparked, in Unix ms; 0 if this process has not done so
+	waitsFor   job.ID // from Peers.MayStart
+
+	retry *time.Timer
+	pause time.Duration // of retry; 0 after a success
+
+	advancing bool // the key is in Sequencer.ready, or advance is running
+	again     bool // the key was woken since advance last read it
+	moved     bool // jobs have arrived or left, so Jobs and firstSeq are out of date
+}
+
+// New returns a sequencer.
+func New(c Config) *Sequencer {
+	return &Sequencer{
+		Config: c, failures: alarm.New(c.Logger, "releasing an ordered job failed"),
+		signal: make(chan struct{}, 1), keys: make(map[job.OrderHash]*keyState),
+	}
+}
+
+// Recover reads the order keys of the previous process. It must finish before the first Reserve.
+func (s *Sequencer) Recover(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for e, err := range s.Store.AllOrdered(ctx) {
+		if err != nil {
+			return err
+		}
+		s.track(e).Jobs++
+	}
+	return nil
+}
+
+// track wakes the key of a job that has not come through Reserve.
+func (s *Sequencer) track(e store.OrderEntry) *keyState {
+	k := s.key(e.Key)
+	k.extend(e.Seq, e.ExecuteAfter)
+	s.wake(k)
+	return k
+}
+
+func (s *Sequencer) key(hash job.OrderHash) *keyState {
+	k := s.keys[hash]
+	if k == nil {
+		k = &keyState{hash: hash}
+		s.keys[hash] = k
+	}
+	return k
+}
+
+// Reserve puts a new job at the end of its order key. It sets the job's OrderSeq and may extend its Deadline, and reports whether the
+// job must be stored as parked. The caller must call done once the job is stored or rejected. Errors are faults.
+//
+// Concurrent inserts of one key share a commit. They may complete in any order, so no job is released past an insert in progress.
+func (s *Sequencer) Reserve(ctx context.Context, j *job.Job) (parked bool, done func(stored bool), err error) {
+	var k *keyState
+	hash := j.Request.OrderHash()
+	s.update(func() {
+		k = s.key(hash)
+		k.accepting++
+	})
+	var elsewhere Span
+	if s.Peers != nil {
+		elsewhere, err = s.Peers.MayAccept(ctx, j)
+	}
+	if err == nil {
+		parked, err = s.number(k, j, elsewhere)
+	}
+	if err != nil {
+		s.accepted(k, j, false)
+		return false, nil, err
+	}
+	return parked, func(stored bool) { s.accepted(k, j, stored) }, nil
+}
+
+func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if jobs := k.Jobs + elsewhere.Jobs; jobs >= job.MaxJobsPerOrderKey {
+		return false, errKeyFull(j, jobs)
+	}
+	busy := k.LastSeq != 0
+	k.extend(elsewhere.LastSeq, elsewhere.ExecuteAfter)
+	// The clock keeps the numbers rising after a key was forgotten.
+	j.OrderSeq = max(k.LastSeq+1, uint64(max(time.Now().UnixMicro(), 0)))
+	if j.Request.ExecuteBefore == 0 {
+		j.Deadline = max(j.Deadline, k.ExecuteAfter+s.QueuedTTL.Milliseconds())
+	}
+	k.Jobs++
+	k.extend(j.OrderSeq, j.Request.ExecuteAfter)
+	k.inserting = append(k.inserting, j.OrderSeq)
+	if !busy {
+		k.firstSeq = j.OrderSeq
+	}
+	if parked = busy || s.Peers != nil; !parked {
+		k.current = j.ID
+	}
+	return parked, nil
+}
+
+func errKeyFull(j *job.Job, jobs int) error {
+	err := fault.New(fault.Overloaded, "order_key %q must have at most %d unfinished jobs", j.Request.OrderKey, job.MaxJobsPerOrderKey)
+	err.Limit = &fault.Limit{Reason: "order_key_backlog", Limit: job.MaxJobsPerOrderKey, Current: int64(jobs)}
+	return err
+}
+
+func (s *Sequencer) accepted(k *keyState, j *job.Job, stored bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k.accepting--
+	k.inserting = slices.DeleteFunc(k.inserting, func(seq uint64) bool { return seq == j.OrderSeq })
+	if !stored && j.OrderSeq != 0 {
+		k.Jobs--
+		k.clearCurrent(j.ID)
+	}
+	if k.current.IsZero() {
+		s.wake(k)
+	}
+}
+
+func (k *keyState) clearCurrent(id job.ID) {
+	if k.current == id {
+		k.current, k.releasedAt = job.ID{}, 0
+	}
+}
+
+// Finishing must be called before the store ends a job with an order key, and done after that write and Finished. The key does not
+// advance meanwhile, because the store shows the end before it is durable.
+func (s *Sequencer) Finishing(j *job.Job) (done func()) {
+	hash := j.Request.OrderHash()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.key(hash)
+	k.finishing++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		k.finishing--
+		s.wake(k)
+	}
+}
+
+// Finished must be called after the store has ended a job with an order key. It does not block.
+func (s *Sequencer) Finished(j *job.Job) {
+	hash := j.Request.OrderHash()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.key(hash)
+	k.Jobs = max(k.Jobs-1, 0)
+	k.clearCurrent(j.ID)
+	if s.Peers != nil {
+		k.ended = append(k.ended, j.ID)
+	}
+	if k.finishing == 0 {
+		s.wake(k)
+	}
+}
+
+// Changed must be called after a job with an order key has come from another node, or has gone to one. It does not block.
+func (s *Sequencer) Changed(j *job.Job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.track(store.OrderEntryOf(j))
+	k.moved, s.movedAt = true, time.Now()
+	k.clearCurrent(j.ID)
+}
+
+// Status describes an order key on this node.
+type Status struct {
+	Span
+	// Current is the job that the parked jobs wait for. It is zero between two jobs.
+	Current job.ID
+	// ReleasedAt is when Current was unparked, in Unix ms, or 0.
+	ReleasedAt int64
+}
+
+// Status reports false for a key that has no unfinished job, no submission in progress and no unconfirmed outcome.
+func (s *Sequencer) Status(hash job.OrderHash) (Status, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k, ok := s.keys[hash]
+	if !ok {
+		return Status{}, false
+	}
+	return Status{Span: k.Span, Current: cmp.Or(k.waitsFor, k.current), ReleasedAt: k.releasedAt}, true
+}

@@ -1,0 +1,94 @@
+package replication
+
+import (
+	"context"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// orderedScript returns the ID and the number of an order key's first job, and the number of its last, or nothing. Its argument is
+// the key's hash. It removes the entries whose copy was evicted, or ended by a release without order keys.
+const orderedScript = `
+local list = ordered(ARGV[3])
+while true do
+  local id = call('ZRANGE', list, 0, 0)[1]
+  if not id then return {} end
+  if call('HGET', copy(id), 'finished') == '0' then
+    return {id, call('ZSCORE', list, id), call('ZRANGE', list, -1, -1, 'WITHSCORES')[2]}
+  end
+  call('ZREM', list, id)
+end
+`
+
+// orderOf returns the write.order of a job.
+func orderOf(j *job.Job) string {
+	if !j.Request.Ordered() {
+		return ""
+	}
+	key := j.Request.OrderHash()
+	return hex.EncodeToString(key[:]) + strconv.FormatUint(j.OrderSeq, 10)
+}
+
+// Ordered returns the first and the last unfinished copy of an order key, whichever nodes hold them. Its errors are faults.
+func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash) (part ordering.Part, _ error) {
+	fields, err := r.readOrdered(ctx, key)
+	if err != nil {
+		return part, &fault.Error{
+			Kind: fault.Unavailable, Detail: "valkey may have earlier jobs with this order_key, and is unavailable", RetryAfter: time.Second, Err: err,
+		}
+	}
+	if len(fields) > 0 { // only writeScript writes these values
+		id, _ := job.ParseID(fields[0])
+		first, _ := strconv.ParseFloat(fields[1], 64)
+		last, _ := strconv.ParseFloat(fields[2], 64)
+		part.First, part.LastSeq = &ordering.Position{Seq: uint64(first), ID: id}, uint64(last)
+	}
+	return part, nil
+}
+
+func (r *Replicator) readOrdered(ctx context.Context, key job.OrderHash) ([]string, error) {
+	if !r.state().reachable() {
+		return nil, errUnavailable
+	}
+	reply, err := r.run(ctx, r.scripts.ordered, hex.EncodeToString(key[:]))
+	if err != nil {
+		return nil, err
+	}
+	return reply.AsStrSlice()
+}
+
+// ConfirmOutcomes copies the outcomes of jobs that have ended, and reports whether no older copy can run any of them again.
+func (r *Replicator) ConfirmOutcomes(ctx context.Context, ended []job.ID) bool {
+	err := r.copyChanged(ctx) // concurrent callers share its round trip
+	if err == nil && r.resync.due.Load() {
+		err = r.update(ctx, ended) // markChanged may have skipped them
+	}
+	if err == nil && r.state() != replicasBehind {
+		return true
+	}
+	return !slices.ContainsFunc(ended, func(id job.ID) bool { return !r.acceptedWithoutCopy(ctx, id) })
+}
+
+func (r *Replicator) acceptedWithoutCopy(ctx context.Context, id job.ID) bool {
+	s, err := r.cfg.Local.Get(ctx, id)
+	acceptedHere := err == nil && s.Job.Moves == 0
+	r.updater.mu.Lock()
+	defer r.updater.mu.Unlock()
+	_, missing := r.updater.missing[id]
+	return acceptedHere && missing
+}
+
+// Restoring reports whether Valkey may have jobs of this node that its store lacks, as of the last renewal.
+func (r *Replicator) Restoring() bool {
+	v := r.lease.view.Load()
+	return v.now == 0 || v.inbox > 0
+}
+
+// Lists reports whether a node had yet to be taken over at the last renewal.
+func (r *Replicator) Lists(node string) bool { return r.lease.view.Load().renewedAt[node] != 0 }

@@ -1,0 +1,72 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+)
+
+// broadcastRemoval sends a call that deletes or unloads a model to every Ollama server, because the route lists their models as one.
+// The client gets a failure if a server may still have the model, and 404 only if none had it.
+func (l *lease) broadcastRemoval(c *dispatch.Call) {
+	if !l.ollama || !modelapi.RemovesModel(c.Method, c.URL, c.Body) {
+		return
+	}
+	targets := l.removalTargets()
+	if len(targets) < 2 {
+		return
+	}
+	c.Exchange = func(ctx context.Context, r egress.Request) (*http.Response, error) {
+		var result dispatch.Outcome
+		var failed []string
+		for to, model := range targets {
+			request := dispatch.Call{Method: r.Method, URL: to.call.path, Body: modelapi.RemovalBody(model), Timeout: probeTimeout}
+			out, _ := l.registry.send(ctx, to, request)
+			l.registry.finish(to, l.registry.modelsChanged)
+			switch {
+			case out.Status != http.StatusOK && out.Status != http.StatusNotFound:
+				failed = append(failed, to.backend.Name)
+			case result.Status != http.StatusOK:
+				result = out
+			}
+		}
+		if failed == nil {
+			return jsonResponse(result.Status, result.Body), nil
+		}
+		body, err := json.Marshal(map[string]string{"error": fmt.Sprintf("the backends %q have failed, and may still have the model", failed)})
+		return jsonResponse(http.StatusFailedDependency, body), err // a 5xx would count against the lease's member
+	}
+}
+
+// removalTargets returns the servers that may have the call's model, with their names for it.
+func (l *lease) removalTargets() map[*check]string {
+	l.registry.mu.Lock()
+	defer l.registry.mu.Unlock()
+	model, targets := l.want.Call.Model, make(map[*check]string)
+	for _, m := range filter(l.pool.members, isOllama) {
+		if m.lists(model) || m.mayServe(model) && !m.health.down() { // a list may be a minute old
+			to := newCheck(l.want.Pool, m, newSampleCall(l.calledPath(), l.clientHeaders))
+			if !slices.ContainsFunc(l.clientHeaders, routing.IsKeyPlaces) { // see useBackendKey
+				to.backend.APIKey = ""
+			}
+			targets[to] = m.ollamaName(model)
+		}
+	}
+	return targets
+}
+
+// modelsChanged has a member's lists fetched again. The caller holds r.mu.
+func (r *Registry) modelsChanged(m *member, now time.Time) {
+	m.discovery.dueAt = now
+	m.loaded.Invalidate()
+	r.wakeChecks()
+}

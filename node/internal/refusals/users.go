@@ -1,0 +1,56 @@
+package refusals
+
+import (
+	"maps"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
+)
+
+// Users tells a backend that fails from one that fails for one user. The zero value is ready for use.
+type Users struct {
+	runs    map[string]failureRun
+	failing bool   // the latest outcome was a failure
+	latest  string // its user
+}
+
+// failureRun is the consecutive failures of one user.
+type failureRun struct {
+	avoidance
+	count int
+}
+
+// Served records that the backend works for a user.
+func (u *Users) Served(user string) {
+	delete(u.runs, user)
+	u.failing = false
+}
+
+// Failed records a failure, and reports whether it directly follows another user's. The user avoids the backend after a severe
+// failure, or after several others.
+func (u *Users) Failed(user string, severe bool, now time.Time) (shared bool) {
+	shared = u.failing && u.latest != user
+	u.failing, u.latest = true, user
+	if u.runs == nil {
+		u.runs = make(map[string]failureRun)
+	}
+	if len(u.runs) >= maxRecords {
+		maps.DeleteFunc(u.runs, func(_ string, r failureRun) bool { return now.After(r.until) })
+	}
+	r := u.runs[user]
+	r.count++
+	if avoids := severe || r.count >= suspectRun; avoids && !now.Before(r.until) {
+		r.length = backoff.Next(r.length, minAvoid, maxAvoid)
+		r.until = now.Add(r.length)
+	}
+	if len(u.runs) < maxRecords {
+		u.runs[user] = r
+	}
+	return shared
+}
+
+// Failing reports whether the backend has served nobody since its latest failure.
+func (u *Users) Failing() bool { return u.failing }
+
+// Avoided reports whether a user's calls should go to another backend.
+func (u *Users) Avoided(user string, now time.Time) bool { return now.Before(u.runs[user].until) }

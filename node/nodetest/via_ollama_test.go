@@ -1,0 +1,113 @@
+package nodetest_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// ollamaServer has room for one model, and runs one call at a time.
+type ollamaServer struct {
+	mu     sync.Mutex
+	models []string
+	loaded string
+	freeAt time.Time
+}
+
+func (o *ollamaServer) respond(r nodetest.Request) nodetest.Reply {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var request struct{ Model, Name string }
+	_ = json.Unmarshal(r.Body, &request)
+	model, ok := request.Model+request.Name, nodetest.Status(200)
+	switch {
+	case r.Path == "/v1/models":
+		var entries []string
+		for _, name := range o.models {
+			entries = append(entries, `{"id":"`+name+`:latest","object":"model","owned_by":"library"}`)
+		}
+		return ok.Body(`{"object":"list","data":[` + strings.Join(entries, ",") + `]}`)
+	case r.Path == "/api/ps":
+		return ok.Body(`{"models":[{"name":"` + o.loaded + `:latest","size":1000000000}]}`)
+	case !slices.Contains(o.models, model):
+		return nodetest.Status(404).Body(`{"error":"model '` + model + `' not found"}`)
+	case r.Host+r.Path == "b.test/api/delete" && model == "n":
+		return nodetest.Reset()
+	case r.Path == "/api/delete":
+		o.models = slices.DeleteFunc(o.models, func(name string) bool { return name == model })
+	case r.Path == "/api/chat":
+		took := max(time.Until(o.freeAt), 0) + time.Second
+		if strings.Contains(string(r.Body), "tools") {
+			took += time.Minute
+		}
+		o.loaded, o.freeAt = model, time.Now().Add(took)
+		ok = ok.Late(took)
+	}
+	return ok.Body(fmt.Sprintf(`{"message":{"content":%q},"done":true}`, r.Host))
+}
+
+// playOllama runs a test with two servers. a.test has loaded m, and b.test n. Only b.test has emb, and it fails to delete n.
+func playOllama(t *testing.T, test func(*testing.T, *stage)) {
+	t.Helper()
+	play(t, func(t *testing.T, s *stage) {
+		s.Target("a.test").Answer((&ollamaServer{models: []string{"m", "n"}, loaded: "m"}).respond)
+		s.Target("b.test").Answer((&ollamaServer{models: []string{"m", "n", "emb"}, loaded: "n"}).respond)
+		time.Sleep(5 * time.Second)
+		test(t, s)
+	}, listing(node.Backend{URL: "http://a.test"}, node.Backend{URL: "http://b.test"}))
+}
+
+func (s *stage) callOllama(method, path, body string) *viaCall {
+	return s.startViaRequest(method, "/via/api"+path, body, "User-Agent", "ollama/0.24.0")
+}
+
+func TestOllamaLoadsAModelAgainOnlyForABurst(t *testing.T) {
+	playOllama(t, func(t *testing.T, s *stage) {
+		chat := func(model rune) *viaCall {
+			return s.callOllama(http.MethodPost, "/api/chat", `{"model":"`+string(model)+`"}`)
+		}
+		for _, model := range "nnmmmnmnn" {
+			chat(model).want(t, 200, map[rune]string{'m': "a.test", 'n': "b.test"}[model])
+			time.Sleep(time.Millisecond)
+		}
+		var burst []*viaCall
+		for range 24 {
+			burst = append(burst, chat('m'))
+		}
+		atB := slices.DeleteFunc(burst, func(c *viaCall) bool { return strings.Contains(c.want(t, 200, "").body, "a.test") })
+		if len(atB) < 8 {
+			t.Errorf("the second server got %d of 24 calls", len(atB))
+		}
+	})
+}
+
+func TestOllamaCommandsReachTheServersThatHaveTheModel(t *testing.T) {
+	playOllama(t, func(t *testing.T, s *stage) {
+		for range 2 {
+			s.callOllama(http.MethodPost, "/api/show", `{"model":"","name":"emb"}`).want(t, 200, "b.test")
+			s.callOllama(http.MethodGet, "/v1/models/emb", "").want(t, 200, `"id":"emb"`)
+		}
+		for _, body := range []string{`{"model":"","name":"m"}`, `{"model":"emb"}`} {
+			s.callOllama(http.MethodDelete, "/api/delete", body).want(t, 200, "")
+			s.callOllama(http.MethodPost, "/api/show", body).want(t, 404, "not found")
+			s.callOllama(http.MethodDelete, "/api/delete", body).want(t, 404, "not found")
+		}
+		s.callOllama(http.MethodDelete, "/api/delete", `{"model":"n"}`).want(t, 424, "b.test")
+	})
+}
+
+func TestOllamaMayBeSilentDuringAToolCall(t *testing.T) {
+	playOllama(t, func(t *testing.T, s *stage) {
+		s.callOllama(http.MethodPost, "/api/chat", `{"model":"m"}`).want(t, 200, "a.test")
+		time.Sleep(time.Second)
+		s.callOllama(http.MethodPost, "/api/chat", `{"model":"m","tools": [{}]}`).want(t, 200, "a.test")
+	})
+}

@@ -1,0 +1,63 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func ownAndPaid() func(*node.Config) {
+	return listing(node.Backend{URL: "http://own.test"}, node.Backend{URL: "http://paid.test", SpillAfter: time.Minute})
+}
+
+func TestOneUsersFailuresDivertNoOtherUser(t *testing.T) {
+	const chat = "/v1/chat/completions?n="
+	for name, c := range map[string]struct {
+		path  string
+		reply nodetest.Reply
+	}{
+		"a model's 500":   {chat, nodetest.Status(500)},
+		"a model's reset": {chat, nodetest.Reset()},
+		"a page's 503":    {"/pages/", nodetest.Status(503)},
+		"a page's reset":  {"/pages/", nodetest.Reset()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *stage) {
+				s.startModelServer("paid.test", 0, nil)
+				s.startModelServer("own.test", 0, func(r nodetest.Request) (nodetest.Reply, bool) {
+					if strings.Contains(string(r.Body), "malformed") {
+						return c.reply, true
+					}
+					return nodetest.Status(200), false
+				})
+				time.Sleep(time.Second) // the node finds that the backends have started
+				for i := range 12 {
+					s.postPlain(fmt.Sprint(c.path, i), `{"model":"m","x":"malformed"}`, "X-Aqueduct-User-ID", "ada").wait()
+					if poolAt(t, s.node).Members[0].Failing {
+						t.Fatalf("the backend is unhealthy after %d failures", i+1)
+					}
+				}
+				s.postPlain(c.path, `{"model":"m"}`, "X-Aqueduct-User-ID", "bob").want(t, 200, "own.test")
+			}, ownAndPaid())
+		})
+	}
+}
+
+func TestOnlyUserLeavesABrokenBackendThatNoProbeExposes(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.startModelServer("paid.test", 0, nil)
+		own := s.startModelServer("own.test", 0, func(nodetest.Request) (nodetest.Reply, bool) { return nodetest.Status(500), true })
+		time.Sleep(time.Second)
+		for range 100 {
+			s.postPlain("/v1/images/generations", `{"model":"m","prompt":"a well"}`).wait()
+			time.Sleep(time.Second)
+		}
+		if failed := own.refused.Load(); failed > 8 {
+			t.Errorf("%d of 100 calls went to the broken backend", failed)
+		}
+	}, ownAndPaid())
+}
