@@ -53,7 +53,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 		m.slots.inFlight++
 	}
 	if l.adaptive {
-		l.ticket = m.slots.auto.Start(c.now)
+		l.startAdaptive(c.now)
 	}
 	if !isLocal(m) || m.health.down() {
 		p.regionsWantedAt = c.now
