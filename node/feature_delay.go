@@ -16,7 +16,7 @@ func (n *Node) addDelays(p *parts) error {
 	}
 	promauto.With(n.deps.Registry).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_delayed_jobs",
-		Help: "Jobs that wait for their execute_after. They are not part of the backlog.",
+		Help: "Jobs that wait for their execute_after or their order_key. They are not part of the backlog.",
 	}, func() float64 { return float64(p.delayedUserJobs()) })
 	return nil
 }

@@ -18,7 +18,7 @@ type Stats struct {
 	FailedAttempts int64 `json:"failed_attempts"` // attempts without a response or with a status of 400 or more
 
 	Backlog         int `json:"backlog"` // unfinished jobs, without delayed jobs
-	Delayed         int `json:"delayed"` // jobs that wait for their execute_after
+	Delayed         int `json:"delayed"` // jobs that wait for their execute_after or their order_key
 	InFlight        int `json:"in_flight"`
 	PendingWebhooks int `json:"pending_webhooks"`
 

@@ -11,6 +11,7 @@ paths:
         - {$ref: "#/components/parameters/MaxRetries"}
         - {$ref: "#/components/parameters/WebhookMaxRetries"}
         - {$ref: "#/components/parameters/Priority"}
+        - {$ref: "#/components/parameters/OrderKey"}
         - {$ref: "#/components/parameters/AccountQueue"}
       requestBody: {$ref: "#/components/requestBodies/Submission"}
       responses:
@@ -40,6 +41,7 @@ paths:
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/OrderKeyFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -68,6 +70,7 @@ paths:
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/OrderKeyFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -149,6 +152,7 @@ components:
       schema: {type: string, pattern: "^[1-9]([0-9]{2}|[xX]{2})$"}
     ReasonFilter: {name: reason, in: query, description: Selects the jobs whose failure reason starts with this text., schema: {type: string, minLength: 1}}
     KeyPrefixFilter: {name: key_prefix, in: query, description: Selects the jobs whose idempotency key starts with this text., schema: {type: string, minLength: 1}}
+    OrderKeyFilter: {name: order_key, in: query, description: Selects the jobs with this order key., schema: {type: string, minLength: 1}}
     Since:
       name: since
       in: query
@@ -213,6 +217,7 @@ components:
         status: {$ref: "#/components/schemas/JobStatus"}
         user_id: {type: string}
         idempotent_key: {type: string}
+        order_key: {type: string}
         url: {type: string, description: "For a pool job empty, or the path and query of a route's call."}
         pool_id: {type: string}
         method: {type: string}
@@ -261,9 +266,10 @@ components:
       properties:
         for:
           type: string
-          description: A coarser form of `progress.wait_reason`, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
+          description: A coarser form of `progress.wait_reason`, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `order`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
         position: {type: integer, description: "The position in the tenant's queue: 1 is next, and 1000 means 1000 or more."}
         eta_ms: {type: integer, format: int64, description: The estimated time until the job is sent.}
+        waits_for: {type: string, description: "With `order`, the ID of the first unfinished job with the same order key."}
         since: {type: integer, format: int64}
     Attempt:
       type: object

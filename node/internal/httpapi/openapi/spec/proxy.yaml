@@ -58,6 +58,7 @@ paths:
       - {$ref: "#/components/parameters/Priority"}
       - {name: X-Aqueduct-User-ID, in: header, description: The user. The default is derived from the API key., schema: {type: string}}
       - {name: Prefer, in: header, description: The value `respond-async` returns 202 at once., schema: {type: string}}
+      - {$ref: "#/components/parameters/OrderKey"}
       - {$ref: "#/components/parameters/IdempotencyKey"}
       - {$ref: "#/components/parameters/Durability"}
     get:

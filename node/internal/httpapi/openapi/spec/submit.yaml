@@ -41,6 +41,7 @@ paths:
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/OrderKeyFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -101,6 +102,11 @@ components:
       in: header
       description: The job's priority. It overrides `priority`.
       schema: {type: string, enum: [high, normal, low]}
+    OrderKey:
+      name: X-Aqueduct-Order-Key
+      in: header
+      description: "The job's order key. It overrides `order_key`. On a route, it requires `Prefer: respond-async`."
+      schema: {type: string, maxLength: 256}
     AccountQueue:
       name: X-Aqueduct-Account-Queue
       in: header
@@ -205,6 +211,10 @@ components:
           maximum: 1000000000
           description: What an attempt uses of the target's cost budget. The default is 1, or the estimated tokens.
         priority: {type: string, enum: [high, normal, low], description: The order among the tenant's waiting jobs. The default is `normal`.}
+        order_key:
+          type: string
+          maxLength: 256
+          description: One user's jobs with the same order key run one at a time, in the order of acceptance. At most 256 bytes, without control characters. Not available at `/proxy` or with the scope `shared`.
         execute_before: {type: integer, format: int64, minimum: 0, description: The node does not send the job after this time.}
         execute_after: {type: integer, format: int64, description: Delays the job until this time. The limit is 30 days.}
         delay_ms: {type: integer, format: int64, description: Delays the job by this duration instead of `execute_after`.}

@@ -17,6 +17,7 @@ const explanations = {
   retry_after: "The target asked for a wait.",
   backoff: "An attempt failed, and the node pauses before a retry.",
   delay: "The client asked for a later start.",
+  order: "An earlier job with the same order key has not finished.",
   failover: "Another backend stalled or rejected the call first.",
   user_max_concurrent: "The user's other calls use all slots that the route allows this user.",
   user_tpm: "The user's tokens for each minute are spent.",
