@@ -28,8 +28,8 @@
 // long returns its permit and rejoins its tenant queue. There it obeys the target's latest limits, holds no slot, and can be
 // stopped, withdrawn or handed off like any other waiting job.
 //
-// The queue lives in memory and writes nothing to the store. It does not deal with HTTP, attempts or job results. After a
-// restart, Restore rebuilds it from the store.
+// The queue lives in memory and writes nothing to the store. After a restart, Restore rebuilds it from the store. It reads a
+// request's headers and body to estimate its cost, but leaves sending it and recording its result to the Runner.
 //
 // # What is in memory
 //
