@@ -195,8 +195,8 @@ e2e: build ## Send jobs through the real binary with restarts; none may be lost 
 
 e2e-sdk: ## Run official SDKs directly and through a route; SHORT=1 judges no times, LONG=1 adds a 320 s call.
 	.ci/e2e-sdk $(if $(SHORT),-short) $(if $(LONG),-long)
-	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/batch_results.py bin/aquifer
-	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/isolation.py bin/aquifer
+	env -i PATH="$$PATH" PYTHONPATH=e2e/rig .tools/e2e-venv/bin/python e2e/sdk/batch_results.py bin/aquifer
+	env -i PATH="$$PATH" PYTHONPATH=e2e/rig .tools/e2e-venv/bin/python e2e/sdk/isolation.py bin/aquifer
 
 e2e-tools: ## Run real tools, such as Codex and promptfoo, directly, under aquifer run and through a team's route; needs Linux.
 	.ci/e2e-tools
@@ -205,7 +205,7 @@ e2e-realtime: build ## Run real WebSocket peers through routes and recorded sess
 	.ci/valkey
 	.ci/chromium
 	.ci/e2e-deps
-	env -i PATH="$$PATH" .tools/e2e-venv/bin/python e2e/sdk/realtime.py bin/aquifer
+	env -i PATH="$$PATH" PYTHONPATH=e2e/rig .tools/e2e-venv/bin/python e2e/sdk/realtime.py bin/aquifer
 	go -C e2e test -v -count=1 -timeout 60m ./sessions -aquifer $(CURDIR)/bin/aquifer -python $(CURDIR)/.tools/e2e-venv/bin/python $(if $(SHORT),-kills 3)
 
 e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route; downloads a small model.
@@ -248,7 +248,7 @@ e2e-cluster: build ## Compare a route on three nodes with one, and restart and k
 e2e-usage: build ## Compare usage with a provider's totals after 10,000 SDK calls and a rolling restart; needs Linux.
 	.ci/e2e-deps
 	env -i PATH="$$PATH:/usr/sbin" unshare --map-root-user --net \
-		bash -ec 'ip link set lo up; .tools/e2e-venv/bin/python e2e/sdk/usage.py bin/aquifer'
+		bash -ec 'ip link set lo up; PYTHONPATH=e2e/rig .tools/e2e-venv/bin/python e2e/sdk/usage.py bin/aquifer'
 
 e2e-replication: build ## Delete disks, deploy nodes, and break and reshard Valkey under load; no replicated job may be lost.
 	.ci/valkey
