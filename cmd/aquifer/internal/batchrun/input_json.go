@@ -48,7 +48,8 @@ func newJSONSource(text *bufio.Reader) (*jsonSource, error) {
 	if head = bytes.TrimSpace(head); len(head) > 0 && head[0] != '[' && head[0] != '{' {
 		return nil, fmt.Errorf("the file must start with a JSON request, got %.32q; a CSV file needs --model and --prompt", head)
 	}
-	return &jsonSource{values: textfile.NewValues(text, maxLineBytes, "requests", "jobs"), ids: make(map[[8]byte]int32)}, nil
+	values := textfile.NewValues(textfile.FromPython(text), maxLineBytes, "requests", "jobs")
+	return &jsonSource{values: values, ids: make(map[[8]byte]int32)}, nil
 }
 
 func (s *jsonSource) describe() (API, string) { return s.api, s.endpoint }

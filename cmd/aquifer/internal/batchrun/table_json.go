@@ -27,7 +27,7 @@ type jsonReader struct {
 }
 
 func newJSONReader(text *bufio.Reader, wanted string) *jsonReader {
-	return &jsonReader{values: textfile.NewValues(text, maxResultBytes), wanted: wanted, indexes: make(map[string]int)}
+	return &jsonReader{values: textfile.NewValues(textfile.FromPython(text), maxResultBytes), wanted: wanted, indexes: make(map[string]int)}
 }
 
 func (r *jsonReader) columns() []string { return r.names }

@@ -224,3 +224,12 @@ func TestColumnsWithAnIndexOfTextAreNotSentAsOneRow(t *testing.T) {
 		t.Errorf("two lines: got %+v, %v", p, err)
 	}
 }
+
+func TestNaNIsAnEmptyField(t *testing.T) {
+	const first, second = `{"text": "NaN", "n": NaN}`, `{"text": NaN, "n": 1}`
+	for _, input := range []string{first + "\n" + second, "[" + first + "," + second + "]"} {
+		w := newWorkspace(t, "out.jsonl")
+		w.run(input, "NaN")
+		w.expect("text n", "NaN/ /1")
+	}
+}
