@@ -109,6 +109,12 @@ func open(ctx context.Context, o Options) (_ *sender, err error) {
 	if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
 		return nil, err
 	}
+	if err := reuseFormer(s.input, s.journal, o.Note); err != nil {
+		return nil, err
+	}
+	if err := s.journal.markFormatted(s.input); err != nil {
+		return nil, err
+	}
 	if err := reuseEquivalents(s.input, s.journal); err != nil {
 		return nil, err
 	}

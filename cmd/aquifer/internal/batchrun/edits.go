@@ -129,6 +129,9 @@ func (m *rowMatcher) index(in *input) error {
 		row := recordOf(m.columns, r.Row)
 		id, whole := identify(row, m.compared, m.inInput), identify(row, m.columns, counts)
 		in.rows, m.byFields[id.key] = append(in.rows, whole.key), whole.key
+		if _, taken := m.byRequest[r.Former]; r.Former != "" && !taken {
+			m.byRequest[r.Former] = id
+		}
 		if r.Key != "" {
 			m.byRequest[r.Key] = id
 		}

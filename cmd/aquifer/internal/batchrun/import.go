@@ -117,6 +117,9 @@ func (f *tableFormat) read(m *importer) error {
 				f.added = append(f.added, name)
 			}
 		}
+		if sheet, ok := table.(*workbookReader); ok {
+			sheet.unformat(row, f.input) // a format must not round an answer or the user's own numbers
+		}
 		r := recordOf(table.columns(), row)
 		field := func(name string) string {
 			return cellAt(row, textfile.ColumnIndex(table.columns(), name+f.suffix)).text()

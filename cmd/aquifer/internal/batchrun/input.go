@@ -32,7 +32,7 @@ type request struct {
 	Row       []cell         `json:"row,omitempty"`
 	Line      int            `json:"line,omitzero"`    // of Row
 	Repeat    uint32         `json:"repeat,omitzero"`  // how often the request has occurred before
-	Former    string         `json:"former,omitempty"` // the key of its first occurrence in v0.4.0, if that may differ
+	Former    string         `json:"former,omitempty"` // its key in an earlier release, if that may differ
 	OverLimit bool           `json:"over,omitzero"`    // it is past Options.Limit
 }
 

@@ -41,6 +41,8 @@ type tableSource struct {
 	Prompt
 	table tableReader
 	names []string // of the placeholders
+
+	formerCounts map[key]uint32 // how often each former key has occurred
 }
 
 func placeholders(template string) (names []string) {
@@ -53,7 +55,7 @@ func placeholders(template string) (names []string) {
 }
 
 func newTableSource(file *bufio.Reader, p Prompt) (_ *tableSource, err error) {
-	s := &tableSource{Prompt: p, names: placeholders(p.Template + "\n" + p.System)}
+	s := &tableSource{Prompt: p, names: placeholders(p.Template + "\n" + p.System), formerCounts: make(map[key]uint32)}
 	columns := s.names
 	if p.Template == "" {
 		columns = append([]string{promptField}, columns...)
@@ -62,6 +64,9 @@ func newTableSource(file *bufio.Reader, p Prompt) (_ *tableSource, err error) {
 	}
 	if s.table, err = openTable(file, columns, maxLineBytes); err != nil && p.Template == "" {
 		err = fmt.Errorf("%w; name another column with --prompt '{name}'", err)
+	}
+	if sheet, ok := s.table.(*workbookReader); ok && err == nil {
+		sheet.needed = columns
 	}
 	return s, err
 }
@@ -98,22 +103,8 @@ func (s *tableSource) next() (request, string, error) {
 	if err != nil {
 		return r, position, badLineError{err}
 	}
-	r.Former = s.formerKey(r)
+	r.Former = s.formerKey(row)
 	return r, position, nil
-}
-
-// formerKey returns the key that v0.4.0 gave the row of an earlier output, whose apostrophes it sent. Otherwise it returns "".
-func (s *tableSource) formerKey(r request) string {
-	if rows, ok := s.table.(*csvReader); !ok || rows.unescaped == 0 {
-		return ""
-	}
-	escaped := make([]cell, len(r.Row))
-	for i, c := range r.Row {
-		escaped[i] = textCell(escapeFormula(c.text()))
-	}
-	body, _ := s.body(escaped) // the row has been checked
-	_, endpoint := s.describe()
-	return keyOf(endpoint, body).String()
 }
 
 func (s *tableSource) field(row []cell, name string) cell {

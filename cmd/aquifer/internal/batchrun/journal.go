@@ -22,6 +22,9 @@ import (
 // noResult is the offset of a request that has no result.
 const noResult = -1
 
+// unmarked is the formattedFrom of a journal that lacks the mark.
+const unmarked = math.MaxInt64
+
 // lenient accepts whatever JSON a provider responds with.
 var lenient = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
 
@@ -37,14 +40,17 @@ type journal struct {
 	succeeded, failed int // of offsets
 	edits             map[key]int64
 	limits            []tokenLimit // of earlier runs, oldest first
+	formattedFrom     int64        // the offset of the mark; see markFormatted
 	reader            *bufio.Reader
 }
 
-// annotation is a line of the journal that is no result: the cells that the user has edited under a key, or a token limit.
+// annotation is a line of the journal that is no result: the cells that the user has edited under a key, a token limit,
+// or the mark of markFormatted.
 type annotation struct {
-	Edited string      `json:"edited,omitempty"`
-	Cells  record      `json:"cells,omitempty"`
-	Limit  *tokenLimit `json:"limit,omitzero"`
+	Edited    string      `json:"edited,omitempty"`
+	Cells     record      `json:"cells,omitempty"`
+	Limit     *tokenLimit `json:"limit,omitzero"`
+	Formatted bool        `json:"formatted,omitzero"`
 }
 
 // entry is any line of the journal.
@@ -73,7 +79,7 @@ func openJournal(ctx context.Context, st *state, in *input, o Options) (*journal
 	}
 	j := &journal{
 		file: f, endpoint: in.endpoint, offsets: in.keys, others: make(map[key]int64), edits: make(map[key]int64),
-		reader: bufio.NewReader(nil),
+		reader: bufio.NewReader(nil), formattedFrom: unmarked,
 	}
 	if err == nil && o.dry {
 		err = j.detach(st)
@@ -139,6 +145,8 @@ func (j *journal) indexEntry(e entry) {
 	switch edited, isEdit := parseKey(e.Edited); {
 	case isEdit:
 		j.edits[edited] = j.size
+	case e.Formatted:
+		j.formattedFrom = j.size
 	case e.Limit != nil:
 		j.limits = append(j.limits, *e.Limit)
 	case j.failureOf(e.Result) == "":
@@ -258,12 +266,15 @@ func (j *journal) add(r batchwire.Result) error {
 // get returns the result of a request that has one.
 func (j *journal) get(id string) (batchwire.Result, error) {
 	k, _ := parseKey(id)
-	offset, wanted := j.offsets[k]
-	if !wanted {
-		offset = j.others[k]
-	}
-	e, err := j.entryAt(offset)
+	e, err := j.entryAt(j.offsetOf(k))
 	return e.Result, err
+}
+
+func (j *journal) offsetOf(k key) int64 {
+	if offset, wanted := j.offsets[k]; wanted {
+		return offset
+	}
+	return j.others[k]
 }
 
 func (j *journal) entryAt(offset int64) (e entry, err error) {

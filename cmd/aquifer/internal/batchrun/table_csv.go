@@ -64,6 +64,16 @@ func (r *csvReader) next() ([]cell, int, error) {
 	return row, line, err
 }
 
+// escaped returns a row of an earlier output with its apostrophes. For another file, it returns nil.
+func (r *csvReader) escaped(row []cell) (cells []cell) {
+	if r.isOutput {
+		for _, c := range row {
+			cells = append(cells, textCell(escapeFormula(c.text())))
+		}
+	}
+	return cells
+}
+
 // looksMerged reports whether a row spans lines that would each be a whole row. Two stray quotes make such a row, and it is valid CSV.
 func (r *csvReader) looksMerged(fields []string) bool {
 	separator := string(r.Separator)

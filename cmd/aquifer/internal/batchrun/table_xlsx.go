@@ -1,12 +1,14 @@
 package batchrun
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/xuri/excelize/v2"
@@ -21,6 +23,8 @@ const (
 	maxUnpacked = 4 << 30
 	// maxExactInteger is the largest integer of which Excel keeps every digit.
 	maxExactInteger = 1e15 - 1
+
+	calculateAdvice = "recalculate and save the file in a spreadsheet program"
 )
 
 // workbookReader reads a sheet of an Excel workbook.
@@ -31,6 +35,11 @@ type workbookReader struct {
 	header int        // a line number, as is line
 	line   int
 	names  []string
+	stored []cell // the current row, with its numbers unformatted
+
+	needed       []string // the columns whose formulas must have values
+	uncalculated bool     // the program that wrote the file has left its formulas to the spreadsheet
+	zeroFormula  string   // the name of a cell whose 0 may be a placeholder
 }
 
 // newWorkbookReader finds the first visible sheet that has the columns, starting with the active one.
@@ -53,6 +62,9 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 		}
 		if header := findHeader(rows, columns); header > 0 {
 			r := &workbookReader{book: book, sheet: sheet, rows: rows, header: header, line: header, names: rows[header-1]}
+			if calc, _ := book.GetCalcProps(); calc.FullCalcOnLoad != nil {
+				r.uncalculated = *calc.FullCalcOnLoad
+			}
 			for _, row := range rows[header:] { // a column may have no name
 				r.names = append(r.names, make([]string, max(len(row)-len(r.names), 0))...)
 			}
@@ -87,18 +99,24 @@ func (r *workbookReader) notes() []string {
 	if r.book.SheetCount > 1 {
 		notes = append(notes, fmt.Sprintf("has several sheets, and only %q is sent", r.sheet))
 	}
+	if r.zeroFormula != "" {
+		notes = append(notes, fmt.Sprintf("has formulas that may never have been calculated, and %s is sent as 0; %s", r.zeroFormula, calculateAdvice))
+	}
 	return notes
 }
 
 func (r *workbookReader) next() ([]cell, int, error) {
 	for r.line < len(r.rows) {
 		r.line++
-		row := make([]cell, len(r.names))
-		for i := range row {
-			row[i] = nullCell
-		}
+		row := slices.Repeat([]cell{nullCell}, len(r.names))
+		r.stored = slices.Clone(row)
 		for i, shown := range r.rows[r.line-1] {
-			row[i] = r.cell(i, shown)
+			row[i], r.stored[i] = r.cell(i, shown)
+		}
+		for _, name := range r.needed {
+			if err := r.checkFormula(textfile.ColumnIndex(r.names, name)); err != nil {
+				return nil, r.line, badLineError{err}
+			}
 		}
 		if slices.ContainsFunc(row, func(c cell) bool { return !c.isBlank() }) {
 			return row, r.line, nil
@@ -107,28 +125,83 @@ func (r *workbookReader) next() ([]cell, int, error) {
 	return nil, r.line, io.EOF
 }
 
-// cell returns a plain number with all of its digits, and a date, a price or any other value as Excel shows it.
-func (r *workbookReader) cell(column int, shown string) cell {
-	isBool := shown == "TRUE" || shown == "FALSE"
-	isNumber := jsontext.Value(shown).Kind() == '0' && jsontext.Value(shown).IsValid()
-	switch {
-	case shown == "":
-		return nullCell
-	case !isBool && !isNumber:
-		return textCell(shown)
+// checkFormula rejects a formula without a value, as openpyxl writes it. XlsxWriter stores 0 instead, which only gets a note.
+func (r *workbookReader) checkFormula(column int) error {
+	name := r.cellName(column)
+	formula, _ := r.book.GetCellFormula(r.sheet, name)
+	if formula == "" {
+		return nil
 	}
-	name, _ := excelize.CoordinatesToCellName(column+1, r.line) // the cell exists
+	kind, _ := r.book.GetCellType(r.sheet, name)
+	isText := kind == excelize.CellTypeFormula // a calculated text may be empty
+	switch value := r.rawValue(name); {
+	case value == "" && !isText:
+		return fmt.Errorf("the formula in %s must have a stored value, got only %.40q; %s", name, "="+formula, calculateAdvice)
+	case value == "0" && r.uncalculated:
+		r.zeroFormula = cmp.Or(r.zeroFormula, name)
+	}
+	return nil
+}
+
+// cell returns a value as the sheet shows it, such as 3.30, and as it is stored. They differ only if the text is a plain number.
+func (r *workbookReader) cell(column int, text string) (shown, stored cell) {
+	shown = optionalCell(text)
+	isBool := text == "TRUE" || text == "FALSE"
+	isNumber := jsontext.Value(text).Kind() == '0' && jsontext.Value(text).IsValid()
+	if !isBool && !isNumber {
+		return shown, shown
+	}
+	name := r.cellName(column)
 	switch kind, _ := r.book.GetCellType(r.sheet, name); kind {
 	case excelize.CellTypeBool:
-		return cell(strconv.FormatBool(shown == "TRUE"))
+		shown = cell(strings.ToLower(text))
 	case excelize.CellTypeNumber, excelize.CellTypeUnset:
-		raw, _ := r.book.GetCellValue(r.sheet, name, excelize.Options{RawCellValue: true})
-		if n, err := strconv.ParseFloat(raw, 64); err == nil {
-			return cell(strconv.FormatFloat(n, 'f', -1, 64))
+		if n, err := strconv.ParseFloat(r.rawValue(name), 64); err == nil && isNumber {
+			return r.shownNumber(name, text, n), cell(strconv.FormatFloat(n, 'f', -1, 64))
 		}
 	default:
 	}
-	return textCell(shown)
+	return shown, shown
+}
+
+// shownNumber returns the text of a formatted number. What the format General shows depends on the column's width, so such a number
+// keeps all digits of an integer, and otherwise the 15 of the formula bar.
+func (r *workbookReader) shownNumber(name, text string, n float64) cell {
+	if !r.isGeneral(name) {
+		return cell(strings.TrimSpace(text))
+	}
+	if n != math.Trunc(n) {
+		n, _ = strconv.ParseFloat(fmt.Sprintf("%.15g", n), 64)
+	}
+	return cell(strconv.FormatFloat(n, 'f', -1, 64))
+}
+
+func (r *workbookReader) isGeneral(name string) bool {
+	id, _ := r.book.GetCellStyle(r.sheet, name)
+	style, err := r.book.GetStyle(id)
+	if err == nil && style.CustomNumFmt != nil { // LibreOffice writes General as a custom format
+		return strings.EqualFold(*style.CustomNumFmt, "General")
+	}
+	return err != nil || style.NumFmt == 0
+}
+
+func (r *workbookReader) cellName(column int) string {
+	name, _ := excelize.CoordinatesToCellName(column+1, r.line) // the column and the line exist
+	return name
+}
+
+func (r *workbookReader) rawValue(name string) string {
+	value, _ := r.book.GetCellValue(r.sheet, name, excelize.Options{RawCellValue: true})
+	return value
+}
+
+// unformat gives the current row its stored numbers, except in the named columns.
+func (r *workbookReader) unformat(row []cell, except []string) {
+	for i, name := range r.names {
+		if !slices.Contains(except, name) {
+			row[i] = r.stored[i]
+		}
+	}
 }
 
 // workbookWriter adds columns to the input's workbook, which keeps its formats, formulas and other sheets. For another input, it

@@ -78,9 +78,6 @@ func reuseEquivalents(in *input, j *journal) error {
 }
 
 func reuseEquivalent(j *journal, r request) error {
-	if former, ok := parseKey(r.Former); ok && j.isSpare(former.occurrence(r.Repeat)) {
-		return j.copyResult(former.occurrence(r.Repeat), r.Key)
-	}
 	current, rest := cutLimit(r.Body)
 	for _, earlier := range slices.Backward(append([]tokenLimit{{}}, j.latestLimits()...)) {
 		if earlier == current {

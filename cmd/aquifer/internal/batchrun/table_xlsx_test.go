@@ -1,0 +1,102 @@
+package batchrun
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/xuri/excelize/v2"
+)
+
+// formattedWorkbook returns a workbook whose column "text" has a number format.
+func formattedWorkbook(format string, values ...float64) string {
+	book := excelize.NewFile()
+	_ = book.SetCellStr("Sheet1", "A1", "text")
+	_ = book.SetSheetCol("Sheet1", "A2", &values)
+	style, _ := book.NewStyle(&excelize.Style{CustomNumFmt: &format})
+	_ = book.SetColStyle("Sheet1", "A", style)
+	file, _ := book.WriteToBuffer()
+	return file.String()
+}
+
+func TestNumbersAreSentAsTheSheetShowsThem(t *testing.T) {
+	for _, c := range []struct {
+		format string
+		value  float64
+		want   string
+	}{
+		{"yyyymmdd", 45366, "20240315"},
+		{"0.00", 3.3000000000000003, "3.30"},
+		{"0.00_ ", 3.3, "3.30"},
+		{"General", 3.3000000000000003, "3.3"},
+		{"General", 4006381333931, "4006381333931"},
+		{"000", 7, "007"},
+	} {
+		w := newWorkspace(t, "out.csv")
+		w.run(formattedWorkbook(c.format, c.value), c.want)
+		w.expect("text", c.want)
+	}
+}
+
+func TestRowsThatWereSentUnformattedKeepTheirAnswersAndEdits(t *testing.T) {
+	for _, keepJournal := range []bool{true, false} {
+		w := newWorkspace(t, "out.csv")
+		w.run("text\n3.301\n3.302\n3.301\n", "3.301 3.302 3.301") // as an earlier release sent the workbook
+		w.edit(func(l []string) { l[0], l[1], l[2], l[3] = l[0]+",mine", l[1]+",a", l[2]+",b", l[3]+",c" })
+		if !keepJournal {
+			w.removeJournal()
+		}
+		w.run(formattedWorkbook("0.00", 3.301, 3.302, 3.301, 4), "4.00")
+		w.expect("text answer mine", "3.30/3.301/a 3.30/3.302/b 3.30/3.301/c 4.00/4.00/")
+		if !strings.Contains(fmt.Sprint(w.notes), "3 of the rows") {
+			t.Errorf("got the notes %q", w.notes)
+		}
+	}
+}
+
+func TestARowWithANewFormatIsSentAgain(t *testing.T) {
+	w := newWorkspace(t, "out.xlsx")
+	w.run(formattedWorkbook("0", 45366), "45366")
+	w.run(formattedWorkbook("yyyymmdd", 45366), "20240315")
+}
+
+func TestAFormatDoesNotRoundTheUsersColumn(t *testing.T) {
+	w := newWorkspace(t, "out.xlsx")
+	input := formattedWorkbook("0.0", 1)
+	w.run(input, "1.0")
+	book, err := excelize.OpenFile(w.Output)
+	if err != nil {
+		t.Fatal(err)
+	}
+	style, _ := book.GetCellStyle("Sheet1", "A2")
+	_ = book.SetSheetCol("Sheet1", "G1", &[]any{"mine", 1.234})
+	_ = book.SetColStyle("Sheet1", "G", style)
+	_ = book.Save()
+	w.run(input, "")
+	w.expect("mine", "1.234")
+}
+
+// Each fixture has the columns text, sum and empty, with "a", =1+2 and ="". It is named for the program that saved it.
+func TestFormulasNeedValues(t *testing.T) {
+	fixture := func(program string) string {
+		file, err := os.ReadFile("testdata/" + program + ".xlsx")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(file)
+	}
+	w := newWorkspace(t, "out.csv")
+	w.run(fixture("openpyxl"), "a")
+	w.Prompt.Template = "{sum}{empty}"
+	_, err := DryRun(t.Context(), optionsFor(t, fixture("openpyxl"), w.Prompt))
+	if !strings.Contains(fmt.Sprint(err), `B2 must have a stored value, got only "=1+2"`) {
+		t.Errorf("got %v", err)
+	}
+	if w.run(fixture("xlsxwriter"), "00"); !strings.Contains(fmt.Sprint(w.notes), "B2 is sent as 0") {
+		t.Errorf("got the notes %q", w.notes)
+	}
+	if w.run(fixture("libreoffice"), "3"); w.notes != nil {
+		t.Errorf("got the notes %q", w.notes)
+	}
+}
