@@ -93,7 +93,8 @@ func (p *parts) listenURLs(listen string) []string {
 func checkConfined(q *job.Request, routes routing.Table, f *fence.Fence) error {
 	const rule = "%s must not lead to a route with users or isolate_users, got %.200q: %w"
 	for _, route := range routes {
-		if samePool := q.PoolID != "" && q.PoolID == route.Pool; samePool && route.RestrictsUsers() {
+		samePool := q.PoolID != "" && q.PoolID == route.Pool
+		if samePool && route.RestrictsUsers() {
 			return fmt.Errorf(rule, "pool_id", q.PoolID, &fence.Error{Route: route.Name})
 		}
 	}

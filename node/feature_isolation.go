@@ -78,7 +78,8 @@ func (c *Config) warnOfSharedAccounts(r *settings.Report) {
 	routes := c.viaRoutes()
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		route, key := routes[name], "routes."+name+".isolate_users"
-		if undecided := route.HasKeys && route.IsolateUsers == nil; undecided && c.hasUserTokens() {
+		undecided := route.HasKeys && route.IsolateUsers == nil
+		if undecided && c.hasUserTokens() {
 			r.Warnf(key, "not set, so every user token reaches the provider's whole account, including other users' files and "+
 				"stored responses; set it to true, or to false to share the account")
 		}

@@ -126,7 +126,8 @@ func (h *handler) serveVia(w http.ResponseWriter, r *http.Request) int {
 	if got.Replayed && got.Response.Status >= http.StatusBadRequest {
 		header.Set("X-Should-Retry", "false") // a retry with the same key would get the same response
 	}
-	if !got.ID.IsZero() && (!s.Request.Attached || route.ResumeFor > 0) {
+	outlivesClient := !s.Request.Attached || route.ResumeFor > 0
+	if !got.ID.IsZero() && outlivesClient {
 		setAttempt(header, got.Response)
 	}
 	return writeViaResponse(w, r, got)

@@ -88,7 +88,9 @@ func uploadFault(err error) error {
 func (h *handler) readViaBody(w http.ResponseWriter, r *http.Request, route *routing.Route) ([]byte, error) {
 	var body *[]byte
 	size, limit := r.ContentLength, route.MaxBodyBytes
-	if h.AwaitMemory != nil && size > maxPooledBufferBytes && (limit == 0 || size <= limit) {
+	withinLimit := limit == 0 || size <= limit
+	needsMemory := size > maxPooledBufferBytes && withinLimit
+	if h.AwaitMemory != nil && needsMemory {
 		ctx, cancel := context.WithTimeout(r.Context(), route.MaxWait)
 		defer cancel()
 		if err := h.AwaitMemory(ctx, size+1); err != nil {

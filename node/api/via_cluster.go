@@ -20,6 +20,49 @@ import (
 // A repeated request looks for its job this often and at this interval, because the job may be on its way to another node.
 const holderTries, holderInterval = 12, 250 * time.Millisecond
 
+// viaStep is what a node first does with a call.
+type viaStep int
+
+const (
+	serveHere  viaStep = iota
+	toOwner            // forward the call, unless this node is its owner
+	toHolder           // look for the call's orphan on the draining nodes, and then go to the owner
+	orphanGone         // a peer looks for an orphan here, but this node has restarted since it drained
+)
+
+// viaState holds the facts that decide where a call runs. An orphan is a job whose client has disconnected, and may resume it.
+type viaState struct {
+	hop       cluster.Hop
+	clustered bool
+	draining  bool
+	resumes   bool // the call is a retry that may take over an orphan
+	onlyJoins bool // the node accepts no new calls, but may have the job that this one repeats
+}
+
+// mayMove reports whether this node may choose another one for the call. The sender of a forwarded call does that itself.
+func (v viaState) mayMove() bool { return v.clustered && !v.hop.Forwarded && !v.onlyJoins }
+
+func (v viaState) firstStep() viaStep {
+	if v.hop.Forwarded {
+		seeksOrphan := v.resumes && !v.hop.Decide
+		if seeksOrphan && !v.draining {
+			return orphanGone
+		}
+		if v.clustered {
+			return toOwner
+		}
+	}
+	mayHaveOrphan := v.resumes && v.draining
+	switch {
+	case !v.mayMove(), mayHaveOrphan:
+		return serveHere
+	case v.resumes:
+		return toHolder
+	default:
+		return toOwner
+	}
+}
+
 // placeVia runs a call on the right node: its owner, the node that has the job that it repeats, or the next owner if this node
 // starts to drain meanwhile. forwarded is the status that the client has got from another node, or else 0.
 func (h *handler) placeVia(
@@ -36,20 +79,22 @@ func (h *handler) placeVia(
 	}
 	hop, _ := cluster.HopOf(r)
 	resumes := client.Retry && s.Request.Attached && route.ResumeFor > 0
-	if seeksOrphan := resumes && hop.Forwarded && !hop.Decide; seeksOrphan && !h.Draining() {
-		return got, 0, fault.New(fault.Draining, "the node has restarted") // the sender goes on to the owner
+	state := viaState{hop: hop, clustered: h.ViaOwner != nil, draining: h.Draining(), resumes: resumes}
+	if state.draining {
+		state.onlyJoins = h.ViaRequests.Closed() && mayRepeat(w, r)
 	}
-	onlyJoins := h.Draining() && h.ViaRequests.Closed() && mayRepeat(w, r)
-	client.MayMove = h.ViaOwner != nil && !hop.Forwarded && !onlyJoins // the sender of a forwarded call moves it
-	mayHaveOrphan := resumes && h.Draining()
-	switch {
-	case h.ViaOwner != nil && hop.Forwarded:
+	client.MayMove = state.mayMove()
+	switch state.firstStep() {
+	case serveHere:
+	case orphanGone: // Draining is the rejection after which the sender goes on to the owner
+		return got, 0, fault.New(fault.Draining, "the node has restarted")
+	case toOwner:
 		forwarded = h.ViaOwner(w, r, s.Request, route.MaxWait)
-	case client.MayMove && !mayHaveOrphan:
+	case toHolder:
 		forwarded = h.forwardVia(w, r, route, s.Request, resumes)
 	}
 	for try := 0; forwarded == 0; try++ {
-		if try == holderTries || try > 0 && !ctxtime.Sleep(ctx, holderInterval) {
+		if !awaitTry(ctx, try) {
 			return got, 0, fault.New(fault.Unavailable,
 				"the Idempotency-Key belongs to job %s, which is on a node that cannot serve it now; see GET /jobs/%[1]s", got.ID)
 		}
@@ -64,6 +109,14 @@ func (h *handler) placeVia(
 		}
 	}
 	return got, forwarded, nil
+}
+
+// awaitTry waits until a call may look for its job again. It returns false after the last try, or if ctx ends.
+func awaitTry(ctx context.Context, try int) bool {
+	if try == 0 {
+		return true
+	}
+	return try < holderTries && ctxtime.Sleep(ctx, holderInterval)
 }
 
 // moveUpload reads an upload that a draining node will not send, and forwards it like any other call, because git and browsers do not

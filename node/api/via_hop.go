@@ -111,8 +111,8 @@ func (h *handler) forwardHop(w http.ResponseWriter, r *http.Request, route *rout
 // withoutRetry replaces the error of a call that may have been executed, if the sender could take it for a rejection.
 func withoutRetry(err error) error {
 	_, fromTarget := errors.AsType[*routes.TargetError](err)
-	unambiguous := fromTarget || err == nil || fault.Is(err, fault.Conflict) || errors.Is(err, context.Canceled)
-	if unambiguous {
+	switch {
+	case err == nil, fromTarget, fault.Is(err, fault.Conflict), errors.Is(err, context.Canceled): // unambiguous
 		return err
 	}
 	return &routes.TargetError{Detail: asFault(err).Detail, MaybeExecuted: true}
@@ -126,7 +126,8 @@ func (h *handler) markServed(header http.Header) {
 
 // reportLoads adds the loads of the routes to the response to another node's probe.
 func (h *handler) reportLoads(w http.ResponseWriter, r *http.Request) {
-	if h.Via != nil && h.Regions != nil && h.fromNode(r) {
+	takesHops := h.Via != nil && h.Regions != nil
+	if takesHops && h.fromNode(r) {
 		w.Header().Set(redirect.LoadHeader, h.Via.LoadHeader())
 	}
 }

@@ -112,17 +112,22 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	s := o.signal()
 	s.NoRetry = s.NoRetry && s.Failed // the header means nothing on a response that needs no retry
 	s.Unreachable = o.unreachable()
-	o.NoRetry, o.Throttled = s.NoRetry, s.Throttled && o.Class == ""
-	o.NoRetry = o.NoRetry || c.transfer().Upload.Spent() && o.Retryable()
+	o.NoRetry = s.NoRetry
+	o.Throttled = s.Throttled && o.Class == ""
+	if c.transfer().Upload.Spent() && o.Retryable() { // the body cannot be sent again
+		o.NoRetry = true
+	}
 	notListening := s.Unreachable && o.Class != job.TLS
-	s.Down = notListening || o.Throttled && ratelimit.Loading(o.Status, o.Header, o.Body)
+	loading := o.Throttled && ratelimit.Loading(o.Status, o.Header, o.Body)
+	s.Down = notListening || loading
 	return o, s
 }
 
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
 func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
-	r.Address, r.Host, r.WebSocket = c.Address, c.Host, c.Sink != nil && c.Sink.WebSocket
+	r.Address, r.Host = c.Address, c.Host
+	r.WebSocket = c.Sink != nil && c.Sink.WebSocket
 	var t *transfer
 	switch how := c.transfer(); {
 	case how.Upload.Spent():
@@ -157,8 +162,10 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		}
 		o.ErrorInBody = llm.Judge(c.URL, resp.StatusCode, resp.Header, nil) != ""
 	}
-	held := c.HoldErrors && resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
-	relayed := c.Sink != nil && !held && relayable(resp) && c.Sink.Offer(resp, d.limit)
+	smallError := resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
+	held := c.HoldErrors && smallError
+	mayRelay := c.Sink != nil && !held
+	relayed := mayRelay && relayable(resp) && c.Sink.Offer(resp, d.limit)
 	return d.read(resp, c, mem, o, relayed)
 }
 

@@ -100,7 +100,8 @@ func (f fields) each(yield func(name, value string) bool) {
 	asksLoad, hasAgent := f.verbatim, f.verbatim
 	for _, x := range f.headers {
 		private := slices.ContainsFunc(named, func(option string) bool { return equalFold(option, x.Name) })
-		if private || egress.OfConnection(x.Name) || has(f.extra, x.Name) {
+		hopByHop := private || egress.OfConnection(x.Name)
+		if hopByHop || has(f.extra, x.Name) {
 			continue
 		}
 		asksLoad = asksLoad || equalFold(x.Name, orcaHeader)

@@ -49,7 +49,8 @@ func (b *inBand) Read(p []byte) (int, error) {
 			return 0, errRejected
 		}
 	}
-	if b.sink != nil && !b.begun && (err != nil || !b.events.Opening()) {
+	inOpening := b.sink != nil && !b.begun
+	if inOpening && (err != nil || !b.events.Opening()) {
 		b.begun = true
 		b.sink.EndOpening(b.stream && err == nil)
 	}

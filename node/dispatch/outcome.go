@@ -91,7 +91,10 @@ func (o *Outcome) fail(err error, limit time.Duration) {
 // Retryable reports whether a retry may succeed: the response was missing, incomplete, throttled or a transient failure, and
 // nothing rules a retry out.
 func (o Outcome) Retryable() bool {
-	return !o.NoRetry && !o.Class.Final() && (o.Class != "" || o.Throttled || ratelimit.RetryableStatus(o.Status))
+	if o.NoRetry || o.Class.Final() {
+		return false
+	}
+	return o.Class != "" || o.Throttled || ratelimit.RetryableStatus(o.Status)
 }
 
 // signal returns the attempt's feedback for the target's rate limiter.

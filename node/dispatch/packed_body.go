@@ -24,7 +24,8 @@ func (b *packedBody) add(p []byte) {
 	b.room -= len(p)
 	for len(p) > 0 {
 		n := min(len(p), packedBlockBytes-len(b.tail))
-		b.tail, p = append(slices.Grow(b.tail, packedBlockBytes-len(b.tail)), p[:n]...), p[n:]
+		b.tail = append(slices.Grow(b.tail, packedBlockBytes-len(b.tail)), p[:n]...)
+		p = p[n:]
 		if len(b.tail) == packedBlockBytes {
 			b.blocks, b.tail = append(b.blocks, pack(b.tail)), b.tail[:0]
 		}

@@ -28,7 +28,8 @@ func relayable(resp *http.Response) bool {
 func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *Outcome) (err error) {
 	stored := max(c.KeepBytes, sink.Window) // a response that is not streamed is relayed from o
 	limit := d.limit
-	if !c.KeepWhole || limit >= 0 && max(resp.ContentLength, stored) > limit {
+	exceedsLimit := limit >= 0 && max(resp.ContentLength, stored) > limit
+	if !c.KeepWhole || exceedsLimit {
 		limit = stored
 	}
 	body := resp.Body
@@ -103,7 +104,7 @@ const drainBytes = 1 << 10
 // bytes in total, as the attempt of a queued job does.
 func (t *tee) drain(limit int64, kept *packedBody) error {
 	buf := make([]byte, drainBytes)
-	for !t.disconnected || kept.room > 0 || limit < 0 || t.read <= limit {
+	for kept.room > 0 || t.mayReadOn(limit) {
 		n, err := t.Read(buf)
 		kept.add(buf[:n])
 		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off
@@ -117,4 +118,9 @@ func (t *tee) drain(limit int64, kept *packedBody) error {
 		}
 	}
 	return nil
+}
+
+func (t *tee) mayReadOn(limit int64) bool {
+	withinLimit := limit < 0 || t.read <= limit
+	return withinLimit || !t.disconnected
 }

@@ -29,7 +29,8 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 	if err != nil {
 		return Receipt{}, storeFault(err)
 	}
-	if s.Job.Tentative(s.State) && !s.State.Phase().Ended() || s.Job.Voided(s.State) { // the job may be discarded, so do not return its ID
+	undecided := s.Job.Tentative(s.State) && !s.State.Phase().Ended()
+	if undecided || s.Job.Voided(s.State) { // the job may be discarded, so do not return its ID
 		return Receipt{}, &fault.Error{
 			Kind: fault.Unavailable, Detail: "the job with this idempotent_key has a direct attempt in progress", RetryAfter: time.Second,
 		}

@@ -60,7 +60,8 @@ var ErrNotDirect = errors.New("intake: no direct attempt is possible now")
 // storeAsStarted reports whether to store a job with its first attempt already started. That attempt counts even if the process
 // dies before sending, so a job without retries is always stored as queued.
 func storeAsStarted(j *job.Job, place *queue.Place) bool {
-	return j.Request.MaxRetries != 0 && !j.Expired(time.Now()) && (j.Direct || place.Expect())
+	mayStart := j.Request.MaxRetries != 0 && !j.Expired(time.Now())
+	return mayStart && (j.Direct || place.Expect())
 }
 
 // startOrEnqueue starts a stored job immediately if possible, and enqueues it otherwise. It reports whether the job got a
@@ -72,7 +73,9 @@ func (in *Intake) startOrEnqueue(ctx context.Context, s Submission, held *job.Sn
 		s.Stored(j)
 	}
 	defer in.Wake(time.UnixMilli(j.Deadline))
-	if (j.Direct || held.State.Open()) && !j.Expired(time.Now()) && place.Start(e, held, s.Direct) {
+	meantToStart := j.Direct || held.State.Open()
+	mayStart := meantToStart && !j.Expired(time.Now())
+	if mayStart && place.Start(e, held, s.Direct) {
 		return j.Direct
 	}
 	if held.State.Open() && !in.undoStart(ctx, j.ID) {

@@ -25,7 +25,8 @@ func (in *Intake) insert(ctx context.Context, held *job.Snapshot, d store.Durabi
 			default:
 				done, err = in.Store.Insert(ctx, j, d)
 			}
-			if err == nil && done.Holder == nil && in.Inserted != nil {
+			isNew := err == nil && done.Holder == nil
+			if isNew && in.Inserted != nil {
 				in.Inserted(time.Since(began))
 			}
 			return err

@@ -60,7 +60,8 @@ func (in *Intake) resolveClaim(ctx context.Context, j *job.Job, stored bool, err
 	case in.Region == nil || !j.RedriveOf.IsZero():
 	case stored && !j.Provisional(): // for a provisional job, Keep or Void decides later
 		in.Region.Stored(j)
-	case !stored && err != nil && !errors.Is(err, store.ErrFailed) && !errors.Is(err, store.ErrClosed):
+	case stored, err == nil:
+	case !errors.Is(err, store.ErrFailed) && !errors.Is(err, store.ErrClosed):
 		in.Region.Abandon(ctx, j)
 	}
 }
@@ -94,7 +95,11 @@ func (in *Intake) findAfterRejection(ctx context.Context, q *job.Request, reject
 // notAdmitted reports whether admission control has rejected a job, which happens before the job's key is claimed.
 func notAdmitted(err error) bool {
 	e, ok := errors.AsType[*fault.Error](err)
-	return ok && (e.Kind == fault.Overloaded || e.Limit != nil && e.Err == nil)
+	if !ok {
+		return false
+	}
+	hitLimit := e.Limit != nil && e.Err == nil
+	return e.Kind == fault.Overloaded || hitLimit
 }
 
 // remoteDuplicate returns the receipt of a job that is not in the local store.

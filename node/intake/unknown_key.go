@@ -16,13 +16,15 @@ var ErrKeyUnknown = errors.New("intake: another node may have the key")
 // canAskValkey reports whether accepting a job checks its key against those of all nodes. The copies can do that only for an
 // insert at the durability Replicated, which does not include Sync.
 func (in *Intake) canAskValkey(s Submission) bool {
-	return in.Region != nil || in.Copies != nil && s.Durability != store.Sync
+	copiesCheckKey := in.Copies != nil && s.Durability != store.Sync
+	return in.Region != nil || copiesCheckKey
 }
 
 // insertUnique is insert for a submission. If only the copies can show that its key is free, it demands a copy, because the
 // store then accepts no job without Valkey's reply.
 func (in *Intake) insertUnique(ctx context.Context, held *job.Snapshot, s Submission) (_ store.Inserted, stored bool, _ error) {
-	if s.peerSilent == nil || in.Region != nil || s.Durability == store.Replicated {
+	onlyCopiesCheckKey := s.peerSilent != nil && in.Region == nil
+	if !onlyCopiesCheckKey || s.Durability == store.Replicated {
 		return in.insert(ctx, held, s.Durability)
 	}
 	done, stored, err := in.insert(ctx, held, store.Replicated)

@@ -26,7 +26,8 @@ func setPaused(t *testing.T, n *nodetest.Node, name string, paused bool) client.
 
 func TestBackendDrainsOnEveryNode(t *testing.T) {
 	runCluster(t, "gossip", 3, func(t *testing.T, r *testCluster) {
-		a, _ := r.startModelServer("a.test", 5*time.Second, nil), r.startModelServer("b.test", time.Second, nil)
+		a := r.startModelServer("a.test", 5*time.Second, nil)
+		r.startModelServer("b.test", time.Second, nil)
 		time.Sleep(10 * time.Second)
 		other := r.nodes[0]
 		r.node = r.nodes[1]
@@ -35,7 +36,8 @@ func TestBackendDrainsOnEveryNode(t *testing.T) {
 		}
 		calls := r.startChats(30, "m")
 		time.Sleep(2 * time.Second)
-		got, before := setPaused(t, r.node, "a", true).Backends[0], a.served.Load()
+		got := setPaused(t, r.node, "a", true).Backends[0]
+		before := a.served.Load()
 		if got.State != "draining" || got.InFlight != a.Open() {
 			t.Errorf("got %+v with %d in flight", got, a.Open())
 		}

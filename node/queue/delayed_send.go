@@ -48,8 +48,9 @@ func (t *target) requestSend(turn *Turn, wanted bool) (send bool, later <-chan b
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, b := time.Now(), t.pace.Budget()
+	allowed := wanted && !t.sendBarred(turn, now)
 	switch {
-	case !wanted || t.sendBarred(turn, now) || !t.pace.DepartCost(turn.slot, now): // revoke the permit
+	case !allowed || !t.pace.DepartCost(turn.slot, now): // revoke the permit
 	case len(t.delayed) == 0 && b.Depart(now):
 		return true, nil
 	case t.q.run.Load() != nil && b.DepartWait(len(t.delayed), now) <= maxSendDelay:

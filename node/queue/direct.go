@@ -17,7 +17,10 @@ func (q *Queue) Direct(l job.Lane, id job.ID) (*Place, Load) {
 	t := q.lock(l.Target)
 	defer t.mu.Unlock()
 	now := time.Now()
-	if ln := t.findBranch(l.Tenant); !t.allowsDirect(now) || ln != nil && !ln.flow().TakeDirect(ln.flowBacklog(), now) {
+	if !t.allowsDirect(now) {
+		return nil, Load{}
+	}
+	if ln := t.findBranch(l.Tenant); ln != nil && !ln.flow().TakeDirect(ln.flowBacklog(), now) {
 		return nil, Load{}
 	}
 	t.pace.Budget().Take(now)
@@ -34,15 +37,19 @@ func (q *Queue) Direct(l job.Lane, id job.ID) (*Place, Load) {
 // jobs.
 func (t *target) allowsDirect(now time.Time) bool {
 	wait, ok := t.pace.Budget().DirectWait(now)
-	return ok && wait == 0 && t.backlog == t.direct && t.directEnabled(now, false)
+	budgetAllows := ok && wait == 0
+	nothingQueued := t.backlog == t.direct
+	return budgetAllows && nothingQueued && t.directEnabled(now, false)
 }
 
 // directEnabled reports whether the queue is running, the target is not paused and its breaker is closed. A
 // reroutable attempt that was reserved just before the breaker opened still starts, or its job would be queued here.
 func (t *target) directEnabled(now time.Time, reroutable bool) bool {
 	kind, _ := t.pace.Budget().Breaker().Open(now)
-	passes := kind == pace.BreakerClosed || kind == pace.BreakerReroute && reroutable
-	return passes && t.q.run.Load() != nil && !t.paused
+	exempt := kind == pace.BreakerReroute && reroutable
+	passes := kind == pace.BreakerClosed || exempt
+	active := t.q.run.Load() != nil && !t.paused
+	return passes && active
 }
 
 // cancelDirect frees the slot of a direct attempt that will not start.

@@ -41,7 +41,9 @@ func (q *Queue) waitOf(lane job.Lane, id job.ID, estimate func(*target, *tenantQ
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.findQueue(lane.Tenant)
-	if p := t.present[id]; l == nil || p != nil && p.state == running {
+	p := t.present[id]
+	started := p != nil && p.state == running
+	if l == nil || started {
 		return 0
 	}
 	return estimate(t, l)

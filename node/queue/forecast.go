@@ -25,11 +25,15 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 		left := maxForecastQueues
 		for l := range t.branches {
 			for s := range l.branch {
-				backoff = backoff || s.backlog > s.tracked && !s.more
+				awaitsRetry := s.backlog > s.tracked && !s.more
+				backoff = backoff || awaitsRetry
 			}
 			jobs := l.flowBacklog() - l.flow().InFlight()
 			reasons.add(l, jobs)
-			if left == 0 || jobs > 0 && !yield(l.flow(), jobs) {
+			if left == 0 {
+				return
+			}
+			if jobs > 0 && !yield(l.flow(), jobs) {
 				return
 			}
 			left--
@@ -43,7 +47,7 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 			return pace.Bottleneck{Limit: pace.LimitPaused}
 		case 2*held > waiting: // the estimate assumes that slots are scarce
 			return pace.Bottleneck{Limit: pace.LimitPromptCache}
-		case backoff && b.Limit == pace.LimitRate && b.Drain < time.Second:
+		case backoff && isFallback(b):
 			return pace.Bottleneck{Limit: pace.LimitBackoff}
 		}
 		return b
@@ -54,3 +58,6 @@ func (q *Queue) Forecast(name string) pace.Forecast {
 	}
 	return f
 }
+
+// isFallback reports whether a forecast names the rate only because it has found no limit that delays the jobs.
+func isFallback(b pace.Bottleneck) bool { return b.Limit == pace.LimitRate && b.Drain < time.Second }

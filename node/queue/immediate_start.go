@@ -14,7 +14,10 @@ func (p *Place) Expect() bool {
 	t := p.tenantQueue.target
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !p.expectsStart && p.first() && t.q.run.Load() != nil && t.pace.Room(p.tenantQueue.flow(), time.Now()) > t.expected {
+	if p.expectsStart || !p.first() {
+		return p.expectsStart
+	}
+	if t.q.run.Load() != nil && t.pace.Room(p.tenantQueue.flow(), time.Now()) > t.expected {
 		p.expectsStart = true
 		t.expected++
 	}
@@ -25,7 +28,11 @@ func (p *Place) Expect() bool {
 // returned, and its target is not paused.
 func (p *Place) first() bool {
 	t := p.tenantQueue.target
-	return p.state == reserved && p.sibling == nil && !p.tenantQueue.more && !t.paused && !p.tenantQueue.stopped()
+	if t.paused || p.tenantQueue.stopped() {
+		return false
+	}
+	nothingAhead := p.sibling == nil && !p.tenantQueue.more
+	return p.state == reserved && nothingAhead
 }
 
 // Start runs the job immediately. The job must now be in the store as entry e. Start returns false if the job has to wait, and

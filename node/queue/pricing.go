@@ -109,7 +109,7 @@ func (l *tenantQueue) likelyPrice(id job.ID) *pace.Price {
 // dispatchMetered issues a permit to the first job in l if its price allows. f is the flow that is due for a dispatch. It returns
 // false if the cost budget delays all jobs, and the timer is then armed.
 func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQueue, now time.Time) bool {
-	if own := f.Lane.firstInBranch(); l != own && (l.window[0].placement().Blocked() || !t.userAllows(l.window[0], now)) {
+	if own := f.Lane.firstInBranch(); l != own && t.mustWait(l.window[0], now) {
 		l = own // which may have another model or route, or may spill
 	}
 	first := l.window[0]
@@ -147,6 +147,11 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 	return wait == 0
 }
 
+// mustWait reports whether a job waits for a backend or for its user's limits.
+func (t *target) mustWait(p *Place, now time.Time) bool {
+	return p.placement().Blocked() || !t.userAllows(p, now)
+}
+
 // firstJobLeft ends the wait of a flow for the API key or the user of a job that is no longer first in l.
 func (t *target) firstJobLeft(l *tenantQueue) {
 	var next *pace.Price
@@ -174,7 +179,8 @@ func (t *target) acquireMeteredDirect(p *Place, now time.Time) (slot pace.Slot[*
 // requestPrices has the pricer price the jobs in the window of a tenant queue.
 func (t *target) requestPrices(l *tenantQueue) {
 	r := t.q.run.Load()
-	if r == nil || l.pricing || !t.metered.Load() {
+	needsPricer := !l.pricing && t.metered.Load()
+	if r == nil || !needsPricer {
 		return
 	}
 	l.pricing = true
@@ -192,7 +198,8 @@ func (t *target) priceAll(r *run) {
 	for more := true; more; {
 		l := t.unpriced[0]
 		for _, p := range slices.Clone(l.window) {
-			if p.price == nil && p.state == waiting && r.reads.Err() == nil {
+			needsPrice := p.price == nil && p.state == waiting
+			if needsPrice && r.reads.Err() == nil {
 				t.readPrice(r, p)
 			}
 		}

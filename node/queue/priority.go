@@ -34,9 +34,10 @@ func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 		}
 	}
 	for s := range l.siblings {
-		b := best[s.rank()]
-		if len(s.window) > 0 && (b == nil || !b.sameBranch(l) && s.window[0].order < b.window[0].order) &&
-			!s.stopped() && t.pace.CanLend(s.flow(), s.firstPrice(), own.firstPrice(), now) {
+		if len(s.window) == 0 || !s.displaces(best[s.rank()], l) {
+			continue
+		}
+		if !s.stopped() && t.pace.CanLend(s.flow(), s.firstPrice(), own.firstPrice(), now) {
 			best[s.rank()] = s
 		}
 	}
@@ -52,10 +53,19 @@ func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 	return best[top]
 }
 
+// displaces reports whether l is a better choice than best, which may be nil. A queue in the branch of due keeps its place.
+func (l *tenantQueue) displaces(best, due *tenantQueue) bool {
+	if best == nil {
+		return true
+	}
+	return !best.sameBranch(due) && l.window[0].order < best.window[0].order
+}
+
 // firstInBranch returns the queue of l's branch that has the highest priority and a job in memory, or nil.
 func (l *tenantQueue) firstInBranch() (first *tenantQueue) {
 	for s := range l.branch {
-		if len(s.window) > 0 && (first == nil || s.rank() < first.rank()) {
+		outranks := first == nil || s.rank() < first.rank()
+		if len(s.window) > 0 && outranks {
 			first = s
 		}
 	}
@@ -65,7 +75,8 @@ func (l *tenantQueue) firstInBranch() (first *tenantQueue) {
 // hasMore reports whether l's flow still has a job in memory after the first job of chosen has started.
 func (l *tenantQueue) hasMore(chosen *tenantQueue) bool {
 	for s := range l.branch {
-		if len(s.window) > 1 || len(s.window) == 1 && s != chosen {
+		keepsOnlyJob := len(s.window) == 1 && s != chosen
+		if len(s.window) > 1 || keepsOnlyJob {
 			return true
 		}
 	}
@@ -79,7 +90,8 @@ func (l *tenantQueue) countPass() {
 	}
 	var waits [ranks]bool
 	for s := range l.siblings {
-		waits[s.rank()] = waits[s.rank()] || len(s.window) > 0 || s.more
+		hasJobs := len(s.window) > 0 || s.more
+		waits[s.rank()] = waits[s.rank()] || hasJobs
 	}
 	own := l.rank()
 	for r := range ranks {
@@ -110,7 +122,9 @@ func (l *tenantQueue) otherPriorities(n int) (ahead, considered int) {
 	var jobs [ranks]int
 	for s := range l.siblings {
 		p := s.firstPrice()
-		if s.rank() > own || s.rank() < own && (s.sameBranch(l) || p == nil || price == nil || p.Key == price.Key) {
+		mayShareLimit := p == nil || price == nil || p.Key == price.Key
+		competes := s.rank() < own && (s.sameBranch(l) || mayShareLimit)
+		if s.rank() > own || competes {
 			jobs[s.rank()] += s.queued()
 			considered += s.queued()
 		}

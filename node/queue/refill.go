@@ -13,7 +13,8 @@ const maxReadBackoff = 30 * time.Second
 
 // maybeRefill schedules a store read for a tenant queue whose window is half empty and that may have more entries on disk.
 func (t *target) maybeRefill(l *tenantQueue) {
-	if !l.more || l.refilling || len(l.window) > t.q.cfg.Window/2 {
+	runsLow := l.more && len(l.window) <= t.q.cfg.Window/2
+	if !runsLow || l.refilling {
 		return
 	}
 	l.refilling = true
@@ -24,7 +25,8 @@ func (t *target) maybeRefill(l *tenantQueue) {
 // startReader starts the target's reader goroutine if a refill is pending and no reader is running.
 func (t *target) startReader() {
 	r := t.q.run.Load()
-	if r == nil || t.reading || len(t.refills) == 0 {
+	needsReader := len(t.refills) > 0 && !t.reading
+	if r == nil || !needsReader {
 		return
 	}
 	t.reading = true

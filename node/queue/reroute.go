@@ -19,5 +19,6 @@ func (q *Queue) Rerouting(name string) bool {
 	breaker := t.pace.Budget().Breaker()
 	kind, _ := breaker.Open(time.Now())
 	stillFails := t.backlog > t.direct && breaker.Unrecovered()
-	return (kind == pace.BreakerReroute || stillFails) && !t.paused
+	reroutes := kind == pace.BreakerReroute || stillFails
+	return reroutes && !t.paused
 }

@@ -18,7 +18,9 @@ type serverCache struct {
 
 // holdTime returns how long a priced job must wait for the cache of its target, or 0.
 func (t *target) holdTime(p *Place, now time.Time) time.Duration {
-	if t.cache == nil || p.prompt == nil || p.placement() != nil || !t.settings.Adaptive {
+	followsCache := t.cache != nil && t.settings.Adaptive
+	unpooledPrompt := p.prompt != nil && p.placement() == nil
+	if !followsCache || !unpooledPrompt {
 		return 0
 	}
 	server := [1]promptcache.Candidate{{Backend: &t.cache.backend, Ready: true, Server: true}}

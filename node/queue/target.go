@@ -102,7 +102,10 @@ func (t *target) ready(l *tenantQueue) { t.pace.Add(l.flow()) }
 
 // isIdle reports whether the target has no jobs and no per-tenant state that must be kept.
 func (t *target) isIdle() bool {
-	return t.backlog == 0 && len(t.present) == 0 && len(t.suspended) == 0 && !t.reading && len(t.refills) == 0 && t.pace.Resting()
+	hasJobs := t.backlog != 0 || len(t.present)+len(t.suspended) > 0
+	refilling := t.reading || len(t.refills) > 0
+	busy := hasJobs || refilling
+	return !busy && t.pace.Resting()
 }
 
 // shrink frees the memory of an idle target. It keeps the rate limiter and the limits learned from responses.
@@ -164,7 +167,8 @@ func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], 
 func (t *target) launch(r *run, turn *Turn) {
 	p := turn.place
 	p.state = running
-	turn.load, turn.placement, turn.cacheUse = t.load(p.tenantQueue), p.placement(), t.useCache(r, p)
+	turn.load, turn.placement = t.load(p.tenantQueue), p.placement()
+	turn.cacheUse = t.useCache(r, p)
 	if p.direct {
 		turn.load.Rate = 0 // the configured rate limit does not apply to direct attempts
 	}

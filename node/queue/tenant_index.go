@@ -126,7 +126,9 @@ func (t *target) prune(l *tenantQueue) {
 		return
 	}
 	for s := range l.branch {
-		if s.backlog > 0 || s.tracked > 0 || s.refilling || s.pricing {
+		hasJobs := s.backlog > 0 || s.tracked > 0
+		readsStore := s.refilling || s.pricing
+		if hasJobs || readsStore {
 			return
 		}
 	}

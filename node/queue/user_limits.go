@@ -84,16 +84,19 @@ func (t *target) userOf(p *Place, now time.Time) *user {
 
 // call describes a priced job to the user's account.
 func (u *user) call(p *Place) userlimit.Call {
-	if c := u.cleared; c != nil && (c.state != waiting || c.tenantQueue.window[0] != c) {
+	if c := u.cleared; c != nil && !c.headsWindow() {
 		u.cleared = nil
 	}
 	call := userlimit.Call{Input: p.price.InputTokens, MaxOutput: p.price.MaxOutputTokens, Cleared: p == u.cleared}
 	if c := u.cleared; c != nil {
-		otherModel, outranks := p.price.Key != c.price.Key, p.tenantQueue.rank() < c.tenantQueue.rank()
-		call.Yields = otherModel && !outranks && !p.price.ClientWaits
+		otherModel := p.price.Key != c.price.Key
+		urgent := p.price.ClientWaits || p.tenantQueue.rank() < c.tenantQueue.rank()
+		call.Yields = otherModel && !urgent
 	}
 	return call
 }
+
+func (p *Place) headsWindow() bool { return p.state == waiting && p.tenantQueue.window[0] == p }
 
 // userWait returns the limit of its user that delays a job.
 func (t *target) userWait(p *Place, now time.Time) (_ userlimit.Wait, delayed bool) {

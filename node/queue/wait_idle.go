@@ -35,7 +35,9 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 	defer t.mu.Unlock()
 	busy := 0
 	for _, p := range t.present {
-		if p.state != waiting && p.state != withdrawn && p.state != suspended {
+		switch p.state {
+		case waiting, withdrawn, suspended:
+		default:
 			busy++
 		}
 	}

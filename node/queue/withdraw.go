@@ -22,8 +22,9 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 		return false
 	}
 	p := t.present[e.ID]
+	onlyOnDisk := l.more && e.Order > l.high
 	switch {
-	case p == nil && l.more && e.Order > l.high: // only on disk
+	case p == nil && onlyOnDisk:
 		t.track(&Place{tenantQueue: l, id: e.ID, order: e.Order, state: withdrawn})
 		return true
 	case p == nil || p.order != e.Order:

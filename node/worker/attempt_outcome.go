@@ -49,13 +49,15 @@ type schedule func(retry.Policy, job.Snapshot, bool, pace.RetryAfter, time.Time,
 // immediately. If it was cancelled before anything was sent, the job is retried even if it has no attempts left.
 func (p Policy) decide(next schedule, s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter, jitter float64) decision {
 	d := newDecision(s, out, hint)
-	if out.Class == "" && !out.NoRetry && !out.Retryable() {
+	unsuccessful := out.NoRetry || out.Retryable()
+	if out.Class == "" && !unsuccessful {
 		return p.completed(d, out)
 	}
 	state, wait, attemptsLeft := next(p.retries(), s, out.Throttled, hint, d.now, jitter)
 	d.state = state
 	unsent := out.Canceled() && !out.MaybeExecuted
-	if unsent || attemptsLeft && out.Retryable() {
+	mayRetry := attemptsLeft && out.Retryable()
+	if unsent || mayRetry {
 		return p.retryOrFail(d.withReason(out), s, out, wait)
 	}
 	return p.failed(d.withReason(out), out)

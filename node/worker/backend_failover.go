@@ -27,10 +27,11 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 		feedback, movesOn := w.sendToMember(run)
 		lease, _ := run.member.Lease.(exchange)
 		switch {
-		case lease != nil && lease.Refused():
+		case lease == nil:
+		case lease.Refused():
 			refusal = &memberRefusal{run.member, run.outcome, run.signal}
 			run.outcome.Throttled, run.outcome.NoRetry = true, false // it is retried like a throttled call if it cannot move at once
-		case refusal != nil && lease != nil && lease.Misleads():
+		case refusal != nil && lease.Misleads():
 			run.member, run.outcome, run.signal = refusal.member, refusal.outcome, refusal.signal
 		}
 		mayMove := run.Job.Request.Route != "" && len(tried) < maxFailovers
@@ -90,7 +91,10 @@ func (w *Worker) sendToMember(run *jobRun) (feedback pace.Signal, movesOn bool) 
 		out.MaybeExecuted, run.placement.Moved, feedback.Held = false, true, true
 	}
 	sig.RetryAfter = lease.RetryAfter(sig.RetryAfter)
-	return feedback, lease.Refused() || turnedAway(*out) && !lease.Stays()
+	if lease.Refused() {
+		return feedback, true
+	}
+	return feedback, turnedAway(*out) && !lease.Stays()
 }
 
 // turnedAway reports whether a member has not executed a request, and no client has seen a part of its response.
@@ -98,6 +102,8 @@ func turnedAway(out dispatch.Outcome) bool {
 	if out.Class != "" {
 		return out.Retryable() && !out.MaybeExecuted && !out.Canceled()
 	}
-	return out.Throttled && !out.NoRetry && out.Status >= http.StatusBadRequest &&
-		pace.ReadOverload(out.Status, out.Header, time.Now()).Rejects()
+	if !out.Throttled || out.NoRetry {
+		return false
+	}
+	return out.Status >= http.StatusBadRequest && pace.ReadOverload(out.Status, out.Header, time.Now()).Rejects()
 }

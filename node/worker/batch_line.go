@@ -45,9 +45,11 @@ func (w *Worker) holdLine(ctx context.Context, run *jobRun) queue.Verdict {
 func (m *batchLineMode) decide(run *jobRun, _ sink.State) decision {
 	p, out := m.w.Policy, run.outcome
 	p.ResultMaxBytes = lineResultBytes
-	out.Throttled = out.Throttled || out.Class != "" && !out.MaybeExecuted
+	unreachable := out.Class != "" && !out.MaybeExecuted
+	out.Throttled = out.Throttled || unreachable
 	d := p.decide(retry.Policy.Next, run.Snapshot, out, run.signal.RetryAfter, rand.Float64())
-	if d.end != nil && d.end.Result != nil && m.rest != "" {
+	hasResult := d.end != nil && d.end.Result != nil
+	if hasResult && m.rest != "" {
 		r := d.end.Result
 		r.Truncated, r.Rest, r.Length = true, m.rest, int64(len(r.Body))+m.restBytes
 	}

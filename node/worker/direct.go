@@ -41,11 +41,12 @@ func (m directMode) request(run *jobRun) {
 	ctx := run.sink.Begin(run, m.rules(run, run.Snapshot, run.call.Timeout))
 	m.w.do(ctx, run)
 	out, sig := &run.outcome, &run.signal
-	if out.Class == job.Timeout && out.MaybeExecuted && !run.Job.Request.Idempotent() {
+	if out.Class == job.Timeout && mayExecuteTwice(run.Job, out) {
 		run.sink.Expire() // The request is slow, also if the job's own timeout was the shorter one.
 	}
 	state := run.sink.Settle()
-	if state == sink.Cut && (out.Class == job.Timeout || out.Class == job.ConnectTimeout) {
+	timedOut := out.Class == job.Timeout || out.Class == job.ConnectTimeout
+	if state == sink.Cut && timedOut {
 		out.Err = fmt.Errorf("no response within %v", m.w.DirectTimeout)
 	}
 	if sig.Status != 0 {
@@ -78,8 +79,10 @@ func (m directMode) decide(run *jobRun, state sink.State) decision {
 	}
 	p, d := m.w.Policy, newDecision(s, out, sig.RetryAfter)
 	responded := out.Class == ""
-	overloaded := sig.Overload.Rejects() && (out.Throttled || out.Status/100 != http.StatusOK/100)
-	if responded && (!overloaded || state == sink.Streaming) {
+	unsuccessful := out.Throttled || out.Status/100 != http.StatusOK/100
+	overloaded := sig.Overload.Rejects() && unsuccessful
+	rejected := overloaded && state != sink.Streaming
+	if responded && !rejected {
 		return p.completed(d, out)
 	}
 	d = d.withReason(out)
@@ -109,8 +112,13 @@ func unrepeatable(j *job.Job, out dispatch.Outcome, state sink.State) bool {
 	case state == sink.Streaming:
 		return true
 	default:
-		return state != sink.Pending && out.MaybeExecuted && !j.Request.Idempotent()
+		return state != sink.Pending && mayExecuteTwice(j, &out)
 	}
+}
+
+// mayExecuteTwice reports whether another attempt could repeat the effect of a request.
+func mayExecuteTwice(j *job.Job, out *dispatch.Outcome) bool {
+	return out.MaybeExecuted && !j.Request.Idempotent()
 }
 
 // reroutes reports whether a direct attempt that did not complete its job leaves the job to another region. A request
@@ -122,6 +130,7 @@ func reroutes(j *job.Job, out dispatch.Outcome, sig pace.Signal) bool {
 	case out.Class == "":
 		return sig.Overload.Kind == pace.BreakerReroute
 	default:
-		return out.Retryable() && !out.Canceled() && (j.Request.Idempotent() || !out.MaybeExecuted)
+		transient := out.Retryable() && !out.Canceled()
+		return transient && !mayExecuteTwice(j, &out)
 	}
 }

@@ -28,7 +28,8 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		stream     *streamMeter
 		queueNeeds bool
 	}
-	member, inference, cache := c.Observe, c.Inference || run.usesTokens(), run.cacheObserver()
+	member, cache := c.Observe, run.cacheObserver()
+	inference := c.Inference || run.usesTokens()
 	ctx, watch := run.watchForStall(ctx)
 	c.Observe = func(resp *http.Response) {
 		if member != nil {
@@ -38,7 +39,8 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		if measured {
 			seen.stream = meterStream(resp, run.Job.Request.Call)
 		}
-		if (seen.queueNeeds || readUsage && resp.StatusCode < http.StatusBadRequest) && resp.Body != http.NoBody {
+		readsBody := seen.queueNeeds || readUsage && resp.StatusCode < http.StatusBadRequest
+		if readsBody && resp.Body != http.NoBody {
 			seen.body = llm.NewReader(resp.Body, resp.Header, inference && llm.HoldsResult(resp.StatusCode))
 			resp.Body = seen.body // outermost, so that the dispatcher uses it too
 			if cache != nil && resp.StatusCode == http.StatusOK {
@@ -91,7 +93,9 @@ func (r *jobRun) readUsage(body *llm.Reader) {
 // either the estimate or the tokens.
 func (w *Worker) recordRequest(run *jobRun) {
 	out := &run.outcome
-	abandoned := out.Status == 0 && out.MaybeExecuted && (out.Canceled() || out.Class == job.Timeout)
+	unanswered := out.Status == 0 && out.MaybeExecuted
+	gaveUp := out.Canceled() || out.Class == job.Timeout
+	abandoned := unanswered && gaveUp
 	if abandoned && !run.stalled && run.usesTokens() {
 		run.request = calls.Abandoned(run.Job.Request.Call)
 	}

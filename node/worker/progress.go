@@ -25,7 +25,8 @@ func (e *Ending) waitReason(j *job.Job, s *job.State, now time.Time) waitreason.
 func (w *Worker) noteRequest(run *jobRun) {
 	now, reason := time.Now(), run.open.WaitReason
 	if run.firstSentAt.IsZero() {
-		run.firstSentAt, reason = now, w.Ending.waitReason(run.Job, &run.State, now)
+		run.firstSentAt = now
+		reason = w.Ending.waitReason(run.Job, &run.State, now)
 	}
 	queued := run.firstSentAt.Sub(progress.QueuedAt(run.Job, run.State.Attempts))
 	if now.Sub(run.firstSentAt) > max(queued, minExplainedWait) {

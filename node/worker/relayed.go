@@ -24,11 +24,13 @@ func (m relayedMode) request(run *jobRun) {
 func (m relayedMode) decide(run *jobRun, state sink.State) decision {
 	p, s, out, sig := m.w.Policy, run.Snapshot, run.outcome, &run.signal
 	responded := out.Class == ""
-	rejected := responded && state == sink.Pending && (out.Throttled || out.Status == http.StatusTooManyRequests)
+	throttled := out.Throttled || out.Status == http.StatusTooManyRequests
+	rejected := responded && state == sink.Pending && throttled
+	reached := out.MaybeExecuted || out.Status != 0
 	switch {
 	case responded && !rejected:
 		return p.completed(newDecision(s, out, sig.RetryAfter), out)
-	case !responded && (out.MaybeExecuted || out.Status != 0):
+	case !responded && reached:
 		return p.failed(newDecision(s, out, sig.RetryAfter).withReason(out), out)
 	}
 	d := p.decide(retry.Policy.NextRelayed, s, out, sig.RetryAfter, rand.Float64())

@@ -46,7 +46,8 @@ func (w *Worker) request(run *jobRun) {
 	run.sink.SetAtBackend(!toRegion)
 	run.mode.request(run)
 	run.sink.SetAtBackend(false)
-	if reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted; reached && !toRegion {
+	reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted
+	if reached && !toRegion {
 		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)
 	}
 	w.recordRequest(run)

@@ -56,7 +56,10 @@ func (r *jobRun) watchForStall(ctx context.Context) (context.Context, *stallWatc
 func (w *stallWatch) move() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.ended && (w.sink == nil || w.sink.Abandon()) {
+	if w.ended {
+		return
+	}
+	if w.sink == nil || w.sink.Abandon() {
 		w.moved = true
 		w.cancel()
 	}

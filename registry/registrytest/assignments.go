@@ -145,7 +145,8 @@ func (c *Canalis) leastUsed(reservedFor, role string) (best string) {
 		if i.report.ReservedFor != reservedFor || !i.serves(role) {
 			continue
 		}
-		if i.hasRoom(users[address]) && (best == "" || users[address] < users[best]) {
+		hasFewest := best == "" || users[address] < users[best]
+		if i.hasRoom(users[address]) && hasFewest {
 			best = address
 		}
 	}

@@ -74,7 +74,8 @@ func hasModelResource(path string, afterVersion bool) bool {
 		case segment == "models" && strings.Contains(next, ":"), segment == "cachedContents", segment == "fine_tuning":
 			return true
 		}
-		afterVersion = isVersion(segment) || afterVersion && segment == "openai"
+		versionedPrefix := afterVersion && segment == "openai"
+		afterVersion = isVersion(segment) || versionedPrefix
 	}
 	return false
 }

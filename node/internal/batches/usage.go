@@ -109,7 +109,8 @@ func (h *header) requestBytes(lines int) int64 {
 // countStored adds the result of a line that has finished on this node to the ledger. The next count finds the failed ones.
 func (s *Service) countStored(line job.Snapshot) {
 	if q, r := &line.Job.Request, line.State.Result; succeeded(line.State) {
-		time.AfterFunc(readingsAge, s.usage.AddResult(q.BatchLine.Batch, q.UserID, max(r.Length, int64(len(r.Body)))))
+		markMeasured := s.usage.AddResult(q.BatchLine.Batch, q.UserID, max(r.Length, int64(len(r.Body))))
+		time.AfterFunc(readingsAge, markMeasured)
 	}
 }
 

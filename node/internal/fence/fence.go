@@ -109,7 +109,8 @@ func (f *Fence) CheckResolved(ctx context.Context, address string, ip netip.Addr
 			continue
 		}
 		mayShareAddress := to.isWebsite() && backend.isWebsite()
-		if !isPrivate(ip) && (b.HasKey || mayShareAddress) {
+		exemptIfPublic := b.HasKey || mayShareAddress
+		if !isPrivate(ip) && exemptIfPublic {
 			continue
 		}
 		addrs, err := f.resolve(ctx, backend)

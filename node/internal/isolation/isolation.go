@@ -131,7 +131,8 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 	for ref, needed := range refs {
 		r, known := found[c.keyOf(ref)]
 		atProvider := known && !r.Unstored
-		if allowed := r.User == c.user || !atProvider && !needed; allowed {
+		harmless := !atProvider && !needed
+		if r.User == c.user || harmless {
 			continue
 		}
 		if !c.alsoGot(ctx, ref) {

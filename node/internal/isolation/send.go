@@ -105,7 +105,8 @@ func (a *attempt) record(ctx context.Context, ref objects.Ref) {
 	old, known := found[k]
 	r := owners.Record{User: a.user, At: max(now.UnixNano(), old.At+1), Unstored: unstored}
 	newItem := ref.Kind == objects.Items && a.op.Action != objects.Use
-	if taken := known && old.User != a.user; taken && newItem {
+	taken := known && old.User != a.user
+	if taken && newItem {
 		k, known = a.keyOf(a.ownCopy(ref)), false
 	}
 	switch created := a.op.Action == objects.Create && ref.Kind == a.op.Kind; {

@@ -30,16 +30,22 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 	if l := e.take(r, want, &o, &c); l != nil {
 		return l, 0
 	}
-	e.blocked, call.Outage = true, outageOf(o.candidates)
+	e.blocked = true
+	call.Outage = outageOf(o.candidates)
 	if call.Hold = o.hold; o.hold > 0 {
 		return nil, 0
 	}
 	e.noteBlocked(call, o.candidates, now)
-	if !overtakes && (e.leavesRoom(call, o.candidates, &c) || e.waitsForSubject(call, now)) {
+	if !overtakes && e.othersMayPass(call, o.candidates, &c) {
 		call.Hold = o.recheck
 		return nil, 0
 	}
 	return nil, o.recheck
+}
+
+// othersMayPass reports whether the calls behind a waiting call might start before it.
+func (p *pool) othersMayPass(call *placement.Call, candidates []*member, c *conditions) bool {
+	return p.leavesRoom(call, candidates, c) || p.waitsForSubject(call, c.now)
 }
 
 // CanStart implements placement.Pools.
@@ -112,7 +118,9 @@ func (p *pool) serveWaiting(share targets.PoolShare, now time.Time) {
 		c := all
 		o := p.options(w.want, false, &c)
 		l := p.take(w.registry, w.want, &o, &c)
-		if l == nil && o.awaitsSlot && (c.bounded || w.want.Tried != nil) {
+		lacksSlot := l == nil && o.awaitsSlot
+		mayWait := c.bounded || w.want.Tried != nil
+		if lacksSlot && mayWait {
 			return false
 		}
 		w.decided <- l

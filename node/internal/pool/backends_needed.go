@@ -37,7 +37,9 @@ func (w *work) add(m *member, took time.Duration) {
 
 // scalable reports whether an autoscaler may add more members like m. A static member without a concurrency limit is a provider's API.
 func (m *member) scalable() bool {
-	return m.backend.SpillAfter == 0 && (!m.static || m.slots.search || m.slots.total() > 0)
+	limited := m.slots.search || m.slots.total() > 0
+	ownServer := !m.static || limited
+	return m.backend.SpillAfter == 0 && ownServer
 }
 
 // usage is one sample of a pool. Only work.spilled and inFlight count the members that are not scalable.

@@ -123,7 +123,8 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	if len(usable) > 0 || !overtakes {
 		o.recheck = maxRecheck
 	}
-	outwaited := want.Tried == nil && !overtakes && o.outwaited(want.Call, c)
+	firstInLine := want.Tried == nil && !overtakes
+	outwaited := firstInLine && o.outwaited(want.Call, c)
 	awaitsEvidence := p.awaitsEvidence(want.Call, c.now)
 	best := rank{spillAfter: never}
 	for _, m := range usable {
@@ -182,12 +183,14 @@ func (o *options) outwaited(call *placement.Call, c *conditions) bool {
 // starts it within the member's spill_after: they are down, their quota returns too late, or the time is over.
 func (o *options) spillWait(to *member, call *placement.Call, now time.Time) time.Duration {
 	after := to.backend.SpillAfter
-	if after == 0 || call == nil || call.Attempts >= attemptsBeforeSpill {
+	exempt := call == nil || call.Attempts >= attemptsBeforeSpill
+	if after == 0 || exempt {
 		return 0
 	}
 	left := after - now.Sub(call.Arrived) + call.Prompt.HeldFor(now)
 	for _, m := range o.candidates {
-		if m.backend.SpillAfter >= after || m.health.down() && !m.discovery.pending(now) {
+		knownDown := m.health.down() && !m.discovery.pending(now)
+		if m.backend.SpillAfter >= after || knownDown {
 			continue
 		}
 		wait, _ := m.quotaWait(call, now)
@@ -214,5 +217,6 @@ func (m *member) hasRoomFor(want worker.Choice, c *conditions) bool {
 
 // takesRequests reports whether the member gets a request once it has a free slot.
 func (m *member) takesRequests(c *conditions) bool {
-	return m.weight(c.now) > 0 && (c.allDown || !m.health.down())
+	healthAllows := c.allDown || !m.health.down()
+	return m.weight(c.now) > 0 && healthAllows
 }

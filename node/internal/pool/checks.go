@@ -95,7 +95,8 @@ func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (d
 func (r *Registry) finish(c *check, apply func(m *member, now time.Time)) {
 	r.update(c.pool, func(p *pool, now time.Time) {
 		m := c.member
-		if p.find(m.id) != m || m.address != c.address || m.backend.APIKey != c.backend.APIKey {
+		sameAccount := m.address == c.address && m.backend.APIKey == c.backend.APIKey
+		if p.find(m.id) != m || !sameAccount {
 			return
 		}
 		before := m.health
@@ -177,7 +178,8 @@ func (r *Registry) refreshList(ctx context.Context, c *check) {
 	r.finish(c, func(m *member, now time.Time) {
 		m.applyList(&res, c, now)
 		loading := res.status == http.StatusServiceUnavailable && m.discovery.unreachable // llama.cpp
-		if (res.down || loading) && !m.health.down() {
+		unavailable := res.down || loading
+		if unavailable && !m.health.down() {
 			m.health.fail(false, started, now)
 			r.scheduleProbe(m, failedCall{call: c.call}, now)
 		}

@@ -36,7 +36,8 @@ func (s *slots) total() int {
 
 // adaptive reports whether the node searches for the member's best concurrency.
 func (m *member) adaptive(share targets.PoolShare) bool {
-	return m.slots.search || share.Adaptive && !m.static
+	inherited := share.Adaptive && !m.static
+	return m.slots.search || inherited
 }
 
 // maxConcurrent returns the number of requests that this node may have in flight at the member. Shares are rounded down, but a
@@ -66,10 +67,11 @@ func (s *slots) sharesInUse(nodes int) int {
 
 // observe applies the concurrency hint of a response.
 func (s *slots) observe(f feedback, now time.Time) {
+	hintExpired := s.hint > 0 && !now.Before(s.hintUntil)
 	switch {
 	case f.maxConcurrent > 0:
 		s.hint, s.hintUntil = f.maxConcurrent, now.Add(f.hintTTL)
-	case s.hint > 0 && f.verdict == success && !now.Before(s.hintUntil):
+	case hintExpired && f.verdict == success:
 		s.hint = int(math.Ceil(float64(s.hint) * limitIncrease))
 	}
 	if s.hint >= maxHint {

@@ -87,7 +87,9 @@ func pathOf(url string) string {
 // refusalIn returns why the member cannot serve a route's call. The refusal of a client's own API key is the client's matter.
 func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	call := l.want.Call
-	if call == nil || out.Class != "" || out.Status < http.StatusBadRequest || out.Truncated {
+	complete := out.Class == "" && !out.Truncated
+	readableError := complete && out.Status >= http.StatusBadRequest
+	if call == nil || !readableError {
 		return modelapi.NoRefusal
 	}
 	if call.Plain {
@@ -100,22 +102,30 @@ func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	case call.NamesState() && l.suggestsUnknownID(refusal, out.Status):
 		l.lacksState = refusal == modelapi.UnknownID || modelapi.LacksEndpoint(out.Status)
 		return modelapi.UnknownID
-	case call.Endpoint != "" && refusal == modelapi.NoRefusal && modelapi.LacksEndpoint(out.Status) && !l.endpointServed:
+	case refusal == modelapi.NoRefusal && l.mayLackEndpoint(out.Status):
 		return modelapi.UnknownEndpoint
 	}
 	return l.refusalOfAccount(refusal, &out)
 }
 
+func (l *lease) mayLackEndpoint(status int) bool {
+	unproven := l.want.Call.Endpoint != "" && !l.endpointServed
+	return unproven && modelapi.LacksEndpoint(status)
+}
+
 // suggestsUnknownID reports whether an error states or may mean that the member lacks the state that the call names.
 func (l *lease) suggestsUnknownID(refusal modelapi.Refusal, status int) bool {
-	return refusal == modelapi.UnknownID || refusal == modelapi.NoRefusal && l.mayLackState(status)
+	suggested := refusal == modelapi.NoRefusal && l.mayLackState(status)
+	return refusal == modelapi.UnknownID || suggested
 }
 
 // refusalOfAccount classifies an error that is not about the call's model, state or endpoint.
 func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome) modelapi.Refusal {
-	backendKey, mayCompare := l.backend.APIKey != "", l.want.Call.Comparable() && l.crossing == nil
+	backendKey := l.backend.APIKey != ""
+	mayCompare := l.want.Call.Comparable() && l.crossing == nil
+	overLimit := refusal == modelapi.OverLimit || out.Status == http.StatusPaymentRequired
 	switch {
-	case backendKey && mayCompare && (refusal == modelapi.OverLimit || out.Status == http.StatusPaymentRequired):
+	case backendKey && mayCompare && overLimit:
 		return modelapi.OverLimit // the credit may suffice for a smaller call
 	case refusal == modelapi.BadKey || refusal == modelapi.NoCredit:
 		if backendKey {
@@ -131,7 +141,8 @@ func (l *lease) refusalOfAccount(refusal modelapi.Refusal, out *dispatch.Outcome
 func (l *lease) conclude(refusal modelapi.Refusal, out dispatch.Outcome, now time.Time) {
 	p, m, call := l.pool, l.member, l.want.Call
 	m.stopped = out.Class == job.ConnectRefused
-	if m.stopped && call.Plain && call.NamesState() { // the others are asked again; see lostSessions
+	inSession := call.Plain && call.NamesState()
+	if m.stopped && inSession { // the others are asked again; see lostSessions
 		p.issuers.EndSearch(call.Object, false)
 	}
 	l.othersLeft = slices.ContainsFunc(p.candidates(call, now), func(other *member) bool {
@@ -205,7 +216,8 @@ func (l *lease) Stays() bool { return l.stays }
 // RetryAfter drops a member's Retry-After if the call may move to another member. The queue then starts its retry at whichever
 // has room first.
 func (l *lease) RetryAfter(stated pace.RetryAfter) pace.RetryAfter {
-	if !l.stays && (l.othersLeft || len(l.want.Tried) > 0) {
+	hasOthers := l.othersLeft || len(l.want.Tried) > 0
+	if !l.stays && hasOthers {
 		return pace.RetryAfter{}
 	}
 	return stated

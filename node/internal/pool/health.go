@@ -71,7 +71,8 @@ func (h *health) infer(why modelapi.Refusal, now time.Time) {
 // succeed ends the failure. It ignores a success during the cooldown of a member that is down, because that may be the last
 // response of a process that has died.
 func (h *health) succeed(now time.Time) {
-	if h.overloaded || h.refusal != modelapi.NoRefusal || h.cooldownLeft(now) == 0 {
+	wasAlive := h.overloaded || h.refusal != modelapi.NoRefusal
+	if wasAlive || h.cooldownLeft(now) == 0 {
 		*h = health{probing: h.probing}
 	}
 }

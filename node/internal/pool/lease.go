@@ -73,7 +73,8 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if want.Call != nil {
 		l.charge(c.now)
 		l.startTrial(c.now)
-		if l.ollama = isOllama(m) && want.Call.Model != ""; l.ollama && loadsModel(want.Call) {
+		l.ollama = isOllama(m) && want.Call.Model != ""
+		if l.ollama && loadsModel(want.Call) {
 			l.modelUse = m.loaded.Start(m.ollamaName(want.Call.Model), c.now.Sub(want.Call.Arrived), c.now)
 		}
 		l.chooseWatch(o.candidates)
@@ -117,6 +118,7 @@ func (l *lease) Cancel() {
 // lastResort reports whether every other member that may serve the request is down or has turned it away.
 func (l *lease) lastResort(now time.Time) bool {
 	return !slices.ContainsFunc(l.pool.candidates(l.want.Call, now), func(m *member) bool {
-		return m != l.member && !m.health.down() && !slices.Contains(l.want.Tried, m.id)
+		untried := m != l.member && !slices.Contains(l.want.Tried, m.id)
+		return untried && !m.health.down()
 	})
 }

@@ -54,20 +54,27 @@ func (d *discovery) pending(now time.Time) bool { return now.Before(d.waitUntil)
 // fetchDue reports whether the member's model list should be fetched now.
 func (p *pool) fetchDue(m *member, now time.Time) bool {
 	d := &m.discovery
-	return p.servesModels && m.learnsModels() && (d.call != nil || !d.needsCall && !now.Before(d.dueAt))
+	if !p.servesModels || !m.learnsModels() {
+		return false
+	}
+	refreshDue := !d.needsCall && !now.Before(d.dueAt)
+	return d.call != nil || refreshDue
 }
 
 // awaitsList reports whether a call must not go to a member yet, because the member might run another model than the call names. A
 // member that was never reached gets calls only just after a check has failed, so that they get the error and not a server that is new.
 func (p *pool) awaitsList(m *member, call *placement.Call, now time.Time) bool {
-	if call == nil || call.Model == "" || len(p.members) == 1 {
+	namesModel := call != nil && call.Model != ""
+	if !namesModel || len(p.members) == 1 {
 		return false
 	}
 	if call.NamesState() && m.awaitsIdentity(now) {
 		return true
 	}
 	d := &m.discovery
-	return d.pending(now) || d.unreachable && m.awaitsProbe() && now.Sub(d.checkedAt) > stillDown
+	neverReached := d.unreachable && m.awaitsProbe()
+	mayHaveStarted := neverReached && now.Sub(d.checkedAt) > stillDown
+	return d.pending(now) || mayHaveStarted
 }
 
 // discoverModels starts to fetch the model lists of a route's backends. The short form, urls, is also used for APIs without models,
@@ -91,19 +98,32 @@ func (r *Registry) learnModels(p *pool, model string, q *job.Request, now time.T
 		}
 		d := &m.discovery
 		first := d.checkedAt.IsZero()
-		firstCall := q != nil && !d.triedCall && !m.hasList() && (first || d.needsCall || d.unreachable)
+		firstCall := q != nil && m.needsFirstCall()
 		if firstCall && d.unreachable { // the member may have started just after the node
 			m.probe.dueAt = now
 		}
-		if firstCall || first && d.waitUntil.IsZero() {
+		firstWait := first && d.waitUntil.IsZero()
+		if firstCall || firstWait {
 			d.waitUntil = now.Add(listTimeout)
 			r.wakeChecks()
 		}
-		if firstCall || q != nil && d.needsCall && !now.Before(d.dueAt) {
+		refreshDue := d.needsCall && !now.Before(d.dueAt)
+		refreshes := q != nil && refreshDue
+		if firstCall || refreshes {
 			d.call, d.triedCall, d.dueAt = newSampleCall(q.URL, q.Headers), true, now.Add(listTimeout)
 			r.wakeChecks()
 		}
 	}
+}
+
+// needsFirstCall reports whether the member lacks a list, and a first fetch with a client's call might get one.
+func (m *member) needsFirstCall() bool {
+	d := &m.discovery
+	if d.triedCall || m.hasList() {
+		return false
+	}
+	neverReached := d.checkedAt.IsZero() || d.unreachable
+	return neverReached || d.needsCall
 }
 
 // listResult is the outcome of a fetch.
@@ -168,8 +188,10 @@ func (r *Registry) fetchPages(ctx context.Context, c *check, path string, parse 
 func (m *member) applyList(res *listResult, c *check, now time.Time) {
 	d := &m.discovery
 	unavailable := res.status == 0 || res.status >= http.StatusInternalServerError
-	d.unreachable = unavailable && (d.checkedAt.IsZero() || d.unreachable)
-	d.absent = !res.ok() && c.call != nil && lacksList(res.status)
+	neverReached := d.checkedAt.IsZero() || d.unreachable
+	d.unreachable = unavailable && neverReached
+	failedWithCall := !res.ok() && c.call != nil
+	d.absent = failedWithCall && lacksList(res.status)
 	d.checkedAt = now
 	d.retry = backoff.Next(d.retry, minListRetry, listTTL)
 	d.dueAt = now.Add(d.retry)

@@ -46,7 +46,9 @@ func (r *Registry) knownModels(q *job.Request) (known []modelapi.Model, checks [
 	}
 	for _, m := range e.members {
 		d := &m.discovery
-		hasNone := (d.absent || d.unreachable) && now.Before(d.dueAt)
+		fetchFailed := d.absent || d.unreachable
+		hasNone := fetchFailed && now.Before(d.dueAt)
+		hasPublicList := m.hasList() && !d.private
 		switch {
 		case !isLocal(m) && !placement.MayCross(q):
 		case !isLocal(m) && m.backend.Models == nil:
@@ -57,7 +59,7 @@ func (r *Registry) knownModels(q *job.Request) (known []modelapi.Model, checks [
 			for name := range m.backend.Models {
 				known = append(known, modelapi.Model{ID: name})
 			}
-		case m.hasList() && !d.private && e.servesModels: // the pool keeps it up to date
+		case hasPublicList && e.servesModels: // the pool keeps it up to date
 			known = append(known, m.models.list...)
 		case !hasNone && !m.awaitsProbe():
 			checks = append(checks, newCheck(q.PoolID, m, newSampleCall(q.URL, q.Headers)))

@@ -25,7 +25,11 @@ import (
 
 // substitutes reports whether the member might run another model in place of the given one.
 func (m *member) substitutes(model string) bool {
-	return model != "" && m.learnsModels() && m.hasList() && !m.models.checksNames && !m.lists(model)
+	if model == "" || m.models.checksNames {
+		return false
+	}
+	hasLearnedList := m.learnsModels() && m.hasList()
+	return hasLearnedList && !m.lists(model)
 }
 
 // serveSameModels reports whether the local members are known to have the same models. A member without a list is assumed to have

@@ -40,7 +40,10 @@ func newModelSet(list []modelapi.Model, b *routing.Backend) modelSet {
 }
 
 // learnsModels reports whether the member's models come from its model list.
-func (m *member) learnsModels() bool { return m.static && isLocal(m) && m.backend.Models == nil }
+func (m *member) learnsModels() bool { return m.isLocalBackend() && m.backend.Models == nil }
+
+// isLocalBackend reports whether the member is a configured backend in this region.
+func (m *member) isLocalBackend() bool { return m.static && isLocal(m) }
 
 // hasList reports whether the member's models are configured or learned.
 func (m *member) hasList() bool { return m.backend.Models != nil || m.models.names != nil }

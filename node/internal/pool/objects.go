@@ -46,7 +46,10 @@ func (p *pool) holders(call *placement.Call, now time.Time) []*member {
 		return nil
 	}
 	issuer := p.issuerOf(k)
-	if issuer == nil || !isLocal(issuer) && !call.MayCross {
+	if issuer == nil {
+		return nil
+	}
+	if !isLocal(issuer) && !call.MayCross {
 		return nil
 	}
 	if issuer.out() {
@@ -119,19 +122,23 @@ func (r *Registry) Locate(q *job.Request, content []byte) error {
 		e = new(entry)
 	}
 	mayServe := func(m *member) bool {
-		allowed := m.mayServe(call.Model) && (isLocal(m) || placement.MayCross(q))
-		return allowed && (!call.Crossed || !m.substitutes(call.Model))
+		reachable := isLocal(m) || placement.MayCross(q)
+		allowed := m.mayServe(call.Model) && reachable
+		wouldSubstitute := call.Crossed && m.substitutes(call.Model)
+		return allowed && !wouldSubstitute
 	}
 	if len(e.members) > 0 && !slices.ContainsFunc(e.members, mayServe) {
 		return fault.New(fault.NotFound, "no backend of route %q lists the model %q; they list %.500s", q.Route, call.Model, e.configuredModels())
 	}
 	r.learnModels(&e.pool, call.Model, q, now)
-	if keys == nil || !e.bind(q, keys) || call.Model == "" {
+	bound := keys != nil && e.bind(q, keys)
+	if !bound || call.Model == "" {
 		return nil
 	}
 	r.identifyAll(&e.pool, now)
 	checksID := func(m *member) bool { return mayServe(m) && !m.Describe().Ignores(issuers.Key(call.Object)) }
-	if call.Crossed && call.Issuer == unknownIssuer && !slices.ContainsFunc(e.members, checksID) { // its own region goes on searching
+	remoteSearch := call.Crossed && call.Issuer == unknownIssuer
+	if remoteSearch && !slices.ContainsFunc(e.members, checksID) { // its own region goes on searching
 		return fault.New(fault.NotFound, "no backend of route %q stores the object that the call names", q.Route)
 	}
 	return nil
@@ -200,7 +207,8 @@ func (l *lease) mayLackState(status int) bool {
 		return true
 	}
 	modelAPI := l.want.Call.Model != "" || l.backend.APIKey != ""
-	return modelAPI && (status == http.StatusBadRequest || status == http.StatusForbidden || status == http.StatusUnprocessableEntity)
+	rejections := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}
+	return modelAPI && slices.Contains(rejections, status)
 }
 
 // searchOn records that the member has refused the state of a call, and reports whether another member should get the call. certain
@@ -218,8 +226,10 @@ func (l *lease) searchOn(certain bool, now time.Time) bool {
 	}
 	p.issuers.Refused(k, l.account, certain)
 	untried := func(m *member) bool {
-		alike := k.Kind() == issuers.Content && m.server.identified && l.member.server.identified
-		return !alike && !l.lostSessions(m) && !p.issuers.HasRefused(k, m.account)
+		bothServers := m.server.identified && l.member.server.identified
+		alike := k.Kind() == issuers.Content && bothServers
+		skipped := alike || l.lostSessions(m)
+		return !skipped && !p.issuers.HasRefused(k, m.account)
 	}
 	return slices.ContainsFunc(p.candidates(call, now), untried) || p.issuers.EndSearch(k, certain)
 }

@@ -16,8 +16,9 @@ import (
 func (l *lease) refusalOfPlain(out *dispatch.Outcome) modelapi.Refusal {
 	// MCP prescribes 404 for an unknown session. Many servers send 400, which may also mean that the message is invalid.
 	l.lacksState = out.Status == http.StatusNotFound
+	mayLackSession := l.lacksState || out.Status == http.StatusBadRequest
 	switch {
-	case l.want.Call.NamesState() && (l.lacksState || out.Status == http.StatusBadRequest):
+	case l.want.Call.NamesState() && mayLackSession:
 		return modelapi.UnknownID
 	case l.backend.APIKey == "":
 		return modelapi.NoRefusal

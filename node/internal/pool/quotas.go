@@ -85,7 +85,8 @@ func (m *member) quotaWait(call *placement.Call, now time.Time) (wait, overdraft
 	if q == nil {
 		return 0, 0
 	}
-	if m.backend.APIKey != "" && !q.responded && q.InFlight() >= firstCalls {
+	untestedKey := m.backend.APIKey != "" && !q.responded
+	if untestedKey && q.InFlight() >= firstCalls {
 		interval := time.Second / time.Duration(max(firstCallsRate, q.InFlight()))
 		wait = max(q.firstAt.Add(firstCallsWait).Sub(now), q.usedAt.Add(interval).Sub(now), 0)
 	}

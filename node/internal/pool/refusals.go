@@ -35,14 +35,16 @@ func (p *pool) withoutRefusers(members []*member, call *placement.Call, now time
 	avoided := func(m *member) bool { return m.refusals.Avoided(call.Evidence(), now) }
 	return filter(members, func(m *member) bool {
 		return !avoided(m) || !slices.ContainsFunc(members, func(other *member) bool {
-			return (m.health.inferred || other.standsInFor(m)) && other.up(now) && !avoided(other)
+			mayReplace := m.health.inferred || other.standsInFor(m)
+			return mayReplace && other.up(now) && !avoided(other)
 		})
 	})
 }
 
 // standsInFor reports whether a call may move to m without a known reason: m is in the same region as other, and no more expensive.
 func (m *member) standsInFor(other *member) bool {
-	return isLocal(m) && isLocal(other) && m.backend.SpillAfter <= other.backend.SpillAfter
+	bothLocal := isLocal(m) && isLocal(other)
+	return bothLocal && m.backend.SpillAfter <= other.backend.SpillAfter
 }
 
 // nextAfterRefusal returns the members that are most likely to serve a call that others have refused. It returns none if the call
@@ -86,20 +88,26 @@ func (p *pool) awaitsEvidence(call *placement.Call, now time.Time) bool {
 		return false
 	}
 	c := p.cases.Of(call.ID)
-	if c == nil || c.Disputed == "" || now.Sub(c.RefusedAt) > maxSecondTryWait {
+	inDispute := c != nil && c.Disputed != ""
+	if !inDispute || now.Sub(c.RefusedAt) > maxSecondTryWait {
 		return false
 	}
 	disputed, unknown, onTrial := p.find(c.Disputed), 0, false
 	for _, m := range p.capable(call, now) {
-		if disputed == nil || c.RefusedBy(m.id) || !m.standsInFor(disputed) || !m.up(now) {
+		if disputed == nil || c.RefusedBy(m.id) {
+			continue
+		}
+		if !m.standsInFor(disputed) || !m.up(now) {
 			continue
 		}
 		switch m.prospect(call, now) {
 		case refusals.Serves:
 			return false
 		case refusals.Unknown:
-			q := m.quotas.find(call, now)
-			unknown, onTrial = unknown+1, onTrial || q != nil && q.trials > 0
+			unknown++
+			if q := m.quotas.find(call, now); q != nil && q.trials > 0 {
+				onTrial = true
+			}
 		}
 	}
 	return unknown > 1 && onTrial
@@ -108,7 +116,9 @@ func (p *pool) awaitsEvidence(call *placement.Call, now time.Time) bool {
 // startTrial counts the lease's call as a trial if its member has had no call of that size. Trials matter only if a refused call has a
 // choice of members. The caller holds Registry.mu.
 func (l *lease) startTrial(now time.Time) {
-	if call := l.want.Call; len(l.pool.members) > 2 && call.Comparable() && l.member.prospect(call, now) == refusals.Unknown {
+	call := l.want.Call
+	hasChoice := len(l.pool.members) > 2 && call.Comparable()
+	if hasChoice && l.member.prospect(call, now) == refusals.Unknown {
 		l.trial = true
 		l.quota.trials++
 	}
@@ -126,7 +136,10 @@ func (p *pool) leavesRoom(call *placement.Call, candidates []*member, c *conditi
 	return slices.ContainsFunc(p.members, func(m *member) bool {
 		refuses := call.Comparable() && (m.refusals.Avoided(call.Evidence(), c.now) || p.cases.Of(call.ID).RefusedBy(m.id))
 		avoided := refuses || m.users.Avoided(call.User, c.now)
-		return avoided && m.health.healthy() && !slices.Contains(candidates, m) && m.room(c, true) > 0
+		if !avoided || slices.Contains(candidates, m) {
+			return false
+		}
+		return m.health.healthy() && m.room(c, true) > 0
 	})
 }
 

@@ -36,7 +36,8 @@ func (p *pool) reachable(call *placement.Call, now time.Time) []*member {
 
 func (m *member) takesHops(call *placement.Call, now time.Time) bool {
 	q := m.quotas.find(call, now)
-	return !m.health.down() && (q == nil || !now.Before(q.declinedUntil))
+	declining := q != nil && now.Before(q.declinedUntil)
+	return !m.health.down() && !declining
 }
 
 // withoutExpensive removes the local members that have a higher spill_after than others. Regions stay, because they cost no more.
@@ -118,7 +119,8 @@ func (g *region) summarize() regionSummary {
 	s.hasOwner = slices.ContainsFunc(g.nodes, func(n *regionNode) bool { return g.serves(n) && !n.load.Standby })
 	var count time.Duration
 	for _, n := range g.nodes {
-		if !g.serves(n) || n.load.Standby && s.hasOwner {
+		standsBy := n.load.Standby && s.hasOwner
+		if !g.serves(n) || standsBy {
 			continue
 		}
 		count++

@@ -90,7 +90,8 @@ func (l *lease) observeHop(resp *http.Response) {
 func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pace.Signal {
 	whole := pace.Signal{Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, Usage: sig.Usage}
 	declined := out.Class == "" && (l.crossing.declined || l.keyRefused(out))
-	broken := out.Class != "" && out.Status == 0 && !out.Canceled()
+	unanswered := out.Class != "" && out.Status == 0
+	broken := unanswered && !out.Canceled()
 	refusal := modelapi.NoRefusal
 	if !declined {
 		refusal = l.refusalIn(out)
@@ -110,7 +111,8 @@ func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pa
 		m.updateRegionHealth()
 		r.followHealth(l.want.Pool, m, before)
 		l.conclude(refusal, out, now)
-		if declined || broken && !out.MaybeExecuted {
+		unsent := broken && !out.MaybeExecuted
+		if declined || unsent {
 			l.refused = declined
 			whole.Held = p.hasAlternative(l, now)
 			l.reportDown(&whole, now)

@@ -56,7 +56,8 @@ func (r *Registry) Load(id string, backlog int) hop.Load {
 	var busy, free int
 	for _, m := range filter(e.members, isLocal) {
 		room := min(m.room(&c, true), hop.MaxSpare)
-		load.Down = load.Down && m.out() && room == 0
+		unavailable := m.out() && room == 0
+		load.Down = load.Down && unavailable
 		busy += m.slots.inFlight
 		if m.backend.SpillAfter == 0 && c.now.Sub(m.blockedAt) >= contendedFor {
 			free += room

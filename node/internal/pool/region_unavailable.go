@@ -17,14 +17,18 @@ const promptRejection = time.Second
 // Registry.mu.
 func (l *lease) leavesAfter503(out dispatch.Outcome, now time.Time) bool {
 	call := l.want.Call
-	if out.Status != http.StatusServiceUnavailable || out.Class != "" || out.Throttled || out.NoRetry {
+	is503 := out.Status == http.StatusServiceUnavailable && out.Class == ""
+	statesReason := out.Throttled || out.NoRetry
+	if !is503 || statesReason {
 		return false
 	}
-	if call.Attempts > 0 || out.Took >= promptRejection || !pace.ReadOverload(out.Status, out.Header, now).Rejects() {
+	rejectedAtOnce := call.Attempts == 0 && out.Took < promptRejection
+	if !rejectedAtOnce || !pace.ReadOverload(out.Status, out.Header, now).Rejects() {
 		return false
 	}
 	if call.Crossed { // its own region decides where it goes next
 		return true
 	}
-	return call.MayCross && l.pool.hasRegions() && !l.lastResort(now)
+	mayLeave := call.MayCross && l.pool.hasRegions()
+	return mayLeave && !l.lastResort(now)
 }

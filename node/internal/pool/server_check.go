@@ -33,7 +33,8 @@ func (m *member) identify(list []modelapi.Model) {
 }
 
 func (m *member) setSearch() {
-	m.slots.search = m.backend.Adaptive || m.server.identified && m.lacksLimit()
+	unlimitedServer := m.server.identified && m.lacksLimit()
+	m.slots.search = m.backend.Adaptive || unlimitedServer
 }
 
 // lacksLimit reports whether only the member's API key keeps it from having an adaptive limit.
@@ -45,13 +46,19 @@ func (m *member) lacksLimit() bool {
 // holds r.mu.
 func (r *Registry) identifyAll(p *pool, now time.Time) {
 	for _, m := range p.members {
-		if s := &m.server; len(p.members) > 1 && isLocal(m) && m.backend.Models != nil && !s.answered {
+		if s := &m.server; len(p.members) > 1 && m.mayBeServer() {
 			if s.neededUntil.IsZero() {
 				s.neededUntil, s.askAt = now.Add(listTimeout), now
 			}
 			r.wakeChecks()
 		}
 	}
+}
+
+// mayBeServer reports whether the member has configured models, and has yet to be identified.
+func (m *member) mayBeServer() bool {
+	configured := isLocal(m) && m.backend.Models != nil
+	return configured && !m.server.answered
 }
 
 // awaitsIdentity reports whether a call that names state must not go to the member yet.
@@ -64,15 +71,18 @@ func (m *member) awaitsIdentity(now time.Time) bool {
 func (p *pool) needsIdentity(m *member) bool {
 	models := m.modelNames()
 	sharesModel := func(other *member) bool { return other != m && slices.ContainsFunc(models, other.mayServe) }
-	watched := (m.backend.SpillAfter == 0 || m.calls > 0) && slices.ContainsFunc(p.members, sharesModel)
-	return watched || m.lacksLimit() || m.cache.HadLongPrompt() || !m.server.neededUntil.IsZero()
+	awake := m.backend.SpillAfter == 0 || m.calls > 0
+	watched := awake && slices.ContainsFunc(p.members, sharesModel)
+	neededByCalls := m.cache.HadLongPrompt() || !m.server.neededUntil.IsZero()
+	return watched || m.lacksLimit() || neededByCalls
 }
 
 // dueServerCheck returns the check that identifies a member or reads the state of its memory, if one is due. The caller holds r.mu.
 func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) func(context.Context) {
+	unidentified := !m.learnsModels() && !m.server.answered
 	switch s := &m.server; {
-	case !m.static || !isLocal(m) || m.health.down():
-	case !m.learnsModels() && !s.answered && p.needsIdentity(m):
+	case !m.isLocalBackend() || m.health.down():
+	case unidentified && p.needsIdentity(m):
 		if now.Before(s.askAt) {
 			return nil
 		}

@@ -16,7 +16,10 @@ import (
 // Watched reports whether the lease's call is watched for a stall, and whether it may then move.
 func (l *lease) Watched() (watched, mayMove bool) {
 	call := l.want.Call
-	return l.watched, l.watched && l.hasOthers && call.Comparable() && !call.Moved
+	if !l.watched || !l.hasOthers {
+		return l.watched, false
+	}
+	return true, call.Comparable() && !call.Moved
 }
 
 // Watch starts the watch of a request. move is nil if the call must stay. It is called without Registry.mu.
@@ -87,6 +90,8 @@ type watchState struct {
 // chooseWatch decides whether the lease's call is watched. The caller holds Registry.mu.
 func (l *lease) chooseWatch(candidates []*member) {
 	call := l.want.Call
-	l.watched = l.member.server.identified && len(l.pool.members) > 1 && call.Size > 0 && call.Prompt != nil
+	serverWithPeers := l.member.server.identified && len(l.pool.members) > 1
+	hasPrompt := call.Size > 0 && call.Prompt != nil
+	l.watched = serverWithPeers && hasPrompt
 	l.hasOthers = len(candidates) > 1
 }

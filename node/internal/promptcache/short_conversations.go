@@ -38,9 +38,16 @@ func previousServer(c *Call, candidates []Candidate) (best int) {
 	least := len(c.Prompt.Earlier) + 1
 	for i := range candidates {
 		k := &candidates[i]
-		if age := k.Backend.shortTurns.age(&c.Prompt); age > 0 && age < least && k.Ready && k.Server && k.Backend.backlog <= shortPrompt {
+		if !k.canStartShortTurn() {
+			continue
+		}
+		if age := k.Backend.shortTurns.age(&c.Prompt); age > 0 && age < least {
 			best, least = i, age
 		}
 	}
 	return best
+}
+
+func (k *Candidate) canStartShortTurn() bool {
+	return k.Ready && k.Server && k.Backend.backlog <= shortPrompt
 }

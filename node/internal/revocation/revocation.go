@@ -167,7 +167,8 @@ func (l *List) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer l.mu.Unlock()
 		for user, theirs := range revoked {
 			ours, known := l.users[user]
-			if hasToken := known && ours.RevokedAt == 0; !hasToken && theirs.RevokedAt > ours.RevokedAt {
+			hasToken := known && ours.RevokedAt == 0
+			if !hasToken && theirs.RevokedAt > ours.RevokedAt {
 				l.users[user] = theirs
 				chans.Notify(l.changed)
 			}

@@ -7,7 +7,9 @@ import "github.com/aquifer-fleet/aquifer/node/job"
 func (s *Service) Adopt(j *job.Job) {
 	q := &j.Request
 	route := s.Routes()[q.Route]
-	if route == nil || route.Pool != q.PoolID || q.Call != nil || q.Withheld != nil || j.IsRecord() {
+	sameRoute := route != nil && route.Pool == q.PoolID
+	lostCall := q.Call == nil && q.Withheld == nil
+	if !sameRoute || !lostCall || j.IsRecord() {
 		return
 	}
 	_, _ = s.inspect(route, q, Client{}) // the job was accepted, so a backend decides whether it can be served

@@ -101,7 +101,8 @@ func (w *waiter) failedAfterStatus(a worker.Answer) bool {
 	case a.Class == "":
 		return a.ErrorInBody && a.RetryAt.IsZero()
 	default:
-		return w.streamed && (a.ErrorInBody || !a.Canceled())
+		targetFailed := a.ErrorInBody || !a.Canceled()
+		return w.streamed && targetFailed
 	}
 }
 

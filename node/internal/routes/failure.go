@@ -29,10 +29,11 @@ func errCancelled() error { return fault.New(fault.Conflict, "the job was cancel
 
 // failureOf returns the client's error for an attempt that has left no response to relay, and nil for any other.
 func failureOf(a worker.Answer) error {
+	finalResponse := a.Class == "" && a.RetryAt.IsZero()
 	switch {
 	case !a.Tried:
 		return fault.New(fault.Internal, "the attempt panicked")
-	case a.Class == "" && a.Truncated && a.RetryAt.IsZero():
+	case finalResponse && a.Truncated:
 		return errTooLarge()
 	case a.Class == "":
 		return nil

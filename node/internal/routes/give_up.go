@@ -168,7 +168,8 @@ func (w *waiter) wasOvertaken() bool {
 // joins it. The caller holds waitlist.mu.
 func (w *waiter) startBy() time.Time {
 	wait := w.maxWait()
-	if w.client.Timeout > 0 && w.attached && !w.resumable() {
+	endsWithClient := w.attached && !w.resumable()
+	if w.client.Timeout > 0 && endsWithClient {
 		wait = min(wait, w.client.Timeout-w.history.timing.reserve(&w.client))
 	}
 	return w.arrived.Add(wait)
@@ -207,7 +208,8 @@ func (w *waiter) noteOverrun(now time.Time) {
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
 	timeout, ran := w.client.Timeout, now.Sub(w.began)
-	if !w.began.IsZero() && ran < timeout/2 && now.Sub(w.arrived) >= timeout*9/10 {
+	startedLate := !w.began.IsZero() && ran < timeout/2
+	if startedLate && now.Sub(w.arrived) >= timeout*9/10 {
 		w.history.timing.overrun = max(w.history.timing.overrun, 2*ran)
 	}
 }

@@ -13,7 +13,8 @@ import (
 // ModelList returns the JSON response to a request for the models of a route's backends, or for one of them. It returns nil if a
 // backend must respond instead: the request is for something else, or no list has the model, which may be an alias.
 func (s *Service) ModelList(ctx context.Context, route *routing.Route, q *job.Request) []byte {
-	if q.Method != http.MethodGet || route.Pool == "" || !q.Relayed {
+	relayedGet := q.Relayed && q.Method == http.MethodGet
+	if !relayedGet || route.Pool == "" {
 		return nil
 	}
 	if !route.MayAddressModel(q) {

@@ -19,16 +19,30 @@ const resubmitTime, resubmitInterval = 3 * time.Second, 250 * time.Millisecond
 func (w *waiter) submitKeyed(ctx context.Context, sub intake.Submission) (intake.Receipt, error) {
 	for {
 		receipt, err := w.service.cfg.Submit(ctx, sub)
-		e, isFault := errors.AsType[*fault.Error](err)
-		brief := isFault && e.Kind == fault.Unavailable && e.RetryAfter == time.Second
-		mayHaveMoved := w.service.cfg.Cluster != nil && !w.async && !w.registered()
-		if !brief || !mayHaveMoved || time.Since(w.arrived) >= resubmitTime {
+		if !isBrief(err) || !w.mayResubmit() {
 			return receipt, err
 		}
 		if !ctxtime.Sleep(ctx, resubmitInterval) {
 			return receipt, ctx.Err()
 		}
 	}
+}
+
+// isBrief reports whether err is a fault that should pass within a second, such as a busy idempotency key or a failed request to Valkey.
+func isBrief(err error) bool {
+	e, isFault := errors.AsType[*fault.Error](err)
+	if !isFault || e.Kind != fault.Unavailable {
+		return false
+	}
+	return 0 < e.RetryAfter && e.RetryAfter <= time.Second
+}
+
+// mayResubmit reports whether the call may have just moved from another node, and has no job here yet.
+func (w *waiter) mayResubmit() bool {
+	if w.service.cfg.Cluster == nil || w.async {
+		return false
+	}
+	return !w.registered() && time.Since(w.arrived) < resubmitTime
 }
 
 // prepareMove reports whether a call that has ended with err can go to another node. It then reads a spilled body back into q, as

@@ -64,7 +64,7 @@ func (w *waiter) setSuspended(suspend bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case suspend && w.began.IsZero() && !w.progress.ended:
+	case suspend && w.awaitsAttempt():
 		if l.unclaimed == nil {
 			l.unclaimed = make(map[job.Lane]int)
 		}
@@ -78,6 +78,9 @@ func (w *waiter) setSuspended(suspend bool) {
 		}
 	}
 }
+
+// awaitsAttempt reports whether the call's job is neither running nor finished. The caller holds waitlist.mu.
+func (w *waiter) awaitsAttempt() bool { return w.began.IsZero() && !w.progress.ended }
 
 // jobsAhead returns how many jobs may start before w's, which has found backlog jobs in its tenant queue, including itself.
 func (w *waiter) jobsAhead(backlog int) int {
@@ -185,7 +188,8 @@ func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
 	if err == nil {
 		resp, err = w.join(held)
 	}
-	if err != nil || resp != nil && resp.Status >= http.StatusInternalServerError {
+	serverError := resp != nil && resp.Status >= http.StatusInternalServerError
+	if err != nil || serverError {
 		w.relay.Leave()
 		return nil, false
 	}

@@ -23,7 +23,8 @@ type rejection struct {
 
 // rejectionOf returns the rejection that an attempt got, or nil if it got none that the node will retry.
 func rejectionOf(a worker.Answer, now time.Time) *rejection {
-	if a.RetryAt.IsZero() || a.Class != "" || a.Truncated {
+	complete := a.Class == "" && !a.Truncated
+	if a.RetryAt.IsZero() || !complete {
 		return nil
 	}
 	// A 529 that states no wait is an outage, from which a program may want to fall back to another model.

@@ -24,7 +24,8 @@ func (s *Service) CancelLeftovers(ctx context.Context) {
 	var group errgroup.Group
 	group.SetLimit(leftoverWorkers)
 	visit := func(lane job.Lane, id job.ID, err error) bool {
-		if err == nil && targets[lane.Target] && id.Time().UnixMilli() < s.created.UnixMilli() {
+		leftover := targets[lane.Target] && id.Time().UnixMilli() < s.created.UnixMilli()
+		if err == nil && leftover {
 			group.Go(func() error { s.cancelLeftover(ctx, id); return nil })
 		}
 		return err == nil && ctx.Err() == nil // the worker cancels the jobs that an error hides

@@ -246,14 +246,16 @@ func (s *Service) Do(ctx context.Context, route *routing.Route, client Client, s
 	if s.cfg.Cluster != nil && errors.Is(err, ErrElsewhere) { // the node that has the job counts the call
 		return res, err
 	}
-	if s.cfg.Cluster != nil && err == nil && !res.Duplicate {
+	accepted := err == nil && !res.Duplicate
+	if s.cfg.Cluster != nil && accepted {
 		s.cfg.Cluster.ClaimRoute(route.Name)
 	}
 	w := res.waiter
 	if w.replayed && stripeRetries(route, res.Response, err) {
 		return s.sendAgain(ctx, w, sub)
 	}
-	if err == nil && res.Response == nil && !w.async {
+	pending := err == nil && res.Response == nil
+	if pending && !w.async {
 		res.Response, err = w.wait(ctx, res.Load.QueueBacklog)
 	}
 	if res.Response != nil && res.Response.Standing != nil {
@@ -285,7 +287,8 @@ func (r Result) rejected(err error) bool {
 // cancel ends a job whose client no longer waits. If the store fails, the worker cancels an attached job when the job gets a permit.
 func (s *Service) cancel(ctx context.Context, id job.ID, reason string) {
 	_, err := s.cfg.Cancel(ctx, id, reason)
-	if err != nil && !fault.Is(err, fault.Conflict) && !errors.Is(err, store.ErrNotFound) {
+	alreadyEnded := fault.Is(err, fault.Conflict) || errors.Is(err, store.ErrNotFound)
+	if err != nil && !alreadyEnded {
 		s.cfg.Logger.DebugContext(ctx, "route job not cancelled", "job_id", id.String(), "error", err)
 	}
 }

@@ -25,7 +25,8 @@ const (
 func (s *Service) inspectMessage(route *routing.Route, q *job.Request, content []byte) {
 	inHeader, _ := q.Header(mcpwire.SessionHeader)
 	id := cmp.Or(inHeader, mcpwire.SessionInQuery(q.URL))
-	if id == "" || q.Method != http.MethodPost || len(content) > maxSlotlessBytes {
+	smallPost := q.Method == http.MethodPost && len(content) <= maxSlotlessBytes
+	if id == "" || !smallPost {
 		return
 	}
 	switch kind := mcpwire.KindOf(content); {

@@ -90,7 +90,7 @@ func (l *waitlist) addWaiting(byRoute map[string][]stats.Call) {
 	defer l.mu.Unlock()
 	for _, h := range l.histories {
 		for e := h.waiters.Front(); e != nil; e = e.Next() {
-			if w := e.Value.(*waiter); w.began.IsZero() && !w.progress.ended && !w.unclaimed {
+			if w := e.Value.(*waiter); w.awaitsAttempt() && !w.unclaimed {
 				byRoute[w.route.Name] = append(byRoute[w.route.Name], w.stats)
 			}
 		}
@@ -103,9 +103,10 @@ func (w *waiter) countCall(resp *relay.Response, err error) {
 	sentAt := cmp.Or(w.sentAt, time.Now())
 	w.list.mu.Unlock()
 	gotError := err != nil && !errors.Is(err, context.Canceled)
+	gotErrorStatus := resp != nil && resp.Status >= http.StatusBadRequest
 	w.stats.Finished(stats.Outcome{
 		Waited:       max(sentAt.Sub(w.arrived), 0),
-		Failed:       gotError || resp != nil && resp.Status >= http.StatusBadRequest,
+		Failed:       gotError || gotErrorStatus,
 		GotRejection: w.gaveUp && resp != nil,
 	})
 }

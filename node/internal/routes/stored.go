@@ -97,7 +97,8 @@ func (w *waiter) storedResponse(s job.Snapshot) (*relay.Response, error) {
 	case s.State.Result == nil:
 		e := &TargetError{Detail: s.State.Reason}
 		for _, a := range s.State.Attempts {
-			e.Class, e.MaybeExecuted = a.Error, e.MaybeExecuted || a.MaybeExecuted
+			e.Class = a.Error
+			e.MaybeExecuted = e.MaybeExecuted || a.MaybeExecuted
 		}
 		return nil, e
 	}

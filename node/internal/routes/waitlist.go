@@ -55,13 +55,16 @@ func (l *waitlist) historyOf(key job.Tenant, now time.Time) *history {
 }
 
 func (h *history) expired(now time.Time) bool {
-	return h.waiters.Len() == 0 && h.inFlight == 0 && now.Sub(h.usedAt) > historyTTL
+	idle := h.waiters.Len() == 0 && h.inFlight == 0
+	return idle && now.Sub(h.usedAt) > historyTTL
 }
 
 // ahead returns the number of calls that wait before w in its tenant queue.
 func (h *history) ahead(w *waiter) (n int) {
 	for e := w.position.Prev(); e != nil; e = e.Prev() {
-		if other := e.Value.(*waiter); other.lane == w.lane && other.began.IsZero() && !other.unclaimed {
+		other := e.Value.(*waiter)
+		waits := other.began.IsZero() && !other.unclaimed
+		if other.lane == w.lane && waits {
 			n++
 		}
 	}

@@ -74,7 +74,8 @@ func leadsToItself(route *routing.Route) bool {
 		}
 		backend := localAddr(u.Hostname())
 		covered := backend == own || own.IsUnspecified()
-		if u.Hostname() == host || backend.IsLoopback() && covered {
+		viaLoopback := backend.IsLoopback() && covered
+		if u.Hostname() == host || viaLoopback {
 			return true
 		}
 	}

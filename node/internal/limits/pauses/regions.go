@@ -94,7 +94,8 @@ func (s *Service) askRegion(ctx context.Context, region string, backends []Backe
 	response, err := exchange.Send(ctx, s.cfg.Regions, region, RegionPath, request)
 	for _, b := range backends {
 		v, used := response.Views[b.key()]
-		if unanswered := err != nil && request.Servers[b.key()] != nil; used || unanswered {
+		unanswered := err != nil && request.Servers[b.key()] != nil
+		if used || unanswered {
 			views = append(views, RegionView{region, View{b.Pool, b.Name, cmp.Or(v.State, stateUnknown), v.InFlight}})
 		}
 	}

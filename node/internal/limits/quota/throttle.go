@@ -107,7 +107,8 @@ func (o *throttle) rejected(t *Ticket, wait ratelimit.Wait, sporadic bool, now t
 	if active && !t.at.After(o.trippedAt) { // the call was on its way when the key paused
 		return
 	}
-	if sporadic && (!o.resumedAt.After(o.trippedAt) || o.accepted >= probationCalls) {
+	onProbation := o.resumedAt.After(o.trippedAt) && o.accepted < probationCalls
+	if sporadic && !onProbation {
 		return
 	}
 	o.trip(t, wait, now)

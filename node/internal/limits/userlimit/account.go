@@ -84,7 +84,8 @@ func (a *Account) SetLimits(l Limits, now time.Time) {
 func (a *Account) Wait(c Call, usedToday int64, now time.Time) Wait {
 	l, usesTokens := &a.limits, c.Input > 0
 	load := a.load.Plus(a.Elsewhere)
-	if usesTokens && l.TokensPerDay > 0 && usedToday+load.Reserved+c.needs(l.TokensPerDay) > l.TokensPerDay {
+	dailyLimitApplies := usesTokens && l.TokensPerDay > 0
+	if dailyLimitApplies && usedToday+load.Reserved+c.needs(l.TokensPerDay) > l.TokensPerDay {
 		return Wait{waitreason.UserTokensPerDay, resetAt(now).Sub(now)}
 	}
 	taken := load.Running

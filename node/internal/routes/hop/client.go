@@ -55,7 +55,8 @@ type Call struct {
 // Declined reports whether the response to a hop proves that no backend has executed the call. A node rejects a wrong signature, an
 // unknown path and a large body before it reads the hop. An unmarked 5xx comes from a gateway, and proves nothing.
 func Declined(status int, h http.Header) bool {
-	return h.Get(DeclinedHeader) != "" || h.Get(redirect.ServedByHeader) == "" && status/100 == 4
+	rejectedUnread := h.Get(redirect.ServedByHeader) == "" && status/100 == 4
+	return h.Get(DeclinedHeader) != "" || rejectedUnread
 }
 
 // Do is egress.Client.Do for a request whose URL starts with MemberURL.

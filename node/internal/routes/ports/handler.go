@@ -64,7 +64,8 @@ func underRoute(r *http.Request, route *routing.Route) *http.Request {
 	r = forwarded.Mark(r)
 	maps.DeleteFunc(r.Header, func(name string, _ []string) bool {
 		ignored := route.Anonymous && routing.IsNodeHeader(name)
-		return name != forwarded.Header && (ignored || isPeerHeader(name))
+		dropped := ignored || isPeerHeader(name)
+		return name != forwarded.Header && dropped
 	})
 	addPrefix(r, route.Name)
 	return r

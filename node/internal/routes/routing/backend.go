@@ -73,7 +73,8 @@ func (c Config) backendsWithDefaults() (backends []Backend) {
 			b.MaxConcurrent, b.Adaptive = c.MaxConcurrent, c.Adaptive
 		}
 		if !b.hasLimit() { // a provider is limited by its quota, and a server of one's own by its concurrency
-			b.Adaptive = b.DNS || b.APIKey == "" && b.SpillAfter == 0
+			ownServer := b.APIKey == "" && b.SpillAfter == 0
+			b.Adaptive = b.DNS || ownServer
 		}
 	}
 	return backends

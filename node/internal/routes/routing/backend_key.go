@@ -54,7 +54,8 @@ func defaultPlace(target string, headers []job.Header) string {
 		return catalog.AnthropicHeader
 	case in("api-version="), in(".azure.com/openai/"):
 		return catalog.AzureHeader
-	case (in(".googleapis.com/") || in("/v1beta/") || hasHeader(headers, "X-Goog-Api-Client")) && !in("/openai/"):
+	case in("/openai/"): // Google's OpenAI-compatible API
+	case in(".googleapis.com/"), in("/v1beta/"), hasHeader(headers, "X-Goog-Api-Client"):
 		return catalog.GoogleHeader
 	}
 	return bearerPlace

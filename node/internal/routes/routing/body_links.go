@@ -27,7 +27,8 @@ func (w *LinkWriter) rewriterFor(status int) *bodyRewriter {
 	}
 	header := w.Header()
 	links, ok := modelapi.LinksOf(w.r)
-	if !ok || status != http.StatusOK || !strings.HasPrefix(header.Get("Content-Type"), "application/json") {
+	mayHaveLinks := ok && status == http.StatusOK
+	if !mayHaveLinks || !strings.HasPrefix(header.Get("Content-Type"), "application/json") {
 		return nil
 	}
 	base := clientOrigin(w.r) + w.routePath() + strings.TrimPrefix(w.r.URL.EscapedPath(), Prefix+w.route.Name)

@@ -18,7 +18,8 @@ func CallerOf(q *job.Request) string {
 		return isCookie(h) || IsKeyPlaces(h)
 	})}
 	credentials := withQuery(&others)
-	if key == "" && credentials == "" && !UsesBackendKeys(q) {
+	unidentified := key == "" && credentials == ""
+	if unidentified && !UsesBackendKeys(q) {
 		credentials = withQuery(q)
 	}
 	sum := sha256.Sum256([]byte(key + "\x00" + string(credentials)))

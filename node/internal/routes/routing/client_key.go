@@ -138,11 +138,14 @@ func (c *ClientKeys) fromQuery(u *url.URL, isToken func(string) bool) {
 		return
 	}
 	inHeaders := c.Keys
+	isAPIKey := func(value string) bool {
+		return inHeaders == nil || slices.Contains(inHeaders, value) || isToken(value)
+	}
 	var kept []string
 	for parameter := range strings.SplitSeq(u.RawQuery, "&") {
 		name, escaped, _ := strings.Cut(parameter, "=")
 		key, _ := url.PathUnescape(escaped) // SDKs do not escape the + of a token
-		if slices.Contains(keyParameters, name) && (inHeaders == nil || slices.Contains(inHeaders, key) || isToken(key)) {
+		if slices.Contains(keyParameters, name) && isAPIKey(key) {
 			c.add("?"+name, key)
 		} else {
 			kept = append(kept, parameter)

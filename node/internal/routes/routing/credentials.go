@@ -71,7 +71,8 @@ func SameCaller(first, repeat *job.Request) bool {
 	withoutCookies := *repeat
 	withoutCookies.Headers = slices.DeleteFunc(slices.Clone(repeat.Headers), isCookie)
 	compared := withQuery(&withoutCookies)
-	if key == "" && compared == "" && !UsesBackendKeys(first) { // only the cookies identify the caller
+	unidentified := key == "" && compared == ""
+	if unidentified && !UsesBackendKeys(first) { // only the cookies identify the caller
 		compared = withQuery(repeat)
 	}
 	return withQuery(first).Include(compared)
@@ -118,7 +119,8 @@ func isCookie(h job.Header) bool { return strings.EqualFold(h.Name, "Cookie") }
 
 // isCredential reports whether the node redacts all or a part of a header, unless that header is a nonce.
 func isCredential(h job.Header) bool {
-	return job.Secret(h.Name) && !isNonce(h.Name) || job.RedactURL(h.Value) != h.Value
+	secretName := job.Secret(h.Name) && !isNonce(h.Name)
+	return secretName || job.RedactURL(h.Value) != h.Value
 }
 
 // apiKeyOf is APIKey for a job's request.

@@ -152,12 +152,14 @@ func (w *LinkWriter) resolve(text, baseURL, target string) (_ string, under bool
 	ref.RawPath = EscapeRawPath(ref.RawPath)
 	u := request.ResolveReference(ref)
 	rest, under := strings.CutPrefix(u.EscapedPath(), base.EscapedPath())
-	under = under && (rest == "" || rest[0] == '/') && checkPath(rest) == nil && u.User == nil && sameOrigin(u, base)
+	sameServer := u.User == nil && sameOrigin(u, base)
+	under = under && sameServer && isSubpath(rest)
 	atPort := forwarded.In(w.r.Header)
+	sameMeaning := ref.Host == "" && base.Path == ""
 	switch {
 	case atPort && !under:
 		return text, false
-	case atPort && ref.Host == "" && base.Path == "": // the client resolves it as the backend means it
+	case atPort && sameMeaning: // the client resolves it as the backend means it
 		return text, true
 	case ref.Host == "" && w.hasRoutePath(head):
 		return text, true
@@ -169,6 +171,12 @@ func (w *LinkWriter) resolve(text, baseURL, target string) (_ string, under bool
 		return w.onRoute(rest) + tail, true
 	}
 	return clientOrigin(w.r) + w.onRoute(rest) + tail, true
+}
+
+// isSubpath reports whether rest, the text after a base path, stays below that path.
+func isSubpath(rest string) bool {
+	atSegment := rest == "" || rest[0] == '/'
+	return atSegment && checkPath(rest) == nil
 }
 
 // onRoute returns the client's path for one under the backend's base URL.

@@ -62,7 +62,8 @@ func (r *Route) AssumeModels() { r.traits.onlyModels = true }
 func (r *Route) traitsWith(backends []Backend) apiTraits {
 	t := apiTraits{onlyModels: r.LocalBatches || r.Isolates() || isProvider(r.URL)}
 	for _, u := range r.Users {
-		t.onlyModels = t.onlyModels || u.TPM != nil || u.TokensPerDay != nil
+		hasTokenLimit := u.TPM != nil || u.TokensPerDay != nil
+		t.onlyModels = t.onlyModels || hasTokenLimit
 	}
 	for _, b := range backends {
 		hasModelSetting := b.Models != nil || b.TPM > 0

@@ -37,7 +37,7 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 		return nil, fault.New(fault.Invalid, "a route does not support the method CONNECT")
 	case r.Method == http.MethodTrace && route.HasKeys:
 		return nil, fault.New(fault.Invalid, "a route with API keys does not support the method TRACE, which returns the request")
-	case webSocket && (r.Method != http.MethodGet || r.Proto != "HTTP/1.1" || r.ContentLength != 0):
+	case webSocket && !canUpgrade(r):
 		return nil, fault.New(fault.Invalid, "a WebSocket handshake must be a GET over HTTP/1.1 without a body, got %.16s over %s", r.Method, r.Proto)
 	case !utf8.ValidString(url) || !utf8.ValidString(q.UserID) || !utf8.ValidString(q.KeyName):
 		return nil, fault.New(fault.Invalid, "the query, X-Aqueduct-User-ID and Idempotency-Key must be UTF-8")
@@ -55,11 +55,16 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 		return nil, err
 	}
 	q.Headers = route.jobHeaders(r.Header, async)
-	q.Relayed, q.Attached = !async, !async && q.KeyName == ""
+	q.Relayed = !async
+	q.Attached = q.Relayed && q.KeyName == ""
 	if q.KeyName == "" {
 		q.KeyName = rand.Text()
 	}
 	return q, nil
+}
+
+func canUpgrade(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.Proto == "HTTP/1.1" && r.ContentLength == 0
 }
 
 // orderKeyOf returns the order key in a request's headers, or "". The error is a fault.

@@ -41,7 +41,8 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	}
 	resource := cmp.Or(e.Resource(), "/"+collection(strings.TrimPrefix(q.URL, r.URL)))
 	model := e.Model
-	if !plain && model == "" && r.Pool != "" { // a backend refuses each model on its own
+	unmetered := !plain && model == ""
+	if unmetered && r.Pool != "" { // a backend refuses each model on its own
 		model = modelapi.UnmeteredModel(q.URL, content)
 		resource = strings.TrimSpace(resource + " " + model)
 	}
@@ -120,8 +121,10 @@ func account(q *job.Request) string {
 	keyHeaders := catalog.APIKeyHeaders()
 	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(keyHeaders[:], h.Name) })
 	for _, h := range q.Headers {
-		conversation := h.Name == mcpwire.SessionHeader || q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
-		credential := keyless && !conversation && !isNonce(h.Name) && job.Secret(h.Name)
+		poolSession := q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
+		conversation := h.Name == mcpwire.SessionHeader || poolSession
+		mayIdentify := keyless && !conversation
+		credential := mayIdentify && !isNonce(h.Name) && job.Secret(h.Name)
 		if credential || SelectsAccount(h.Name) {
 			parts = append(parts, h.Value)
 		}

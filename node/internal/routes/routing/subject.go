@@ -26,7 +26,8 @@ func subjectOf(q *job.Request, content []byte) uint32 {
 	if bytes.HasPrefix(content, []byte("{")) {
 		modelapi.OuterStrings(content, func(parent, name, value []byte) {
 			isTool := string(parent) == "params" && string(name) == "name"
-			if isTool || parent == nil && namesSubject(name) {
+			isSubjectField := parent == nil && namesSubject(name)
+			if isTool || isSubjectField {
 				sum = addHash(sum, value)
 			}
 		})

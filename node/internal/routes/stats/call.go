@@ -53,7 +53,8 @@ func (c Call) AttemptEnded(id job.ID, a worker.Answer) {
 		t.InputTokens += int64(a.Usage.Input)
 		t.OutputTokens += int64(a.Usage.Output)
 		t.CacheReadTokens += int64(a.Usage.CacheRead)
-		if a.Completed && a.Status == http.StatusOK && !a.Usage.Reported {
+		succeeded := a.Completed && a.Status == http.StatusOK
+		if succeeded && !a.Usage.Reported {
 			t.WithoutUsage++
 		}
 	}
