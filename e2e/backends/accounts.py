@@ -12,7 +12,7 @@ import openai
 from google import genai
 from google.genai import errors, types
 
-import rig
+import scenario
 import servers
 from report import goal, print_table, progress
 
@@ -77,11 +77,11 @@ class Uploader:
                 self.error = str(error.code)
 
 
-async def measure(programs: rig.Programs, binary: Path, work: list[Work]) -> list[object]:
+async def measure(programs: scenario.Programs, binary: Path, work: list[Work]) -> list[object]:
     """Does the work on two accounts, and returns its columns. The node is killed halfway."""
     tokens = ",".join(f"user-{number}={token_of(number)}" for number in range(USERS))
     started = time.monotonic()
-    async with rig.provider(programs, QUOTAS, accounts="true", latency="100ms") as provider:
+    async with scenario.provider(programs, QUOTAS, accounts="true", latency="100ms") as provider:
         backends = [{"url": provider.url, "api_key_env": name} for name in ("A", "B")]
         with tempfile.TemporaryDirectory(prefix="aquifer-backends-") as data:
             env = {"DB_PATH": f"{data}/db", "A": "key-a", "B": "key-b", "AQUIFER_USER_TOKENS": tokens}
@@ -92,7 +92,7 @@ async def measure(programs: rig.Programs, binary: Path, work: list[Work]) -> lis
     return [len(work), len(failed), ", ".join(sorted(set(failed))) or "-", f"{time.monotonic() - started:.0f} s"]
 
 
-async def rows(programs: rig.Programs, binary: Path, label: str) -> list[list[object]]:
+async def rows(programs: scenario.Programs, binary: Path, label: str) -> list[list[object]]:
     progress(f"{binary.name}, accounts")
     workloads: dict[str, list[Work]] = {
         "`encrypted_content`": [Conversation(store=False) for _ in range(CONVERSATIONS)],
@@ -103,7 +103,7 @@ async def rows(programs: rig.Programs, binary: Path, label: str) -> list[list[ob
     return [[name + label, *columns] for name, columns in zip(workloads, results, strict=True)]
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     ours = await rows(programs, programs.aquifer, "")
     theirs = await rows(programs, programs.baseline, ", baseline") if programs.baseline else []
     print("Two accounts with 120 requests a minute each, and a restart halfway.\n")

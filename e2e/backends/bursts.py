@@ -2,15 +2,15 @@
 
 import asyncio
 import contextlib
-import json
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
 import openai
 
-import rig
+import scenario
 import servers
+from processes import free_address
 from report import goal, print_table, progress
 
 SLOTS = 10  # each call takes a second, so the backend serves 10 a second
@@ -63,20 +63,17 @@ async def call(client: openai.AsyncOpenAI, user: str, delay: float) -> float | N
     return time.monotonic() - start
 
 
-async def measure(programs: rig.Programs, burst: Burst, *, routed: bool) -> Result:
+async def measure(programs: scenario.Programs, burst: Burst, *, routed: bool) -> Result:
     progress(f"{burst.name}, {'through a route' if routed else 'direct'}")
-    address, node = servers.free_address(), servers.free_address()
-    backend = rig.Provider(f"http://{address}")
-    command: list[str | Path] = [programs.provider, f"-listen={address}", f"-slots={SLOTS}", f"person={rig.AMPLE}"]
+    address = free_address()
+    backend = scenario.Provider(f"http://{address}")
+    command: list[str | Path] = [programs.provider, f"-listen={address}", f"-slots={SLOTS}", f"person={scenario.AMPLE}"]
     async with contextlib.AsyncExitStack() as stack:
         process = await stack.enter_async_context(servers.running(command, f"{backend.url}/counts"))
         base_url = f"{backend.url}/v1"
         if routed:
-            config = json.dumps({"routes": {"llm": {"url": backend.url} | ROUTE}})
-            aquifer: list[str | Path] = [programs.aquifer, "--config", "config"]
-            running = servers.running(aquifer, f"http://{node}/ready", config, AQUIFER_LISTEN=node)
-            await stack.enter_async_context(running)
-            base_url = f"http://{node}/via/llm/v1"
+            node = await stack.enter_async_context(servers.aquifer(programs, {"url": backend.url} | ROUTE))
+            base_url = f"{node.route_url}/v1"
         client = await stack.enter_async_context(openai.AsyncOpenAI(base_url=base_url, api_key="person", timeout=600))
         heavy = asyncio.gather(*(call(client, "heavy", n / burst.per_second) for n in range(burst.calls)))
         seconds = max(round(burst.calls / burst.per_second), SLOTS)
@@ -91,7 +88,7 @@ async def measure(programs: rig.Programs, burst: Burst, *, routed: bool) -> Resu
         return Result(await heavy, await light, rejected + (await backend.counts())["Rejected"])
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     rows, complete = [], True
     for burst in BURSTS:
         direct, routed = [await measure(programs, burst, routed=routed) for routed in (False, True)]

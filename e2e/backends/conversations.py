@@ -9,7 +9,7 @@ from pathlib import Path
 
 import openai
 
-import rig
+import scenario
 import servers
 from report import goal, print_table, progress
 
@@ -41,12 +41,12 @@ class Conversation:
                 self.turns, self.response_id = int(response.output_text), response.id
 
 
-async def measure(programs: rig.Programs, binary: Path, key: str) -> list[Conversation]:
+async def measure(programs: scenario.Programs, binary: Path, key: str) -> list[Conversation]:
     """Holds the conversations over a route whose backends are listed under key. The node is killed halfway."""
     progress(f"{binary.name}, {key}")
     conversations = [Conversation(number) for number in range(CONVERSATIONS)]
     async with contextlib.AsyncExitStack() as stack:
-        providers = [rig.provider(programs, {}, api=api, latency="200ms") for api in APIS]
+        providers = [scenario.provider(programs, {}, api=api, latency="200ms") for api in APIS]
         urls = [(await stack.enter_async_context(provider)).url for provider in providers]
         route = {key: urls if key == "urls" else [{"url": url} for url in urls]}
         data = stack.enter_context(tempfile.TemporaryDirectory(prefix="aquifer-backends-"))
@@ -70,7 +70,7 @@ def row(name: str, conversations: list[Conversation]) -> list[object]:
     return [name, complete(conversations), sum(conversation.turns for conversation in conversations), summary]
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     ours = {f"`{key}`": await measure(programs, programs.aquifer, key) for key in ("backends", "urls")}
     theirs = {"`urls`, baseline": await measure(programs, programs.baseline, "urls")} if programs.baseline else {}
     print(f"{CONVERSATIONS} conversations of {2 * TURNS} turns over {len(APIS)} backends, with a restart halfway.\n")

@@ -13,8 +13,9 @@ from pathlib import Path
 
 import openai
 
-import rig
+import scenario
 import servers
+from processes import free_address
 from report import goal, print_table, progress
 
 CALLS = 200
@@ -28,7 +29,7 @@ GAUGE = re.compile(r'^aquifer_backends_needed\{target="pool:llm"\} (\S+)$', re.M
 
 @dataclass
 class Autoscaler:
-    programs: rig.Programs
+    programs: scenario.Programs
     hosts: Path  # the node's /etc/hosts
     backends: list[asyncio.Task[None]] = field(default_factory=list)
 
@@ -44,7 +45,7 @@ class Autoscaler:
 
     async def backend(self, ip: str) -> None:
         await asyncio.sleep(START_UP)
-        flags = [f"-listen={ip}:{PORT}", f"-latency={LATENCY}s", f"person={rig.AMPLE}"]
+        flags = [f"-listen={ip}:{PORT}", f"-latency={LATENCY}s", f"person={scenario.AMPLE}"]
         async with servers.running([self.programs.provider, *flags], f"http://{ip}:{PORT}/counts"):
             with self.hosts.open("a") as hosts:
                 hosts.write(f"{ip} {NAME}\n")
@@ -72,9 +73,9 @@ async def call(client: openai.AsyncOpenAI, number: int) -> str:
     return "ok"
 
 
-async def measure(programs: rig.Programs, binary: Path, route: dict[str, object]) -> Result:
+async def measure(programs: scenario.Programs, binary: Path, route: dict[str, object]) -> Result:
     progress(f"{binary.name}, from zero")
-    address = servers.free_address()
+    address = free_address()
     base_url = f"http://{address}/via/llm/v1"
     config = json.dumps({"routes": {"llm": route | {"max_concurrent": 4}}})
     with tempfile.NamedTemporaryFile(prefix="aquifer-hosts-") as hosts:
@@ -95,7 +96,7 @@ async def measure(programs: rig.Programs, binary: Path, route: dict[str, object]
     return Result(outcomes, seconds, len(autoscaler.backends))
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     ours = await measure(programs, programs.aquifer, {"urls": [f"dns+{URL}"], "hold_while_down": "5m"})
     rows = [ours.row("`dns+`, `hold_while_down`")]
     if programs.baseline:

@@ -15,8 +15,9 @@ from pathlib import Path
 import anthropic
 import openai
 
-import rig
+import scenario
 import servers
+from processes import free_address
 from report import goal, print_table, progress
 
 QUOTAS = {"sk-first": 10, "sk-second": 20, "sk-third": 30}  # requests a minute, from token buckets that start full
@@ -32,7 +33,7 @@ LITELLM_KEY = "sk-known-to-the-proxy-and-its-clients"
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # unused; without it, each client would load the CA bundle
 OK = "success"
 
-Providers = Mapping[str, rig.Provider]  # by API
+Providers = Mapping[str, scenario.Provider]  # by API
 
 
 @dataclass(frozen=True)
@@ -50,16 +51,16 @@ class Endpoint:
         return f"{int(status['VmHWM'].split()[0]) // 1024} MB"
 
 
-Contender = Callable[[rig.Programs, Providers], contextlib.AbstractAsyncContextManager[Endpoint]]
+Contender = Callable[[scenario.Programs, Providers], contextlib.AbstractAsyncContextManager[Endpoint]]
 
 
 @contextlib.asynccontextmanager
-async def round_robin(_: rig.Programs, providers: Providers) -> AsyncIterator[Endpoint]:
+async def round_robin(_: scenario.Programs, providers: Providers) -> AsyncIterator[Endpoint]:
     yield Endpoint({api: provider.url for api, provider in providers.items()}, list(QUOTAS))
 
 
 @contextlib.asynccontextmanager
-async def litellm(programs: rig.Programs, providers: Providers, **settings: object) -> AsyncIterator[Endpoint]:
+async def litellm(programs: scenario.Programs, providers: Providers, **settings: object) -> AsyncIterator[Endpoint]:
     """Runs LiteLLM's proxy with a deployment for each API key, as in docs.litellm.ai/docs/proxy/load_balancing."""
     bases = {"openai": f"{providers['openai'].url}/v1", "anthropic": providers["anthropic"].url}
     deployments = [
@@ -68,7 +69,7 @@ async def litellm(programs: rig.Programs, providers: Providers, **settings: obje
         for key, rpm in QUOTAS.items()
     ]
     config = {"model_list": deployments, "router_settings": {"routing_strategy": "simple-shuffle", **settings}}
-    address = servers.free_address()
+    address = free_address()
     host, port = address.split(":")
     command: list[str | Path] = [programs.litellm, "--config", "config", "--host", host, "--port", port]
     # The first variable stops the download of the price list. The others follow its advice for production.
@@ -79,7 +80,7 @@ async def litellm(programs: rig.Programs, providers: Providers, **settings: obje
 
 
 @contextlib.asynccontextmanager
-async def aquifer(programs: rig.Programs, providers: Providers) -> AsyncIterator[Endpoint]:
+async def aquifer(programs: scenario.Programs, providers: Providers) -> AsyncIterator[Endpoint]:
     """Runs a node that is given the API keys, but not their quotas."""
     env = {f"KEY_{i}": key for i, key in enumerate(QUOTAS)}
     routes = {api: {"backends": [{"url": p.url, "api_key_env": name} for name in env]} for api, p in providers.items()}
@@ -137,7 +138,7 @@ async def call(api: str, url: str, api_key: str, number: int) -> str:
     return OK
 
 
-async def measure(name: str, api: str, endpoint: Endpoint, provider: rig.Provider) -> Result:
+async def measure(name: str, api: str, endpoint: Endpoint, provider: scenario.Provider) -> Result:
     api_keys, start = itertools.cycle(endpoint.api_keys), time.monotonic()
     outcomes = Counter(await asyncio.gather(*(call(api, endpoint.urls[api], next(api_keys), n) for n in range(CALLS))))
     seconds = time.monotonic() - start
@@ -145,7 +146,7 @@ async def measure(name: str, api: str, endpoint: Endpoint, provider: rig.Provide
     return Result(name, api, outcomes, (await provider.counts())["Rejected"], seconds, endpoint.peak_memory())
 
 
-async def measure_all(programs: rig.Programs) -> list[Result]:
+async def measure_all(programs: scenario.Programs) -> list[Result]:
     """Gives each contender its own providers, and starts all servers before the first call."""
     async with contextlib.AsyncExitStack() as stack:
         runs = []
@@ -153,7 +154,7 @@ async def measure_all(programs: rig.Programs) -> list[Result]:
             progress(f"{name}: starting")
             providers = {}
             for api in APIS:
-                provider = rig.provider(programs, QUOTAS, api=api, models=api, latency=f"{LATENCY}s")
+                provider = scenario.provider(programs, QUOTAS, api=api, models=api, latency=f"{LATENCY}s")
                 providers[api] = await stack.enter_async_context(provider)
             endpoint = await stack.enter_async_context(contender(programs, providers))
             runs += [(name, api, endpoint, providers[api]) for api in APIS]
@@ -164,7 +165,7 @@ async def measure_all(programs: rig.Programs) -> list[Result]:
         return await asyncio.gather(*tasks)
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     results = await measure_all(programs)
     quotas = ", ".join(map(str, QUOTAS.values()))
     print(f"{CALLS} calls at once, on API keys that allow {quotas} a minute. They need {LEAST_SECONDS:g} s.\n")

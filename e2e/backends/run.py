@@ -1,23 +1,21 @@
 """Runs routes over unequal backends through the real binary. See e2e/README.md."""
 
 import argparse
-import asyncio
-import sys
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 
 import accounts
 import bursts
 import conversations
 import from_zero
 import keys
-import rig
+import scenario
 import spill
+from cli import absolute, exit_with
 
 SLOTS = 4  # calls that a llama.cpp server runs at once
 
 # A scenario prints its table and its goals, and returns whether they are met.
-SCENARIOS: dict[str, Callable[[rig.Programs], Awaitable[bool]]] = {
+SCENARIOS: dict[str, Callable[[scenario.Programs], Awaitable[bool]]] = {
     "bursts": bursts.run,
     "keys": keys.run,
     "spill": spill.run,
@@ -25,10 +23,6 @@ SCENARIOS: dict[str, Callable[[rig.Programs], Awaitable[bool]]] = {
     "accounts": accounts.run,
     "from-zero": from_zero.run,
 }
-
-
-def absolute(text: str) -> Path:
-    return Path(text).absolute()
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -42,7 +36,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 async def run(args: argparse.Namespace) -> bool:
-    programs = rig.Programs(
+    programs = scenario.Programs(
         args.llama_server, args.model, args.aquifer, SLOTS, args.provider, args.litellm, args.baseline
     )
     met = True
@@ -53,7 +47,4 @@ async def run(args: argparse.Namespace) -> bool:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(0 if asyncio.run(run(parse_arguments())) else 1)
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    exit_with(run(parse_arguments()))

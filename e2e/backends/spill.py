@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import openai
 
-import rig
+import scenario
 import servers
 from report import goal, print_table, progress
 
@@ -74,11 +74,11 @@ async def measure(url: str) -> tuple[list[Call], list[Call]]:
         return light, await asyncio.gather(*(stream(client, n, n / OVERLOAD_RATE) for n in numbers))
 
 
-async def run(programs: rig.Programs) -> bool:
+async def run(programs: scenario.Programs) -> bool:
     async with (
         servers.llama(programs, MODELS[0]) as a,
         servers.llama(programs, MODELS[1]) as b,
-        rig.provider(programs, {PAID_KEY: rig.AMPLE}, models=",".join(MODELS)) as paid,
+        scenario.provider(programs, {PAID_KEY: scenario.AMPLE}, models=",".join(MODELS)) as paid,
     ):
         async with new_client(b.url) as client:
             if not wrong_model([await stream(client, 0)]):

@@ -3,9 +3,7 @@
 import argparse
 import asyncio
 import json
-import signal
 import statistics
-import sys
 import time
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
@@ -15,7 +13,7 @@ import openai
 
 import overload
 import servers
-from main import absolute, positive
+from cli import absolute, exit_with, positive
 from report import goal, print_table, progress
 
 ENDPOINT: Final = "/v1/chat/completions"
@@ -117,8 +115,6 @@ async def run_arm(programs: servers.Programs, arm: Arm, lines: int) -> Result:
 
 
 async def run(args: argparse.Namespace) -> bool:
-    if task := asyncio.current_task():
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)  # so that the servers are stopped
     programs = servers.Programs(args.llama_server, args.model, args.aquifer, args.slots)
     results = {name: await run_arm(programs, ARMS[name], args.lines) for name in args.arms}
     print(f"{args.lines} lines of {LINE_TOKENS} tokens, {args.slots} slots, and one chat at a time.\n")
@@ -147,7 +143,4 @@ def parse_arguments() -> argparse.Namespace:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(0 if asyncio.run(run(parse_arguments())) else 1)
-    except (KeyboardInterrupt, asyncio.CancelledError):
-        sys.exit("interrupted")
+    exit_with(run(parse_arguments()))

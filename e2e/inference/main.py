@@ -1,10 +1,6 @@
 """Compares Aquifer with HAProxy and with direct calls, in front of llama.cpp's server. See e2e/README.md."""
 
 import argparse
-import asyncio
-import signal
-import sys
-from pathlib import Path
 
 import openai
 
@@ -12,19 +8,10 @@ import backends
 import overload
 import servers
 import shared_prompts
+from cli import absolute, exit_with, positive
 
 OVERLOAD_ARMS = ["direct", "haproxy", "aquifer"]
 DEFAULT_ARMS = [*OVERLOAD_ARMS, "backends"]
-
-
-def positive(text: str) -> int:
-    if (value := int(text)) < 1:
-        raise argparse.ArgumentTypeError(f"must be at least 1, got {value}")
-    return value
-
-
-def absolute(text: str) -> Path:
-    return Path(text).absolute()
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -67,8 +54,6 @@ async def compare_under_overload(programs: servers.Programs, args: argparse.Name
 
 
 async def run(args: argparse.Namespace) -> bool:
-    if task := asyncio.current_task():
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)  # so that the servers are stopped
     programs = servers.Programs(args.llama_server, args.model, args.aquifer, args.slots)
     met = True
     if set(args.arms) & set(OVERLOAD_ARMS):
@@ -81,7 +66,4 @@ async def run(args: argparse.Namespace) -> bool:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(0 if asyncio.run(run(parse_arguments())) else 1)
-    except (KeyboardInterrupt, asyncio.CancelledError):
-        sys.exit("interrupted")
+    exit_with(run(parse_arguments()))

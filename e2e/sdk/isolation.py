@@ -8,52 +8,26 @@ Usage: isolation.py AQUIFER
 import io
 import json
 import os
-import subprocess
 import sys
-import tempfile
-import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from http.server import ThreadingHTTPServer
-from pathlib import Path
 
 import anthropic
 import openai
 from google import genai
 from google.genai.errors import ClientError
 
-from batch_results import ENV, KEY, PATIENCE, await_ready, free_address
+import mock_http
 from isolation_provider import Provider, gate, seen
+from processes import PATIENCE, QUICK_STOP, Program, cluster
+from report import expect
 
 TOKENS = {name: f"token-of-{name}-0123456789abcdef0123456789" for name in ("ada", "bob", "admin")}
-CONFIG = """routes:
-  llm: {backends: [{url: "PROVIDER", api_key_env: TEAM_KEY}], isolate_users: true, rps: 1000}
-  local: {backends: [{url: "PROVIDER", api_key_env: TEAM_KEY}], isolate_users: true, batches: local}
-"""
-
-
-class Node:
-    def __init__(self, command: list[str], home: str, env: dict[str, str]) -> None:
-        self.command, self.home, self.env = command, home, env
-        self.address = env["AQUIFER_LISTEN"]
-        self.replace_disk()
-        self.start()
-
-    def replace_disk(self) -> None:
-        self.folder = tempfile.mkdtemp(dir=self.home)
-
-    def start(self) -> None:
-        self.process = subprocess.Popen(self.command, cwd=self.folder, env=self.env)
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait(PATIENCE)
 
 
 class User:
-    def __init__(self, name: str, node: Node, route: str = "llm") -> None:
-        await_ready(node.address)
+    def __init__(self, name: str, node: Program, route: str = "llm") -> None:
         base, token = f"http://{node.address}/via/{route}", TOKENS[name]
         self.openai = openai.OpenAI(base_url=f"{base}/v1", api_key=token, max_retries=0, timeout=PATIENCE)
         self.anthropic = anthropic.Anthropic(base_url=base, api_key=token, max_retries=0, timeout=PATIENCE)
@@ -97,19 +71,14 @@ class Belongings:
         for forged in {"X-Aqueduct-Isolation": "admin"}, {"Prefer": "respond-async"}:
             refused(404, partial(other.openai.files.delete, self.files[0], extra_headers=forged))
         refused(403, lambda: owner.openai.delete("/organization/projects/p/api_keys/k", cast_to=object))
-        expect([file.id for file in owner.openai.files.list()], self.files)
-        expect([file.id for file in owner.anthropic.beta.files.list()], self.files)
-        expect([store.id for store in owner.openai.vector_stores.list()], [self.store])
-        expect([file.name for file in owner.google.files.list()], [self.gemini.name])
+        expect("OpenAI's files", [file.id for file in owner.openai.files.list()], self.files)
+        expect("Anthropic's files", [file.id for file in owner.anthropic.beta.files.list()], self.files)
+        expect("vector stores", [store.id for store in owner.openai.vector_stores.list()], [self.store])
+        expect("Google's files", [file.name for file in owner.google.files.list()], [self.gemini.name])
 
     def batch(self) -> bytes:
         body = {"model": "m", "previous_response_id": self.response}
         return json.dumps({"custom_id": "file-1", "method": "POST", "url": "/v1/responses", "body": body}).encode()
-
-
-def expect(got: object, want: object) -> None:
-    if got != want:
-        raise AssertionError(f"got {got}, want {want}")
 
 
 def refused(status: int, call: Callable[[], object]) -> None:
@@ -117,9 +86,9 @@ def refused(status: int, call: Callable[[], object]) -> None:
     try:
         call()
     except (openai.APIStatusError, anthropic.APIStatusError) as error:
-        expect(error.status_code, status)
+        expect("status", error.status_code, status)
     except ClientError as error:
-        expect(error.code, status)
+        expect("status", error.code, status)
     else:
         raise AssertionError(f"{call} was allowed")
 
@@ -132,7 +101,7 @@ def check_stream(first: User, second: User) -> None:
             gate.set()
 
 
-def check_local_batch(node: Node) -> None:
+def check_local_batch(node: Program) -> None:
     lines = Belongings(User("ada", node, "local")).batch()
     for name, completed in ("ada", 1), ("bob", 0):
         client = User(name, node, "local").openai
@@ -142,7 +111,8 @@ def check_local_batch(node: Node) -> None:
         while batch.status != "completed" and time.monotonic() < deadline:
             time.sleep(0.05)
             batch = client.batches.retrieve(batch.id)
-        expect((batch.status, batch.request_counts and batch.request_counts.completed), ("completed", completed))
+        counts = batch.request_counts
+        expect(f"{name}'s batch", (batch.status, counts and counts.completed), ("completed", completed))
 
 
 def check_admin(admin: User, ada: User) -> None:
@@ -153,12 +123,11 @@ def check_admin(admin: User, ada: User) -> None:
     ada.openai.files.delete(file)
 
 
-def check_cluster(first: Node, second: Node) -> None:
+def check_cluster(first: Program, second: Program) -> None:
     users = {node: (User("ada", node), User("bob", node)) for node in (first, second)}
     of_ada, of_bob = Belongings(users[first][0]), Belongings(users[second][1])
 
-    def check(when: str, node: Node) -> None:
-        await_ready(node.address)
+    def check(when: str, node: Program) -> None:
         ada, bob = users[node]
         of_ada.check(ada, bob)
         of_bob.check(bob, ada)
@@ -172,10 +141,8 @@ def check_cluster(first: Node, second: Node) -> None:
     for node in second, first:  # each sends its records to the other when it stops
         node.stop()
         node.start()
-        await_ready(node.address)
     second.stop()
-    first.process.kill()
-    first.process.wait()
+    first.kill()
     first.start()
     check("after a crash", first)
     second.replace_disk()
@@ -185,40 +152,20 @@ def check_cluster(first: Node, second: Node) -> None:
     second.stop()
     second.start()
     check("after the other node has left", second)
-    expect([request for request in seen if "x-aqueduct-isolation" in request.lower()], [])
+    expect("requests with the mark", [request for request in seen if "x-aqueduct-isolation" in request.lower()], [])
 
 
-def main(binary: str, home: str) -> None:
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    config = Path(home, "aquifer.yaml")
-    config.write_text(CONFIG.replace("PROVIDER", f"http://127.0.0.1:{server.server_port}"))
-    addresses = {"pebble": free_address(), "sqlite": free_address()}
-    shared = ENV | {
-        "TEAM_KEY": KEY,
+def main(binary: str) -> None:
+    route = {"backends": [{"url": mock_http.Server(Provider).url, "api_key_env": "TEAM_KEY"}], "isolate_users": True}
+    env = QUICK_STOP | {
+        "TEAM_KEY": "sk-of-the-provider",
         "AQUIFER_USER_TOKENS": f"ada={TOKENS['ada']},bob={TOKENS['bob']}",
         "AQUIFER_ADMIN_TOKENS": TOKENS["admin"],
-        "AQUIFER_CLUSTER_ENABLED": "true",
-        "AQUIFER_PEER_SECRET": "known-to-both-nodes",
-        "AQUIFER_CLUSTER_MEMBERS": ",".join(f"{store}=http://{address}" for store, address in addresses.items()),
     }
-    nodes: list[Node] = []
-    try:
-        for store, address in addresses.items():
-            own = {
-                "AQUIFER_LISTEN": address,
-                "AQUIFER_STORE_BACKEND": store,
-                "AQUIFER_CLUSTER_SELF_ID": store,
-                "AQUIFER_CLUSTER_SELF_ADDR": f"http://{address}",
-            }
-            nodes.append(Node([binary, "--config", str(config)], home, shared | own))
+    members = [(binary, env | {"AQUIFER_STORE_BACKEND": store}) for store in ("pebble", "sqlite")]
+    with cluster({"llm": route | {"rps": 1000}, "local": route | {"batches": "local"}}, members) as nodes:
         check_cluster(*nodes)
-    finally:
-        for node in nodes:
-            node.process.kill()
-            node.process.wait()
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder:
-        main(os.path.abspath(sys.argv[1]), folder)
+    main(os.path.abspath(sys.argv[1]))

@@ -4,8 +4,9 @@ import gzip
 import itertools
 import json
 import threading
-from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlsplit
+
+import mock_http
 
 PREFIXES = {"files": "file-", "responses": "resp_", "conversations": "conv_", "vector_stores": "vs_"}
 
@@ -15,9 +16,9 @@ gate = threading.Event()  # streams and chat completions end only while it is se
 numbers = itertools.count(1000)
 
 
-class Provider(BaseHTTPRequestHandler):
+class Provider(mock_http.Handler):
     def serve(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"] or 0))
+        body = self.read_body()
         seen.append(f"{self.command} {self.path} {self.headers} {body!r}")
         url = urlsplit(self.path)
         path, query = url.path, dict(parse_qsl(url.query))
@@ -37,14 +38,7 @@ class Provider(BaseHTTPRequestHandler):
                 gate.wait()
             self.reply(stored.get(path, {}))
 
-    def do_GET(self) -> None:
-        self.serve()
-
-    def do_POST(self) -> None:
-        self.serve()
-
-    def do_DELETE(self) -> None:
-        self.serve()
+    do_GET = do_POST = do_DELETE = serve
 
     def create(self, path: str, name: str, stream: bool) -> None:
         item = {"id": f"msg_{name}", "type": "message", "content": []}
@@ -52,9 +46,7 @@ class Provider(BaseHTTPRequestHandler):
         if not stream:
             self.reply(value)
             return
-        self.send_response(200)
-        self.send_header("Content-Type", "text/event-stream")
-        self.end_headers()
+        self.send_head(200, {"Content-Type": "text/event-stream"})
         self.event({"type": "response.created", "response": {"id": name}})
         self.event({"type": "response.output_text.delta", "delta": "Hello"})
         gate.wait()
@@ -85,12 +77,4 @@ class Provider(BaseHTTPRequestHandler):
 
     def reply(self, value: object, headers: dict[str, str] | None = None) -> None:
         body = gzip.compress(json.dumps(value).encode())
-        self.send_response(200)
-        fixed = {"Content-Type": "application/json", "Content-Encoding": "gzip", "Content-Length": str(len(body))}
-        for name, text in (fixed | (headers or {})).items():
-            self.send_header(name, text)
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        pass
+        self.send(200, {"Content-Type": "application/json", "Content-Encoding": "gzip", **(headers or {})}, body)

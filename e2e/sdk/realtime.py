@@ -6,17 +6,11 @@ Usage: realtime.py AQUIFER [OLDER_AQUIFER]. With the second binary, one more clu
 import asyncio
 import json
 import os
-import socket
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
-from urllib.error import URLError
-from urllib.request import ProxyHandler, build_opener
+from contextlib import contextmanager, suppress
 
 from openai import AsyncOpenAI, OpenAI
 from websockets.exceptions import ConnectionClosedError, InvalidStatus
@@ -25,15 +19,11 @@ from websockets.sync.client import connect
 from websockets.sync.server import ServerConnection, serve
 from websockets.typing import Subprotocol
 
+from processes import PATIENCE, aquifer_run, cluster
+from report import expect
+
 KEY = "sk-simulated"
 WORDS = [f"word{i} " for i in range(200)]
-ENV = {"PATH": os.environ["PATH"], "AQUIFER_SHUTDOWN_QUIESCE_MS": "0"}
-PATIENCE = 60
-
-
-def expect(what: str, got: object, want: object) -> None:
-    if got != want:
-        raise AssertionError(f"{what}: got {got!r:.200}, want {want!r:.200}")
 
 
 class Provider:
@@ -141,43 +131,11 @@ def check_websockets(base: str, user: str = "ada") -> None:
     expect("refusal", refusal, (401, b"wrong key"))
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
-def await_ready(address: str) -> None:
-    for _ in range(PATIENCE * 20):
-        try:
-            build_opener(ProxyHandler({})).open(f"http://{address}/ready").close()
-            return
-        except URLError:
-            time.sleep(0.05)
-    raise TimeoutError(f"the node at {address} is not ready")
-
-
 @contextmanager
 def nodes(target: str, *binaries: str) -> Iterator[list[str]]:
     """Runs a node of each binary, as a cluster if there are several, and yields their base URLs."""
-    addresses = [free_address() for _ in binaries]
-    with ExitStack() as stack:
-        for i, (binary, address) in enumerate(zip(binaries, addresses, strict=True)):
-            folder = stack.enter_context(tempfile.TemporaryDirectory())
-            Path(folder, "aquifer.yaml").write_text(f'routes:\n  openai: {{url: "{target}"}}\n')
-            env = ENV | {"AQUIFER_LISTEN": address, "AQUIFER_LOG_LEVEL": "error"}
-            if len(binaries) > 1:
-                env |= {
-                    "AQUIFER_CLUSTER_ENABLED": "true",
-                    "AQUIFER_PEER_SECRET": "known-to-both-nodes",
-                    "AQUIFER_CLUSTER_MEMBERS": ",".join(f"n{j}=http://{a}" for j, a in enumerate(addresses)),
-                    "AQUIFER_CLUSTER_SELF_ID": f"n{i}",
-                    "AQUIFER_CLUSTER_SELF_ADDR": f"http://{address}",
-                }
-            process = stack.enter_context(subprocess.Popen([binary, "--config", "aquifer.yaml"], cwd=folder, env=env))
-            stack.callback(process.kill)
-        for address in addresses:
-            await_ready(address)
-        yield [f"http://{address}/via/openai/v1" for address in addresses]
+    with cluster({"openai": {"url": target}}, [(binary, {}) for binary in binaries]) as members:
+        yield [f"http://{node.address}/via/openai/v1" for node in members]
 
 
 def check(name: str, base: str, routed: bool = True) -> None:
@@ -199,9 +157,7 @@ def main(binary: str, older: str = "") -> None:
             for i in range(8):  # some of the users belong to the older node
                 check_websockets(bases[0], f"user-{i}")
             check("beside an older node", bases[0])
-    with tempfile.TemporaryDirectory() as home:
-        env = ENV | {"HOME": home, "TMPDIR": home, "OPENAI_BASE_URL": provider.url + "/v1"}
-        subprocess.run([binary, "run", "--resume", "r", "--", sys.executable, __file__], env=env, check=True)
+    aquifer_run(binary, __file__, "--resume", "r", OPENAI_BASE_URL=provider.url + "/v1")
 
 
 if __name__ == "__main__":

@@ -6,24 +6,20 @@ Usage: usage.py AQUIFER [CALLS]
 import json
 import os
 import random
-import shutil
-import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import cache
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 from anthropic import Anthropic
 from openai import OpenAI
+
+import mock_http
+from processes import Program, cluster
 
 USERS = ["ada", "bob", "cy", "nightly"]
 FIELDS = ["calls", "failures", "input_tokens", "cached_tokens", "output_tokens", "estimated_calls"]
@@ -68,11 +64,11 @@ def anthropic_response(fresh: int, cached: int, output: int) -> tuple[Event, lis
     return {"content": [{"type": "text", "text": "ok"}], "usage": usage}, events
 
 
-class Provider(BaseHTTPRequestHandler):
+class Provider(mock_http.Handler):
     """Bills the user whom the prompt names. The node retries its 429s, and the SDK its 409s."""
 
     def do_POST(self) -> None:
-        call = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        call = json.loads(self.read_body())
         user, model = call["messages"][0]["content"], call["model"]
         status = random.choices([200, 429, 409], [985, 5, 0 if user == "nightly" else 10])[0]
         fresh, cached, output = random.randint(10, 900), random.randint(0, 500), random.randint(2, 200)
@@ -83,11 +79,8 @@ class Provider(BaseHTTPRequestHandler):
         whole, events = (openai_response if model == "gpt" else anthropic_response)(fresh, cached, output)
         streams = status == 200 and call.get("stream")
         time.sleep(0.05)
-        self.send_response(status)
-        self.send_header("Content-Type", "text/event-stream" if streams else "application/json")
-        if status != 200:
-            self.send_header("Retry-After-Ms", "50")
-        self.end_headers()
+        retry = {} if status == 200 else {"Retry-After-Ms": "50"}
+        self.send_head(status, {"Content-Type": "text/event-stream" if streams else "application/json", **retry})
         if not streams:
             self.wfile.write(json.dumps(whole if status == 200 else {"error": {"message": "try again"}}).encode())
             return
@@ -101,62 +94,15 @@ class Provider(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.send_error(404)
 
-    def log_message(self, *_: object) -> None:
-        pass
-
-
-def free_address() -> str:
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{s.getsockname()[1]}"
-
 
 def token(user: str) -> str:
     return f"token-of-{user}-0123456789abcdef"
 
 
-class Cluster:
-    """Three nodes. ready lists those that a load balancer would use."""
-
-    def __init__(self, binary: str, folder: Path) -> None:
-        self.binary, self.folder = binary, folder
-        self.addresses = [free_address() for _ in range(3)]
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.ready: list[str] = []
-
-    def start(self, i: int) -> None:
-        address = self.addresses[i]
-        env = {
-            "CONFIG_PATH": "aquifer.yaml",
-            "DB_PATH": f"node-{i}/db",
-            "PROVIDER_KEY": "sk-of-the-team",
-            "AQUIFER_LISTEN": address,
-            "AQUIFER_LOG_LEVEL": "error",
-            "AQUIFER_ADMIN_TOKENS": token("admin"),
-            "AQUIFER_USER_TOKENS": ",".join(f"{user}={token(user)}" for user in USERS),
-            "AQUIFER_PEER_SECRET": token("peers"),
-            "AQUIFER_CLUSTER_ENABLED": "true",
-            "AQUIFER_CLUSTER_SELF_ID": f"node-{i}",
-            "AQUIFER_CLUSTER_SELF_ADDR": f"http://{address}",
-            "AQUIFER_CLUSTER_MEMBERS": ",".join(f"node-{n}=http://{a}" for n, a in enumerate(self.addresses)),
-        }
-        self.processes[i] = subprocess.Popen([self.binary], env=env, cwd=self.folder)
-        while self.processes[i].poll() is None:
-            with suppress(OSError), urlopen(f"http://{address}/ready"):
-                self.ready = [*self.ready, address]
-                return
-            time.sleep(0.1)
-        sys.exit(f"node-{i} did not start")
-
-    def stop(self, i: int) -> None:
-        self.ready = [a for a in self.ready if a != self.addresses[i]]
-        self.processes[i].terminate()
-        self.processes[i].wait()
-
-    def usage(self, address: str, user: str) -> Totals:
-        command = [self.binary, "usage", "--json", "--by", "user,model", "--server", f"http://{address}"]
-        rows = json.loads(subprocess.check_output(command, env={"AQUIFER_TOKEN": token(user)}))["usage"]
-        return Counter({(row["user_id"], row["model"], field): row[field] for row in rows for field in FIELDS})
+def usage_at(node: Program, user: str) -> Totals:
+    command = [node.command[0], "usage", "--json", "--by", "user,model", "--server", f"http://{node.address}"]
+    rows = json.loads(subprocess.check_output(command, env={"AQUIFER_TOKEN": token(user)}))["usage"]
+    return Counter({(row["user_id"], row["model"], field): row[field] for row in rows for field in FIELDS})
 
 
 @cache
@@ -169,8 +115,8 @@ def anthropic(address: str, user: str) -> Anthropic:
     return Anthropic(base_url=f"http://{address}/via/anthropic", api_key=token(user), max_retries=RETRIES)
 
 
-def call(cluster: Cluster, i: int) -> None:
-    address, user = random.choice(cluster.ready), USERS[i % 3]
+def call(ready: list[str], i: int) -> None:
+    address, user = random.choice(ready.copy()), USERS[i % 3]
     messages: Any = [{"role": "user", "content": user}]
     chat, claude = openai(address, user).chat.completions, anthropic(address, user).messages
     match i % 4:
@@ -194,17 +140,20 @@ def start_batch(client: OpenAI) -> str:
     return client.batches.create(input_file_id=file.id, endpoint="/v1/chat/completions", completion_window="24h").id
 
 
-def play(cluster: Cluster, calls: int) -> None:
-    nightly, batches = openai(cluster.ready[0], "nightly"), []
+def play(nodes: list[Program], calls: int) -> None:
+    ready = [node.address for node in nodes]  # those that a load balancer would use
+    nightly, batches = openai(ready[0], "nightly"), []
     with ThreadPoolExecutor(32) as pool:
-        results = [pool.submit(call, cluster, i) for i in range(calls)]
-        for i in range(3):
+        results = [pool.submit(call, ready, i) for i in range(calls)]
+        for i, node in enumerate(nodes):
             results[(i + 1) * calls // 5].result()
             batches.append(start_batch(nightly))
-            cluster.stop(i)
-            if i == 1:  # this node is replaced by one with an empty disk
-                shutil.rmtree(cluster.folder / "node-1")
-            cluster.start(i)
+            ready.remove(node.address)
+            node.stop(timeout=None)
+            if i == 1:
+                node.replace_disk()
+            node.start()
+            ready.append(node.address)
         for result in results:
             result.result()
     while any(
@@ -214,39 +163,29 @@ def play(cluster: Cluster, calls: int) -> None:
     time.sleep(1)  # the last streams end just after their clients have read them
 
 
-def check(cluster: Cluster) -> None:
-    for address in cluster.addresses:
-        counted = cluster.usage(address, "admin")
+def check(nodes: list[Program]) -> None:
+    for node in nodes:
+        counted = usage_at(node, "admin")
         if counted != billed:
-            sys.exit(f"{address} lacks {billed - counted}, and has too much of {counted - billed}")
-    if {user for user, _, _ in cluster.usage(cluster.ready[0], "bob")} != {"bob"}:
+            sys.exit(f"{node.address} lacks {billed - counted}, and has too much of {counted - billed}")
+    if {user for user, _, _ in usage_at(nodes[0], "bob")} != {"bob"}:
         sys.exit("a user token sees other users' usage")
     sums = {field: sum(n for key, n in billed.items() if key[2] == field) for field in FIELDS}
     print(f"each node's usage equals the provider's totals: {sums}; the provider's statuses: {dict(statuses)}")
 
 
 def main() -> None:
-    ThreadingHTTPServer.request_queue_size = 512
-    provider = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
-    threading.Thread(target=provider.serve_forever, daemon=True).start()
-    backends = [
-        {"url": f"http://127.0.0.1:{provider.server_port}", "api_key_env": "PROVIDER_KEY", "max_concurrent": 12}
-    ]
-    route = {"backends": backends, "isolate_users": True}
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "aquifer.yaml").write_text(
-            json.dumps({"routes": {"openai": route | {"batches": "local"}, "anthropic": route}})
-        )
-        cluster = Cluster(os.path.abspath(sys.argv[1]), Path(folder))
-        try:
-            for i in range(3):
-                cluster.start(i)
-            play(cluster, int(sys.argv[2]) if len(sys.argv) > 2 else 10_000)
-            check(cluster)
-        finally:
-            for process in cluster.processes.values():
-                process.kill()
-                process.wait()
+    backend = {"url": mock_http.Server(Provider).url, "api_key_env": "PROVIDER_KEY", "max_concurrent": 12}
+    route = {"backends": [backend], "isolate_users": True}
+    env = {
+        "PROVIDER_KEY": "sk-of-the-team",
+        "AQUIFER_ADMIN_TOKENS": token("admin"),
+        "AQUIFER_USER_TOKENS": ",".join(f"{user}={token(user)}" for user in USERS),
+    }
+    members = [(os.path.abspath(sys.argv[1]), env)] * 3
+    with cluster({"openai": route | {"batches": "local"}, "anthropic": route}, members) as nodes:
+        play(nodes, int(sys.argv[2]) if len(sys.argv) > 2 else 10_000)
+        check(nodes)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,17 @@
-"""Puts no node, one or three in front of a service. The modules servers and report are those of e2e/inference.
+"""Puts no node, one or three in front of a service.
 
 The harness has a network of its own, so its ports are fixed, and a server knows its public URL before it starts.
 """
 
 import asyncio
 import contextlib
-import json
 import re
-import socket
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import processes
 import report
 import servers
 
@@ -82,46 +80,17 @@ class Arm:
             pids = []
             for i, api in enumerate(apis):
                 listen = {} if self.via else {"listen": entries[i]}
-                config = json.dumps({"routes": {ROUTE: {**route, **listen}}})  # JSON is valid YAML
-                settings = {"AQUIFER_LISTEN": api, **env, **(membership(apis, i) if is_cluster else {})}
-                node = servers.running([self.binary, "--config", "config"], f"http://{api}/ready", config, **settings)
+                settings = env | processes.membership(apis, i)
+                node = servers.started(processes.node(self.binary, api, {ROUTE: {**route, **listen}}, settings))
                 pids.append((await stack.enter_async_context(node)).pid)
             if is_cluster:
                 await stack.enter_async_context(round_robin(entries))
             yield pids
 
 
-def membership(apis: list[str], i: int) -> dict[str, str]:
-    return {
-        "AQUIFER_PEER_SECRET": "the-secret-of-the-test-cluster",
-        "AQUIFER_CLUSTER_ENABLED": "true",
-        "AQUIFER_CLUSTER_SELF_ID": f"node-{i}",
-        "AQUIFER_CLUSTER_SELF_ADDR": f"http://{apis[i]}",
-        "AQUIFER_CLUSTER_MEMBERS": ",".join(f"node-{n}=http://{api}" for n, api in enumerate(apis)),
-    }
-
-
-def round_robin(addresses: list[str]) -> contextlib.AbstractAsyncContextManager[object]:
+def round_robin(addresses: list[str]) -> servers.Running:
     """Runs HAProxy, which sends each request to the next node, even within one connection, and retries none."""
-    config = f"""
-listen nodes
-    bind {HOST}:{FRONT_PORT}
-    mode http
-    monitor-uri /balancer
-    balance roundrobin
-    retries 0
-    timeout connect 10s
-    timeout client 10m
-    timeout server 10m
-"""
-    config += "".join(f"    server node-{i} {address}\n" for i, address in enumerate(addresses))
-    command = ["haproxy", "-db", "-n", "1000", "-f", "config"]
-    return servers.running(command, f"http://{HOST}:{FRONT_PORT}/balancer", config)
-
-
-def require_loopback() -> None:
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        sys.exit("the network must have only a loopback interface; run .ci/e2e-services")
+    return servers.haproxy_at(f"{HOST}:{FRONT_PORT}", ["balance roundrobin", "retries 0"], addresses)
 
 
 def describe(error: BaseException) -> str:

@@ -15,7 +15,9 @@ import httpx
 import gitea
 import report
 import servers
-from arms import BACKEND, BACKEND_PORT, FRONT_PORT, HOST, MB, Arm, execute, require_loopback
+from arms import BACKEND, BACKEND_PORT, FRONT_PORT, HOST, MB, Arm, execute
+from cli import absolute, positive
+from processes import require_loopback, responds
 
 CLONES = 30
 FILES = 12
@@ -37,7 +39,8 @@ async def create_repository(arm: Arm) -> None:
         await execute("git", *command.split(), cwd=folder)
     await execute("git", "push", gitea.remote(arm, "storm"), "main", cwd=folder)
     async with asyncio.timeout(60):
-        while not await servers.responds(f"{BACKEND}/{REPOSITORY}"):  # it redirects until Gitea has processed the push
+        # The page redirects until Gitea has processed the push.
+        while not await asyncio.to_thread(responds, f"{BACKEND}/{REPOSITORY}"):
             await asyncio.sleep(0.1)
 
 
@@ -48,19 +51,8 @@ def front(name: str, binary: Path) -> tuple[str, contextlib.AbstractAsyncContext
     if name == "aquifer":
         command: list[str | Path] = [binary, "proxy", BACKEND]
         return f"http://{HOST}:8088", servers.running(command, f"{NODE}/ready", TMPDIR=str(Path.home()))
-    config = f"""
-listen gitea
-    bind {HOST}:{FRONT_PORT}
-    mode http
-    monitor-uri /ready
-    timeout connect 10s
-    timeout queue 10m
-    timeout client 10m
-    timeout server 10m
-    server gitea {HOST}:{BACKEND_PORT} maxconn {name.removeprefix("haproxy-")}
-"""
-    url = f"http://{HOST}:{FRONT_PORT}"
-    return url, servers.running(["haproxy", "-db", "-n", "1000", "-f", "config"], f"{url}/ready", config)
+    server = f"{HOST}:{BACKEND_PORT} maxconn {name.removeprefix('haproxy-')}"
+    return f"http://{HOST}:{FRONT_PORT}", servers.haproxy_at(f"{HOST}:{FRONT_PORT}", ["timeout queue 10m"], [server])
 
 
 async def keep_cloning(url: str, window: Span) -> float:
@@ -119,7 +111,7 @@ async def print_limit(until: float) -> None:
 
 async def measure(name: str, args: argparse.Namespace) -> list[object]:
     """Returns an arm's row of the table. Each arm has a new Gitea, and a failed clone or page ends the run."""
-    direct = Arm(args.aquifer.absolute(), 0, re.compile(""), {})
+    direct = Arm(args.aquifer, 0, re.compile(""), {})
     url, proxy = front(name, direct.binary)
     async with gitea.server(direct) as pid, proxy, asyncio.TaskGroup() as tasks:
         await create_repository(direct)
@@ -145,13 +137,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     arms = ["direct", *(f"haproxy-{maxconn}" for maxconn in (2, 4, 8, 16)), "aquifer"]
-    add("--aquifer", type=Path, required=True, help="the binary")
+    add("--aquifer", type=absolute, required=True, help="the binary")
     add("--arms", nargs="+", type=arm_name, default=arms, help=f"by default, {' '.join(arms)}")
     add("--warm-up", type=int, default=30, help="seconds of load in which only memory is measured")
-    add("--duration", type=int, default=60, help="seconds of measurement in each arm")
+    add("--duration", type=positive, default=60, help="seconds of measurement in each arm")
     args = parser.parse_args()
-    if args.duration < 1:
-        parser.error(f"--duration must be at least 1, got {args.duration}")
     rows = []
     for name in args.arms:
         with tempfile.TemporaryDirectory(prefix="aquifer-clone-storm-") as home:
@@ -162,5 +152,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    require_loopback()
+    require_loopback(".ci/e2e-services")
     main()

@@ -1,13 +1,10 @@
 """Runs real clients and servers directly, through one node and through three. See e2e/README.md."""
 
 import argparse
-import asyncio
 import os
 import re
-import sys
 import tempfile
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 
 import aws
 import gitea
@@ -16,7 +13,9 @@ import package_index
 import refusals
 import report
 import stripe_retries
-from arms import Arm, Results, require_loopback
+from arms import Arm, Results
+from cli import absolute, exit_with
+from processes import require_loopback
 
 ARMS = {0: "Directly", 1: "One node", 3: "Three nodes"}
 
@@ -34,7 +33,7 @@ SCENARIOS: dict[str, Callable[[Arm], Awaitable[None]]] = {
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("--aquifer", type=Path, required=True, help="the binary")
+    add("--aquifer", type=absolute, required=True, help="the binary")
     add("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS), help="the scenarios; by default, all")
     add("--checks", type=re.compile, default="", help="a regular expression for the names of their checks")
     add("--nodes", nargs="+", type=int, choices=ARMS, default=list(ARMS), help="the arms; 0 is the direct one")
@@ -42,14 +41,13 @@ def parse_arguments() -> argparse.Namespace:
 
 
 async def run(args: argparse.Namespace) -> bool:
-    binary = args.aquifer.absolute()
     results: Results = {}
     for name in args.only:
         for nodes in args.nodes:
             report.progress(f"{name}: {ARMS[nodes].lower()}")
             with tempfile.TemporaryDirectory(prefix="aquifer-services-") as home:
                 os.environ["HOME"] = home  # keeps the developer's settings and credentials from the clients
-                await SCENARIOS[name](Arm(binary, nodes, args.checks, results))
+                await SCENARIOS[name](Arm(args.aquifer, nodes, args.checks, results))
     if not results:
         return report.goal(False, f"a check's name matches {args.checks.pattern!r}")
 
@@ -62,8 +60,5 @@ async def run(args: argparse.Namespace) -> bool:
 
 
 if __name__ == "__main__":
-    require_loopback()
-    try:
-        sys.exit(0 if asyncio.run(run(parse_arguments())) else 1)
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    require_loopback(".ci/e2e-services")
+    exit_with(run(parse_arguments()))

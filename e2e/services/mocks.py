@@ -8,9 +8,9 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from arms import BACKEND, BACKEND_PORT, HOST, Arm
+import mock_http
+from arms import BACKEND, BACKEND_PORT, Arm
 
 
 @dataclass(frozen=True)
@@ -35,21 +35,19 @@ def json_response(status: int, body: object, headers: Mapping[str, str] | None =
 Mock = Callable[[Request], Response | None]  # None resets the connection
 
 
-class Server(ThreadingHTTPServer):
-    request_queue_size = 128
-
+class Server(mock_http.Server):
     def __init__(self, mock: Mock) -> None:
-        super().__init__((HOST, BACKEND_PORT), Handler)
         self.mock = mock
         self.lock = threading.Lock()  # serializes the calls of mock
+        super().__init__(Handler, BACKEND_PORT)
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(mock_http.Handler):
     protocol_version = "HTTP/1.1"
     server: Server
 
     def respond(self) -> None:
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        body = self.read_body()
         with self.server.lock:
             response = self.server.mock(Request(self.command, self.path, self.headers, body))
         if response is None:
@@ -57,25 +55,13 @@ class Handler(BaseHTTPRequestHandler):
             self.connection.close()
             self.close_connection = True
             return
-        self.send_response(response.status)
-        for name, value in {**response.headers, "Content-Length": str(len(response.body))}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(response.body)
+        self.send(response.status, response.headers, response.body)
 
     do_GET = do_HEAD = do_POST = do_PUT = respond
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
 
 
 async def play(arm: Arm, mock: Mock, client: Callable[[str], str], route: Mapping[str, object] | None = None) -> str:
     """Serves mock behind the arm, and returns the result of a blocking client, which gets the arm's URL."""
-    with Server(mock) as server:
-        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
-        try:
-            async with arm.front(route or {"url": BACKEND}):
-                return await asyncio.to_thread(client, arm.url)
-        finally:
-            server.shutdown()
+    with Server(mock):
+        async with arm.front(route or {"url": BACKEND}):
+            return await asyncio.to_thread(client, arm.url)

@@ -15,6 +15,11 @@ def print_table(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> Non
     print(flush=True)
 
 
+def expect(what: str, got: object, want: object) -> None:
+    if got != want:
+        raise AssertionError(f"{what}: got {got!r:.200}, want {want!r:.200}")
+
+
 def goal(met: bool, text: str) -> bool:
     print(f"- {'Met' if met else 'MISSED'}: {text}", flush=True)
     return met

@@ -1,4 +1,4 @@
-"""What the scenarios share. The modules servers and report are those of e2e/inference."""
+"""What the scenarios share."""
 
 import contextlib
 from collections.abc import AsyncIterator, Mapping
@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import servers
+from processes import free_address
 
 AMPLE = 100_000  # requests a minute
 
@@ -30,7 +31,7 @@ class Provider:
 @contextlib.asynccontextmanager
 async def provider(programs: Programs, quotas: Mapping[str, int], **flags: str) -> AsyncIterator[Provider]:
     """Runs a simulated provider. quotas has the requests a minute of each API key. provider/main.go lists the flags."""
-    address = servers.free_address()
+    address = free_address()
     command: list[str | Path] = [programs.provider, f"-listen={address}"]
     command += [f"-{name}={value}" for name, value in flags.items()]
     command += [f"{key}={quota}" for key, quota in quotas.items()]

@@ -2,12 +2,8 @@
 
 import asyncio
 import contextlib
-import json
-import os
-import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,8 +11,14 @@ from typing import Any
 
 import httpx
 
+import processes
+from processes import Program, free_address
+
 START_TIMEOUT = 600
 CONTEXT_PER_SLOT = 1024
+
+Process = subprocess.Popen[bytes]
+Running = contextlib.AbstractAsyncContextManager[Process]
 
 
 @dataclass(frozen=True)
@@ -32,48 +34,37 @@ async def get(url: str) -> httpx.Response:
         return (await client.get(url)).raise_for_status()
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return f"127.0.0.1:{free.getsockname()[1]}"
-
-
 @contextlib.asynccontextmanager
-async def running(
-    command: Sequence[str | Path], ready_url: str, config: str = "", **env: str
-) -> AsyncIterator[asyncio.subprocess.Process]:
-    """Runs a program in a temporary folder whose file "config" holds config, and yields once ready_url responds."""
-    with tempfile.TemporaryDirectory(prefix="aquifer-inference-") as folder, tempfile.TemporaryFile() as log:
-        Path(folder, "config").write_text(config)
-        env["PATH"] = os.environ["PATH"]
-        process = await asyncio.create_subprocess_exec(
-            *command, cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-        )
+async def started(program: Program) -> AsyncIterator[Process]:
+    """Runs a program, and yields once it is ready. Its output is shown only if it fails to start."""
+    with tempfile.TemporaryFile() as log, program.cleanup:
+        program.launch(log)
         try:
-            deadline = time.monotonic() + START_TIMEOUT
-            while not await responds(ready_url):
-                if process.returncode is not None or time.monotonic() > deadline:
-                    log.seek(0)
-                    raise RuntimeError(f"{command[0]} did not start:\n{log.read().decode(errors='replace')[-2000:]}")
-                await asyncio.sleep(0.1)
-            yield process
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+            await asyncio.to_thread(program.await_ready, START_TIMEOUT)
+        except RuntimeError as error:
+            log.seek(0)
+            error.add_note(log.read().decode(errors="replace")[-2000:])
+            raise
+        yield program.process
 
 
-async def responds(url: str) -> bool:
-    try:
-        await get(url)
-    except httpx.HTTPError:
-        return False
-    return True
+def running(command: Sequence[str | Path], ready_url: str, config: str = "", **env: str) -> Running:
+    return started(Program(command, ready_url, env, config))
+
+
+def haproxy_at(address: str, options: Sequence[str], servers: Sequence[str]) -> Running:
+    """Runs HAProxy with further lines of configuration. Each server is an address and its options."""
+    lines = ["listen front", f"bind {address}", "mode http", "monitor-uri /balancer"]
+    lines += ["timeout connect 10s", "timeout client 10m", "timeout server 10m", *options]
+    lines += [f"server s{i} {server}" for i, server in enumerate(servers)]
+    config = "\n".join(lines) + "\n"
+    return running(["haproxy", "-db", "-n", "1000", "-f", "config"], f"http://{address}/balancer", config)
 
 
 @dataclass(frozen=True)
 class Llama:
     address: str
-    process: asyncio.subprocess.Process
+    process: Process
 
     @property
     def url(self) -> str:
@@ -118,28 +109,16 @@ async def llama(
 async def haproxy(servers: Sequence[Llama], maxconn: int, queue_timeout: float) -> AsyncIterator[str]:
     """Runs HAProxy, and yields its URL. It drops a queued call whose client has left, and avoids a dead server."""
     address = free_address()
-    config = f"""
-listen inference
-    bind {address}
-    mode http
-    monitor-uri /ready
-    balance leastconn
-    option abortonclose
-    option redispatch 1
-    timeout connect 5s
-    timeout client 10m
-    timeout server 10m
-    timeout queue {round(queue_timeout * 1000)}ms
-"""
-    config += "".join(f"    server s{i} {server.address} maxconn {maxconn} check\n" for i, server in enumerate(servers))
-    async with running(["haproxy", "-db", "-n", "1000", "-f", "config"], f"http://{address}/ready", config):
+    options = ["balance leastconn", "option abortonclose", "option redispatch 1"]
+    options += ["timeout connect 5s", f"timeout queue {round(queue_timeout * 1000)}ms"]
+    async with haproxy_at(address, options, [f"{server.address} maxconn {maxconn} check" for server in servers]):
         yield f"http://{address}"
 
 
 @dataclass(frozen=True)
 class Node:
     url: str
-    process: asyncio.subprocess.Process
+    process: Process
 
     @property
     def route_url(self) -> str:
@@ -155,9 +134,7 @@ class Node:
 async def node(binary: Path, routes: Mapping[str, object], **env: str) -> AsyncIterator[Node]:
     """Runs a node whose configuration file has only routes."""
     address = free_address()
-    config = json.dumps({"routes": routes})  # JSON is valid YAML
-    command: list[str | Path] = [binary, "--config", "config"]
-    async with running(command, f"http://{address}/ready", config, AQUIFER_LISTEN=address, **env) as process:
+    async with started(processes.node(binary, address, routes, env)) as process:
         yield Node(f"http://{address}", process)
 
 
