@@ -39,6 +39,8 @@ func failureOf(a worker.Answer) error {
 		return nil
 	case a.Cancelled:
 		return errCancelled()
+	case a.Canceled(): // a shutdown has aborted the attempt
+		return &TargetError{Detail: "the node shut down before the backend responded", Class: job.CrashedWorker, MaybeExecuted: a.MaybeExecuted}
 	}
 	return &TargetError{Detail: a.Reason(), Class: a.Class, MaybeExecuted: a.MaybeExecuted}
 }
