@@ -6,12 +6,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 // The example front door passes a signed event through a node to the handler, unchanged and once.
@@ -29,10 +33,7 @@ func TestFrontDoorQueuesOnlyVerifiedEvents(t *testing.T) {
 	const body = `{"action" : "opened",  "title":"é"}`
 	post := func(id, key string, want int) {
 		t.Helper()
-		mac := hmac.New(sha256.New, []byte(key))
-		mac.Write([]byte(body))
-		header := http.Header{"X-Github-Delivery": {id}, "X-Hub-Signature-256": {"sha256=" + hex.EncodeToString(mac.Sum(nil))}}
-		if status := statusOfRequest(t, http.MethodPost, door, body, header); status != want {
+		if status := postEvent(t, door, id, key, body); status != want {
 			t.Fatalf("delivery %s: status %d, want %d", id, status, want)
 		}
 	}
@@ -49,6 +50,41 @@ func TestFrontDoorQueuesOnlyVerifiedEvents(t *testing.T) {
 	c.signal(syscall.SIGTERM)
 	c.wait()
 	post("third", secret, http.StatusServiceUnavailable)
+}
+
+func TestFrontDoorOrdersByRepository(t *testing.T) {
+	const secret, event = "secret of the hook", `{"repository": {"id": 42, "name": "é & +"}}`
+	handler := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(handler.Close)
+	c := serve(t)
+	door := startFrontDoor(t, "GITHUB_WEBHOOK_SECRET="+secret, "HANDLER_URL="+handler.URL, "AQUIFER_SERVER="+c.url)
+	postEvent(t, door, "json", secret, event)
+	postEvent(t, door, "form", secret, "payload="+url.QueryEscape(event))
+	postEvent(t, door, "none", secret, `{"repository": null}`)
+
+	node, err := client.New(c.url, http.DefaultTransport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{}
+	for j, err := range node.List(t.Context(), client.Query{UserID: "github"}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got[j.IdempotentKey] = j.OrderKey
+	}
+	if want := map[string]string{"json": "42", "form": "42", "none": ""}; !maps.Equal(got, want) {
+		t.Errorf("the order keys are %q, want %q", got, want)
+	}
+}
+
+// postEvent sends a signed event to the front door and returns the status.
+func postEvent(t *testing.T, door, id, secret, body string) int {
+	t.Helper()
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(body))
+	header := http.Header{"X-Github-Delivery": {id}, "X-Hub-Signature-256": {"sha256=" + hex.EncodeToString(mac.Sum(nil))}}
+	return statusOfRequest(t, http.MethodPost, door, body, header)
 }
 
 // startFrontDoor runs deploy/webhooks/github.py and returns its URL.

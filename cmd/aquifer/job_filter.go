@@ -23,6 +23,7 @@ type filterFlags struct {
 	ResponseStatus nonEmpty       `help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
 	Reason         nonEmpty       `help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
 	KeyPrefix      nonEmpty       `help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
+	OrderKey       nonEmpty       `help:"Only jobs with this order key." placeholder:"TEXT"`
 	Hook           nonEmpty       `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
 	Since          *time.Duration `help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
 	Local          bool           `help:"Only jobs of the node that --server names, not of its whole cluster."`
@@ -35,7 +36,8 @@ func (f filterFlags) narrows() bool { return f != filterFlags{Local: f.Local} }
 func (f filterFlags) query() (client.Query, error) {
 	q := client.Query{
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
-		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), Scope: client.ScopeCluster,
+		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
+		Scope: client.ScopeCluster,
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():

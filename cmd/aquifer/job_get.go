@@ -65,6 +65,9 @@ func formatJob(j client.Job) string {
 	if j.IdempotentKey != "" {
 		row("key", "%s", printable(j.IdempotentKey))
 	}
+	if j.OrderKey != "" {
+		row("order key", "%s", printable(j.OrderKey))
+	}
 	if j.Priority != "" {
 		row("priority", "%s", printable(j.Priority))
 	}
@@ -118,6 +121,9 @@ func formatRequest(j client.Job) string {
 
 func formatWaiting(w *client.Waiting, reason string) string {
 	text := "for " + printable(cmp.Or(reason, w.For))
+	if w.WaitsFor != "" {
+		text += ", behind job " + printable(w.WaitsFor)
+	}
 	if w.Position > 0 {
 		text += fmt.Sprintf(", %d in its queue", w.Position)
 	}

@@ -52,6 +52,7 @@ func TestGetShowsWaitReason(t *testing.T) {
 		`{"for":"rate","position":3,"eta_ms":1540,"since":1}`: "for rate, 3 in its queue, its turn is in about 1.5s",
 		`{"for":"not_ready","position":1,"since":1}`:          "for not_ready, 1 in its queue",
 		`{"for":"backoff","eta_ms":900,"since":1}`:            "for backoff, its turn is in about 900ms",
+		`{"for":"order","waits_for":"6","since":1}`:           "for order, behind job 6",
 	} {
 		got := against(t, answer(200, `{"job_id":"7","status":"queued","waiting":`+waiting+`}`), "", "job", "get", someID)
 		if got.code != exitDone || !strings.Contains(got.stdout, "\nwaits     "+want+"\n") {

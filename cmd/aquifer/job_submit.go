@@ -45,6 +45,7 @@ type jobFlags struct {
 	Timeout           *time.Duration `help:"Timeout of one attempt, such as 30s; 0 for none (default: the target's)." placeholder:"TIME"`
 	Delay             time.Duration  `help:"Hold the job back for this long, such as 90m; at most 720h." placeholder:"TIME"`
 	Priority          nonEmpty       `help:"Order among the tenant's waiting jobs: high, normal or low (default: normal)." placeholder:"NAME"`
+	OrderKey          nonEmpty       `help:"Run the job only after the user's earlier jobs with this order key have finished." placeholder:"TEXT"`
 }
 
 func (c *submitCommand) Run(p *process, node *client.Client) error {
@@ -161,7 +162,7 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 	s := client.Submission{
 		UserID: string(f.User), IdempotentKey: string(f.Key), URL: string(f.URL), PoolID: string(f.Pool), Method: string(f.Method),
 		Headers: headers, Body: body, WebhookURL: string(f.Webhook), MaxRetries: f.MaxRetries, WebhookMaxRetries: f.WebhookMaxRetries,
-		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority), WebhookHeaders: webhookHeaders,
+		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority), OrderKey: string(f.OrderKey), WebhookHeaders: webhookHeaders,
 	}
 	if s.IdempotentKey == "" {
 		s.IdempotentKey = rand.Text()
@@ -231,8 +232,9 @@ safe: the node returns the existing job. The exit code is 2 if that job has a di
 request.
 
 --file prints each job's line number and ID, and waits while the node rejects jobs for now. It can be
-run again after an interruption: jobs that the node still has are not submitted twice. --user
-applies to the jobs without a user_id, and --header to all. --wait prints the jobs as they finish.
+run again after an interruption: jobs that the node still has are not submitted twice. --user and
+--order-key apply to the jobs without their own, and --header to all. --wait prints the jobs as they
+finish.
 
 Try next: aquifer job watch ID, aquifer job get ID
 `

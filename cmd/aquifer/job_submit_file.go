@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,6 +107,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 		return batch
 	}
 	s := submissionOf(r)
+	s.OrderKey = cmp.Or(s.OrderKey, f.overrides.orderKey)
 	s.Headers = f.overrides.withHeaders(s.Headers)
 	s.StreamResponse = s.StreamResponse || f.Wait // see bodyReader
 	if f.Sync {
@@ -121,6 +123,9 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 			return f.explain(err)
 		}
 		results, err := f.send(batch)
+		if fault.Is(err, fault.TooLarge) {
+			return f.submitHalves(batch)
+		}
 		if err != nil {
 			return f.explain(err)
 		}
@@ -132,7 +137,7 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 				if soonest == nil || rejection.RetryAfter < soonest.RetryAfter {
 					soonest = rejection
 				}
-			} else if err := f.record(batch[i].line, r); err != nil {
+			} else if err := f.record(batch[i], r); err != nil {
 				return err
 			}
 		}
@@ -146,8 +151,17 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 	return nil
 }
 
-// send submits a batch once. It splits a batch that exceeds the node's body limit, and reports a temporary rejection of the whole
-// batch as the result of each job.
+// submitHalves submits a batch that exceeds the node's body limit. The second half waits for the retries of the first, so that no job
+// overtakes another with its order key.
+func (f *fileSubmitter) submitHalves(batch []fileJob) error {
+	if err := f.submitAll(batch[:len(batch)/2]); err != nil {
+		return err
+	}
+	return f.submitAll(batch[len(batch)/2:])
+}
+
+// send submits a batch once. It reports a temporary rejection of the whole batch as the result of each job, and does the same for a
+// single job that is too large.
 func (f *fileSubmitter) send(batch []fileJob) ([]client.BatchResult, error) {
 	jobs := make([]client.Submission, len(batch))
 	for i, j := range batch {
@@ -155,15 +169,8 @@ func (f *fileSubmitter) send(batch []fileJob) ([]client.BatchResult, error) {
 	}
 	results, err := f.node.SubmitBatch(context.Background(), jobs)
 	_, later := temporary(err)
-	switch tooLarge := fault.Is(err, fault.TooLarge); {
-	case tooLarge && len(batch) > 1:
-		first, err := f.send(batch[:len(batch)/2])
-		if err != nil {
-			return nil, err
-		}
-		rest, err := f.send(batch[len(batch)/2:])
-		return append(first, rest...), err
-	case tooLarge, later:
+	oversizedJob := len(batch) == 1 && fault.Is(err, fault.TooLarge)
+	if later || oversizedJob {
 		results = make([]client.BatchResult, len(batch))
 		for i := range results {
 			results[i].Err = err
@@ -174,8 +181,11 @@ func (f *fileSubmitter) send(batch []fileJob) ([]client.BatchResult, error) {
 }
 
 // record counts and prints the final result of a job.
-func (f *fileSubmitter) record(line int, r client.BatchResult) error {
+func (f *fileSubmitter) record(j fileJob, r client.BatchResult) error {
+	line := j.line
 	switch {
+	case j.OrderKey != "" && fault.Is(r.Err, fault.Internal):
+		return f.explain(r.Err) // the job is valid, so the later ones must not overtake it
 	case r.Err != nil:
 		f.reject(line, r.Err)
 		return nil //nolint:nilerr // a rejected job does not stop the other jobs

@@ -10,19 +10,20 @@ import (
 
 // fileOverrides are the job flags that apply to every job of a file.
 type fileOverrides struct {
-	user    string            // for the jobs without a user_id
-	headers map[string]string // replace a job's headers of the same names
+	user     string            // for the jobs without a user_id
+	orderKey string            // for the jobs without an order_key
+	headers  map[string]string // replace a job's headers of the same names
 }
 
 // fileOverrides checks the flags that come with --file.
 func (c *submitCommand) fileOverrides() (fileOverrides, error) {
 	others := c.Job
-	others.User, others.Header = "", nil
+	others.User, others.OrderKey, others.Header = "", "", nil
 	if c.From != "" || !reflect.ValueOf(others).IsZero() {
-		return fileOverrides{}, fail(exitUsage, "--file reads whole jobs and cannot be combined with -, or with job flags other than --user and --header")
+		return fileOverrides{}, fail(exitUsage, "--file reads whole jobs and cannot be combined with -, or with job flags other than --user, --order-key and --header")
 	}
 	headers, err := parseHeaders(c.Job.Header)
-	return fileOverrides{user: string(c.Job.User), headers: headers}, err
+	return fileOverrides{user: string(c.Job.User), orderKey: string(c.Job.OrderKey), headers: headers}, err
 }
 
 // withUser returns the JSON of a job with the user of the flags, unless it has its own. An invalid job is left for the caller to

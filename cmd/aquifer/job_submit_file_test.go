@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -109,5 +110,46 @@ func TestJobFileForms(t *testing.T) {
 		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// flakyNode simulates POST /jobs/batch for single jobs. It rejects the first job once with status.
+type flakyNode struct {
+	status   int
+	accepted []string
+}
+
+func (n *flakyNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var batch struct{ Jobs []client.Submission }
+	switch err := json.NewDecoder(r.Body).Decode(&batch); {
+	case err != nil || len(batch.Jobs) > 1:
+		http.Error(w, `{"error":"too large"}`, http.StatusRequestEntityTooLarge)
+	case n.status != 0:
+		_, _ = fmt.Fprintf(w, `{"results":[{"http_status":%d,"response":{"error":"rejected"}}]}`, n.status)
+		n.status = 0
+	default:
+		n.accepted = append(n.accepted, batch.Jobs[0].IdempotentKey)
+		_, _ = fmt.Fprint(w, `{"results":[{"http_status":201,"response":{"job_id":"7"}}]}`)
+	}
+}
+
+func TestFileSubmissionKeepsTheOrderOfAKey(t *testing.T) {
+	const file = `{"user_id":"u","idempotent_key":"a","order_key":"k","method":"GET","url":"http://target.test/"}
+{"user_id":"u","idempotent_key":"b","order_key":"k","method":"GET","url":"http://target.test/"}`
+	for status, want := range map[int][]string{429: {"a", "b"}, 504: {"a", "b"}, 400: {"b"}, 500: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			node := &flakyNode{status: status}
+			c, err := client.New("http://node.test", client.InProcess(node))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var out strings.Builder
+			f := &fileSubmitter{submitCommand: &submitCommand{}, process: &process{stdout: &out, stderr: &out}, node: c}
+			f.file, _ = openJobFile(bufio.NewReader(strings.NewReader(file)))
+			err = f.submitLines()
+			if stopped := err != nil; stopped != (want == nil) || !slices.Equal(node.accepted, want) {
+				t.Errorf("after a %d: accepted %q with error %v, want %q", status, node.accepted, err, want)
+			}
+		})
 	}
 }

@@ -59,8 +59,8 @@ func submissionOf(r *job.Request) client.Submission {
 	s := client.Submission{
 		UserID: r.UserID, IdempotentKey: r.KeyName, URL: r.URL, PoolID: r.PoolID, Method: r.Method, Body: r.Body,
 		WebhookURL: r.WebhookURL, WebhookMaxRetries: r.WebhookMaxRetries, ExecuteBefore: r.ExecuteBefore, Cost: r.Cost,
+		ExecuteAfter: r.ExecuteAfter, DelayMS: r.DelayMS, StreamResponse: r.StreamResponse, OrderKey: r.OrderKey,
 	}
-	s.ExecuteAfter, s.DelayMS, s.StreamResponse = r.ExecuteAfter, r.DelayMS, r.StreamResponse
 	if r.Priority != job.PriorityNormal {
 		s.Priority = r.Priority.String()
 	}

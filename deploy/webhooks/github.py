@@ -8,7 +8,9 @@ import json
 import os
 import sys
 import urllib.error
+import urllib.parse
 import urllib.request
+from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 SECRET = os.environ.get("GITHUB_WEBHOOK_SECRET", "").encode()
@@ -19,11 +21,21 @@ MAX_BODY = 25 << 20  # GitHub sends no more than this
 PASSED_ON = ("Content-Type", "X-GitHub-Delivery", "X-GitHub-Event", "X-Hub-Signature-256")
 
 
-def submit(headers, body):
+def repository_id(body: bytes) -> str:
+    """Returns the ID of the event's repository, which survives a rename, or "" if the event has none."""
+    text = body.decode(errors="replace")
+    if text.startswith("payload="):  # a hook sends either JSON or a form that contains it
+        text = urllib.parse.parse_qs(text)["payload"][0]
+    repository = json.loads(text).get("repository")
+    return str(repository["id"]) if repository else ""
+
+
+def submit(headers: Message, body: bytes) -> int:
     """Stores the event in the node, and returns the status for GitHub."""
     job = {
         "user_id": "github",
         "idempotent_key": headers["X-GitHub-Delivery"],
+        "order_key": repository_id(body),
         "method": "POST",
         "url": HANDLER_URL,
         "headers": {name: headers[name] for name in PASSED_ON if name in headers},
@@ -45,11 +57,11 @@ def submit(headers, body):
 class FrontDoor(BaseHTTPRequestHandler):
     timeout = 10
 
-    def do_POST(self):
+    def do_POST(self) -> None:
         self.send_response(self.receive())
         self.end_headers()
 
-    def receive(self):
+    def receive(self) -> int:
         length = self.headers.get("Content-Length", "")
         if not length.isdecimal() or int(length) > MAX_BODY or "X-GitHub-Delivery" not in self.headers:
             return 400
@@ -64,5 +76,5 @@ if __name__ == "__main__":
     if not SECRET or not HANDLER_URL:
         sys.exit("GITHUB_WEBHOOK_SECRET and HANDLER_URL must be set")
     server = ThreadingHTTPServer(("127.0.0.1", int(os.environ.get("PORT", "8000"))), FrontDoor)
-    print("listening on http://127.0.0.1:%d" % server.server_port, flush=True)
+    print(f"listening on http://127.0.0.1:{server.server_port}", flush=True)
     server.serve_forever()

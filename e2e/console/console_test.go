@@ -130,6 +130,18 @@ func TestCancelAndRedriveAJob(t *testing.T) {
 	p.see("target must be host or host:port")
 }
 
+func TestAJobLinksToItsOrderKey(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	first := n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", OrderKey: "a/b", DelayMS: 3_600_000})
+	second := n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", OrderKey: "a/b"})
+	n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", DelayMS: 3_600_000})
+	p := openConsole(n, "#/jobs/"+second)
+	p.see("Waiting for order.", first)
+	p.press(`#view a[href*="order_key"]`)
+	p.see("2 jobs")
+}
+
 func TestEnterAToken(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "AQUIFER_API_TOKENS=example-api-token", "AQUIFER_ADMIN_TOKENS=example-admin-token")

@@ -34,6 +34,8 @@ type batchResponse struct {
 // SubmitBatch submits up to job.MaxBatchJobs jobs in one request, and returns a result for each, in the same order. The node accepts
 // or rejects each job separately. After an error, the node may have accepted some of the jobs, and the caller may safely retry the
 // whole batch. All jobs get the highest durability that any of them asks for: "replicated" before "sync" before "flush".
+//
+// If the node rejects a job for now, it also rejects the later jobs with the same OrderKey. Resend them before the next batch.
 func (c *Client) SubmitBatch(ctx context.Context, jobs []Submission) ([]BatchResult, error) {
 	var body struct {
 		Jobs []submissionBody `json:"jobs"`

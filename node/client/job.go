@@ -14,6 +14,7 @@ type Job struct {
 	Status            job.Status        `json:"status"`
 	UserID            string            `json:"user_id"`
 	IdempotentKey     string            `json:"idempotent_key,omitzero"`
+	OrderKey          string            `json:"order_key,omitzero"`
 	URL               string            `json:"url"`
 	PoolID            string            `json:"pool_id,omitzero"`
 	Method            string            `json:"method"`
@@ -65,6 +66,8 @@ type Waiting struct {
 	Position int    `json:"position,omitzero"` // 1 is next; 0 while the job is not in its queue
 	ETAMS    int64  `json:"eta_ms"`            // estimated time until dispatch; 0 if there is no estimate
 	Since    int64  `json:"since"`             // Unix ms
+	// WaitsFor is the ID of the first unfinished job with the same order key, if For is "order".
+	WaitsFor string `json:"waits_for,omitzero"`
 }
 
 // Attempt is one request to the target.

@@ -35,6 +35,7 @@ type Query struct {
 	ResponseStatus string // the status of the latest response, such as "401", or its class, such as "4xx"
 	Reason         string // a prefix of the failure reason
 	KeyPrefix      string // a prefix of the idempotency key
+	OrderKey       string
 	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
 	Since, Until time.Time
 	// Scope is ScopeNode or ScopeCluster. The default is ScopeNode for List, and ScopeCluster for the other methods.
@@ -50,7 +51,7 @@ func (q Query) params(routeScope string) url.Values {
 	}
 	params := queryOf(map[string]string{
 		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook),
-		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "scope": q.Scope,
+		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "order_key": q.OrderKey, "scope": q.Scope,
 	})
 	for name, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !at.IsZero() {

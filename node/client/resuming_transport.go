@@ -183,6 +183,7 @@ func (t *ResumingTransport) remember(req *http.Request, body []byte) {
 func fingerprint(req *http.Request, body []byte, retryCount int) [sha256.Size]byte {
 	h := sha256.New()
 	fmt.Fprintln(h, retryCount, req.Method, req.URL, req.Header.Get("X-Aqueduct-User-Id"))
+	fmt.Fprintln(h, header(req.Header, "Order-Key"))
 	for _, name := range catalog.APIKeyHeaders() {
 		fmt.Fprintln(h, req.Header.Get(name))
 	}

@@ -280,3 +280,15 @@ func TestResumingTransportKeepsTheKeyAfterAnErrorWithoutAJob(t *testing.T) {
 		}
 	})
 }
+
+func TestResumingTransportKeepsOrderKeysApart(t *testing.T) {
+	n, rt := resuming(plain(502, "error"))
+	for _, c := range []struct{ count, orderKey string }{{"0", "a"}, {"0", "b"}, {"1", "b"}} {
+		if _, err := readRoute(t.Context(), rt, "X-Stainless-Retry-Count", c.count, "X-Aqueduct-Order-Key", c.orderKey); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n.key(2) != n.key(1) {
+		t.Errorf("the retry has the idempotency key %q, want %q", n.key(2), n.key(1))
+	}
+}

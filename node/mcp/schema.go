@@ -66,6 +66,8 @@ func jobFields() map[string]schema {
 			Type: "object", AdditionalProperties: schema{Type: "string"},
 			Description: "Headers to send with the webhook, such as Authorization.",
 		},
+		"order_key": text("The user's jobs with the same order_key run one at a time, in the order of acceptance. " +
+			"Enqueue them one after another, not in parallel. Omit it for independent requests."),
 		"priority": {
 			Type: "string", Enum: []string{"high", "normal", "low"},
 			Description: "The order among the user's waiting jobs for the same API. The default is normal.",

@@ -28,3 +28,11 @@ def test_redrive_replaces_a_header(client: aquifer.Client, job: aquifer.Submissi
     (new,) = client.redrive_jobs(user_id=job["user_id"], response_status=401, headers={"X-Version": "2"})
     assert (new["redrive_of"], client.wait(new["job_id"])["headers"]) == (old, {"X-Version": "2"})
     assert client.wait(client.redrive(old, headers={"X-Version": "3"})["job_id"])["headers"] == {"X-Version": "3"}
+
+
+def test_job_waits_for_its_order_key(client: aquifer.Client, job: aquifer.Submission) -> None:
+    first = client.submit(**job | {"idempotent_key": "a", "order_key": 7, "delay_ms": 3_600_000})["job_id"]
+    second = client.get(client.submit(**job | {"idempotent_key": "b", "order_key": 7})["job_id"])
+    assert (second["order_key"], second["waiting"]["waits_for"]) == ("7", first)
+    client.submit(**job | {"idempotent_key": "c", "order_key": 8, "delay_ms": 3_600_000})
+    assert client.cancel_jobs(user_id=job["user_id"], order_key=7) == [second["job_id"], first]

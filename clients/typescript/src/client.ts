@@ -68,7 +68,11 @@ export class Client {
     return (await this.#send("POST", "/jobs", options, job)).json();
   }
 
-  /** Submits up to 1,000 jobs, and returns a receipt or an error for each, in order. */
+  /**
+   * Submits up to 1,000 jobs, and returns a receipt or an error for each, in order.
+   *
+   * After a 429 or a 5xx, the later jobs with that job's `order_key` get 503. Resend them before the next batch.
+   */
   async batch(jobs: readonly Submission[], options: CallOptions = {}): Promise<(Receipt | AquiferError)[]> {
     const response = await this.#send("POST", "/jobs/batch", options, { jobs });
     const { results }: { results: BatchResult[] } = await response.json();

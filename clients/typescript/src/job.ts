@@ -30,6 +30,8 @@ export interface Submission {
   cost?: number;
   /** The order among the tenant's waiting jobs for the target. */
   priority?: "high" | "normal" | "low";
+  /** The user's jobs with the same order key run one at a time, in order. Await each submission, or use one batch. */
+  order_key?: string | number;
   execute_before?: number;
   execute_after?: number;
   delay_ms?: number;
@@ -49,6 +51,7 @@ export interface JobFilter {
   reason?: string;
   /** A prefix of the idempotency key. */
   key_prefix?: string;
+  order_key?: string | number;
   webhook?: WebhookStatus["state"];
   /** Bounds of the time at which a job finished or, while it is unfinished, was accepted. */
   since?: number;
@@ -99,6 +102,7 @@ export interface Job {
   cost?: number;
   /** Absent for normal. */
   priority?: "high" | "low";
+  order_key?: string;
   /** Why the job failed. */
   reason?: string;
   redrive_of?: string;
@@ -121,8 +125,8 @@ export interface Job {
     wait_reason?: string;
     backend?: string;
   };
-  /** Why the job is not running. */
-  waiting?: { for: string; since: number; position?: number; eta_ms?: number };
+  /** Why the job is not running. `waits_for` is the ID of the first unfinished job with its order key. */
+  waiting?: { for: string; since: number; position?: number; eta_ms?: number; waits_for?: string };
   attempts?: Attempt[];
   /** Present once the job has finished. */
   result?: Result;

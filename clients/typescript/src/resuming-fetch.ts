@@ -7,7 +7,14 @@ const CANCEL_TIMEOUT_MS = 5000;
 const MAX_UNFINISHED = 1024;
 // An SDK may wait for a draining node's Retry-After, up to 60 s.
 const UNFINISHED_TTL_MS = 120_000;
-const IDENTITY_HEADERS = ["Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "X-Aqueduct-User-ID"];
+const IDENTITY_HEADERS = [
+  "Authorization",
+  "X-Api-Key",
+  "Api-Key",
+  "X-Goog-Api-Key",
+  "X-Aqueduct-User-ID",
+  "X-Aqueduct-Order-Key",
+];
 
 export interface ResumingFetchOptions {
   /** Sends the requests. The default is the global `fetch`. */

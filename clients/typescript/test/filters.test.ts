@@ -47,3 +47,13 @@ test("a skipped node is an error", async () => {
   const partial = new Client(node, { fetch: async () => Response.json(page) });
   await assert.rejects(partial.cancelJobs({ all: true }), SkippedNodesError);
 });
+
+test("a job waits for its order key", async () => {
+  const user_id = randomUUID();
+  const first = await client.submit(endpoint().job({ user_id, order_key: 7, delay_ms: 3_600_000 }));
+  const { job_id } = await client.submit(endpoint().job({ user_id, order_key: 7 }));
+  const second = await client.get(job_id);
+  assert.deepEqual([second.order_key, second.waiting?.waits_for], ["7", first.job_id]);
+  await client.submit(endpoint().job({ user_id, order_key: 8, delay_ms: 3_600_000 }));
+  assert.deepEqual(await client.cancelJobs({ user_id, order_key: 7 }), [job_id, first.job_id]);
+});

@@ -61,7 +61,8 @@ def _retry_count(request: httpx2.Request) -> int:
 
 
 def _fingerprint(request: httpx2.Request) -> bytes:
-    head = (request.method, str(request.url), [request.headers.get(name) for name in _IDENTITY])
+    headers = [request.headers.get(name) for name in (*_IDENTITY, "X-Aqueduct-Order-Key")]
+    head = (request.method, str(request.url), headers)
     digest = hashlib.sha256(repr(head).encode())
     digest.update(request.content)
     return digest.digest()

@@ -52,7 +52,10 @@ class Client:
     def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
     ) -> list[Receipt | APIError]:
-        """Submit up to 1,000 jobs, and return a receipt or an error for each, in the same order."""
+        """Submit up to 1,000 jobs, and return a receipt or an error for each, in the same order.
+
+        After a 429 or a 5xx, the later jobs with that job's order_key get 503. Resend them before the next batch.
+        """
         return decode_batch(self._http.send(self._api.batch(jobs, durability)))
 
     def get(self, job_id: str) -> Job:

@@ -26,6 +26,7 @@ class Submission(TypedDict, total=False):
     timeout_ms: int
     cost: float
     priority: Literal["high", "normal", "low"]
+    order_key: str | int  # the user's jobs with the same order key run one at a time, in order
     execute_before: int
     execute_after: int
     delay_ms: int
@@ -42,6 +43,7 @@ class JobFilter(TypedDict, total=False):
     response_status: int | str  # such as 401 or "4xx"
     reason: str  # a prefix
     key_prefix: str
+    order_key: str | int
     webhook: str
     since: int
     until: int
@@ -103,7 +105,10 @@ class WebhookStatus(TypedDict):
     delivered_at: NotRequired[int]
 
 
-Waiting = TypedDict("Waiting", {"for": str, "since": int, "position": NotRequired[int], "eta_ms": NotRequired[int]})
+Waiting = TypedDict(
+    "Waiting",
+    {"for": str, "since": int, "position": NotRequired[int], "eta_ms": NotRequired[int], "waits_for": NotRequired[str]},
+)
 
 
 class Progress(TypedDict):
@@ -124,6 +129,7 @@ class Job(TypedDict):
     status: Status
     user_id: str
     idempotent_key: NotRequired[str]
+    order_key: NotRequired[str]
     method: str
     url: str
     pool_id: NotRequired[str]

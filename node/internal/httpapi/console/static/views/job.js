@@ -69,9 +69,12 @@ function waited({ progress: p }) {
   return notice("info", `Waited ${elapsed(p.wait_ms)} for ${p.wait_reason}.`, cause);
 }
 
-function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta } }) {
+const jobLink = (id) => id && link(href(`jobs/${id}`), code(id));
+
+function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta, waits_for: current } }) {
   const reason = progress?.wait_reason ?? coarseReason;
   return notice("info", reason ? `Waiting for ${reason}.` : "Waiting.", explainReason(reason),
+    current && [" The first unfinished one is ", jobLink(current), "."],
     position && ` Position in its queue: ${count(position)}${position >= maxPosition ? " or later" : ""}.`,
     eta > 0 && ` Expected to start in ${duration(eta)}.`);
 }
@@ -103,12 +106,12 @@ function buttons(job) {
 }
 
 function request(job) {
-  const jobLink = (id) => id && link(href(`jobs/${id}`), code(id));
   const { state, attempts, last_status: status, last_error: error } = job.webhook;
   return facts([
     ["Target", destination(job)],
     ["User", link(href("jobs", { user_id: job.user_id }), job.user_id)],
     ["Idempotency key", !job.request_withheld && job.idempotent_key && code(job.idempotent_key)],
+    ["Order key", job.order_key && link(href("jobs", { user_id: job.user_id, order_key: job.order_key }), code(job.order_key))],
     ["Accepted", time(job.created_at)],
     ["Not before", job.execute_after > 0 && time(job.execute_after)],
     ["Deadline", job.execute_before > 0 && time(job.execute_before)],

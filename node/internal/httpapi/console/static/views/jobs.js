@@ -44,7 +44,7 @@ function currentTotals() {
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
 
 async function search(parameters) {
-  const { user_id, status, target, webhook } = parameters;
+  const { user_id, status, target, webhook, order_key } = parameters;
   const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
   const skipped = new Set();
@@ -52,7 +52,7 @@ async function search(parameters) {
   try {
     for (let i = 0; i < maxRequests; i++) {
       const limit = minMS ? largestPage : pageSize - jobs.length;
-      const page = await get("jobs", { scope: "cluster", user_id, status, target: target?.trim(), webhook, cursor, limit });
+      const page = await get("jobs", { scope: "cluster", user_id, status, target: target?.trim(), webhook, order_key, cursor, limit });
       jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
       for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
       cursor = page.next_cursor;
@@ -62,7 +62,7 @@ async function search(parameters) {
     if (error.status !== 400 && error.status !== 403) throw error;
     return { jobs: [], error };
   }
-  return { jobs, cursor, skipped: [...skipped], searched: Boolean(user_id || status || target || webhook || minMS) };
+  return { jobs, cursor, skipped: [...skipped], searched: Boolean(user_id || status || target || webhook || order_key || minMS) };
 }
 
 export function view(data, { parameters, stats }) {
@@ -75,6 +75,7 @@ export function view(data, { parameters, stats }) {
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Target", { name: "target", value: parameters.target ?? "", placeholder: "host or host:port" }),
+      field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook)),
@@ -130,7 +131,7 @@ const columns = (now, hasWebhooks) => [
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
 ].filter(Boolean);
 
-function redriveFailed({ user_id: user, target }) {
+function redriveFailed({ user_id: user, target, order_key: orderKey }) {
   openDialog({
     title: "Run failed jobs again?",
     text: "The node sends each failed job that matches as a new job. It skips cancelled jobs and those that were already redriven.",
@@ -138,6 +139,7 @@ function redriveFailed({ user_id: user, target }) {
       field("User ID", { name: "user_id", value: user, placeholder: "any" }),
       field("Target", { name: "target", value: target?.trim(), placeholder: "any" }),
       field("Reason starts with", { name: "reason", placeholder: "any" }),
+      field("Order key", { name: "order_key", value: orderKey, placeholder: "any" }),
     ],
     submit: "Redrive",
     action: redriveAll,
