@@ -103,12 +103,16 @@ func (p *parts) otherMembers() exchange.Peers {
 	return p.cluster
 }
 
-// ownedTarget returns the target of a route that has a pool, users or max_concurrent: auto, and otherwise "". route may be nil.
+// ownedTarget returns the target of a route whose calls one node must schedule, and otherwise "". route may be nil.
 func (p *parts) ownedTarget(route *routing.Route) string {
 	if route == nil {
 		return ""
 	}
-	if target := route.Target(); route.Pool != "" || len(route.Users) > 0 || p.policy.Adaptive(job.Lane{Target: target}.Host()) {
+	target := route.Target()
+	isService := route.Listen != "" || route.PlainHTTP // its users share its slots by time
+	comparesUsers := isService || len(route.Users) > 0
+	learnsBackends := route.Pool != "" || p.policy.Adaptive(job.Lane{Target: target}.Host())
+	if comparesUsers || learnsBackends {
 		return target
 	}
 	return ""

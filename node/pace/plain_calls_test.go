@@ -59,11 +59,11 @@ func TestCallsCountEquallyUnlessPlainAndShortOfSlots(t *testing.T) {
 		models   bool
 	}{
 		"model calls": {withSlots(4), true},
-		"rate":        {Settings{RPS: 2, MaxConcurrent: 8}, false},
+		"rate":        {Settings{RPS: 2, MaxConcurrent: 16}, false},
 		"cost budget": {Settings{RPS: 10_000, MaxConcurrent: 8, Metering: Metering{CostPerMinute: 120}}, false},
 	} {
 		slow, fast := heavyUser(20, 5), heavyUser(20, 0.05)
-		v := newService(c.settings, 8, 1, slow, fast)
+		v := newService(c.settings, 16, 1, slow, fast)
 		v.models = c.models
 		v.run(300)
 		if a, b := len(slow.latencies), len(fast.latencies); a < 200 || b > a+10 {

@@ -112,6 +112,8 @@ func (l routeLimits) applyTo(t targets.Target) targets.Target {
 	}
 	if set.MaxConcurrent == nil {
 		t.MaxConcurrent = routeMaxConcurrent
+	} else if !t.Metering.Enabled() {
+		t.Metering.StartRPS = maxRPS // imposes no ramp, but makes the queue inspect the calls, so that they share the slots by time
 	}
 	return t
 }

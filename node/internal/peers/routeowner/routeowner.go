@@ -1,4 +1,4 @@
-// Package routeowner chooses the one node of a cluster that schedules all calls to a pool, or to a server with max_concurrent: auto.
+// Package routeowner chooses the one node of a cluster that schedules all calls to a pool, a web service or an inference server.
 // That node alone sees the target's quotas, slots, prompt caches and waiting users, so nodes share none of that state.
 //
 // A node claims a target when it gets work for it. The owner is the available member with the oldest claim, or the best-ranked one if

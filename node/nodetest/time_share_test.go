@@ -1,0 +1,163 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// fourWorkers returns a server on which a page takes 20 ms and a report about 3 s. A poll waits 30 s without a worker. /login starts
+// an MCP session with the given ID.
+func fourWorkers(session string) http.HandlerFunc {
+	workers := make(chan struct{}, 4)
+	work := func(d time.Duration) {
+		workers <- struct{}{}
+		time.Sleep(d)
+		<-workers
+	}
+	var reports atomic.Int64
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/page":
+			work(20 * time.Millisecond)
+		case "/report":
+			work(time.Duration(2500+reports.Add(1)*377%1000) * time.Millisecond)
+		case "/poll":
+			time.Sleep(30 * time.Second)
+		case "/login":
+			w.Header().Set("Mcp-Session-Id", session)
+		}
+	}
+}
+
+// callers are the clients of one user, each of which repeats a call.
+type callers struct {
+	path    string
+	clients int
+	pause   time.Duration
+	headers []string
+
+	mu   sync.Mutex
+	took []time.Duration // of the calls that have ended after the warm-up
+}
+
+func (c *callers) p90() time.Duration {
+	if len(c.took) == 0 {
+		return time.Hour
+	}
+	return slices.Sorted(slices.Values(c.took))[len(c.took)*9/10]
+}
+
+// runCallers starts the users a second apart, and returns when their last calls have ended.
+func (s *stage) runCallers(warmUp, measured time.Duration, users ...*callers) {
+	from := time.Now().Add(warmUp)
+	until := from.Add(measured)
+	var clients sync.WaitGroup
+	for _, c := range users {
+		headers := append([]string{"X-Aqueduct-User-ID", c.path}, c.headers...)
+		for range c.clients {
+			clients.Go(func() {
+				for ; time.Now().Before(until); time.Sleep(c.pause) {
+					call := s.startViaRequest("POST", "/via/api/"+c.path, "", headers...).wait()
+					if call.status != http.StatusOK {
+						s.t.Errorf("a %s got %d, %v", c.path, call.status, call.err)
+						return
+					}
+					if now := time.Now(); now.After(from) && now.Before(until) {
+						c.mu.Lock()
+						c.took = append(c.took, call.took)
+						c.mu.Unlock()
+					}
+				}
+			})
+		}
+		time.Sleep(time.Second)
+	}
+	clients.Wait()
+}
+
+// wantPromptPages checks that a user's pages do not wait for another user's reports, which keep 0.7 of the server.
+func (s *stage) wantPromptPages(warmUp, measured time.Duration, headers ...string) {
+	s.t.Helper()
+	reports := &callers{path: "report", clients: 20, headers: headers}
+	pages := &callers{path: "page", clients: 1, pause: 500 * time.Millisecond, headers: headers}
+	s.runCallers(warmUp, measured, reports, pages)
+	if want := int(0.7 * 4 * measured.Seconds() / 3); pages.p90() > 100*time.Millisecond || len(reports.took) < want {
+		s.t.Errorf("the pages' p90 is %v, beside %d reports; want %d", pages.p90(), len(reports.took), want)
+	}
+}
+
+// playWorkers runs a scene with one such server, as a route's url and as a pool.
+func playWorkers(t *testing.T, settings string, scene func(*testing.T, *stage)) {
+	t.Helper()
+	for _, backend := range oneServerAndPool {
+		t.Run(backend, func(t *testing.T) {
+			playFile(t, fmt.Sprintf("routes: {api: {api: http, %s, %s}}", backend, settings), func(t *testing.T, s *stage) {
+				defer serveHTTP(t, s.Fleet, "web.test", fourWorkers(""))()
+				scene(t, s)
+			})
+		})
+	}
+}
+
+func TestTimeShareKeepsASlotForPages(t *testing.T) {
+	for _, settings := range []string{"max_concurrent: 4", "max_concurrent: 4, rps: 100, learn_limits: false"} {
+		playWorkers(t, settings, func(_ *testing.T, s *stage) { s.wantPromptPages(5*time.Second, 30*time.Second) })
+	}
+}
+
+func TestTimeShareWithAnAdaptiveLimit(t *testing.T) {
+	playWorkers(t, "max_concurrent: auto", func(_ *testing.T, s *stage) { s.wantPromptPages(3*time.Minute, 2*time.Minute) })
+}
+
+func TestTimeShareGivesShortCallsTheirTime(t *testing.T) {
+	playWorkers(t, "max_concurrent: 4", func(t *testing.T, s *stage) {
+		pages := &callers{path: "page", clients: 8, pause: 100 * time.Millisecond}
+		s.runCallers(0, 27*time.Second, &callers{path: "report", clients: 20}, pages)
+		if len(pages.took) < 1000 {
+			t.Errorf("got %d pages", len(pages.took))
+		}
+	})
+}
+
+func TestTimeShareIgnoresLongPolls(t *testing.T) {
+	playWorkers(t, "max_concurrent: auto", func(t *testing.T, s *stage) {
+		polls, pages := &callers{path: "poll", clients: 40}, &callers{path: "page", clients: 1, pause: 7 * time.Second}
+		s.runCallers(0, 2*time.Minute, polls, pages)
+		if longest := slices.Max(pages.took); longest > 1500*time.Millisecond || polls.p90() > 35*time.Second {
+			t.Errorf("a page took %v, and the polls' p90 is %v", longest, polls.p90())
+		}
+	})
+}
+
+func TestTimeShareKeepsASlotOfASessionsServer(t *testing.T) {
+	const file = `routes: {api: {api: http, max_concurrent: 4, urls: ["http://a.test", "http://b.test"]}}`
+	playFile(t, file, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "a.test", fourWorkers("a"))()
+		defer serveHTTP(t, s.Fleet, "b.test", fourWorkers("b"))()
+		session := s.startViaRequest("POST", "/via/api/login", "").want(t, 200, "").header.Get("Mcp-Session-Id")
+		s.wantPromptPages(5*time.Second, 30*time.Second, "Mcp-Session-Id", session)
+	})
+}
+
+func TestTimeShareInACluster(t *testing.T) {
+	for _, route := range []node.Route{{URL: "http://web.test"}, {URLs: "http://web.test", MaxConcurrent: 4}} {
+		route.PlainHTTP = true
+		runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+			defer serveHTTP(t, r.Fleet, "web.test", fourWorkers(""))()
+			time.Sleep(10 * time.Second) // until the nodes have counted each other
+			r.enterBesideOwner()
+			r.wantPromptPages(10*time.Second, 30*time.Second)
+		}, func(c *node.Config) {
+			c.Routes = map[string]node.Route{"api": route}
+			c.Targets.Hosts = map[string]node.Target{"web.test": {RPS: 1000, MaxConcurrent: 4, Metering: pace.Metering{LearnLimits: true}}}
+		})
+	}
+}
