@@ -33,10 +33,10 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
 
 help: ## List the targets.
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the commands into ./bin.
 	go build -o bin/ ./cmd/...
@@ -145,9 +145,16 @@ $(APIDIFF):
 	GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
 	mv .tools/apidiff $@
 
-# The steps measure time, so they run one after another even under make -j.
-release-check: ## Run what .ci/run leaves out: the race detector, fuzzing, benchmarks, soak, kills and chaos.
-	$(MAKE) -j1 lint docs compat race fuzz bench e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-backends e2e-services e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-deploy e2e-install
+# The steps share ports and ./bin, so they run one after another even under make -j.
+release-check: ## Run what .ci/run leaves out: release-correctness, then release-measurement.
+	$(MAKE) -j1 release-correctness release-measurement
+
+release-correctness: ## Check that nothing is lost, repeated or broken: races, fuzzing, real clients, kills, chaos and installation.
+	$(MAKE) -j1 lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
+		e2e e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
+
+release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
+	$(MAKE) -j1 bench bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-clone-storm e2e-cluster
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -211,11 +218,15 @@ e2e-realtime: build ## Run real WebSocket peers through routes and recorded sess
 e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route; downloads a small model.
 	.ci/e2e-inference $(if $(LONG),--duration 180)
 
-e2e-batch: build ## Run batches through kills, restarts, a lost disk and a restore, and on a real inference server beside a chat.
+e2e-batch: e2e-batch-faults e2e-batch-speed ## Run both checks of batches.
+
+e2e-batch-faults: build ## Run batches through kills, restarts, a lost disk and a restore, and from tables.
 	.ci/valkey
 	bin/aquifer-scenario batches
 	unshare --map-root-user --mount bin/aquifer-scenario batches --only full-disk,full-output,small-tmpdir
 	.ci/e2e-tables
+
+e2e-batch-speed: build ## Run a batch on a real inference server beside a chat; downloads a small model.
 	.ci/e2e-batch
 
 e2e-backends: ## Run routes over several API keys, models and prices, beside LiteLLM's proxy; needs Linux.
