@@ -9,9 +9,10 @@ import (
 
 // candidate is a configuration to measure. Its start function launches a dispatcher.
 type candidate struct {
-	name  string
-	start func(context.Context, rig) (*dispatcher, error)
-	jobs  int // overrides the workload's job count unless 0
+	name      string
+	start     func(context.Context, rig) (*dispatcher, error)
+	jobs      int // overrides the workload's job count unless 0
+	orderKeys int // the number of order keys; 0 for none
 }
 
 // The names of the node under test and of its baseline.

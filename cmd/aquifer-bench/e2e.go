@@ -20,6 +20,7 @@ type e2eCmd struct {
 	Only       string     `help:"Run only the relay or only the node." enum:",relay,node" default:""`
 	Forwarded  bool       `help:"Also run a two-node cluster whose entry node forwards every job."`
 	Replicated bool       `help:"Also run a node that replicates to a local Valkey, whose CPU time is not counted."`
+	OrderKeys  uint       `help:"Also run each kind of node with its jobs spread over this many order keys."`
 	TLS        bool       `name:"tls" help:"Serve the target and the receiver over HTTPS."`
 	HTTP2      bool       `name:"http2" help:"Serve the target and the receiver over HTTPS with HTTP/2, and fail if a request does not use it."`
 	JSON       bool       `name:"json" help:"Print JSON instead of tables."`
@@ -95,6 +96,11 @@ func (c *e2eCmd) candidates(env map[string]string) ([]candidate, error) {
 	}
 	if c.Forwarded {
 		list = append(list, forwardedCandidate(setup))
+	}
+	if c.OrderKeys > 0 {
+		for _, who := range list {
+			list = append(list, candidate{name: who.name + "-ordered", start: who.start, orderKeys: int(c.OrderKeys)})
+		}
 	}
 	if c.Only != nodeName {
 		list = append(list, relayCandidate(env))

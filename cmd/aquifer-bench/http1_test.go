@@ -145,3 +145,18 @@ func TestField(t *testing.T) {
 		t.Errorf("cut off value: %q", got)
 	}
 }
+
+func TestJobsAreSpreadOverTheOrderKeys(t *testing.T) {
+	f := requestTemplate{targets: []string{"127.0.0.1:2"}, receiver: "127.0.0.1:3", tenants: 4, orderKeys: 7}
+	keys := make(map[job.OrderHash]bool)
+	for seq := range 100 {
+		q, err := job.Decode(f.appendJob(nil, seq), job.Hints{}, job.Rules{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys[q.OrderHash()] = true
+	}
+	if len(keys) != f.orderKeys {
+		t.Errorf("the jobs have %d order keys, want %d", len(keys), f.orderKeys)
+	}
+}

@@ -15,6 +15,8 @@ type requestTemplate struct {
 	body     []byte
 	delay    time.Duration // of each job; 0 for none
 	tls      bool          // the targets and the receiver serve HTTPS
+
+	orderKeys int // number of order keys, used round-robin; 0 for none
 }
 
 // jobBody is n bytes of text that JSON does not escape.
@@ -45,7 +47,13 @@ func (f requestTemplate) appendJob(b []byte, seq int) []byte {
 	if f.delay > 0 {
 		b = append(strconv.AppendInt(append(b, `"delay_ms":`...), f.delay.Milliseconds(), 10), ',')
 	}
-	b = strconv.AppendInt(append(b, `"user_id":"tenant-`...), int64(f.first+seq%f.tenants), 10)
+	tenant := seq % f.tenants
+	if f.orderKeys > 0 {
+		key := seq % f.orderKeys
+		tenant = key % f.tenants // an order key belongs to one user
+		b = append(strconv.AppendInt(append(b, `"order_key":`...), int64(key), 10), ',')
+	}
+	b = strconv.AppendInt(append(b, `"user_id":"tenant-`...), int64(f.first+tenant), 10)
 	b = strconv.AppendInt(append(b, `","idempotent_key":"job-`...), n, 10)
 	b = f.appendOrigin(append(b, `","url":"`...), f.targets[seq%len(f.targets)])
 	b = strconv.AppendInt(append(b, `/call/`...), n, 10)

@@ -61,7 +61,7 @@ func (r *run) against(ctx context.Context, servers rig, who candidate, w workloa
 	if err != nil {
 		return result{}, err
 	}
-	r.template.host = d.Addr
+	r.template.host, r.template.orderKeys = d.Addr, who.orderKeys
 	if err := r.closed(ctx, 0, w.Warmup); err != nil {
 		return result{}, fmt.Errorf("warm-up: %w", err)
 	}
