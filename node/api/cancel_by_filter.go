@@ -45,7 +45,7 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 		if len(cancelled) == 0 {
 			return outcomes[rejected].relay(w)
 		}
-		found.resumeAt(found.jobs[rejected].id)
+		found.next = cursorAt(found.jobs[rejected].id)
 	}
 	return writeJSON(w, http.StatusOK, cancelPage{cancelled, found.end()})
 }

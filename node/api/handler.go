@@ -20,7 +20,8 @@ type handler struct {
 	bodies   sync.Pool // of *[]byte, see request_body.go
 	decoding contentcoding.Limiter
 	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
-	redriving chan struct{}
+	redriving   chan struct{}
+	redrivePlan redrivePlan // guarded by redriving
 }
 
 // endpoint serves a request and returns the status of its response.

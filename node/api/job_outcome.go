@@ -40,13 +40,13 @@ func (o jobOutcome) relay(w http.ResponseWriter) int {
 	return o.status
 }
 
-// resumeAt ends the page before a job, so that the next page starts with that job.
-func (s *selection) resumeAt(id job.ID) {
+// cursorAt returns the cursor of the page that starts with a job.
+func cursorAt(id job.ID) job.ID {
 	for i := len(id) - 1; i >= 0; i-- { // a cursor excludes its own ID, so add one
 		id[i]++
 		if id[i] != 0 {
 			break
 		}
 	}
-	s.next = id
+	return id
 }

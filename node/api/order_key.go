@@ -22,8 +22,17 @@ func checkOrderRoute(r *http.Request, q *job.Request) error {
 	return nil
 }
 
-func (j selected) ordered() bool   { return j.summary.OrderKey != "" }
-func (j selected) unordered() bool { return !j.ordered() }
+// splitOrdered returns the jobs with an order key, and the others.
+func (s selection) splitOrdered() (ordered, others []job.ID) {
+	for _, j := range s.jobs {
+		if j.summary.OrderKey != "" {
+			ordered = append(ordered, j.id)
+		} else {
+			others = append(others, j.id)
+		}
+	}
+	return ordered, others
+}
 
 func (j selected) parked() bool {
 	return j.summary.Progress.Phase == progress.Waiting && j.summary.Progress.WaitReason == waitreason.Order.String()

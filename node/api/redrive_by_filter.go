@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"net/http"
 	"slices"
@@ -42,19 +43,13 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	ordered, err := h.orderedFrom(r.Context(), filter, found)
-	if err != nil {
+	if err := h.planRedrive(r.Context(), filter, found); err != nil {
 		return h.fail(w, r, err)
 	}
-	others := h.notRedriven(r.Context(), slices.DeleteFunc(slices.Clone(found.jobs), selected.ordered))
 	redriven := []receipt{}
-	for i, id := range slices.Concat(ordered, others) {
-		resume := id
-		if i < len(ordered) {
-			resume = found.jobs[0].id
-		}
+	for id, cursor := range h.toRedrive(r.Context(), found) {
 		if len(redriven) == filter.query.Limit {
-			found.resumeAt(resume)
+			found.next = cursor
 			break
 		}
 		o := h.actOnJob(r, id, "redrive", d.serve)
@@ -66,7 +61,7 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 			if len(redriven) == 0 {
 				return o.relay(w)
 			}
-			found.resumeAt(resume)
+			found.next = cursor
 			break
 		}
 		redriven = append(redriven, got)
@@ -74,21 +69,62 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	return writeJSON(w, http.StatusOK, redrivePage{redriven, found.end()})
 }
 
-// orderedFrom returns the jobs with an order key that are left to redrive on a page and all later ones, oldest first. If the page
-// itself has none, it reads no further.
-func (h *handler) orderedFrom(ctx context.Context, f jobFilter, page selection) (ids []job.ID, err error) {
+// redrivePlan lists the jobs with an order key that the latest redrive has left, oldest first. Stores list the newest first, so
+// without it each request would read all later pages again.
+type redrivePlan struct {
+	filter jobFilter // of the request that continues the redrive
+	jobs   []job.ID
+}
+
+// planRedrive collects the jobs with an order key on a page and all later ones, unless the request continues the current plan. If the
+// page itself has none left, it reads no further.
+func (h *handler) planRedrive(ctx context.Context, f jobFilter, page selection) (err error) {
+	planned := h.redrivePlan.filter
+	sameJobs := f.query == planned.query && f.conditions == planned.conditions
+	if sameJobs && f.cluster == planned.cluster {
+		return nil
+	}
+	h.redrivePlan = redrivePlan{}
+	ids, _ := page.splitOrdered()
+	if len(h.notRedriven(ctx, ids)) == 0 {
+		return nil
+	}
+	planned = f
+	planned.query.Before = cursorAt(page.jobs[0].id)
 	f.params, f.query.Limit = maps.Clone(f.params), maxLimit
 	f.params.Set("limit", strconv.Itoa(maxLimit))
-	for {
-		ids = append(ids, h.notRedriven(ctx, slices.DeleteFunc(slices.Clone(page.jobs), selected.unordered))...)
-		if len(ids) == 0 || page.next.IsZero() {
-			slices.Reverse(ids)
-			return ids, nil
-		}
+	for !page.next.IsZero() {
 		f.query.Before = page.next
 		f.params.Set("cursor", cursorOf(page.next))
 		if page, err = h.selectJobs(ctx, f); err != nil {
-			return nil, err
+			return err
+		}
+		older, _ := page.splitOrdered()
+		ids = append(ids, older...)
+	}
+	slices.Reverse(ids)
+	h.redrivePlan = redrivePlan{planned, ids}
+	return nil
+}
+
+// toRedrive yields the jobs of the plan, and then the page's other jobs. Each comes with the cursor for a request that stops before it.
+func (h *handler) toRedrive(ctx context.Context, page selection) iter.Seq2[job.ID, job.ID] {
+	return func(yield func(id, cursor job.ID) bool) {
+		plan := &h.redrivePlan
+		for chunk := range slices.Chunk(plan.jobs, maxLimit) {
+			for _, id := range h.notRedriven(ctx, chunk) {
+				if !yield(id, plan.filter.query.Before) {
+					return
+				}
+			}
+			plan.jobs = plan.jobs[len(chunk):]
+		}
+		*plan = redrivePlan{}
+		_, others := page.splitOrdered()
+		for _, id := range h.notRedriven(ctx, others) {
+			if !yield(id, cursorAt(id)) {
+				return
+			}
 		}
 	}
 }

@@ -57,12 +57,12 @@ func (h *handler) redriven(w http.ResponseWriter, r *http.Request) int {
 	return writeJSON(w, http.StatusOK, found)
 }
 
-// notRedriven returns the IDs of the jobs that have not been redriven on any node.
-func (h *handler) notRedriven(ctx context.Context, jobs []selected) (ids []job.ID) {
+// notRedriven returns those of at most maxLimit jobs that have not been redriven on any node.
+func (h *handler) notRedriven(ctx context.Context, jobs []job.ID) (ids []job.ID) {
 	byPeers := h.redrivenByPeers(ctx, jobs)
-	for _, j := range jobs {
-		if !byPeers[j.summary.JobID] && !h.redrivenHere(ctx, j.id) {
-			ids = append(ids, j.id)
+	for _, id := range jobs {
+		if !byPeers[id.String()] && !h.redrivenHere(ctx, id) {
+			ids = append(ids, id)
 		}
 	}
 	return ids
@@ -75,14 +75,14 @@ func (h *handler) redrivenHere(ctx context.Context, id job.ID) bool {
 
 // redrivenByPeers returns the IDs of the jobs that another node has redriven. It skips a peer that does not respond, because a
 // dead node must not block the redrive.
-func (h *handler) redrivenByPeers(ctx context.Context, jobs []selected) map[string]bool {
+func (h *handler) redrivenByPeers(ctx context.Context, jobs []job.ID) map[string]bool {
 	peers, ok := h.Cluster.(fetcher)
 	if !ok || len(jobs) == 0 {
 		return nil
 	}
 	ids := make([]string, len(jobs))
-	for i, s := range jobs {
-		ids[i] = s.summary.JobID
+	for i, id := range jobs {
+		ids[i] = id.String()
 	}
 	ctx, cancel := context.WithTimeout(ctx, redrivenTimeout)
 	defer cancel()
