@@ -55,7 +55,7 @@ func (g Gate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor jo
 // find returns the key's jobs in Valkey and on the other members. It returns a fault if there may be more.
 func (g Gate) find(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, err error) {
 	if g.Copies != nil {
-		found, err = g.Copies.Ordered(ctx, q.Key)
+		found, err = g.Copies.Ordered(ctx, q.Key, q.Next.ID)
 		if q.WithoutValkey = err != nil; q.WithoutValkey && g.Copies.Restoring() {
 			return found, err
 		}

@@ -12,9 +12,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// orderedScript returns the ID and the number of an order key's first job, and the number of its last, or nothing. Its argument is
-// the key's hash. It removes the entries whose copy was evicted, or ended by a release without order keys.
+// orderedScript returns the ID and the number of an order key's first job, and the number of its last, or nothing. Its arguments are
+// the key's hash and the caller's next job. It removes the entries whose copy was evicted, or ended by a release without order keys.
 const orderedScript = `
+if call('HEXISTS', taken(me), ARGV[4]) == 1 then return {ARGV[4], '0', '0'} end
 local list = ordered(ARGV[3])
 while true do
   local id = call('ZRANGE', list, 0, 0)[1]
@@ -36,8 +37,11 @@ func orderOf(j *job.Job) string {
 }
 
 // Ordered returns the first and the last unfinished copy of an order key, whichever nodes hold them. Its errors are faults.
-func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash) (part ordering.Part, _ error) {
-	fields, err := r.readOrdered(ctx, key)
+//
+// next is the job that this node is about to release, or zero. If another node has taken it over, later jobs may have run there. It is
+// then reported as first with the number 0, so it waits until this node drops it.
+func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash, next job.ID) (part ordering.Part, _ error) {
+	fields, err := r.readOrdered(ctx, key, next)
 	if err != nil {
 		return part, &fault.Error{
 			Kind: fault.Unavailable, Detail: "valkey may have earlier jobs with this order_key, and is unavailable", RetryAfter: time.Second, Err: err,
@@ -52,11 +56,11 @@ func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash) (part order
 	return part, nil
 }
 
-func (r *Replicator) readOrdered(ctx context.Context, key job.OrderHash) ([]string, error) {
+func (r *Replicator) readOrdered(ctx context.Context, key job.OrderHash, next job.ID) ([]string, error) {
 	if !r.state().reachable() {
 		return nil, errUnavailable
 	}
-	reply, err := r.run(ctx, r.scripts.ordered, hex.EncodeToString(key[:]))
+	reply, err := r.run(ctx, r.scripts.ordered, hex.EncodeToString(key[:]), next.String())
 	if err != nil {
 		return nil, err
 	}

@@ -62,3 +62,16 @@ func TestSuccessorWaitsUntilTheOutcomeIsAsDurableAsTheAcceptance(t *testing.T) {
 		t.Error("the copy of the first job has not ended")
 	}
 }
+
+// A node that was frozen through a takeover runs again before its next renewal shows which jobs it has lost.
+func TestNodeReleasesNoJobThatWasTakenOver(t *testing.T) {
+	w := newWorld(t)
+	a := w.start("a")
+	a.pause()
+	first, second := a.submitOrdered("k", "first", "replicated"), a.submitOrdered("k", "second", "replicated")
+	w.number("HSET", prefix+"taken:a", second, "2")
+	a.resume()
+	a.awaitJob(first, job.Completed, job.WebhookDelivered)
+	w.until("the node has read its taken list", func() bool { return w.number("EXISTS", prefix+"taken:a") == 0 })
+	w.wantUnsent("second")
+}
