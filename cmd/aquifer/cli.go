@@ -14,35 +14,41 @@ import (
 type commands struct {
 	Version versionFlag `help:"Print the version and exit."`
 
-	Serve serveCommand   `cmd:"" default:"1" help:"Run a node. This is the default command."`
-	Proxy proxyCommand   `cmd:"" help:"Balance HTTP servers at localhost:8088, with no configuration."`
-	Wrap  runCommand     `cmd:"" name:"run" help:"Run a program whose calls to OpenAI, Anthropic and Gemini wait for their quota."`
-	Runs  runsCommand    `cmd:"" help:"List and delete the responses that run --resume keeps."`
-	Batch batchCommand   `cmd:"" help:"Send a file of prompts to a model, and write a file of results."`
-	Demo  demoCommand    `cmd:"" help:"Watch a burst of jobs being accepted at once and dispatched at the rate limit."`
-	Pilot pilotCommand   `cmd:"" help:"Find out whether Aquifer helps a backend: send a burst directly and through a node."`
-	Job   jobCommand     `cmd:"" help:"Submit and inspect jobs."`
-	State statusCommand  `cmd:"" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
-	Usage usageCommand   `cmd:"" help:"Show the calls and tokens of each user, by day, route and model."`
-	Token tokenCommand   `cmd:"" help:"Add, list and remove the tokens in a node's token files."`
-	Hosts targetsCommand `cmd:"" name:"targets" help:"List, pause and limit targets."`
-	WS    wsCommand      `cmd:"" name:"ws" help:"Talk to a WebSocket backend through a node."`
-	MCP   mcpCommand     `cmd:"" name:"mcp" help:"Serve an MCP client on standard input and output with the queue of a running node."`
-	Nodes clusterCommand `cmd:"" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
-	Fleet regionsCommand `cmd:"" name:"regions" help:"Show the other regions and their latencies."`
-	Save  backupCommand  `cmd:"" name:"backup" help:"Save a backup of a running node."`
-	Load  restoreCommand `cmd:"" name:"restore" help:"Create a node's files from a backup."`
-	Check healthCommand  `cmd:"" name:"health" help:"Check a node's health and report it in the exit code."`
-	Sink  sinkCommand    `cmd:"" help:"Run a test target and webhook receiver that prints every request."`
-	Valid checkCommand   `cmd:"" name:"check" help:"Say whether a configuration is valid."`
-	Conf  configCommand  `cmd:"" name:"config" help:"Print the settings that a node would run with."`
-	Vers  versionCommand `cmd:"" name:"version" help:"Print the version."`
+	Proxy proxyCommand `cmd:"" group:"Servers:" help:"Balance HTTP servers at localhost:8088, with no configuration."`
+	Serve serveCommand `cmd:"" group:"Servers:" default:"1" help:"Run a node. This is the default command."`
 
-	Reload     reloadCommand     `cmd:"" help:"Make a node read its YAML file, certificate and token files again."`
-	Completion completionCommand `cmd:"" help:"Print the script that sets up Tab completion in bash, zsh or fish."`
+	Wrap  runCommand   `cmd:"" group:"Models:" name:"run" help:"Run a program whose model calls wait for their quota."`
+	Batch batchCommand `cmd:"" group:"Models:" help:"Send a file of prompts to a model, and write a file of results."`
+	Runs  runsCommand  `cmd:"" group:"Models:" help:"List and delete the responses that run --resume keeps."`
 
-	RunNode runNodeCommand `cmd:"" hidden:""`
+	Job jobCommand `cmd:"" group:"Jobs:" help:"Submit and inspect jobs."`
+	MCP mcpCommand `cmd:"" group:"Jobs:" name:"mcp" help:"Offer a node's queue to an MCP client, over stdio."`
 
+	WS wsCommand `cmd:"" group:"WebSockets:" name:"ws" help:"Talk to a WebSocket backend through a node."`
+
+	Token tokenCommand `cmd:"" group:"Users:" help:"Add, list and remove the tokens in a node's token files."`
+	Usage usageCommand `cmd:"" group:"Users:" help:"Show the calls and tokens of each user, by day, route and model."`
+
+	State statusCommand  `cmd:"" group:"Operation:" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
+	Hosts targetsCommand `cmd:"" group:"Operation:" name:"targets" help:"List, pause and limit targets."`
+	Check healthCommand  `cmd:"" group:"Operation:" name:"health" help:"Check a node's health and report it in the exit code."`
+	Save  backupCommand  `cmd:"" group:"Operation:" name:"backup" help:"Save a backup of a running node."`
+	Load  restoreCommand `cmd:"" group:"Operation:" name:"restore" help:"Create a node's files from a backup."`
+
+	Nodes clusterCommand `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
+	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions and their latencies."`
+
+	Valid      checkCommand      `cmd:"" group:"Setup:" name:"check" help:"Say whether a configuration is valid."`
+	Conf       configCommand     `cmd:"" group:"Setup:" name:"config" help:"Print the settings that a node would run with."`
+	Reload     reloadCommand     `cmd:"" group:"Setup:" help:"Make a node read its YAML file, certificate and token files again."`
+	Completion completionCommand `cmd:"" group:"Setup:" help:"Print the script that sets up Tab completion in bash, zsh or fish."`
+	Vers       versionCommand    `cmd:"" group:"Setup:" name:"version" help:"Print the version."`
+
+	Demo  demoCommand  `cmd:"" group:"Try it out:" help:"Watch Aquifer work, with simulated servers and clients."`
+	Pilot pilotCommand `cmd:"" group:"Try it out:" help:"Measure a backend under a burst, with and without Aquifer."`
+	Sink  sinkCommand  `cmd:"" group:"Try it out:" help:"Run a test target and webhook receiver that prints every request."`
+
+	RunNode  runNodeCommand  `cmd:"" hidden:""`
 	DemoNode demoNodeCommand `cmd:"" hidden:""`
 }
 

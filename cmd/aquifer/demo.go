@@ -35,10 +35,12 @@ func (*demoCommand) examples() string {
 receiver, all in this process on loopback ports. It removes its files when it ends. It animates the
 progress on a terminal, and writes one line a second to a file or a pipe.
 
+With --console, one user's coding agents fill two simulated GPU servers while another user chats.
+
 With --fleet, each of the six nodes is a process. The distances, backends and clients are simulated.
 Without a terminal, the demo fails a backend and kills a node by itself. It ends with a report.
 
-Try next: aquifer serve --help
+Try next: aquifer proxy --help
 `
 }
 

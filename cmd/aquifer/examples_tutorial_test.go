@@ -8,7 +8,7 @@ import (
 
 // tutorialPrelude replaces the build with the binary under test, and bounds the tutorial's polling loops.
 const tutorialPrelude = `set +e
-trap 'kill $NODE $SINK 2>/dev/null; exit 0' EXIT
+trap 'kill $NODE $SINK $SECOND $PROXY 2>/dev/null; exit 0' EXIT
 go() { ln -s "$(command -v aquifer)" "$3"; }
 sleep() { [ $((polls += 1)) -le 600 ] || exit; command sleep 0.1; }
 `
@@ -27,10 +27,11 @@ func TestTutorial(t *testing.T) {
 			steps = append(steps, b.text)
 		}
 	}
-	addresses := freeAddresses(t, 2)
+	addresses := freeAddresses(t, 4)
 	r := &reader{
-		t: t, url: "http://" + addresses[0], names: []alias{{"localhost:9000", addresses[1]}},
-		env: []string{exampleName, "TMPDIR=" + t.TempDir()}, ids: map[string]string{},
+		t: t, url: "http://" + addresses[0],
+		names: []alias{{"localhost:9000", addresses[1]}, {"localhost:9001", addresses[2]}, {"localhost:8088", addresses[3]}},
+		env:   []string{exampleName, "TMPDIR=" + t.TempDir()}, ids: map[string]string{},
 	}
 	out, err := r.shell(tutorialPrelude + strings.Join(steps, "echo "+endOfStep+"\n"))
 	outputs := strings.Split(out, endOfStep+"\n")

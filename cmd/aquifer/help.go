@@ -7,28 +7,27 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-const description = `Accepts HTTP jobs, stores them on disk, and sends them to each target within its ` +
-	`rate limit, fairly between tenants. Results are available by stream, webhook or polling. ` +
-	`A route does the same for an existing SDK: its calls wait for the quota instead of failing with 429.`
+// description precedes the list of commands. Kong wraps its paragraphs, and keeps the indented lines.
+const description = `Aquifer is a load balancer with a queue. When your servers or a model API are at their limit,
+requests wait, fairly between users, instead of failing. Start here:
 
-const firstSteps = `Start here:
-  aquifer proxy localhost:3000          protect and balance any HTTP servers, at localhost:8088
-  aquifer run -- python eval.py         pace a program's calls to OpenAI, Anthropic and Gemini
-  aquifer batch in.jsonl -o out.jsonl   send a file of prompts, and get a file of results
-  aquifer demo                          see it work; needs nothing else
-  aquifer                               run a node on port 8080, with its store in ./aquifer.db
-  aquifer --port 9000 --db DIR --config FILE
-                                        the same with another port, store and YAML file
-  aquifer job submit --url URL --wait
-                                        submit a job and wait for its result
-  aquifer status                        what the node is doing
-  aquifer config                        every setting, with its value
+  aquifer proxy host-1:8000 host-2:8000  balance servers, at localhost:8088
+  aquifer run -- python eval.py          pace a program's model calls
+  aquifer batch in.jsonl -o out.jsonl    send a file of prompts
+  aquifer demo --console                 see it work; needs nothing else
 
-A node is configured by environment variables, such as PORT, DB_PATH and AQUIFER_LOG_LEVEL, and by the
-YAML file that CONFIG_PATH names, which sets each target's limits and the routes. With
-  routes: {openai: {url: "https://api.openai.com"}}
-an SDK's base URL is http://localhost:8080/via/openai/v1. The client commands talk to the node at
---server or AQUIFER_SERVER.
+For tokens, durable jobs or a cluster, run "aquifer serve --config FILE" with routes such as these:
+
+  routes:
+    app:
+      urls: ["http://host-1:8000", "http://host-2:8000"]
+      listen: localhost:8088
+    openai:
+      url: https://api.openai.com  # base URL: localhost:8080/via/openai/v1`
+
+const helpFooter = `A node listens on port 8080 and keeps its store in ./aquifer.db. Environment
+variables such as PORT, DB_PATH and CONFIG_PATH configure it, and "aquifer config"
+lists them all. The client commands use the node at --server or AQUIFER_SERVER.
 
 ` + exitTable
 
@@ -42,7 +41,7 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	}
 	selected := ctx.Selected()
 	if selected == nil {
-		return section(ctx.Stdout, firstSteps)
+		return section(ctx.Stdout, helpFooter)
 	}
 	if t, ok := selected.Target.Addr().Interface().(exampleProvider); ok {
 		return section(ctx.Stdout, t.examples())
