@@ -36,9 +36,9 @@ func TestConsoleDemoRunsUntilCtrlC(t *testing.T) {
 			completed = err == nil
 		}
 	}
-	for deadline := time.Now().Add(patience); !routeHasTokens(t, server); {
+	for deadline := time.Now().Add(patience); !hasCacheHits(t, server); {
 		if pause(t.Context(), 20*time.Millisecond) != nil || time.Now().After(deadline) {
-			t.Fatal("no call of a route completed")
+			t.Fatal("no call hit a prompt cache")
 		}
 	}
 	if batches := demoPage(t, server+"/batches"); !strings.Contains(batches, "nightly") {
@@ -50,10 +50,10 @@ func TestConsoleDemoRunsUntilCtrlC(t *testing.T) {
 	}
 }
 
-// routeHasTokens reports whether GET /routes counts the tokens of a response.
-func routeHasTokens(t *testing.T, server string) bool {
+// hasCacheHits reports whether GET /routes shows a hit rate of 10 % or more.
+func hasCacheHits(t *testing.T, server string) bool {
 	t.Helper()
-	return regexp.MustCompile(`"output_tokens":[1-9]`).MatchString(demoPage(t, server+"/routes"))
+	return regexp.MustCompile(`"hit_rate":0\.[1-9]`).MatchString(demoPage(t, server+"/routes"))
 }
 
 func demoPage(t *testing.T, url string) string {

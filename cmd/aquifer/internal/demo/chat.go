@@ -48,7 +48,12 @@ var errStreamCut = errors.New("the stream was cut")
 func (c chat) send(ctx context.Context, transport http.RoundTripper) (http.Header, error) {
 	body := fmt.Sprintf(`{"model":%q,"messages":[{"role":"user","content":%q}],"max_tokens":200,"stream":true,`+
 		`"stream_options":{"include_usage":true}}`, c.model, c.prompt)
-	req, err := newPost(ctx, c.routeURL+"/v1/chat/completions", c.user, "application/json", body)
+	return streamCall(ctx, transport, c.routeURL+"/v1/chat/completions", c.user, body)
+}
+
+// streamCall posts a model call, reads its stream to the end, and returns the response's headers.
+func streamCall(ctx context.Context, transport http.RoundTripper, url, user, body string) (http.Header, error) {
+	req, err := newPost(ctx, url, user, "application/json", body)
 	if err != nil {
 		return nil, err
 	}

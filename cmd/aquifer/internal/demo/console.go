@@ -20,6 +20,13 @@ const (
 	burstSeconds = 20
 )
 
+const consoleIntro = `The console is at %s/console/
+  Routes   Alice's %d coding agents fill two GPU servers. See each server's cache hits.
+  Users    Bob chats on the same servers. Compare his wait with hers.
+  Targets  A burst of jobs arrives every %d seconds, and leaves at each target's pace.
+The servers and users are simulated. Press Ctrl-C to stop.
+`
+
 // consoleDemo keeps a node busy with simulated traffic, so that its console has something to show.
 type consoleDemo struct {
 	node *client.Client
@@ -59,9 +66,10 @@ func Console(ctx context.Context, dir string, stdout io.Writer) (err error) {
 	if d.node, err = client.New(n.URL, transport); err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "The console is at %s/console/\nTwo users and a batch share its routes; see the Users page.\n"+
-		"A burst of simulated jobs and model calls arrives every %d seconds. Press Ctrl-C to stop.\n",
-		n.URL, burstSeconds)
+	fmt.Fprintf(stdout, consoleIntro, n.URL, agents, burstSeconds)
+	ctx, stopAgents := context.WithCancel(ctx)
+	defer stopAgents()
+	d.chat.startAgents(ctx, transport, n.URL)
 	for second := 0; ; second++ {
 		if second%batchSeconds == 0 {
 			if err := startBatch(ctx, transport, n.URL+"/via/provider"); err != nil {

@@ -8,12 +8,16 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
+// The agents' conversations soon outgrow the caches of the two GPU servers, so their calls have to wait.
+const agents, gpuCacheTokens = 36, 120_000
+
 // consoleRoutes is the route traffic of the console's demo. One route leads to a provider with a quota for each model. The other leads to
-// two small servers, and spills to that provider during a burst.
+// two GPU servers with prompt caches. On both, Alice is a heavy user and Bob a light one.
 type consoleRoutes struct {
 	servers []*http.Server
 	calls   sync.WaitGroup
@@ -26,12 +30,10 @@ func (c *consoleRoutes) start(ctx context.Context) (yaml string, _ error) {
 		return &llmsim.Model{Generate: generate, Limiter: &llmsim.Quota{Style: llmsim.OpenAI{}, Requests: window(requests), Tokens: window(400 * requests)}}
 	}
 	var addresses []any
-	for _, models := range []map[string]*llmsim.Model{
-		{"large": quota(20), "small": quota(100), "open": quota(100)},
-		{"open": {Generate: generate}},
-		{"open": {Generate: generate}},
-	} {
-		s, err := loopback.Serve(ctx, node.Deps{}, modelServer(models))
+	gpu := llmsim.EngineOptions{CacheTokens: gpuCacheTokens, Speed: 2, CachedTokens: true, Metrics: true}
+	provider := modelServer(map[string]*llmsim.Model{"large": quota(20), "small": quota(100)})
+	for _, backend := range []http.Handler{provider, llmsim.NewEngine(gpu), llmsim.NewEngine(gpu)} {
+		s, err := loopback.Serve(ctx, node.Deps{}, backend)
 		if err != nil {
 			return "", err
 		}
@@ -45,10 +47,22 @@ func (c *consoleRoutes) start(ctx context.Context) (yaml string, _ error) {
       nightly: {max_concurrent: 1}
   gpus:
     backends:
-      - {name: gpu-1, url: "http://%[2]s", max_concurrent: 2}
-      - {name: gpu-2, url: "http://%[3]s", max_concurrent: 1}
-      - {name: provider, url: "http://%[1]s", spill_after: 2s}
+      - {name: gpu-1, url: "http://%[2]s"}
+      - {name: gpu-2, url: "http://%[3]s"}
 `, addresses...), nil
+}
+
+// startAgents starts Alice's coding agents. Each repeats its tasks until ctx ends.
+func (c *consoleRoutes) startAgents(ctx context.Context, transport http.RoundTripper, nodeURL string) {
+	for _, script := range llmsim.NewGenerator(1).Agents(agents) {
+		script[0].Pause /= 10 // all start within three seconds
+		c.calls.Go(func() {
+			for i := 0; ctxtime.Sleep(ctx, script[i].Pause); i = (i + 1) % len(script) {
+				path, body := script[i].Request(true, true)
+				_, _ = streamCall(ctx, transport, nodeURL+"/via/gpus"+path, "alice", string(body)) // the console shows the failures
+			}
+		})
+	}
 }
 
 // tick starts the calls of one second. Alice sends bursts, and Bob calls steadily.
@@ -60,14 +74,13 @@ func (c *consoleRoutes) tick(ctx context.Context, transport http.RoundTripper, n
 		}
 	}
 	send(1, "provider", "bob", "small")
-	send(1, "gpus", "bob", "open")
+	send(1, "gpus", "bob", llmsim.EngineModel)
 	if second%burstSeconds < 3 {
 		send(12, "provider", "alice", "large")
-		send(12, "gpus", "alice", "open")
 	}
 }
 
-// stop closes the backends and waits for the calls. The node must have stopped.
+// stop closes the backends and waits for the calls. The node must have stopped, and the agents' context ended.
 func (c *consoleRoutes) stop() {
 	for _, s := range c.servers {
 		_ = s.Close() // the demo is over
