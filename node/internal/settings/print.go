@@ -69,8 +69,12 @@ func formatTarget(t targets.Target) string {
 	if t.ShareByUse {
 		by = shareByUse
 	}
+	rps := "unlimited"
+	if t.RPS < maxRPS {
+		rps = formatFloat(t.RPS)
+	}
 	text := fmt.Sprintf("{rps: %s, max_concurrent: %s, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t",
-		formatFloat(t.RPS), concurrency{t.MaxConcurrent, t.Adaptive}, t.Timeout.Seconds(), t.SlowStart, by, t.Shared)
+		rps, concurrency{t.MaxConcurrent, t.Adaptive}, t.Timeout.Seconds(), t.SlowStart, by, t.Shared)
 	optional := func(set bool, key, value string) {
 		if set {
 			text += ", " + key + ": " + value
