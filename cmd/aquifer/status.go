@@ -169,7 +169,8 @@ func printRouteKeys(b *strings.Builder, routes []client.Route) {
 		hidden += max(0, len(keys)-statusRows)
 		for _, k := range keys[:min(len(keys), statusRows)] {
 			_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", printable(r.Name), cmp.Or(printable(k.Key), "-"),
-				cmp.Or(printable(k.Model), "-"), k.Waiting, k.InFlight, k.Calls, k.Failed, k.Throttled, k.InputTokens+k.OutputTokens,
+				cmp.Or(printable(k.Model), "-"), k.Waiting, k.InFlight, k.Calls, k.Failed, k.Throttled,
+				k.InputTokens+k.CacheReadTokens+k.OutputTokens,
 				formatQuota(k.Quotas), formatDrain(k.DrainMS, k.Bottleneck))
 		}
 	}

@@ -147,7 +147,9 @@ function pace(bottleneck) {
   return [note(bottleneck.rps && `at ${perMinute(bottleneck.rps)}`), note(limitName(bottleneck))];
 }
 
-function tokens({ input_tokens: input, output_tokens: output }) {
+/** Input includes the cache reads that some providers report apart, as it does on the users page. */
+function tokens({ input_tokens: reported, cache_read_tokens: cacheReads, output_tokens: output }) {
+  const input = reported + cacheReads;
   return input + output > 0 ? [compact(input + output), note(`${compact(input)} in`), note(`${compact(output)} out`)] : muted("–");
 }
 
