@@ -37,6 +37,8 @@ func (o *ollamaServer) respond(r nodetest.Request) nodetest.Reply {
 		return ok.Body(`{"object":"list","data":[` + strings.Join(entries, ",") + `]}`)
 	case r.Path == "/api/ps":
 		return ok.Body(`{"models":[{"name":"` + o.loaded + `:latest","size":1000000000}]}`)
+	case model == "::":
+		return nodetest.Status(400).Body(`{"error":"name is invalid"}`)
 	case !slices.Contains(o.models, model):
 		return nodetest.Status(404).Body(`{"error":"model '` + model + `' not found"}`)
 	case r.Host+r.Path == "b.test/api/delete" && model == "n":
@@ -101,6 +103,7 @@ func TestOllamaCommandsReachTheServersThatHaveTheModel(t *testing.T) {
 			s.callOllama(http.MethodDelete, "/api/delete", body).want(t, 404, "not found")
 		}
 		s.callOllama(http.MethodDelete, "/api/delete", `{"model":"n"}`).want(t, 424, "b.test")
+		s.callOllama(http.MethodDelete, "/api/delete", `{"model":"::"}`).want(t, 400, "invalid")
 	})
 }
 
@@ -109,5 +112,36 @@ func TestOllamaMayBeSilentDuringAToolCall(t *testing.T) {
 		s.callOllama(http.MethodPost, "/api/chat", `{"model":"m"}`).want(t, 200, "a.test")
 		time.Sleep(time.Second)
 		s.callOllama(http.MethodPost, "/api/chat", `{"model":"m","tools": [{}]}`).want(t, 200, "a.test")
+	})
+}
+
+// playOllamaStart runs a test on a node that has asked neither server yet. b.test responds later than a.test, and has loaded n.
+func playOllamaStart(t *testing.T, test func(t *testing.T, s *stage, b *nodetest.Server)) {
+	t.Helper()
+	playFile(t, `routes: {api: {urls: ["http://a.test", "http://b.test"]}}`, func(t *testing.T, s *stage) {
+		s.Target("a.test").Answer((&ollamaServer{models: []string{"m", "n"}, loaded: "m"}).respond)
+		b, slow := s.Target("b.test"), &ollamaServer{models: []string{"m", "n"}, loaded: "n"}
+		b.Answer(func(r nodetest.Request) nodetest.Reply { return slow.respond(r).Late(100 * time.Millisecond) })
+		test(t, s, b)
+	})
+}
+
+func TestFirstOllamaCallFindsTheLoadedModel(t *testing.T) {
+	playOllamaStart(t, func(t *testing.T, s *stage, _ *nodetest.Server) {
+		if c := s.callOllama(http.MethodPost, "/api/chat", `{"model":"n"}`).want(t, 200, "b.test"); c.took > 500*time.Millisecond {
+			t.Errorf("the call took %v", c.took)
+		}
+	})
+}
+
+func TestOllamaRemovalIncludesAServerThatHasNotRespondedYet(t *testing.T) {
+	playOllamaStart(t, func(t *testing.T, s *stage, _ *nodetest.Server) {
+		s.callOllama(http.MethodDelete, "/api/delete", `{"model":"m"}`).want(t, 200, "")
+		time.Sleep(time.Second)
+		s.callOllama(http.MethodPost, "/api/show", `{"model":"m"}`).want(t, 404, "not found")
+	})
+	playOllamaStart(t, func(t *testing.T, s *stage, b *nodetest.Server) {
+		b.Stop()
+		s.callOllama(http.MethodDelete, "/api/delete", `{"model":"m"}`).want(t, 424, "b.test")
 	})
 }

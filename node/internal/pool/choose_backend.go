@@ -12,7 +12,7 @@ import (
 // pick selects one of the members that are ready, and returns how long the request must wait for that member's rate limiter. It returns
 // nil if none is ready, or if the call is held.
 func (p *pool) pick(want worker.Choice, o *options, c *conditions) (*member, time.Duration) {
-	o.avoidLoads(want, c.now)
+	p.avoidLoads(want, o, c.now)
 	best := p.pickByCache(want, o, c)
 	if o.hold > 0 {
 		return nil, 0

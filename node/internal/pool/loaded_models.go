@@ -26,7 +26,7 @@ func (m *member) ollamaName(model string) string {
 }
 
 // avoidLoads removes the members from o.ready that should not load the call's model. If none is left, the call waits in the queue.
-func (o *options) avoidLoads(want worker.Choice, now time.Time) {
+func (p *pool) avoidLoads(want worker.Choice, o *options, now time.Time) {
 	call := want.Call
 	if !loadsModel(call) || !slices.ContainsFunc(o.ready, isOllama) {
 		return
@@ -40,10 +40,16 @@ func (o *options) avoidLoads(want worker.Choice, now time.Time) {
 	})
 	idlest := slices.MinFunc(filter(o.ready, isOllama), func(a, b *member) int { return residency.Compare(&a.loaded, &b.loaded) })
 	waited := now.Sub(call.Arrived)
+	// After a start, the server that responds first would otherwise load every model.
+	awaitsLists := waited < maxRecheck && slices.ContainsFunc(o.candidates, func(m *member) bool {
+		return m.discovery.pending(now) || m.loaded.Unknown() && p.tracksLoads(m)
+	})
 	ready := filter(o.ready, func(m *member) bool {
 		switch {
 		case !isOllama(m), has(m):
 			return true
+		case awaitsLists:
+			return false
 		case len(holders) == 0:
 			return m == idlest
 		}

@@ -33,7 +33,7 @@ func (l *lease) broadcastRemoval(c *dispatch.Call) {
 			out, _ := l.registry.send(ctx, to, request)
 			l.registry.finish(to, l.registry.modelsChanged)
 			switch {
-			case out.Status != http.StatusOK && out.Status != http.StatusNotFound:
+			case !slices.Contains([]int{http.StatusOK, http.StatusBadRequest, http.StatusNotFound}, out.Status):
 				failed = append(failed, to.backend.Name)
 			case result.Status != http.StatusOK:
 				result = out
@@ -47,13 +47,21 @@ func (l *lease) broadcastRemoval(c *dispatch.Call) {
 	}
 }
 
+// mayBeOllama is isOllama, but also true of a server that has yet to send its first model list.
+func (m *member) mayBeOllama(now time.Time) bool {
+	ownServer := m.static && isLocal(m) && m.backend.SpillAfter == 0
+	unknown := !m.answered || m.discovery.pending(now)
+	return isOllama(m) || ownServer && unknown
+}
+
 // removalTargets returns the servers that may have the call's model, with their names for it.
 func (l *lease) removalTargets() map[*check]string {
 	l.registry.mu.Lock()
 	defer l.registry.mu.Unlock()
 	model, targets := l.want.Call.Model, make(map[*check]string)
-	for _, m := range filter(l.pool.members, isOllama) {
-		if m.lists(model) || m.mayServe(model) && !m.health.down() { // a list may be a minute old
+	for _, m := range filter(l.pool.members, func(m *member) bool { return m.mayBeOllama(time.Now()) }) {
+		lacksModel := m.hasList() && !m.lists(model) && m.health.down() // one that is up may have pulled it since its list
+		if m.mayServe(model) && !lacksModel {
 			to := newCheck(l.want.Pool, m, newSampleCall(l.calledPath(), l.clientHeaders))
 			if !slices.ContainsFunc(l.clientHeaders, routing.IsKeyPlaces) { // see useBackendKey
 				to.backend.APIKey = ""

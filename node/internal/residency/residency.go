@@ -39,6 +39,9 @@ func (s *Server) Has(model string) bool {
 	return reported || s.latest == model
 }
 
+// Unknown reports whether the server has had neither a report nor a call.
+func (s *Server) Unknown() bool { return s.sizes == nil && s.usedAt.IsZero() }
+
 func (s *Server) empty() bool { return len(s.sizes) == 0 && s.latest == "" }
 
 // ReportDue reports whether the caller should now ask the server for its loaded models, and pass them to SetReport.
@@ -114,8 +117,8 @@ func (s *Server) ShouldRelieve(holder *Server, model string, waited time.Duratio
 	switch {
 	case s.empty(), idle >= negligibleFactor*load:
 		return holder.inFlight > 0
-	case idle >= load:
-		return wait >= load
+	case idle >= 2*load: // the model that it evicts must be loaded again
+		return wait >= 2*load
 	}
 	return wait >= negligibleFactor*load+2*(s.waited+s.queueTime()) && 2*s.inFlight < holder.inFlight
 }
