@@ -117,7 +117,7 @@ func TestRoutesShowWhyABackendIsUnhealthy(t *testing.T) {
 				c := s.startViaRequest(http.MethodPost, "/via/api/v1/chat/completions", `{"model":"small"}`, "X-Aqueduct-Token", "token-of-ada")
 				time.Sleep(5 * time.Second)
 				c.hangUp()
-				time.Sleep(time.Second)
+				time.Sleep(16 * time.Second) // a probe confirms a hang
 				got := s.backendsSeenBy(t, "admin")
 				wantSpare := "unknown"
 				if got[1].Load.Calls > 0 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -58,6 +59,52 @@ func TestOnlyUserLeavesABrokenBackendThatNoProbeExposes(t *testing.T) {
 		}
 		if failed := own.refused.Load(); failed > 8 {
 			t.Errorf("%d of 100 calls went to the broken backend", failed)
+		}
+	}, ownAndPaid())
+}
+
+func TestAbandonedCallDivertsOtherUsersOnlyIfAProbeHangsToo(t *testing.T) {
+	for hangsOn, want := range map[string]string{"essay": "own.test", "model": "paid.test"} {
+		play(t, func(t *testing.T, s *stage) {
+			s.startModelServer("paid.test", 0, nil)
+			s.startModelServer("own.test", 0, func(r nodetest.Request) (nodetest.Reply, bool) {
+				if strings.Contains(string(r.Body), hangsOn) {
+					return nodetest.Hang(), true
+				}
+				return nodetest.Status(200), false
+			})
+			chat := func(user, prompt string) *viaCall {
+				return s.postPlain("/v1/completions", `{"model":"m","prompt":"`+prompt+`"}`, "X-Aqueduct-User-ID", user)
+			}
+			time.Sleep(time.Second)
+			essay := chat("ada", "an essay")
+			time.Sleep(5 * time.Second)
+			essay.hangUp()
+			time.Sleep(100 * time.Millisecond)
+			if poolAt(t, s.node).Members[0].Failing {
+				t.Error("one abandoned call has made the backend unhealthy")
+			}
+			chat("ada", "hi").want(t, 200, want)
+			time.Sleep(11 * time.Second)
+			chat("bob", "hi").want(t, 200, want)
+		}, ownAndPaid())
+	}
+}
+
+func TestCallAbandonedBehindARunningStreamIsNoFailure(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.startModelServer("paid.test", 0, nil)
+		s.startEngine("own.test", llmsim.EngineOptions{CacheTokens: 100_000})
+		time.Sleep(time.Second)
+		defer s.startTurn(prompt(1, 1, 4000), true).hangUp()
+		ada := s.startTurn(prompt(2, 1, 4000), false, "X-Aqueduct-User-ID", "ada")
+		bob := s.startTurn(prompt(3, 1, 4000), false, "X-Aqueduct-User-ID", "bob")
+		time.Sleep(5 * time.Second)
+		ada.hangUp()
+		bob.hangUp()
+		time.Sleep(100 * time.Millisecond)
+		if poolAt(t, s.node).Members[0].Failing {
+			t.Error("a backend that produces tokens is unhealthy")
 		}
 	}, ownAndPaid())
 }

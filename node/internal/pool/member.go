@@ -141,13 +141,19 @@ type feedback struct {
 	ofSubject     bool          // a failure that concerns only the calls like this one, or those of its user
 }
 
+// seemsHung reports whether a static member has responded to no call during an abandoned one. No missed heartbeat reveals that it hangs,
+// and the retries of its conversations would return to it.
+func (m *member) seemsHung(f *feedback, now time.Time) bool {
+	unresponsive := now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started)
+	return m.static && f.abandoned && unresponsive
+}
+
 // observe updates the member from an attempt and reports whether the member must be evicted.
 func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	if f.responded {
 		m.respondedAt, m.answered = now, true
 	}
-	// No missed heartbeat reveals a static member that hangs, and the retries of its conversations would return to it.
-	if m.static && f.abandoned && now.Sub(f.started) >= minHang && m.respondedAt.Before(f.started) {
+	if m.seemsHung(&f, now) {
 		m.health.hang(now)
 		return false
 	}

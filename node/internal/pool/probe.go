@@ -106,7 +106,7 @@ type probe struct {
 	failed    failedCall
 	fetchList bool
 	timeout   time.Duration
-	inService bool // the member gets calls, so it may be too busy for the probe
+	mayBeBusy bool // the member responds to calls, so a timeout proves nothing
 }
 
 // newProbe returns the next probe of a member. The caller holds Registry.mu.
@@ -179,7 +179,7 @@ func (r *Registry) infer(ctx context.Context, pr *probe) probeResult {
 	for _, body := range modelapi.ProbeBodies(path, f.model) {
 		out, sig := r.send(ctx, pr.check, dispatch.Call{Method: http.MethodPost, URL: path, Body: body, Timeout: pr.timeout})
 		switch {
-		case pr.inService && (out.Class == job.Timeout || sig.QueueFull):
+		case pr.mayBeBusy && (out.Class == job.Timeout || sig.QueueFull):
 			return responding
 		case out.Class != "", out.Status >= http.StatusInternalServerError:
 			return failing

@@ -43,8 +43,8 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if l.want.Call != nil {
 			l.conclude(refusal, out, now)
 		}
-		if l.saysNothingOfHealth(refusal, out) {
-			f.verdict = inconclusive
+		if l.saysNothingOfHealth(refusal, out) || m.seemsHung(&f, now) && l.mayBeSlow(out, now) {
+			f.verdict, f.abandoned = inconclusive, false
 		}
 		f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
 		f.ofSubject = !sig.Down && (l.blamesSubject(&f, now) || l.blamesUser(&f, now))

@@ -8,13 +8,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 )
 
-// A request can cause its own failure: llama.cpp responds to a malformed conversation with 500. One user's failures therefore divert
-// only that user's calls. They count against a static member once another user's call fails too, or a probe does.
+// A request can cause its own failure: llama.cpp responds to a malformed conversation with 500, and a client may give up on a long
+// response. One user's failures therefore divert only that user's calls. They count against a static member once another user's call
+// fails too, or a probe does.
 
 // suspicion is a user's failure that a probe has yet to confirm.
 type suspicion struct {
 	failedCall
 	user  string
+	hung  bool
 	dueAt time.Time
 }
 
@@ -31,12 +33,37 @@ func (l *lease) blamesUser(f *feedback, now time.Time) bool {
 	if mayBeOwn := f.verdict == failure || unavailablePage; !mayBeOwn || m.health.down() {
 		return false
 	}
-	if shared := m.users.Failed(call.User, f.broken || unavailablePage, now); shared {
+	var avoidFor time.Duration
+	if f.broken || unavailablePage {
+		avoidFor = maxCooldown
+	}
+	return l.suspectUser(avoidFor, false, now)
+}
+
+// mayBeSlow records a call during which its member seemed to hang, and reports whether the call may only have needed more time. The
+// caller holds Registry.mu.
+func (l *lease) mayBeSlow(out dispatch.Outcome, now time.Time) bool {
+	m, accepted := l.member, out.Status != 0 || out.MaybeExecuted
+	switch {
+	case l.want.Call == nil, !accepted, m.health.down(), l.pending.Stalled():
+		return false
+	case m.stalls.OutputSince(out.StartedAt):
+		return true
+	case l.testableModel(now): // the user stays away until the probe has ended
+		return l.suspectUser(hangCooldown+probeTimeout, true, now)
+	}
+	return l.suspectUser(hangCooldown, true, now)
+}
+
+// suspectUser records a failure, and reports whether no other user shares it. It asks for a probe once the user avoids the member.
+func (l *lease) suspectUser(avoidFor time.Duration, hung bool, now time.Time) bool {
+	m, user := l.member, l.want.Call.User
+	if shared := m.users.Failed(user, avoidFor, now); shared {
 		return false
 	}
-	if s := &m.suspicion; m.users.Avoided(call.User, now) {
-		s.failedCall, s.user = l.failedCall(true), call.User
-		if len(m.modelNames()) > 1 && !m.quotas.use(call, now).served { // the user may have chosen a model that does not fit in memory
+	if s := &m.suspicion; m.users.Avoided(user, now) {
+		s.failedCall, s.user, s.hung = l.failedCall(true), user, hung
+		if !l.testableModel(now) {
 			s.model = ""
 		}
 		l.registry.wakeChecks()
@@ -44,11 +71,17 @@ func (l *lease) blamesUser(f *feedback, now time.Time) bool {
 	return true
 }
 
+// testableModel reports whether a probe of the call's model tests the member. A user may choose a model that does not fit in memory.
+func (l *lease) testableModel(now time.Time) bool {
+	m, call := l.member, l.want.Call
+	return call.Model != "" && (len(m.modelNames()) <= 1 || m.quotas.use(call, now).served)
+}
+
 // confirmation returns the probe that tests a member's suspicion. The caller holds r.mu.
-func (r *Registry) confirmation(id string, m *member, now time.Time) func(context.Context) {
+func (r *Registry) confirmation(id string, m *member, started time.Time) func(context.Context) {
 	s := m.suspicion
-	m.suspicion = suspicion{dueAt: now.Add(minProbeInterval)}
-	pr := &probe{check: newCheck(id, m, s.call), failed: s.failedCall, timeout: probeTimeout, inService: true}
+	m.suspicion = suspicion{dueAt: started.Add(minProbeInterval)}
+	pr := &probe{check: newCheck(id, m, s.call), failed: s.failedCall, timeout: probeTimeout, mayBeBusy: !s.hung}
 	return func(ctx context.Context) {
 		result := r.infer(ctx, pr)
 		if result == responding && r.failsAtRoot(ctx, pr.check) {
@@ -63,7 +96,11 @@ func (r *Registry) confirmation(id string, m *member, now time.Time) func(contex
 				m.users.Served(s.user)
 			case result == failing && m.users.Failing() && !m.health.down():
 				m.reputation.score = downScore
-				m.health.fail(false, now, now)
+				if s.hung {
+					m.health.hang(started)
+				} else {
+					m.health.fail(false, now, now)
+				}
 				r.scheduleProbe(m, s.failedCall, now)
 			}
 		})

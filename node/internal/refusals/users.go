@@ -26,9 +26,9 @@ func (u *Users) Served(user string) {
 	u.failing = false
 }
 
-// Failed records a failure, and reports whether it directly follows another user's. The user avoids the backend after a severe
-// failure, or after several others.
-func (u *Users) Failed(user string, severe bool, now time.Time) (shared bool) {
+// Failed records a failure, and reports whether it directly follows another user's. The user avoids the backend after several
+// failures. If avoidFor is positive, the user avoids it at once and for at least that long.
+func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shared bool) {
 	shared = u.failing && u.latest != user
 	u.failing, u.latest = true, user
 	if u.runs == nil {
@@ -39,8 +39,8 @@ func (u *Users) Failed(user string, severe bool, now time.Time) (shared bool) {
 	}
 	r := u.runs[user]
 	r.count++
-	if avoids := severe || r.count >= suspectRun; avoids && !now.Before(r.until) {
-		r.length = backoff.Next(r.length, minAvoid, maxAvoid)
+	if avoids := avoidFor > 0 || r.count >= suspectRun; avoids && !now.Before(r.until) {
+		r.length = backoff.Next(r.length, max(minAvoid, avoidFor), maxAvoid)
 		r.until = now.Add(r.length)
 	}
 	if len(u.runs) < maxRecords {

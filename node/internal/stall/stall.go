@@ -71,9 +71,13 @@ type Call struct {
 	// Move ends the request so that it can go elsewhere. It is nil if the call must stay. The package never calls it.
 	Move func()
 
+	stalled        bool
 	started        time.Time
 	asked, streams bool // the result of Streams
 }
+
+// Stalled reports whether Overdue or Stopped has returned the call. It returns false if c is nil.
+func (c *Call) Stalled() bool { return c != nil && c.stalled }
 
 func (c *Call) asksForStream() bool {
 	if !c.asked {
@@ -119,6 +123,9 @@ func (s *Server) endWait(c *Call) bool {
 
 // Output records that the server has produced something for a call.
 func (s *Server) Output(now time.Time) { s.outputAt.Store(now.UnixNano()) }
+
+// OutputSince reports whether the server has produced anything after t.
+func (s *Server) OutputSince(t time.Time) bool { return s.outputAt.Load() > t.UnixNano() }
 
 // FirstOutput is Output for the first output of a call. It ends the call's wait, and learns from it.
 func (s *Server) FirstOutput(c *Call, streamed bool, t *Times, now time.Time) {
@@ -178,7 +185,7 @@ func (s *Server) Overdue(t *Times, now time.Time) (calls []*Call, test bool) {
 
 // Stopped returns the calls that should move from a server that has not responded to a test.
 func (s *Server) Stopped(t *Times, now time.Time) []*Call {
-	if time.Unix(0, s.outputAt.Load()).After(s.askedAt) {
+	if s.OutputSince(s.askedAt) {
 		return nil
 	}
 	return s.take(t, func(*Call) bool { return true }, now)
@@ -187,11 +194,10 @@ func (s *Server) Stopped(t *Times, now time.Time) []*Call {
 // take removes the calls that may move and pass a test. The bound of the first one doubles, because the server may only be slow.
 func (s *Server) take(t *Times, test func(*Call) bool, now time.Time) (calls []*Call) {
 	s.pending = slices.DeleteFunc(s.pending, func(c *Call) bool {
-		moves := c.Move != nil && test(c)
-		if moves {
+		if c.stalled = c.Move != nil && test(c); c.stalled {
 			calls = append(calls, c)
 		}
-		return moves
+		return c.stalled
 	})
 	if len(calls) > 0 {
 		if first := calls[0]; s.owesToken(first) {
