@@ -86,7 +86,7 @@ func (s *stage) runCallers(warmUp, measured time.Duration, users ...*callers) {
 // wantPromptPages checks that a user's pages do not wait for another user's reports, which keep 0.7 of the server.
 func (s *stage) wantPromptPages(warmUp, measured time.Duration, headers ...string) {
 	s.t.Helper()
-	reports := &callers{path: "report", clients: 20, headers: headers}
+	reports := &callers{path: "report", clients: 30, headers: headers}
 	pages := &callers{path: "page", clients: 1, pause: 500 * time.Millisecond, headers: headers}
 	s.runCallers(warmUp, measured, reports, pages)
 	if want := int(0.7 * 4 * measured.Seconds() / 3); pages.p90() > 100*time.Millisecond || len(reports.took) < want {
@@ -160,4 +160,17 @@ func TestTimeShareInACluster(t *testing.T) {
 			c.Targets.Hosts = map[string]node.Target{"web.test": {RPS: 1000, MaxConcurrent: 4, Metering: pace.Metering{LearnLimits: true}}}
 		})
 	}
+}
+
+func TestTimeShareInAnotherRegion(t *testing.T) {
+	playSpill(t, []string{"ord", "iad"}, func(t *testing.T, s *spillFleet) {
+		defer serveHTTP(t, s.Fleet, "web.test", fourWorkers(""))()
+		time.Sleep(time.Minute)
+		s.wantPromptPages(10*time.Second, 30*time.Second)
+	}, func(c *node.Config) {
+		c.Routes = map[string]node.Route{"api": {URLs: "http://web.test", MaxConcurrent: 4, PlainHTTP: true}}
+		if c.Regions.Self == "ord" {
+			c.Routes["api"] = node.Route{Backends: &[]node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
+		}
+	})
 }

@@ -77,7 +77,7 @@ func filterOrAll(members []*member, test func(*member) bool) []*member {
 // options are the members that a request can use at one moment.
 type options struct {
 	candidates []*member
-	slotless   bool // the request needs no slot
+	call       *placement.Call // nil for a job
 	// ready are the members that can start the request now, and of those the best by spill_after, distance and quota.
 	ready []*member
 	// If none is ready, awaitsSlot reports whether a member lacks only a slot, and recheck is when to look again without a change.
@@ -110,7 +110,7 @@ func (a rank) compare(b rank) int {
 // options finds the members for a request. It narrows c.allDown to the request's candidates. overtakes is set for a call
 // that is not first in line, and so may only spill.
 func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) options {
-	o := options{candidates: p.candidates(want.Call, c.now), slotless: !want.Call.NeedsSlot()}
+	o := options{candidates: p.candidates(want.Call, c.now), call: want.Call}
 	c.allDown = allDown(o.candidates, c.now)
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)

@@ -17,6 +17,15 @@ import (
 // maxQueuedHops limits the calls that have failed over and wait at one node. The others stay here, in case a local backend returns.
 const maxQueuedHops = 16
 
+// hopWindow returns how many calls may wait at a node before this one has to stay here. A light user's call passes the others, so that
+// it can take the slot which that node keeps for it. call may be nil.
+func hopWindow(call *placement.Call) int {
+	if call != nil && call.Demand.Light {
+		return 2 * maxQueuedHops
+	}
+	return maxQueuedHops
+}
+
 func isLocal(m *member) bool { return m.region == nil }
 
 func (p *pool) hasRegions() bool {
@@ -60,7 +69,7 @@ func (o *options) hopDelay(m *member, c *conditions) time.Duration {
 	case m.health.down() && c.allDown: // the call fails at once, as it does at a local member
 		return time.Hour
 	}
-	_, delay := m.region.soonest(o.failsOver(), o.slotless)
+	_, delay := m.region.soonest(o.call, o.failsOver())
 	return delay
 }
 
@@ -80,7 +89,7 @@ func (a nodeRank) compare(b nodeRank) int {
 }
 
 // soonest returns the node at which a call would start first, and the time until then. It returns nil and never if no node can take it.
-func (g *region) soonest(failover, slotless bool) (best *regionNode, delay time.Duration) {
+func (g *region) soonest(call *placement.Call, failover bool) (best *regionNode, delay time.Duration) {
 	all := g.summarize()
 	least := nodeRank{wait: never}
 	for _, n := range g.nodes {
@@ -89,8 +98,8 @@ func (g *region) soonest(failover, slotless bool) (best *regionNode, delay time.
 		switch {
 		case !g.serves(n), n.load.Standby && all.hasOwner:
 			continue
-		case since < n.load.Spare, slotless: // the call starts at once
-		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
+		case since < n.load.Spare, !call.NeedsSlot(): // the call starts at once
+		case failover && n.inFlight < n.load.Slots+hopWindow(call):
 			r.wait = time.Duration(n.load.Ahead(since)) * all.interval
 		default:
 			continue

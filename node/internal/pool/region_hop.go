@@ -46,7 +46,7 @@ func (l *lease) cross(failover bool, now time.Time) {
 			x.MaxWait = max(call.StartBy.Sub(now), spillPatience)
 		}
 	}
-	x.node, _ = l.member.region.soonest(failover, call.Slotless)
+	x.node, _ = l.member.region.soonest(call, failover)
 	if x.node != nil {
 		x.To = x.node.Node
 		x.node.inFlight++
