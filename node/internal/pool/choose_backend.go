@@ -48,14 +48,15 @@ func (o *options) preferred(want worker.Choice, c *conditions) *member {
 // sessionMember returns the member that a request's session prefers, or nil. It uses weighted rendezvous hashing, which needs no
 // state, gives the same result on every node, and moves only the sessions of a member that fails.
 func (o *options) sessionMember(want worker.Choice, c *conditions) (best *member) {
-	if want.Affinity == 0 || len(o.ready) == 0 || !isLocal(o.ready[0]) {
+	if want.Affinity == 0 || !o.readyLocally() {
 		return nil
 	}
 	var top float64
 	for _, m := range o.candidates {
 		tried := m.id == want.Avoid || slices.Contains(want.Tried, m.id)
-		excluded := tried || m.backend.SpillAfter != o.ready[0].backend.SpillAfter
-		if excluded || !isLocal(m) || m.losesSessions(c) {
+		sameTier := isLocal(m) && m.backend.SpillAfter == o.ready[0].backend.SpillAfter
+		eligible := sameTier && !tried
+		if !eligible || m.losesSessions(c) {
 			continue
 		}
 		if score := m.capacity / -math.Log(uniform(want.Affinity^m.seed)); score > top {
@@ -64,6 +65,9 @@ func (o *options) sessionMember(want worker.Choice, c *conditions) (best *member
 	}
 	return best
 }
+
+// readyLocally reports whether the members that can start the request are in this region.
+func (o *options) readyLocally() bool { return len(o.ready) > 0 && isLocal(o.ready[0]) }
 
 // losesSessions reports whether the member is paused, or is down and cannot be tested now. A member that is only busy keeps its sessions.
 func (m *member) losesSessions(c *conditions) bool {

@@ -161,12 +161,15 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 		return false
 	}
 	// A route has clients with their own API keys. The wait in a 429 may apply to one of them only.
-	ofSomeCalls := f.ofSubject || m.static && f.verdict == pressure
-	if until := now.Add(f.retryAfter); f.retryAfter > 0 && !ofSomeCalls && until.After(m.pausedUntil) {
+	backendPressure := m.static && f.verdict == pressure
+	ofSomeCalls := f.ofSubject || backendPressure
+	pausesAll := f.retryAfter > 0 && !ofSomeCalls
+	if until := now.Add(f.retryAfter); pausesAll && until.After(m.pausedUntil) {
 		m.pausedUntil = until
 	}
 	m.adjustLimit(f, now)
 	m.slots.observe(f, now)
+	mayCoolDown := !f.lastResort && !f.overQuota
 	switch {
 	case f.ofSubject:
 	case f.verdict == success:
@@ -175,11 +178,12 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 		}
 		m.reputation.succeed()
 		m.health.succeed(now)
-	case f.verdict == pressure && m.static && !f.lastResort && !f.overQuota: // the member has no rate that could be lowered
+	case backendPressure && mayCoolDown: // the member has no rate that could be lowered
 		m.health.fail(true, f.started, now)
 	case f.verdict == outage, f.verdict == failure && !f.suspect:
 		evict = m.reputation.fail(now) && !m.static
-		if f.verdict == outage || f.broken || m.reputation.score <= downScore {
+		severe := f.verdict == outage || f.broken
+		if severe || m.reputation.score <= downScore {
 			m.health.fail(false, f.started, now)
 		}
 	}
@@ -187,10 +191,11 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 }
 
 func (m *member) adjustLimit(f feedback, now time.Time) {
+	lowersRate := f.verdict == pressure && !m.static
 	switch {
 	case f.rps > 0:
 		m.limit, m.limitUntil = f.rps, now.Add(f.hintTTL)
-	case f.verdict == pressure && !m.static && f.started.After(m.lastCut): // attempts that were in flight together halve the limit once
+	case lowersRate && f.started.After(m.lastCut): // attempts that were in flight together halve the limit once
 		m.limit, m.lastCut = max(m.allowed()/2, pace.MinRPS), now
 	case f.verdict == success && !now.Before(m.limitUntil):
 		m.limit *= limitIncrease

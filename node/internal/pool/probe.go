@@ -47,7 +47,9 @@ type probeState struct {
 // awaitsProbe reports whether the member is down until it passes a probe. A call that finds an API key still refused moves on
 // unharmed, so that needs no probe.
 func (m *member) awaitsProbe() bool {
-	return m.static && isLocal(m) && m.health.down() && m.health.refusal == modelapi.NoRefusal && !m.probe.passed
+	failed := m.health.down() && m.health.refusal == modelapi.NoRefusal
+	unverified := failed && !m.probe.passed
+	return unverified && m.isLocalBackend()
 }
 
 // probeAfter schedules a probe if the outcome of a lease has started or prolonged a static member's cooldown. The caller holds r.mu.
@@ -57,7 +59,8 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 		m.probe.failedCall = failedCall{} // holds a client's credentials
 		return
 	}
-	if !m.static || before.down() && m.health.since.Equal(before.since) {
+	sameCooldown := before.down() && m.health.since.Equal(before.since)
+	if !m.static || sameCooldown {
 		return
 	}
 	f := l.failedCall(out.Status != 0 || out.MaybeExecuted)
@@ -73,7 +76,8 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 func (l *lease) failedCall(accepted bool) failedCall {
 	f := failedCall{accepted: accepted}
 	if call := l.want.Call; call != nil {
-		f.call, f.model = newSampleCall(l.calledPath(), l.clientHeaders), cmp.Or(l.backend.Models[call.Model], call.Model)
+		f.call = newSampleCall(l.calledPath(), l.clientHeaders)
+		f.model = cmp.Or(l.backend.Models[call.Model], call.Model)
 	}
 	return f
 }
@@ -112,7 +116,8 @@ type probe struct {
 // newProbe returns the next probe of a member. The caller holds Registry.mu.
 func newProbe(id string, p *pool, m *member) *probe {
 	call := cmp.Or(m.discovery.call, m.probe.call)
-	m.discovery.call, m.probe.call = nil, cmp.Or(m.probe.call, call)
+	m.discovery.call = nil
+	m.probe.call = cmp.Or(m.probe.call, call)
 	return &probe{
 		check: newCheck(id, m, call), failed: m.probe.failedCall,
 		fetchList: p.servesModels && m.learnsModels(), timeout: probeTimeout + m.probe.interval,
@@ -163,7 +168,8 @@ func (r *Registry) responds(ctx context.Context, pr *probe, listStatus int) bool
 		return listStatus != 0
 	}
 	out, _ := r.send(ctx, pr.check, dispatch.Call{Method: http.MethodHead, Timeout: listTimeout})
-	return out.Class == "" && (out.Status < http.StatusBadGateway || out.Status > http.StatusGatewayTimeout)
+	gatewayError := out.Status >= http.StatusBadGateway && out.Status <= http.StatusGatewayTimeout
+	return out.Class == "" && !gatewayError
 }
 
 // infer is the second step of a probe.
@@ -178,8 +184,9 @@ func (r *Registry) infer(ctx context.Context, pr *probe) probeResult {
 	path, _ := modelapi.WithModel(f.call.path, nil, f.model)
 	for _, body := range modelapi.ProbeBodies(path, f.model) {
 		out, sig := r.send(ctx, pr.check, dispatch.Call{Method: http.MethodPost, URL: path, Body: body, Timeout: pr.timeout})
+		busy := out.Class == job.Timeout || sig.QueueFull
 		switch {
-		case pr.mayBeBusy && (out.Class == job.Timeout || sig.QueueFull):
+		case pr.mayBeBusy && busy:
 			return responding
 		case out.Class != "", out.Status >= http.StatusInternalServerError:
 			return failing

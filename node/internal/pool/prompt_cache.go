@@ -19,14 +19,17 @@ func (p *pool) pickByCache(want worker.Choice, o *options, c *conditions) *membe
 	prompt := want.Call.Prompt
 	prompt.Release(c.now) // a wait for a slot is no hold
 	onlySession := len(prompt.Prompt.Blocks) == 0 && want.Affinity != 0
-	if len(o.ready) == 0 || !isLocal(o.ready[0]) || onlySession {
+	if !o.readyLocally() || onlySession {
 		return nil
 	}
 	members := p.peersBuffer[:0]
 	for _, m := range o.candidates {
-		avoided := want.Suspect && m.id == want.Avoid || slices.Contains(want.Tried, m.id)
-		usable := !m.health.down() && m.weight(c.now) > 0 || slices.Contains(o.ready, m)
-		if isLocal(m) && m.backend.SpillAfter == o.ready[0].backend.SpillAfter && usable && !avoided {
+		suspected := want.Suspect && m.id == want.Avoid
+		avoided := suspected || slices.Contains(want.Tried, m.id)
+		usable := m.up(c.now) || slices.Contains(o.ready, m)
+		sameTier := isLocal(m) && m.backend.SpillAfter == o.ready[0].backend.SpillAfter
+		eligible := usable && !avoided
+		if sameTier && eligible {
 			members = append(members, m)
 		}
 	}

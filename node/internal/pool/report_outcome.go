@@ -19,13 +19,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 	if l.crossing != nil {
 		return r.reportHop(l, out, sig)
 	}
-	responded := out.Status != 0 && !out.Silent
-	f := feedback{
-		verdict: verdictOf(out, &sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
-		hintTTL: r.cfg.HintTTL, broken: out.Class != "" && out.Class != job.Timeout, suspect: l.want.Suspect,
-		responded: responded, abandoned: !responded && (out.Class == job.Timeout || out.Canceled()),
-	}
-	f.rps, _ = sig.RequestedRate()
+	f := r.feedbackOf(l, &out, &sig)
 	whole := pace.Signal{
 		Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, // such a failure slows no tenant down
 		Usage: sig.Usage, AccountQueue: sig.AccountQueue, SlowStart: sig.SlowStart, MaxBacklog: sig.MaxBacklog,
@@ -46,18 +40,23 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if l.saysNothingOfHealth(refusal, out) || m.seemsHung(&f, now) && l.mayBeSlow(out, now) {
 			f.verdict, f.abandoned = inconclusive, false
 		}
-		f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
-		f.ofSubject = !sig.Down && (l.blamesSubject(&f, now) || l.blamesUser(&f, now))
+		throttled := f.verdict == pressure && sig.Throttled
+		f.lastResort = throttled && l.lastResort(now)
+		if !sig.Down {
+			f.ofSubject = l.blamesSubject(&f, now) || l.blamesUser(&f, now)
+		}
 		if m.observe(f, now) {
 			r.evict(to.Pool, p, m.id, evictedFailing)
 		}
-		l.stays = f.verdict == pressure && !m.health.down() && l.staysForCache(f.retryAfter, now)
+		onlyBusy := f.verdict == pressure && !m.health.down()
+		l.stays = onlyBusy && l.staysForCache(f.retryAfter, now)
 		r.followHealth(to.Pool, m, before)
 		r.probeAfter(l, out, before, now)
 		if sig.Down || l.refused {
 			l.reportDown(&whole, now)
 		}
-		whole.Held = whole.Held || l.refused && refusal.NeedsComparison() // a second backend must not cost the call a retry
+		compares := l.refused && refusal.NeedsComparison()
+		whole.Held = whole.Held || compares // a second backend must not cost the call a retry
 		if f.verdict == success {
 			m.hold.Respond()
 			p.work.add(m, out.Took)
@@ -75,9 +74,23 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 	return whole
 }
 
+// feedbackOf returns what an attempt says about its member, as far as that needs no lock.
+func (r *Registry) feedbackOf(l *lease, out *dispatch.Outcome, sig *pace.Signal) feedback {
+	responded := out.Status != 0 && !out.Silent
+	gaveUp := out.Class == job.Timeout || out.Canceled()
+	f := feedback{
+		verdict: verdictOf(*out, sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
+		hintTTL: r.cfg.HintTTL, broken: out.Class != "" && out.Class != job.Timeout, suspect: l.want.Suspect,
+		responded: responded, abandoned: !responded && gaveUp,
+	}
+	f.rps, _ = sig.RequestedRate()
+	return f
+}
+
 // saysNothingOfHealth reports whether a response must not count as a success or a failure of the member. The caller holds Registry.mu.
 func (l *lease) saysNothingOfHealth(refusal modelapi.Refusal, out dispatch.Outcome) bool {
-	if refusal == modelapi.NoRefusal || refusal == modelapi.Unexplained && !l.refused {
+	ordinaryError := refusal == modelapi.Unexplained && !l.refused
+	if refusal == modelapi.NoRefusal || ordinaryError {
 		return l.member.health.inferred && out.Status >= http.StatusBadRequest
 	}
 	return true
@@ -95,19 +108,22 @@ func (r *Registry) followHealth(id string, m *member, before health) {
 	case before.down() && !h.down():
 		r.cfg.Logger.Info("pool member recovered", "pool", id, "member", m.id)
 	}
-	if h := &m.health; !h.healthy() && (before.healthy() || h.since.After(before.since)) {
+	h := &m.health
+	newCooldown := before.healthy() || h.since.After(before.since)
+	if !h.healthy() && newCooldown {
 		time.AfterFunc(h.cooldown, func() { r.refresh(id) })
 	}
 }
 
 // verdictOf classifies an attempt.
 func verdictOf(out dispatch.Outcome, sig *pace.Signal) verdict {
+	unsent := out.Class != "" && !out.MaybeExecuted
 	switch status := out.Status; {
 	case sig.Exhausted, out.Class != "" && !sig.Failed: // the dispatcher does not set Failed for a failure within the node
 		return inconclusive
 	case status == http.StatusRequestTimeout, status == http.StatusTooEarly, status == http.StatusTooManyRequests, sig.QueueFull:
 		return pressure
-	case out.Class != "" && !out.MaybeExecuted, status == http.StatusServiceUnavailable && sig.Failed:
+	case unsent, status == http.StatusServiceUnavailable && sig.Failed:
 		return outage
 	case out.Class != "", status >= http.StatusInternalServerError && sig.Failed:
 		return failure

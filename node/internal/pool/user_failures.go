@@ -30,7 +30,8 @@ func (l *lease) blamesUser(f *feedback, now time.Time) bool {
 		m.users.Served(call.User)
 	}
 	unavailablePage := f.verdict == outage && f.responded && call.Plain
-	if mayBeOwn := f.verdict == failure || unavailablePage; !mayBeOwn || m.health.down() {
+	mayBeOwn := f.verdict == failure || unavailablePage
+	if !mayBeOwn || m.health.down() {
 		return false
 	}
 	var avoidFor time.Duration
@@ -91,10 +92,11 @@ func (r *Registry) confirmation(id string, m *member, started time.Time) func(co
 			return
 		}
 		r.finish(pr.check, func(m *member, now time.Time) {
+			stillSuspected := m.users.Failing() && !m.health.down()
 			switch {
 			case result == working:
 				m.users.Served(s.user)
-			case result == failing && m.users.Failing() && !m.health.down():
+			case result == failing && stillSuspected:
 				m.reputation.score = downScore
 				if s.hung {
 					m.health.hang(started)
@@ -109,5 +111,6 @@ func (r *Registry) confirmation(id string, m *member, started time.Time) func(co
 
 func (r *Registry) failsAtRoot(ctx context.Context, c *check) bool {
 	out, _ := r.send(ctx, c, dispatch.Call{Method: http.MethodHead, Timeout: listTimeout})
-	return out.Class != "" || out.Status >= http.StatusInternalServerError && out.Status != http.StatusNotImplemented
+	serverError := out.Status >= http.StatusInternalServerError && out.Status != http.StatusNotImplemented
+	return out.Class != "" || serverError
 }

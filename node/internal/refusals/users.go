@@ -39,7 +39,8 @@ func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shar
 	}
 	r := u.runs[user]
 	r.count++
-	if avoids := avoidFor > 0 || r.count >= suspectRun; avoids && !now.Before(r.until) {
+	avoids := avoidFor > 0 || r.count >= suspectRun
+	if avoids && !now.Before(r.until) {
 		r.length = backoff.Next(r.length, max(minAvoid, avoidFor), maxAvoid)
 		r.until = now.Add(r.length)
 	}
