@@ -138,3 +138,18 @@ func TestPlainHangUpDoesNotDelayAShutdown(t *testing.T) {
 		}
 	}, oneSlotService("http://target.test", 0))
 }
+
+func TestPlainHangUpCancelsASessionlessMCPRequest(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		s.target.Answer(func(r nodetest.Request) nodetest.Reply {
+			if r.Path == "/mcp" {
+				return nodetest.Hang()
+			}
+			return nodetest.Status(200)
+		})
+		call := s.startViaRequest("POST", "/via/api/mcp", `{"id":1,"method":"tools/call"}`, "Mcp-Protocol-Version", "2026-07-28")
+		time.Sleep(time.Second)
+		call.hangUp()
+		s.startVia().wantServedWithin(t, time.Second)
+	}, oneSlotService("http://target.test", 0))
+}

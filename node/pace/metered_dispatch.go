@@ -92,7 +92,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		return s, 0, false
 	}
 	d := k.demand(p, f.meter.jobs(more))
-	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), now)
+	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), p.plainCall(), now)
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
 	behindHead := k.head != f && !k.admits(p, now)
 	if wait := k.Wait(&d, t.ramp(), now); wait > 0 || behindHead && p.Pooled == nil {

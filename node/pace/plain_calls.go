@@ -1,8 +1,10 @@
 package pace
 
 import (
+	"math"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
@@ -15,13 +17,13 @@ const (
 	// maxChargedTime bounds what one call costs, and with it how long its user's next call waits for others to catch up.
 	maxChargedTime = 2 * time.Minute
 	// keptSlotRecheck is how soon a flow notices that the light user for whom it leaves a slot has gone.
-	keptSlotRecheck = time.Second
+	keptSlotRecheck = 500 * time.Millisecond
 )
 
 // pooledCall is what the placement of a plain call offers beyond quota.Pooled.
 type pooledCall interface {
-	// Slots returns the free and the total slots of the backends that may serve the call.
-	Slots() (free, total int)
+	// Slots returns the slots of the backends that may serve the call.
+	Slots() timeshare.Slots
 	// IsLongPoll reports whether the reserved backend's adaptive limit does not count the call.
 	IsLongPoll() bool
 }
@@ -29,13 +31,15 @@ type pooledCall interface {
 // noteSlotWait records that a flow waits for a slot.
 func (t *Target[T]) noteSlotWait() { t.scarceUntil = t.done + t.budget.inFlight + scarcityMemory }
 
+func (t *Target[T]) slotsAreScarce() bool { return t.done < t.scarceUntil }
+
 // chargesTime reports whether a dispatch costs its time. c may be nil.
 func (t *Target[T]) chargesTime(c *charge[T]) bool {
 	if c == nil || !c.price.Plain {
 		return false
 	}
 	hasOwnRule := t.metering().CostPerMinute > 0 || t.budget.settings.Fairness == ByUse
-	return t.done < t.scarceUntil && !hasOwnRule
+	return t.slotsAreScarce() && !hasOwnRule
 }
 
 // timeCost returns the cost of a plain call that holds a slot for the given time. The unit is the duration of the target's other
@@ -56,13 +60,27 @@ func (t *Target[T]) mustLeaveSlot(f *Flow[T], p *Price, now time.Time) bool {
 	if !p.Plain || f.Slotless {
 		return false
 	}
+	slots, users := t.slotsFor(p), &t.meter.users
+	return slots.AreLast() && users.MustLeaveSlot(users.User(p.User, now), p.plainCall(), slots, now)
+}
+
+func (p *Price) plainCall() timeshare.Call {
+	return timeshare.Call{Subject: p.Subject, Backend: p.Backend}
+}
+
+// slotsFor returns the slots that a plain call may use.
+func (t *Target[T]) slotsFor(p *Price) timeshare.Slots {
 	total := t.budget.usableSlots()
-	free := total - t.budget.inFlight
-	if call, ok := p.Pooled.(pooledCall); ok && p.Backend != "" {
-		free, total = call.Slots()
+	slots := timeshare.Slots{Total: total, Free: total - t.budget.inFlight}
+	switch call, pooled := p.Pooled.(pooledCall); {
+	case pooled && p.Backend != "":
+		return call.Slots()
+	case pooled && t.slotsAreScarce():
+		slots.Spare = call.Slots().Spare
+	case t.budget.settings.Adaptive && t.budget.adaptive.OnlySpareIsFree():
+		slots.Spare = 1
 	}
-	users := &t.meter.users
-	return free == 1 && users.MustLeaveSlot(users.User(p.User, now), p.Backend, total, now)
+	return slots
 }
 
 // leaveSlot takes f from the top of the fair queue until another slot is free.
@@ -81,23 +99,43 @@ func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
 	}
 	if !longPoll && !s.flow.Slotless {
 		c.user, c.unused = users.User(c.price.User, now), s.flow.meter.unused
-		users.Start(c.user, c.price.Backend, more, now)
+		users.Start(c.user, c.price.plainCall(), more, now)
 	}
 }
 
 // correctTime replaces the estimate of a call that costs its time. extra is the difference.
-func (t *Target[T]) correctTime(s Slot[T], extra float64) {
-	f, c := s.flow, s.charge
-	if f.meter.key == c.key && c.key.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
-		f.meter.finish += (s.charged + extra - c.cost) / f.weight()
-	}
+func (t *Target[T]) correctTime(s Slot[T], extra float64, now time.Time) {
+	f, c, k := s.flow, s.charge, s.charge.key
 	// The part of its share that the user has left unused during a long call pays for that call first.
 	if paid := min(extra/f.weight(), f.meter.unused-c.unused); paid > 0 {
 		f.meter.unused -= paid
 		extra -= paid * f.weight()
 	}
-	t.share.Charge(f, extra, f.weight())
+	maxDebt := t.maxDebt(s, now) / f.weight()
+	if f.meter.key == k && k.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
+		f.meter.finish = min(f.meter.finish+(s.charged+extra-c.cost)/f.weight(), k.virtual+maxDebt)
+	}
+	finish := min(f.finish+extra/f.weight(), t.share.now+maxDebt)
+	t.share.Charge(f, finish-f.finish, 1)
 	if extra < -s.charged/2 {
 		t.share.applyRefunds()
 	}
+}
+
+// maxDebt returns how far behind the others a user may fall through a call that has ended. A user without other work waits about one
+// round. One long call would otherwise delay that user's next page until every other user has had as much time.
+func (t *Target[T]) maxDebt(s Slot[T], now time.Time) float64 {
+	if !s.userIsIdle() {
+		return math.Inf(1)
+	}
+	return t.timeCost(s.charge, t.meter.users.Turn(s.charge.user, now))
+}
+
+// userIsIdle reports whether the user of a plain call that has ended has no other work.
+func (s Slot[T]) userIsIdle() bool {
+	f, user := s.flow, s.charge.user
+	if queued := f.waiting || f.delayed; queued || f.parked() {
+		return false
+	}
+	return user != nil && user.IsIdle()
 }

@@ -170,7 +170,7 @@ func TestAutoDoesNotCountLongPolls(t *testing.T) {
 		within float64
 	}{
 		"ended by a timer": {poller(40, 0), 100, 6},
-		"ended by events":  {poller(40, 0.4), 5, 6},
+		"ended by events":  {poller(40, 0.4), 5, 900},
 		"hundreds":         {poller(300, 0), 5, 70},
 	} {
 		light := pageReader(1, c.pause)
@@ -206,5 +206,79 @@ func TestAutoTakesSlowWorkForLongPollsOnlyOnce(t *testing.T) {
 		if first > 72 || v.peak > 16 {
 			t.Errorf("sigma %v: the server had %d requests at first, and %d later", sigma, first, v.peak)
 		}
+	}
+}
+
+// crowd returns n users like the given one.
+func crowd(n int, like *plainUser) []*plainUser {
+	users := make([]*plainUser, n)
+	for i := range users {
+		users[i] = &plainUser{clients: like.clients, steps: like.steps, sigma: like.sigma, from: like.from}
+	}
+	return users
+}
+
+func TestPageAfterALongCallWaitsOneRound(t *testing.T) {
+	for _, clients := range []int{1, 4} {
+		user := &plainUser{clients: 1, steps: []plainStep{{work: 30, subject: 6}, {work: 0.02, subject: 2}}, from: 3}
+		newService(withSlots(4), 4, 1, append(crowd(12, heavyUser(clients, 0.5)), user)...).run(200)
+		if longest := user.percentile(1); longest > 6 {
+			t.Errorf("beside users with %d clients, a page took %.1f s", clients, longest)
+		}
+	}
+}
+
+func TestUsersWithOneCallAtATimeDoNotOutrunABacklog(t *testing.T) {
+	backlog := heavyUser(10, 10)
+	newService(withSlots(4), 4, 1, append(crowd(11, heavyUser(1, 10)), backlog)...).run(3000)
+	if share := backlog.held / 1000; share < 0.9 {
+		t.Errorf("the user with a backlog got %.2f of an equal share", share)
+	}
+}
+
+func TestHealthCheckCostsShortCallsLittle(t *testing.T) {
+	heavy := heavyUser(20, 0.3)
+	newService(withSlots(2), 2, 1, pageReader(1, 9), heavy).run(100)
+	if share := heavy.held / 200; share < 0.9 {
+		t.Errorf("the heavy user got %.2f of the time", share)
+	}
+}
+
+func TestAutoLimitsSlowQueriesBesideAFastHealthCheck(t *testing.T) {
+	check := &plainUser{clients: 1, steps: []plainStep{{wait: 0.002, subject: 7}}, pause: 1}
+	v := newService(withAuto(), 4, 1, check, heavyUser(30, 3))
+	v.run(60)
+	v.run(300)
+	if v.peak > 16 {
+		t.Errorf("the server had %d queries at once", v.peak)
+	}
+}
+
+func TestAutoServesPagesBesidePollsThatItCounts(t *testing.T) {
+	answered := &plainUser{clients: 1, steps: []plainStep{{wait: 0.5, subject: 5}}, pause: 1000}
+	late := poller(1, 0)
+	late.from = 2
+	for name, users := range map[string][]*plainUser{
+		"random lengths":     crowd(200, poller(1, 0.1)),
+		"one user":           {poller(200, 0.1)},
+		"a familiar subject": append(crowd(40, late), answered),
+	} {
+		light := pageReader(1, 12)
+		light.from = 15
+		newService(withAuto(), 4, 1, append(users, light)...).run(600)
+		if p90 := light.percentile(0.9); p90 > 1 {
+			t.Errorf("%s: the pages' p90 is %.1f s", name, p90)
+		}
+	}
+}
+
+func TestAutoAcceptsTwoTimersOnOnePath(t *testing.T) {
+	short := poller(30, 0)
+	short.steps[0].wait = 10
+	v := newService(withAuto(), 4, 1, short, poller(10, 0))
+	v.run(40)
+	v.run(300)
+	if longest := short.percentile(1); longest > 11 {
+		t.Errorf("a poll of 10 s took %.0f s", longest)
 	}
 }

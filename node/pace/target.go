@@ -232,7 +232,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 		}
 	}
 	if extra := s.cost*t.usage(s.charge, took) - s.charged; t.chargesTime(s.charge) {
-		t.correctTime(s, extra)
+		t.correctTime(s, extra, now)
 	} else {
 		t.share.Charge(f, extra, f.weight())
 	}

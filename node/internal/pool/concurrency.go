@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
@@ -80,17 +81,22 @@ func (s *slots) observe(f feedback, now time.Time) {
 }
 
 // Slots implements placement.SlotCounter.
-func (r *Registry) Slots(call *placement.Call) (free, total int) {
+func (r *Registry) Slots(call *placement.Call) (sum timeshare.Slots) {
 	share := r.cfg.Share(call.Pool)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if e := r.pools[call.Pool]; e != nil {
 		for _, m := range filter(e.candidates(call, time.Now()), isLocal) {
 			limit := m.maxConcurrent(share)
-			free, total = free+max(limit-m.slots.inFlight, 0), total+limit
+			free := max(limit-m.slots.inFlight, 0)
+			sum.Total += limit
+			sum.Free += free
+			if free == 1 && m.slots.auto.OnlySpareIsFree() {
+				sum.Spare++
+			}
 		}
 	}
-	return free, total
+	return sum
 }
 
 // startAdaptive counts the request in its member's adaptive limit.

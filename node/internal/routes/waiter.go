@@ -141,7 +141,8 @@ func (w *waiter) hangUp(ctx context.Context) {
 // usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
 func (w *waiter) keepsSlot() bool {
 	t := w.client.Transfer
-	return t.Transparent && !t.Upload.Incomplete()
+	backendStops := t.HangUpCancels || t.Upload.Incomplete()
+	return t.Transparent && !backendStops
 }
 
 // hangUpGrace is how long an attempt may outlive its client. Some SDKs close the connection after the last event of a stream, just

@@ -1,6 +1,7 @@
 package adaptive
 
 import (
+	"cmp"
 	"maps"
 	"time"
 )
@@ -10,30 +11,30 @@ const (
 	minPoll, maxPollBytes = 5 * time.Second, 16 << 10
 	// longCall is the duration from which a call is either real work or a long poll.
 	longCall = time.Second
-	// promptly is how soon an idle server answers a cheap call, or a poll whose timer has fired.
+	// promptly is how soon a server answers a poll whose timer has fired.
 	promptly = 100 * time.Millisecond
 	// timerProof is how many calls in a row must take a whole number of seconds to show that a timer ends them.
-	timerProof = 8
+	timerProof = 5
 	// unprovenPolls is how many calls may go uncounted before any has proved to be a long poll. It bounds the harm of a wrong guess.
 	unprovenPolls = 64
 	// pollsPerProof is how many calls may go uncounted for each one that has.
 	pollsPerProof = 8
-	// distrust is how long a subject counts as work after a wrong guess.
+	// distrust is how long a subject counts as work after a false proof.
 	distrust    = 30 * time.Minute
 	maxSubjects = 4096
 )
 
 // longPolls tells calls that wait for an event from calls that keep the backend busy. Until its response, one looks like the other.
-// Afterwards there are two signs of a long poll: a timer has ended it, or the backend has answered another call promptly beside many
-// of them. The guess was wrong if a call outlasts that timer, or if the prompt calls become slow.
+// Afterwards, an idle poll shows that a timer has ended it. That other calls are fast proves nothing, because they may not need the
+// database for which these wait.
+//
+// Work of a constant duration can look timed too. It then queues in the backend, so that no call meets the supposed timer any more.
 type longPolls struct {
 	subjects map[uint32]subjectHistory // of those that have been answered
 	inFlight int                       // the calls that do not count against the limit
 	guessed  int                       // those of them whose subject was unfamiliar
-	proven   int                       // the calls that have proved to be long polls since the last wrong guess
-
-	streaks          map[time.Duration]int // see timerStreak
-	promptAt, slowAt time.Time             // when a cheap call last was prompt, or slow, beside many uncounted calls
+	proven   int                       // the calls that have proved to be long polls since the last false proof
+	streaks  map[time.Duration]int     // see timerStreak
 
 	longestWork time.Duration
 	workUntil   time.Time // when longestWork is forgotten
@@ -41,8 +42,8 @@ type longPolls struct {
 
 type subjectHistory struct {
 	isPoll    bool
-	wasPrompt bool
-	timer     time.Duration // the whole number of seconds after which its calls have ended, or 0
+	timer     time.Duration // after which its calls seem to end, or 0
+	timelyAt  time.Time     // the start of the latest call that has not outlasted the timer
 	workUntil time.Time     // see distrust
 }
 
@@ -63,26 +64,18 @@ func (p *longPolls) learn(c *plainCall, s Sample, now time.Time) (wasWork bool) 
 		return false
 	}
 	h, took := p.subjects[c.subject], now.Sub(c.started)
-	crowded := p.inFlight >= Initial
+	mayBePoll := took >= minPoll && s.Bytes <= maxPollBytes
 	switch {
 	case s.Outcome == Overloaded:
 		h.isPoll = false
-	case took < promptly:
-		h.wasPrompt = true
-		if crowded {
-			p.promptAt = now
-		}
-	case took >= longCall && s.Bytes <= maxPollBytes:
+	case mayBePoll && !now.Before(h.workUntil):
 		p.judge(&h, c.started, now)
 	}
 	p.remember(c.subject, h)
 	if h.isPoll {
 		return false
 	}
-	if slowed := h.wasPrompt && took >= 2*promptly; slowed && crowded {
-		p.slowAt = now
-	}
-	looksTimed := took >= minPoll && onTheSecond(took)
+	looksTimed := mayBePoll && onTheSecond(took)
 	if !looksTimed && 2*took > p.patience(now) {
 		p.longestWork, p.workUntil = took, now.Add(time.Minute+2*took)
 	}
@@ -90,11 +83,6 @@ func (p *longPolls) learn(c *plainCall, s Sample, now time.Time) (wasWork bool) 
 }
 
 func onTheSecond(d time.Duration) bool { return d%time.Second < promptly }
-
-// slowSince reports whether the latest cheap call has been slow, and has ended after the given time.
-func (p *longPolls) slowSince(t time.Time) bool {
-	return p.slowAt.After(t) && p.slowAt.After(p.promptAt)
-}
 
 // timerStreak records a duration. It returns how many in a row, of those within the same second, have been on the second.
 func (p *longPolls) timerStreak(took time.Duration) int {
@@ -112,23 +100,21 @@ func (p *longPolls) timerStreak(took time.Duration) int {
 
 // judge updates a subject's history with a long call that has had a small response.
 func (p *longPolls) judge(h *subjectHistory, started, now time.Time) {
-	if now.Before(h.workUntil) {
-		return
-	}
 	took := now.Sub(started)
-	outlastsTimer := h.timer > 0 && took > h.timer+h.timer/8
-	slowsOthers := h.isPoll && h.timer == 0 && p.slowSince(started)
-	if outlastsTimer || slowsOthers {
-		*h, p.proven = subjectHistory{workUntil: now.Add(distrust)}, min(p.proven, p.inFlight/pollsPerProof)
+	if late := h.timer > 0 && took > h.timer+h.timer/4; late {
+		// If a later call has overtaken this one, the backend has no queue, and this poll has merely asked for more time.
+		if overtaken := h.timelyAt.Sub(started) > longCall; !overtaken {
+			*h = subjectHistory{workUntil: now.Add(distrust)}
+			p.proven = min(p.proven, p.inFlight/pollsPerProof)
+		}
 		return
 	}
+	h.timelyAt = started
 	streak := p.timerStreak(took)
-	timed := streak >= timerProof
-	if timed || streak >= timerProof/2 && !h.isPoll {
-		h.timer = max(h.timer, took)
+	if streak > timerProof/2 { // a queue can then refute the timer before it counts as proven
+		h.timer = cmp.Or(h.timer, took)
 	}
-	sparesOthers := p.promptAt.After(started) && !p.slowSince(started)
-	if took >= minPoll && (timed || sparesOthers) {
+	if streak >= timerProof {
 		h.isPoll = true
 		p.proven = min(p.proven+1, highest)
 	}

@@ -13,6 +13,9 @@ import (
 // ReviewInterval is how often Review should be called while it returns true.
 const ReviewInterval = 100 * time.Millisecond
 
+// stallTime is how long no slot may become free before the spare one opens, so that even a light user's first call need not wait.
+const stallTime = 500 * time.Millisecond
+
 // role is how a plain call counts against the limit.
 type role uint8
 
@@ -38,9 +41,19 @@ type plainCalls struct {
 	// unfamiliar holds the calls whose subject had never been answered when they started, oldest first.
 	unfamiliar []*plainCall
 
+	counted   int       // the plain calls that count against the limit
+	changedAt time.Time // when one of them last started or ended
+	stalled   bool      // they have filled the limit for stallTime since then
+
 	spareTaken bool
 	spareUntil time.Time
 	spareTook  time.Duration // the duration of the latest call in the spare slot
+}
+
+// count records that a call starts or stops counting against the limit.
+func (p *plainCalls) count(change int, now time.Time) {
+	p.counted += change
+	p.changedAt, p.stalled = now, false
 }
 
 // StartPlain is Start for a plain call. subject identifies the calls that are like it; if it is 0, the request is treated like any
@@ -63,6 +76,7 @@ func (l *Limit) StartPlain(subject uint32, light bool, now time.Time) Ticket {
 		c.role, p.spareTaken = inSpare, true
 	default:
 		t = l.Start(now)
+		p.count(1, now)
 	}
 	if !familiar {
 		p.unfamiliar = append(p.unfamiliar, c)
@@ -85,23 +99,42 @@ func (l *Limit) Slots() int {
 
 // hasSpare reports whether the limit has one more slot, which the queue keeps for light users. Taking that slot from the limit itself
 // would lower the throughput until a probe has noticed.
-func (l *Limit) hasSpare() bool { return l.plain.spareTaken || l.updated.Before(l.plain.spareUntil) }
+func (l *Limit) hasSpare() bool { return l.plain.stalled || l.hasLightUser() }
+
+func (l *Limit) hasLightUser() bool {
+	return l.plain.spareTaken || l.updated.Before(l.plain.spareUntil)
+}
+
+// OnlySpareIsFree reports whether the next request would take the spare slot.
+func (l *Limit) OnlySpareIsFree() bool {
+	spareIsFree := l.hasSpare() && !l.plain.spareTaken
+	return spareIsFree && l.inFlight == l.Value()
+}
 
 // delaysLightUser reports whether a light user's calls take so long that they may be waiting in the backend.
 func (l *Limit) delaysLightUser() bool {
-	return l.hasSpare() && l.plain.spareTook > timeshare.ShortCall
+	return l.hasLightUser() && l.plain.spareTook > timeshare.ShortCall
 }
 
-// Review stops counting the calls that may be long polls, if the limit is used up. That raises Slots. It reports whether a
-// later Review may find more.
+// Review raises Slots if long calls have used up the limit. It reports whether a later Review may raise it further.
 func (l *Limit) Review(now time.Time) (again bool) {
-	p := &l.plain
 	if l.inFlight < l.Value()-1 { // one slot may be kept for a light user
 		return false
 	}
+	again = l.guessPolls(now)
+	if p := &l.plain; p.counted >= l.Value() && l.last.rejectedAt == 0 {
+		p.stalled = now.Sub(p.changedAt) >= stallTime
+		again = again || !p.stalled
+	}
+	return again
+}
+
+// guessPolls stops counting the calls that may be long polls. It reports whether others may follow.
+func (l *Limit) guessPolls(now time.Time) (again bool) {
+	p := &l.plain
 	for len(p.unfamiliar) > 0 && p.polls.guessed < unprovenPolls {
 		c := p.unfamiliar[0]
-		if now.Sub(c.started) < p.polls.patience(now) || p.polls.slowSince(c.started) {
+		if now.Sub(c.started) < p.polls.patience(now) {
 			return true
 		}
 		p.unfamiliar = slices.Delete(p.unfamiliar, 0, 1)
@@ -112,6 +145,7 @@ func (l *Limit) Review(now time.Time) (again bool) {
 			p.spareTaken = false
 		} else {
 			l.Done(Ticket{clock: c.clock}, Sample{}, now)
+			p.count(-1, now)
 		}
 		c.role = guessedPoll
 		p.polls.guessed++
@@ -129,6 +163,7 @@ func (l *Limit) endPlain(c *plainCall, s Sample, now time.Time) bool {
 	wasWork := p.polls.learn(c, s, now)
 	switch c.role {
 	case counted:
+		p.count(-1, now)
 		return true
 	case inSpare:
 		p.spareTaken, p.spareTook, p.spareUntil = false, now.Sub(c.started), now.Add(timeshare.Active)
@@ -136,7 +171,8 @@ func (l *Limit) endPlain(c *plainCall, s Sample, now time.Time) bool {
 			l.current.light.add(max(p.spareTook, time.Microsecond).Seconds())
 		}
 		if s.Outcome == Overloaded && l.inFlight >= l.Value() {
-			l.last, p.spareUntil = finding{rejectedAt: l.inFlight + 1}, time.Time{}
+			l.last = finding{rejectedAt: l.inFlight + 1}
+			p.stalled, p.spareUntil = false, time.Time{}
 		}
 	case guessedPoll:
 		p.polls.guessed--

@@ -18,19 +18,17 @@ import (
 )
 
 const (
-	// Active is how long after a light user's call a slot is kept for the next one. It is also the time constant of a load.
+	// Active is the longest time for which a slot is kept for a light user's next call. It is also the time constant of a load.
 	Active = 10 * time.Second
 	// ShortCall is the duration up to which waiting for a call's slot harms nobody.
 	ShortCall = 100 * time.Millisecond
 
-	// keptSlotTime is how long a light user's call counts as using the kept slot. After that another one is kept.
-	keptSlotTime = time.Second
+	// minTurn lets many short calls pass a user who makes one long call at a time.
+	minTurn = time.Second
 	// memory is how long an idle user is remembered. It covers a heavy user's wait for the next slot.
 	memory = 5 * time.Minute
 	// maxUsers bounds the number of remembered users.
 	maxUsers = 10_000
-	// recentUsers is how many users a decision looks at. Where more are served within Active, a slot is soon free anyway.
-	recentUsers = 64
 )
 
 // Ledger holds the users of one target. The zero Ledger is ready for use.
@@ -38,13 +36,21 @@ type Ledger struct {
 	users  map[string]*User
 	recent list.List // of *User, by their latest start or end, the latest first
 	top    load      // the highest demand
+
+	refreshedAt time.Time // see refreshTop
+}
+
+// Call describes a plain call.
+type Call struct {
+	Subject uint32 // identifies the calls that are like it
+	Backend string // to which it is bound, or ""
 }
 
 // User is one user's recent calls.
 type User struct {
 	id       string
 	position *list.Element
-	backend  string // to which the latest call was bound, or ""
+	latest   Call
 	inFlight int
 	load     load
 	// seconds and squares are decaying sums over the durations of calls.
@@ -77,9 +83,18 @@ func (u *User) demand(now time.Time) float64 {
 
 // hasShortCalls reports whether the user's calls have been short, and none has been running for longer.
 func (u *User) hasShortCalls(now time.Time) bool {
-	overdue := u.inFlight > 0 && now.Sub(u.load.updated) > ShortCall
-	return u.seconds > 0 && u.typical() <= ShortCall.Seconds() && !overdue
+	wereShort := u.hasHistory() && u.typical() <= ShortCall.Seconds()
+	return wereShort && !u.runsLongCall(now)
 }
+
+func (u *User) hasHistory() bool { return u.seconds > 0 }
+
+func (u *User) runsLongCall(now time.Time) bool {
+	return u.inFlight > 0 && now.Sub(u.load.updated) > ShortCall
+}
+
+// IsIdle reports whether all calls of the user have ended, as far as the Ledger can tell.
+func (u *User) IsIdle() bool { return u.inFlight == 0 && !u.backlogged }
 
 // User returns the record of a user, and creates it if needed.
 func (l *Ledger) User(id string, now time.Time) *User {
@@ -91,7 +106,7 @@ func (l *Ledger) User(id string, now time.Time) *User {
 	}
 	l.forget(now)
 	u := &User{id: strings.Clone(id), load: load{updated: now}} // id may be a substring of a large request
-	u.position = l.recent.PushFront(u)
+	u.position = l.recent.PushBack(u)
 	l.users[u.id] = u
 	return u
 }
@@ -107,12 +122,11 @@ func (l *Ledger) forget(now time.Time) {
 	}
 }
 
-// Start records that a call takes a slot. backend is the one to which the call is bound, or "". more says whether other calls of the
-// user wait behind it.
-func (l *Ledger) Start(u *User, backend string, more bool, now time.Time) {
+// Start records that a call takes a slot. more says whether other calls of the user wait behind it.
+func (l *Ledger) Start(u *User, c Call, more bool, now time.Time) {
 	l.update(u, now)
 	u.inFlight++
-	u.backend, u.backlogged, u.startedAt = backend, more, now
+	u.latest, u.backlogged, u.startedAt = c, more, now
 }
 
 // End records that a call frees its slot.
@@ -133,33 +147,25 @@ func (l *Ledger) update(u *User, now time.Time) {
 	l.recent.MoveToFront(u.position)
 }
 
-// IsLight reports whether a user is far below an equal share.
-func (l *Ledger) IsLight(u *User, now time.Time) bool {
-	return len(l.users) > 1 && 2*u.demand(now) < l.top.at(now, 0)
+// IsLight reports whether a user is far below an equal share, and is likely to remain so with the given call.
+func (l *Ledger) IsLight(u *User, c Call, now time.Time) bool {
+	farBelow := len(l.users) > 1 && 2*u.demand(now) < l.top.at(now, 0)
+	return farBelow && !l.joinsLongCalls(u, c, now)
 }
 
-// MustLeaveSlot reports whether a user's call must leave the last free one of the given number of slots to a light user. backend is
-// as for Start.
-func (l *Ledger) MustLeaveSlot(u *User, backend string, slots int, now time.Time) bool {
-	equalShare := max(l.top.at(now, 0), float64(u.inFlight)) // the load of a burst lags behind
-	isLight := func(u *User) bool { return 2*u.demand(now) < equalShare && 2*u.inFlight < slots }
-	mayUseSlot := func(u *User) bool { return u.hasShortCalls(now) || isLight(u) }
-	if slots < 2 || mayUseSlot(u) {
-		return false
+// Turn returns the most time that each other user gets before an idle user is served again: a little more than their mean call.
+func (l *Ledger) Turn(u *User, now time.Time) time.Duration {
+	if u.typical() <= minTurn.Seconds() {
+		return minTurn
 	}
-	wanted := false
-	for e, seen := l.recent.Front(), 0; e != nil && seen < recentUsers; e, seen = e.Next(), seen+1 {
-		other := e.Value.(*User)
-		if backend != "" && other.backend != backend {
-			continue
-		}
-		justStarted := other.inFlight > 0 && now.Sub(other.startedAt) < keptSlotTime
-		if justStarted && mayUseSlot(other) { // the kept slot is in use, and keeping a second one could starve u
-			return false
-		}
-		if now.Sub(other.caughtUpAt) < Active && isLight(other) {
-			wanted = true
+	const margin = 1.5
+	seconds, loads := 0.0, math.SmallestNonzeroFloat64
+	for other := range l.latestUsers {
+		if other != u {
+			weight := other.load.at(now, other.inFlight)
+			seconds += weight * other.typical()
+			loads += weight
 		}
 	}
-	return wanted
+	return max(time.Duration(margin*seconds/loads*float64(time.Second)), minTurn)
 }

@@ -13,10 +13,10 @@ func storm() (l *Ledger, heavy, light *User, now time.Time) {
 	l, now = new(Ledger), time.Unix(1, 0)
 	heavy, light = l.User("heavy", now), l.User("light", now)
 	for range 3 {
-		l.Start(heavy, "a", true, now)
+		l.Start(heavy, Call{Backend: "a"}, true, now)
 	}
 	now = now.Add(2 * time.Second)
-	l.Start(light, "a", false, now)
+	l.Start(light, Call{Backend: "a"}, false, now)
 	now = now.Add(page)
 	l.End(light, page, now)
 	return l, heavy, light, now
@@ -37,10 +37,10 @@ func TestWhenAHeavyUserLeavesTheLastSlot(t *testing.T) {
 	} {
 		l, heavy, light, now := storm()
 		now = now.Add(c.after)
-		if got := l.MustLeaveSlot(heavy, c.backend, c.slots, now); got != c.want {
+		if got := l.MustLeaveSlot(heavy, Call{Backend: c.backend}, Slots{Total: c.slots, Free: 1}, now); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
-		if l.MustLeaveSlot(light, c.backend, c.slots, now) {
+		if l.MustLeaveSlot(light, Call{Backend: c.backend}, Slots{Total: c.slots, Free: 1}, now) {
 			t.Errorf("%s: the light user must leave the slot", name)
 		}
 	}
@@ -48,8 +48,8 @@ func TestWhenAHeavyUserLeavesTheLastSlot(t *testing.T) {
 
 func TestNoSecondSlotIsKeptWhileTheFirstIsInUse(t *testing.T) {
 	l, heavy, light, now := storm()
-	l.Start(light, "a", false, now)
-	if l.MustLeaveSlot(heavy, "", 5, now) {
+	l.Start(light, Call{Backend: "a"}, false, now)
+	if l.MustLeaveSlot(heavy, Call{}, Slots{Total: 5, Free: 1}, now) {
 		t.Error("the heavy user must leave a second slot")
 	}
 }

@@ -16,6 +16,8 @@ type Transfer struct {
 	// MayStand makes an event stream in the response a standing stream: the attempt ends with its headers, and the client gets the
 	// open body, as it gets a WebSocket.
 	MayStand bool
+	// HangUpCancels marks a call whose protocol tells the backend to stop when the connection closes.
+	HangUpCancels bool
 	// Upload, if not nil, is the request's body.
 	Upload *upload.Body
 }

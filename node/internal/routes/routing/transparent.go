@@ -23,6 +23,8 @@ const (
 
 	mcpVersionHeader = "Mcp-Protocol-Version"
 	mcpListen        = "subscriptions/listen"
+	// mcpSessionless is the first version of MCP whose clients cancel a request by hanging up. Versions are dates.
+	mcpSessionless = "2026-07-28"
 )
 
 // servesAnyHTTP reports whether a request has arrived at the route's own port, or the route has api: http.
@@ -64,7 +66,8 @@ func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decod
 		Attach(q)
 	}
 	opensStream := q.Method == http.MethodGet || opensMCPStream(q, h)
-	return sink.Transfer{Transparent: true, MayStand: opensStream && body == nil, Upload: body}
+	hangUpCancels := h.Get(mcpVersionHeader) >= mcpSessionless
+	return sink.Transfer{Transparent: true, MayStand: opensStream && body == nil, HangUpCancels: hangUpCancels, Upload: body}
 }
 
 // opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.
