@@ -126,6 +126,7 @@ func (g *Guard) grantOf(rt mux.Route, r *http.Request) (Role, *rejection) {
 		if granted, ok := g.roleOf(g.tokenAsAPIKey(r.Header)); ok && granted.User != "" {
 			return granted, nil
 		}
+		return Role{Access: mux.Open}, &rejection{reasonMissing, "a token is required: a valid user token as the API key, or any token in " + tokenHeader}
 	}
 	if token == "" {
 		return Role{Access: mux.Open}, missingToken(rt.BackendAuth)
