@@ -61,8 +61,12 @@ func (r *testCluster) disturb(rng *rand.Rand) {
 	rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, n := range nodes { // a node that has started alone may have no peer to hand off to
 		n.KeepsWork = true
-		defer func() { n.KeepsWork = false }()
 	}
+	defer func() {
+		for _, n := range nodes {
+			n.KeepsWork = false
+		}
+	}()
 	kind := rng.IntN(6)
 	r.t.Logf("%s: fault %d at %s", time.Now().Format(time.TimeOnly), kind, nodes[0].Name)
 	switch kind {
