@@ -1,6 +1,7 @@
 package pace
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -103,6 +104,18 @@ func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
 	}
 }
 
+// estimate returns the duration for which a dispatch is charged at its start. maxDebt applies to it too.
+func (t *Target[T]) estimate(s Slot[T], more bool) time.Duration {
+	took := time.Duration(cmp.Or(s.flow.latency, t.latency))
+	if more || !t.chargesTime(s.charge) {
+		return took
+	}
+	if user := s.charge.user; user != nil {
+		return min(took, t.meter.users.Turn(user, s.started))
+	}
+	return took
+}
+
 // correctTime replaces the estimate of a call that costs its time. extra is the difference.
 func (t *Target[T]) correctTime(s Slot[T], extra float64, now time.Time) {
 	f, c, k := s.flow, s.charge, s.charge.key
@@ -122,20 +135,11 @@ func (t *Target[T]) correctTime(s Slot[T], extra float64, now time.Time) {
 	}
 }
 
-// maxDebt returns how far behind the others a user may fall through a call that has ended. A user without other work waits about one
+// maxDebt returns how far behind the others a user may fall through a call that has ended. A user without a backlog waits about one
 // round. One long call would otherwise delay that user's next page until every other user has had as much time.
 func (t *Target[T]) maxDebt(s Slot[T], now time.Time) float64 {
-	if !s.userIsIdle() {
+	if user := s.charge.user; user == nil || !user.CaughtUpSince(s.started) {
 		return math.Inf(1)
 	}
 	return t.timeCost(s.charge, t.meter.users.Turn(s.charge.user, now))
-}
-
-// userIsIdle reports whether the user of a plain call that has ended has no other work.
-func (s Slot[T]) userIsIdle() bool {
-	f, user := s.flow, s.charge.user
-	if queued := f.waiting || f.delayed; queued || f.parked() {
-		return false
-	}
-	return user != nil && user.IsIdle()
 }

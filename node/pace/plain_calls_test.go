@@ -3,6 +3,7 @@ package pace
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
@@ -255,7 +256,7 @@ func TestAutoLimitsSlowQueriesBesideAFastHealthCheck(t *testing.T) {
 }
 
 func TestAutoServesPagesBesidePollsThatItCounts(t *testing.T) {
-	answered := &plainUser{clients: 1, steps: []plainStep{{wait: 0.5, subject: 5}}, pause: 1000}
+	answered := &plainUser{clients: 1, steps: []plainStep{{wait: 0.5, subject: 5}, {wait: 30, subject: 5}}, pause: 1}
 	late := poller(1, 0)
 	late.from = 2
 	for name, users := range map[string][]*plainUser{
@@ -264,10 +265,9 @@ func TestAutoServesPagesBesidePollsThatItCounts(t *testing.T) {
 		"a familiar subject": append(crowd(40, late), answered),
 	} {
 		light := pageReader(1, 12)
-		light.from = 15
 		newService(withAuto(), 4, 1, append(users, light)...).run(600)
-		if p90 := light.percentile(0.9); p90 > 1 {
-			t.Errorf("%s: the pages' p90 is %.1f s", name, p90)
+		if longest := slices.Max(light.latencies[1:]); longest > 5 {
+			t.Errorf("%s: a page took %.1f s", name, longest)
 		}
 	}
 }

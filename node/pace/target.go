@@ -168,11 +168,7 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	if s.charge != nil && s.charge.price.Plain {
 		t.startPlain(s, more, now)
 	}
-	took := f.latency
-	if took == 0 {
-		took = t.latency
-	}
-	s.charged = s.cost * t.usage(s.charge, time.Duration(took))
+	s.charged = s.cost * t.usage(s.charge, t.estimate(s, more))
 	t.share.Serve(s.charged, f.weight(), stays)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)

@@ -16,6 +16,9 @@ const ReviewInterval = 100 * time.Millisecond
 // stallTime is how long no slot may become free before the spare one opens, so that even a light user's first call need not wait.
 const stallTime = 500 * time.Millisecond
 
+// maxVacated bounds the load that vacateSpare adds if those calls are real work.
+const maxVacated = 4
+
 // role is how a plain call counts against the limit.
 type role uint8
 
@@ -45,7 +48,7 @@ type plainCalls struct {
 	changedAt time.Time // when one of them last started or ended
 	stalled   bool      // they have filled the limit for stallTime since then
 
-	spareTaken bool
+	spare      *plainCall // the call in the spare slot, or nil
 	spareUntil time.Time
 	spareTook  time.Duration // the duration of the latest call in the spare slot
 }
@@ -66,14 +69,14 @@ func (l *Limit) StartPlain(subject uint32, light bool, now time.Time) Ticket {
 	p := &l.plain
 	c := &plainCall{subject: subject, started: now, clock: l.clock}
 	history, familiar := p.polls.subjects[subject]
-	spareIsFree := !p.spareTaken && l.last.rejectedAt == 0
+	spareIsFree := p.spare == nil && l.last.rejectedAt == 0
 	var t Ticket
 	switch {
 	case history.isPoll && p.polls.hasRoom():
 		c.role, t.longPoll = poll, true
 		p.polls.inFlight++
 	case light && spareIsFree:
-		c.role, p.spareTaken = inSpare, true
+		c.role, p.spare = inSpare, c
 	default:
 		t = l.Start(now)
 		p.count(1, now)
@@ -102,12 +105,12 @@ func (l *Limit) Slots() int {
 func (l *Limit) hasSpare() bool { return l.plain.stalled || l.hasLightUser() }
 
 func (l *Limit) hasLightUser() bool {
-	return l.plain.spareTaken || l.updated.Before(l.plain.spareUntil)
+	return l.plain.spare != nil || l.updated.Before(l.plain.spareUntil)
 }
 
 // OnlySpareIsFree reports whether the next request would take the spare slot.
 func (l *Limit) OnlySpareIsFree() bool {
-	spareIsFree := l.hasSpare() && !l.plain.spareTaken
+	spareIsFree := l.hasSpare() && l.plain.spare == nil
 	return spareIsFree && l.inFlight == l.Value()
 }
 
@@ -122,6 +125,7 @@ func (l *Limit) Review(now time.Time) (again bool) {
 		return false
 	}
 	again = l.guessPolls(now)
+	again = l.vacateSpare(now) || again
 	if p := &l.plain; p.counted >= l.Value() && l.last.rejectedAt == 0 {
 		p.stalled = now.Sub(p.changedAt) >= stallTime
 		again = again || !p.stalled
@@ -141,32 +145,56 @@ func (l *Limit) guessPolls(now time.Time) (again bool) {
 		if history, familiar := p.polls.subjects[c.subject]; familiar && !history.isPoll {
 			continue
 		}
-		if c.role == inSpare {
-			p.spareTaken = false
-		} else {
-			l.Done(Ticket{clock: c.clock}, Sample{}, now)
-			p.count(-1, now)
-		}
-		c.role = guessedPoll
-		p.polls.guessed++
-		p.polls.inFlight++
+		l.guessPoll(c, now)
 	}
 	return false
+}
+
+// vacateSpare takes a call that stays in the spare slot for a long poll, even if calls like it have been answered. It reports whether
+// that may happen later.
+func (l *Limit) vacateSpare(now time.Time) (again bool) {
+	p := &l.plain
+	if p.spare == nil || p.polls.guessed >= maxVacated {
+		return false
+	}
+	if now.Sub(p.spare.started) < p.polls.patience(now) {
+		return true
+	}
+	p.dropUnfamiliar(p.spare)
+	l.guessPoll(p.spare, now)
+	return false
+}
+
+func (l *Limit) guessPoll(c *plainCall, now time.Time) {
+	p := &l.plain
+	if c.role == inSpare {
+		p.spare = nil
+	} else {
+		l.Done(Ticket{clock: c.clock}, Sample{}, now)
+		p.count(-1, now)
+	}
+	c.role = guessedPoll
+	p.polls.guessed++
+	p.polls.inFlight++
+}
+
+func (p *plainCalls) dropUnfamiliar(c *plainCall) {
+	if at := slices.Index(p.unfamiliar, c); at >= 0 {
+		p.unfamiliar = slices.Delete(p.unfamiliar, at, at+1)
+	}
 }
 
 // endPlain records the end of a plain call, and reports whether the call has counted against the limit.
 func (l *Limit) endPlain(c *plainCall, s Sample, now time.Time) bool {
 	p := &l.plain
-	if at := slices.Index(p.unfamiliar, c); at >= 0 {
-		p.unfamiliar = slices.Delete(p.unfamiliar, at, at+1)
-	}
+	p.dropUnfamiliar(c)
 	wasWork := p.polls.learn(c, s, now)
 	switch c.role {
 	case counted:
 		p.count(-1, now)
 		return true
 	case inSpare:
-		p.spareTaken, p.spareTook, p.spareUntil = false, now.Sub(c.started), now.Add(timeshare.Active)
+		p.spare, p.spareTook, p.spareUntil = nil, now.Sub(c.started), now.Add(timeshare.Active)
 		if s.Outcome == Served && l.current.warmUp <= 0 {
 			l.current.light.add(max(p.spareTook, time.Microsecond).Seconds())
 		}

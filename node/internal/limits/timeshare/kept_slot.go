@@ -68,14 +68,15 @@ func (u *User) keepsSlotFor(now time.Time) time.Duration {
 	return min(callsPerKeep*call, Active)
 }
 
-// joinsLongCalls reports whether a user's first call is like a long one that is running. Every new user has a low load, so a crowd of
+// joinsLongCalls reports whether a user's first call is like a running one that may be long. Every new user has a low load, so a crowd of
 // them would otherwise take the kept slot.
 func (l *Ledger) joinsLongCalls(u *User, c Call, now time.Time) bool {
 	if u.hasHistory() {
 		return false
 	}
 	for other := range l.latestUsers {
-		if other.latest.Subject == c.Subject && other.runsLongCall(now) {
+		runsSameCall := other.inFlight > 0 && other.latest.Subject == c.Subject
+		if runsSameCall && !other.hasShortCalls(now) {
 			return true
 		}
 	}

@@ -84,17 +84,14 @@ func (u *User) demand(now time.Time) float64 {
 // hasShortCalls reports whether the user's calls have been short, and none has been running for longer.
 func (u *User) hasShortCalls(now time.Time) bool {
 	wereShort := u.hasHistory() && u.typical() <= ShortCall.Seconds()
-	return wereShort && !u.runsLongCall(now)
+	overdue := u.inFlight > 0 && now.Sub(u.load.updated) > ShortCall
+	return wereShort && !overdue
 }
 
 func (u *User) hasHistory() bool { return u.seconds > 0 }
 
-func (u *User) runsLongCall(now time.Time) bool {
-	return u.inFlight > 0 && now.Sub(u.load.updated) > ShortCall
-}
-
-// IsIdle reports whether all calls of the user have ended, as far as the Ledger can tell.
-func (u *User) IsIdle() bool { return u.inFlight == 0 && !u.backlogged }
+// CaughtUpSince reports whether the user has been without a backlog at some time after t.
+func (u *User) CaughtUpSince(t time.Time) bool { return u.caughtUpAt.After(t) }
 
 // User returns the record of a user, and creates it if needed.
 func (l *Ledger) User(id string, now time.Time) *User {
@@ -153,7 +150,8 @@ func (l *Ledger) IsLight(u *User, c Call, now time.Time) bool {
 	return farBelow && !l.joinsLongCalls(u, c, now)
 }
 
-// Turn returns the most time that each other user gets before an idle user is served again: a little more than their mean call.
+// Turn returns the most time that each other user gets before a user without a backlog is served again. It is a little more than
+// their mean call.
 func (l *Ledger) Turn(u *User, now time.Time) time.Duration {
 	if u.typical() <= minTurn.Seconds() {
 		return minTurn
