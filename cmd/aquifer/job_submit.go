@@ -59,6 +59,9 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 	if err != nil {
 		return err
 	}
+	for _, warning := range warningsAbout(s) {
+		_, _ = fmt.Fprintln(p.stderr, "warning:", warning)
+	}
 	if path, ok := strings.CutPrefix(c.Job.Body, "@"); ok {
 		_, _ = fmt.Fprintf(p.stderr, "warning: --body sends the text %q; to send the file, use --body-file %s\n", c.Job.Body, printable(path))
 	}
@@ -139,7 +142,7 @@ func (c *submitCommand) submission(p *process) (client.Submission, error) {
 	case flagged:
 		return client.Submission{}, fail(exitUsage, "- reads the whole job from standard input and cannot be combined with job flags")
 	default:
-		return readSubmission(p.stdin, p.stderr)
+		return readSubmission(p.stdin)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -37,6 +38,7 @@ type fileSubmitter struct {
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
 	reported                       time.Time
+	lastWarnings                   string // a mistake in every job is printed once
 }
 
 // submitFile submits the jobs in --file.
@@ -101,7 +103,7 @@ func (f *fileSubmitter) submitLines() error {
 
 // appendJob adds the job on a line to the batch, or reports why the line is invalid.
 func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []fileJob {
-	r, err := readRequest(bytes.NewReader(f.overrides.withUser(text)), f.stderr)
+	r, err := readRequest(bytes.NewReader(f.overrides.withUser(text)))
 	if err != nil {
 		f.reject(line, err)
 		return batch
@@ -112,6 +114,10 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 	s.StreamResponse = s.StreamResponse || f.Wait // see bodyReader
 	if f.Sync {
 		s.WithDurability = "sync"
+	}
+	if warnings := strings.Join(warningsAbout(s), "; "); warnings != "" && warnings != f.lastWarnings {
+		f.lastWarnings = warnings
+		_, _ = fmt.Fprintf(f.stderr, "warning: %s %d: %s\n", f.file.unit, line, warnings)
 	}
 	return append(batch, fileJob{line, s})
 }

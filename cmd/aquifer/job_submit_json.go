@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +13,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// readSubmission reads a job in the JSON form of POST /jobs and writes the warnings about it to stderr.
-func readSubmission(stdin io.Reader, stderr io.Writer) (client.Submission, error) {
-	r, err := readRequest(stdin, stderr)
+// readSubmission reads a job in the JSON form of POST /jobs.
+func readSubmission(stdin io.Reader) (client.Submission, error) {
+	r, err := readRequest(stdin)
 	if rejection, ok := errors.AsType[*fault.Error](err); ok {
 		err = errors.New(printable(rejection.Detail))
 	}
@@ -25,7 +26,7 @@ func readSubmission(stdin io.Reader, stderr io.Writer) (client.Submission, error
 }
 
 // readRequest rejects unknown fields, unlike a node, because on a command line they are typing mistakes.
-func readRequest(stdin io.Reader, stderr io.Writer) (*job.Request, error) {
+func readRequest(stdin io.Reader) (*job.Request, error) {
 	raw, err := io.ReadAll(stdin)
 	if err != nil {
 		return nil, err
@@ -36,9 +37,6 @@ func readRequest(stdin io.Reader, stderr io.Writer) (*job.Request, error) {
 	}
 	if unknown := draft.UnknownFields(); len(unknown) > 0 {
 		return nil, fmt.Errorf("%s is not a field of a job; those are %s", printable(unknown[0]), strings.Join(job.FieldNames(), ", "))
-	}
-	for _, warning := range draft.Warnings() {
-		_, _ = fmt.Fprintln(stderr, "warning:", warning)
 	}
 	rules := job.Rules{SharedScope: true, Pools: true}                 // the node applies its own rules
 	if draft.UserID() != "" || os.Getenv(client.TokenVariable) == "" { //nolint:forbidigo // as client.New does
@@ -53,6 +51,19 @@ func readRequest(stdin io.Reader, stderr io.Writer) (*job.Request, error) {
 		r.UserID = ""
 	}
 	return r, err
+}
+
+// warningsAbout returns the warnings that a node gives a job, which client.Receipt does not carry.
+func warningsAbout(s client.Submission) []string {
+	raw, _ := json.Marshal(struct { // Parse fails too
+		client.Submission
+		Text string `json:"body"`
+	}{s, string(s.Body)})
+	draft, err := job.Parse(raw, job.Hints{})
+	if err != nil {
+		return nil // the node reports it
+	}
+	return draft.Warnings()
 }
 
 func submissionOf(r *job.Request) client.Submission {

@@ -27,7 +27,7 @@ func TestStatusShowsTheBindingLimit(t *testing.T) {
 		Routes: []client.Route{{Name: "llm", URL: "https://llm.test", Keys: []client.RouteKey{
 			{Model: "/\x1b[2J", Calls: 1},
 			{
-				Key: "0123abcd", Model: "large", Waiting: 153, Calls: 46, Throttled: 2, InputTokens: 900, OutputTokens: 20,
+				Key: "0123abcd", Model: "large", Waiting: 153, Calls: 46, Throttled: 2, InputTokens: 100, CacheReadTokens: 800, OutputTokens: 20,
 				Quotas: []client.Quota{{Name: "tokens", Limit: 9000, Remaining: 8000}, requests}, Bottleneck: quota, DrainMS: 183_600,
 			},
 		}}},

@@ -99,6 +99,21 @@ func TestWarningsNameTheIntendedField(t *testing.T) {
 	}
 }
 
+func TestJSONTextWithoutAContentTypeGetsAWarning(t *testing.T) {
+	for request, want := range map[string]bool{
+		`{"body":"{\"a\":1}"}`: true,
+		`{"body":" [1]\n"}`:    true,
+		`{"body":{"a":1}}`:     false,
+		`{"body":"[INFO] up"}`: false,
+		`{"body":"12"}`:        false,
+		`{"body":"{}","headers":{"content-type":"text/plain"}}`: false,
+	} {
+		if got := warningsOf(t, request); strings.Contains(fmt.Sprint(got), "Content-Type") != want {
+			t.Errorf("%s: got %q", request, got)
+		}
+	}
+}
+
 func TestKnownFieldsGetNoWarning(t *testing.T) {
 	for _, name := range job.FieldNames() {
 		if d, err := job.Parse(fmt.Appendf(nil, `{%q:"1800000000000"}`, name), job.Hints{}); err == nil && len(d.Warnings()) > 0 {

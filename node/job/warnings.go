@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
 )
 
@@ -43,7 +45,20 @@ func (d *Draft) Warnings() []string {
 	if at := d.fields.executeBefore; at > 0 && at < minUnixMS {
 		list = append(list, fmt.Sprintf("execute_before is a Unix time in milliseconds, so %d has passed; if it is in seconds, multiply it by 1000", at))
 	}
+	if d.fields.isUntypedJSON() {
+		list = append(list, "body is JSON text, and is sent without a Content-Type; add the header Content-Type: application/json")
+	}
 	return list
+}
+
+// isUntypedJSON reports whether body is a string that holds a JSON object or array, and no header gives its type.
+func (f *fields) isUntypedJSON() bool {
+	body := jsontext.Value(f.body)
+	if kind := body.Kind(); kind != '{' && kind != '[' {
+		return false
+	}
+	typed := f.jsonBody || slices.ContainsFunc(f.headers, func(h Header) bool { return strings.EqualFold(h.Name, "Content-Type") })
+	return !typed && body.IsValid()
 }
 
 // intendedField returns the field that an unknown name was probably meant to be, or "".

@@ -37,7 +37,7 @@ func TestBodyThatBreaksTheSchemaGets422(t *testing.T) {
 		s.target.AnswerL8(always(schemaOfType("object")))
 		for _, path := range []string{"/jobs", "/proxy"} {
 			status, _, body := s.send("POST", path, strings.NewReader(
-				`{"user_id":"user","idempotent_key":"k","method":"post","url":"http://target.test/work?q=1","body":"[]"}`), nil)
+				`{"user_id":"user","idempotent_key":"k","method":"post","url":"http://target.test/work?q=1","body":[]}`), nil)
 			const want = `{"error":"body does not match the schema of POST /work: at '': got array, want object",` +
 				`"schema_route":"POST /work","schema_hash":"object","schema_errors":["at '': got array, want object"]}`
 			if status != 422 || strings.TrimSpace(body) != want {
