@@ -161,8 +161,9 @@ func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, c *Ca
 	// The sender may list this node as unusable and still have chosen it, because no other member is left.
 	tried := slices.DeleteFunc(slices.Clone(hop.Tried), func(id string) bool { return id == self.ID })
 	owner, err := f.Owners.Of(r.Context(), c.Key, tried)
+	leaving := f.Owners.candidates.get().roster.Self.State != Active // the node may have begun to drain during the lookup
 	switch {
-	case errors.Is(err, ErrNobody) || err == nil && (owner.Local || c.AnyMember):
+	case leaving, errors.Is(err, ErrNobody), err == nil && (owner.Local || c.AnyMember):
 		f.setOwnerHeader(w, self.ID)
 		return 0
 	case err != nil:

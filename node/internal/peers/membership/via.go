@@ -20,7 +20,11 @@ func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Reques
 	call := viaCall(r, q, wait)
 	call.Key = cmp.Or(c.routeKey(q.Route), routingKey(q.Key()))
 	call.AnyMember = c.cfg.OwnedTarget(q.Route) != "" // also while placed by user, because the nodes do not switch at one moment
-	call.Decline = c.cfg.Draining() || call.AnyMember && c.cfg.Full()
+	call.Decline = call.AnyMember && c.cfg.Full()
+	if c.cfg.Draining() {
+		// A forwarded call may repeat one that still runs here. If it does not, the intake rejects it.
+		call.Decline = !cluster.Forwarded(r.Context())
+	}
 	return c.forwarder.ToOwner(w, r, call)
 }
 
