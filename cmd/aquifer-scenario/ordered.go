@@ -25,13 +25,13 @@ const (
 func ordered(w *testbed) []step {
 	w.set("AQUIFER_TAKEOVER_SECONDS", orderedTakeover)
 	killed, replaced, lost, joining := w.members[0], w.members[1], w.members[2], w.members[3]
-	const rest = 5 * time.Second
+	rest := after(5 * time.Second)
 	faults := inOrder(
-		after(rest), func(ctx context.Context) error { return rolling(ctx, w) },
-		after(rest), joining.start,
-		after(rest), do(func() error { w.kill(killed); return nil }), after(2*time.Second), killed.start,
-		after(rest), w.replaceDisk(replaced),
-		after(rest), do(func() error { return w.wipe(lost) }),
+		inOrder(rest, func(ctx context.Context) error { return rolling(ctx, w) }),
+		inOrder(rest, joining.start),
+		inOrder(rest, do(func() error { w.kill(killed); return nil }), after(2*time.Second), killed.start),
+		inOrder(rest, w.replaceDisk(replaced)),
+		inOrder(rest, do(func() error { return w.wipe(lost) })),
 	)
 	return []step{
 		func(ctx context.Context) error { return w.start(ctx, initialNodes) },
