@@ -23,7 +23,8 @@ def machine(environment: None, tmp_path: Path, target: Target, monkeypatch: pyte
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("OPENAI_BASE_URL", target.url + "/v1")
     monkeypatch.setenv("OPENAI_API_KEY", "test")
-    with tempfile.TemporaryDirectory() as short:  # for the node's socket
+    # The node's socket needs a short path. The node outlives its last run, and may still write there as it stops.
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as short:
         monkeypatch.setenv("TMPDIR", short)
         yield
 
