@@ -49,7 +49,7 @@ func (s *Share[T]) push(f *Flow[T]) {
 	if f.Slotless {
 		s.slotless++
 	}
-	f.skipTo(s.now)
+	f.setFinish(max(s.now, f.finish))
 	s.added++
 	s.waiting = append(s.waiting, shareEntry[T]{f.finish, s.added, f})
 	s.up(len(s.waiting) - 1)

@@ -67,7 +67,6 @@ func (k *apiKey[T]) expired(idle time.Duration, now time.Time) bool {
 type flowMeter[T any] struct {
 	key     *apiKey[T] // the key of the job that was last considered for dispatch
 	finish  float64    // like Flow.finish, in the virtual time of key
-	unused  float64    // the virtual time that the flow has skipped for lack of work; see correctTime
 	parked  bool
 	client  bool     // that job's Price.ClientWaits
 	tenant  [16]byte // that job's Price.Tenant

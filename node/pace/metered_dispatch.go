@@ -34,8 +34,7 @@ type charge[T any] struct {
 	cost        float64 // the estimate; Settle corrects it
 	start, send booking // send is zero until the request is sent
 
-	user   *timeshare.User // nil unless the dispatch is a plain call that holds a slot
-	unused float64         // flowMeter.unused at its start
+	user *timeshare.User // nil unless the dispatch is a plain call that holds a slot
 }
 
 // configureMeter applies a change of Settings.Metering. The cost budget is not part of it: its rate is read at each use.

@@ -1,8 +1,6 @@
 package pace
 
 import (
-	"cmp"
-	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
@@ -99,47 +97,30 @@ func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
 		longPoll = call.IsLongPoll()
 	}
 	if !longPoll && !s.flow.Slotless {
-		c.user, c.unused = users.User(c.price.User, now), s.flow.meter.unused
+		c.user = users.User(c.price.User, now)
 		users.Start(c.user, c.price.plainCall(), more, now)
 	}
 }
 
-// estimate returns the duration for which a dispatch is charged at its start. maxDebt applies to it too.
-func (t *Target[T]) estimate(s Slot[T], more bool) time.Duration {
-	took := time.Duration(cmp.Or(s.flow.latency, t.latency))
-	if more || !t.chargesTime(s.charge) {
+// chargedTime returns how much of a duration a dispatch is charged for. A user without a backlog pays for about one round at most,
+// because one download would otherwise delay that user's next page until every other user has had as much time.
+func (t *Target[T]) chargedTime(s Slot[T], took time.Duration, now time.Time) time.Duration {
+	if !t.chargesTime(s.charge) || s.charge.user == nil {
 		return took
 	}
-	if user := s.charge.user; user != nil {
-		return min(took, t.meter.users.Turn(user, s.started))
+	if user := s.charge.user; user.CaughtUpSince(s.started) {
+		return min(took, t.meter.users.MaxCharge(user, now))
 	}
 	return took
 }
 
-// correctTime replaces the estimate of a call that costs its time. extra is the difference.
-func (t *Target[T]) correctTime(s Slot[T], extra float64, now time.Time) {
-	f, c, k := s.flow, s.charge, s.charge.key
-	// The part of its share that the user has left unused during a long call pays for that call first.
-	if paid := min(extra/f.weight(), f.meter.unused-c.unused); paid > 0 {
-		f.meter.unused -= paid
-		extra -= paid * f.weight()
+// applyCorrection lets the corrected cost of a plain call change the order of the waiting flows. extra is the correction.
+func (t *Target[T]) applyCorrection(s Slot[T], extra float64) {
+	f, c := s.flow, s.charge
+	if f.meter.key == c.key && c.key.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
+		f.meter.finish += (s.charged + extra - c.cost) / f.weight()
 	}
-	maxDebt := t.maxDebt(s, now) / f.weight()
-	if f.meter.key == k && k.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
-		f.meter.finish = min(f.meter.finish+(s.charged+extra-c.cost)/f.weight(), k.virtual+maxDebt)
-	}
-	finish := min(f.finish+extra/f.weight(), t.share.now+maxDebt)
-	t.share.Charge(f, finish-f.finish, 1)
-	if extra < -s.charged/2 {
+	if extra < -s.charged/2 { // a small refund is not worth a pass over the heap
 		t.share.applyRefunds()
 	}
-}
-
-// maxDebt returns how far behind the others a user may fall through a call that has ended. A user without a backlog waits about one
-// round. One long call would otherwise delay that user's next page until every other user has had as much time.
-func (t *Target[T]) maxDebt(s Slot[T], now time.Time) float64 {
-	if user := s.charge.user; user == nil || !user.CaughtUpSince(s.started) {
-		return math.Inf(1)
-	}
-	return t.timeCost(s.charge, t.meter.users.Turn(s.charge.user, now))
 }

@@ -35,16 +35,6 @@ func (f *Flow[T]) setFinish(at float64) {
 	}
 }
 
-// skipTo raises the virtual finish time of f and its siblings to now, so that idle time earns no credit.
-func (f *Flow[T]) skipTo(now float64) {
-	for s := f; s != nil && s.finish < now; s = s.sibling {
-		if s.meter != nil {
-			s.meter.unused += now - s.finish
-		}
-		s.finish = now
-	}
-}
-
 // siblingsFinishAt returns the latest finish of f's siblings in the virtual time of a key, so that they also have one share of it.
 func (f *Flow[T]) siblingsFinishAt(k *apiKey[T]) (latest float64) {
 	for s := f.sibling; s != nil && s != f; s = s.sibling {
@@ -76,7 +66,6 @@ func (t *Target[T]) Lend(s Slot[T], f *Flow[T], now time.Time) Slot[T] {
 	s.flow.throttle.undo()
 	if s.charge != nil {
 		f.metered().tenant, f.Weight = s.charge.price.Tenant, s.flow.Weight
-		s.charge.unused = f.meter.unused
 	}
 	if s.flow.Background != f.Background {
 		s.trial.end(&Signal{}, now)

@@ -168,7 +168,8 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	if s.charge != nil && s.charge.price.Plain {
 		t.startPlain(s, more, now)
 	}
-	s.charged = s.cost * t.usage(s.charge, t.estimate(s, more))
+	estimate := time.Duration(cmp.Or(f.latency, t.latency))
+	s.charged = s.cost * t.usage(s.charge, t.chargedTime(s, estimate, now))
 	t.share.Serve(s.charged, f.weight(), stays)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
@@ -227,10 +228,10 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 			t.meter.otherLatency.add(took)
 		}
 	}
-	if extra := s.cost*t.usage(s.charge, took) - s.charged; t.chargesTime(s.charge) {
-		t.correctTime(s, extra, now)
-	} else {
-		t.share.Charge(f, extra, f.weight())
+	extra := s.cost*t.usage(s.charge, t.chargedTime(s, took, now)) - s.charged
+	t.share.Charge(f, extra, f.weight())
+	if t.chargesTime(s.charge) {
+		t.applyCorrection(s, extra)
 	}
 	if !s.clientWaits() {
 		f.throttle.learn(&sig, t.budget.Rate(), t.budget.settings.RPS, s.started, now)

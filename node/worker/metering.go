@@ -25,7 +25,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 	}
 	var seen struct { // one variable, because the closure moves it to the heap
 		body       *llm.Reader
-		stream     *streamMeter
+		stream     *bodyMeter
 		queueNeeds bool
 	}
 	member, cache := c.Observe, run.cacheObserver()
@@ -37,7 +37,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		}
 		seen.queueNeeds = t.Metered() && t.Learn(resp.StatusCode, resp.Header)
 		if measured {
-			seen.stream = meterStream(resp, run.Job.Request.Call)
+			seen.stream = meterBody(resp, run.Job.Request.Call)
 		}
 		readsBody := seen.queueNeeds || readUsage && resp.StatusCode < http.StatusBadRequest
 		if readsBody && resp.Body != http.NoBody {

@@ -15,9 +15,9 @@ import (
 // inputWeight is the work of an input token relative to an output token. A model reads its prompt in parallel.
 const inputWeight = 0.05
 
-// streamMeter passes the body of a stream through, notes its first byte and counts its events. The number of events stands in for
+// bodyMeter passes the body of a stream through, notes its first byte and counts its events. The number of events stands in for
 // the number of tokens, which most streams do not report.
-type streamMeter struct {
+type bodyMeter struct {
 	io.ReadCloser
 	separator []byte // occurs once in each event; nil for a plain call, whose bytes count instead
 	firstByte time.Time
@@ -25,12 +25,12 @@ type streamMeter struct {
 	bytes     int64
 }
 
-// meterStream wraps the response's body if it is a stream. It returns nil if there is nothing to measure. call may be nil.
-func meterStream(resp *http.Response, call *job.Call) *streamMeter {
+// meterBody measures a stream, or the response to a plain call. It returns nil if there is nothing to measure. call may be nil.
+func meterBody(resp *http.Response, call *job.Call) *bodyMeter {
 	if call != nil && call.Subject != 0 {
 		return meterPlain(resp)
 	}
-	m := &streamMeter{ReadCloser: resp.Body}
+	m := &bodyMeter{ReadCloser: resp.Body}
 	switch format := llm.FormatOf(resp.Header); {
 	case resp.Body == http.NoBody, resp.Header.Get("Content-Encoding") != "":
 		return nil
@@ -46,17 +46,17 @@ func meterStream(resp *http.Response, call *job.Call) *streamMeter {
 }
 
 // meterPlain measures the size of the response to a plain call.
-func meterPlain(resp *http.Response) *streamMeter {
+func meterPlain(resp *http.Response) *bodyMeter {
 	if resp.ContentLength >= 0 || resp.Body == http.NoBody {
-		return &streamMeter{bytes: max(resp.ContentLength, 0)}
+		return &bodyMeter{bytes: max(resp.ContentLength, 0)}
 	}
-	m := &streamMeter{ReadCloser: resp.Body}
+	m := &bodyMeter{ReadCloser: resp.Body}
 	resp.Body = m
 	return m
 }
 
 // Read implements io.Reader.
-func (m *streamMeter) Read(p []byte) (int, error) {
+func (m *bodyMeter) Read(p []byte) (int, error) {
 	n, err := m.ReadCloser.Read(p)
 	if m.separator == nil {
 		m.bytes += int64(n)
@@ -70,7 +70,7 @@ func (m *streamMeter) Read(p []byte) (int, error) {
 }
 
 // describeWork adds to sig what an adaptive concurrency limit learns from an attempt. stream may be nil.
-func describeWork(sig *pace.Signal, out *dispatch.Outcome, usage pace.Usage, stream *streamMeter) {
+func describeWork(sig *pace.Signal, out *dispatch.Outcome, usage pace.Usage, stream *bodyMeter) {
 	sig.TimedOut = out.Class == job.Timeout
 	sig.Served.Complete = out.Class == ""
 	if stream != nil {

@@ -2,7 +2,8 @@ package placement
 
 import "github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 
-// SlotCounter is the part of the pool registry that lets the queue keep a slot of one backend for a light user.
+// SlotCounter is the part of the pool registry that lets the queue keep a slot of one backend for a light user. It is
+// separate from Pools because the released queue.Config exposes that interface.
 type SlotCounter interface {
 	Slots(c *Call) timeshare.Slots
 }

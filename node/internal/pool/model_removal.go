@@ -49,7 +49,7 @@ func (l *lease) broadcastRemoval(c *dispatch.Call) {
 
 // mayBeOllama is isOllama, but also true of a server that has yet to send its first model list.
 func (m *member) mayBeOllama(now time.Time) bool {
-	ownServer := m.static && isLocal(m) && m.backend.SpillAfter == 0
+	ownServer := m.isLocalBackend() && m.backend.SpillAfter == 0
 	unknown := !m.answered || m.discovery.pending(now)
 	return isOllama(m) || ownServer && unknown
 }

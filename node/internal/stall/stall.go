@@ -194,7 +194,8 @@ func (s *Server) Stopped(t *Times, now time.Time) []*Call {
 // take removes the calls that may move and pass a test. The bound of the first one doubles, because the server may only be slow.
 func (s *Server) take(t *Times, test func(*Call) bool, now time.Time) (calls []*Call) {
 	s.pending = slices.DeleteFunc(s.pending, func(c *Call) bool {
-		if c.stalled = c.Move != nil && test(c); c.stalled {
+		c.stalled = c.Move != nil && test(c)
+		if c.stalled {
 			calls = append(calls, c)
 		}
 		return c.stalled

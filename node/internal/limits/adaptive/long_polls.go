@@ -32,7 +32,7 @@ const (
 type longPolls struct {
 	subjects map[uint32]subjectHistory // of those that have been answered
 	inFlight int                       // the calls that do not count against the limit
-	guessed  int                       // those of them whose subject was unfamiliar
+	guessed  int                       // those of them that lack a proof
 	proven   int                       // the calls that have proved to be long polls since the last false proof
 	streaks  map[time.Duration]int     // see timerStreak
 

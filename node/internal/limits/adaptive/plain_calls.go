@@ -13,8 +13,8 @@ import (
 // ReviewInterval is how often Review should be called while it returns true.
 const ReviewInterval = 100 * time.Millisecond
 
-// stallTime is how long no slot may become free before the spare one opens, so that even a light user's first call need not wait.
-const stallTime = 500 * time.Millisecond
+// saturationTime is how long no slot may become free before the spare one opens, so that even a light user's first call need not wait.
+const saturationTime = 500 * time.Millisecond
 
 // maxVacated bounds the load that vacateSpare adds if those calls are real work.
 const maxVacated = 4
@@ -26,7 +26,7 @@ const (
 	counted     role = iota
 	inSpare          // it holds the spare slot
 	poll             // calls like it have been long polls
-	guessedPoll      // no call like it has been answered, and this one is late
+	guessedPoll      // it is late, and is either unfamiliar or was in the spare slot
 )
 
 // plainCall is a plain call in flight.
@@ -46,7 +46,7 @@ type plainCalls struct {
 
 	counted   int       // the plain calls that count against the limit
 	changedAt time.Time // when one of them last started or ended
-	stalled   bool      // they have filled the limit for stallTime since then
+	saturated bool      // they have filled the limit for saturationTime since then
 
 	spare      *plainCall // the call in the spare slot, or nil
 	spareUntil time.Time
@@ -56,7 +56,7 @@ type plainCalls struct {
 // count records that a call starts or stops counting against the limit.
 func (p *plainCalls) count(change int, now time.Time) {
 	p.counted += change
-	p.changedAt, p.stalled = now, false
+	p.changedAt, p.saturated = now, false
 }
 
 // StartPlain is Start for a plain call. subject identifies the calls that are like it; if it is 0, the request is treated like any
@@ -102,7 +102,7 @@ func (l *Limit) Slots() int {
 
 // hasSpare reports whether the limit has one more slot, which the queue keeps for light users. Taking that slot from the limit itself
 // would lower the throughput until a probe has noticed.
-func (l *Limit) hasSpare() bool { return l.plain.stalled || l.hasLightUser() }
+func (l *Limit) hasSpare() bool { return l.plain.saturated || l.hasLightUser() }
 
 func (l *Limit) hasLightUser() bool {
 	return l.plain.spare != nil || l.updated.Before(l.plain.spareUntil)
@@ -127,8 +127,8 @@ func (l *Limit) Review(now time.Time) (again bool) {
 	again = l.guessPolls(now)
 	again = l.vacateSpare(now) || again
 	if p := &l.plain; p.counted >= l.Value() && l.last.rejectedAt == 0 {
-		p.stalled = now.Sub(p.changedAt) >= stallTime
-		again = again || !p.stalled
+		p.saturated = now.Sub(p.changedAt) >= saturationTime
+		again = again || !p.saturated
 	}
 	return again
 }
@@ -150,7 +150,7 @@ func (l *Limit) guessPolls(now time.Time) (again bool) {
 	return false
 }
 
-// vacateSpare takes a call that stays in the spare slot for a long poll, even if calls like it have been answered. It reports whether
+// vacateSpare treats a call that stays in the spare slot as a long poll, because it would block all light users. It reports whether
 // that may happen later.
 func (l *Limit) vacateSpare(now time.Time) (again bool) {
 	p := &l.plain
@@ -200,7 +200,7 @@ func (l *Limit) endPlain(c *plainCall, s Sample, now time.Time) bool {
 		}
 		if s.Outcome == Overloaded && l.inFlight >= l.Value() {
 			l.last = finding{rejectedAt: l.inFlight + 1}
-			p.stalled, p.spareUntil = false, time.Time{}
+			p.saturated, p.spareUntil = false, time.Time{}
 		}
 	case guessedPoll:
 		p.polls.guessed--

@@ -23,8 +23,8 @@ const (
 	// ShortCall is the duration up to which waiting for a call's slot harms nobody.
 	ShortCall = 100 * time.Millisecond
 
-	// minTurn lets many short calls pass a user who makes one long call at a time.
-	minTurn = time.Second
+	// alwaysCharged is the lowest MaxCharge. It lets many short calls pass a user who makes one long call at a time.
+	alwaysCharged = time.Second
 	// memory is how long an idle user is remembered. It covers a heavy user's wait for the next slot.
 	memory = 5 * time.Minute
 	// maxUsers bounds the number of remembered users.
@@ -90,8 +90,8 @@ func (u *User) hasShortCalls(now time.Time) bool {
 
 func (u *User) hasHistory() bool { return u.seconds > 0 }
 
-// CaughtUpSince reports whether the user has been without a backlog at some time after t.
-func (u *User) CaughtUpSince(t time.Time) bool { return u.caughtUpAt.After(t) }
+// CaughtUpSince reports whether the user is without a backlog, or has been at some time after t.
+func (u *User) CaughtUpSince(t time.Time) bool { return !u.backlogged || u.caughtUpAt.After(t) }
 
 // User returns the record of a user, and creates it if needed.
 func (l *Ledger) User(id string, now time.Time) *User {
@@ -150,11 +150,11 @@ func (l *Ledger) IsLight(u *User, c Call, now time.Time) bool {
 	return farBelow && !l.joinsLongCalls(u, c, now)
 }
 
-// Turn returns the most time that each other user gets before a user without a backlog is served again. It is a little more than
-// their mean call.
-func (l *Ledger) Turn(u *User, now time.Time) time.Duration {
-	if u.typical() <= minTurn.Seconds() {
-		return minTurn
+// MaxCharge returns the most that one call costs a user without a backlog. It is a little more than the other users' mean call, so the
+// user waits about one round afterwards.
+func (l *Ledger) MaxCharge(u *User, now time.Time) time.Duration {
+	if u.typical() <= alwaysCharged.Seconds() {
+		return alwaysCharged
 	}
 	const margin = 1.5
 	seconds, loads := 0.0, math.SmallestNonzeroFloat64
@@ -165,5 +165,5 @@ func (l *Ledger) Turn(u *User, now time.Time) time.Duration {
 			loads += weight
 		}
 	}
-	return max(time.Duration(margin*seconds/loads*float64(time.Second)), minTurn)
+	return max(time.Duration(margin*seconds/loads*float64(time.Second)), alwaysCharged)
 }
