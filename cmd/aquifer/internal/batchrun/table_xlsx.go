@@ -29,13 +29,14 @@ const (
 
 // workbookReader reads a sheet of an Excel workbook.
 type workbookReader struct {
-	book   *excelize.File
-	sheet  string
-	rows   [][]string // as Excel shows them
-	header int        // a line number, as is line
-	line   int
-	names  []string
-	stored []cell // the current row, with its numbers unformatted
+	book    *excelize.File
+	formats *numberFormats
+	sheet   string
+	rows    [][]string // as the library formats them
+	header  int        // a line number, as is line
+	line    int
+	names   []string
+	stored  []cell // the current row, with its numbers unformatted
 
 	needed       []string // the columns whose formulas must have values
 	uncalculated bool     // the program that wrote the file has left its formulas to the spreadsheet
@@ -46,7 +47,7 @@ type workbookReader struct {
 func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error) {
 	// With equal limits, the library puts no part of the workbook into a temporary file.
 	book, err := excelize.OpenReader(file, excelize.Options{
-		UnzipSizeLimit: maxUnpacked, UnzipXMLSizeLimit: maxUnpacked, ShortDatePattern: "yyyy-mm-dd",
+		UnzipSizeLimit: maxUnpacked, UnzipXMLSizeLimit: maxUnpacked, ShortDatePattern: shortDate,
 	})
 	if err != nil || book.SheetCount == 0 {
 		return nil, errors.New("the file must be text or an .xlsx workbook, got another or a damaged ZIP archive; unpack it, or save it as .xlsx")
@@ -62,6 +63,7 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 		}
 		if header := findHeader(rows, columns); header > 0 {
 			r := &workbookReader{book: book, sheet: sheet, rows: rows, header: header, line: header, names: rows[header-1]}
+			r.formats = newNumberFormats(book)
 			if calc, _ := book.GetCalcProps(); calc.FullCalcOnLoad != nil {
 				r.uncalculated = *calc.FullCalcOnLoad
 			}
@@ -143,46 +145,35 @@ func (r *workbookReader) checkFormula(column int) error {
 	return nil
 }
 
-// cell returns a value as the sheet shows it, such as 3.30, and as it is stored. They differ only if the text is a plain number.
+// cell returns a value as the sheet shows it, such as 3.30, and as it is stored. The stored value is the library's text, unless that
+// is a plain number.
 func (r *workbookReader) cell(column int, text string) (shown, stored cell) {
-	shown = optionalCell(text)
-	isBool := text == "TRUE" || text == "FALSE"
-	isNumber := jsontext.Value(text).Kind() == '0' && jsontext.Value(text).IsValid()
-	if !isBool && !isNumber {
-		return shown, shown
-	}
+	stored = optionalCell(text)
 	name := r.cellName(column)
-	switch kind, _ := r.book.GetCellType(r.sheet, name); kind {
-	case excelize.CellTypeBool:
-		shown = cell(strings.ToLower(text))
-	case excelize.CellTypeNumber, excelize.CellTypeUnset:
-		if n, err := strconv.ParseFloat(r.rawValue(name), 64); err == nil && isNumber {
-			return r.shownNumber(name, text, n), cell(strconv.FormatFloat(n, 'f', -1, 64))
-		}
-	default:
+	kind, _ := r.book.GetCellType(r.sheet, name)
+	if kind == excelize.CellTypeBool && slices.Contains([]string{"TRUE", "FALSE"}, text) {
+		stored = cell(strings.ToLower(text))
 	}
-	return shown, shown
+	if kind != excelize.CellTypeNumber && kind != excelize.CellTypeUnset {
+		return stored, stored
+	}
+	n, err := strconv.ParseFloat(r.rawValue(name), 64)
+	if err != nil {
+		return stored, stored
+	}
+	if isPlainNumber(text) {
+		stored = cell(strconv.FormatFloat(n, 'f', -1, 64))
+	}
+	style, _ := r.book.GetCellStyle(r.sheet, name)
+	if text = r.formats.show(style, n); isPlainNumber(text) {
+		return cell(text), stored
+	}
+	return optionalCell(text), stored
 }
 
-// shownNumber returns the text of a formatted number. What the format General shows depends on the column's width, so such a number
-// keeps all digits of an integer, and otherwise the 15 of the formula bar.
-func (r *workbookReader) shownNumber(name, text string, n float64) cell {
-	if !r.isGeneral(name) {
-		return cell(strings.TrimSpace(text))
-	}
-	if n != math.Trunc(n) {
-		n, _ = strconv.ParseFloat(fmt.Sprintf("%.15g", n), 64)
-	}
-	return cell(strconv.FormatFloat(n, 'f', -1, 64))
-}
-
-func (r *workbookReader) isGeneral(name string) bool {
-	id, _ := r.book.GetCellStyle(r.sheet, name)
-	style, err := r.book.GetStyle(id)
-	if err == nil && style.CustomNumFmt != nil { // LibreOffice writes General as a custom format
-		return strings.EqualFold(*style.CustomNumFmt, "General")
-	}
-	return err != nil || style.NumFmt == 0
+func isPlainNumber(text string) bool {
+	value := jsontext.Value(text)
+	return value.Kind() == '0' && value.IsValid()
 }
 
 func (r *workbookReader) cellName(column int) string {
@@ -198,7 +189,7 @@ func (r *workbookReader) rawValue(name string) string {
 // unformat gives the current row its stored numbers, except in the named columns.
 func (r *workbookReader) unformat(row []cell, except []string) {
 	for i, name := range r.names {
-		if !slices.Contains(except, name) {
+		if isPlainNumber(string(r.stored[i])) && !slices.Contains(except, name) {
 			row[i] = r.stored[i]
 		}
 	}
