@@ -124,6 +124,7 @@ func (c *Config) readFile(r *settings.Report) (blank bool) {
 	c.Routes = convertValues(f.Routes, routeOf)
 	c.checkBackendKeys(r)
 	c.warnOfSharedAccounts(r)
+	c.warnOfUnknownUsers(r)
 	return f.Blank
 }
 

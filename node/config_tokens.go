@@ -2,9 +2,12 @@ package node
 
 import (
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
@@ -26,6 +29,8 @@ func (a AuthConfig) enabled() bool {
 }
 
 func (a AuthConfig) hasFiles() bool { return a.APITokensFile+a.AdminTokensFile+a.UserTokensFile != "" }
+
+func (a AuthConfig) hasAPI() bool { return len(a.APITokens) > 0 || a.APITokensFile != "" }
 
 func (a AuthConfig) hasAdmin() bool { return len(a.AdminTokens) > 0 || a.AdminTokensFile != "" }
 
@@ -64,5 +69,24 @@ func (c *Config) checkBackendKeys(r *settings.Report) {
 func (a AuthConfig) warn(vars map[string]string, r *settings.Report) {
 	if vars[client.TokenVariable] != "" && !a.enabled() {
 		r.Warnf(client.TokenVariable, "only clients read it; the node requires no token until AQUIFER_API_TOKENS is set")
+	}
+}
+
+// warnOfUnknownUsers reports limits for users without a token, whose names are probably misspelled.
+func (c *Config) warnOfUnknownUsers(r *settings.Report) {
+	if !c.hasUserTokens() || c.Auth.hasAPI() { // an application names its own users
+		return
+	}
+	hasToken := c.Auth.load(new(settings.Report)).Users()
+	routes := c.viaRoutes()
+	for _, name := range slices.Sorted(maps.Keys(routes)) {
+		if routes[name].Anonymous {
+			continue
+		}
+		for _, user := range slices.Sorted(maps.Keys(routes[name].Users)) {
+			if user != routing.EveryUser && !hasToken[user] {
+				r.Warnf("routes."+name+".users."+user, "no user token has this name; compare it with aquifer token list")
+			}
+		}
 	}
 }

@@ -97,8 +97,16 @@ func (n *Node) urlAttrs() []any {
 
 // warnIfExposed logs that other machines can use the node without a token.
 func (n *Node) warnIfExposed() {
-	if addr, ok := n.addr.(*net.TCPAddr); ok && !addr.IP.IsLoopback() && !n.cfg.Auth.enabled() {
-		n.deps.Logger.Warn("the API is open to other machines without a token; set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, "+
-			"or set AQUIFER_LISTEN to a loopback address", "listen", n.cfg.Listen)
+	addr, ok := n.addr.(*net.TCPAddr)
+	exposed := ok && !addr.IP.IsLoopback()
+	if !exposed || n.cfg.Auth.enabled() {
+		return
 	}
+	advice := "set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, or set AQUIFER_LISTEN to a loopback address"
+	for _, route := range n.cfg.viaRoutes() {
+		if route.RestrictsUsers() {
+			advice = "any client can evade the limits of users until you set AQUIFER_USER_TOKENS_FILE and AQUIFER_ADMIN_TOKENS_FILE"
+		}
+	}
+	n.deps.Logger.Warn("the API is open to other machines without a token; "+advice, "listen", n.cfg.Listen)
 }

@@ -204,8 +204,13 @@ func (*statusCommand) examples() string {
   aquifer status --json | jq .stats.backlog
 
 The tables show the targets that have unfinished jobs or are paused, each route's calls by API key
-and model, and its backends. 429S counts the rejections that the node absorbed. CACHE HITS is the
-share of prompt tokens that a backend had cached. All figures are those of one node.
+and model, and its backends. All figures are those of one node.
+
+  MODEL       the model, or the path of a call that names none
+  FAILED      calls without a result, including those that the node rejected at a user's limit
+  429S        a backend's rejections that the node absorbed
+  DRAIN       the estimated time until nothing waits
+  CACHE HITS  the share of prompt tokens that a backend had cached
 
 Try next: aquifer targets, aquifer job list
 `

@@ -126,7 +126,8 @@ func (g *Guard) grantOf(rt mux.Route, r *http.Request) (Role, *rejection) {
 		if granted, ok := g.roleOf(g.tokenAsAPIKey(r.Header)); ok && granted.User != "" {
 			return granted, nil
 		}
-		return Role{Access: mux.Open}, &rejection{reasonMissing, "a token is required: a valid user token as the API key, or any token in " + tokenHeader}
+		return Role{Access: mux.Open}, &rejection{reasonMissing, "a token is required, and the API key is not one of this node's user tokens; " +
+			"API and admin tokens go in " + tokenHeader}
 	}
 	if token == "" {
 		return Role{Access: mux.Open}, missingToken(rt.BackendAuth)
