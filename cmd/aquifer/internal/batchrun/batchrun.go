@@ -109,17 +109,22 @@ func open(ctx context.Context, o Options) (_ *sender, err error) {
 	if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
 		return nil, err
 	}
-	if err := reuseFormer(s.input, s.journal, o.Note); err != nil {
-		return nil, err
-	}
-	if err := s.journal.markFormatted(s.input); err != nil {
-		return nil, err
-	}
+	return s, s.reuse(!s.state.resumed)
+}
+
+// reuse gives requests the results that were paid for under other keys. complete means that no earlier result is still at a node.
+func (s *sender) reuse(complete bool) error {
 	if err := reuseEquivalents(s.input, s.journal); err != nil {
-		return nil, err
+		return err
+	}
+	if err := reuseFormer(s.input, s.journal, s.Note); err != nil {
+		return err
 	}
 	s.reused = s.journal.succeeded
-	return s, nil
+	if !complete {
+		return nil
+	}
+	return s.journal.markFormatted(s.input)
 }
 
 func (s *sender) close() {

@@ -124,13 +124,15 @@ func identify(r record, columns []string, counts map[key]uint32) rowID {
 func (m *rowMatcher) index(in *input) error {
 	m.inInput, m.inOutput, m.byRequest = make(map[key]uint32), make(map[key]uint32), make(map[string]rowID)
 	m.byFields = make(map[key]key)
-	counts := make(map[key]uint32)
+	counts, formerCounts := make(map[key]uint32), make(map[key]uint32)
 	return in.each(func(r request) error {
 		row := recordOf(m.columns, r.Row)
 		id, whole := identify(row, m.compared, m.inInput), identify(row, m.columns, counts)
 		in.rows, m.byFields[id.key] = append(in.rows, whole.key), whole.key
-		if _, taken := m.byRequest[r.Former]; r.Former != "" && !taken {
-			m.byRequest[r.Former] = id
+		if former := r.Former; former != nil { // an earlier release may have written the output
+			m.byRequest[former.Key] = cmp.Or(m.byRequest[former.Key], id)
+			fields := identify(recordOf(m.columns, former.Row), m.compared, formerCounts).key
+			m.byFields[fields] = cmp.Or(m.byFields[fields], whole.key)
 		}
 		if r.Key != "" {
 			m.byRequest[r.Key] = id

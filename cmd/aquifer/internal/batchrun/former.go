@@ -1,12 +1,15 @@
 package batchrun
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Earlier releases made other requests of some rows: they sent a workbook's numbers without their formats, and v0.4.0 sent the
 // apostrophes of a CSV output. Such a row keeps the answer that was paid for.
 
-// formerKey returns the key that an earlier release gave the current row, or "" if it cannot differ.
-func (s *tableSource) formerKey(row []cell) string {
+// formerRequest returns the request that an earlier release made of the current row, or nil if it cannot differ.
+func (s *tableSource) formerRequest(row []cell) *request {
 	var former []cell
 	switch table := s.table.(type) {
 	case *workbookReader:
@@ -15,14 +18,17 @@ func (s *tableSource) formerKey(row []cell) string {
 		former = table.escaped(row)
 	}
 	if former == nil {
-		return ""
+		return nil
 	}
 	body, _ := s.body(former) // the row has been checked
 	_, endpoint := s.describe()
 	k := keyOf(endpoint, body)
 	repeat := s.formerCounts[k]
 	s.formerCounts[k]++
-	return k.occurrence(repeat).String()
+	if slices.Equal(former, row) { // only its occurrence may differ, so keep the spool small
+		body = nil
+	}
+	return &request{Key: k.occurrence(repeat).String(), Body: body, Row: former, Repeat: repeat}
 }
 
 // reuseFormer gives each row without a result that of its former request.
@@ -32,9 +38,12 @@ func reuseFormer(in *input, j *journal, note func(string)) error {
 	}
 	reused := 0
 	err := in.each(func(r request) error {
-		former, _ := parseKey(r.Former) // no result has the zero key
-		if j.has(r.Key) || !j.hasFormer(former) {
+		if r.Former == nil || j.has(r.Key) {
 			return nil
+		}
+		former, err := j.findEquivalent(*r.Former)
+		if err != nil || !j.hasFormer(former) {
+			return err
 		}
 		reused++
 		return j.copyResult(former, r.Key)

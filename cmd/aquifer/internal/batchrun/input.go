@@ -30,10 +30,10 @@ type request struct {
 	Body      jsontext.Value `json:"body,omitzero"` // empty for a row that is not sent
 	CustomID  string         `json:"id,omitempty"`  // of a whole request
 	Row       []cell         `json:"row,omitempty"`
-	Line      int            `json:"line,omitzero"`    // of Row
-	Repeat    uint32         `json:"repeat,omitzero"`  // how often the request has occurred before
-	Former    string         `json:"former,omitempty"` // its key in an earlier release, if that may differ
-	OverLimit bool           `json:"over,omitzero"`    // it is past Options.Limit
+	Line      int            `json:"line,omitzero"`   // of Row
+	Repeat    uint32         `json:"repeat,omitzero"` // how often the request has occurred before
+	Former    *request       `json:"former,omitzero"` // as an earlier release made it, if that may differ
+	OverLimit bool           `json:"over,omitzero"`   // it is past Options.Limit
 }
 
 // source reads the requests of one input format.

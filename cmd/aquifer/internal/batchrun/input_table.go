@@ -103,7 +103,7 @@ func (s *tableSource) next() (request, string, error) {
 	if err != nil {
 		return r, position, badLineError{err}
 	}
-	r.Former = s.formerKey(row)
+	r.Former = s.formerRequest(row)
 	return r, position, nil
 }
 

@@ -161,9 +161,10 @@ func (s *sender) connect(ctx context.Context) error {
 		}
 		return err
 	}
-	err = s.journal.load()
-	s.reused = s.journal.succeeded
-	return err
+	if err := s.journal.load(); err != nil || !s.state.resumed {
+		return err
+	}
+	return s.reuse(true)
 }
 
 // step starts a batch or waits, and then updates the running ones.

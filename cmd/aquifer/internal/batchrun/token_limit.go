@@ -63,7 +63,11 @@ func reuseEquivalents(in *input, j *journal) error {
 			if r.Key == "" || j.has(r.Key) {
 				return nil
 			}
-			return reuseEquivalent(j, r)
+			k, err := j.findEquivalent(r)
+			if err != nil || k == (key{}) {
+				return err
+			}
+			return j.copyResult(k, r.Key)
 		})
 		if err != nil {
 			return err
@@ -77,7 +81,11 @@ func reuseEquivalents(in *input, j *journal) error {
 	return nil
 }
 
-func reuseEquivalent(j *journal, r request) error {
+// findEquivalent returns the key of a result that serves a request, or the zero key.
+func (j *journal) findEquivalent(r request) (key, error) {
+	if own, _ := parseKey(r.Key); j.has(r.Key) {
+		return own, nil
+	}
 	current, rest := cutLimit(r.Body)
 	for _, earlier := range slices.Backward(append([]tokenLimit{{}}, j.latestLimits()...)) {
 		if earlier == current {
@@ -93,13 +101,13 @@ func reuseEquivalent(j *journal, r request) error {
 		}
 		result, err := j.get(k.String())
 		if err != nil {
-			return err
+			return key{}, err
 		}
 		if servesUnder(completionIn(result), earlier.Tokens, current.Tokens) {
-			return j.copyResult(k, r.Key)
+			return k, nil
 		}
 	}
-	return nil
+	return key{}, nil
 }
 
 // servesUnder reports whether an answer that was written under one limit is also the answer under another. 0 is no limit.
