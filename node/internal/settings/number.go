@@ -9,6 +9,9 @@ import (
 
 const decimalPattern = `(?:\d+(?:_\d+)*(?:\.\d*)?|\.\d+)(?:e[+-]?\d{1,2})?`
 
+// unlimitedRate is how maxRPS is printed, and may be written.
+const unlimitedRate = "unlimited"
+
 var (
 	numberWithUnit = regexp.MustCompile(`^(` + decimalPattern + `)\s*([a-z%]*)\s*`)
 	// groupedDigits matches 1,000 and 1.000, which mean different numbers in different countries.
@@ -37,6 +40,8 @@ func parseMagnitude(text, unit string) (*big.Rat, bool) {
 	n, suffix, rest, ok := cutNumber(text)
 	parse, scale := parseDuration, nanosIn(unit)
 	switch {
+	case text == unlimitedRate && isRate(unit):
+		return big.NewRat(maxRPS, 1), true
 	case !ok, groupedBeforeUnit.MatchString(text):
 		return nil, false
 	case rest == "" && (suffix == "" || suffix == unit):

@@ -69,7 +69,7 @@ func formatTarget(t targets.Target) string {
 	if t.ShareByUse {
 		by = shareByUse
 	}
-	rps := "unlimited"
+	rps := unlimitedRate
 	if t.RPS < maxRPS {
 		rps = formatFloat(t.RPS)
 	}

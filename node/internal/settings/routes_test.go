@@ -77,6 +77,7 @@ func TestLimitsInARoutesEntry(t *testing.T) {
 		rps        float64
 		concurrent int
 	}{
+		{"rps: unlimited", "", 1e9, settings.RouteMaxConcurrent},
 		{"rps: 300/min", "", 5, settings.RouteMaxConcurrent},
 		{"maxConcurrent: 8", "", settings.RouteRPS, 8},
 		{"rps: 5", "  b: {url: 'https://a.example.com/v2', rps: 5, max_concurrent: 8}", 5, 8},
