@@ -124,6 +124,7 @@ no one waited behind the longest queue. All %d results went to the webhook recei
 stopped and its store is gone.
 
 Try next:
+  aquifer proxy HOST:PORT...     balance your own servers, at localhost:8088
   aquifer                        run a node on port 8080, with its store in ./aquifer.db
   aquifer job submit --url https://example.com/ --webhook https://example.com/hook --wait
                                  give it a job, from another terminal

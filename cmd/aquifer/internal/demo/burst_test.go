@@ -23,7 +23,7 @@ func TestDemoCompletes(t *testing.T) {
 	}
 	for _, want := range []string{
 		"accepted 15/15  released 15/15 (alice 12/12, bob 3/3)  delivered 15/15\n",
-		"15 jobs were accepted in ", "Try next:\n  aquifer  ",
+		"15 jobs were accepted in ", "Try next:\n  aquifer proxy ",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, out.String())

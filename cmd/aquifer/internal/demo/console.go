@@ -22,7 +22,7 @@ const (
 
 const consoleIntro = `The console is at %s/console/
   Routes   Alice's %d coding agents fill two GPU servers. See each server's cache hits.
-  Users    Bob chats on the same servers. Compare the two users' waits.
+  Users    Bob chats on the same servers. After two minutes, compare the two users' waits.
   Targets  A burst of jobs arrives every %d seconds, and leaves at each target's pace.
 The servers and users are simulated. Press Ctrl-C to stop.
 `
