@@ -126,7 +126,7 @@ stopped and its store is gone.
 Try next:
   aquifer proxy HOST:PORT...     balance your own servers, at localhost:8088
   aquifer                        run a node on port 8080, with its store in ./aquifer.db
-  aquifer job submit --url https://example.com/ --webhook https://example.com/hook --wait
+  aquifer job submit --url https://example.com/ --wait
                                  give it a job, from another terminal
   aquifer serve --help           how to set rate limits for your own targets
 `, s.total().burst, max(s.accepting.Milliseconds(), 1), s.rate(), s.total().delivered)
