@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
@@ -59,6 +60,9 @@ func (c *Client) responseError(q request, resp *http.Response) error {
 		case body.LimitBytes != 0:
 			f.Limit = &fault.Limit{Reason: "body_bytes", Limit: body.LimitBytes}
 		}
+	}
+	if bytes.HasPrefix(raw, []byte("Client sent an HTTP request to an HTTPS server")) { // from net/http, before any handler runs
+		f.Detail = "the port serves TLS, so the node's URL must start with https://"
 	}
 	if f.Kind == fault.NotFound && body.Error == "" {
 		return fmt.Errorf("%s: status %d: %w", q, resp.StatusCode, ErrForeign) // another server does not know the path; the job may exist
