@@ -37,6 +37,10 @@ func (n *Node) addLedger(ctx context.Context, p *parts) (err error) {
 
 func (n *Node) addUsageCopies(p *parts) {
 	p.register(feature{
+		name: "usage key rotation",
+		run:  func(ctx context.Context) error { usage.KeepEncrypted(ctx, p.replicator); return nil },
+	})
+	p.register(feature{
 		name: "usage copies",
 		run:  func(ctx context.Context) error { p.ledger.KeepCopies(ctx, p.replicator, n.hasRoutes); return nil },
 		stop: func(deadline time.Time) error {

@@ -59,6 +59,9 @@ func (ring Ring) ID(index int) string { return hex.EncodeToString(ring[index].id
 // IsEncrypted reports whether a stored value starts like an encrypted one. No JSON text does.
 func IsEncrypted(stored string) bool { return stored != "" && stored[0] == formatEncrypted }
 
+// Prefix returns the bytes that start each value that the first key has encrypted. The ring must have a key.
+func (ring Ring) Prefix() string { return string(append([]byte{formatEncrypted}, ring[0].id...)) }
+
 // Seal returns the stored form of a field. owner identifies the job or the transcript that has the field.
 func (ring Ring) Seal(owner []byte, field string, plain []byte) ([]byte, error) {
 	if len(ring) == 0 {

@@ -16,6 +16,8 @@ const (
 	copyInterval = time.Second
 	// compareInterval is how often all days are compared, in case the copies were lost or a node's previous process has added to them.
 	compareInterval = 15 * time.Second
+	// reencryptInterval is how often the copies are checked for old keys, which nodes use until their turn in a rolling restart.
+	reencryptInterval = 5 * time.Minute
 	// copyBatch bounds the time for which one write occupies Valkey.
 	copyBatch = 500
 )
@@ -28,6 +30,8 @@ type Copies interface {
 	ReadUsage(ctx context.Context, day Day, writer uint64) ([][]byte, error)
 	// WriteUsage stores a writer's rows. It does nothing unless the writer's version is w.After.
 	WriteUsage(ctx context.Context, w Write) error
+	// ReencryptUsage encrypts the rows of the days from first to last with the current key.
+	ReencryptUsage(ctx context.Context, first, last Day) error
 }
 
 // Write takes the copies of a writer from the version After to Version.
@@ -56,6 +60,19 @@ func (l *Ledger) KeepCopies(ctx context.Context, copies Copies, hasRoutes func()
 		}
 		if _, err := l.writeCopies(ctx, copies, DayOf(now)-1, now); err == nil {
 			copied = added
+		}
+	}
+}
+
+// KeepEncrypted moves the copies to the current encryption key until ctx ends, because usage outlasts a key rotation.
+func KeepEncrypted(ctx context.Context, copies Copies) {
+	for {
+		now, wait := time.Now(), reencryptInterval
+		if copies.ReencryptUsage(ctx, firstKept(now), DayOf(now)) != nil {
+			wait = compareInterval
+		}
+		if !ctxtime.Sleep(ctx, wait) {
+			return
 		}
 	}
 }

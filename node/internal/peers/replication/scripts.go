@@ -346,7 +346,7 @@ return 0
 type scripts struct {
 	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered script
 
-	owners, usageVersions, readUsage, writeUsage, readUsers, writeUsers script
+	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 }
 
 func newScripts() scripts {
@@ -356,6 +356,7 @@ func newScripts() scripts {
 		countListed: newScript(countListedScript), release: newScript(releaseScript), vouch: newScript(vouchScript),
 		owners: newScript(ownersScript), usageVersions: newScript(usageVersionsScript),
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
+		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 	}
 }

@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"errors"
 	"log/slog"
 	"strconv"
 	"testing"
@@ -46,5 +47,22 @@ func TestUsageOutlastsADiskOrValkeysData(t *testing.T) {
 		if today := l.TokensToday("llm", "ada", now); today != 10*(process+1) || len(past) != users || err != nil {
 			t.Errorf("after process %d: got %d tokens today, %d earlier rows and %v", process, today, len(past), err)
 		}
+	}
+}
+
+func TestUsageOutlastsAKeyRotation(t *testing.T) {
+	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
+	for step, keys := range [][]string{{"old"}, {"old", "new"}, {"new", "old"}, {"new"}} {
+		r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: keys, Logger: logger})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, _ := usage.Open(t.Context(), nil, logger, now) // each step starts on an empty disk
+		l.Add(usage.Key{User: "ada", Route: "llm"}, usage.Counts{InputTokens: 1}, now)
+		err = errors.Join(r.ReencryptUsage(t.Context(), usage.DayOf(now), usage.DayOf(now)), l.CompareCopies(t.Context(), r, now))
+		if got := l.TokensToday("llm", "ada", now); got != int64(step+1) || err != nil {
+			t.Errorf("with the keys %q: got %d tokens and %v, want %d", keys, got, err, step+1)
+		}
+		r.Close()
 	}
 }
