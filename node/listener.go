@@ -102,11 +102,13 @@ func (n *Node) warnIfExposed() {
 	if !exposed || n.cfg.Auth.enabled() {
 		return
 	}
-	advice := "set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, or set AQUIFER_LISTEN to a loopback address"
 	for _, route := range n.cfg.viaRoutes() {
 		if route.RestrictsUsers() {
-			advice = "any client can evade the limits of users until you set AQUIFER_USER_TOKENS_FILE and AQUIFER_ADMIN_TOKENS_FILE"
+			n.deps.Logger.Warn("the API is open to other machines without a token, so anyone can evade the limits of users; "+
+				"set AQUIFER_USER_TOKENS_FILE and AQUIFER_ADMIN_TOKENS_FILE", "listen", n.cfg.Listen)
+			return
 		}
 	}
-	n.deps.Logger.Warn("the API is open to other machines without a token; "+advice, "listen", n.cfg.Listen)
+	n.deps.Logger.Warn("the API is open to other machines without a token; set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, "+
+		"or set AQUIFER_LISTEN to a loopback address", "listen", n.cfg.Listen)
 }

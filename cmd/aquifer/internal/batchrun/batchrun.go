@@ -109,7 +109,10 @@ func open(ctx context.Context, o Options) (_ *sender, err error) {
 	if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
 		return nil, err
 	}
-	return s, s.reuse(!s.state.resumed)
+	if err := s.reuse(!s.state.resumed); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // reuse gives requests the results that were paid for under other keys. complete means that no earlier result is still at a node.
