@@ -102,7 +102,7 @@ func testNotSentAgain(t *testing.T, p path, end func(*connection), second func(u
 	}
 }
 
-// A target that closes every reused connection receives the request twice, however many connections are idle.
+// A target that starts to close every connection receives the request twice, however many connections are idle.
 func TestSafeMethodIsSentAgainOnce(t *testing.T) {
 	const kept = 4
 	eachPath(t, func(t *testing.T, p path) {
@@ -112,8 +112,11 @@ func TestSafeMethodIsSentAgainOnce(t *testing.T) {
 			if req, _ := c.next(); req == nil {
 				return
 			}
-			if reads.Add(1) == kept {
+			switch n := reads.Add(1); {
+			case n == kept:
 				close(together)
+			case n > kept:
+				return
 			}
 			<-together // so that each of the first requests gets its own connection
 			c.say(okResponse)

@@ -207,6 +207,19 @@ func (p *connPool) evictHost(to endpoint) {
 	closeAll(toClose)
 }
 
+// closeIdle closes the idle connections to an endpoint that has closed one under a request. A server that stops closes them all,
+// and a retry on each of them would make it look dead while it still accepts new ones.
+func (p *connPool) closeIdle(to endpoint) {
+	var toClose []*persistConn
+	p.mu.Lock()
+	if h := p.hosts[to]; h != nil {
+		toClose, h.idle = h.idle, nil
+		p.idleCount -= len(toClose)
+	}
+	p.mu.Unlock()
+	closeAll(toClose)
+}
+
 // sweep closes connections that have been idle too long or that the peer has closed. It deletes the entries of hosts that
 // are no longer in use.
 func (p *connPool) sweep() {

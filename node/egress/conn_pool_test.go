@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -360,4 +361,34 @@ func (s *connPool) countIdle() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idleCount
+}
+
+// The closes of a draining server reach the client one by one, so an idle connection can still look healthy.
+func TestRetryAfterACloseGetsANewConnection(t *testing.T) {
+	eachPoolPath(t, func(t *testing.T, p path) {
+		const idle = 4
+		var arrived, served sync.WaitGroup
+		arrived.Add(idle)
+		url, _ := p.keepAliveServer(t, func(n int, c *connection) {
+			if n <= idle {
+				arrived.Done()
+				arrived.Wait()
+			} else if c.n <= idle {
+				c.cut()
+			}
+			c.say(okResponse)
+		})
+		c := p.to(t, Config{})
+		post := func() error {
+			_, _, err := fetch(t.Context(), c, request("POST", url, "body"))
+			return err
+		}
+		for range idle {
+			served.Go(func() { _ = post() })
+		}
+		served.Wait()
+		if first, retry := post(), post(); first == nil || retry != nil {
+			t.Errorf("got %v and then %v, want one failure", first, retry)
+		}
+	})
 }

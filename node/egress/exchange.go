@@ -41,8 +41,11 @@ func (a *attempt) exchange(to endpoint) (*http.Response, error) {
 			return resp, nil
 		case !a.reused || a.receivedAny() || a.abortErr() != nil || errors.Is(err, os.ErrDeadlineExceeded):
 			return nil, err
-		case a.wrote() && !a.allowResend():
-			return nil, err
+		case a.wrote():
+			a.client.pool.closeIdle(to)
+			if !a.allowResend() {
+				return nil, err
+			}
 		}
 		a.clearConn()
 	}
