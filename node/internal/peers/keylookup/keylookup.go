@@ -196,6 +196,9 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	case o.health == down:
 		return round{leaving: true}
 	case o.health != responsive && p.canHold(l.tenant):
+		if left := time.Until(l.deadline); o.health == slow && left > announceTimeout { // it has announced the tenant meanwhile
+			return s.askPeer(ctx, p, l, left)
+		}
 		return round{silent: p.id}
 	case o.health != responsive:
 		return round{}

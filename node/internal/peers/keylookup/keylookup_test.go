@@ -192,3 +192,15 @@ func TestSummaryOfManyTenants(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowPeerThatGetsTheTenantDuringALookupIsAwaited(t *testing.T) {
+	pair(t, func(t *testing.T, a, b *testNode) {
+		held := keyOf("ada", "1")
+		b.delay.Store(int64(2 * announceTimeout))
+		time.AfterFunc(announceTimeout/2, func() {
+			b.service.Load().Announce(t.Context(), []store.Handed{{Job: &job.Job{Request: held}}})
+			b.add(held)
+		})
+		a.submit(held, "duplicate", lookupTimeout)
+	})
+}
