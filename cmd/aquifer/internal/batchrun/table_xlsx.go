@@ -145,10 +145,13 @@ func (r *workbookReader) checkFormula(column int) error {
 	return nil
 }
 
-// cell returns a value as the sheet shows it, such as 3.30, and as it is stored. The stored value is the library's text, unless that
-// is a plain number.
+// cell returns a value as the sheet shows it, such as 3.30, and as it is stored. The second must stay what earlier releases sent,
+// because it finds the answers that they paid for.
 func (r *workbookReader) cell(column int, text string) (shown, stored cell) {
 	stored = optionalCell(text)
+	if text == "" { // the library would return the first cell of a merged range
+		return stored, stored
+	}
 	name := r.cellName(column)
 	kind, _ := r.book.GetCellType(r.sheet, name)
 	if kind == excelize.CellTypeBool && slices.Contains([]string{"TRUE", "FALSE"}, text) {

@@ -55,6 +55,16 @@ func TestRowsThatWereSentUnformattedKeepTheirAnswersAndEdits(t *testing.T) {
 	}
 }
 
+func TestOnlyTheFirstOfMergedCellsHasTheNumber(t *testing.T) {
+	book, _ := excelize.OpenReader(strings.NewReader(formattedWorkbook("0.00", 3.3)))
+	_ = book.SetSheetCol("Sheet1", "B1", &[]string{"name", "a", "b"})
+	_ = book.MergeCell("Sheet1", "A2", "A3")
+	file, _ := book.WriteToBuffer()
+	w := newWorkspace(t, "out.csv")
+	w.Prompt.Template = "{name}{text}"
+	w.run(file.String(), "a3.30 b")
+}
+
 func TestARowWithANewFormatIsSentAgain(t *testing.T) {
 	w := newWorkspace(t, "out.xlsx")
 	w.run(formattedWorkbook("0", 45366), "45366")
