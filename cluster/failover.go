@@ -24,6 +24,8 @@ type forwarding struct {
 	redirected bool
 	// refreshed is true once the cached owner has been invalidated for this request.
 	refreshed bool
+	// resent is true once the request has left a member that may have read it.
+	resent bool
 	// older is the ID of a member that may have the item but lacks the route of Call.Feature.
 	older string
 	// unserved is true if the owner cannot take a transparent request, so this node must serve the request.
@@ -193,10 +195,23 @@ func (t *forwarding) failed(m Member, err error) int {
 		if errors.Is(err, errConnClosed) {
 			t.pruneIfDead(m)
 		}
+		if errors.Is(err, errHung) {
+			t.f.prune(t.r.Context(), m, t.call.Key, err)
+		}
+		if t.mayResendAfter(err) {
+			t.resent, t.tried = true, append(t.tried, m.ID)
+			return 0
+		}
 		return t.retryLater(http.StatusGatewayTimeout, errorBody{
 			Error: "the owner of this tenant did not respond; it may have accepted the request", OwnerID: m.ID,
 		})
 	}
+}
+
+// mayResendAfter reports whether a request that a hung or dead member may have read can go to another. A route's GET or HEAD can, once.
+func (t *forwarding) mayResendAfter(err error) bool {
+	memberFailed := errors.Is(err, errHung) || errors.Is(err, errConnClosed)
+	return memberFailed && isSafeMethod(t.r.Method) && !t.call.hasKey() && !t.resent
 }
 
 // pruneIfDead probes a member after a failure that a proxy in front of a dead node would cause. The failed request may have been

@@ -48,7 +48,8 @@ type ForwarderConfig struct {
 //
 // A request makes one hop: the receiver either handles it or names the owner. The Forwarder fails over to another node only if
 // the first certainly did not accept the request, because that node is unreachable, draining, unsettled or not the owner. It
-// never fails over a request that the first node may have read, because both nodes might run the job.
+// never fails over a request that the first node may have read, because both nodes might run the job. The exception is a
+// transparent GET or HEAD without an Idempotency-Key.
 type Forwarder struct {
 	ForwarderConfig
 	inFlight   inFlight
