@@ -29,6 +29,7 @@ type proxyCommand struct {
 	Listen        listenFlag  `default:"localhost:8088" placeholder:"ADDRESS" help:"Address or port for clients (default: ${default})."`
 	MaxConcurrent nonEmpty    `placeholder:"N" help:"Limit each server to this many requests in flight. By default, the node finds its capacity."`
 	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
+	API           nonEmpty    `name:"api" placeholder:"KIND" help:"With http, no request counts as a model call (default: auto)."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
 }
 
@@ -75,7 +76,8 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 		Listen        listenFlag `yaml:"listen"`
 		MaxConcurrent nonEmpty   `yaml:"max_concurrent,omitempty"`
 		RPS           nonEmpty   `yaml:"rps,omitempty"`
-	}{Listen: c.Listen, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
+		API           nonEmpty   `yaml:"api,omitempty"`
+	}{API: c.API, Listen: c.Listen, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
 	}
@@ -91,7 +93,7 @@ func explainProxyError(err error) error {
 	if !ok {
 		return err
 	}
-	arguments := map[string]string{"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps"}
+	arguments := map[string]string{"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api"}
 	var lines []string
 	for _, problem := range invalid.Problems {
 		key, _, _ := strings.Cut(strings.TrimPrefix(problem.Name, "routes."+proxyRoute+"."), " ")
