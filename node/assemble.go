@@ -24,6 +24,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
+	"github.com/aquifer-fleet/aquifer/node/internal/webrecords"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/webhook"
@@ -132,9 +133,10 @@ func (n *Node) addPipeline(p *parts) error {
 	if n.cfg.handsOff() {
 		p.holds = handoff.NewHolds()
 	}
+	importer, _ := p.local.(webrecords.Importer)
+	p.records = webrecords.New(p.isolation.Owners.Wrap(p.store), importer)
 	p.webhooks = n.newQueue(p, queue.Config{Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings})
-	withOwners := p.isolation.Owners.Wrap(p.store)
-	p.payloads = payload.New(withOwners, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
+	p.payloads = payload.New(p.records, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
 	p.jobRunner = n.newJobRunner(p)
 	p.users = n.newUserPolicy(p)
@@ -147,7 +149,7 @@ func (n *Node) addPipeline(p *parts) error {
 		Fail: func(ctx context.Context, s job.Snapshot) error { return p.completion.Expire(ctx, s, n.cfg.FailedTTL()) },
 	})
 	p.canceller = &cancellation.Canceller{
-		Store: p.store, Worker: p.jobRunner.Worker, Scheduler: p.scheduler, Holds: p.holds, Attempts: p.attempts,
+		Store: p.store, Worker: p.jobRunner.Worker, Scheduler: p.scheduler, Holds: p.holds, Attempts: p.attempts, CancelWeb: p.records.Cancel,
 	}
 	p.targets = targets.NewService(p.policy, p.jobs, p.webhooks)
 	p.admission = &admission.Controller{
@@ -181,7 +183,7 @@ func (n *Node) newGate(p *parts) *admit.Gate {
 
 // newQueue completes c with the settings that both queues have in common.
 func (n *Node) newQueue(p *parts, c queue.Config) *queue.Queue {
-	c.Backlog, c.Read, c.Logger, c.Registerer = p.store, p.store.Get, n.deps.Logger, n.deps.Registry
+	c.Backlog, c.Read, c.Logger, c.Registerer = p.store, p.records.Get, n.deps.Logger, n.deps.Registry
 	c.CountTenants = true // the load report counts users
 	c.TenantMetrics = n.cfg.Pacing.TenantLabels
 	if c.Line == job.Calls && n.cfg.hasUserTokens() {
@@ -232,7 +234,7 @@ func (n *Node) newCompletion(p *parts) *worker.Ending {
 func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 	p.clients = n.newRelay()
 	w := worker.New(worker.Config{
-		Store: p.store, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients, Isolation: p.isolation,
+		Store: p.records, Record: p.store.Record, Pools: p.pools, Payloads: p.payloads, Clients: p.clients, Isolation: p.isolation,
 		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, ReserveResult: p.reserveResult, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,

@@ -44,7 +44,7 @@ func (p *parts) isRevoked(j *job.Job) bool {
 func (p *parts) cancelRevoked(ctx context.Context, user string) error {
 	const pageSize = 256
 	for q := (store.Query{UserID: user, Status: job.Queued, Limit: pageSize}); ; {
-		page, err := p.store.List(ctx, q)
+		page, err := p.records.List(ctx, q)
 		for _, s := range page.Jobs {
 			if p.isRevoked(s.Job) {
 				_, failed := p.canceller.CancelWaiting(ctx, s.Job.ID)

@@ -38,6 +38,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/webrecords"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -101,6 +102,7 @@ type parts struct {
 	isolation    *isolation.Guard
 	fence        func() *fence.Fence // returns nil if no route restricts its users
 	revocations  *revocation.List    // nil without tokens
+	records      *webrecords.Store   // store, with the web requests
 	payloads     *payload.Holder
 	prompts      placement.Prompts
 	webhooks     *queue.Queue

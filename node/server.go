@@ -34,7 +34,7 @@ func (n *Node) addServer(p *parts) error {
 		return err
 	}
 	c := api.Config{
-		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.store, Hub: p.hub, Cancel: p.canceller.Cancel,
+		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.records, Hub: p.hub, Cancel: p.canceller.Cancel,
 		Results: idempotency.NewReader(p.store, p.shared, n.cfg.Remote.ResultMaxBytes), Targets: p.targets, Standing: p.targets.QueuePosition,
 		Draining: n.draining.Load, Ready: p.ready, Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress,
 		Batches: &batchapi.API{Service: p.batches, TempDir: n.tempDir(), Memory: p.gate},
@@ -123,7 +123,7 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if p.order != nil {
 		c.ReserveOrder = p.order.Reserve
 	}
-	c.Check = p.checkRequest
+	c.Check, c.AdmitWeb, c.FindWeb = p.checkRequest, p.gate.AdmitWeb, p.records.Lookup
 	if p.tracer != nil {
 		c.Trace = tracing.Capture
 	}

@@ -41,7 +41,7 @@ var layers = [][]string{
 		"node/internal/limits/userlimit", "node/internal/progress", "node/internal/isolation/mark", "node/internal/forwarded",
 		"node/internal/residency", "node/internal/upload"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
-		"node/internal/usage", "node/internal/revocation"},
+		"node/internal/usage", "node/internal/revocation", "node/internal/webrecords"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay/sink"},
 	{"node/worker", "node/internal/isolation", "node/internal/payload", "node/internal/limits/pauses"},
 	{"node/proxy", "node/internal/relay", "node/internal/routes", "node/internal/httpapi/auth", "node/internal/httpapi/transcripts"},

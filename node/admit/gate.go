@@ -94,6 +94,9 @@ func (g *Gate) AdmitAttached(bytes int64) error {
 	return g.admit(limits, bytes)
 }
 
+// AdmitWeb is Admit for a web request, which needs memory but no disk.
+func (g *Gate) AdmitWeb() error { return g.Refuse(g.CheckMemory()) }
+
 func (g *Gate) admit(limits Limits, bytes int64) error {
 	rejected := Decide(limits, g.read())
 	if rejected == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -70,13 +69,6 @@ func (h *handler) placeVia(
 ) (got routes.Result, forwarded int, err error) {
 	ctx, client := r.Context(), routes.ClientOf(w, r)
 	client.Transfer = transfer
-	if transfer.Upload != nil { // peers sign whole bodies, so an upload stays at this node
-		got, err = h.Via.Do(ctx, route, client, s)
-		if fault.Is(err, fault.Draining) && h.ViaOwner != nil {
-			forwarded = h.moveUpload(w, r, route, s.Request, transfer.Upload)
-		}
-		return got, forwarded, err
-	}
 	hop, _ := cluster.HopOf(r)
 	resumes := client.Retry && s.Request.Attached && route.ResumeFor > 0
 	state := viaState{hop: hop, clustered: h.ViaOwner != nil, draining: h.Draining(), resumes: resumes}
@@ -117,22 +109,6 @@ func awaitTry(ctx context.Context, try int) bool {
 		return true
 	}
 	return try < holderTries && ctxtime.Sleep(ctx, holderInterval)
-}
-
-// moveUpload reads an upload that a draining node will not send, and forwards it like any other call, because git and browsers do not
-// retry a 503. It returns 0 if the body is too large for that, or no peer accepts it.
-func (h *handler) moveUpload(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, body *upload.Body) int {
-	if body.Spent() {
-		return 0
-	}
-	whole := *r
-	whole.Body = body.Open()
-	defer context.AfterFunc(r.Context(), func() { _ = whole.Body.Close() })() // the read of a broken body waits for that
-	var err error
-	if q.Body, err = h.readViaBody(w, &whole, route); err != nil {
-		return 0
-	}
-	return h.ViaOwner(w, r, q, route.MaxWait)
 }
 
 // forwardVia forwards a client's call to its owner. A retry that may resume a call first looks for that on the draining nodes.

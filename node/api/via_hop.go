@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
@@ -78,20 +79,52 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	w = links
 	client := routes.ClientOf(w, r)
 	client.Transfer = transfer
-	got, err := h.Via.DoHop(r.Context(), route, client, s, e)
-	header.Set(redirect.LoadHeader, hop.Loads{route.Name: h.Via.Load(route)}.String())
+	route, client = routes.ForHop(route, client, e)
+	return h.runHop(w, r, route, client, s)
+}
+
+// runHop runs the call of another region on this node.
+func (h *handler) runHop(w http.ResponseWriter, r *http.Request, route *routing.Route, client routes.Client, s intake.Submission) int {
+	if !s.Request.Web {
+		got, err := h.Via.Do(r.Context(), route, client, s)
+		if err != nil {
+			return h.hopError(w, r, route, got, err)
+		}
+		h.markHop(w.Header(), route, !got.NotExecuted(nil))
+		return writeViaResponse(w, r, got)
+	}
+	status := statusClientClosed
+	got, err := h.Via.ServeWeb(r.Context(), route, client, s.Request, func(got routes.Result) bool {
+		h.markHop(w.Header(), route, !got.NotExecuted(nil))
+		status = got.Response.Status
+		return writeResponse(w, r, got.Response)
+	})
+	if err != nil {
+		return h.hopError(w, r, route, got, err)
+	}
+	return status
+}
+
+// hopError is viaError for a hop that this node has run.
+func (h *handler) hopError(w http.ResponseWriter, r *http.Request, route *routing.Route, got routes.Result, err error) int {
 	if fault.Is(err, fault.NotFound) { // the sender recognizes this code, as it does a backend's
-		h.markServed(header)
+		h.markHop(w.Header(), route, true)
 		return writeJSON(w, http.StatusNotFound, sdkerror.New(sdkerror.Detail{Code: "model_not_found", Message: asFault(err).Detail}))
 	}
-	if !got.NotExecuted(err) {
-		h.markServed(header)
+	maybeExecuted := !got.NotExecuted(err)
+	h.markHop(w.Header(), route, maybeExecuted)
+	if maybeExecuted {
 		err = withoutRetry(err)
 	}
-	if err != nil {
-		return h.viaError(w, r, err)
+	return h.viaError(w, r, err)
+}
+
+// markHop reports the route's load to the sender of a hop, and whether this region has served the call.
+func (h *handler) markHop(header http.Header, route *routing.Route, served bool) {
+	header.Set(redirect.LoadHeader, hop.Loads{route.Name: h.Via.Load(route)}.String())
+	if served {
+		h.markServed(header)
 	}
-	return writeViaResponse(w, r, got)
 }
 
 // forwardHop is ViaOwner for a hop. The route's owner has all of its slots, and the other region may know only this node.
@@ -112,7 +145,7 @@ func (h *handler) forwardHop(w http.ResponseWriter, r *http.Request, route *rout
 func withoutRetry(err error) error {
 	_, fromTarget := errors.AsType[*routes.TargetError](err)
 	switch {
-	case err == nil, fromTarget, fault.Is(err, fault.Conflict), errors.Is(err, context.Canceled): // unambiguous
+	case fromTarget, fault.Is(err, fault.Conflict), errors.Is(err, context.Canceled): // unambiguous
 		return err
 	}
 	return &routes.TargetError{Detail: asFault(err).Detail, MaybeExecuted: true}

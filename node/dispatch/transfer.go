@@ -50,7 +50,7 @@ func (t *transfer) receive(resp *http.Response) (stands bool) {
 	case resp.Body == http.NoBody:
 	case t.Stands(resp.StatusCode, resp.Header):
 		return true
-	case t.Transparent:
+	case t.Web:
 		resp.Body = fromTarget{resp.Body, t}
 	}
 	return false

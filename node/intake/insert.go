@@ -36,12 +36,16 @@ func (in *Intake) insert(ctx context.Context, held *job.Snapshot, d store.Durabi
 			return true
 		})
 	if stored = unsure == nil && done.Holder == nil; stored {
-		in.accepted.Add(1)
-		if in.Queued != nil {
-			in.Queued(j)
-		}
+		in.countAccepted(j)
 	}
 	return done, stored, err
+}
+
+func (in *Intake) countAccepted(j *job.Job) {
+	in.accepted.Add(1)
+	if in.Queued != nil {
+		in.Queued(j)
+	}
 }
 
 // size estimates the size of a request's stored record in bytes.

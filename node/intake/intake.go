@@ -90,6 +90,10 @@ type Config struct {
 	Admission  Admission
 	// AdmitAttached, if not nil, replaces Admission.Admit for a call that ends with its client.
 	AdmitAttached func(bytes int64) error
+	// AdmitWeb, if not nil, does the same for a web request.
+	AdmitWeb func() error
+	// FindWeb, if not nil, returns a web request that is in no store.
+	FindWeb func(job.ID) (_ job.Snapshot, found bool)
 	// Delayer stores delayed jobs, and Delayed counts them. If both are nil, delayed jobs are rejected.
 	Delayer store.Delayer
 	Delayed *atomic.Int64

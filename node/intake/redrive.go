@@ -21,12 +21,16 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if err := in.checkDraining(); err != nil {
 		return Receipt{}, err
 	}
-	old, err := in.Store.Get(ctx, id)
+	old, err := in.get(ctx, id)
 	if err != nil {
 		return Receipt{}, storeFault(err)
 	}
 	if status := old.State.Phase(); !status.Ended() {
 		return Receipt{}, fault.New(fault.Conflict, "only a finished job can be redriven; job %s is %s", id, status)
+	}
+	if old.Job.Request.Web {
+		return Receipt{}, fault.New(fault.Conflict,
+			"job %s cannot be redriven, because its request was not stored; the node stores a web request only if it fails under /via/", id)
 	}
 	if old.Job.Request.Withheld != nil {
 		return Receipt{}, fault.New(fault.Conflict,
@@ -74,7 +78,7 @@ func (in *Intake) Redeliver(ctx context.Context, id job.ID) error {
 		return notSettled(id, job.WebhookPending)
 	}
 	defer in.redelivering.Delete(id)
-	s, err := in.Store.Get(ctx, id)
+	s, err := in.get(ctx, id)
 	if err != nil {
 		return storeFault(err)
 	}

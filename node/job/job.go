@@ -43,6 +43,9 @@ func (j *Job) Lane() Lane {
 	default:
 		l.Tenant = Tenant{}.queue([3]byte{}, j.Request.Priority)
 	}
+	if j.Request.Web {
+		l.Tenant = l.Tenant.forWeb()
+	}
 	return l
 }
 

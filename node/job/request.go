@@ -35,6 +35,9 @@ type Request struct {
 	Relayed bool `cbor:"20,keyasint,omitempty"`
 	// Attached is set for a relayed request without an idempotency key. The job is cancelled when the client's connection ends.
 	Attached bool `cbor:"21,keyasint,omitempty"`
+	// Web marks a web request: a plain call to a route's own port or to a route with api: http. It is in no store, and the goroutine of
+	// its client's connection makes its attempts. A web request is also Attached.
+	Web bool `cbor:"-"`
 	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
 	Confined bool `cbor:"41,keyasint,omitempty"`
 	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
@@ -89,6 +92,12 @@ type Call struct {
 	Streamed bool `cbor:"22,keyasint,omitempty"`
 	// ExactPath keeps a version at the start of the path, even if the URL of a pool's member ends with it.
 	ExactPath bool `cbor:"31,keyasint,omitempty"`
+	// AtPort is set for a web request to a route's own port. The node keeps neither its credentials nor its bodies.
+	AtPort bool `cbor:"-"`
+	// UserQuota is set if such a request has no credential but cookies. Its rejections and reported limits then apply only to its user.
+	UserQuota bool `cbor:"-"`
+	// Navigation is set if a browser has sent such a request to load a page or to submit a form. It never waits because of a rejection.
+	Navigation bool `cbor:"-"`
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
 	SSESession uint64 `cbor:"-"`
 
@@ -122,3 +131,9 @@ func (r *Request) Key() Key {
 
 // IsPlain reports whether c is not nil and has Plain set.
 func (c *Call) IsPlain() bool { return c != nil && c.Plain }
+
+// IsAtPort reports whether c is not nil and has AtPort set.
+func (c *Call) IsAtPort() bool { return c != nil && c.AtPort }
+
+// IsNavigation reports whether c is not nil and has Navigation set.
+func (c *Call) IsNavigation() bool { return c != nil && c.Navigation }

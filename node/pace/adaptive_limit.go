@@ -22,7 +22,7 @@ type Served struct {
 // Sample returns what the attempt says about the target's capacity.
 func (s *Signal) Sample() adaptive.Sample {
 	switch {
-	case s.TimedOut, s.Throttled && !s.Exhausted, s.Failed && s.Status == http.StatusServiceUnavailable:
+	case s.TimedOut, s.Throttled && !s.Exhausted && !s.OfUser, s.Failed && s.Status == http.StatusServiceUnavailable:
 		return adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant}
 	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest:
 		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Bytes: s.Served.Bytes, Tenant: s.Tenant}

@@ -18,6 +18,8 @@
 // or frees a slot, or on the target's single timer. Each permit runs in its own goroutine. A target has one more goroutine
 // while it reads queued jobs from disk.
 //
+// A web request waits like a job, but runs on the goroutine of its connection; see Guest.
+//
 // A job whose client waits on an open connection may bypass the queue (Direct) if nothing is queued for its target. Such a job
 // is tracked and counted like any other and takes a concurrency slot, but its tenant's fair share is not charged. Any other job
 // that arrives while its target has spare capacity also starts immediately (Expect, Start), and is charged. Neither kind enters

@@ -115,9 +115,6 @@ func (t *target) runPermit(r *run, turn *Turn) {
 			t.q.cfg.Logger.Error("attempt panicked", "line", t.q.cfg.Line.String(), "target", t.name,
 				"job", turn.Entry.ID.String(), "panic", reason, "stack", string(debug.Stack()))
 		}
-		if unused := turn.placement.TakeReservation(); unused != nil {
-			unused.Cancel()
-		}
 		t.endPermit(turn, verdict)
 	}()
 	runner := t.q.cfg.Runner
@@ -130,6 +127,9 @@ func (t *target) runPermit(r *run, turn *Turn) {
 // endPermit applies the Runner's verdict. If the job was pushed again while the Runner was running, the job now joins its
 // tenant queue.
 func (t *target) endPermit(turn *Turn, v Verdict) {
+	if unused := turn.placement.TakeReservation(); unused != nil {
+		unused.Cancel()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if v == Unsent {

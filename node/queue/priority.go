@@ -29,7 +29,7 @@ func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 	}
 	var best [ranks]*tenantQueue
 	for s := range l.branch {
-		if len(s.window) > 0 {
+		if len(s.window) > 0 && s.precedes(best[s.rank()]) {
 			best[s.rank()] = s
 		}
 	}
@@ -58,14 +58,26 @@ func (l *tenantQueue) displaces(best, due *tenantQueue) bool {
 	if best == nil {
 		return true
 	}
-	return !best.sameBranch(due) && l.window[0].order < best.window[0].order
+	return !best.sameBranch(due) && l.precedes(best)
+}
+
+// precedes reports whether the first job of l starts before that of other, which may be nil.
+func (l *tenantQueue) precedes(other *tenantQueue) bool {
+	switch {
+	case other == nil:
+		return true
+	case l.rank() != other.rank():
+		return l.rank() < other.rank()
+	case l.tenant.InMemory() != other.tenant.InMemory(): // their orders come from different counters
+		return l.window[0].id.Time().Before(other.window[0].id.Time())
+	}
+	return l.window[0].order < other.window[0].order
 }
 
 // firstInBranch returns the queue of l's branch that has the highest priority and a job in memory, or nil.
 func (l *tenantQueue) firstInBranch() (first *tenantQueue) {
 	for s := range l.branch {
-		outranks := first == nil || s.rank() < first.rank()
-		if len(s.window) > 0 && outranks {
+		if len(s.window) > 0 && s.precedes(first) {
 			first = s
 		}
 	}

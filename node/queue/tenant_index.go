@@ -9,8 +9,8 @@ import (
 
 // tenantGroup links the queues that one tenant has at a target. A tenant with a single queue needs none.
 //
-// The queues of a branch (see job.QueueName) differ only in priority. They use one flow, that of the branch's first queue, and
-// are dropped together.
+// The queues of a branch (see job.QueueName) differ only in priority and in whether they hold web requests. They use one flow, that of
+// the branch's first queue, and are dropped together.
 type tenantGroup struct {
 	queues []*tenantQueue // oldest first
 	passed passCounts

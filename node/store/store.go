@@ -135,6 +135,14 @@ type Query struct {
 	Before  job.ID           // pagination cursor: selects only jobs older than this one
 }
 
+// Matches reports whether a job meets the query's conditions, apart from Before.
+func (q Query) Matches(s job.Snapshot) bool {
+	return (q.UserID == "" || q.UserID == s.Job.Request.UserID) &&
+		(q.Status == "" || q.Status == s.State.Phase()) &&
+		(q.Target == "" || q.Target == s.Job.Lane().Host()) &&
+		(q.Webhook == "" || q.Webhook == s.Webhook.Phase())
+}
+
 // UpperBound returns the ID below which the query's jobs are, or zero if there is no bound. Only a query for their own user ID selects
 // the records of batches, which are large and no client's jobs.
 func (q Query) UpperBound() job.ID {

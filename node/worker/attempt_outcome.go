@@ -35,6 +35,7 @@ type decision struct {
 
 	now           time.Time // when the attempt ended
 	hasRetryAfter bool      // the target sent a Retry-After
+	private       bool      // the result keeps neither the headers nor the body of the response
 	cancelled     bool      // a cancellation ended the job
 	held          bool      // the retry is free under hold_while_down
 }
@@ -93,7 +94,7 @@ func newDecision(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter) dec
 			Number: s.State.Tried, StartedAt: out.StartedAt.UnixMilli(), DurationMS: out.Took.Milliseconds(),
 			Status: out.Status, Error: out.Class, MaybeExecuted: out.MaybeExecuted, RetryAfter: strings.Clone(hint.Raw),
 		},
-		hasRetryAfter: hint.OK,
+		hasRetryAfter: hint.OK, private: s.Job.Request.Call.IsAtPort(),
 	}
 }
 
@@ -126,6 +127,10 @@ func (p Policy) ended(d decision, out dispatch.Outcome) decision {
 	last := d.attempt // copied, because a pointer into d would keep all of d in memory
 	d.end = &job.End{At: d.now.UnixMilli(), Last: &last}
 	if out.Class != "" {
+		return d
+	}
+	if d.private {
+		d.end.Result = &job.Result{Status: out.Status, Truncated: len(out.Body) > 0, Partial: true}
 		return d
 	}
 	kept, cut := job.Cut(out.Body, p.ResultMaxBytes)

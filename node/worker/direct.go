@@ -19,7 +19,7 @@ import (
 // Config.DirectTimeout cancels the wait for response headers only if the request is safe to send again. Otherwise the attempt
 // goes on until the job's own timeout, and the job fails if it gets no response by then.
 func (w *Worker) Direct(ctx context.Context, t *queue.Turn) (a Answer, v queue.Verdict) {
-	return w.run(ctx, t, true)
+	return w.run(ctx, t, directMode{w})
 }
 
 // directMode is the mode of the first attempt of POST /proxy.

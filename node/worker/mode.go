@@ -35,10 +35,10 @@ type mode interface {
 }
 
 // chooseMode returns the mode of a job's next attempt. It returns nil for a direct-only job that has reached the queue.
-func (w *Worker) chooseMode(run *jobRun, direct bool) mode {
+func (w *Worker) chooseMode(run *jobRun) mode {
 	switch {
-	case direct:
-		return directMode{w}
+	case run.mode != nil:
+		return run.mode
 	case run.Job.Tentative(run.State):
 		return nil
 	case run.Job.Relayed() && w.Clients != nil:

@@ -97,16 +97,16 @@ func New(c Config) *Worker {
 // Run makes one attempt and returns when the outcome is recorded. If ctx ends, Run cancels the attempt and still records what
 // is known. A job that is then unfinished stays in the store for the next process.
 func (w *Worker) Run(ctx context.Context, t *queue.Turn) queue.Verdict {
-	_, v := w.run(ctx, t, false)
+	_, v := w.run(ctx, t, nil)
 	return v
 }
 
-// run makes one attempt and recovers from panics.
-func (w *Worker) run(ctx context.Context, t *queue.Turn, direct bool) (a Answer, v queue.Verdict) {
+// run makes one attempt and recovers from panics. If m is nil, the job decides the mode.
+func (w *Worker) run(ctx context.Context, t *queue.Turn, m mode) (a Answer, v queue.Verdict) {
 	started := time.Now()
 	run := w.running.add(ctx, t.Entry.ID)
 	defer w.running.remove(t.Entry.ID, run)
-	run.turn = t
+	run.turn, run.mode = t, m
 	defer func() {
 		if cause := recover(); cause != nil {
 			w.Logger.Error("attempt panicked", "job_id", t.Entry.ID.String(), "panic", cause, "stack", string(debug.Stack()))
@@ -114,12 +114,12 @@ func (w *Worker) run(ctx context.Context, t *queue.Turn, direct bool) (a Answer,
 			v = w.failAfterPanic(ctx, t.Entry.ID, started)
 		}
 	}()
-	v = w.process(ctx, run, direct, &a)
+	v = w.process(ctx, run, &a)
 	return a, v
 }
 
 // process takes a job through the steps before its request, and makes the attempt unless one of them ends or requeues the job.
-func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *Answer) queue.Verdict {
+func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue.Verdict {
 	t := run.turn
 	if err := w.load(ctx, run); err != nil {
 		return w.verdictAfterError("read", err)
@@ -135,7 +135,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, direct bool, answer *
 	if run.Job.Expired(time.Now()) {
 		return w.expire(ctx, run)
 	}
-	run.mode = w.chooseMode(run, direct)
+	run.mode = w.chooseMode(run)
 	if run.mode == nil {
 		return w.discardTentative(ctx, run)
 	}

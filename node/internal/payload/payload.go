@@ -142,7 +142,7 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 	partial := r.Call != nil && (r.Call.Crossed || r.Call.Streamed)
 	p := h.get(r)
 	keptAsFailed := f.Next.Status == job.Failed && !f.Job.Voided(f.Next)
-	mayBeRedriven := keptAsFailed && p.held && !partial
+	mayBeRedriven := keptAsFailed && p.held && !partial && !r.Call.IsAtPort()
 	if mayBeRedriven && !h.diskFull() {
 		if weight := min(admit.BodyCopies*p.size, h.budget); p.size > smallBody {
 			if err := h.storing.Acquire(ctx, weight); err != nil {

@@ -48,6 +48,8 @@ type Call struct {
 	Pool  string
 	Model string // "" if the call names none
 	Plain bool   // job.Call.Plain
+	// AtPort and Navigation are those of job.Call.
+	AtPort, Navigation bool
 	// Slotless is set for job.SlotlessClass.
 	Slotless bool
 	Subject  uint32 // job.Call.Subject
@@ -127,6 +129,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	if r.Call != nil {
 		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
 		c.Slotless, c.Subject = r.Call.Class == job.SlotlessClass, r.Call.Subject
+		c.AtPort, c.Navigation = r.Call.AtPort, r.Call.Navigation
 		if r.Call.InputTokens > 0 && llm.RunsModel(r.Method, r.URL, func() bool { return model != "" }) {
 			c.Size = r.Call.InputTokens + r.Call.MaxOutputTokens
 		}

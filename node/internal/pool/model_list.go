@@ -111,3 +111,11 @@ func (r *Registry) nativeListChecks(q *job.Request) (checks []*check) {
 	}
 	return checks
 }
+
+// ListsModels implements routes.Pools.
+func (r *Registry) ListsModels(pool string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.pools[pool]
+	return e != nil && slices.ContainsFunc(e.members, func(m *member) bool { return len(m.models.list) > 0 })
+}

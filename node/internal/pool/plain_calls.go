@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // This file has the rules for plain calls, and connects the members to refusals.Subjects.
@@ -31,6 +32,19 @@ func (l *lease) refusalOfPlain(out *dispatch.Outcome) modelapi.Refusal {
 func (l *lease) lostSessions(m *member) bool {
 	gone := m.stopped && m.health.down()
 	return gone && l.want.Call.Plain && l.holdFor == 0
+}
+
+// allowMaintenancePage keeps a site's 503 from delaying the next visitors, who should see that page, and the site as soon as it is back.
+// Its Retry-After applies to the call alone, and the last member that is up stays healthy. The caller holds Registry.mu.
+func (l *lease) allowMaintenancePage(f *feedback, sig *pace.Signal, now time.Time) {
+	if l.want.Call == nil || !l.want.Call.AtPort || !f.responded {
+		return
+	}
+	f.retryAfter = 0
+	isOtherUp := func(m *member) bool { return m != l.member && m.up(now) }
+	if f.verdict == outage && !sig.Down && !slices.ContainsFunc(l.pool.members, isOtherUp) {
+		f.verdict = inconclusive
+	}
 }
 
 // blamesSubject records an outcome, and reports whether it is a failure that says nothing about the member's other calls. The caller

@@ -157,6 +157,9 @@ func (l *lease) learn(limits []ratelimit.Quota, resp *http.Response, now time.Ti
 		return
 	}
 	q.responded = true
+	if l.want.Call.Navigation { // it waits for no quota
+		return
+	}
 	if q.sharing == nil {
 		q.Learn(&l.quotaTicket, limits, now)
 		return

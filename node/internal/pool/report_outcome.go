@@ -40,6 +40,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if l.saysNothingOfHealth(refusal, out) || m.seemsHung(&f, now) && l.mayBeSlow(out, now) {
 			f.verdict, f.abandoned = inconclusive, false
 		}
+		l.allowMaintenancePage(&f, &sig, now)
 		throttled := f.verdict == pressure && sig.Throttled
 		f.lastResort = throttled && l.lastResort(now)
 		if !sig.Down {
@@ -119,7 +120,7 @@ func (r *Registry) followHealth(id string, m *member, before health) {
 func verdictOf(out dispatch.Outcome, sig *pace.Signal) verdict {
 	unsent := out.Class != "" && !out.MaybeExecuted
 	switch status := out.Status; {
-	case sig.Exhausted, out.Class != "" && !sig.Failed: // the dispatcher does not set Failed for a failure within the node
+	case sig.Exhausted, sig.OfUser, out.Class != "" && !sig.Failed: // the dispatcher does not set Failed for a failure within the node
 		return inconclusive
 	case status == http.StatusRequestTimeout, status == http.StatusTooEarly, status == http.StatusTooManyRequests, sig.QueueFull:
 		return pressure

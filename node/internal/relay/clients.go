@@ -6,6 +6,8 @@
 // If the response may get a second reader, its spool keeps it from the first byte, and a waiter that joins later reads it from
 // there. After its end it stays for a while, unless the job store has all of it (retention.go).
 //
+// A web request has one client, which makes the attempt itself, and so needs no Waiter (web.go).
+//
 // The package holds no policy. Packages proxy and routes decide how long a client waits, and what it gets instead of a response.
 package relay
 
@@ -130,11 +132,7 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 	}
 	a := &attempt{id: j.ID, relayed: j.Relayed()}
 	a.keep = j.KeepsResponse() || slices.ContainsFunc(e.waiters, func(w *Waiter) bool { return w.Resumable })
-	transfer, readAhead := e.transfer(), c.cfg.ReadAheadBytes
-	if transfer.Transparent {
-		readAhead = min(readAhead, transparentReadAhead)
-	}
-	if a.keep || a.relayed || readAhead > 0 {
+	if readAhead := c.cfg.ReadAheadBytes; a.keep || a.relayed || readAhead > 0 {
 		a.spool = sink.NewSpool(readAhead, c.Budget)
 	}
 	if a.keep {
@@ -142,29 +140,19 @@ func (c *Clients) Begin(j *job.Job) (_ *sink.Attempt, reason string) {
 	}
 	e.attempt = a
 	var hints chan<- http.Header
-	webSocket := false
+	webSocket, mayStand := false, false
 	for _, w := range e.waiters {
 		w.observer.Began()
 		w.attach(a)
 		webSocket = webSocket || w.WebSocket
+		mayStand = mayStand || w.MayStand
 		if w.Hints != nil {
 			hints = w.Hints
 		}
 	}
 	a.sink = sink.New(a.spool, hints, func(state sink.State, head *sink.Head) { c.committed(e, state, head) })
-	a.sink.WebSocket, a.sink.Transfer = webSocket, transfer
+	a.sink.WebSocket, a.sink.Transfer.MayStand = webSocket, mayStand
 	return a.sink, ""
-}
-
-// transparentReadAhead covers a page or a script. Reading further ahead of a large download would free no slot.
-const transparentReadAhead = 2 << 20
-
-// transfer returns the Transfer of the call's own client, which is its first waiter.
-func (e *call) transfer() sink.Transfer {
-	if len(e.waiters) == 0 {
-		return sink.Transfer{}
-	}
-	return e.waiters[0].Transfer
 }
 
 // committed gives the waiters the stream of an attempt, or lets them know that they get none.
@@ -199,7 +187,7 @@ func (c *Clients) End(id job.ID, answer worker.Answer) {
 	defer c.mu.Unlock()
 	e := c.callOf(id)
 	a := e.attempt // nil if a direct attempt was never sent
-	final := answer.Tried && answer.Class == "" && answer.RetryAt.IsZero()
+	final := isFinal(&answer)
 	if a != nil && a.spool != nil {
 		a.trailer = answer.Trailer
 		c.endSpool(e, answer, final && (answer.Recorded || a.relayed))
@@ -209,11 +197,7 @@ func (c *Clients) End(id job.ID, answer worker.Answer) {
 		if w.state.Response == nil {
 			w.detach()
 			if final && !answer.Truncated && w.present() {
-				w.state.Response = &Response{
-					Attempt: answer.Attempt, Status: answer.Status, Header: answer.Header, Body: answer.Body, Trailer: answer.Trailer,
-				}
-				w.state.Response.Socket, answer.Socket = answer.Socket, nil
-				w.state.Response.Standing, answer.Standing = answer.Standing, nil
+				w.state.Response = takeResponse(&answer)
 			}
 		}
 		w.state.InFlight, w.state.Lost = false, false

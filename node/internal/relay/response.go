@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // wholeTimeout is how long a client may take to read a response that has ended. It allows 16 MiB at 56 kB/s.
@@ -26,10 +27,38 @@ type Response struct {
 	Body            []byte
 	// Stream is set instead of Body and Trailer if the body is still arriving.
 	Stream *Stream
-	// Socket is the target's connection after a WebSocket handshake. Waiter.Leave closes it.
+	// Socket is the target's connection after a WebSocket handshake.
 	Socket io.ReadWriteCloser
-	// Standing is the open body of a standing stream. Waiter.Leave closes it too.
+	// Standing is the open body of a standing stream.
 	Standing io.ReadCloser
+}
+
+// isFinal reports whether an attempt has got a complete response that is not retried.
+func isFinal(a *worker.Answer) bool { return a.Tried && a.Class == "" && a.RetryAt.IsZero() }
+
+// takeResponse returns the response of an attempt that has ended, and moves the attempt's socket to it.
+func takeResponse(a *worker.Answer) *Response {
+	resp := &Response{
+		Attempt: a.Attempt, Status: a.Status, Header: a.Header, Body: a.Body, Trailer: a.Trailer, Socket: a.Socket, Standing: a.Standing,
+	}
+	a.Socket, a.Standing = nil, nil
+	return resp
+}
+
+// streamTo returns the response of an attempt that has become a stream, for one reader.
+func (a *attempt) streamTo(reader *sink.Reader) *Response {
+	h := a.head
+	body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: reader, attempt: a}
+	return &Response{Attempt: h.Attempt, Status: h.Status, Header: h.Header, Stream: body}
+}
+
+// Close releases the response's stream or socket. Waiter.Leave calls it.
+func (resp *Response) Close() {
+	if resp.Stream != nil {
+		resp.Stream.reader.Close()
+	}
+	closeSocket(resp.Socket)
+	closeSocket(resp.Standing)
 }
 
 // closeSocket closes a socket, if there is one, in the background. Closing a TLS connection may block.

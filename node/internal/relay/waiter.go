@@ -53,8 +53,8 @@ type Waiter struct {
 	// WebSocket, if set before Join, makes the job's attempts WebSocket handshakes. The job must have no other waiter. The store
 	// does not have this mark, so neither a redrive nor another node can open a socket that no client takes.
 	WebSocket bool
-	// Transfer, if set before Join, is that of the job's attempts.
-	Transfer sink.Transfer
+	// MayStand, if set before Join, is the sink.Transfer.MayStand of the job's attempts.
+	MayStand bool
 
 	clients  *Clients
 	observer Observer
@@ -106,8 +106,7 @@ func (w *Waiter) stream(a *attempt) {
 		if p, ok := w.observer.(sink.PausePolicy); ok {
 			w.reader.AllowPauses(p)
 		}
-		body := &Stream{Length: h.Length, TrailerNames: h.Trailers, reader: w.reader, attempt: a}
-		w.state.Response = &Response{Attempt: h.Attempt, Status: h.Status, Header: h.Header, Stream: body}
+		w.state.Response = a.streamTo(w.reader)
 	}
 }
 
@@ -143,8 +142,7 @@ func (w *Waiter) Leave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r := w.state.Response; r != nil && !w.left {
-		closeSocket(r.Socket)
-		closeSocket(r.Standing)
+		r.Close()
 	}
 	w.left = true
 	w.detach()
@@ -154,35 +152,6 @@ func (w *Waiter) Leave() {
 		}
 		c.prune(w.id, e)
 	}
-}
-
-// AwaitBackend waits until the backend that has the job's request begins to respond, the attempt ends, or stop is closed. The attempt
-// tries no other backend. w must have left.
-func (w *Waiter) AwaitBackend(stop <-chan struct{}) {
-	a := w.unanswered()
-	if a == nil || !a.sink.HangUp() {
-		return
-	}
-	for w.unanswered() == a {
-		select {
-		case <-w.changed:
-		case <-stop:
-			return
-		}
-	}
-}
-
-// unanswered returns w's attempt in flight if its response has not begun, and otherwise nil.
-func (w *Waiter) unanswered() *attempt {
-	w.clients.mu.Lock()
-	defer w.clients.mu.Unlock()
-	if !w.state.InFlight || w.state.Overdue {
-		return nil
-	}
-	if a := w.clients.calls[w.id].attempt; a.head == nil {
-		return a
-	}
-	return nil
 }
 
 // Park keeps the job of a client that has gone from being cancelled for lack of a waiter. w gets no response any more.

@@ -48,10 +48,18 @@ type outlook struct {
 }
 
 func (w *waiter) outlook() outlook {
-	state := w.relay.State() // first, because an attempt updates the progress before the state
+	state := w.relayState() // first, because an attempt updates the progress before the state
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
 	return outlook{state, w.progress, w.startBy()}
+}
+
+// relayState is zero for a web request, which is checked only between its attempts.
+func (w *waiter) relayState() relay.State {
+	if w.relay == nil {
+		return relay.State{}
+	}
+	return w.relay.State()
 }
 
 // check returns the client's response or error, or else when to check again. estimate gets the time that the job has left to
@@ -66,7 +74,7 @@ func (w *waiter) check(
 	switch {
 	case o.Response != nil:
 		return o.Response, 0, nil
-	case o.InFlight || o.State != w.relay.State():
+	case o.InFlight || o.State != w.relayState():
 		return nil, pollInterval, nil
 	case o.ended:
 		return nil, 0, o.failure
@@ -90,7 +98,7 @@ func (w *waiter) check(
 		}
 		resp, err = w.giveUp(&o, wait, now)
 	}
-	w.gaveUp = w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) })
+	w.gaveUp = w.relay == nil || w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) })
 	if !w.gaveUp { // an attempt has begun meanwhile
 		return nil, pollInterval, nil
 	}

@@ -1,12 +1,10 @@
 package routes
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -14,12 +12,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// DoHop is Do for a call from another region. That region's node resumes the call and watches its client's timeout.
-func (s *Service) DoHop(ctx context.Context, route *routing.Route, client Client, sub intake.Submission, e hop.Envelope) (Result, error) {
+// ForHop returns the route and the client for a call from another region. That region's node resumes the call and watches its
+// client's timeout.
+func ForHop(route *routing.Route, client Client, e hop.Envelope) (*routing.Route, Client) {
 	limited := *route
 	limited.MaxWait, limited.ResumeFor = min(route.MaxWait, e.MaxWait), 0
-	sender := Client{WebSocket: client.WebSocket, Transfer: client.Transfer, SignatureExpiry: client.SignatureExpiry, hop: &e}
-	return s.Do(ctx, &limited, sender, sub)
+	return &limited, Client{WebSocket: client.WebSocket, Transfer: client.Transfer, SignatureExpiry: client.SignatureExpiry, hop: &e}
 }
 
 // NotExecuted reports whether it is certain that no backend has executed the call. err is the error of Do.

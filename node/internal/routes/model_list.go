@@ -17,7 +17,7 @@ func (s *Service) ModelList(ctx context.Context, route *routing.Route, q *job.Re
 	if !relayedGet || route.Pool == "" {
 		return nil
 	}
-	if !route.MayAddressModel(q) {
+	if !route.MayListModels(q) {
 		return nil
 	}
 	if modelapi.NativeListRequest(q.URL) {

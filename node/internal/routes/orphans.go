@@ -25,7 +25,7 @@ func (w *waiter) resumable() bool {
 	}
 	transfer := w.client.Transfer
 	mayStayOpen := w.client.WebSocket || transfer.MayStand
-	return !mayStayOpen && transfer.Upload == nil
+	return !mayStayOpen && !transfer.Web
 }
 
 // orphan keeps the call of a client that has gone for the route's ResumeFor, and cancels it then. If offer is set, a retry may take

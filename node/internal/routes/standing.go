@@ -63,7 +63,9 @@ func (s *standingStreams) remove(user string) {
 // because only the response shows whether a GET opens a stream.
 func (w *waiter) admitStanding(resp *relay.Response, user string) (*relay.Response, error) {
 	if err := w.service.streams.add(user, w.service.cfg.MaxSockets); err != nil {
-		w.relay.Leave()
+		if w.relay != nil {
+			w.relay.Leave()
+		}
 		return nil, err
 	}
 	w.streamUser = user

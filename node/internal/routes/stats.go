@@ -39,11 +39,11 @@ type KeyStats struct {
 
 // Stats returns the state of the routes, sorted by name. It counts the calls of one user, or of all if user is "".
 func (s *Service) Stats(user string) []Stats {
-	waiting := make(map[string][]stats.Call)
+	waiting, inFlight := make(map[string][]stats.Call), s.callsInFlight()
 	for l := range s.waitlists.all {
-		l.addWaiting(waiting)
+		l.addActive(waiting, inFlight)
 	}
-	inFlight, table := s.callsInFlight(), s.Routes()
+	table := s.Routes()
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		route := Stats{Route: table[name]}
@@ -73,7 +73,7 @@ func (s *Service) Stats(user string) []Stats {
 	return all
 }
 
-// callsInFlight returns one call for each request in flight, by route.
+// callsInFlight returns one call for each job whose request is in flight, by route.
 func (s *Service) callsInFlight() map[string][]stats.Call {
 	byRoute := make(map[string][]stats.Call)
 	for _, o := range s.cfg.Clients.InFlight() {
@@ -84,14 +84,17 @@ func (s *Service) callsInFlight() map[string][]stats.Call {
 	return byRoute
 }
 
-// addWaiting adds the calls that wait for an attempt to byRoute.
-func (l *waitlist) addWaiting(byRoute map[string][]stats.Call) {
+// addActive adds the calls that wait for an attempt, and the web requests in flight, by route.
+func (l *waitlist) addActive(waiting, inFlight map[string][]stats.Call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.histories {
 		for e := h.waiters.Front(); e != nil; e = e.Next() {
-			if w := e.Value.(*waiter); w.awaitsAttempt() && !w.unclaimed {
-				byRoute[w.route.Name] = append(byRoute[w.route.Name], w.stats)
+			switch w := e.Value.(*waiter); {
+			case w.awaitsAttempt() && !w.unclaimed:
+				waiting[w.route.Name] = append(waiting[w.route.Name], w.stats)
+			case w.client.Transfer.Web && !w.began.IsZero():
+				inFlight[w.route.Name] = append(inFlight[w.route.Name], w.stats)
 			}
 		}
 	}

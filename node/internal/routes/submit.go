@@ -73,7 +73,7 @@ func (s *Service) start(ctx context.Context, route *routing.Route, client Client
 }
 
 // submit passes the request to the intake. A waiting client is registered before its job can start. An attached job is stored
-// without its payload, which the node holds until the job finishes.
+// without its payload.
 func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Receipt, error) {
 	cfg, q := &w.service.cfg, sub.Request
 	release := cfg.Bodies.Hold(int64(len(q.Body)))
@@ -85,17 +85,27 @@ func (w *waiter) submit(ctx context.Context, sub intake.Submission) (intake.Rece
 	if !w.attached {
 		return w.submitKeyed(ctx, sub)
 	}
-	body := q.Body
-	spilled, err := cfg.Payloads.Hold(q)
+	var receipt intake.Receipt
+	err := w.withholding(q, func() (err error) {
+		receipt, err = cfg.Submit(ctx, sub)
+		return err
+	})
+	return receipt, err
+}
+
+// withholding calls submit while q lacks its payload. The node holds that until the job finishes, if submit has registered w.
+func (w *waiter) withholding(q *job.Request, submit func() error) error {
+	payloads, body := w.service.cfg.Payloads, q.Body
+	spilled, err := payloads.Hold(q)
 	if err != nil {
-		return intake.Receipt{}, err
+		return err
 	}
-	receipt, err := cfg.Submit(ctx, sub)
+	err = submit()
 	if w.spilled = spilled; spilled == nil {
 		q.Body = body // for Result.Movable; the job has a copy of q without it
 	}
 	if !w.registered() {
-		cfg.Payloads.Release(q)
+		payloads.Release(q)
 	}
-	return receipt, err
+	return err
 }

@@ -36,7 +36,8 @@ type waiter struct {
 	prompt      *promptcache.Call // the queue owns what it points to; may be nil
 	list        *waitlist
 	stats       stats.Call
-	relay       *relay.Waiter
+	relay       *relay.Waiter        // nil for a web request
+	keptAlive   time.Time            // when the client last got an interim response; zero if it has not
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
 	async       bool                 // the client gets a receipt, and does not wait
 	attached    bool                 // job.Request.Attached
@@ -74,14 +75,19 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	if w.async {
 		return w
 	}
-	w.relay = s.cfg.Clients.NewWaiter(w)
-	w.relay.WebSocket, w.relay.Resumable = client.WebSocket, w.resumable()
-	w.relay.Transfer, q.Call.Streamed = client.Transfer, client.Transfer.Upload != nil
+	if !q.Web {
+		w.relay = s.cfg.Clients.NewWaiter(w)
+		w.relay.WebSocket, w.relay.MayStand, w.relay.Resumable = client.WebSocket, client.Transfer.MayStand, w.resumable()
+	}
 	if w.resumable() {
 		w.fingerprint = routing.FingerprintOf(q)
 	}
 	w.call, w.user, w.limitKey = q.Call, userlimit.KeyOf(q).User, q.LimitKey(q.Call.Resource)
-	w.stats = s.recorders.of(route.Name).NewCall(q, w.limitKey)
+	account := w.limitKey
+	if q.Call.AtPort { // GET /routes has no row for each visitor
+		account = q.AccountKey(q.Call.Resource)
+	}
+	w.stats = s.recorders.of(route.Name).NewCall(q, account)
 	w.list = s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
@@ -94,6 +100,12 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 
 // register makes w a receiver of the job's response.
 func (w *waiter) register(j *job.Job) {
+	w.joinWaitlist(j)
+	w.relay.Join(j.ID)
+}
+
+// joinWaitlist adds w to the calls that wait for the start of a response.
+func (w *waiter) joinWaitlist(j *job.Job) {
 	w.id, w.lane = j.ID, j.Lane()
 	w.list.mu.Lock()
 	w.ahead = w.history.waiters.Len()
@@ -103,7 +115,6 @@ func (w *waiter) register(j *job.Job) {
 	}
 	w.list.mu.Unlock()
 	w.service.cfg.Prompts.Add(j.ID, w.prompt)
-	w.relay.Join(j.ID)
 }
 
 // holdable returns a copy of the call's prompt with the limits of its hold. The caller holds waitlist.mu.
@@ -128,21 +139,10 @@ func (w *waiter) unregister() {
 // hangUp ends the wait of a client that has gone, and cancels an attached job.
 func (w *waiter) hangUp(ctx context.Context) {
 	w.relay.Leave()
-	if w.keepsSlot() {
-		w.relay.AwaitBackend(w.service.draining)
-	}
 	w.unregister()
 	if w.attached {
 		w.service.cancel(ctx, w.id, job.ReasonCancelled)
 	}
-}
-
-// keepsSlot reports whether a request that a backend has outlives its client. Unlike a model server, a web service or a database
-// usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
-func (w *waiter) keepsSlot() bool {
-	t := w.client.Transfer
-	backendStops := t.HangUpCancels || t.Upload.Incomplete()
-	return t.Transparent && !backendStops
 }
 
 // hangUpGrace is how long an attempt may outlive its client. Some SDKs close the connection after the last event of a stream, just
@@ -201,7 +201,7 @@ func (w *waiter) poll(ctx context.Context, ahead int) (*relay.Response, error) {
 	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
 	estimate := func(time.Duration) time.Duration { return w.service.cfg.Queue.ExpectedWait(w.lane, w.id, ahead) }
-	keptAlive, draining := w.arrived, w.service.draining
+	draining := w.service.draining
 	for {
 		resp, next, err := w.check(ctx, estimate, draining == nil)
 		if resp != nil || err != nil {
@@ -222,10 +222,15 @@ func (w *waiter) poll(ctx context.Context, ahead int) (*relay.Response, error) {
 			if resp, err := w.checkEnded(ctx); resp != nil || err != nil {
 				return resp, err
 			}
-			if w.client.KeepAlive != nil && now.Sub(keptAlive) >= keepAliveInterval {
-				w.client.KeepAlive()
-				keptAlive = now
-			}
+			w.keepAlive(now)
 		}
+	}
+}
+
+// keepAlive sends an interim response if the client needs one.
+func (w *waiter) keepAlive(now time.Time) {
+	if w.client.KeepAlive != nil && now.Sub(cmp.Or(w.keptAlive, w.arrived)) >= keepAliveInterval {
+		w.client.KeepAlive()
+		w.keptAlive = now
 	}
 }

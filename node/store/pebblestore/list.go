@@ -50,7 +50,7 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		looked, last = looked+1, id
 		if err == nil {
 			bytes += bodyBytes(snapshot)
-			if matches(snapshot, q) {
+			if q.Matches(snapshot) {
 				page.Jobs = append(page.Jobs, snapshot)
 			}
 		}
@@ -102,11 +102,4 @@ func (s *Store) listIterator(q store.Query) (*pebble.Iterator, error) {
 		upper = append(prefix[:len(prefix):len(prefix)], before[:]...)
 	}
 	return s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: upper})
-}
-
-func matches(x job.Snapshot, q store.Query) bool {
-	return (q.UserID == "" || q.UserID == x.Job.Request.UserID) &&
-		(q.Status == "" || q.Status == x.State.Phase()) &&
-		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
-		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())
 }

@@ -49,6 +49,8 @@ type Canceller struct {
 	Worker    Worker
 	Scheduler Scheduler
 	Holds     *handoff.Holds // nil without handoff
+	// CancelWeb returns a web request, and keeps it from making another attempt. Its own goroutine ends it. CancelWeb may be nil.
+	CancelWeb func(id job.ID) (_ job.Snapshot, found bool)
 	// Attempts ends when the node stops retrying failed store writes.
 	Attempts context.Context
 
@@ -80,6 +82,8 @@ func (c *Canceller) CancelWithReason(ctx context.Context, id job.ID, reason stri
 			return job.Snapshot{}, err
 		case ended && s.State.Reason != reason:
 			return s, fault.New(fault.Conflict, "only an unfinished job can be cancelled; job %s is %s", id, s.State.Phase())
+		case ended && s.Job.Request.Web:
+			return s, nil
 		case ended:
 			return s, unavailable(c.Store.Sync(ctx))
 		case time.Now().After(deadline):
@@ -104,6 +108,12 @@ func (c *Canceller) DiscardWaiting(ctx context.Context, id job.ID) (job.Snapshot
 
 // try takes one step toward cancelling a job, and reports whether the returned job has ended. abort is like Worker.Abort.
 func (c *Canceller) try(ctx context.Context, id job.ID, reason string, abort func(job.ID, string) bool) (s job.Snapshot, ended bool, err error) {
+	if c.CancelWeb != nil {
+		if s, found := c.CancelWeb(id); found {
+			abort(id, reason)
+			return s, s.State.Phase().Ended(), nil
+		}
+	}
 	if !c.Scheduler.TryLock(id) {
 		return s, false, nil
 	}

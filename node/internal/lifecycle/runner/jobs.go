@@ -25,3 +25,10 @@ func (j *Jobs) Run(_ context.Context, permit *queue.Turn) queue.Verdict {
 	defer lease.End()
 	return j.Worker.Run(lease, permit)
 }
+
+// RunWeb makes an attempt of a web request on the caller's goroutine.
+func (j *Jobs) RunWeb(permit *queue.Turn, client worker.WebClient) (worker.Answer, queue.Verdict) {
+	lease := j.Memory.Lease(j.Attempts)
+	defer lease.End()
+	return j.Worker.RunWeb(lease, permit, client)
+}

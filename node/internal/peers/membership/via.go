@@ -19,8 +19,8 @@ func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Reques
 	}
 	call := viaCall(r, q, wait)
 	call.Key = cmp.Or(c.routeKey(q.Route), routingKey(q.Key()))
-	call.AnyMember = c.cfg.OwnedTarget(q.Route) != "" // also while placed by user, because the nodes do not switch at one moment
-	call.Decline = call.AnyMember && c.cfg.Full()
+	call.AnyMember = c.cfg.OwnedTarget(q.Route) != ""       // also while placed by user, because the nodes do not switch at one moment
+	call.Decline = call.AnyMember && !q.Web && c.cfg.Full() // a web request needs no disk
 	if c.cfg.Draining() {
 		// A forwarded call may repeat one that still runs here. If it does not, the intake rejects it.
 		call.Decline = !cluster.Forwarded(r.Context())

@@ -258,6 +258,13 @@ func (a *Attempt) stopTimer() {
 	}
 }
 
+// IsStreaming reports whether the state is Streaming.
+func (a *Attempt) IsStreaming() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state == Streaming
+}
+
 // Settled reports whether the exchange is over.
 func (a *Attempt) Settled() bool { return a.settled.Load() }
 

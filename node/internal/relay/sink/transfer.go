@@ -10,9 +10,8 @@ import (
 // Transfer says how the bodies of a route's call pass between its client and the target. It is not stored, so a call that has
 // one must end with its client. The zero value is that of any other job.
 type Transfer struct {
-	// Transparent marks a plain call to a route's own port or to a route with api: http. Its bodies may have any size, so its
-	// timeout limits each silence of the target, and not the whole attempt.
-	Transparent bool
+	// Web is job.Request.Web. The bodies may have any size, so the timeout limits each silence of the target, and not the whole attempt.
+	Web bool
 	// MayStand makes an event stream in the response a standing stream: the attempt ends with its headers, and the client gets the
 	// open body, as it gets a WebSocket.
 	MayStand bool

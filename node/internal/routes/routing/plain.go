@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -10,8 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// IsPlain reports whether a request addresses no model API. content is its decoded body, or nil if that cannot be decoded. The result
-// depends only on the request and the route's settings, so it is the same on every node.
+// IsPlain reports whether a request addresses no model API. content is its decoded body, or nil if that cannot be decoded.
 func (r *Route) IsPlain(q *job.Request, content []byte) bool {
 	switch m := r.match(q); {
 	case m == modelapi.NoMatch:
@@ -28,11 +28,29 @@ func (r *Route) IsPlain(q *job.Request, content []byte) bool {
 // MayAddressModel returns false if a request is plain whatever its body.
 func (r *Route) MayAddressModel(q *job.Request) bool { return r.match(q) != modelapi.NoMatch }
 
+// MayListModels reports whether a GET may ask for a model list, which shows whether the servers have one.
+func (r *Route) MayListModels(q *job.Request) bool { return r.matchHead(q) == modelapi.ModelPath }
+
 func (r *Route) match(q *job.Request) modelapi.Match {
+	switch m := r.matchHead(q); {
+	case m != modelapi.ModelPath, r.assumesModels(q), !r.mayBeSite(q):
+		return m
+	case q.Method == http.MethodPost: // the body decides
+		return modelapi.CommonPath
+	}
+	return modelapi.NoMatch
+}
+
+// assumesModels reports whether a request is a model call whatever its path.
+func (r *Route) assumesModels(q *job.Request) bool {
+	return r.traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK)
+}
+
+func (r *Route) matchHead(q *job.Request) modelapi.Match {
 	if r.PlainHTTP {
 		return modelapi.NoMatch
 	}
-	if r.traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK) {
+	if r.assumesModels(q) {
 		return modelapi.ModelPath
 	}
 	m := modelapi.MatchURL(q.Method, q.URL, r.traits.versioned)
@@ -44,6 +62,14 @@ func (r *Route) match(q *job.Request) modelapi.Match {
 	}
 	return m
 }
+
+// mayBeSite reports whether a request's path says nothing about its API: an application may have /api/v1/files too.
+func (r *Route) mayBeSite(q *job.Request) bool {
+	return atPort(q) && (r.listsModels == nil || !r.listsModels(r.Pool))
+}
+
+// FollowModelLists lets the route ask whether the servers of its pool have listed models. It must be called before the route is in use.
+func (r *Route) FollowModelLists(listsModels func(pool string) bool) { r.listsModels = listsModels }
 
 func isFromSDK(h job.Header) bool { return modelapi.FromSDK(h.Name, h.Value) }
 

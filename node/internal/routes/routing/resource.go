@@ -51,10 +51,14 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	if plain && q.Relayed {
 		c.Subject = subjectOf(q, content)
 	}
+	c.AtPort = q.Web && atPort(q)
+	c.Navigation = c.AtPort && isNavigation(q)
 	if !r.HasKeys { // else all clients use the backends' accounts
-		c.Resource += account(q)
+		hash, hasCredential := account(q)
+		c.Resource += hash
+		c.UserQuota = c.AtPort && !hasCredential
 	}
-	if q.Attached { // the store gets the request without its credentials
+	if q.Attached && !c.AtPort { // a reader of its response must present the credentials, which the job lacks
 		c.Credentials = string(CredentialsOf(q))
 	}
 	if r.Pool != "" {
@@ -90,7 +94,7 @@ func storable(resource string) string {
 // Labels returns a short hash of the API key and the account of an inspected request, and its model or else its path. key is ""
 // if the request has neither. Without an account, the default user ID has the same digits.
 func Labels(q *job.Request) (key, model string) {
-	acct := account(q)
+	acct, _ := account(q)
 	if secret := sigv4.Identity(apiKeyOf(q)) + acct; secret != "" {
 		sum := sha256.Sum256([]byte(secret))
 		key = hex.EncodeToString(sum[:4])
@@ -112,14 +116,15 @@ func ModelOf(c *job.Call) string {
 
 // account returns a hash of what selects a request's account at the target besides its API key, or "" if nothing does: a project,
 // organization or workspace, and any other credential in the headers or the query of a request without an API key. A session
-// selects no account.
-func account(q *job.Request) string {
+// selects no account. hasCredential ignores cookies, because strangers may have the same ones, such as a choice of language.
+func account(q *job.Request) (hash string, hasCredential bool) {
 	if UsesBackendKeys(q) {
-		return ""
+		return "", true
 	}
 	var parts []string
 	keyHeaders := catalog.APIKeyHeaders()
 	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(keyHeaders[:], h.Name) })
+	hasCredential = !keyless
 	for _, h := range q.Headers {
 		poolSession := q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
 		conversation := h.Name == mcpwire.SessionHeader || poolSession
@@ -127,20 +132,21 @@ func account(q *job.Request) string {
 		credential := mayIdentify && !isNonce(h.Name) && job.Secret(h.Name)
 		if credential || SelectsAccount(h.Name) {
 			parts = append(parts, h.Value)
+			hasCredential = hasCredential || !isCookie(h) && h.Name != subprotocolsHeader
 		}
 	}
 	if _, query, ok := strings.Cut(q.URL, "?"); ok && keyless {
 		for parameter := range strings.SplitSeq(query, "&") {
 			if name, _, _ := strings.Cut(parameter, "="); job.Secret(name) && !mcpwire.IsSessionParameter(name) {
-				parts = append(parts, parameter)
+				parts, hasCredential = append(parts, parameter), true
 			}
 		}
 	}
 	if parts == nil {
-		return ""
+		return "", hasCredential
 	}
 	sum := sha256.Sum256([]byte(strings.Join(parts, "\n")))
-	return " " + hex.EncodeToString(sum[:8])
+	return " " + hex.EncodeToString(sum[:8]), hasCredential
 }
 
 // isNonce reports whether a header is named like a credential, but differs with each call.

@@ -46,10 +46,11 @@ type Route struct {
 	// HasKeys is true if any backend has an API key. A client's API key is then a token of the node.
 	HasKeys bool
 
-	keyHeaders []string // the headers that may carry that token
-	traits     apiTraits
-	limitsBody bool // an operator has chosen MaxBodyBytes
-	ownQueues  bool // see job.Call.RouteQueue
+	keyHeaders  []string // the headers that may carry that token
+	traits      apiTraits
+	listsModels func(pool string) bool // may be nil
+	limitsBody  bool                   // an operator has chosen MaxBodyBytes
+	ownQueues   bool                   // see job.Call.RouteQueue
 }
 
 // New returns the route with the given name. maxBodyBytes is the default of Config.MaxBodyBytes.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -46,7 +47,7 @@ func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
 	return DefaultMaxBody
 }
 
-// Transfer returns how the bodies of a request pass, once its body is in q or in body. For a transparent call it also leaves
+// Transfer returns how the bodies of a request pass, once its body is in q or in body. It also marks a web request, and leaves its
 // Idempotency-Key and Prefer to the backend.
 func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decoding *contentcoding.Limiter) sink.Transfer {
 	if !r.servesAnyHTTP(h) {
@@ -58,16 +59,36 @@ func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decod
 		plain = r.IsPlain(q, content)
 		release()
 	}
-	if !plain || httpcopy.IsWebSocket(h) {
+	if !plain {
 		return sink.Transfer{}
 	}
 	if !q.Attached {
 		q.Headers = r.jobHeaders(h, false)
 		Attach(q)
 	}
+	q.Web = true
+	if httpcopy.IsWebSocket(h) {
+		return sink.Transfer{Web: true, HangUpCancels: true}
+	}
 	opensStream := q.Method == http.MethodGet || opensMCPStream(q, h)
 	hangUpCancels := h.Get(mcpVersionHeader) >= mcpSessionless
-	return sink.Transfer{Transparent: true, MayStand: opensStream && body == nil, HangUpCancels: hangUpCancels, Upload: body}
+	return sink.Transfer{Web: true, MayStand: opensStream && body == nil, HangUpCancels: hangUpCancels, Upload: body}
+}
+
+// atPort reports whether a request has arrived at its route's own port, on any node.
+func atPort(q *job.Request) bool {
+	return slices.ContainsFunc(q.Headers, func(h job.Header) bool { return h.Name == forwarded.Header })
+}
+
+// isNavigation reports whether a browser has sent a request to load a page or to submit a form. Browsers send Sec-Fetch-Mode only
+// over HTTPS and to localhost.
+func isNavigation(q *job.Request) bool {
+	if mode, stated := q.Header("Sec-Fetch-Mode"); stated {
+		return mode == "navigate"
+	}
+	accept, _ := q.Header("Accept")
+	agent, _ := q.Header("User-Agent")
+	return strings.HasPrefix(accept, "text/html,application/xhtml+xml") && strings.HasPrefix(agent, "Mozilla/")
 }
 
 // opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.

@@ -1,0 +1,80 @@
+package routes
+
+import (
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// OpenSink implements worker.WebClient.
+func (r *webRequest) OpenSink() *sink.Attempt {
+	if r.ctx.Err() != nil || chans.Poll(r.cancelled) {
+		return nil
+	}
+	r.Began()
+	r.attempt = r.service.cfg.Clients.NewWebAttempt(r)
+	to, ended := r.attempt.Sink(), make(chan struct{})
+	to.WebSocket, to.Transfer = r.client.WebSocket, r.client.Transfer
+	stop := context.AfterFunc(r.ctx, func() { r.hangUpDuring(to, ended) })
+	r.unwatch = func() {
+		stop()
+		close(ended)
+	}
+	return to
+}
+
+// hangUpDuring aborts the attempt of a client that has gone, unless a backend has its request. Unlike a model server, a web service or a
+// database usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
+func (r *webRequest) hangUpDuring(attempt *sink.Attempt, ended <-chan struct{}) {
+	r.noteOverrun(time.Now())
+	backendStops := attempt.Transfer.HangUpCancels && !attempt.IsStreaming() || attempt.Transfer.Upload.Incomplete()
+	if attempt.HangUp() && !backendStops {
+		select {
+		case <-ended:
+			return
+		case <-r.service.draining:
+		}
+	}
+	r.abort()
+}
+
+func (r *webRequest) abort() { r.service.cfg.Web.Worker.Abort(r.id, job.ReasonCancelled) }
+
+// Stream implements relay.WebClient. A second goroutine writes to the client, so that the attempt can read ahead and free its slot.
+func (r *webRequest) Stream(head *sink.Head, resp *relay.Response) {
+	r.Committed(sink.Streaming, head)
+	r.streaming.Go(func() {
+		_, _ = r.deliver(resp, nil) // fails only if the client has gone
+		if !r.delivered {
+			time.AfterFunc(hangUpGrace, r.abort)
+		}
+	})
+}
+
+// endAttempt returns what the client gets if an attempt was its last.
+func (r *webRequest) endAttempt(answer *worker.Answer) (*relay.Response, error) {
+	attempt := r.attempt
+	if attempt == nil {
+		return nil, r.errUnsent()
+	}
+	r.attempt = nil
+	r.unwatch()
+	r.Ended(*answer)
+	if resp := attempt.End(answer); resp != nil {
+		return resp, nil
+	}
+	return nil, r.progress.failure
+}
+
+// errUnsent returns why the worker has ended the request without sending it.
+func (r *webRequest) errUnsent() error {
+	if s, found := r.service.cfg.Web.Records.Lookup(r.id); found && !s.State.Cancelled() {
+		return &TargetError{Detail: s.State.Reason}
+	}
+	return errCancelled()
+}

@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+)
+
+// WebClient is the client of a web request.
+type WebClient interface {
+	// OpenSink returns the sink for an attempt that is about to be sent, or nil if the request is cancelled.
+	OpenSink() *sink.Attempt
+}
+
+// RunWeb is Run for a web request, on the goroutine of its client.
+func (w *Worker) RunWeb(ctx context.Context, t *queue.Turn, client WebClient) (Answer, queue.Verdict) {
+	return w.run(ctx, t, &webMode{relayedMode{queuedMode{w}}, client})
+}
+
+// webMode is the mode of a web request. It is retried like any other call of a route.
+type webMode struct {
+	relayedMode
+	client WebClient
+}
+
+func (m *webMode) openSink(*job.Job) (*sink.Attempt, string) {
+	if s := m.client.OpenSink(); s != nil {
+		return s, ""
+	}
+	return nil, job.ReasonCancelled
+}
+
+// request keeps an application's rejection of one visitor from delaying the others.
+func (m *webMode) request(run *jobRun) {
+	m.relayedMode.request(run)
+	call, out, sig := run.Job.Request.Call, &run.outcome, &run.signal
+	rateLimited := sig.Throttled && out.Status < http.StatusInternalServerError
+	sig.OfUser = rateLimited && (call.UserQuota || call.Navigation)
+	if call.Navigation && out.Class == "" && sig.Failed { // the response is a page for a person, who decides when to try again
+		out.NoRetry = true
+		sig.Throttled, sig.QueueFull, sig.Down, sig.RetryAfter = false, false, false, pace.RetryAfter{}
+	}
+}
+
+// report does nothing, because RunWeb returns the outcome.
+func (*webMode) report(*jobRun, Answer) {}
