@@ -16,23 +16,25 @@ var (
 func TestBatchesOfV050OpenAndContinue(t *testing.T) { storesOfV050.open(t, checkReleasedBatches) }
 
 func TestUsageOwnersAndPausesOfV050StillApply(t *testing.T) {
-	teamStoresOfV050.open(t, func(t *testing.T, s *stage) {
-		machine := s.Net.MachineAt("target.test", "127.0.0.1")
-		s.Add(nodetest.NewServer(machine, "9000")).Reply(nodetest.Text(`{"backend":"a"}`))
-		s.Add(nodetest.NewServer(machine, "9001")).Reply(nodetest.Text(`{"backend":"b"}`))
-		s.node.Configure(withUserTokens)
-		s.node.Configure(func(c *node.Config) {
-			c.Auth.AdminTokens = []string{"token-of-admin"}
-			c.Routes = map[string]node.Route{"api": {IsolateUsers: new(true), Backends: &[]node.Backend{
-				{Name: "a", URL: "http://127.0.0.1:9000", APIKey: "sk-secret"},
-				{Name: "b", URL: "http://127.0.0.1:9001", APIKey: "sk-secret"},
-			}}}
-		})
-		s.node.Start()
+	teamStoresOfV050.open(t, checkReleasedTeam)
+}
 
-		s.as("ada", "GET", "/usage?model=small", "").want(t, 200, `"input_tokens":7,"cached_tokens":4,"output_tokens":3`)
-		s.as("admin", "GET", "/targets", "").want(t, 200, `"state":"paused"`)
-		s.as("ada", "GET", "/via/api/v1/responses/resp_ada", "").want(t, 200, `"backend":"b"`)
-		s.as("bob", "GET", "/via/api/v1/responses/resp_ada", "").want(t, 404, "not an object of this user")
+func checkReleasedTeam(t *testing.T, s *stage) {
+	machine := s.Net.MachineAt("target.test", "127.0.0.1")
+	s.Add(nodetest.NewServer(machine, "9000")).Reply(nodetest.Text(`{"backend":"a"}`))
+	s.Add(nodetest.NewServer(machine, "9001")).Reply(nodetest.Text(`{"backend":"b"}`))
+	s.node.Configure(withUserTokens)
+	s.node.Configure(func(c *node.Config) {
+		c.Auth.AdminTokens = []string{"token-of-admin"}
+		c.Routes = map[string]node.Route{"api": {IsolateUsers: new(true), Backends: &[]node.Backend{
+			{Name: "a", URL: "http://127.0.0.1:9000", APIKey: "sk-secret"},
+			{Name: "b", URL: "http://127.0.0.1:9001", APIKey: "sk-secret"},
+		}}}
 	})
+	s.node.Start()
+
+	s.as("ada", "GET", "/usage?model=small", "").want(t, 200, `"input_tokens":7,"cached_tokens":4,"output_tokens":3`)
+	s.as("admin", "GET", "/targets", "").want(t, 200, `"state":"paused"`)
+	s.as("ada", "GET", "/via/api/v1/responses/resp_ada", "").want(t, 200, `"backend":"b"`)
+	s.as("bob", "GET", "/via/api/v1/responses/resp_ada", "").want(t, 404, "not an object of this user")
 }

@@ -39,6 +39,7 @@ type world struct {
 
 	mu       sync.Mutex
 	calls    map[string][]string // the nodes that have sent each job, by its key
+	order    []string            // the keys, as the target has received them
 	webhooks []string            // the bodies that the receiver has accepted
 }
 
@@ -50,6 +51,7 @@ func newWorld(t *testing.T, valkeyArgs ...string) *world {
 		key := r.URL.Path[1:]
 		w.mu.Lock()
 		w.calls[key] = append(w.calls[key], r.Header.Get("X-Aqueduct-Node-Id"))
+		w.order = append(w.order, key)
 		first := len(w.calls[key]) == 1
 		w.mu.Unlock()
 		if first && strings.HasPrefix(key, "hang") {

@@ -2,12 +2,19 @@ package replication_test
 
 import (
 	"compress/gzip"
+	"context"
 	"encoding/hex"
+	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
 )
 
 // The fixtures of the releases, and the addresses in their jobs.
@@ -15,6 +22,8 @@ const (
 	fixturesV030     = "testdata/v0.3.0/"
 	fixturesV040     = "testdata/v0.4.0/"
 	fixturesV050     = "testdata/v0.5.0/"
+	fixturesV060     = "testdata/v0.6.0/"
+	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
 )
@@ -23,7 +32,33 @@ func TestCopiesOfV030AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCop
 func TestCopiesOfV040AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCopies(t, fixturesV040) }
 func TestCopiesOfV050AreAdoptedAndTheirWorkRuns(t *testing.T) { checkReleasedCopies(t, fixturesV050) }
 
-func checkReleasedCopies(t *testing.T, fixtures string) {
+func TestCopiesOfV060AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV060, "first", "second", "third")
+}
+
+func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) {
+	w := worldWithCopies(t, fixturesV060)
+	r, err := replication.New(replication.Config{
+		Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{releasedKey}, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	users, _ := revocation.Open(ctx, nil)
+	users.KeepCopy(ctx, oneWrite{r, stop})
+	if !users.EndsCall("bob", 1) {
+		t.Error("a node without Bob's token has not revoked him")
+	}
+}
+
+func checkReleasedCopies(t *testing.T, fixtures string, ordered ...string) {
+	worldWithCopies(t, fixtures).start("a", "AQUIFER_REPLICATION_KEYS="+releasedKey).checkReleasedJobs(ordered)
+}
+
+func worldWithCopies(t *testing.T, fixtures string) *world {
 	w := newWorld(t)
 	commands, err := os.ReadFile(fixtures + "copies.txt")
 	if err != nil {
@@ -40,14 +75,18 @@ func checkReleasedCopies(t *testing.T, fixtures string) {
 		}
 		w.Do(command...)
 	}
-	w.start("a", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32)).checkReleasedJobs()
+	return w
 }
 
 func TestBackupsOfV030RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV030) }
 func TestBackupsOfV040RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV040) }
 func TestBackupsOfV050RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBackups(t, fixturesV050) }
 
-func checkReleasedBackups(t *testing.T, fixtures string) {
+func TestBackupsOfV060RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV060, "first", "second", "third")
+}
+
+func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
 	for _, backend := range []string{"pebble", "sqlite"} {
 		t.Run(backend, func(t *testing.T) {
 			w := newWorld(t)
@@ -67,13 +106,14 @@ func checkReleasedBackups(t *testing.T, fixtures string) {
 			if _, err := a.ResumeTarget(t.Context(), releasedTarget); err != nil {
 				t.Fatal(err)
 			}
-			a.checkReleasedJobs()
+			a.checkReleasedJobs(ordered)
 		})
 	}
 }
 
 // checkReleasedJobs checks that the queued job runs, that both webhooks arrive, and that all three keys are kept.
-func (m *member) checkReleasedJobs() {
+// ordered lists further jobs, which must run in that order.
+func (m *member) checkReleasedJobs(ordered []string) {
 	t := m.w.t
 	m.w.awaitWebhooks(2)
 	for _, key := range []string{"completed", "undelivered", "queued"} {
@@ -85,5 +125,11 @@ func (m *member) checkReleasedJobs() {
 			t.Errorf("a repeat of %s got %+v, %v", key, got, err)
 		}
 	}
-	m.w.checkSentOnce(1)
+	m.w.until("all jobs were sent", func() bool { return len(m.w.sent()) > len(ordered) })
+	m.w.checkSentOnce(1 + len(ordered))
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	if got := slices.DeleteFunc(m.w.order, func(key string) bool { return key == "queued" }); !slices.Equal(got, ordered) {
+		t.Errorf("the ordered jobs ran as %q", got)
+	}
 }

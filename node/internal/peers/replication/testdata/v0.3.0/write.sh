@@ -1,14 +1,19 @@
 #!/usr/bin/env bash
 # Writes the files of this folder, and the --resume file, into the current folder. It needs the ports 6390, 8090, 9000 and 9001.
-# An argument names the commit of a later release.
+# An argument names the commit or the binary of a later release. ORDERED lists further jobs, which share an order key.
 set -euo pipefail
 old=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$old"' EXIT
 
 # The release, with retention limits that let its jobs outlast any test run.
-git -C "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)" archive "${1:-6f613e6}" | tar -x -C "$old"
-sed -i '/_TTL_SECONDS/s/max:"31536000"/max:"3153600000"/' "$old/node/config.go"
-go build -C "$old" -o aquifer ./cmd/aquifer
+if [[ -f ${1-} ]]; then
+	LC_ALL=C sed 's/max:"31536000"/off:"31536000"/g' "$1" >"$old/aquifer"
+	chmod +x "$old/aquifer"
+else
+	git -C "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)" archive "${1:-6f613e6}" | tar -x -C "$old"
+	sed -i '/_TTL_SECONDS/s/max:"31536000"/max:"3153600000"/' "$old/node/config.go"
+	go build -C "$old" -o aquifer ./cmd/aquifer
+fi
 PATH=$old:$PATH
 
 python3 -c '
@@ -43,6 +48,7 @@ for backend in sqlite pebble; do
 	sleep 2
 	aquifer targets pause 127.0.0.1:9000
 	submit queued "$hook"
+	for key in ${ORDERED-}; do submit "$key" ', "order_key": "steps"'; done
 	aquifer backup - | gzip -n >$backend.tar.gz
 	kill -9 $node
 done
