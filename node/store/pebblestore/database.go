@@ -62,6 +62,7 @@ func openPebble(o Options, v *volume, logs *purge.LogFS) (db *pebble.DB, err err
 		Lock:                        v.lock,
 		Logger:                      logger,
 		CacheSize:                   o.CacheBytes,
+		MaxOpenFiles:                o.MaxOpenFiles,
 		FormatMajorVersion:          pebbleFormat,
 		MemTableSize:                uint64(memtableBytes(o)),
 		MemTableStopWritesThreshold: maxMemtables,

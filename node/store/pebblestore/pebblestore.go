@@ -48,6 +48,8 @@ type Options struct {
 	CacheBytes int64
 	// MaxBytes, if positive, is the size at which the caller stops adding jobs. The store only sizes its memtables by it.
 	MaxBytes int64
+	// MaxOpenFiles is a soft limit on the files that the store keeps open. Zero means 1,000.
+	MaxOpenFiles int
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs

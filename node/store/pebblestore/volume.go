@@ -39,6 +39,8 @@ const (
 // writes return the error instead, because Pebble can discard a failed table. A flush gets the error after a delay. A compaction
 // can be postponed, so it never releases the ballast and must leave some space free.
 //
+// When the process has no free descriptor, opening a file blocks until it has one.
+//
 // Any other failed write, except to a table, would make the disk diverge from Pebble's in-memory state. The volume then freezes,
 // as it also does if its directory is removed. A frozen volume changes nothing on disk, creates new files in memory and reports
 // success to Pebble, while the store rejects every write with the error. Reads continue, and the disk keeps what a crash at that
@@ -54,6 +56,7 @@ type volume struct {
 	slowOps      atomic.Int64    // writes and syncs that reached slowDiskThreshold
 	slowLog      ratelog.Limiter // limits the "disk is slow" line
 	pebbleErrors ratelog.Limiter // limits the "pebble error" line
+	filesLog     ratelog.Limiter // limits the "no free file descriptor" line
 	stalls       *writeStalls
 	// opening is the context of Open. Until running is set, errors are passed to Pebble. A full disk is the exception: it is
 	// retried until opening ends.
@@ -254,6 +257,24 @@ func isFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
+func lacksDescriptor(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
+// awaitDescriptor repeats open while a running store finds no free descriptor.
+func (v *volume) awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
+	for {
+		f, err := open()
+		if !lacksDescriptor(err) || !v.running.Load() || v.frozen.Load() {
+			return f, err
+		}
+		if _, ok := v.filesLog.Allow(logInterval); ok {
+			v.logger.Warn("no free file descriptor: the store waits for one", "error", err)
+		}
+		v.pause(fullPause)
+	}
+}
+
 func isLog(name string) bool { return strings.HasSuffix(name, ".log") }
 
 // create calls op to create a file, and wraps the file. On a frozen volume it creates the file in memory instead.
@@ -264,7 +285,7 @@ func (v *volume) create(name string, category vfs.DiskWriteCategory, op func() (
 		if p == compactionTable && v.lowOnSpace(p) {
 			return syscall.ENOSPC
 		}
-		file, err = op()
+		file, err = v.awaitDescriptor(op)
 		return err
 	})
 	if err != nil {
@@ -293,7 +314,11 @@ func (v *volume) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 
 func (v *volume) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return v.create(newname, category, func() (vfs.File, error) {
-		return v.FS.ReuseForWrite(oldname, newname, category)
+		f, err := v.FS.ReuseForWrite(oldname, newname, category)
+		if lacksDescriptor(err) {
+			_ = v.FS.Rename(newname, oldname) // undoes the first step, if that was done, for the next try
+		}
+		return f, err
 	})
 }
 
@@ -304,7 +329,7 @@ func (v *volume) OpenReadWrite(
 }
 
 func (v *volume) OpenDir(name string) (vfs.File, error) {
-	f, err := v.FS.OpenDir(name)
+	f, err := v.awaitDescriptor(func() (vfs.File, error) { return v.FS.OpenDir(name) })
 	if err != nil {
 		return nil, err
 	}
@@ -317,7 +342,7 @@ func (v *volume) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 			return f, nil
 		}
 	}
-	return v.FS.Open(name, opts...)
+	return v.awaitDescriptor(func() (vfs.File, error) { return v.FS.Open(name, opts...) })
 }
 
 func (v *volume) Stat(name string) (vfs.FileInfo, error) {
