@@ -45,7 +45,6 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 	p.attempts, p.abortAttempts = context.WithCancel(context.Background())
 	p.deliveries, p.abortDeliveries = context.WithCancel(p.attempts)
 	p.gate = n.newGate(p)
-	p.register(feature{name: "admission", ready: p.checkFreeSpace})
 	// Each step may use the parts before it. Features also start in this order and stop in reverse, so drain mode stops before
 	// the shared idempotency store does.
 	for _, build := range []func(*parts) error{

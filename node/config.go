@@ -110,6 +110,8 @@ type Config struct {
 	environment *settings.Environment `env:"-"`
 	// shutdownTimeoutSet distinguishes a variable with the default value from one that is unset.
 	shutdownTimeoutSet bool `env:"-"`
+	// socketLimitSet does the same for WebSocket.MaxClientConnections.
+	socketLimitSet bool `env:"-"`
 }
 
 // AutoInt is a setting that is either a non-negative integer or Auto.
@@ -164,6 +166,12 @@ func (c *Config) ShutdownTimeout() time.Duration { return seconds(c.ShutdownTime
 func (c *Config) hasShutdownTimeout() bool {
 	const defaultSeconds = 30
 	return c.shutdownTimeoutSet || c.ShutdownTimeoutSeconds != defaultSeconds
+}
+
+// hasSocketLimit reports whether the environment or the program has set WebSocket.MaxClientConnections.
+func (c *Config) hasSocketLimit() bool {
+	const defaultLimit = 1000
+	return c.socketLimitSet || c.WebSocket.MaxClientConnections != defaultLimit
 }
 
 // ShutdownQuiesce returns how long the API stays open at shutdown while rejecting new jobs.

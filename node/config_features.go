@@ -221,7 +221,7 @@ type WebSocketConfig struct {
 	ReconnectMaxSeconds     int   `env:"AQUIFER_WS_RECONNECT_MAX_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts to reach a backend, unless its Retry-After is longer."`
 	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"Time between server_draining and close code 1012, and until the sockets of routes are closed; shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
 
-	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets above which handshakes get 429. Routes have a separate limit of the same size."`
+	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets above which handshakes get 429. Routes have a separate limit of the same size, which applies at their own ports only if this variable is set."`
 	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Backend connections above which sockets wait; a backend can lower it."`
 	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Waiting sockets above which handshakes get 429."`
 	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it."`

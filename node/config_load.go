@@ -146,11 +146,15 @@ func dropInvalidTracing(vars map[string]string, r *settings.Report) {
 	}
 }
 
-const shutdownTimeoutVariable = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
+const (
+	shutdownTimeoutVariable = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
+	socketLimitVariable     = "AQUIFER_WS_MAX_CLIENT_CONNECTIONS"
+)
 
 // complete fills in the defaults that depend on other variables or on the machine.
 func (c *Config) complete(vars map[string]string, hostname string) {
 	c.shutdownTimeoutSet = c.Cluster.Enabled && vars[shutdownTimeoutVariable] != ""
+	c.socketLimitSet = vars[socketLimitVariable] != ""
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
 	c.Cluster.SelfID = cmp.Or(c.Cluster.SelfID, c.NodeID)
@@ -192,6 +196,9 @@ func (c *Config) Print(w io.Writer) error {
 	text := settings.Of(c).String()
 	if c.Cluster.Enabled && !c.hasShutdownTimeout() { // setting it would shorten the time for calls
 		text = strings.Replace(text, "\n"+shutdownTimeoutVariable, "\n# "+shutdownTimeoutVariable, 1)
+	}
+	if !c.hasSocketLimit() { // setting it would limit the routes' ports
+		text = strings.Replace(text, "\n"+socketLimitVariable, "\n# "+socketLimitVariable, 1)
 	}
 	_, err := io.WriteString(w, text+c.file().String())
 	return err

@@ -23,7 +23,7 @@ func (n *Node) listenForRoute(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.secure(l), nil
+	return n.secure(n.conns.PortListener(l)), nil
 }
 
 // addPorts lets the server serve the ports of routes. guarded holds the API's routes behind the token check, and sameSite serves them

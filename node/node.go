@@ -24,6 +24,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
@@ -71,7 +72,7 @@ type Deps struct {
 	Registry *prometheus.Registry
 	// Logger receives the node's log.
 	Logger *slog.Logger
-	// Descriptors is the process's limit on open files, or 0 if unknown. Idle connections may use up to an eighth of it.
+	// Descriptors is the process's limit on open files, or 0 if unknown. The node keeps its clients from using them all.
 	Descriptors uint64
 	// Rand is the source of the random part of job IDs.
 	Rand io.Reader
@@ -122,6 +123,7 @@ type Node struct {
 
 	viaRequests routes.Requests
 	ports       ports.Set
+	conns       *connlimit.Limiter              // nil without Deps.Descriptors
 	certificate atomic.Pointer[certificate]     // nil without TLS
 	tokens      atomic.Pointer[auth.Tokens]     // nil until the API exists
 	revocations atomic.Pointer[revocation.List] // nil without tokens
@@ -141,6 +143,7 @@ func New(cfg Config, deps Deps) (*Node, error) {
 	}
 	deps.NoListener = deps.NoListener || cfg.stdioOnly()
 	n := &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}
+	n.conns = n.newConnLimiter()
 	n.ports.Listen, n.ports.Logger = n.listenForRoute, n.deps.Logger
 	return n, nil
 }

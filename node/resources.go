@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -30,6 +30,12 @@ const (
 
 	// idleConnsDivisor caps each of the two connection pools at a fraction of the file descriptors, leaving the rest for clients.
 	idleConnsDivisor = 16
+	// storeFilesDivisor does the same for the tables that the store keeps open.
+	storeFilesDivisor = 16
+	// Clients leave baseReserve descriptors and a quarter of all, up to maxReserve, to the store, the pools, jobs and peers.
+	baseReserve, maxReserve = 128, 16384
+	// socketBytes is the memory that a route's WebSocket or standing stream is assumed to need.
+	socketBytes = 100 << 10
 	// minDescriptors is the least that a busy node needs. Each attempt, client connection and stream uses a descriptor.
 	minDescriptors = 4096
 )
@@ -78,14 +84,6 @@ func (n *Node) diskSpace() (free, total int64, err error) {
 	return int64(u.AvailBytes), int64(u.TotalBytes), err
 }
 
-// checkFreeSpace makes the node unready while its volume is full, even if no write has failed yet.
-func (p *parts) checkFreeSpace() error {
-	if p.gate.DiskIsFull() {
-		return fault.New(fault.Unavailable, "the disk is full")
-	}
-	return nil
-}
-
 // full reports whether the node rejects all new work for lack of memory or disk space.
 func (p *parts) full() bool {
 	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
@@ -97,6 +95,37 @@ func (n *Node) idleConns() int {
 		return 0
 	}
 	return int(max(1, min(n.deps.Descriptors/idleConnsDivisor, math.MaxInt32)))
+}
+
+// storeFiles returns how many files the store may keep open. Zero selects its default.
+func (n *Node) storeFiles() int {
+	const pebbleDefault = 1000
+	return int(min(n.deps.Descriptors/storeFilesDivisor, pebbleDefault))
+}
+
+// newConnLimiter returns nil if the limit on open files is unknown.
+func (n *Node) newConnLimiter() *connlimit.Limiter {
+	if n.deps.Descriptors == 0 {
+		return nil
+	}
+	all := int64(min(n.deps.Descriptors, math.MaxInt32))
+	return connlimit.New(all-min(baseReserve+all/4, maxReserve), n.deps.Logger)
+}
+
+// portSockets returns how many WebSockets and standing streams fit the descriptors and half of the memory. It returns 0 if the
+// operator has set a limit.
+func (n *Node) portSockets() int {
+	if n.cfg.hasSocketLimit() {
+		return 0
+	}
+	limit := int64(math.MaxInt32)
+	if memory := n.MemoryLimit(); memory > 0 {
+		limit = max(memory/2/socketBytes, int64(n.cfg.WebSocket.MaxClientConnections))
+	}
+	if n.conns != nil {
+		limit = min(limit, n.conns.MaxSockets())
+	}
+	return int(limit)
 }
 
 func (n *Node) warnIfFewDescriptors() {

@@ -47,9 +47,11 @@ func (n *Node) Run(ctx context.Context) error {
 	n.cfg.file().LogRoutes(n.deps.Logger)
 	n.deps.Logger.Info("serving", slices.Concat([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs(), n.urlAttrs())...)
 
+	inProcess := p.server.Handler // its requests have no connection, even if their context is that of a client
+	n.conns.Watch(p.server)
 	t := start(p, l)
 	n.ports.Serve(p.server)
-	n.embedded.set(p.server.Handler)
+	n.embedded.set(inProcess)
 	close(n.ready)
 	for _, f := range p.features {
 		if f.serving != nil {
@@ -114,7 +116,7 @@ func (n *Node) listen(ctx context.Context) (l listeners, err error) {
 		if l.api, err = n.deps.Listen(ctx, "tcp", n.cfg.Listen); err != nil {
 			return l, fmt.Errorf("AQUIFER_LISTEN or PORT is %s: %w", n.cfg.Listen, err)
 		}
-		l.api = n.secure(l.api)
+		l.api = n.secure(n.conns.APIListener(l.api))
 	}
 	if err := n.checkGossipPort(); err != nil {
 		return l, errors.Join(err, l.close())

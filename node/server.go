@@ -36,7 +36,8 @@ func (n *Node) addServer(p *parts) error {
 	c := api.Config{
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.records, Hub: p.hub, Cancel: p.canceller.Cancel,
 		Results: idempotency.NewReader(p.store, p.shared, n.cfg.Remote.ResultMaxBytes), Targets: p.targets, Standing: p.targets.QueuePosition,
-		Draining: n.draining.Load, Ready: p.ready, Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress,
+		Draining: n.draining.Load, Ready: p.ready, ReadyForSites: p.readyForSites,
+		Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress,
 		Batches: &batchapi.API{Service: p.batches, TempDir: n.tempDir(), Memory: p.gate},
 		Metrics: promhttp.HandlerFor(n.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   n.cfg.jobRules(), MaxBodyBytes: n.cfg.MaxBodyBytes, Memory: p.gate, StreamLife: n.cfg.StreamMax(),
@@ -51,6 +52,7 @@ func (n *Node) addServer(p *parts) error {
 	for _, f := range p.features {
 		n.routes = append(n.routes, f.routes...)
 	}
+	n.conns.LimitRoutes(n.routes)
 	p.traceRoutes(n.routes)
 	guard, err := n.newTokenGuard()
 	if err != nil {
@@ -64,9 +66,21 @@ func (n *Node) addServer(p *parts) error {
 			handler = f.wrap(handler)
 		}
 	}
-	p.server = api.NewServer(p.load.Handler(handler), n.deps.Logger)
+	p.server = api.NewServer(p.withLoadHeaders(handler), n.deps.Logger)
 	n.addPorts(p, guarded, sameSite)
 	return n.addReloadMetrics()
+}
+
+// withLoadHeaders adds the node's load to every response but that of GET /ready?for=sites, because measuring it can block on the disk.
+func (p *parts) withLoadHeaders(next http.Handler) http.Handler {
+	reporting := p.load.Handler(next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/ready" && r.URL.Query().Get("for") == "sites" {
+			next.ServeHTTP(w, r)
+			return
+		}
+		reporting.ServeHTTP(w, r)
+	})
 }
 
 // newTokenGuard reads the tokens and returns the check that uses them, and later those of each reload.
@@ -154,9 +168,14 @@ func (n *Node) allowsPeerFields(r *http.Request) bool {
 // ready backs GET /ready. A temporary admission limit does not make the node unready, because each rejection already
 // carries a Retry-After.
 func (p *parts) ready() error {
-	if storeFull(p.local) {
+	if storeFull(p.local) || p.gate.DiskIsFull() {
 		return fault.New(fault.Unavailable, "the disk is full")
 	}
+	return p.readyForSites()
+}
+
+// readyForSites backs GET /ready?for=sites.
+func (p *parts) readyForSites() error {
 	for _, f := range p.features {
 		if f.ready == nil {
 			continue

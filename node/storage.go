@@ -44,7 +44,7 @@ func (n *Node) openStore(ctx context.Context) (store.Store, error) {
 	c := n.cfg.Pebble
 	s, err := pebblestore.Open(ctx, pebblestore.Options{
 		Dir: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FS: n.deps.FS, FlushInterval: c.FlushInterval(), SyncInterval: c.WALSyncInterval(),
-		CacheBytes: n.cacheBytes(), MaxBytes: n.dbLimit(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		CacheBytes: n.cacheBytes(), MaxBytes: n.dbLimit(), MaxOpenFiles: n.storeFiles(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)

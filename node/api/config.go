@@ -126,6 +126,8 @@ type Config struct {
 	Draining func() bool
 	// Ready returns nil if the node is ready for work, or an error that explains why it is not.
 	Ready func() error
+	// ReadyForSites is Ready without the checks of the disk, on which it must not block. nil means Ready.
+	ReadyForSites func() error
 	// Health returns the body of GET /health. The handler fills in Status.
 	Health func() Health
 	// Stats returns the body of GET /stats; nil for no such route. The handler fills in Time and Draining.

@@ -45,6 +45,8 @@ func Routes(c Config) []mux.Route {
 	list.AdminIf = mux.ListsAllUsers
 	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
 	proxy.Browser = mux.Relay
+	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
+	stream.Waits = true
 	ready := h.declare("GET /ready", mux.Open, h.ready)
 	ready.Browser = mux.Public
 	all := []mux.Route{
@@ -55,7 +57,7 @@ func Routes(c Config) []mux.Route {
 		proxy,
 		list,
 		h.aboutJob("GET /jobs/{id}", lookup.getJob),
-		h.aboutJob("GET /jobs/{id}/stream", lookup.stream),
+		stream,
 		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
 		h.forUsers("POST /jobs/{id}/redrive", mux.UserInHandler, h.onlyOwnJob(h.redrive)),
 		h.aboutJob("POST /jobs/{id}/webhook/redrive", lookup.redeliver),

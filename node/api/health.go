@@ -86,9 +86,17 @@ type readiness struct {
 	Status string `json:"status"`
 }
 
-// ready serves GET /ready, which reports whether the node should be sent new work.
+// ready serves GET /ready, which reports whether the node should be sent new work. With for=sites, that is only the
+// requests to the routes' own ports, which need no disk.
 func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
-	err := h.Ready()
+	check := h.Ready
+	switch purpose := r.URL.Query().Get("for"); {
+	case purpose != "" && purpose != "sites":
+		return h.fail(w, r, fault.New(fault.Invalid, "for must be sites, got %.64q", purpose))
+	case purpose != "" && h.ReadyForSites != nil:
+		check = h.ReadyForSites
+	}
+	err := check()
 	if h.Draining() && !fault.Is(err, fault.Draining) { // otherwise err says why the node drains
 		err = h.drainingFault()
 	}

@@ -27,6 +27,8 @@ type Node struct {
 	KeepsWork bool
 	// MayFail allows the node to log errors without failing the test.
 	MayFail bool
+	// Descriptors is node.Deps.Descriptors for a new process.
+	Descriptors uint64
 	// Adapters returns the adapters of a new process. It may be nil.
 	Adapters func() []adapter.Adapter
 
@@ -90,7 +92,7 @@ func (n *Node) TryStart() error {
 	}
 	made, err := node.New(n.cfg, node.Deps{
 		Listen: onNet.Listen, Dial: onNet.Dial, LookupIP: n.fleet.Net.LookupIP, Gossip: n.fleet.Gossip.Host(n.Machine.addr), FS: n.fileSystem(),
-		Registry: p.registry, Logger: p.log.Logger(), Adapters: adapters,
+		Registry: p.registry, Logger: p.log.Logger(), Adapters: adapters, Descriptors: n.Descriptors,
 	})
 	if err != nil {
 		return err

@@ -15,7 +15,6 @@ package socket
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -44,8 +43,8 @@ type contextKey struct{}
 
 // Attach is an http.Server.ConnContext hook. It stores the connection in the context for Of.
 func Attach(ctx context.Context, c net.Conn) context.Context {
-	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn()
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok { // such as *tls.Conn
+		return Attach(ctx, wrapper.NetConn())
 	}
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

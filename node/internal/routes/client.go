@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
@@ -30,6 +31,8 @@ type Client struct {
 	SignatureExpiry time.Time
 	// WebSocket is set if the request is a WebSocket handshake.
 	WebSocket bool
+	// AtPort is set if the request has arrived at a route's own port, on any node.
+	AtPort bool
 	// Transfer is the result of routing.Route.Transfer.
 	Transfer sink.Transfer
 	// Session is the conversation that the request names, or "".
@@ -68,6 +71,7 @@ func ClientOf(w http.ResponseWriter, r *http.Request) Client {
 		c.SignatureExpiry = sigv4.Expiry(r.Header, time.Now())
 		c.Retry = c.Retry || awsRetry.MatchString(r.Header.Get("Amz-Sdk-Request"))
 	}
+	c.AtPort = forwarded.In(r.Header)
 	c.WebSocket = httpcopy.IsWebSocket(r.Header)
 	switch {
 	case c.WebSocket: // a handshake must get no interim response

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 )
 
@@ -42,11 +40,8 @@ func (s *standingStreams) add(user string, limit int) error {
 }
 
 func errStreams(holder string, limit int) error {
-	return &fault.Error{
-		Kind: fault.Overloaded, RetryAfter: 5 * time.Second,
-		Limit:  &fault.Limit{Reason: reasonStreams, Limit: int64(limit), Current: int64(limit)},
-		Detail: fmt.Sprintf("%s has %d open event streams; raise AQUIFER_WS_MAX_CLIENT_CONNECTIONS to allow more", holder, limit),
-	}
+	detail := fmt.Sprintf("%s has %d open event streams; raise AQUIFER_WS_MAX_CLIENT_CONNECTIONS to allow more", holder, limit)
+	return errTooManyOpen(reasonStreams, limit, detail)
 }
 
 func (s *standingStreams) remove(user string) {
@@ -59,24 +54,35 @@ func (s *standingStreams) remove(user string) {
 	}
 }
 
+func (s *Service) reserveStream(user string, atPort bool) (release func(), err error) {
+	if atPort && s.cfg.PortSockets > 0 {
+		return s.reserveAtPort(reasonStreams)
+	}
+	if err := s.streams.add(user, s.cfg.MaxSockets); err != nil {
+		return nil, err
+	}
+	return func() { s.streams.remove(user) }, nil
+}
+
 // admitStanding counts a response that is a standing stream, or closes it and returns a fault. The node cannot decide earlier,
 // because only the response shows whether a GET opens a stream.
 func (w *waiter) admitStanding(resp *relay.Response, user string) (*relay.Response, error) {
-	if err := w.service.streams.add(user, w.service.cfg.MaxSockets); err != nil {
+	release, err := w.service.reserveStream(user, w.client.AtPort)
+	if err != nil {
 		if w.relay != nil {
 			w.relay.Leave()
 		}
 		return nil, err
 	}
-	w.streamUser = user
+	w.endStream = release
 	w.countSocket(1)
 	return resp, nil
 }
 
 // closeStanding undoes admitStanding, if that has counted the response.
 func (w *waiter) closeStanding() {
-	if w.streamUser != "" {
-		w.service.streams.remove(w.streamUser)
+	if w.endStream != nil {
+		w.endStream()
 		w.countSocket(-1)
 	}
 }

@@ -43,7 +43,7 @@ type waiter struct {
 	attached    bool                 // job.Request.Attached
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
-	streamUser  string               // the user against whose standing streams the response counts, or ""
+	endStream   func()               // set if the response counts as a standing stream
 	spilled     *payload.Spilled     // nil if the request's body is in memory
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after

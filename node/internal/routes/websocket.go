@@ -10,31 +10,56 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
-// reasonSockets is the fault.Limit.Reason of a handshake above Config.MaxSockets.
+// reasonSockets is the fault.Limit.Reason of a handshake above its limit.
 const reasonSockets = "route_sockets"
 
 // sockets tracks the WebSockets of all routes from the arrival of their handshakes, including those that are forwarded.
 type sockets struct {
-	count    atomic.Int64
+	count    atomic.Int64    // against Config.MaxSockets
+	atPorts  atomic.Int64    // against Config.PortSockets, with the standing streams
 	closing  context.Context // ends when the node closes its sockets
 	closeAll context.CancelFunc
 }
 
 // AdmitSocket counts a handshake against the limit on sockets. The returned context also ends with CloseSockets. Unless the error
 // is a fault, the caller must call done when the handshake has failed or the socket has ended.
-func (s *Service) AdmitSocket(ctx context.Context) (_ context.Context, done func(), err error) {
-	limit := int64(s.cfg.MaxSockets)
-	count := s.sockets.count.Add(1)
-	if count > limit {
-		s.sockets.count.Add(-1)
-		return nil, nil, &fault.Error{
-			Kind: fault.Overloaded, RetryAfter: 5 * time.Second, Limit: &fault.Limit{Reason: reasonSockets, Limit: limit, Current: limit},
-			Detail: fmt.Sprintf("routes have %d open or waiting WebSockets, which is the limit of AQUIFER_WS_MAX_CLIENT_CONNECTIONS", limit),
-		}
+func (s *Service) AdmitSocket(ctx context.Context, atPort bool) (_ context.Context, done func(), err error) {
+	release, err := s.reserveSocket(atPort)
+	if err != nil {
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(httpcopy.WithSocketMemory(ctx, s.cfg.SocketMemory))
 	stop := context.AfterFunc(s.sockets.closing, cancel)
-	return ctx, func() { stop(); cancel(); s.sockets.count.Add(-1) }, nil
+	return ctx, func() { stop(); cancel(); release() }, nil
+}
+
+func (s *Service) reserveSocket(atPort bool) (release func(), err error) {
+	if atPort && s.cfg.PortSockets > 0 {
+		return s.reserveAtPort(reasonSockets)
+	}
+	return reserveOne(&s.sockets.count, s.cfg.MaxSockets, reasonSockets,
+		"routes have %d open or waiting WebSockets, which is the limit of AQUIFER_WS_MAX_CLIENT_CONNECTIONS")
+}
+
+func (s *Service) reserveAtPort(reason string) (release func(), err error) {
+	return reserveOne(&s.sockets.atPorts, s.cfg.PortSockets, reason,
+		"the node has %d WebSockets and event streams, which is all that its memory and its limit on open files allow (ulimit -n)")
+}
+
+// reserveOne adds one to count, or returns a fault if that would exceed limit. detail is a format for the limit.
+func reserveOne(count *atomic.Int64, limit int, reason, detail string) (release func(), err error) {
+	if count.Add(1) > int64(limit) {
+		count.Add(-1)
+		return nil, errTooManyOpen(reason, limit, fmt.Sprintf(detail, limit))
+	}
+	return func() { count.Add(-1) }, nil
+}
+
+func errTooManyOpen(reason string, limit int, detail string) error {
+	return &fault.Error{
+		Kind: fault.Overloaded, RetryAfter: 5 * time.Second, Detail: detail,
+		Limit: &fault.Limit{Reason: reason, Limit: int64(limit), Current: int64(limit)},
+	}
 }
 
 // CloseSockets closes the connections of all WebSockets, now and from now on.

@@ -24,7 +24,7 @@ func Attach(a adapter.Adapter, host adapter.Host) ([]mux.Route, error) {
 	}
 	routes := make([]mux.Route, len(declared))
 	for i, r := range declared {
-		routes[i] = mux.Route{Pattern: r.Pattern, Access: mux.API, Handler: r.Handler}
+		routes[i] = mux.Route{Pattern: r.Pattern, Access: mux.API, Waits: true, Handler: r.Handler}
 		if r.UserTokens {
 			routes[i].User = mux.UserInHandler
 		}

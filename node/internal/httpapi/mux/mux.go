@@ -82,6 +82,8 @@ type Route struct {
 	RawPath bool
 	// SDKErrors marks a route whose errors have the form of package sdkerror.
 	SDKErrors bool
+	// Waits marks a route whose response may wait for a job. Relay and WebSocket imply it.
+	Waits bool
 	// Handler never sees the node's token.
 	Handler http.Handler
 }

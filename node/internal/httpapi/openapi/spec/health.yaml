@@ -18,12 +18,18 @@ paths:
       tags: [node]
       summary: Check whether the node accepts jobs
       security: []
+      parameters:
+        - name: for
+          in: query
+          description: With `sites`, the check ignores the disk, which plain calls at a route's own port do not need.
+          schema: {type: string, enum: [sites]}
       responses:
         "200":
           description: The node is ready.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Readiness"}
+        "400": {$ref: "#/components/responses/Error"}
         "503": {$ref: "#/components/responses/Unavailable"}
   /stats:
     get:
