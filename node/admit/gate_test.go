@@ -199,6 +199,10 @@ func TestSlowSampleDoesNotBlockReaders(t *testing.T) {
 			t.Errorf("read %+v after %v", r, time.Since(start))
 		}
 		all.Wait()
+		if took := time.Since(start); took > admit.SampleAge {
+			t.Errorf("the caller that refreshes the readings waited for %v", took)
+		}
+		time.Sleep(time.Minute)
 	})
 }
 

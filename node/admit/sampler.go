@@ -48,8 +48,8 @@ func NewSampler(s Sources) *Sampler {
 	return &Sampler{sources: s}
 }
 
-// Read returns readings that are at most SampleAge old. If another caller is refreshing them, Read returns the previous
-// readings instead of waiting.
+// Read returns readings that are at most SampleAge old. If another caller is refreshing them or a source hangs, Read returns the
+// previous readings instead of waiting.
 func (s *Sampler) Read(now time.Time) Readings {
 	latest := s.latest.Load()
 	if latest == nil || now.Sub(latest.at) >= SampleAge {
@@ -67,10 +67,28 @@ func (s *Sampler) Add(bytes int64) { s.admitted.Add(bytes) }
 func (s *Sampler) refresh(last *sample, now time.Time) *sample {
 	if last == nil {
 		s.sampling.Lock()
-	} else if !s.sampling.TryLock() {
+		defer s.sampling.Unlock()
+		return s.take(nil, now)
+	}
+	if !s.sampling.TryLock() {
 		return last
 	}
-	defer s.sampling.Unlock()
+	taken := make(chan *sample, 1)
+	go func() {
+		next := s.take(last, now)
+		s.sampling.Unlock()
+		taken <- next
+	}()
+	select {
+	case next := <-taken:
+		return next
+	case <-time.After(SampleAge): // a stalled disk blocks the sources, and must not block a caller that needs no disk
+		return last
+	}
+}
+
+// take reads the sources, unless another caller has replaced last. The caller holds s.sampling.
+func (s *Sampler) take(last *sample, now time.Time) *sample {
 	if latest := s.latest.Load(); latest != last {
 		return latest
 	}
