@@ -24,7 +24,10 @@ func (t *Target[T]) keyOf(key [16]byte, now time.Time) *apiKey[T] {
 	k := m.keys[key]
 	if k == nil || k.expired(idle, now) {
 		if len(m.keys) >= m.pruneAt {
-			maps.DeleteFunc(m.keys, func(_ [16]byte, k *apiKey[T]) bool { return k.expired(idle, now) })
+			crowded := len(m.keys) >= quota.ManyOwners
+			maps.DeleteFunc(m.keys, func(_ [16]byte, k *apiKey[T]) bool {
+				return k.expired(idle, now) || crowded && k.head == nil && k.Dispensable(k.usedAt, now)
+			})
 			m.pruneAt = max(minPruneKeys, 2*len(m.keys))
 		}
 		k = &apiKey[T]{}

@@ -63,7 +63,10 @@ func (qs *memberQuotas) use(call *placement.Call, now time.Time) *memberQuota {
 			qs.byKey = make(map[job.Tenant]*memberQuota)
 		}
 		if len(qs.byKey) >= qs.pruneAt {
-			maps.DeleteFunc(qs.byKey, func(_ job.Tenant, q *memberQuota) bool { return q.expired(now) })
+			crowded := len(qs.byKey) >= quota.ManyOwners
+			maps.DeleteFunc(qs.byKey, func(_ job.Tenant, q *memberQuota) bool {
+				return q.expired(now) || crowded && q.Model == "" && q.Dispensable(q.usedAt, now)
+			})
 			qs.pruneAt = max(minPruneQuotas, 2*len(qs.byKey))
 		}
 		q = &memberQuota{Account: quota.Account{Model: call.Model}, firstAt: now}

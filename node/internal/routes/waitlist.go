@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 const (
-	// historyTTL is how long a history outlasts its last call.
-	historyTTL = 5 * time.Minute
+	// historyTTL is how long a history outlasts its last call. crowdedHistoryTTL applies from quota.ManyOwners histories on.
+	historyTTL, crowdedHistoryTTL = 5 * time.Minute, 5 * time.Second
 	// minPruneHistories is the number of histories below which expired ones are kept.
 	minPruneHistories = 64
 )
@@ -44,7 +45,11 @@ func (l *waitlist) historyOf(key job.Tenant, now time.Time) *history {
 	h := l.histories[key]
 	if h == nil {
 		if len(l.histories) >= l.pruneAt {
-			maps.DeleteFunc(l.histories, func(_ job.Tenant, h *history) bool { return h.expired(now) })
+			ttl := historyTTL
+			if len(l.histories) >= quota.ManyOwners {
+				ttl = crowdedHistoryTTL
+			}
+			maps.DeleteFunc(l.histories, func(_ job.Tenant, h *history) bool { return h.expired(ttl, now) })
 			l.pruneAt = max(minPruneHistories, 2*len(l.histories))
 		}
 		h = new(history)
@@ -54,9 +59,9 @@ func (l *waitlist) historyOf(key job.Tenant, now time.Time) *history {
 	return h
 }
 
-func (h *history) expired(now time.Time) bool {
+func (h *history) expired(ttl time.Duration, now time.Time) bool {
 	idle := h.waiters.Len() == 0 && h.inFlight == 0
-	return idle && now.Sub(h.usedAt) > historyTTL
+	return idle && now.Sub(h.usedAt) > ttl
 }
 
 // ahead returns the number of calls that wait before w in its tenant queue.

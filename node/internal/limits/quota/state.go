@@ -246,6 +246,18 @@ func (s *State) ForgetLimits() { s.limits = nil }
 
 // Expired reports whether the state of an owner that was last used at usedAt no longer says anything. It lasts at least for idle.
 func (s *State) Expired(usedAt time.Time, idle time.Duration, now time.Time) bool {
+	return s.unusedFor(idle, usedAt, now) && s.stall.expired(now)
+}
+
+// ManyOwners is the number of owners above which a table should drop the Dispensable ones. Each visitor of a site is an owner.
+const ManyOwners = 4096
+
+// Dispensable reports whether an owner that was last used at usedAt has no limit or rejection that could delay its next call.
+func (s *State) Dispensable(usedAt, now time.Time) bool {
+	return s.unusedFor(throttleMemory, ratemath.Later(usedAt, s.stall.retryAt), now) && s.stall.inFlight == 0
+}
+
+func (s *State) unusedFor(idle time.Duration, usedAt, now time.Time) bool {
 	if s.inFlight > 0 {
 		return false
 	}
@@ -255,6 +267,5 @@ func (s *State) Expired(usedAt time.Time, idle time.Duration, now time.Time) boo
 	for _, o := range s.subjects {
 		usedAt = ratemath.Later(usedAt, o.until)
 	}
-	unused := now.Sub(ratemath.Later(usedAt, s.throttle.until))
-	return unused > idle && s.stall.expired(now)
+	return now.Sub(ratemath.Later(usedAt, s.throttle.until)) > idle
 }
