@@ -107,7 +107,7 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET /ready returned %d: %.200s", resp.StatusCode, parseRejection(body).Error)
+		return &notReadyError{resp.StatusCode, parseRejection(body).Error, resp.Header.Get(LoadHeader)}
 	}
 	if err != nil {
 		return err
@@ -121,10 +121,27 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 	return nil
 }
 
+// notReadyError is the response to a probe of a node that is not ready.
+type notReadyError struct {
+	status int
+	reason string
+	load   string // its LoadHeader, for the routes that it still serves
+}
+
+func (e *notReadyError) Error() string {
+	return fmt.Sprintf("GET /ready returned %d: %.200s", e.status, e.reason)
+}
+
 // markDown takes a node out of use until a probe succeeds.
 func (rt *Router) markDown(region, url string, why error) {
 	defer rt.cfg.Changed()
-	if rt.table.update(region, url, func(e *endpoint) { e.live, e.err = false, why.Error() }) {
+	mark := func(e *endpoint) {
+		e.live, e.err, e.load = false, why.Error(), ""
+		if response, ok := errors.AsType[*notReadyError](why); ok && response.load != "" {
+			e.load, e.measured = response.load, time.Now()
+		}
+	}
+	if rt.table.update(region, url, mark) {
 		rt.cfg.Logger.Warn("region is down", "region", region, "error", why)
 	}
 }

@@ -20,13 +20,14 @@ type Node struct {
 	Probed time.Time
 }
 
-// Nodes returns the live nodes of each other region. A region that is down or asleep has an empty list.
+// Nodes returns the live nodes of each other region, and those that report a load although they are not ready. A region without
+// either has an empty list.
 func (rt *Router) Nodes() map[string][]Node {
 	all := make(map[string][]Node)
 	for region, endpoints := range rt.table.snapshot() {
 		all[region] = nil
 		for _, e := range endpoints {
-			if e.live {
+			if e.live || e.load != "" {
 				all[region] = append(all[region], Node{Region: region, URL: e.url, RoundTrip: e.latency, Load: e.load, Probed: e.measured})
 			}
 		}

@@ -19,9 +19,9 @@ type endpoint struct {
 	url      string
 	live     bool
 	latency  time.Duration // moving average of the probes' round trips
-	measured time.Time     // last successful probe; zero if there was none
+	measured time.Time     // last probe that succeeded or had a load; zero if there was none
 	heard    time.Time     // last response of any kind
-	load     string        // LoadHeader of the last successful probe
+	load     string        // LoadHeader of the last probe
 	err      string        // why the node is not live
 
 	probing    bool          // a background probe is in flight

@@ -100,9 +100,9 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
 	if h.Draining() && !fault.Is(err, fault.Draining) { // otherwise err says why the node drains
 		err = h.drainingFault()
 	}
+	h.reportLoads(w, r, err == nil)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	h.reportLoads(w, r)
 	return writeJSON(w, http.StatusOK, readiness{"ready"})
 }

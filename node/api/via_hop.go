@@ -157,10 +157,14 @@ func (h *handler) markServed(header http.Header) {
 	header.Set(redirect.ServedByHeader, h.Region)
 }
 
-// reportLoads adds the loads of the routes to the response to another node's probe.
-func (h *handler) reportLoads(w http.ResponseWriter, r *http.Request) {
-	takesHops := h.Via != nil && h.Regions != nil
-	if takesHops && h.fromNode(r) {
+// reportLoads adds the loads of the routes to the response to another node's probe. A node that lacks only its disk reports its sites.
+func (h *handler) reportLoads(w http.ResponseWriter, r *http.Request, ready bool) {
+	takesHops := h.Via != nil && h.Regions != nil && !h.Draining()
+	switch {
+	case !takesHops || !h.fromNode(r):
+	case ready:
 		w.Header().Set(redirect.LoadHeader, h.Via.LoadHeader())
+	case h.ReadyForSites != nil && h.ReadyForSites() == nil:
+		w.Header().Set(redirect.LoadHeader, h.Via.WebLoadHeader())
 	}
 }

@@ -17,7 +17,9 @@ import (
 func ForHop(route *routing.Route, client Client, e hop.Envelope) (*routing.Route, Client) {
 	limited := *route
 	limited.MaxWait, limited.ResumeFor = min(route.MaxWait, e.MaxWait), 0
-	return &limited, Client{WebSocket: client.WebSocket, Transfer: client.Transfer, SignatureExpiry: client.SignatureExpiry, hop: &e}
+	return &limited, Client{
+		WebSocket: client.WebSocket, AtPort: client.AtPort, Transfer: client.Transfer, SignatureExpiry: client.SignatureExpiry, hop: &e,
+	}
 }
 
 // NotExecuted reports whether it is certain that no backend has executed the call. err is the error of Do.
@@ -70,6 +72,20 @@ func (s *Service) Loads() hop.Loads { return s.recentLoads().loads }
 
 // LoadHeader returns Loads as the value of redirect.LoadHeader.
 func (s *Service) LoadHeader() string { return s.recentLoads().header }
+
+// WebLoadHeader is LoadHeader for a node whose disk is full. It is empty if no route has web requests.
+func (s *Service) WebLoadHeader() string {
+	all, web := s.Loads(), hop.Loads{}
+	for name, route := range s.Routes() {
+		if route.Listen != "" || route.PlainHTTP {
+			web[name] = all[name]
+		}
+	}
+	if len(web) == 0 {
+		return ""
+	}
+	return web.String()
+}
 
 func (s *Service) recentLoads() *loadReport {
 	now := time.Now()
