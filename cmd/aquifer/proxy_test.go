@@ -81,6 +81,7 @@ func TestProxyCommandNamesTheBadArgument(t *testing.T) {
 		"http://ada:secret@" + server:                 "without credentials",
 		"http://ada:secret@localhost:x":               `invalid port ":x"`,
 		server + " " + server:                         "different URLs",
+		"--api rest " + server:                        "--api must be",
 		"--rps fast " + server:                        "--rps must be",
 		"--max-concurrent 0 " + server:                "--max-concurrent must be",
 		"--listen localhost " + server:                "--listen: must be a port or an address",

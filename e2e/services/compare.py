@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Awaitable, Callable
 
 import aws
+import full_disk
 import gitea
 import mcp_checks
 import package_index
@@ -22,6 +23,7 @@ ARMS = {0: "Directly", 1: "One node", 3: "Three nodes"}
 SCENARIOS: dict[str, Callable[[Arm], Awaitable[None]]] = {
     "mcp": mcp_checks.run,
     "gitea": gitea.run,
+    "disk": full_disk.run,
     "pip": package_index.run,
     "stripe": stripe_retries.run,
     "refusals": refusals.run,

@@ -173,10 +173,10 @@ func TestBusyDiskRejectsOnlyCallsThatMustSurviveACrash(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
 		s.node.Disk.Stick(true)
 		defer s.node.Disk.Stick(false)
-		s.callPort("GET", "/").want(t, 200, "")
+		s.startVia().want(t, 200, "")
 		time.Sleep(5 * time.Second)
 		s.startVia("Idempotency-Key", "k").want(t, 429, "sync_lag")
-		if c := s.callPort("GET", "/").want(t, 200, ""); c.took > time.Second {
+		if c := s.startVia().want(t, 200, ""); c.took > time.Second {
 			t.Errorf("the call took %v", c.took)
 		}
 	}, ownPort(node.Route{URL: "http://target.test"}))

@@ -51,8 +51,8 @@ type EndingConfig struct {
 	Listeners  Listeners
 	Deliveries Deliveries
 	Holds      Holds // nil if nothing else sends this node's webhooks
-	// Ended is called after a job's result is recorded, unless the job is discarded. payload is the full response body if the
-	// stored result is truncated. Ended may be nil and must not block.
+	// Ended is called after a job's result is recorded, unless it is discarded or a web request. payload is the full response body if
+	// the stored result is truncated. Ended may be nil and must not block.
 	Ended func(s job.Snapshot, payload []byte)
 	// Void is called instead of Ended for a job that is discarded, such as a failed direct-only job. It may be nil and must not
 	// block.
@@ -198,6 +198,7 @@ func (e *Ending) recorded(ctx context.Context, f Final, s job.Snapshot) {
 		f.series.Finished(f.Job, &f.End)
 	}
 	switch {
+	case f.Job.Request.Web: // no other node can ask for its random idempotency key
 	case void && e.Void != nil:
 		e.Void(f.Job)
 	case !void && e.Ended != nil:

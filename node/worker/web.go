@@ -42,7 +42,7 @@ func (m *webMode) request(run *jobRun) {
 	sig.OfUser = rateLimited && (call.UserQuota || call.Navigation)
 	if call.Navigation && out.Class == "" && sig.Failed { // the response is a page for a person, who decides when to try again
 		out.NoRetry = true
-		sig.Throttled, sig.QueueFull, sig.Down, sig.RetryAfter = false, false, false, pace.RetryAfter{}
+		*sig = pace.Signal{Status: sig.Status, OfUser: sig.OfUser, Failed: true, Isolated: true, Repeated: true} // slows nobody down
 	}
 }
 

@@ -75,7 +75,7 @@ func (r *Registry) probeAfter(l *lease, out dispatch.Outcome, before health, now
 
 func (l *lease) failedCall(accepted bool) failedCall {
 	f := failedCall{accepted: accepted}
-	if call := l.want.Call; call != nil {
+	if call := l.want.Call; call != nil && !call.AtPort { // a probe must not keep or use a visitor's cookies
 		f.call = newSampleCall(l.calledPath(), l.clientHeaders)
 		f.model = cmp.Or(l.backend.Models[call.Model], call.Model)
 	}

@@ -162,7 +162,7 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		if x.State.Result != nil {
 			size += len(x.State.Result.Body)
 		}
-		if matches(x, q) {
+		if q.Matches(x) {
 			page.Jobs = append(page.Jobs, x)
 		}
 	}
@@ -179,10 +179,4 @@ func (db *database) listIDs(q store.Query, limit int) ([]job.ID, error) {
 		return selectAll(db, idColumn, `SELECT id FROM jobs WHERE id < ? ORDER BY id DESC LIMIT ?`, before, limit)
 	}
 	return selectAll(db, idColumn, `SELECT id FROM jobs WHERE user_id = ? AND id < ? ORDER BY id DESC LIMIT ?`, q.UserID, before, limit)
-}
-
-func matches(x job.Snapshot, q store.Query) bool {
-	return (q.Status == "" || q.Status == x.State.Phase()) &&
-		(q.Target == "" || q.Target == x.Job.Lane().Host()) &&
-		(q.Webhook == "" || q.Webhook == x.Webhook.Phase())
 }
