@@ -1,5 +1,7 @@
 package job
 
+import "github.com/aquifer-fleet/aquifer/node/internal/callclass"
+
 // BatchLine marks the job of a line of a batch. Such a job does not count against its target's backlog limit, waits for as long as
 // its target throttles it or is unreachable, and keeps its whole response.
 type BatchLine struct {
@@ -10,11 +12,8 @@ type BatchLine struct {
 	KeepUntil int64 `cbor:"4,keyasint"`
 }
 
-// batchClass takes the place of Call.Class for the lines of batches. It is the highest class.
-const batchClass = 7
-
 // HoldsBatchLines reports whether the queue is one of those for the lines of batches, which hold no other jobs.
-func (n QueueName) HoldsBatchLines() bool { return n.Branch>>16&batchClass == batchClass }
+func (n QueueName) HoldsBatchLines() bool { return callclass.OfBranch(n.Branch) == callclass.BatchLine }
 
 // WithRetention returns e with the retention that the job demands, if it has one of its own.
 func (j *Job) WithRetention(e End) End {

@@ -1,6 +1,10 @@
 package job
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
+)
 
 // Job is an accepted request. It is immutable.
 type Job struct {
@@ -39,7 +43,7 @@ func (j *Job) Lane() Lane {
 	case !j.Shared:
 		l.Tenant = j.Request.queue()
 	case j.Request.BatchLine != nil:
-		l.Tenant = Tenant{}.queue([3]byte{batchClass}, j.Request.Priority)
+		l.Tenant = Tenant{}.queue([3]byte{callclass.BatchLine}, j.Request.Priority)
 	default:
 		l.Tenant = Tenant{}.queue([3]byte{}, j.Request.Priority)
 	}

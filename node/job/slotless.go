@@ -1,7 +1,9 @@
 package job
 
+import "github.com/aquifer-fleet/aquifer/node/internal/callclass"
+
 // SlotlessClass is the Call.Class of a message that starts no work, and so does not count against a concurrency limit.
-const SlotlessClass = 6
+const SlotlessClass = callclass.Slotless
 
 // Slotless reports whether the queue is one of those for SlotlessClass.
-func (n QueueName) Slotless() bool { return n.Branch>>16&batchClass == SlotlessClass }
+func (n QueueName) Slotless() bool { return callclass.OfBranch(n.Branch) == callclass.Slotless }

@@ -18,6 +18,7 @@
 //   - Requests are also sent at that rate, with twice the Slack, no matter how long they stalled after their dispatches
 //     started.
 //   - No dispatch starts while MaxConcurrent or more are in flight. Those of slotless flows have a limit of their own.
+//     While all are abandoned (CountAbandoned), one dispatch of another tenant may start beyond the limit.
 //   - An adaptive concurrency limit (Settings.Adaptive) never exceeds the configured one or one from a response header. While
 //     background flows hold all its slots, one dispatch of another flow may start beyond it.
 //   - If the configured limits are divided among nodes (Parts), a Budget uses one share, adjusted by a Loan. Limits from
@@ -27,6 +28,8 @@
 //     of n rises by one after n successes, up to the configured values.
 //   - While two flows have work, each gets its weighted share to within one dispatch of each flow. A flow that gets new work
 //     waits for at most one dispatch of every other flow. Virtual time never decreases.
+//   - The exception is the first dispatch of a new tenant (Introduce). Newcomers share one queue, which weighs as much as four
+//     flows, or as all waiting regulars if they are more. No stream of newcomers can therefore starve a flow.
 //   - While flows wait for slots, a plain call (Price.Plain) costs the time for which it holds one, and the last free slot may be
 //     kept for a light user (package timeshare).
 //   - Sibling flows (JoinShare) together get the share of one flow, and one can give its dispatch to another (Lend).

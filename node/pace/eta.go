@@ -80,23 +80,32 @@ func (t *Target[T]) drainTime(turns float64, now time.Time) Wait {
 // otherDispatches estimates how many dispatches of other flows precede a job that has ahead jobs before it in f. It assumes
 // that no other flow runs out of work.
 func (t *Target[T]) otherDispatches(f *Flow[T], ahead int) float64 {
-	flows := t.share.Len()
+	flows := t.share.otherFlows(f)
+	return float64(flows*max(ahead, 0)+t.share.newcomers.ahead(f, t.share.cutoff)) + t.flowsAhead(f)
+}
+
+// otherFlows returns how many flows compete with f.
+func (s *Share[T]) otherFlows(f *Flow[T]) int {
+	n := len(s.waiting) + s.newcomers.rivals(f, s.cutoff)
 	if f.waiting {
-		flows--
+		n--
 	}
-	return float64(flows)*float64(max(ahead, 0)) + t.flowsAhead(f)
+	return n
 }
 
 // maxSampledFlows limits how many flows an estimate examines.
 const maxSampledFlows = 1000
 
-// flowsAhead estimates an upper bound on the number of flows that are served before f.
+// flowsAhead estimates an upper bound on the number of flows in the heap that are served before f.
 func (t *Target[T]) flowsAhead(f *Flow[T]) float64 {
 	if t.share.Next() == f {
 		return 0
 	}
 	all := t.share.waiting
 	start := max(f.finish, t.share.now)
+	if f.newcomer != nil {
+		start = max(start, t.share.newcomers.finish)
+	}
 	var seen, before float64
 	for i := 0; i < len(all); i += 1 + len(all)/maxSampledFlows {
 		seen++

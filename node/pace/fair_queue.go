@@ -1,5 +1,7 @@
 package pace
 
+import "time"
+
 // Share is a fair queue that divides one target's dispatches among the flows with work. It uses start-time fair queueing
 // (Goyal, Vin, Cheng, SIGCOMM 1996). While two flows have work, each gets its weighted share to within the cost of one dispatch
 // of each flow. A flow that gets new work starts at the current virtual time, or at the finish of its own last dispatch if that
@@ -16,6 +18,9 @@ type Share[T any] struct {
 	held      []*Flow[T] // flows that wait outside the heap for a slot
 	slotless  int        // waiting flows with Flow.Slotless
 	promoted  bool       // the top of the heap is out of order; see promoteSlotless
+
+	newcomers newcomerQueue[T] // flows that wait beside the heap; see Target.Introduce
+	cutoff    time.Time        // see newcomerQueue
 
 	// idleHead and idleTail delimit the list of flows that have no work but are not forgotten yet, longest idle first.
 	idleHead, idleTail *Flow[T]
@@ -49,6 +54,10 @@ func (s *Share[T]) push(f *Flow[T]) {
 	if f.Slotless {
 		s.slotless++
 	}
+	if f.newcomer != nil {
+		s.newcomers.push(f, s.now)
+		return
+	}
 	f.setFinish(max(s.now, f.finish))
 	s.added++
 	s.waiting = append(s.waiting, shareEntry[T]{f.finish, s.added, f})
@@ -58,13 +67,13 @@ func (s *Share[T]) push(f *Flow[T]) {
 // Next returns the flow to serve next, or nil if no flow has work.
 func (s *Share[T]) Next() *Flow[T] {
 	if len(s.waiting) == 0 {
-		return nil
+		return s.newcomers.next(nil, s.cutoff)
 	}
 	for top := &s.waiting[0]; top.start < top.flow.finish && !s.promoted; { // Charge raised the flow's cost after it was queued
 		top.start = top.flow.finish
 		s.down()
 	}
-	return s.waiting[0].flow
+	return s.newcomers.next(s.waiting, s.cutoff)
 }
 
 // Serve charges the flow that Next returned for one dispatch. cost is the cost of the dispatch, or 0 if the flow turned out to
@@ -76,6 +85,7 @@ func (s *Share[T]) Serve(cost, weight float64, more bool) {
 		s.now = max(s.now, f.finish)
 	}
 	s.promoted = false
+	s.newcomers.pass(f, cost, s.now, s.waiting)
 	s.Charge(f, cost, weight)
 	if more {
 		s.added++
@@ -83,8 +93,20 @@ func (s *Share[T]) Serve(cost, weight float64, more bool) {
 		s.down()
 		return
 	}
-	s.pop()
+	s.pop(f)
 	s.pushIdle(f)
+}
+
+// serveNewcomer is Serve for a newcomer, which then waits like any other flow.
+func (s *Share[T]) serveNewcomer(f *Flow[T], cost float64, more bool) {
+	s.pop(f)
+	s.now = max(s.now, s.newcomers.finish)
+	f.newcomer, f.finish = nil, max(f.finish, s.now)
+	s.Charge(f, cost, f.weight())
+	if more {
+		s.push(f)
+	}
+	s.newcomers.serve(cost, s.now)
 }
 
 // Charge corrects a flow's cost once the real cost of a dispatch is known. A negative cost is a refund.
@@ -103,10 +125,13 @@ func (s *Share[T]) applyRefunds() {
 	}
 }
 
-// pop removes the flow at the top of the heap.
-func (s *Share[T]) pop() {
-	f := s.waiting[0].flow
+// pop removes the flow that Next returned.
+func (s *Share[T]) pop(f *Flow[T]) {
 	f.waiting, s.promoted = false, false
+	if f.newcomer != nil {
+		s.newcomers.remove(f)
+		return
+	}
 	if f.Slotless {
 		s.slotless--
 	}
@@ -125,10 +150,10 @@ func (s *Share[T]) Now() float64 {
 }
 
 // drained reports whether no flow waits, in the heap or for a slot.
-func (s *Share[T]) drained() bool { return len(s.waiting) == 0 && len(s.held) == 0 && !s.contended }
+func (s *Share[T]) drained() bool { return s.Len() == 0 && len(s.held) == 0 && !s.contended }
 
 // Len returns the number of flows with work.
-func (s *Share[T]) Len() int { return len(s.waiting) }
+func (s *Share[T]) Len() int { return len(s.waiting) + len(s.newcomers.flows) }
 
 func (s *Share[T]) up(i int) {
 	moved := s.waiting[i]

@@ -20,11 +20,12 @@ type apiKey[T any] struct {
 	history tokenHistory
 	usedAt  time.Time
 
-	head    *Flow[T] // never nil while a flow is parked
-	parked  parkedFlows[T]
-	clients int     // parked flows whose client waits
-	virtual float64 // virtual time among the key's flows
-	parks   uint64  // sequence number that breaks ties
+	head      *Flow[T] // never nil while a flow is parked
+	parked    parkedFlows[T]
+	newcomers newcomerQueue[T] // parked beside the heap
+	clients   int              // parked flows whose client waits
+	virtual   float64          // virtual time among the key's flows
+	parks     uint64           // sequence number that breaks ties
 
 	reason        waitreason.Reason // why a job of the key last had to wait
 	awaitsBackend bool              // the key is in meter.awaitBackend
@@ -105,7 +106,7 @@ func (t *Target[T]) useKey(f *Flow[T], k *apiKey[T]) {
 // holdForKey takes f from the top of the fair queue because its key is busy. If f is or can become the key's head, it is
 // checked again after wait.
 func (t *Target[T]) holdForKey(f *Flow[T], wait time.Duration, now time.Time) {
-	t.share.pop()
+	t.share.pop(f)
 	k := f.meter.key
 	f.Waits.Record(k.reason, now)
 	if k.head == nil {
@@ -126,8 +127,12 @@ func (t *Target[T]) park(f *Flow[T]) {
 	t.timers.remove(f)
 	m, k := f.meter, f.meter.key
 	m.parked, m.finish = true, max(m.finish, k.virtual)
-	k.parks++
-	heap.Push(&k.parked, shareEntry[T]{m.finish, k.parks, f})
+	if f.newcomer != nil {
+		k.newcomers.push(f, k.virtual)
+	} else {
+		k.parks++
+		heap.Push(&k.parked, shareEntry[T]{m.finish, k.parks, f})
+	}
 	t.meter.parked++
 	if m.client {
 		k.clients++
@@ -135,16 +140,42 @@ func (t *Target[T]) park(f *Flow[T]) {
 	}
 }
 
-// unpark returns the parked flow at an index to the Target's fair queue.
-func (t *Target[T]) unpark(k *apiKey[T], at int) *Flow[T] {
-	f := heap.Remove(&k.parked, at).(shareEntry[T]).flow
+// unpark returns a parked flow to the Target's fair queue.
+func (t *Target[T]) unpark(f *Flow[T]) {
+	k := f.meter.key
+	if f.newcomer != nil {
+		k.newcomers.remove(f)
+	} else {
+		heap.Remove(&k.parked, slices.IndexFunc(k.parked, func(e shareEntry[T]) bool { return e.flow == f }))
+	}
 	f.meter.parked = false
 	if f.meter.client {
 		k.clients--
 	}
 	t.meter.parked--
 	t.Add(f)
-	return f
+}
+
+// serve charges f for a dispatch in the virtual time of the key.
+func (k *apiKey[T]) serve(f *Flow[T], c *charge[T]) {
+	if f.newcomer != nil {
+		k.virtual = max(k.virtual, k.newcomers.finish)
+		k.newcomers.serve(c.cost, k.virtual)
+	} else {
+		k.virtual = max(k.virtual, f.meter.finish)
+		k.newcomers.pass(f, c.cost, k.virtual, k.parked)
+	}
+	f.meter.finish = max(k.virtual, f.siblingsFinishAt(k)) + c.cost/f.weight()
+}
+
+// correctAtKey adds to the cost that serve has charged.
+func (s Slot[T]) correctAtKey(cost float64) {
+	if f, c := s.flow, s.charge; f != nil && f.meter.key == c.key {
+		f.meter.finish += cost / f.weight()
+		if s.first {
+			c.key.newcomers.charge(cost)
+		}
+	}
 }
 
 // leaveKey makes the first parked flow the head of its key, if f is the head.
@@ -153,13 +184,14 @@ func (t *Target[T]) leaveKey(f *Flow[T]) {
 		return
 	}
 	k := f.meter.key
-	if len(k.parked) == 0 {
-		k.head, k.parked = nil, nil
+	k.head = k.newcomers.next(k.parked, t.share.cutoff)
+	if k.head == nil {
+		k.parked = nil
 		t.meter.busyKeys--
 		t.share.contended = t.share.contended && t.meter.busyKeys > 0
 		return
 	}
-	k.head = t.unpark(k, 0)
+	t.unpark(k.head)
 }
 
 // wakeKey has the head of a key checked again, because the key's limits have changed.
@@ -180,14 +212,8 @@ func (t *Target[T]) FirstJobChanged(f *Flow[T], p *Price) {
 	case k.head == f:
 		t.wakeKey(k)
 	case f.parked() && (p == nil || t.meter.keys[p.Key] != k || p.Pooled != nil && f.timerIndex == 0):
-		t.unparkFlow(f)
+		t.unpark(f)
 	}
-}
-
-// unparkFlow returns a parked flow to the Target's fair queue.
-func (t *Target[T]) unparkFlow(f *Flow[T]) {
-	k := f.meter.key
-	t.unpark(k, slices.IndexFunc(k.parked, func(e shareEntry[T]) bool { return e.flow == f }))
 }
 
 // releaseKey returns all flows that wait for a key to the Target's fair queue.

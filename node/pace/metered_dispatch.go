@@ -92,6 +92,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	}
 	d := k.demand(p, f.meter.jobs(more))
 	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), p.plainCall(), now)
+	d.ExtraSlot = t.extra.offered
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
 	behindHead := k.head != f && !k.admits(p, now)
 	if wait := k.Wait(&d, t.ramp(), now); wait > 0 || behindHead && p.Pooled == nil {
@@ -118,9 +119,8 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	c := t.charge(p, k, k.head == f, maxCostDebt, now)
 	c.ticket.Light = d.Light
 	f.Weight = t.meter.weights[p.User]
-	k.virtual = max(k.virtual, f.meter.finish)
-	f.meter.finish = max(k.virtual, f.siblingsFinishAt(k)) + c.cost/f.weight()
-	contended := more && len(k.parked) > 0 && k.head == f
+	k.serve(f, c)
+	contended := more && len(k.parked)+len(k.newcomers.flows) > 0 && k.head == f
 	s = t.start(Slot[T]{cost: c.cost, charge: c}, more, more && !contended, now)
 	if contended {
 		f.Waits.Record(k.reason, now)
@@ -213,9 +213,7 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 	if c.send != (booking{}) {
 		t.meter.sends.correct(&c.send, cost, t.costRate(), now)
 	}
-	if f := s.flow; f != nil && f.meter.key == c.key {
-		f.meter.finish += (cost - c.cost) / f.weight()
-	}
+	s.correctAtKey(cost - c.cost)
 	if c.user != nil {
 		t.meter.users.End(c.user, now.Sub(s.started), now)
 	}

@@ -31,10 +31,14 @@ func (a *typicalPrice) price() *Price {
 	return &Price{Cost: a.cost.value, InputTokens: a.input.value, MaxOutputTokens: a.maxOutput.value, ClientWaits: a.client}
 }
 
-// Quote announces the price of a job that is about to wait in f. It affects only ETA. The target must have Settings.Metering.
+// Quote announces the price of a job that is about to wait in f. It affects ETA, and recognizes a user who has a weight.
+// The target must have Settings.Metering.
 func (t *Target[T]) Quote(f *Flow[T], p *Price) {
 	f.metered().typical.add(p, t.metering())
 	f.Weight = t.meter.weights[p.User]
+	if f.Weight > 0 {
+		t.Recognize(f)
+	}
 	t.meter.typical.add(p, t.metering())
 }
 
@@ -70,14 +74,14 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 		}
 	}
 	if rate := settings.CostPerMinute / 60; rate > 0 {
-		flows := t.share.Len() + m.parked
-		if f.waiting || f.parked() {
+		flows := t.share.otherFlows(f) + m.parked
+		if f.parked() {
 			flows--
 		}
 		n := foreign(flows)
 		consider(ratemath.Add(m.starts.wait(rate, Slack, now), ratemath.Seconds((ahead*ownCost+n*otherCost)/rate)), n)
 	}
-	n, d := foreign(k.otherFlows(f)), k.demand(own.price(), 0)
+	n, d := foreign(k.otherFlows(f, t.share.cutoff)), k.demand(own.price(), 0)
 	if p != nil {
 		d.StartBy, d.Subject = p.StartBy, p.Subject
 	}
@@ -92,13 +96,14 @@ func (t *Target[T]) meteredETA(f *Flow[T], p *Price, ahead, others float64, now 
 }
 
 // otherFlows returns how many flows besides f wait for the key.
-func (k *apiKey[T]) otherFlows(f *Flow[T]) int {
+func (k *apiKey[T]) otherFlows(f *Flow[T], cutoff time.Time) int {
+	parked := len(k.parked) + k.newcomers.rivals(f, cutoff)
 	switch {
 	case k.head == nil:
 		return 0
 	case k.head == f || f.parked() && f.meter.key == k:
-		return len(k.parked)
+		return parked
 	default:
-		return len(k.parked) + 1
+		return parked + 1
 	}
 }

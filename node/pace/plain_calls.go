@@ -103,12 +103,13 @@ func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
 }
 
 // chargedTime returns how much of a duration a dispatch is charged for. A user without a backlog pays for about one round at most,
-// because one download would otherwise delay that user's next page until every other user has had as much time.
+// because one download would otherwise delay that user's next page until every other user has had as much time. So does a
+// newcomer, whose call would delay the other newcomers.
 func (t *Target[T]) chargedTime(s Slot[T], took time.Duration, now time.Time) time.Duration {
 	if !t.chargesTime(s.charge) || s.charge.user == nil {
 		return took
 	}
-	if user := s.charge.user; user.CaughtUpSince(s.started) {
+	if user := s.charge.user; user.CaughtUpSince(s.started) || s.first {
 		return min(took, t.meter.users.MaxCharge(user, now))
 	}
 	return took
@@ -116,9 +117,8 @@ func (t *Target[T]) chargedTime(s Slot[T], took time.Duration, now time.Time) ti
 
 // applyCorrection lets the corrected cost of a plain call change the order of the waiting flows. extra is the correction.
 func (t *Target[T]) applyCorrection(s Slot[T], extra float64) {
-	f, c := s.flow, s.charge
-	if f.meter.key == c.key && c.key.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
-		f.meter.finish += (s.charged + extra - c.cost) / f.weight()
+	if c := s.charge; c.key.reason == waitreason.Concurrency { // the flows of this key wait for one backend's slots
+		s.correctAtKey(s.charged + extra - c.cost)
 	}
 	if extra < -s.charged/2 { // a small refund is not worth a pass over the heap
 		t.share.applyRefunds()

@@ -14,6 +14,14 @@ import (
 func (t *Target[T]) reserveBackend(f *Flow[T], p *Price, d quota.Demand, now time.Time) bool {
 	k := f.meter.key
 	recheck, ok := p.Pooled.Reserve(d, k.Prospect(), false)
+	if wait, has := t.extra.wait(t.budget.inFlight, now); !ok && has && !f.hasAbandoned() { // the pool's free slots are of no use
+		if wait > 0 {
+			recheck = min(recheck, wait)
+		} else {
+			d.ExtraSlot, t.extra.offered = true, true
+			recheck, ok = p.Pooled.Reserve(d, k.Prospect(), false)
+		}
+	}
 	if ok {
 		return true
 	}

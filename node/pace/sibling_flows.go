@@ -10,7 +10,7 @@ func (f *Flow[T]) JoinShare(other *Flow[T]) {
 	if f.finish, f.sibling = other.finish, other.sibling; f.sibling == nil {
 		f.sibling = other
 	}
-	other.sibling = f
+	other.sibling, f.dispatches = f, max(f.dispatches, other.dispatches)
 }
 
 // LeaveShare separates f from its siblings. Call it before dropping f.
@@ -24,6 +24,15 @@ func (f *Flow[T]) LeaveShare() {
 	}
 	if before.sibling, f.sibling = f.sibling, nil; before.sibling == before {
 		before.sibling = nil
+	}
+}
+
+// withSiblings yields f and its siblings.
+func (f *Flow[T]) withSiblings(yield func(*Flow[T]) bool) {
+	for s := f; yield(s); s = s.sibling {
+		if s.sibling == nil || s.sibling == f {
+			return
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/patience"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
@@ -27,6 +28,10 @@ type Target[T any] struct {
 
 	scarceUntil int // the value of done until which slots count as scarce
 	slotless    int // dispatches in flight that the budget does not count
+	extra       extraSlot
+
+	known    knownTenants
+	patience patience.Estimate // of the newcomers
 }
 
 // Slot is the concurrency slot of one dispatch in flight.
@@ -37,7 +42,13 @@ type Slot[T any] struct {
 	charged float64    // the estimate charged to the flow at Start; Done corrects it
 	charge  *charge[T] // nil unless the dispatch is metered
 	trial   *trial     // nil unless the concurrency limit is adaptive
+
+	first bool // the flow was a newcomer
+	extra bool // the dispatch has the extra slot
 }
+
+// Started returns when the dispatch began. It is zero for a direct attempt.
+func (s Slot[T]) Started() time.Time { return s.started }
 
 // NewTarget returns a Target with the given settings and no history.
 func NewTarget[T any](s Settings) *Target[T] {
@@ -72,18 +83,23 @@ func (t *Target[T]) Add(f *Flow[T]) {
 // again. A Wait.For of 0 then means to wait for the next Add or Done. Next takes logarithmic time in the number of flows, for
 // each flow that was throttled or released since the last call.
 func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
-	t.share.promoted = false
+	t.share.promoted, t.share.cutoff = false, t.newcomerCutoff(now)
 	t.fireTimers(now)
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
 		review := t.budget.reviewLongCalls(now)
 		wait, ok := t.budget.Wait(now)
+		extraIn, hasExtra := t.extra.wait(t.budget.inFlight, now)
+		t.extra.offered = !ok && hasExtra && extraIn == 0 && !f.Slotless
 		if !ok {
-			f, wait = t.share.promoteSlotless(), t.budget.starts.Wait(t.budget.usableRate(), now)
+			wait = t.budget.starts.Wait(t.budget.usableRate(), now)
+			if !t.extra.offered {
+				f = t.share.promoteSlotless()
+			}
 		}
 		if f == nil {
 			t.recordWait(waitreason.Concurrency, now)
 			t.noteSlotWait()
-			return nil, Wait{review, WaitConcurrency}
+			return nil, Wait{cmp.Or(review, extraIn), WaitConcurrency}
 		}
 		if wait > 0 {
 			t.recordWait(waitreason.Rate, now)
@@ -96,7 +112,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		case t.slotlessFull(f):
 			f.Waits.Record(waitreason.Concurrency, now)
 			t.delay(f, now.Add(slotlessRecheck))
-		case t.backgroundFull(f):
+		case t.backgroundFull(f), t.extra.offered && f.hasAbandoned():
 			f.Waits.Record(waitreason.Concurrency, now)
 			t.holdForSlot(f, now.Add(time.Hour))
 		default:
@@ -109,7 +125,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 
 // delay takes f from the top of the fair queue until the given time.
 func (t *Target[T]) delay(f *Flow[T], until time.Time) {
-	t.share.pop()
+	t.share.pop(f)
 	f.delayed = true
 	t.timers.schedule(f, until)
 	t.leaveKey(f)
@@ -134,7 +150,7 @@ func (t *Target[T]) fireTimers(now time.Time) {
 	for len(t.timers) > 0 && !t.timers[0].wakeAt.After(now) {
 		f := t.timers[0]
 		if f.parked() {
-			t.unparkFlow(f)
+			t.unpark(f)
 			continue
 		}
 		hasWork := f.delayed
@@ -161,7 +177,8 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 // start is Start for a Slot that has its cost and its charge. stays says whether the flow remains in the fair queue.
 func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s.flow, s.started = f, now
+	s.flow, s.started, s.extra = f, now, t.extra.offered
+	t.extra.taken = t.extra.taken || s.extra
 	if !f.Slotless {
 		s.trial = t.budget.startTrial(f.Background, s.demand(), now)
 	}
@@ -170,7 +187,13 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	}
 	estimate := time.Duration(cmp.Or(f.latency, t.latency))
 	s.charged = s.cost * t.usage(s.charge, t.chargedTime(s, estimate, now))
-	t.share.Serve(s.charged, f.weight(), stays)
+	if f.newcomer != nil {
+		s.first = true
+		t.share.serveNewcomer(f, s.charged, stays)
+	} else {
+		t.share.Serve(s.charged, f.weight(), stays)
+	}
+	t.countDispatch(f, now)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
 	t.countSlotless(s, 1)
@@ -184,6 +207,7 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 // Room returns the number of dispatches that an idle flow could start now. It returns 0 if any flow is waiting or f is
 // throttled.
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
+	t.extra.offered = false
 	t.fireTimers(now)
 	full := f.full(f.InFlight()) || t.backgroundFull(f) || t.slotlessFull(f)
 	mustWait := f.delayed || t.share.Len() > 0 || f.throttle.slowed(now)
@@ -206,7 +230,11 @@ func (t *Target[T]) StartAtOnce(f *Flow[T], cost float64, now time.Time) (Slot[T
 // Skip removes the flow that Next just returned from the fair queue without a dispatch, because the flow has run out of work.
 func (t *Target[T]) Skip(now time.Time) {
 	f := t.share.Next()
-	t.share.Serve(0, 1, false)
+	if f.newcomer != nil {
+		t.share.pop(f)
+	} else {
+		t.share.Serve(0, 1, false)
+	}
 	t.reschedule(f, now)
 	t.leaveKey(f)
 }
@@ -229,7 +257,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 		}
 	}
 	extra := s.cost*t.usage(s.charge, t.chargedTime(s, took, now)) - s.charged
-	t.share.Charge(f, extra, f.weight())
+	t.endSlot(s, extra)
 	if t.chargesTime(s.charge) {
 		t.applyCorrection(s, extra)
 	}
@@ -241,10 +269,19 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 	return opened
 }
 
+// endSlot corrects the cost of a dispatch that has ended, and frees the extra slot if the dispatch had it.
+func (t *Target[T]) endSlot(s Slot[T], correction float64) {
+	t.share.Charge(s.flow, correction, s.flow.weight())
+	if s.first {
+		t.share.newcomers.charge(correction)
+	}
+	t.extra.taken = t.extra.taken && !s.extra
+}
+
 // Barred reports whether a started dispatch must not send its request: the concurrency limit has dropped below the number in
 // flight, or a Retry-After has paused the flow, or a rejection its API key.
 func (t *Target[T]) Barred(s Slot[T], now time.Time) bool {
-	lostSlot := !s.flow.Slotless && t.budget.inFlight > t.budget.usableSlots()
+	lostSlot := !s.flow.Slotless && !s.extra && t.budget.inFlight > t.budget.usableSlots()
 	return lostSlot || s.flow.throttle.until.After(now) ||
 		s.charge != nil && s.charge.key.Paused(&s.charge.ticket.Demand, now)
 }
@@ -259,7 +296,7 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 	t.budget.Done(Signal{}, now)
 	s.flow.inFlight--
 	s.flow.throttle.undo()
-	t.share.Charge(s.flow, -s.charged, s.flow.weight())
+	t.endSlot(s, -s.charged)
 	t.reschedule(s.flow, now)
 	t.releaseHeld()
 }
@@ -313,7 +350,7 @@ func (t *Target[T]) Holds(f *Flow[T]) bool {
 
 // Resting reports whether the Target is idle: it has no dispatch in flight and holds no flow.
 func (t *Target[T]) Resting() bool {
-	return t.budget.inFlight == 0 && len(t.share.waiting) == 0 && len(t.timers) == 0 && t.share.idleHead == nil
+	return t.budget.inFlight == 0 && t.share.Len() == 0 && len(t.timers) == 0 && t.share.idleHead == nil
 }
 
 // Len returns the number of flows in the fair queue. Flows that are waiting out a throttle are not counted.

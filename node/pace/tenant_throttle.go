@@ -22,15 +22,19 @@ type Flow[T any] struct {
 	Slotless bool
 
 	held       bool    // the flow is in Share.held
-	waiting    bool    // the flow is in Share.waiting
+	waiting    bool    // the flow is in Share.waiting or Share.newcomers
 	delayed    bool    // the flow has work but is throttled, so it is in Target.timers
+	dispatches uint8   // of the tenant, up to regularAfter
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent
 	inFlight   int32   // dispatches in flight that Target.Start began
+	abandoned  int32   // those of them whose client has gone
+	tenant     uint64  // 0 without Target.Introduce
 	finish     float64 // virtual finish time of the last dispatch; for a waiting flow, the start of its next
 	wakeAt     time.Time
 	prev, next *Flow[T]
 	sibling    *Flow[T] // the next flow in the ring of those that have one share; nil if there are none
 
+	newcomer *newcomer // nil once the tenant is known
 	throttle flowThrottle
 	limits   *learnedLimits // nil unless the target has slow start or has sent this tenant a hint
 	latency  movingAverage

@@ -136,7 +136,7 @@ func (t *target) refundSlot(turn *Turn, now time.Time) {
 	if turn.released {
 		return
 	}
-	turn.released = true
+	t.markReleased(turn, now)
 	t.pace.Undo(turn.slot, now)
 	turn.cacheUse.end(now)
 	t.q.counts.inFlight.Add(-1)

@@ -4,8 +4,9 @@
 //
 // Each tenant has a FIFO queue per target and priority, identified by a job.Lane. A target's tenant queues are served by start-time fair
 // queueing. The target's pace.Budget decides when the next job gets a permit to run (a Turn) and how many
-// may be in flight. A target therefore never exceeds its limits, however many tenants it has, and a new tenant waits for at
-// most one job of every other tenant.
+// may be in flight. A target therefore never exceeds its limits, however many tenants it has, and a known tenant waits for
+// about one job of every other tenant. New tenants wait for their first permit in one queue; see pace.Target.Introduce. While clients give
+// up, a queue of calls serves the newest first; see abandoned_calls.go.
 //
 // A tenant's queues of different priorities use one pace.Flow, so they have one share, one throttle and one backlog. A route's calls
 // have a further flow for each model and size, and these flows are siblings with one share; see tenant_index.go. Whichever flow is
@@ -35,8 +36,9 @@
 //
 // # What is in memory
 //
-// Each tenant queue keeps a window of its next entries in memory. Later entries exist only in the store and cost no memory. An
-// unfinished job is in exactly one of four states:
+// Each tenant queue keeps a window of its next entries in memory. Later entries exist only in the store and cost no memory. The
+// window of a queue whose clients wait has no limit, because its newest call may be next. An unfinished
+// job is in exactly one of four states:
 //
 //   - reserved: about to be stored or to rejoin its tenant queue (Reserve, Resume)
 //   - in the window of its tenant queue, or suspended beside it (SetSuspended, prompt_holds.go)

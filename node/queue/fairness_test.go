@@ -46,6 +46,7 @@ func TestQuietTenantWaitsForOneJobOfEachBusyTenant(t *testing.T) {
 		for i := range busy {
 			q.add(laneOf("api", i), 100)
 		}
+		time.Sleep(time.Second) // until none of them is a newcomer
 		for quiet := busy; quiet < 2*busy; quiet++ {
 			time.Sleep(170 * time.Millisecond)
 			before := len(s.all())

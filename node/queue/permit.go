@@ -48,6 +48,7 @@ type Turn struct {
 	runner    Runner // set for a direct attempt; nil means the queue's Runner
 	tokens    int32  // see CountTokens
 	released  bool   // guarded by the target's lock
+	abandoned bool   // likewise
 
 	heldWhileDown bool // set by Release
 }
@@ -75,8 +76,8 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 		}
 		return
 	}
-	turn.released = true
 	now := time.Now()
+	t.markReleased(turn, now)
 	t.q.counts.metrics.countHints(&s)
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}
@@ -92,6 +93,13 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	t.q.counts.inFlight.Add(-1)
 	t.q.counts.released.Add(1)
 	t.schedule(now)
+}
+
+func (t *target) markReleased(turn *Turn, now time.Time) {
+	turn.released, turn.place.turn = true, nil
+	if turn.abandoned {
+		t.pace.CountAbandoned(turn.slot, -1, now)
+	}
 }
 
 // returnSlot returns a permit's slot to the limiter. It returns the breaker's new state if the attempt opened the breaker.

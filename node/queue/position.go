@@ -83,6 +83,7 @@ func (q *Queue) estimate(e job.Entry, n int) (Standing, bool) {
 	if l == nil {
 		return Standing{}, false
 	}
+	n = l.aheadInOrder(n, time.Now())
 	first, considered := l.otherPriorities(n)
 	others := t.backlog - int(l.backlog) - considered - t.pace.Budget().InFlight()
 	w := t.pace.PricedETA(l.flow(), l.likelyPrice(e.ID), n+first, others, time.Now())

@@ -95,7 +95,7 @@ func (l *tenantQueue) firstPrice() *pace.Price {
 	if len(l.window) == 0 {
 		return nil
 	}
-	return l.window[0].price
+	return l.next().price
 }
 
 // likelyPrice returns the price of a job. For a job that is not priced or not in memory, it returns firstPrice.
@@ -109,10 +109,10 @@ func (l *tenantQueue) likelyPrice(id job.ID) *pace.Price {
 // dispatchMetered issues a permit to the first job in l if its price allows. f is the flow that is due for a dispatch. It returns
 // false if the cost budget delays all jobs, and the timer is then armed.
 func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQueue, now time.Time) bool {
-	if own := f.Lane.firstInBranch(); l != own && t.mustWait(l.window[0], now) {
+	if own := f.Lane.firstInBranch(); l != own && t.mustWait(l.next(), now) {
 		l = own // which may have another model or route, or may spill
 	}
-	first := l.window[0]
+	first := l.next()
 	price := first.price
 	if price == nil {
 		t.requestPrices(l)

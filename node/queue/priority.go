@@ -20,6 +20,9 @@ type passCounts [ranks][ranks]int
 // choose returns the queue whose first job starts with the dispatch that l's flow is about to get. It returns nil if the flow
 // has no job to start. The dispatch belongs to the tenant, so it may go to a job of another branch that has another priority.
 func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
+	for s := range l.siblings {
+		s.reorder(now)
+	}
 	own := l.firstInBranch()
 	if own == nil || own.stopped() {
 		return nil
@@ -69,9 +72,9 @@ func (l *tenantQueue) precedes(other *tenantQueue) bool {
 	case l.rank() != other.rank():
 		return l.rank() < other.rank()
 	case l.tenant.InMemory() != other.tenant.InMemory(): // their orders come from different counters
-		return l.window[0].id.Time().Before(other.window[0].id.Time())
+		return l.next().id.Time().Before(other.next().id.Time())
 	}
-	return l.window[0].order < other.window[0].order
+	return l.next().order < other.next().order
 }
 
 // firstInBranch returns the queue of l's branch that has the highest priority and a job in memory, or nil.

@@ -27,7 +27,7 @@ type holds struct {
 
 // hold takes the first job of l out of its window, for at most the given time.
 func (t *target) hold(l *tenantQueue, wait time.Duration, now time.Time) {
-	h, p := &t.holds, l.window[0]
+	h, p := &t.holds, l.next()
 	if due := now.Add(wait); len(h.places) == 0 || due.Before(h.dueAt) {
 		h.dueAt = due
 	}

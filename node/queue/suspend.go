@@ -19,6 +19,7 @@ func (q *Queue) SetSuspended(lane job.Lane, id job.ID, suspend bool) {
 	} else {
 		delete(t.suspended, id)
 		if p != nil && p.state == suspended {
+			p.retry = true
 			t.enqueue(p)
 		}
 	}
@@ -39,7 +40,7 @@ func (t *target) suspend(id job.ID, p *Place) {
 // setAside takes a waiting job out of its window.
 func (t *target) setAside(p *Place) {
 	l := p.tenantQueue
-	first := l.window[0] == p
+	first := l.next() == p
 	l.remove(p)
 	p.state = suspended
 	t.maybeRefill(l)

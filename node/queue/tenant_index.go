@@ -2,7 +2,9 @@ package queue
 
 import (
 	"slices"
+	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -103,12 +105,21 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 	l = &tenantQueue{target: t, tenant: tenant}
 	l.ownFlow.Lane, l.ownFlow.Background = l, tenant.Name().HoldsBatchLines()
 	l.ownFlow.Slotless = tenant.Name().Slotless()
+	l.holdsCalls = tenant.InMemory() || callclass.ClientWaits(callclass.OfBranch(tenant.Name().Branch))
 	owner := tenant.Name().Owner
-	first := t.tenantQueues[owner]
-	if first == nil {
+	if first := t.tenantQueues[owner]; first != nil {
+		l.joinGroup(first)
+	} else {
 		t.tenantQueues[owner] = l
-		return l
 	}
+	if !l.shared() {
+		t.pace.Introduce(&l.ownFlow, owner, l.holdsCalls, time.Now())
+	}
+	return l
+}
+
+// joinGroup links a new queue to its tenant's oldest one.
+func (l *tenantQueue) joinGroup(first *tenantQueue) {
 	if first.group == nil {
 		first.group = &tenantGroup{queues: []*tenantQueue{first}}
 	}
@@ -116,7 +127,6 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 	if l.flow().Lane == l {
 		l.ownFlow.JoinShare(&first.ownFlow)
 	}
-	return l
 }
 
 // prune drops a tenant queue's branch if it is no longer needed. If the whole target is idle, it drops all queues.

@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/patience"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -18,12 +20,17 @@ type tenantQueue struct {
 	window  []*Place                // the waiting jobs that are in memory, sorted by order
 	high    job.Order               // the highest order that has been in memory
 
+	promoted *Place             // starts before the older jobs of the window; may be nil
+	patience *patience.Estimate // nil until a client has given up
+
 	latestPrice *pace.Price // names the route and the user of the jobs that have no price; may be nil
 
 	backlog int32 // unfinished jobs
 	tracked int32 // jobs that have a Place in memory
 	held    int32 // jobs in target.holds
+	retries int32 // jobs in the window with Place.retry
 
+	holdsCalls  bool // a client waits for each job, so the window has no limit
 	more        bool // entries above high may exist only on disk
 	dirty       bool // an entry was left on disk since the reader cleared this
 	refilling   bool // the queue is in target.refills or is being read
@@ -52,6 +59,9 @@ func (l *tenantQueue) entry(p *Place) job.Entry {
 	return job.Entry{Lane: l.name(), Order: p.order, ID: p.id}
 }
 
+// next returns the job that starts first. The window must not be empty.
+func (l *tenantQueue) next() *Place { return cmp.Or(l.promoted, l.window[0]) }
+
 // insert adds a job to the window, sorted by order. It searches from the end, where the job nearly always belongs.
 func (l *tenantQueue) insert(p *Place) {
 	at := len(l.window)
@@ -60,12 +70,21 @@ func (l *tenantQueue) insert(p *Place) {
 	}
 	l.window = slices.Insert(l.window, at, p)
 	p.state = waiting
+	if p.retry {
+		l.retries++
+	}
 }
 
 // remove takes a job out of the window.
 func (l *tenantQueue) remove(p *Place) {
 	at := slices.Index(l.window, p)
 	l.window = slices.Delete(l.window, at, at+1)
+	if p.retry {
+		l.retries--
+	}
+	if l.promoted == p {
+		l.promoted = nil
+	}
 }
 
 // markRemoved makes a store read in progress skip every entry of the job.

@@ -96,7 +96,7 @@ func (u *user) call(p *Place) userlimit.Call {
 	return call
 }
 
-func (p *Place) headsWindow() bool { return p.state == waiting && p.tenantQueue.window[0] == p }
+func (p *Place) headsWindow() bool { return p.state == waiting && p.tenantQueue.next() == p }
 
 // userWait returns the limit of its user that delays a job.
 func (t *target) userWait(p *Place, now time.Time) (_ userlimit.Wait, delayed bool) {
@@ -123,7 +123,7 @@ func (t *target) keepUserTurn(p *Place, now time.Time) {
 
 // blockForUser blocks l if its first job is above a limit of its user, and reports whether it did. l's flow is due for a dispatch.
 func (t *target) blockForUser(l *tenantQueue, now time.Time) bool {
-	w, delayed := t.userWait(l.window[0], now)
+	w, delayed := t.userWait(l.next(), now)
 	if !delayed {
 		return false
 	}

@@ -38,6 +38,7 @@ func (l *tenantQueue) joinUserShare(id job.ID, held *job.Snapshot) {
 	var user string
 	if t.q.cfg.HasOneShare(held.Job.Request.UserID) {
 		user = strings.Clone(held.Job.Request.UserID) // it may be a substring of a large request
+		t.pace.Recognize(l.flow())
 	}
 	t.shares.join(l.flow(), user)
 }

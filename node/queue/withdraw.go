@@ -34,7 +34,7 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 		p.state = withdrawn
 		return true
 	case p.state == waiting:
-		first := l.window[0] == p
+		first := l.next() == p
 		l.remove(p)
 		p.takeSnapshot()
 		p.state = withdrawn

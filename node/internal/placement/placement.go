@@ -91,7 +91,7 @@ type Call struct {
 func (c *Call) NamesState() bool { return c.Object.NamesState() }
 
 // NeedsSlot reports whether the call counts against its member's concurrency limit. It returns true if c is nil.
-func (c *Call) NeedsSlot() bool { return c == nil || !c.Slotless }
+func (c *Call) NeedsSlot() bool { return c == nil || !c.Slotless && !c.Demand.ExtraSlot }
 
 // History is what a job's earlier attempts say about the choice of a member.
 type History struct {

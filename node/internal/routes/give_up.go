@@ -113,11 +113,19 @@ func (w *waiter) giveUp(o *outlook, wait time.Duration, now time.Time) (*relay.R
 	case o.rejection != nil:
 		return o.rejection.response(now), nil
 	case o.startBy.Before(limit) && now.Add(wait).Before(limit): // the SDK retries when it would have after its timeout
+		w.abandon()
 		return nil, notSent(reasonClientTimeout, max(wait, w.arrived.Add(w.client.Timeout).Sub(now)),
 			fmt.Sprintf("route %q cannot complete the request within the client's timeout of %v%s", w.route.Name, w.client.Timeout, w.userLimitNote()))
 	}
 	return nil, notSent(ReasonMaxWait, wait,
 		fmt.Sprintf("route %q cannot send the request within its max_wait of %v%s", w.route.Name, w.route.MaxWait, w.userLimitNote()))
+}
+
+// abandon reports to the queue that the client has given up, unless the job outlives its client.
+func (w *waiter) abandon() {
+	if w.attached {
+		w.service.cfg.Queue.Abandon(w.lane, w.id, w.arrived)
+	}
 }
 
 // allowedWait returns the longest estimate with which the call keeps waiting. Rounded rate-limit headers move an estimate by a

@@ -24,12 +24,14 @@ type waitingCall struct {
 	*waiter
 	estimate                         time.Duration
 	draining, targetDown, keyStalled bool
-	cancelled                        bool
+	cancelled, abandoned             bool
 }
 
 func (c *waitingCall) Prospect(quota.Owner) quota.Prospect {
 	return quota.Prospect{Stalled: c.keyStalled}
 }
+
+func (c *waitingCall) Abandon(job.Lane, job.ID, time.Time) { c.abandoned = true }
 
 func (*waitingCall) WaitReason(job.Lane, job.ID, time.Time) (current, longest waitreason.Reason) {
 	return waitreason.Rate, waitreason.Rate
@@ -85,6 +87,9 @@ func (cases giveUpCases) run(t *testing.T) {
 			tc.arrange(c)
 			if got := c.decision(t.Context()); got != tc.want || c.cancelled == (got == "waits") {
 				t.Errorf("%s: got %q, job cancelled %t; want %q", name, got, c.cancelled, tc.want)
+			}
+			if c.abandoned != (tc.want == reasonClientTimeout && !c.targetDown) {
+				t.Errorf("%s: reported as abandoned: %t", name, c.abandoned)
 			}
 		}
 	})

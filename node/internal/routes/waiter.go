@@ -167,6 +167,7 @@ func (w *waiter) close(ctx context.Context, resp *relay.Response, delivered bool
 		select {
 		case <-w.relay.Changed():
 		case <-grace:
+			w.abandon()
 			w.service.cancel(ctx, w.id, job.ReasonCancelled)
 			return
 		}
@@ -183,6 +184,7 @@ func (w *waiter) wait(ctx context.Context, backlog int) (*relay.Response, error)
 	}
 	if ctx.Err() != nil {
 		w.noteOverrun(time.Now())
+		w.abandon()
 		kept := w.orphan(ctx, true)
 		if !kept {
 			w.hangUp(ctx)

@@ -132,6 +132,7 @@ func (r *webRequest) awaitPermit(retry <-chan time.Time) (*queue.Turn, *relay.Re
 		case <-r.ctx.Done():
 		}
 	}
+	r.abandon()
 	return nil, nil, r.ctx.Err()
 }
 

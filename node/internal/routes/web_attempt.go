@@ -32,6 +32,7 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 // database usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
 func (r *webRequest) hangUpDuring(attempt *sink.Attempt, ended <-chan struct{}) {
 	r.noteOverrun(time.Now())
+	r.abandon()
 	backendStops := attempt.Transfer.HangUpCancels && !attempt.IsStreaming() || attempt.Transfer.Upload.Incomplete()
 	if attempt.HangUp() && !backendStops {
 		select {

@@ -29,6 +29,8 @@ type Demand struct {
 	Amounts
 	// ClientWaits marks a job whose client waits on an open connection.
 	ClientWaits bool
+	// ExtraSlot marks a job that may exceed a concurrency limit, because abandoned calls hold all slots.
+	ExtraSlot bool
 	// Light marks a plain call whose user is far below an equal share of the target's time.
 	Light bool
 	// Subject, unless 0, identifies the calls that are like this one; see subjects.go.

@@ -29,6 +29,9 @@ func (l *Ledger) MustLeaveSlot(u *User, c Call, slots Slots, now time.Time) bool
 	if !slots.AreLast() || u.hasShortCalls(now) {
 		return false
 	}
+	if u.hasHistory() && l.newUsersCrowdOut(slots) {
+		return false
+	}
 	l.refreshTop(now)
 	equalShare := max(l.top.at(now, 0), float64(u.inFlight)) // the load of a burst lags behind
 	isLight := func(u *User) bool { return 2*u.demand(now) < equalShare && 2*u.inFlight < slots.Total }
@@ -53,6 +56,12 @@ func (l *Ledger) MustLeaveSlot(u *User, c Call, slots Slots, now time.Time) bool
 		}
 	}
 	return wanted
+}
+
+// newUsersCrowdOut reports whether new users hold half the slots, and the last two have made different calls. All of them then count as
+// light, so a stream of them would take each slot that another user leaves.
+func (l *Ledger) newUsersCrowdOut(slots Slots) bool {
+	return 2*l.newUsers >= slots.Total && l.newSubjects[0] != l.newSubjects[1]
 }
 
 // keepsSlotFor returns how long after a light user's call the user leaves a slot free. The shorter its own calls are, the less waiting

@@ -33,9 +33,11 @@ const (
 
 // Ledger holds the users of one target. The zero Ledger is ready for use.
 type Ledger struct {
-	users  map[string]*User
-	recent list.List // of *User, by their latest start or end, the latest first
-	top    load      // the highest demand
+	users       map[string]*User
+	recent      list.List // of *User, by their latest start or end, the latest first
+	top         load      // the highest demand
+	newUsers    int       // with calls in flight, none of which has ended
+	newSubjects [2]uint32 // of the latest two first calls
 
 	refreshedAt time.Time // see refreshTop
 }
@@ -122,6 +124,10 @@ func (l *Ledger) forget(now time.Time) {
 // Start records that a call takes a slot. more says whether other calls of the user wait behind it.
 func (l *Ledger) Start(u *User, c Call, more bool, now time.Time) {
 	l.update(u, now)
+	if u.inFlight == 0 && !u.hasHistory() {
+		l.newUsers++
+		l.newSubjects = [2]uint32{c.Subject, l.newSubjects[0]}
+	}
 	u.inFlight++
 	u.latest, u.backlogged, u.startedAt = c, more, now
 }
@@ -129,7 +135,10 @@ func (l *Ledger) Start(u *User, c Call, more bool, now time.Time) {
 // End records that a call frees its slot.
 func (l *Ledger) End(u *User, took time.Duration, now time.Time) {
 	const keep = 0.75
-	seconds := took.Seconds()
+	if !u.hasHistory() {
+		l.newUsers--
+	}
+	seconds := max(took, 1).Seconds()
 	u.seconds, u.squares = keep*u.seconds+seconds, keep*u.squares+seconds*seconds
 	l.update(u, now)
 	u.inFlight--

@@ -12,24 +12,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
+	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // maxResource limits the name of a resource, in bytes.
 const maxResource = 256
 
-// The classes of calls. Each has its own queue, so that a call that fits its limits does not wait behind a larger one that does
-// not, nor behind jobs for which no client waits.
-const (
-	tenantClass = iota // for a target that addresses hints to tenants, because a hint paces one queue
-	asyncClass
-	smallClass
-	mediumClass
-	largeClass
-	spilledClass // job.Call.Spilled
-
-	mediumTokens, largeTokens = 2_000, 16_000
-)
+// The least sizes of callclass.Medium and callclass.Large.
+const mediumTokens, largeTokens = 2_000, 16_000
 
 // Inspect returns the job.Call of a request. content is its decoded body, of which the result keeps no part. session is the result
 // of SessionOf. tenantHints reports whether the target addresses hints to tenants.
@@ -46,7 +37,7 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 		model = modelapi.UnmeteredModel(q.URL, content)
 		resource = strings.TrimSpace(resource + " " + model)
 	}
-	c := &job.Call{Resource: storable(resource), Class: smallClass, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
+	c := &job.Call{Resource: storable(resource), Class: callclass.Small, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	c.Plain, c.ExactPath, c.RouteQueue = plain, r.PlainHTTP, r.ownQueues
 	if plain && q.Relayed {
 		c.Subject = subjectOf(q, content)
@@ -68,13 +59,13 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	}
 	switch tokens := e.Input + e.MaxOutput; {
 	case tenantHints:
-		c.Class = tenantClass
+		c.Class = callclass.Tenant
 	case !q.Relayed:
-		c.Class = asyncClass
+		c.Class = callclass.Async
 	case tokens >= largeTokens:
-		c.Class = largeClass
+		c.Class = callclass.Large
 	case tokens >= mediumTokens:
-		c.Class = mediumClass
+		c.Class = callclass.Medium
 	}
 	return c
 }
@@ -82,8 +73,8 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 // MarkCrossed adapts the result of Inspect for a call from another region. That region has seen the header that names the conversation.
 func MarkCrossed(c *job.Call, affinity uint64, spilled bool) {
 	c.Crossed, c.Spilled, c.Affinity = true, spilled, affinity
-	if spilled && c.Class != tenantClass {
-		c.Class = spilledClass
+	if spilled && c.Class != callclass.Tenant {
+		c.Class = callclass.Spilled
 	}
 }
 

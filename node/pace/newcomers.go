@@ -1,0 +1,138 @@
+package pace
+
+import (
+	"slices"
+	"sort"
+	"time"
+)
+
+// A flow that gets work starts at the current virtual time. A stream of new tenants would thus stop that time, and every flow that
+// has been served would starve. The flows of new tenants therefore wait in one queue, which competes like a single flow.
+
+const (
+	// newcomerWeight is the weight of that queue. More would admit a swarm of clients faster than the target completes their tasks.
+	newcomerWeight = 4
+	// regularAfter is the number of dispatches after which a tenant is a regular. A short task, such as a clone, needs no more.
+	regularAfter = 3
+	// maxNewcomerPasses is how many dispatches of other flows a newcomer waits for the cost of those who were served before it came.
+	maxNewcomerPasses = 16
+)
+
+// newcomer is the state of a flow whose tenant has had no dispatch.
+type newcomer struct {
+	arrived     time.Time // unique within the Target
+	clientWaits bool
+}
+
+// arrival returns when a newcomer has arrived, and zero for any other flow.
+func (f *Flow[T]) arrival() time.Time {
+	if f.newcomer == nil {
+		return time.Time{}
+	}
+	return f.newcomer.arrived
+}
+
+// newcomerQueue holds the newcomers of a fair queue. Its methods get the heap of the other flows. A cutoff, unless zero, is the time
+// after which a call must have arrived to be served newest first.
+type newcomerQueue[T any] struct {
+	flows      []*Flow[T] // by arrival
+	finish     float64    // like Flow.finish
+	backlogged bool       // a flow was left waiting at the latest dispatch
+	passes     int        // dispatches of other flows for which the queue has waited since
+}
+
+// arrivedBefore counts the flows that have arrived before the given time.
+func (q *newcomerQueue[T]) arrivedBefore(t time.Time) int {
+	return sort.Search(len(q.flows), func(i int) bool { return !q.flows[i].newcomer.arrived.Before(t) })
+}
+
+func (q *newcomerQueue[T]) push(f *Flow[T], virtual float64) {
+	if len(q.flows) == 0 {
+		q.finish = max(q.finish, virtual)
+	}
+	q.flows = slices.Insert(q.flows, q.arrivedBefore(f.newcomer.arrived), f)
+}
+
+func (q *newcomerQueue[T]) remove(f *Flow[T]) {
+	at := q.arrivedBefore(f.newcomer.arrived)
+	if at == 0 { // in constant time
+		q.flows[0], q.flows = nil, q.flows[1:]
+		return
+	}
+	q.flows = slices.Delete(q.flows, at, at+1)
+}
+
+// next returns the flow to serve next, which may be one of the others. It returns nil if no flow waits.
+func (q *newcomerQueue[T]) next(others []shareEntry[T], cutoff time.Time) *Flow[T] {
+	switch {
+	case len(others) > 0 && (len(q.flows) == 0 || others[0].start < q.finish):
+		return others[0].flow
+	case len(q.flows) == 0:
+		return nil
+	}
+	oldest, newest := q.flows[0], q.flows[len(q.flows)-1]
+	if oldest.newcomer.mayGiveUp(cutoff) && newest.newcomer.mayGiveUp(cutoff) {
+		return newest
+	}
+	return oldest
+}
+
+func (n *newcomer) mayGiveUp(cutoff time.Time) bool {
+	return n.clientWaits && !cutoff.IsZero() && n.arrived.After(cutoff)
+}
+
+// serve charges the queue for a newcomer that has left it.
+func (q *newcomerQueue[T]) serve(cost, virtual float64) {
+	if len(q.flows) == 0 { // credit does not outlast a backlog
+		q.finish = virtual
+	}
+	q.charge(cost)
+	q.backlogged, q.passes = len(q.flows) > 0, 0
+}
+
+// charge is like Share.Charge.
+func (q *newcomerQueue[T]) charge(cost float64) { q.finish += cost / newcomerWeight }
+
+// pass records the dispatch of another flow. If more regulars wait than the queue weighs, it is credited with a part of their costs, so
+// that it gets as much as all of them. A higher weight would leave it waiting for a whole round whenever their start times are close.
+func (q *newcomerQueue[T]) pass(f *Flow[T], cost, virtual float64, others []shareEntry[T]) {
+	if len(q.flows) == 0 {
+		return
+	}
+	if f.dispatches >= regularAfter {
+		q.charge(-cost * (1 - newcomerWeight/max(countRegulars(others), newcomerWeight)))
+	}
+	q.passes++
+	if q.passes >= maxNewcomerPasses && !q.backlogged {
+		q.finish = min(q.finish, virtual)
+	}
+}
+
+// countRegulars estimates the number of regulars in a heap.
+func countRegulars[T any](entries []shareEntry[T]) (n float64) {
+	const samples = 32
+	stride := 1 + len(entries)/samples
+	for i := 0; i < len(entries); i += stride {
+		if entries[i].flow.dispatches >= regularAfter {
+			n += float64(stride)
+		}
+	}
+	return n
+}
+
+// ahead estimates how many newcomers start before the next dispatch of f.
+func (q *newcomerQueue[T]) ahead(f *Flow[T], cutoff time.Time) int {
+	switch n := f.newcomer; {
+	case n == nil:
+		return min(len(q.flows), newcomerWeight)
+	case n.mayGiveUp(cutoff): // it starts soon, or else once it has outlasted the others
+		return q.arrivedBefore(cutoff)
+	default:
+		return q.arrivedBefore(n.arrived)
+	}
+}
+
+// rivals returns the number of flows that the queue counts as in an estimate for f. It includes f if f waits there.
+func (q *newcomerQueue[T]) rivals(f *Flow[T], cutoff time.Time) int {
+	return min(len(q.flows), max(q.ahead(f, cutoff)+1, newcomerWeight))
+}
