@@ -35,6 +35,7 @@ type Backend struct {
 func (r Route) forRouting() routing.Config {
 	c := routing.Config{
 		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor, LocalBatches: r.LocalBatches,
+		TrustedProxies: r.TrustedProxies, UserHeader: r.UserHeader,
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
 		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP,
 	}
@@ -57,6 +58,7 @@ func (r Route) forRouting() routing.Config {
 func routeOf(c routing.Config) Route {
 	r := Route{
 		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor, LocalBatches: c.LocalBatches,
+		TrustedProxies: c.TrustedProxies, UserHeader: c.UserHeader,
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
 		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP,
 	}

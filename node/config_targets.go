@@ -77,6 +77,11 @@ type Route struct {
 
 	// Listen is an address, such as "127.0.0.1:3000", at which every path belongs to the route. See docs/guides/web-service.md.
 	Listen string
+	// TrustedProxies lists the addresses and CIDR ranges, separated by spaces, whose X-Forwarded-For counts at Listen. The default is
+	// loopback, and "none" trusts no address.
+	TrustedProxies string `json:",omitempty"`
+	// UserHeader is the header in which a trusted proxy names the user. It needs Anonymous.
+	UserHeader string `json:",omitempty"`
 	// Anonymous admits clients without a token at Listen. Such a route cannot have API keys.
 	Anonymous bool
 	// PlainHTTP is api: http, and means that no call of the route is a model call.

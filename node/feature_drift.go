@@ -37,6 +37,7 @@ func (n *Node) addDriftMonitor(p *parts) {
 }
 
 // fileSum returns a hash of what the YAML file configures, including the API keys. Comments and order do not affect it.
+// A new field of Route needs omitempty, or the hash would differ from that of the previous release.
 func (c *Config) fileSum() [sha256.Size]byte {
 	routes := convertValues(c.Routes, func(r Route) Route {
 		r.Listen = "" // each node may have an address of its own

@@ -30,8 +30,11 @@ func (n *Node) listenForRoute(address string) (net.Listener, error) {
 // behind the check of browser requests too.
 func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
 	p.server.BaseContext = ports.BaseContext
-	p.server.Handler = &ports.Handler{
+	handler := &ports.Handler{
 		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed,
 		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
 	}
+	p.server.Handler = handler
+	connContext := p.server.ConnContext
+	p.server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return handler.ConnContext(connContext(ctx, c)) }
 }

@@ -27,6 +27,7 @@ const (
 // proxyCommand balances servers through a temporary node, whose only route owns a port.
 type proxyCommand struct {
 	Listen        listenFlag  `default:"localhost:8088" placeholder:"ADDRESS" help:"Address or port for clients (default: ${default})."`
+	Proxies       []string    `name:"trusted-proxies" placeholder:"CIDR" help:"Trust X-Forwarded-For from these addresses or ranges (default: loopback)."`
 	MaxConcurrent nonEmpty    `placeholder:"N" help:"Limit each server to this many requests in flight. By default, the node finds its capacity."`
 	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
 	API           nonEmpty    `name:"api" placeholder:"KIND" help:"With http, no request counts as a model call (default: auto)."`
@@ -74,10 +75,11 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 	route := struct {
 		URLs          []string   `yaml:"urls"`
 		Listen        listenFlag `yaml:"listen"`
+		Proxies       []string   `yaml:"trusted_proxies,omitempty"`
 		MaxConcurrent nonEmpty   `yaml:"max_concurrent,omitempty"`
 		RPS           nonEmpty   `yaml:"rps,omitempty"`
 		API           nonEmpty   `yaml:"api,omitempty"`
-	}{API: c.API, Listen: c.Listen, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
+	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
 	}
@@ -93,7 +95,10 @@ func explainProxyError(err error) error {
 	if !ok {
 		return err
 	}
-	arguments := map[string]string{"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api"}
+	arguments := map[string]string{
+		"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api",
+		"trusted_proxies": "--trusted-proxies",
+	}
 	var lines []string
 	for _, problem := range invalid.Problems {
 		key, _, _ := strings.Cut(strings.TrimPrefix(problem.Name, "routes."+proxyRoute+"."), " ")

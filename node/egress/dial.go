@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http/httptrace"
 	"net/netip"
@@ -18,7 +19,7 @@ import (
 
 // dialer opens connections that the guard allows, and tracks them.
 //
-// mu guards conns and closed, so that close also catches a connection whose dial is still in progress.
+// mu guards conns, byEnds and closed, so that close also catches a connection whose dial is still in progress.
 type dialer struct {
 	guard      *Guard
 	customDial func(ctx context.Context, network, address string) (net.Conn, error) // nil: use system
@@ -36,7 +37,8 @@ type dialer struct {
 	batches sync.Pool // of *bytes.Buffer, so that an idle connection's writeBatcher holds no buffer
 
 	mu     sync.Mutex
-	conns  map[*conn]struct{}
+	conns  map[*conn]connEnds
+	byEnds map[connEnds]*conn
 	closed bool
 }
 
@@ -47,7 +49,8 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 		proxy:      cfg.Proxy,
 		timeout:    cfg.DialTimeout,
 		metrics:    m,
-		conns:      make(map[*conn]struct{}),
+		conns:      make(map[*conn]connEnds),
+		byEnds:     make(map[connEnds]*conn),
 		system: net.Dialer{
 			Resolver: cfg.Resolver,
 			// TCP keep-alive detects a vanished peer within 30 s, so that no attempt waits forever.
@@ -203,12 +206,13 @@ func (d *dialer) connectCustom(ctx context.Context, network, address string, exe
 func (d *dialer) track(nc net.Conn) (*conn, error) {
 	c := &conn{Conn: nc, dialer: d, created: time.Now()}
 	c.batcher.changed.L = &c.batcher.mu
+	ends := connEnds{fmt.Sprint(nc.LocalAddr()), fmt.Sprint(nc.RemoteAddr())} // those of Config.Dial may be nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
 		return nil, errors.Join(net.ErrClosed, nc.Close())
 	}
-	d.conns[c] = struct{}{}
+	d.conns[c], d.byEnds[ends] = ends, c
 	d.metrics.connections.Inc()
 	return c, nil
 }
@@ -216,7 +220,10 @@ func (d *dialer) track(nc net.Conn) (*conn, error) {
 func (d *dialer) untrack(c *conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if _, ok := d.conns[c]; ok {
+	if ends, ok := d.conns[c]; ok {
+		if d.byEnds[ends] == c { // a new connection may have the same addresses by now
+			delete(d.byEnds, ends)
+		}
 		delete(d.conns, c)
 		d.metrics.connections.Dec()
 	}

@@ -23,6 +23,7 @@ func (f File) checkServices(prefix string, r *Report) {
 	listeners := make(map[string]string)
 	for name, route := range sorted(f.RouteTable()) {
 		path := prefix + RedactURL(name)
+		checkProxies(route, path, r)
 		if route.Anonymous {
 			r.Check(route.Listen != "", path+".anonymous", "false on a route without listen", true)
 			r.Check(!route.HasKeys, path+".anonymous", "false on a route whose backends have API keys", true)
@@ -94,7 +95,7 @@ func localAddr(host string) netip.Addr {
 // formatService returns those of the keys listen, anonymous and api that a route sets, each after a comma.
 func formatService(r *routing.Route) (text string) {
 	if r.Listen != "" {
-		text += fmt.Sprintf(", listen: %q", r.Listen)
+		text += fmt.Sprintf(", listen: %q", r.Listen) + formatProxies(r)
 	}
 	if r.Anonymous {
 		text += ", anonymous: true"

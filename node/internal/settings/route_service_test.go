@@ -11,6 +11,10 @@ import (
 func TestServiceKeysOfARouteAreChecked(t *testing.T) {
 	for routes, want := range map[string]string{
 		`a: {url: "http://b", listen: 3000}`:                                                  "a host and a port",
+		`a: {url: "http://b", trusted_proxies: none}`:                                         "without listen",
+		`a: {url: "http://b", listen: ":1", trusted_proxies: [10.0.0.1, caddy]}`:              `got "caddy"`,
+		`a: {url: "http://b", listen: ":1", user_header: Remote-User}`:                        "without anonymous",
+		`a: {url: "http://b", listen: ":1", anonymous: true, user_header: cookie}`:            "without a credential",
 		`a: {url: "http://b", api: rest}`:                                                     "auto or http",
 		`a: {url: "http://b", anonymous: true}`:                                               "without listen",
 		`a: {url: "http://b", listen: ":1", anonymous: true, api_key_env: KEY}`:               "have API keys",
@@ -27,5 +31,16 @@ func TestServiceKeysOfARouteAreChecked(t *testing.T) {
 	got := configOfFile(t, `routes: {a: {url: "http://b:3000", listen: ":3000", anonymous: true, api: http}}`).Routes["a"]
 	if want := (node.Route{URL: "http://b:3000", Listen: ":3000", Anonymous: true, PlainHTTP: true}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestSpellingsOfTrustedProxies(t *testing.T) {
+	for value, want := range map[string]string{
+		`[10.0.0.0/8, "::1"]`: "10.0.0.0/8 ::1", `"10.0.0.1, 10.0.0.2"`: "10.0.0.1 10.0.0.2", `[]`: "none", `none`: "none",
+	} {
+		route := configOfFile(t, `routes: {a: {url: "http://b", listen: ":1", trusted_proxies: `+value+`}}`).Routes["a"]
+		if route.TrustedProxies != want {
+			t.Errorf("%s: got %q", value, route.TrustedProxies)
+		}
 	}
 }

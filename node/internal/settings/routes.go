@@ -30,6 +30,8 @@ type routeBlock struct {
 	IsolateUsers *bool                `yaml:"isolate_users"`
 	Users        map[string]userBlock `yaml:"users"`
 	Listen       string               `yaml:"listen"`
+	Proxies      []string             `yaml:"trusted_proxies"`
+	UserHeader   string               `yaml:"user_header"`
 	Anonymous    bool                 `yaml:"anonymous"`
 	API          string               `yaml:"api"`
 	apiKeyBlock  `yaml:",inline"`
@@ -49,6 +51,8 @@ var routeKeys = []key{
 	{"isolate_users", boolRule, "", normalizeBool},
 	{"users", usersRule, "", nil},
 	{"listen", listenRule, "", nil},
+	{"trusted_proxies", proxiesRule, "", normalizeList},
+	{"user_header", userHeaderRule, "", nil},
 	{"anonymous", boolRule, "", normalizeBool},
 	{"api", apiRule, "", normalizeWord},
 	{"api_key_env", apiKeyEnvRule, "", nil},
@@ -115,6 +119,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.MaxBodyBytes = read(b.MaxBody, "max_body", maxBodyRule, maxRouteBody)
 		route.ResumeFor = time.Duration(min(max(b.ResumeFor, 0), int64(maxMaxWait.Seconds()))) * time.Second
 		r.Check(int64(route.ResumeFor.Seconds()) == b.ResumeFor, path+".resume_for", resumeForRule, b.ResumeFor)
+		route.TrustedProxies, route.UserHeader = joinProxies(b.Proxies), strings.TrimSpace(b.UserHeader)
 		route.LocalBatches = b.Batches == batchesLocal
 		r.Check(route.LocalBatches || b.Batches == "" || b.Batches == batchesProvider, path+".batches", batchesRule, b.Batches)
 		route.Listen, route.Anonymous, route.PlainHTTP = strings.TrimSpace(b.Listen), b.Anonymous, b.API == apiHTTP

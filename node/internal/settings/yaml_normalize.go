@@ -70,6 +70,13 @@ func normalizeBackends(list *yaml.Node, route string, r *Report) {
 	}
 }
 
+// normalizeList turns a single value into a list.
+func normalizeList(n *yaml.Node, _ string) {
+	if !isNull(n) {
+		*n = yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq", Content: []*yaml.Node{new(*n)}}
+	}
+}
+
 func normalizeFloat(n *yaml.Node, unit string) {
 	if f, ok := parseFloat(n.Value, unit); ok && n.ShortTag() == "!!str" {
 		n.Tag, n.Value, n.Style = "!!float", strconv.FormatFloat(f, 'e', -1, 64), 0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -63,6 +64,9 @@ func viaCall(r *http.Request, q *job.Request, wait time.Duration) cluster.Call {
 			name = strings.ToLower(name)
 		}
 		header[name] = values
+	}
+	if forwarded.AtPort(r.Context()) { // only this node can tell whether a trusted proxy has sent the call
+		header["X-Aqueduct-User-Id"] = []string{q.UserID}
 	}
 	if httpcopy.IsWebSocket(r.Header) {
 		httpcopy.SetWebSocket(header)

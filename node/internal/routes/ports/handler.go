@@ -1,8 +1,8 @@
 package ports
 
 import (
+	"context"
 	"maps"
-	"net"
 	"net/http"
 	"strings"
 
@@ -28,7 +28,7 @@ type Handler struct {
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if address, ok := r.Context().Value(addressKey{}).(string); ok {
-		h.servePort(w, r, h.Routes()[h.Ports.routeAt(address)])
+		h.servePort(w, r, address)
 		return
 	}
 	if name := forwarded.WellKnownRoute(r.URL.Path); name != "" && h.Routes()[name] != nil {
@@ -38,37 +38,63 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.API.ServeHTTP(w, r)
 }
 
-func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, route *routing.Route) {
+// ConnContext extends the context of each connection to a route's port. The server's ConnContext must call it.
+func (h *Handler) ConnContext(ctx context.Context) context.Context {
+	if ctx.Value(addressKey{}) == nil {
+		return ctx
+	}
+	return (&forwarded.Conn{Dialed: h.Dialed}).Attach(ctx)
+}
+
+func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, address string) {
+	name, unlisted := h.Ports.routeAt(address)
+	route, conn := h.Routes()[name], forwarded.ConnOf(r.Context())
 	switch {
 	case route == nil: // the connection is older than a reload
 		w.Header().Set("Connection", "close")
 		reject(w, http.StatusMisdirectedRequest, "no route listens at this address any more")
+		return
 	case r.URL.Path != "" && r.URL.Path[0] != '/':
 		reject(w, http.StatusBadRequest, "the path must start with a slash")
-	case !route.HasKeys:
-		h.Via.ServeHTTP(w, underRoute(r, route))
-	case h.isOwn(r): // a job, a webhook or a pool's member would otherwise pass for a loopback client
+		return
+	case route.HasKeys && conn.IsOwn(r): // a job, a webhook or a pool's member would otherwise pass for a loopback client
 		reject(w, http.StatusForbidden, "the route "+route.Name+" has API keys, so its port does not serve the node's own requests")
-	default:
-		h.SameSiteVia.ServeHTTP(w, underRoute(r, route))
+		return
+	}
+	if proxy, found := unlisted.Observe(route.Proxies, conn, r); found {
+		h.Ports.Logger.Warn("one address forwards for many clients, which therefore count as one user; "+
+			"if it is your proxy, add it to trusted_proxies (--trusted-proxies)", "route", name, "address", proxy.String())
+	}
+	moveUnderRoute(r, route, conn)
+	if route.HasKeys {
+		h.SameSiteVia.ServeHTTP(w, r)
+	} else {
+		h.Via.ServeHTTP(w, r)
 	}
 }
 
-func (h *Handler) isOwn(r *http.Request) bool {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return ok && h.Dialed(r.RemoteAddr, local.String())
+// moveUnderRoute turns a request to a route's port into the one under /via/ that it stands for. It needs no copy, because no other
+// handler has seen the request.
+func moveUnderRoute(r *http.Request, route *routing.Route, conn *forwarded.Conn) {
+	if route.UserHeader != "" && !route.Proxies.Trusts(conn, r) {
+		delete(r.Header, route.UserHeader) // the backend may rely on it too
+	}
+	users := r.Header[route.UserHeader]
+	maps.DeleteFunc(r.Header, func(name string, _ []string) bool { return !clientMaySend(route, name) })
+	if len(users) > 0 {
+		r.Header["X-Aqueduct-User-Id"] = users[len(users)-1:] // a proxy may have appended its value to the visitor's
+	}
+	route.Proxies.CorrectOrigin(conn, r)
+	conn.Mark(r)
+	addPrefix(r, route.Name)
 }
 
-// underRoute returns the request under /via/ that a request to a route's port stands for.
-func underRoute(r *http.Request, route *routing.Route) *http.Request {
-	r = forwarded.Mark(r)
-	maps.DeleteFunc(r.Header, func(name string, _ []string) bool {
-		ignored := route.Anonymous && routing.IsNodeHeader(name)
-		dropped := ignored || isPeerHeader(name)
-		return name != forwarded.Header && dropped
-	})
-	addPrefix(r, route.Name)
-	return r
+// clientMaySend reports whether a route's port accepts a header. An anonymous client may not address the node at all.
+func clientMaySend(route *routing.Route, name string) bool {
+	if route.Anonymous {
+		return !routing.IsNodeHeader(name)
+	}
+	return !isPeerHeader(name)
 }
 
 // isPeerHeader reports whether only nodes may send a header. They never use a route's port.

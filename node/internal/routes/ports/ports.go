@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
@@ -33,8 +34,9 @@ type Set struct {
 
 type port struct {
 	net.Listener
-	address string
-	route   string
+	address  string
+	route    string
+	unlisted forwarded.Unlisted
 }
 
 // Update opens and closes ports until they are those of routes. After an error the previous ports are open. Requests in progress
@@ -134,14 +136,14 @@ func (s *Set) Addr(route string) net.Addr {
 	return nil
 }
 
-// routeAt returns the name of the route that now has a configured address, or "".
-func (s *Set) routeAt(address string) string {
+// routeAt returns the name of the route that now has a configured address, or "", and the port's detector of proxies.
+func (s *Set) routeAt(address string) (string, *forwarded.Unlisted) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.open[address]; p != nil {
-		return p.route
+		return p.route, &p.unlisted
 	}
-	return ""
+	return "", nil
 }
 
 type addressKey struct{}

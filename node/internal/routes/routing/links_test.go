@@ -97,7 +97,8 @@ func TestLinkThatAlreadyLeadsToTheRouteKeepsOnePrefix(t *testing.T) {
 }
 
 func TestLinksToTheBackendLeadToItsPort(t *testing.T) {
-	r := forwarded.Mark(httptest.NewRequest(http.MethodGet, "/via/api/items/7", http.NoBody))
+	r := httptest.NewRequest(http.MethodGet, "/via/api/items/7", http.NoBody)
+	new(forwarded.Conn).Mark(r)
 	for link, want := range map[string]string{
 		"https://api.test/v1/a?b": "http://example.com/a?b",
 		"/v1/a":                   "/a",

@@ -29,7 +29,7 @@ func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error)
 		MaxRetries: job.DefaultMaxRetries, DefaultRetries: true, TimeoutMS: job.UnsetTimeout,
 	}
 	if q.UserID == anonymous && forwarded.In(r.Header) {
-		q.UserID = "ip-" + forwarded.ClientIn(r.Header).IP
+		q.UserID = route.Proxies.Visitor(r)
 	}
 	webSocket := httpcopy.IsWebSocket(r.Header)
 	switch {

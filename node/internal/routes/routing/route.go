@@ -36,6 +36,8 @@ type Config struct {
 	Listen        string
 	Anonymous     bool
 	PlainHTTP     bool
+
+	TrustedProxies, UserHeader string
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
@@ -45,6 +47,8 @@ type Route struct {
 	Name string
 	// HasKeys is true if any backend has an API key. A client's API key is then a token of the node.
 	HasKeys bool
+	// Proxies is the parsed TrustedProxies.
+	Proxies forwarded.Proxies
 
 	keyHeaders  []string // the headers that may carry that token
 	traits      apiTraits
@@ -57,6 +61,8 @@ type Route struct {
 func New(name string, c Config, maxBodyBytes int64) *Route {
 	r := &Route{Config: c, Name: name}
 	r.URL = strings.TrimRight(c.URL, "/")
+	r.Proxies, _ = forwarded.ParseProxies(c.TrustedProxies) // package settings rejects invalid entries
+	r.UserHeader = http.CanonicalHeaderKey(c.UserHeader)
 	r.MaxWait = cmp.Or(c.MaxWait, defaultMaxWait)
 	r.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, maxBodyBytes)
 	r.limitsBody = c.MaxBodyBytes != 0 || !slices.Contains([]int64{0, DefaultMaxBody}, maxBodyBytes)

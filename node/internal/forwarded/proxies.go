@@ -1,0 +1,94 @@
+package forwarded
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// NoProxies is the list that trusts no address.
+const NoProxies = "none"
+
+// Proxies are the addresses that may say whose requests they forward. The zero value is the default, which trusts loopback.
+type Proxies struct {
+	configured bool
+	ranges     []netip.Prefix
+}
+
+// ParseProxies reads addresses and CIDR ranges that are separated by spaces. It also returns the entries that are neither.
+func ParseProxies(list string) (p Proxies, invalid []string) {
+	p.configured = list != ""
+	if list == NoProxies {
+		return p, nil
+	}
+	for entry := range strings.FieldsSeq(list) {
+		if addr, err := netip.ParseAddr(entry); err == nil {
+			p.ranges = append(p.ranges, netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()))
+		} else if prefix, err := netip.ParsePrefix(entry); err == nil && !prefix.Addr().Is4In6() {
+			p.ranges = append(p.ranges, prefix)
+		} else {
+			invalid = append(invalid, entry)
+		}
+	}
+	return p, invalid
+}
+
+func (p Proxies) contains(addr netip.Addr) bool {
+	if !p.configured {
+		return addr.IsLoopback()
+	}
+	return slices.ContainsFunc(p.ranges, func(r netip.Prefix) bool { return r.Contains(addr) })
+}
+
+// Trusts reports whether one of the proxies has sent a request. The node is never one, because its clients choose a job's headers.
+func (p Proxies) Trusts(c *Conn, r *http.Request) bool {
+	return p.contains(c.senderOf(r).addr) && !c.IsOwn(r)
+}
+
+// Visitor returns the user ID of a marked request that has neither a user nor a credential.
+func (p Proxies) Visitor(r *http.Request) string {
+	c := ConnOf(r.Context())
+	if c == nil { // a node of v0.6.0 has forwarded it; later ones name the user
+		return userAt(parseAddr(ClientIn(r.Header).IP))
+	}
+	if lines := r.Header["X-Forwarded-For"]; lines != nil && p.Trusts(c, r) {
+		return userAt(p.lastUntrusted(c.senderOf(r).addr, lines))
+	}
+	return c.senderOf(r).user
+}
+
+// lastUntrusted follows X-Forwarded-For back from a trusted proxy. A visitor can forge all entries before its own.
+func (p Proxies) lastUntrusted(hop netip.Addr, lines []string) netip.Addr {
+	for _, line := range slices.Backward(lines) {
+		for line != "" {
+			var entry string
+			line, entry = cutLast(line)
+			previous := parseAddr(entry)
+			if !previous.IsValid() {
+				return hop
+			}
+			if !p.contains(previous) {
+				return previous
+			}
+			hop = previous
+		}
+	}
+	return hop
+}
+
+// CorrectOrigin replaces the host and the scheme that an untrusted sender states. It does nothing by default, because an unlisted
+// gateway may depend on them. It removes neither header, because the check for loopback clients recognizes a proxy by them.
+func (p Proxies) CorrectOrigin(c *Conn, r *http.Request) {
+	if !p.configured || p.Trusts(c, r) {
+		return
+	}
+	replace(r.Header, "X-Forwarded-Host", r.Host)
+	replace(r.Header, "X-Forwarded-Proto", schemeOf(r))
+}
+
+func replace(h http.Header, name, value string) {
+	if values := h[name]; values != nil {
+		h[name] = append(values[:0], value)
+	}
+}
