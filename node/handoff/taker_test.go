@@ -294,7 +294,6 @@ func TestEveryFieldIsTransferred(t *testing.T) {
 		fill(reflect.ValueOf(&h).Elem())
 		h.Job.Request.URL, h.Job.Request.PoolID, h.Job.Request.WebhookURL = "http://t.test/", "", "http://r.test/"
 		h.Job.Request.Scope = job.ScopeShared
-		h.Job.Reroutable, h.Job.Request.DelayMS, h.Job.Request.Call.SSESession = false, 0, 0 // in memory only
 		h.State.Status, h.State.DueAt, h.Webhook.State = job.Completed, 0, job.WebhookPending
 		h.State.Order, h.Webhook.Order = 0, 0
 		h.State.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
@@ -309,7 +308,7 @@ func TestEveryFieldIsTransferred(t *testing.T) {
 	})
 }
 
-// fill gives every field a value.
+// fill gives every stored field a value.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -319,7 +318,9 @@ func fill(v reflect.Value) {
 		fill(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(v.Field(i))
+			if inMemoryOnly := v.Type().Field(i).Tag.Get("cbor") == "-"; !inMemoryOnly {
+				fill(v.Field(i))
+			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))

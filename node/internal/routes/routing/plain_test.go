@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -81,8 +82,25 @@ func TestSessionIsACredentialButNoAccount(t *testing.T) {
 	}
 	inQuery := func(id string) *job.Request { return &job.Request{URL: "/messages?sessionId=" + id} }
 	for _, with := range []func(string) *job.Request{inHeader, inQuery} {
-		if q := with("a"); account(q) != "" || SameCaller(q, with("b")) {
-			t.Errorf("%+v has the account %q, or passes for another session", q, account(q))
+		q := with("a")
+		if hash, _ := account(q); hash != "" || SameCaller(q, with("b")) {
+			t.Errorf("%+v has the account %q, or passes for another session", q, hash)
+		}
+	}
+}
+
+func TestQuotaAtAPortBelongsToTheCredentialOrElseToTheUser(t *testing.T) {
+	route := New("site", Config{URL: "http://site.test"}, 0)
+	for header, shared := range map[string]bool{
+		"Accept": false, "Cookie": false, "Sec-Websocket-Protocol": false, "Authorization": true, "Private-Token": true,
+	} {
+		keyOf := func(user string) job.Tenant {
+			q := &job.Request{Web: true, UserID: user, Headers: []job.Header{{Name: forwarded.Header}, {Name: header, Value: "same"}}}
+			q.Call = route.Inspect(q, nil, "", false)
+			return q.LimitKey(q.Call.Resource)
+		}
+		if got := keyOf("ada") == keyOf("bob"); got != shared {
+			t.Errorf("two users with the same %s: shared is %v", header, got)
 		}
 	}
 }
