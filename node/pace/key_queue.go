@@ -173,7 +173,7 @@ func (s Slot[T]) correctAtKey(cost float64) {
 	if f, c := s.flow, s.charge; f != nil && f.meter.key == c.key {
 		f.meter.finish += cost / f.weight()
 		if s.first {
-			c.key.newcomers.charge(cost)
+			c.key.newcomers.correct(cost, c.key.virtual)
 		}
 	}
 }

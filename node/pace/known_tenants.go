@@ -51,14 +51,17 @@ func (t *Target[T]) Recognize(f *Flow[T]) {
 	t.share.push(f)
 }
 
-// countDispatch makes the tenant of f known.
-func (t *Target[T]) countDispatch(f *Flow[T], now time.Time) {
+// countDispatch makes the tenant of f known. A tenant that has arrived with a backlog is a regular at once.
+func (t *Target[T]) countDispatch(f *Flow[T], arrivedWithBacklog bool, now time.Time) {
 	if f.tenant == 0 {
 		return
 	}
-	if n := f.dispatches; n < regularAfter {
+	if n := f.dispatches + 1; n <= regularAfter {
+		if arrivedWithBacklog {
+			n = regularAfter
+		}
 		for s := range f.withSiblings {
-			s.dispatches = max(s.dispatches, n+1)
+			s.dispatches = max(s.dispatches, n)
 			t.Recognize(s)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 const (
 	// newcomerWeight is the weight of that queue. More would admit a swarm of clients faster than the target completes their tasks.
-	newcomerWeight = 4
+	newcomerWeight = 2
 	// regularAfter is the number of dispatches after which a tenant is a regular. A short task, such as a clone, needs no more.
 	regularAfter = 3
 	// maxNewcomerPasses is how many dispatches of other flows a newcomer waits for the cost of those who were served before it came.
@@ -86,21 +86,26 @@ func (q *newcomerQueue[T]) serve(cost, virtual float64) {
 	if len(q.flows) == 0 { // credit does not outlast a backlog
 		q.finish = virtual
 	}
-	q.charge(cost)
+	q.finish += cost / newcomerWeight
 	q.backlogged, q.passes = len(q.flows) > 0, 0
 }
 
-// charge is like Share.Charge.
-func (q *newcomerQueue[T]) charge(cost float64) { q.finish += cost / newcomerWeight }
+// correct is like Share.Charge, but a refund earns no credit. That would admit many newcomers at one virtual time, which would then stand
+// still during all their second calls.
+func (q *newcomerQueue[T]) correct(cost, virtual float64) {
+	q.finish = max(q.finish+cost/newcomerWeight, min(q.finish, virtual))
+}
 
-// pass records the dispatch of another flow. If more regulars wait than the queue weighs, it is credited with a part of their costs, so
-// that it gets as much as all of them. A higher weight would leave it waiting for a whole round whenever their start times are close.
+// pass records the dispatch of another flow. While regulars outnumber the recently admitted flows, the queue is credited with a part of
+// their costs, so that it gets up to as much as all of them. With a higher weight instead, it would wait for a whole round whenever their
+// start times are close.
 func (q *newcomerQueue[T]) pass(f *Flow[T], cost, virtual float64, others []shareEntry[T]) {
 	if len(q.flows) == 0 {
 		return
 	}
 	if f.dispatches >= regularAfter {
-		q.charge(-cost * (1 - newcomerWeight/max(countRegulars(others), newcomerWeight)))
+		surplus := 2*countRegulars(others) - float64(len(others))
+		q.finish -= cost/newcomerWeight - cost/max(surplus, newcomerWeight)
 	}
 	q.passes++
 	if q.passes >= maxNewcomerPasses && !q.backlogged {

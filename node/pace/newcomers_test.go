@@ -143,8 +143,8 @@ func TestNewCredentialsGainOnlyTheShareOfTheNewcomers(t *testing.T) {
 			l.enter(1)
 			l.run(1)
 		}
-		if honest.served < 180 || honest.served > 220 {
-			t.Errorf("the honest tenant got %d of 1000 dispatches, want a fifth", honest.served)
+		if honest.served < 310 || honest.served > 360 {
+			t.Errorf("the honest tenant got %d of 1000 dispatches, want a third", honest.served)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestManyNewTenantsWithBacklogsStartInLinearTime(t *testing.T) {
 		for range tenants {
 			last = l.enter(1e6)
 		}
-		l.run(4 * tenants)
+		l.run(3 * tenants)
 		if last.served == 0 {
 			t.Error("the last tenant has not started")
 		}

@@ -30,8 +30,9 @@ type Target[T any] struct {
 	slotless    int // dispatches in flight that the budget does not count
 	extra       extraSlot
 
-	known    knownTenants
-	patience patience.Estimate // of the newcomers
+	known        knownTenants
+	patience     patience.Estimate // of the newcomers
+	firstLatency movingAverage     // of their dispatches
 }
 
 // Slot is the concurrency slot of one dispatch in flight.
@@ -186,14 +187,17 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 		t.startPlain(s, more, now)
 	}
 	estimate := time.Duration(cmp.Or(f.latency, t.latency))
+	s.first = f.newcomer != nil
+	if s.first {
+		estimate = time.Duration(cmp.Or(t.firstLatency, t.latency))
+	}
 	s.charged = s.cost * t.usage(s.charge, t.chargedTime(s, estimate, now))
-	if f.newcomer != nil {
-		s.first = true
+	if s.first {
 		t.share.serveNewcomer(f, s.charged, stays)
 	} else {
 		t.share.Serve(s.charged, f.weight(), stays)
 	}
-	t.countDispatch(f, now)
+	t.countDispatch(f, s.first && more, now)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
 	t.countSlotless(s, 1)
@@ -249,6 +253,9 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 	f.inFlight--
 	f.latency.add(took)
 	t.latency.add(took)
+	if s.first {
+		t.firstLatency.add(took)
+	}
 	t.done++
 	if s.charge != nil {
 		s.cost = s.charge.cost
@@ -273,7 +280,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 func (t *Target[T]) endSlot(s Slot[T], correction float64) {
 	t.share.Charge(s.flow, correction, s.flow.weight())
 	if s.first {
-		t.share.newcomers.charge(correction)
+		t.share.newcomers.correct(correction, t.share.now)
 	}
 	t.extra.taken = t.extra.taken && !s.extra
 }

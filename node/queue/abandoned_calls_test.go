@@ -73,7 +73,9 @@ func (s *site) serve(turn *Turn) Verdict {
 }
 
 func (s *site) call(user string, work, timeout time.Duration) *siteCall {
-	j := &job.Job{ID: id(int(s.lastID.Add(1))), Request: job.Request{URL: "http://api/", UserID: user, Relayed: true, Call: &s.kind}}
+	n, kind := s.lastID.Add(1), s.kind
+	kind.Subject = uint32(n)
+	j := &job.Job{ID: id(int(n)), Request: job.Request{URL: "http://api/", UserID: user, Relayed: true, Call: &kind}}
 	p, arrived := s.Reserve(j.Lane(), j.ID), time.Now()
 	c := &siteCall{s.disk.insert(j.Lane(), j.ID), work, make(chan struct{})}
 	s.calls.Store(j.ID, c)

@@ -39,7 +39,7 @@ func (s *site) users(name string, n int, client func(user string, random *rand.R
 
 // browse starts six regulars, who load a page about once a second.
 func (s *site) browse() *pageLoads {
-	s.kind.Plain, s.kind.Subject = true, 1
+	s.kind.Plain = true
 	var pages pageLoads
 	s.users("regular", 6, func(user string, random *rand.Rand) {
 		for range 40 {
@@ -61,8 +61,8 @@ func TestSwarmDoesNotDelayRegulars(t *testing.T) {
 			}
 		})
 		s.clients.Wait()
-		if p90 := pages.p90(); p90 > 600*time.Millisecond {
-			t.Errorf("the regulars' p90 is %v", p90)
+		if p90, worst := pages.p90(), slices.Max(pages.times); p90 > 600*time.Millisecond || worst > 2*time.Second {
+			t.Errorf("the regulars' p90 is %v, and their slowest page took %v", p90, worst)
 		}
 	})
 }
