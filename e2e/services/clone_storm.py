@@ -1,8 +1,9 @@
-"""Measures one user's page loads at Gitea while another user keeps 30 clones running. See e2e/README.md."""
+"""Measures one user's page loads at Gitea beside 30 clones, and beside a crawler. See e2e/README.md."""
 
 import argparse
 import asyncio
 import contextlib
+import ipaddress
 import os
 import random
 import re
@@ -25,6 +26,13 @@ REPOSITORY = f"{gitea.USER}/storm"
 READER_ADDRESS = "127.0.0.2"
 PAUSE = 0.25
 NODE = f"http://{HOST}:8080"
+CRAWLED_PAGE = f"/{REPOSITORY}/blame/branch/main/code.py"
+CRAWLER_NETWORK = ipaddress.ip_network("127.64.0.0/10")
+CRAWLER_TIMEOUT = 8
+ARMS = {
+    "clones": ["direct", *(f"haproxy-{maxconn}" for maxconn in (2, 4, 8, 16)), "haproxy-4-priority", "aquifer"],
+    "crawler": ["direct", "haproxy-4", "haproxy-4-priority", "aquifer"],
+}
 
 Span = tuple[float, float]  # a start and an end
 
@@ -35,6 +43,7 @@ async def create_repository(arm: Arm) -> None:
     folder = gitea.new_folder()
     for i in range(FILES):
         (folder / f"data-{i}").write_bytes(random.Random(i).randbytes(MB))
+    (folder / "code.py").write_text("".join(f"value_{i} = compute({i}, 'text')\n" for i in range(1000)))
     for command in "init --initial-branch=main", "add .", "commit --message=Data":
         await execute("git", *command.split(), cwd=folder)
     await execute("git", "push", gitea.remote(arm, "storm"), "main", cwd=folder)
@@ -51,8 +60,11 @@ def front(name: str, binary: Path) -> tuple[str, contextlib.AbstractAsyncContext
     if name == "aquifer":
         command: list[str | Path] = [binary, "proxy", BACKEND]
         return f"http://{HOST}:8088", servers.running(command, f"{NODE}/ready", TMPDIR=str(Path.home()))
-    server = f"{HOST}:{BACKEND_PORT} maxconn {name.removeprefix('haproxy-')}"
-    return f"http://{HOST}:{FRONT_PORT}", servers.haproxy_at(f"{HOST}:{FRONT_PORT}", ["timeout queue 10m"], [server])
+    server = f"{HOST}:{BACKEND_PORT} maxconn {name.split('-')[1]}"
+    options = ["timeout queue 10m", "option abortonclose"]
+    if name.endswith("-priority"):  # an operator who knows the expensive paths
+        options.append("http-request set-priority-class int(1) if { path_sub .git/ /blame/ }")
+    return f"http://{HOST}:{FRONT_PORT}", servers.haproxy_at(f"{HOST}:{FRONT_PORT}", options, [server])
 
 
 async def keep_cloning(url: str, window: Span) -> float:
@@ -65,6 +77,28 @@ async def keep_cloning(url: str, window: Span) -> float:
         end = time.monotonic()
         clones += max(min(end, window[1]) - max(start, window[0]), 0) / (end - start)
     return clones
+
+
+async def crawl_page(url: str, address: str, window: Span) -> bool:
+    """Reports whether the page arrived within the crawler's timeout and within the window."""
+    transport = httpx.AsyncHTTPTransport(local_address=address, verify=False)  # loading certificates is slow
+    try:
+        async with asyncio.timeout(CRAWLER_TIMEOUT), httpx.AsyncClient(transport=transport, timeout=None) as client:
+            response = await client.get(url + CRAWLED_PAGE)
+    except TimeoutError:
+        return False
+    return response.is_success and window[0] < time.monotonic() < window[1]
+
+
+async def keep_crawling(url: str, rate: int, window: Span) -> float:
+    """Sends each request from a new address, and returns the number of pages that arrived in the window."""
+    start = time.monotonic()
+    pages = []
+    async with asyncio.TaskGroup() as tasks:
+        for i in range(1, int((window[1] - start) * rate)):
+            await asyncio.sleep(start + i / rate - time.monotonic())
+            pages.append(tasks.create_task(crawl_page(url, str(CRAWLER_NETWORK[i]), window)))
+    return sum(page.result() for page in pages)
 
 
 async def keep_reading(url: str, window: Span) -> list[float]:
@@ -109,7 +143,7 @@ async def print_limit(until: float) -> None:
         await asyncio.sleep(1)
 
 
-async def measure(name: str, args: argparse.Namespace) -> list[object]:
+async def measure(load: str, name: str, args: argparse.Namespace) -> list[object]:
     """Returns an arm's row of the table. Each arm has a new Gitea, and a failed clone or page ends the run."""
     direct = Arm(args.aquifer, 0, re.compile(""), {})
     url, proxy = front(name, direct.binary)
@@ -117,38 +151,44 @@ async def measure(name: str, args: argparse.Namespace) -> list[object]:
         await create_repository(direct)
         start = time.monotonic() + args.warm_up
         end = start + args.duration
-        clones = [tasks.create_task(keep_cloning(url, (start, end))) for _ in range(CLONES)]
+        if load == "clones":
+            clients = [tasks.create_task(keep_cloning(url, (start, end))) for _ in range(CLONES)]
+        else:
+            clients = [tasks.create_task(keep_crawling(url, args.crawl_rate, (start, end)))]
         memory = tasks.create_task(peak_memory_mb(pid, end))
         if name == "aquifer":
             tasks.create_task(print_limit(end))
         pages = await keep_reading(url, (start, end))
     p50, p90 = (f"{pages[int(q * len(pages))]:.2f} s" for q in (0.5, 0.9))
-    rate = sum(task.result() for task in clones) * 60 / args.duration
-    return [name, len(pages), p50, p90, round(rate), f"{memory.result():.0f} MB"]
+    rate = sum(task.result() for task in clients) * 60 / args.duration
+    return [load, name, len(pages), p50, p90, round(rate), f"{memory.result():.0f} MB"]
 
 
 def arm_name(text: str) -> str:
-    if not re.fullmatch(r"direct|aquifer|haproxy-[1-9]\d*", text):
-        raise argparse.ArgumentTypeError(f"must be direct, aquifer or haproxy-MAXCONN, got {text!r}")
+    if not re.fullmatch(r"direct|aquifer|haproxy-[1-9]\d*(-priority)?", text):
+        raise argparse.ArgumentTypeError(f"must be direct, aquifer or haproxy-MAXCONN[-priority], got {text!r}")
     return text
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    arms = ["direct", *(f"haproxy-{maxconn}" for maxconn in (2, 4, 8, 16)), "aquifer"]
     add("--aquifer", type=absolute, required=True, help="the binary")
-    add("--arms", nargs="+", type=arm_name, default=arms, help=f"by default, {' '.join(arms)}")
+    add("--arms", nargs="+", type=arm_name, help=f"of each load; for clones, by default {' '.join(ARMS['clones'])}")
+    add("--loads", nargs="+", choices=list(ARMS), default=list(ARMS), help="by default, both")
+    add("--crawl-rate", type=positive, default=20, help="the crawler's requests a second")
     add("--warm-up", type=int, default=30, help="seconds of load in which only memory is measured")
     add("--duration", type=positive, default=60, help="seconds of measurement in each arm")
     args = parser.parse_args()
     rows = []
-    for name in args.arms:
+    runs = [(load, name) for load in args.loads for name in args.arms or ARMS[load]]
+    for load, name in runs:
         with tempfile.TemporaryDirectory(prefix="aquifer-clone-storm-") as home:
             os.environ["HOME"] = home  # keeps the developer's settings from git
-            rows.append(asyncio.run(measure(name, args)))
+            rows.append(asyncio.run(measure(load, name, args)))
         report.progress(", ".join(map(str, rows[-1])))
-    report.print_table(["Arm", "Pages", "Page p50", "Page p90", "Clones a minute", "Gitea's peak memory"], rows)
+    columns = ["Load", "Arm", "Pages", "Page p50", "Page p90", "Clones or crawls a minute", "Gitea's peak memory"]
+    report.print_table(columns, rows)
 
 
 if __name__ == "__main__":
