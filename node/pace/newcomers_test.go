@@ -82,7 +82,8 @@ func (l *lobby) run(steps int) {
 }
 
 func (l *lobby) start(s *sender) {
-	slot, ok := Slot[*sender]{}, true
+	var slot Slot[*sender]
+	ok := true
 	if l.kind == "jobs" {
 		slot = l.target.Start(1, s.jobs > 1, l.now)
 	} else {
