@@ -37,7 +37,7 @@ func (r Route) forRouting() routing.Config {
 		URL: r.URL, MaxWait: r.MaxWait, MaxBodyBytes: r.MaxBodyBytes, ResumeFor: r.ResumeFor, LocalBatches: r.LocalBatches,
 		TrustedProxies: r.TrustedProxies, UserHeader: r.UserHeader,
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
-		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP,
+		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP, HealthPath: r.HealthPath,
 	}
 	if r.Users != nil {
 		c.Users = convertValues(*r.Users, func(u UserLimits) routing.UserConfig { return routing.UserConfig(u) })
@@ -60,7 +60,7 @@ func routeOf(c routing.Config) Route {
 		URL: c.URL, MaxWait: c.MaxWait, MaxBodyBytes: c.MaxBodyBytes, ResumeFor: c.ResumeFor, LocalBatches: c.LocalBatches,
 		TrustedProxies: c.TrustedProxies, UserHeader: c.UserHeader,
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
-		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP,
+		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP, HealthPath: c.HealthPath,
 	}
 	if c.Users != nil {
 		r.Users = new(convertValues(c.Users, func(u routing.UserConfig) UserLimits { return UserLimits(u) }))

@@ -23,6 +23,7 @@ type Target struct {
 	TenantHints   bool          // a rate or concurrency hint limits only the tenant that received it
 	Adaptive      bool          // find the least concurrency that gives full throughput; MaxConcurrent is the maximum
 	HoldWhileDown time.Duration // how long work waits, without using retries, for a target that is down; ignored for webhook receivers
+	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers.
@@ -86,6 +87,8 @@ type Route struct {
 	Anonymous bool
 	// PlainHTTP is api: http, and means that no call of the route is a model call.
 	PlainHTTP bool
+	// HealthPath is a path, such as "/healthz", for which each backend answers a GET cheaply. An adaptive limit probes it.
+	HealthPath string
 }
 
 // UserLimits holds the limits of one user on a Route. A nil field is inherited from the entry "*", and 0 means no limit.

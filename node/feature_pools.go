@@ -20,8 +20,8 @@ func (n *Node) addPools(p *parts) error {
 	p.pools = pool.NewRegistry(pool.Config{
 		CheckHost: p.egress.CheckHost, Share: p.policy.PoolShare, HintTTL: n.cfg.Pacing.HintTTL(),
 		Changed: func(target string) { p.jobs.Refresh(target) }, Queues: func() []queue.View { return p.jobs.Views() },
-		Send:   dispatch.New(dispatch.Config{Client: p.egress.WithoutRedirects(), MaxResponseBytes: pool.MaxCheckBytes}).Do,
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Send:     dispatch.New(dispatch.Config{Client: p.egress.WithoutRedirects(), MaxResponseBytes: pool.MaxCheckBytes}).Do,
+		LookupIP: n.deps.LookupIP, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.policy.SetPools(p.pools)
 	p.register(feature{

@@ -31,6 +31,7 @@ type proxyCommand struct {
 	MaxConcurrent nonEmpty    `placeholder:"N" help:"Limit each server to this many requests in flight. By default, the node finds its capacity."`
 	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
 	API           nonEmpty    `name:"api" placeholder:"KIND" help:"With http, no request counts as a model call (default: auto)."`
+	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, whose delay shows that a server is busy (default: HEAD /)."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
 }
 
@@ -78,8 +79,9 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 		Proxies       []string   `yaml:"trusted_proxies,omitempty"`
 		MaxConcurrent nonEmpty   `yaml:"max_concurrent,omitempty"`
 		RPS           nonEmpty   `yaml:"rps,omitempty"`
+		HealthPath    nonEmpty   `yaml:"health_path,omitempty"`
 		API           nonEmpty   `yaml:"api,omitempty"`
-	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS}
+	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
 	}
@@ -97,7 +99,7 @@ func explainProxyError(err error) error {
 	}
 	arguments := map[string]string{
 		"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api",
-		"trusted_proxies": "--trusted-proxies",
+		"trusted_proxies": "--trusted-proxies", "health_path": "--health-path",
 	}
 	var lines []string
 	for _, problem := range invalid.Problems {

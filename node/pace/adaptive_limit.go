@@ -23,7 +23,8 @@ type Served struct {
 func (s *Signal) Sample() adaptive.Sample {
 	switch {
 	case s.TimedOut, s.Throttled && !s.Exhausted && !s.OfUser, s.Failed && s.Status == http.StatusServiceUnavailable:
-		return adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant}
+		rateLimited := s.Throttled && s.Status < http.StatusInternalServerError
+		return adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant, TimedOut: s.TimedOut, RateLimited: rateLimited}
 	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest:
 		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Bytes: s.Served.Bytes, Tenant: s.Tenant}
 	}
@@ -32,7 +33,7 @@ func (s *Signal) Sample() adaptive.Sample {
 
 // trial is a dispatch from which an adaptive limit learns.
 type trial struct {
-	limit  *adaptive.Limit
+	limit  *adaptive.Limits
 	ticket adaptive.Ticket
 	// countsRejections is set if the operator has asked for the limit. Otherwise a rejection may be that of one API key's quota.
 	countsRejections bool
@@ -43,8 +44,8 @@ func (b *Budget) startTrial(background bool, d *quota.Demand, now time.Time) *tr
 	switch {
 	case background && b.limitsBackground():
 		return &trial{b.adaptive, b.adaptive.StartBackground(now), b.settings.Adaptive}
-	case b.settings.Adaptive && d != nil:
-		return &trial{b.adaptive, b.adaptive.StartPlain(d.Subject, d.Light, now), true}
+	case b.PlainLimit() != nil && d != nil && d.Subject != 0:
+		return &trial{b.adaptive, b.adaptive.Plain.Start(d.Light, now), true}
 	case b.settings.Adaptive:
 		return &trial{b.adaptive, b.adaptive.Start(now), true}
 	}
@@ -63,12 +64,17 @@ func (t *trial) end(sig *Signal, now time.Time) {
 	t.limit.Done(t.ticket, sample, now)
 }
 
-// reviewLongCalls frees the slots of calls that may be long polls. It returns when to call again, or 0.
-func (b *Budget) reviewLongCalls(now time.Time) time.Duration {
-	if b.settings.Adaptive && b.adaptive.Review(now) {
-		return adaptive.ReviewInterval
+// PlainLimit returns the adaptive limit of plain calls, or nil if there is none. The caller must send its pings.
+func (b *Budget) PlainLimit() *adaptive.Plain {
+	if b.settings.Adaptive || b.settings.AdaptivePlain {
+		return &b.adaptive.Plain
 	}
-	return 0
+	return nil
+}
+
+// limitsOnlyPlain reports whether plain calls are in flight under Settings.AdaptivePlain.
+func (b *Budget) limitsOnlyPlain() bool {
+	return b.settings.AdaptivePlain && b.adaptive.Plain.InFlight() > 0 && !b.adaptive.Plain.Ineligible()
 }
 
 // RaiseAdaptive lifts the adaptive concurrency limit, if there is one, to a value that the target is known to have room for.

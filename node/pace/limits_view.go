@@ -47,8 +47,8 @@ func (b *Budget) Limits(now time.Time) Limits {
 		AccountQueue:  k.accountQueue,
 	}
 	l.MaxBacklog, _ = k.backlog(now)
-	if slots := &l.MaxConcurrent; b.settings.Adaptive {
-		if value := float64(b.adaptive.Slots()); value < slots.Value {
+	if slots := &l.MaxConcurrent; b.settings.Adaptive || b.limitsOnlyPlain() {
+		if value := float64(b.MaxConcurrent()); value < slots.Value {
 			*slots = Level{Value: value, Configured: slots.Configured, Source: SourceAuto, Said: value}
 		}
 		slots.Reason = b.adaptive.Explain()

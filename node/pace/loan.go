@@ -57,7 +57,7 @@ func (b *Budget) usableSlots() int {
 	if b.lent.unknown {
 		return 0
 	}
-	return min(b.slots((*adaptive.Limit).ValueWithSpare), b.keptSlots())
+	return min(b.slots((*adaptive.Limits).ValueWithSpare), b.keptSlots())
 }
 
 // debtLimit converts a limit on the cost debt at the node's whole share to the same cost at the current rate.

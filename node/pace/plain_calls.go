@@ -23,8 +23,6 @@ const (
 type pooledCall interface {
 	// Slots returns the slots of the backends that may serve the call.
 	Slots() timeshare.Slots
-	// IsLongPoll reports whether the reserved backend's adaptive limit does not count the call.
-	IsLongPoll() bool
 }
 
 // noteSlotWait records that a flow waits for a slot.
@@ -76,7 +74,7 @@ func (t *Target[T]) slotsFor(p *Price) timeshare.Slots {
 		return call.Slots()
 	case pooled && t.slotsAreScarce():
 		slots.Spare = call.Slots().Spare
-	case t.budget.settings.Adaptive && t.budget.adaptive.OnlySpareIsFree():
+	case t.budget.PlainLimit() != nil && t.budget.adaptive.Plain.OnlySpareIsFree():
 		slots.Spare = 1
 	}
 	return slots
@@ -92,11 +90,7 @@ func (t *Target[T]) leaveSlot(f *Flow[T], now time.Time) {
 // startPlain counts a plain call toward its user's time, unless it needs no slot.
 func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
 	c, users := s.charge, &t.meter.users
-	longPoll := s.trial != nil && s.trial.ticket.IsLongPoll()
-	if call, ok := c.price.Pooled.(pooledCall); ok {
-		longPoll = call.IsLongPoll()
-	}
-	if !longPoll && !s.flow.Slotless {
+	if !s.flow.Slotless {
 		c.user = users.User(c.price.User, now)
 		users.Start(c.user, c.price.plainCall(), more, now)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 )
 
 // plainStep is one request of a simulated client. A long poll has wait and no work.
@@ -53,16 +55,23 @@ type service struct {
 	shares  bool // requests beyond the workers slow the others down, and do not queue
 	models  bool // the calls are not plain
 	users   []*plainUser
+	ping    plainStep // what a ping needs; the zero value forbids pings
 	random  *rand.Rand
 
 	now             float64
 	pausing, served []*plainRequest
 	peak            int // the most requests with work that the server has had
+
+	nextPing *adaptive.Ping
+	pingAt   float64
+	sentPing *plainRequest
+	pings    int
 }
 
 func newService(s Settings, workers int, seed uint64, users ...*plainUser) *service {
 	s.Metering.LearnLimits = true
 	v := &service{target: NewTarget[*plainUser](s), workers: workers, users: users, random: rand.New(rand.NewPCG(seed, 0))}
+	v.ping.work = 0.002
 	for i, u := range users {
 		u.id, u.flow.Lane = i, u
 		for range u.clients {
@@ -81,7 +90,7 @@ func (v *service) run(seconds float64) {
 		u.held, u.latencies = 0, nil
 	}
 	for end := v.now + seconds; v.now < end; {
-		next := min(v.arrive(), v.dispatch(), end-v.now)
+		next := min(v.arrive(), v.runPings(), v.dispatch(), v.runPings(), end-v.now)
 		v.eachServed(func(r *plainRequest, speed float64) { next = min(next, r.left/speed) })
 		next += 1e-6
 		v.eachServed(func(r *plainRequest, speed float64) {
@@ -133,13 +142,14 @@ func (v *service) dispatch() float64 {
 
 // eachServed visits the requests at the server, with the speed at which each progresses.
 func (v *service) eachServed(visit func(r *plainRequest, speed float64)) {
-	busy, position := 0, 0
+	busy, calls, position := 0, 0, 0
 	for _, r := range v.served {
 		if r.spec().work > 0 {
 			busy++
+			calls += min(r.user.clients, 1)
 		}
 	}
-	v.peak = max(v.peak, busy)
+	v.peak = max(v.peak, calls)
 	for _, r := range v.served {
 		switch {
 		case r.spec().work == 0:
@@ -160,6 +170,9 @@ func (v *service) finish(r *plainRequest) bool {
 		return false
 	}
 	u := r.user
+	if u.clients == 0 { // a ping
+		return true
+	}
 	sig := Signal{Status: 200, Served: Served{Complete: true, Bytes: r.spec().bytes}, Tenant: uint64(u.id)}
 	v.target.Settle(r.slot, sig, v.time())
 	v.target.Done(r.slot, sig, v.time())
@@ -168,4 +181,36 @@ func (v *service) finish(r *plainRequest) bool {
 	}
 	v.pausing = append(v.pausing, &plainRequest{user: u, step: (r.step + 1) % len(u.steps), arrival: v.now + u.pause + 0.001})
 	return true
+}
+
+// runPings carries out the pings of an adaptive limit, and returns when to call it again.
+func (v *service) runPings() float64 {
+	limit := v.target.Budget().PlainLimit()
+	if limit != nil && v.nextPing == nil {
+		if ping, due := limit.NextPing(v.time()); due {
+			v.nextPing, v.pingAt = &ping, v.now+ping.Delay.Seconds()
+		}
+	}
+	var result adaptive.PingResult
+	switch elapsed := v.now - v.pingAt; {
+	case v.nextPing == nil:
+		return math.Inf(1)
+	case elapsed < 0:
+		return -elapsed
+	case !v.nextPing.Send:
+	case v.ping == plainStep{}:
+		result.Ineligible = true
+	case v.sentPing == nil:
+		v.sentPing = &plainRequest{user: &plainUser{steps: []plainStep{v.ping}}, left: v.ping.work + v.ping.wait}
+		v.served = append(v.served, v.sentPing)
+		v.pings++
+		return 0
+	case v.sentPing.left > 0 && elapsed < adaptive.PingTimeout.Seconds():
+		return adaptive.PingTimeout.Seconds() - elapsed
+	default:
+		result.Took = time.Duration(elapsed * 1e9)
+	}
+	limit.Pinged(result, v.time())
+	v.nextPing, v.sentPing = nil, nil
+	return 0
 }

@@ -18,7 +18,7 @@ type Budget struct {
 	settings Settings
 	lent     lentPart
 	learned  learnedLimits
-	adaptive *adaptive.Limit // nil without Settings.Adaptive and AdaptiveBackground
+	adaptive *adaptive.Limits // nil without Settings.Adaptive, AdaptiveBackground and AdaptivePlain
 	starts   ratemath.Bucket
 	sends    ratemath.Bucket // counts the requests that were actually sent
 	inFlight int
@@ -42,10 +42,10 @@ func NewBudget(s Settings) *Budget {
 func (b *Budget) Configure(s Settings) {
 	b.settings, b.lent = s.Own().withDefaults(), s.lent()
 	b.sends.ExtraSlack = Slack // a request that is sent slightly late must not delay the next one
-	if !s.Adaptive && !s.AdaptiveBackground {
+	if !s.Adaptive && !s.AdaptiveBackground && !s.AdaptivePlain {
 		b.adaptive = nil
 	} else if b.adaptive == nil {
-		b.adaptive = new(adaptive.Limit)
+		b.adaptive = new(adaptive.Limits)
 	}
 }
 
@@ -165,13 +165,16 @@ func (b *Budget) InFlight() int { return b.inFlight }
 func (b *Budget) Rate() float64 { return b.learned.rps(b.settings.RPS) }
 
 // MaxConcurrent returns the current concurrency limit.
-func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limit).Slots) }
+func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limits).Slots) }
 
 // slots returns the lowest of the concurrency limits. value reads the adaptive one.
-func (b *Budget) slots(value func(*adaptive.Limit) int) int {
+func (b *Budget) slots(value func(*adaptive.Limits) int) int {
 	configured := b.settings.MaxConcurrent
 	if b.settings.Adaptive {
 		configured = min(configured, value(b.adaptive))
+	} else if b.limitsOnlyPlain() {
+		others := max(b.inFlight-b.adaptive.Plain.InFlight(), 0)
+		configured = min(configured, b.adaptive.Plain.Slots()+others)
 	}
 	if learned := b.learned.concurrency.value; learned > 0 && learned < float64(configured) {
 		return int(learned)

@@ -20,6 +20,8 @@ type Settings struct {
 	Adaptive bool
 	// AdaptiveBackground is like Adaptive, but limits only the flows with Background, and only until the target reports a quota.
 	AdaptiveBackground bool
+	// AdaptivePlain is like Adaptive, but counts only plain calls, and only at a target that the node may probe.
+	AdaptivePlain bool
 	// SlowStart makes a new or idle target, and each new flow, begin at SlowStartRPS. The target's Slow-Start header overrides it.
 	SlowStart bool
 	// Fairness selects the quantity that is divided equally among the target's flows.

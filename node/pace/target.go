@@ -87,7 +87,6 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 	t.share.promoted, t.share.cutoff = false, t.newcomerCutoff(now)
 	t.fireTimers(now)
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
-		review := t.budget.reviewLongCalls(now)
 		wait, ok := t.budget.Wait(now)
 		extraIn, hasExtra := t.extra.wait(t.budget.inFlight, now)
 		t.extra.offered = !ok && hasExtra && extraIn == 0 && !f.Slotless
@@ -100,7 +99,7 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		if f == nil {
 			t.recordWait(waitreason.Concurrency, now)
 			t.noteSlotWait()
-			return nil, Wait{cmp.Or(review, extraIn), WaitConcurrency}
+			return nil, Wait{extraIn, WaitConcurrency}
 		}
 		if wait > 0 {
 			t.recordWait(waitreason.Rate, now)

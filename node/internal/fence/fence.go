@@ -92,7 +92,7 @@ func (f *Fence) CheckName(address string) error {
 	to := parseEndpoint(address)
 	for i, b := range f.backends {
 		named := to.port != 0 && to == f.endpoints[i]
-		if named && (!b.HasKey || isPrivate(to.addr)) {
+		if named && (!b.HasKey || IsPrivate(to.addr)) {
 			return &Error{b.Route}
 		}
 	}
@@ -110,7 +110,7 @@ func (f *Fence) CheckResolved(ctx context.Context, address string, ip netip.Addr
 		}
 		mayShareAddress := to.isWebsite() && backend.isWebsite()
 		exemptIfPublic := b.HasKey || mayShareAddress
-		if !isPrivate(ip) && exemptIfPublic {
+		if !IsPrivate(ip) && exemptIfPublic {
 			continue
 		}
 		addrs, err := f.resolve(ctx, backend)
@@ -167,7 +167,8 @@ func (f *Fence) isLocal(ip netip.Addr) bool {
 // sharedSpace is the range of RFC 6598, which Tailscale and some Kubernetes networks use.
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-func isPrivate(ip netip.Addr) bool {
+// IsPrivate reports whether an address cannot be reached from the internet.
+func IsPrivate(ip netip.Addr) bool {
 	reserved := ip.IsValid() && !ip.IsGlobalUnicast()
 	return reserved || ip.IsPrivate() || sharedSpace.Contains(ip)
 }

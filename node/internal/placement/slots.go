@@ -1,6 +1,11 @@
 package placement
 
-import "github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
+)
 
 // SlotCounter is the part of the pool registry that lets the queue keep a slot of one backend for a light user. It is
 // separate from Pools because the released queue.Config exposes that interface.
@@ -16,8 +21,8 @@ func (c *Call) Slots() timeshare.Slots {
 	return timeshare.Slots{}
 }
 
-// IsLongPoll reports whether the adaptive limit of the reserved backend does not count the call.
-func (c *Call) IsLongPoll() bool {
-	reserved, ok := c.reserved.(interface{ IsLongPoll() bool })
-	return ok && reserved.IsLongPoll()
+// Pingers is the part of the pool registry that pings a server outside of any pool. It is separate from Pools like SlotCounter.
+type Pingers interface {
+	// Pinger returns a function that carries out one ping at a time. The queue calls both without its lock.
+	Pinger(target string) func(context.Context, adaptive.Ping) adaptive.PingResult
 }

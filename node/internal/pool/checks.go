@@ -132,6 +132,11 @@ func (r *Registry) startChecks(ctx context.Context, wg *sync.WaitGroup) {
 			if test := r.checkStall(id, &e.pool, m, now); test != nil { // another check may hang at the same member
 				wg.Go(func() { test(ctx) })
 			}
+			if ping := m.slots.ping; ping != nil {
+				m.slots.ping = nil
+				c := newCheck(id, m, nil)
+				wg.Go(func() { r.pingMember(ctx, c, *ping) })
+			}
 			run := r.dueCheck(id, &e.pool, m, now)
 			if run == nil {
 				continue

@@ -25,9 +25,9 @@ type slots struct {
 	// hint is the member's X-Aqueduct-Max-Concurrent, for all nodes together, or 0. Successes raise it after hintUntil.
 	hint      int
 	hintUntil time.Time
-	auto      adaptive.Limit // each node finds its own
-	search    bool           // a static member has auto; declared is then its maximum
-	reviewing bool           // a timer of reviewLongCalls is set
+	auto      adaptive.Limits // each node finds its own
+	search    bool            // a static member has auto; declared is then its maximum
+	ping      *adaptive.Ping  // is due, and waits for startChecks
 }
 
 // total returns the limit for all nodes together, or 0 if there is none.
@@ -91,7 +91,7 @@ func (r *Registry) Slots(call *placement.Call) (sum timeshare.Slots) {
 			free := max(limit-m.slots.inFlight, 0)
 			sum.Total += limit
 			sum.Free += free
-			if free == 1 && m.slots.auto.OnlySpareIsFree() {
+			if free == 1 && m.slots.auto.Plain.OnlySpareIsFree() {
 				sum.Spare++
 			}
 		}
@@ -102,28 +102,13 @@ func (r *Registry) Slots(call *placement.Call) (sum timeshare.Slots) {
 // startAdaptive counts the request in its member's adaptive limit.
 func (l *lease) startAdaptive(now time.Time) {
 	s, call := &l.member.slots, l.want.Call
-	if call == nil {
+	if call == nil || call.Subject == 0 {
 		l.ticket = s.auto.Start(now)
 		return
 	}
-	l.ticket = s.auto.StartPlain(call.Subject, call.Demand.Light, now)
-	l.registry.reviewLongCalls(l.want.Pool, s, now)
-}
-
-// IsLongPoll reports whether the member's adaptive limit does not count the request.
-func (l *lease) IsLongPoll() bool { return l.ticket.IsLongPoll() }
-
-// reviewLongCalls frees the slots of calls that may be long polls, now and for as long as there may be more. The caller holds
-// r.mu.
-func (r *Registry) reviewLongCalls(id string, s *slots, now time.Time) {
-	if s.reviewing || !s.auto.Review(now) {
-		return
+	l.ticket = s.auto.Plain.Start(call.Demand.Light, now)
+	if ping, due := s.auto.Plain.NextPing(now); due {
+		s.ping = new(ping)
+		l.registry.wakeChecks()
 	}
-	s.reviewing = true
-	time.AfterFunc(adaptive.ReviewInterval, func() {
-		r.update(id, func(_ *pool, now time.Time) {
-			s.reviewing = false
-			r.reviewLongCalls(id, s, now)
-		})
-	})
 }

@@ -48,8 +48,10 @@ type Config struct {
 	// Queues returns the targets of the job queue.
 	Queues func() []queue.View
 	// Send sends the node's own requests to static members, through the egress guard. It must follow no redirect.
-	Send   func(context.Context, dispatch.Call) (dispatch.Outcome, pace.Signal)
-	Logger *slog.Logger
+	Send func(context.Context, dispatch.Call) (dispatch.Outcome, pace.Signal)
+	// LookupIP finds out whether a backend has a private address.
+	LookupIP LookupIP
+	Logger   *slog.Logger
 	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }

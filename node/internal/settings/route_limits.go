@@ -45,6 +45,7 @@ func (f *File) setRouteLimits(d document, r *Report) {
 		l := routeLimits{defaults: d.Defaults, upstream: upstream.block}
 		for _, e := range entries {
 			l.route = l.route.or(e.block)
+			l.hasPort = l.hasPort || f.Routes[e.key].Listen != ""
 		}
 		if id, ok := job.PoolOfHost(host); ok {
 			f.setPoolRouteLimits(id, l.route.or(d.Pools[id]), d.Defaults)
@@ -91,12 +92,16 @@ func (f *File) setPoolRouteLimits(id string, own, defaults block) {
 }
 
 // routeLimits holds the blocks that apply to the host of a route.
-type routeLimits struct{ route, upstream, defaults block }
+type routeLimits struct {
+	route, upstream, defaults block
+	hasPort                   bool // a route to the host has listen
+}
 
 // applyTo returns t, which has the limits of upstream and defaults, with the route's limits and the defaults of routes.
 func (l routeLimits) applyTo(t targets.Target) targets.Target {
 	t = l.route.applyTo(t)
 	set := l.route.or(l.upstream).or(l.defaults)
+	t.AdaptivePlain = l.hasPort && set.RPS == nil && set.MaxConcurrent == nil
 	if set.LearnLimits == nil {
 		t.Metering.LearnLimits = true
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"regexp"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
@@ -16,14 +17,19 @@ const apiAuto, apiHTTP = "auto", "http"
 const (
 	apiRule    = apiAuto + " or " + apiHTTP
 	listenRule = `a host and a port, such as "127.0.0.1:3000" or ":3000"`
+
+	healthPathRule = `a URL-encoded path that starts with a slash, such as "/healthz"`
 )
 
-// checkServices checks the keys listen, anonymous and api of all routes. prefix starts the path of each.
+var healthPath = regexp.MustCompile(`^(/([\w.~!$&'()*+,;=:@/?-]|%[[:xdigit:]]{2})*)?$`)
+
+// checkServices checks the keys listen, anonymous, api and health_path of all routes. prefix starts the path of each.
 func (f File) checkServices(prefix string, r *Report) {
 	listeners := make(map[string]string)
 	for name, route := range sorted(f.RouteTable()) {
 		path := prefix + RedactURL(name)
 		checkProxies(route, path, r)
+		r.Check(healthPath.MatchString(route.HealthPath), path+".health_path", healthPathRule, RedactURL(route.HealthPath))
 		if route.Anonymous {
 			r.Check(route.Listen != "", path+".anonymous", "false on a route without listen", true)
 			r.Check(!route.HasKeys, path+".anonymous", "false on a route whose backends have API keys", true)
@@ -92,7 +98,7 @@ func localAddr(host string) netip.Addr {
 	return addr
 }
 
-// formatService returns those of the keys listen, anonymous and api that a route sets, each after a comma.
+// formatService returns those of the keys listen, anonymous, api and health_path that a route sets, each after a comma.
 func formatService(r *routing.Route) (text string) {
 	if r.Listen != "" {
 		text += fmt.Sprintf(", listen: %q", r.Listen) + formatProxies(r)
@@ -102,6 +108,9 @@ func formatService(r *routing.Route) (text string) {
 	}
 	if r.PlainHTTP {
 		text += ", api: " + apiHTTP
+	}
+	if r.HealthPath != "" {
+		text += fmt.Sprintf(", health_path: %q", RedactURL(r.HealthPath))
 	}
 	return text
 }

@@ -34,6 +34,7 @@ type routeBlock struct {
 	UserHeader   string               `yaml:"user_header"`
 	Anonymous    bool                 `yaml:"anonymous"`
 	API          string               `yaml:"api"`
+	HealthPath   string               `yaml:"health_path"`
 	apiKeyBlock  `yaml:",inline"`
 	block        `yaml:",inline"`
 }
@@ -55,6 +56,7 @@ var routeKeys = []key{
 	{"user_header", userHeaderRule, "", nil},
 	{"anonymous", boolRule, "", normalizeBool},
 	{"api", apiRule, "", normalizeWord},
+	{"health_path", healthPathRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
 	{"api_key_file", apiKeyFileRule, "", nil},
 	{"api_key_header", apiKeyHeaderRule, "", nil},
@@ -124,6 +126,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		r.Check(route.LocalBatches || b.Batches == "" || b.Batches == batchesProvider, path+".batches", batchesRule, b.Batches)
 		route.Listen, route.Anonymous, route.PlainHTTP = strings.TrimSpace(b.Listen), b.Anonymous, b.API == apiHTTP
 		r.Check(slices.Contains([]string{"", apiAuto, apiHTTP}, b.API), path+".api", apiRule, b.API)
+		route.HealthPath = b.HealthPath
 		f.Routes[name] = route
 	}
 	f.checkServices("routes.", r)

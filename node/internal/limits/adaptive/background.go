@@ -55,7 +55,7 @@ func (l *Limit) BackgroundFull() bool { return l.background >= l.BackgroundValue
 
 // ValueWithSpare is Slots, with one more slot while background requests hold all. A client then need not wait for one of them to
 // end. A backend that rejects requests beyond its capacity gets no such slot.
-func (l *Limit) ValueWithSpare() int {
+func (l *Limits) ValueWithSpare() int {
 	if l.last.rejectedAt > 0 {
 		return l.Slots()
 	}

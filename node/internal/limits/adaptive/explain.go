@@ -22,13 +22,26 @@ func (l *Limit) Explain() string {
 	if l.probe != 0 {
 		reason = fmt.Sprintf("testing %d against %d; %s", l.probe, l.baseValue(), reason)
 	}
-	if polls := l.plain.polls.inFlight; polls > 0 {
-		reason += fmt.Sprintf("; raised by %d for long polls", polls)
-	}
-	if l.hasSpare() {
-		reason += "; raised by 1 for light users"
-	}
 	return reason
+}
+
+// Explain returns the reason for the limit of the requests that the backend gets.
+func (l *Limits) Explain() string {
+	if l.onlyPlain() {
+		return l.Plain.Explain()
+	}
+	return l.Limit.Explain()
+}
+
+// Explain returns the reason for the current value, for operators.
+func (p *Plain) Explain() string {
+	switch {
+	case p.Searching():
+		return p.search.Explain()
+	case p.search.updated.Sub(p.pings.loweredAt) < memory:
+		return "the backend answers probes late with more in flight"
+	}
+	return "the backend has not been slower under load, so the limit rises with the demand"
 }
 
 func (f finding) String() string {

@@ -35,6 +35,8 @@ type Sample struct {
 	Tenant uint64
 	// Bytes is the size of a plain call's response.
 	Bytes int64
+	// TimedOut and RateLimited give the reason for Overloaded, if it is one of these.
+	TimedOut, RateLimited bool
 }
 
 // Ticket identifies a request between Start and Done.
@@ -43,10 +45,9 @@ type Ticket struct {
 	clock    float64 // Limit.clock at the start
 	inFlight int     // at the start, with this request
 	quiet    bool    // the limit was mostly unused at the start
-	longPoll bool
+	plain    bool    // inFlight is then 0 for a call in the spare slot
 
-	background int        // like inFlight, for a background request; otherwise 0
-	plain      *plainCall // nil unless the request is a plain call
+	background int // like inFlight, for a background request; otherwise 0
 }
 
 // Limit is the concurrency limit of one backend. The zero Limit is ready for use. A Limit is not safe for concurrent use.
@@ -75,10 +76,14 @@ type Limit struct {
 	tenants   tenants
 	last      finding
 	startup   startup
-	plain     plainCalls
+
+	// The following fields serve the search of a Plain.
+	weights         weights
+	paused          bool // only rejections count
+	delaysLightUser bool // a light user's calls take so long that they may be waiting in the backend
 }
 
-// Value returns the limit. Slots adds the calls that do not count against it.
+// Value returns the limit.
 func (l *Limit) Value() int { return cmp.Or(l.probe, l.baseValue()) }
 
 func (l *Limit) baseValue() int { return cmp.Or(l.base, max(Initial, l.startup.limit)) }
@@ -94,9 +99,6 @@ func (l *Limit) Start(now time.Time) Ticket {
 // Done records the end of a request, and may change Value.
 func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 	l.advance(now)
-	if t.plain != nil && !l.endPlain(t.plain, s, now) {
-		return
-	}
 	cost := l.clock - t.clock
 	switch s.Outcome {
 	case Served:
@@ -108,7 +110,8 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 		switch {
 		case t.background > 0 && l.startingUp():
 			l.servedInStartup(r, t.background)
-		case t.plain != nil && l.tokens == 0:
+		case l.paused:
+		case t.plain:
 			l.servedPlain(r, s)
 		default:
 			l.served(r)

@@ -1,222 +1,160 @@
 package adaptive
 
 import (
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 )
 
-// Plain calls report no tokens, and one may cost a hundred times another, or nothing while it waits for an event. A Limit therefore
-// weighs their responses (weights.go), does not count long polls (long_polls.go), and has a spare slot for light users.
-
-// ReviewInterval is how often Review should be called while it returns true.
-const ReviewInterval = 100 * time.Millisecond
-
-// saturationTime is how long no slot may become free before the spare one opens, so that even a light user's first call need not wait.
-const saturationTime = 500 * time.Millisecond
-
-// maxVacated bounds the load that vacateSpare adds if those calls are real work.
-const maxVacated = 4
-
-// role is how a plain call counts against the limit.
-type role uint8
-
 const (
-	counted     role = iota
-	inSpare          // it holds the spare slot
-	poll             // calls like it have been long polls
-	guessedPoll      // it is late, and is either unfamiliar or was in the spare slot
+	// memory is how long a limit of plain calls outlasts its use. The next burst may consist of other calls.
+	memory = time.Minute
+	// stallTime is how long no call may end before a limit that rests on old evidence is raised.
+	stallTime = 5 * time.Second
 )
 
-// plainCall is a plain call in flight.
-type plainCall struct {
-	subject uint32
-	role    role
-	started time.Time
-	clock   float64 // Limit.clock at the start
+// Plain is the concurrency limit of one backend's plain calls. Such a call may cost nothing while it waits for an event or a slow
+// reader, so it is held only while the backend is slower under load. Pings show that (ping.go). If they miss a bottleneck that real
+// calls meet (slowdown.go), the search by throughput applies too. A spare slot serves light users.
+type Plain struct {
+	pings  pings
+	curve  latencyCurve
+	search Limit // counts all calls but the one in the spare slot
+	// patience is 0 unless the search applies. It stops applying if no call ends for that long.
+	patience time.Duration
+
+	filledAt, endedAt time.Time // when a call last filled the limit, and when one ended
+
+	spare      time.Time // the start of the call in the spare slot, or zero
+	lightUntil time.Time // until when a light user is expected
 }
 
-// plainCalls is what a Limit keeps about plain calls.
-type plainCalls struct {
-	weights weights
-	polls   longPolls
-	// unfamiliar holds the calls whose subject had never been answered when they started, oldest first.
-	unfamiliar []*plainCall
-
-	counted   int       // the plain calls that count against the limit
-	changedAt time.Time // when one of them last started or ended
-	saturated bool      // they have filled the limit for saturationTime since then
-
-	spare      *plainCall // the call in the spare slot, or nil
-	spareUntil time.Time
-	spareTook  time.Duration // the duration of the latest call in the spare slot
-}
-
-// count records that a call starts or stops counting against the limit.
-func (p *plainCalls) count(change int, now time.Time) {
-	p.counted += change
-	p.changedAt, p.saturated = now, false
-}
-
-// StartPlain is Start for a plain call. subject identifies the calls that are like it; if it is 0, the request is treated like any
-// other. light says that its user is far below an equal share of the backend's time.
-func (l *Limit) StartPlain(subject uint32, light bool, now time.Time) Ticket {
-	if subject == 0 {
-		return l.Start(now)
+// Start records that a call is sent. light says that its user is far below an equal share of the backend's time. The caller must pass
+// the result to Limits.Done exactly once, and should then call NextPing.
+func (p *Plain) Start(light bool, now time.Time) Ticket {
+	if !p.filledAt.IsZero() && now.Sub(p.filledAt) > memory {
+		p.endSearch()
+		p.pings.limit, p.pings.step, p.filledAt = p.search.inFlight+Initial, 0, time.Time{}
 	}
-	l.advance(now)
-	p := &l.plain
-	c := &plainCall{subject: subject, started: now, clock: l.clock}
-	history, familiar := p.polls.subjects[subject]
-	spareIsFree := p.spare == nil && l.last.rejectedAt == 0
-	var t Ticket
-	switch {
-	case history.isPoll && p.polls.hasRoom():
-		c.role, t.longPoll = poll, true
-		p.polls.inFlight++
-	case light && spareIsFree:
-		c.role, p.spare = inSpare, c
-	default:
-		t = l.Start(now)
-		p.count(1, now)
+	if light {
+		p.lightUntil = now.Add(timeshare.Active)
 	}
-	if !familiar {
-		p.unfamiliar = append(p.unfamiliar, c)
+	if p.OnlySpareIsFree() || light && p.spareIsFree() {
+		p.spare = now
+		return Ticket{started: now, plain: true}
 	}
-	t.plain = c
+	t := p.search.Start(now)
+	if p.full() {
+		p.filledAt = now
+	}
+	t.plain = true
 	return t
 }
 
-// IsLongPoll reports whether the request was known to be a long poll when it started.
-func (t Ticket) IsLongPoll() bool { return t.longPoll }
-
-// Slots returns the number of requests that may be in flight, including the plain calls that do not count against Value.
-func (l *Limit) Slots() int {
-	n := l.Value() + l.plain.polls.inFlight
-	if l.hasSpare() {
-		n++
+func (p *Plain) value() int {
+	if p.Searching() {
+		return min(p.pings.value(), p.search.Value())
 	}
-	return n
+	return p.pings.value()
 }
 
-// hasSpare reports whether the limit has one more slot, which the queue keeps for light users. Taking that slot from the limit itself
-// would lower the throughput until a probe has noticed.
-func (l *Limit) hasSpare() bool { return l.plain.saturated || l.hasLightUser() }
+// full reports whether calls may be waiting. The queue may keep the last slot for a light user.
+func (p *Plain) full() bool { return p.search.inFlight >= p.value()-1 }
 
-func (l *Limit) hasLightUser() bool {
-	return l.plain.spare != nil || l.updated.Before(l.plain.spareUntil)
-}
-
-// OnlySpareIsFree reports whether the next request would take the spare slot.
-func (l *Limit) OnlySpareIsFree() bool {
-	spareIsFree := l.hasSpare() && l.plain.spare == nil
-	return spareIsFree && l.inFlight == l.Value()
-}
-
-// delaysLightUser reports whether a light user's calls take so long that they may be waiting in the backend.
-func (l *Limit) delaysLightUser() bool {
-	return l.hasLightUser() && l.plain.spareTook > timeshare.ShortCall
-}
-
-// Review raises Slots if long calls have used up the limit. It reports whether a later Review may raise it further.
-func (l *Limit) Review(now time.Time) (again bool) {
-	if l.inFlight < l.Value()-1 { // one slot may be kept for a light user
-		return false
+// InFlight returns the number of calls in flight.
+func (p *Plain) InFlight() int {
+	if p.spare.IsZero() {
+		return p.search.inFlight
 	}
-	again = l.guessPolls(now)
-	again = l.vacateSpare(now) || again
-	if p := &l.plain; p.counted >= l.Value() && l.last.rejectedAt == 0 {
-		p.saturated = now.Sub(p.changedAt) >= saturationTime
-		again = again || !p.saturated
-	}
-	return again
+	return p.search.inFlight + 1
 }
 
-// guessPolls stops counting the calls that may be long polls. It reports whether others may follow.
-func (l *Limit) guessPolls(now time.Time) (again bool) {
-	p := &l.plain
-	for len(p.unfamiliar) > 0 && p.polls.guessed < unprovenPolls {
-		c := p.unfamiliar[0]
-		if now.Sub(c.started) < p.polls.patience(now) {
-			return true
+// Slots returns the number of calls that may be in flight. The spare slot is available even while the others exceed a lowered limit.
+func (p *Plain) Slots() int {
+	if p.spare.IsZero() && !p.spareIsFree() {
+		return p.value()
+	}
+	return max(p.value(), p.search.inFlight) + 1
+}
+
+func (p *Plain) spareIsFree() bool {
+	holdsCalls := p.Searching() || p.search.updated.Sub(p.pings.loweredAt) < memory
+	return holdsCalls && p.spare.IsZero() && p.search.last.rejectedAt == 0
+}
+
+// OnlySpareIsFree reports whether the next call would take the spare slot.
+func (p *Plain) OnlySpareIsFree() bool { return p.search.inFlight >= p.value() && p.spareIsFree() }
+
+// Searching reports whether the limit rests on the durations or the rejections of real calls.
+func (p *Plain) Searching() bool { return p.patience > 0 }
+
+func (p *Plain) done(t Ticket, s Sample, now time.Time) {
+	p.pings.observe(t, s, now)
+	search, took := &p.search, now.Sub(t.started)
+	if t.inFlight == 0 && t.started.Equal(p.spare) {
+		p.spare = time.Time{}
+		search.noteSpare(s, took)
+		return
+	}
+	p.endedAt = now
+	if s.TimedOut || t.inFlight == 0 { // a healthy server may never answer a poll
+		s, t.clock = Sample{}, search.clock
+	}
+	search.paused = !p.Searching()
+	if search.paused {
+		search.base = max(t.inFlight, search.inFlight) // a rejection lowers the limit from here
+	}
+	search.Done(t, s, now)
+	switch {
+	case search.paused && search.last.rejectedAt > 0:
+		p.patience = stallTime
+	case s.Outcome == Served:
+		p.followCurve(t.inFlight, took)
+	}
+}
+
+// followCurve starts the search once calls have proved faster at a lower concurrency, and ends it when they no longer are.
+func (p *Plain) followCurve(inFlight int, took time.Duration) {
+	p.curve.add(inFlight, took)
+	if p.Searching() {
+		if p.curve.refuted(p.search.baseValue()) {
+			p.endSearch()
 		}
-		p.unfamiliar = slices.Delete(p.unfamiliar, 0, 1)
-		if history, familiar := p.polls.subjects[c.subject]; familiar && !history.isPoll {
-			continue
-		}
-		l.guessPoll(c, now)
-	}
-	return false
-}
-
-// vacateSpare treats a call that stays in the spare slot as a long poll, because it would block all light users. It reports whether
-// that may happen later.
-func (l *Limit) vacateSpare(now time.Time) (again bool) {
-	p := &l.plain
-	if p.spare == nil || p.polls.guessed >= maxVacated {
-		return false
-	}
-	if now.Sub(p.spare.started) < p.polls.patience(now) {
-		return true
-	}
-	p.dropUnfamiliar(p.spare)
-	l.guessPoll(p.spare, now)
-	return false
-}
-
-func (l *Limit) guessPoll(c *plainCall, now time.Time) {
-	p := &l.plain
-	if c.role == inSpare {
-		p.spare = nil
-	} else {
-		l.Done(Ticket{clock: c.clock}, Sample{}, now)
-		p.count(-1, now)
-	}
-	c.role = guessedPoll
-	p.polls.guessed++
-	p.polls.inFlight++
-}
-
-func (p *plainCalls) dropUnfamiliar(c *plainCall) {
-	if at := slices.Index(p.unfamiliar, c); at >= 0 {
-		p.unfamiliar = slices.Delete(p.unfamiliar, at, at+1)
+	} else if limit, slow := p.curve.findQueue(inFlight); limit > 0 {
+		p.patience, p.search.base, p.search.plan = slow, limit, plan{down: true}
+		p.search.restart()
 	}
 }
 
-// endPlain records the end of a plain call, and reports whether the call has counted against the limit.
-func (l *Limit) endPlain(c *plainCall, s Sample, now time.Time) bool {
-	p := &l.plain
-	p.dropUnfamiliar(c)
-	wasWork := p.polls.learn(c, s, now)
-	switch c.role {
-	case counted:
-		p.count(-1, now)
-		return true
-	case inSpare:
-		p.spare, p.spareTook, p.spareUntil = nil, now.Sub(c.started), now.Add(timeshare.Active)
-		if s.Outcome == Served && l.current.warmUp <= 0 {
-			l.current.light.add(max(p.spareTook, time.Microsecond).Seconds())
-		}
-		if s.Outcome == Overloaded && l.inFlight >= l.Value() {
-			l.last = finding{rejectedAt: l.inFlight + 1}
-			p.saturated, p.spareUntil = false, time.Time{}
-		}
-	case guessedPoll:
-		p.polls.guessed--
-		fallthrough
-	case poll:
-		p.polls.inFlight--
-		if wasWork { // the backend has had more load than the measurement assumes
-			l.restart()
-		}
+func (p *Plain) endSearch() {
+	s := &p.search
+	p.pings.limit, p.pings.step = p.value(), 1
+	p.patience, p.curve = 0, latencyCurve{}
+	s.probe, s.probed, s.last = 0, false, finding{}
+}
+
+// releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
+func (p *Plain) releaseStalled(now time.Time) {
+	if p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience {
+		p.endSearch()
 	}
-	return false
+	if !p.spare.IsZero() && now.Sub(p.spare) > max(p.patience, time.Second) {
+		p.spare = time.Time{}
+		p.search.Start(now)
+	}
+}
+
+// noteSpare records the result of a call in the spare slot.
+func (l *Limit) noteSpare(s Sample, took time.Duration) {
+	l.delaysLightUser = took > timeshare.ShortCall
+	if s.Outcome == Served && l.current.warmUp <= 0 {
+		l.current.light.add(max(took, time.Microsecond).Seconds())
+	}
 }
 
 // servedPlain is served for a plain call.
 func (l *Limit) servedPlain(r response, s Sample) {
-	w := &l.plain.weights
+	w := &l.weights
 	r.work = w.weigh(s.Tenant, s.Bytes, r.took)
 	if w.outweighsHistory(r.work) { // the measurements so far describe another workload
 		l.probe, l.plan, l.probed = 0, plan{}, false

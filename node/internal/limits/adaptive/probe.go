@@ -53,7 +53,7 @@ func (l *Limit) considerProbe() {
 		return
 	}
 	queue := w.apparentQueue(l.delays.leastFirstByte)
-	if l.delaysLightUser() {
+	if l.delaysLightUser {
 		queue = max(queue, 1/fastStep)
 	}
 	if !l.probed && queue > clearQueue && base > 1 {
@@ -106,7 +106,7 @@ func (l *Limit) judgeProbe() {
 // endShortcut keeps a shortcut, and allows another if it lost nothing. If the queue was only apparent, the search starts upward.
 func (l *Limit) endShortcut(c comparison) {
 	if c.gain < c.needed {
-		l.keepProbe(plan{down: c.gain < c.full*worthwhile || l.delaysLightUser(), careful: true})
+		l.keepProbe(plan{down: c.gain < c.full*worthwhile || l.delaysLightUser, careful: true})
 		l.probed = !l.plan.down
 		return
 	}

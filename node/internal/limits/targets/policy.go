@@ -110,6 +110,7 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	t := p.targets.For(host)
 	s, o := p.settings(lending.Key{Host: host}, t), p.overrides[host].At(time.Now())
 	s.Metering, s.HoldWhileDown = t.Metering, t.HoldWhileDown
+	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
 	if o.RPS > 0 {
 		s.RPS, s.Parts.RPS = o.RPS, 1
 	}

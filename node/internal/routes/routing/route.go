@@ -36,6 +36,7 @@ type Config struct {
 	Listen        string
 	Anonymous     bool
 	PlainHTTP     bool
+	HealthPath    string
 
 	TrustedProxies, UserHeader string
 }

@@ -1,0 +1,190 @@
+package adaptive
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
+)
+
+// A ping is a trivial request to the backend. The manual calls it a probe, which in this package means a limit under test.
+const (
+	// PingTimeout is how long the sender of a ping waits for the response.
+	PingTimeout = 2 * time.Second
+	// A ping is late if it takes twice its usual time plus jitter.
+	jitter = 10 * time.Millisecond
+	// pingDelay lets the calls that have just started reach the backend first.
+	pingDelay = 25 * time.Millisecond
+	// slowInterval is the time between pings while the limit has room, and between increases while no ping can be sent.
+	slowInterval = time.Second
+	// Pings may use 1/pingShare of the time, and save up for pingSavings. That is at most 2 % of any three minutes.
+	pingShare, pingSavings = 60, 36 * time.Second
+	// rateLimitPause is how long pings stop after one has met a rate limit.
+	rateLimitPause = time.Hour
+	// A ping that waits for longWait shows that light users need an idle worker. They keep it for idleFactor times as long.
+	longWait, idleFactor = 500 * time.Millisecond, 20
+)
+
+// Ping tells the caller to wait for Delay, to ping the backend if Send is set, and then to call Pinged.
+type Ping struct {
+	Delay time.Duration
+	Send  bool
+}
+
+// PingResult is the result of a Ping. The zero value means that it was not sent, or has failed.
+type PingResult struct {
+	// Took is the time until the response, or PingTimeout. Lag is how much of it the node may have waited for a CPU.
+	Took, Lag   time.Duration
+	RateLimited bool
+	// Ineligible means that the backend must not get pings.
+	Ineligible bool
+}
+
+// pings is the limit that follows from pings.
+type pings struct {
+	limit, step int // 0 means Initial
+
+	best time.Duration // the shortest ping, or 0 while all may have waited in a queue
+	// tolerated replaces best after pings have stayed late although calls were held.
+	tolerated time.Duration
+	leastLate time.Duration // the shortest of the late pings in a row, or 0
+	// changedAt is the time of the first of those or of a later decrease, and loweredAt that of the latest decrease.
+	changedAt, loweredAt time.Time
+	// The limit stays below busyAt until busyUntil; see longWait.
+	busyAt    int
+	busyUntil time.Time
+
+	paidUntil, pausedUntil time.Time // see pingShare and rateLimitPause
+	ineligible             bool
+	round                  pingRound
+}
+
+// pingRound is what has happened since the latest Ping was issued.
+type pingRound struct {
+	open             bool // its result is outstanding
+	issuedAt, sendAt time.Time
+	inFlight         int // at issuedAt
+	full             bool
+	ended            int
+	overtaken        bool // a call that started after the ping has been served
+}
+
+// queued reports whether a ping may have waited for a worker. It is then answered when a call ends, and before any later call.
+func (r *pingRound) queued(took time.Duration) bool {
+	return !r.overtaken && (r.ended > 0 || took >= PingTimeout)
+}
+
+func (g *pings) value() int { return cmp.Or(g.limit, Initial) }
+
+// observe records the end of a call.
+func (g *pings) observe(t Ticket, s Sample, now time.Time) {
+	if s.Outcome == Served && t.started.After(g.round.sendAt) {
+		g.round.overtaken = true
+	}
+	if t.inFlight > 0 {
+		g.round.ended++
+	}
+	if s.RateLimited && g.pausedUntil.Sub(now) < memory {
+		g.pausedUntil = now.Add(memory)
+	}
+}
+
+// Ineligible reports whether the backend has turned out to be one that must not get pings.
+func (p *Plain) Ineligible() bool { return p.pings.ineligible }
+
+// NextPing returns the ping that is due, if any. The first call causes one, which measures the backend without load.
+func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
+	g, inFlight := &p.pings, p.search.inFlight
+	if g.round.open || inFlight == 0 {
+		return Ping{}, false
+	}
+	since, unpaid := now.Sub(g.round.issuedAt), g.paidUntil.Sub(now)
+	ping := Ping{Send: unpaid <= slowInterval && !now.Before(g.pausedUntil)}
+	switch quiet := inFlight < Initial && since < memory; {
+	case !p.full() && (quiet || since < slowInterval || unpaid > 0 || !ping.Send):
+		return Ping{}, false
+	case !ping.Send, p.Searching() && p.search.Value() < g.value():
+		ping.Delay = slowInterval
+	case p.full():
+		ping.Delay = max(pingDelay, unpaid)
+	}
+	g.round = pingRound{open: true, issuedAt: now, sendAt: now.Add(ping.Delay), inFlight: inFlight, full: inFlight >= g.value()-1}
+	return ping, true
+}
+
+// Pinged records the result of a Ping, and may change Slots. The caller must then call NextPing.
+func (p *Plain) Pinged(r PingResult, now time.Time) {
+	g := &p.pings
+	g.account(r, now)
+	// By Little's law, calls that end at this rate are too short for a queue to matter.
+	shortCalls := time.Duration(max(g.round.inFlight, Initial))*now.Sub(g.round.issuedAt) < time.Duration(g.round.ended)*timeshare.ShortCall
+	switch threshold := 2*max(g.best, g.tolerated) + jitter; {
+	case shortCalls:
+		p.raise(now)
+	case r.Took == 0: // without a ping, only recent evidence holds calls
+		if now.Sub(g.loweredAt) > memory || now.Sub(p.endedAt) > stallTime {
+			p.raise(now)
+		}
+	case r.Took-r.Lag < threshold:
+		g.tolerated -= g.tolerated / smoothing
+		p.raise(now)
+	case g.leastLate > 0:
+		g.leastLate = min(g.leastLate, r.Took)
+		p.lower(r.Took, now)
+	default: // a single late ping may have met a pause of the backend
+		g.leastLate, g.changedAt = r.Took, now
+	}
+}
+
+// account decides when the next ping may be sent. A ping costs its duration without the wait in the backend's queue.
+func (g *pings) account(r PingResult, now time.Time) {
+	g.round.open = false
+	g.ineligible = r.Ineligible || g.ineligible && r.Took == 0
+	switch {
+	case r.RateLimited:
+		g.pausedUntil = now.Add(rateLimitPause)
+	case r.Ineligible:
+		g.pausedUntil = now.Add(memory)
+	case r.Took > 0:
+		if r.Took < cmp.Or(g.best, jitter) || g.best == 0 && (g.value() == 1 || !g.round.queued(r.Took)) {
+			g.best = r.Took
+		}
+		cost := min(r.Took, max(g.best, g.tolerated))
+		g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + pingShare*cost)
+	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):
+		g.pausedUntil = now.Add(slowInterval)
+	}
+}
+
+// raise reacts to a backend that has room. Each increase in a row is twice the previous one.
+func (p *Plain) raise(now time.Time) {
+	g := &p.pings
+	g.leastLate = 0
+	p.releaseStalled(now)
+	if !g.round.full {
+		return
+	}
+	step := cmp.Or(g.step, Initial)
+	g.limit = min(max(g.value(), p.search.inFlight)+step, highest)
+	g.step = min(2*step, g.limit)
+	if keepsWorker := now.Before(g.busyUntil) && now.Sub(p.endedAt) < stallTime; keepsWorker {
+		g.limit, g.step = max(min(g.limit, g.busyAt-1), 1), 1
+	}
+}
+
+// lower reacts to a late ping. It takes a fifth off the limit once the previous decrease has taken effect.
+func (p *Plain) lower(took time.Duration, now time.Time) {
+	g, inFlight := &p.pings, p.pings.round.inFlight
+	if took >= longWait && now.Before(p.lightUntil) {
+		g.busyAt, g.busyUntil = inFlight, now.Add(idleFactor*took)
+	}
+	switch {
+	case inFlight > 1 && inFlight <= g.value() && (g.round.full || inFlight >= Initial):
+		g.limit, g.step = inFlight*4/5, 1
+		g.changedAt, g.loweredAt = now, now
+	case inFlight == 1 && g.round.overtaken: // the ping's page is slow by itself
+		g.tolerated = took
+	case !g.round.queued(took) && now.Sub(g.changedAt) > 2*stallTime: // holding calls has not helped
+		g.tolerated = g.leastLate
+	}
+}
