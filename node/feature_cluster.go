@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -42,6 +43,7 @@ func (n *Node) addCluster(p *parts) error {
 	}
 	owners := routeowner.New(routeowner.Config{
 		Loads:       loads,
+		Bases:       func() map[string]adaptive.Basis { return p.plainBases(n.via.Load().Routes()) },
 		SelfID:      c.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
 		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
@@ -116,6 +118,22 @@ func (p *parts) ownedTarget(route *routing.Route) string {
 		return target
 	}
 	return ""
+}
+
+// plainBases returns what limits the plain calls of each web service whose settings do not require an owner.
+func (p *parts) plainBases(routes routing.Table) map[string]adaptive.Basis {
+	bases := make(map[string]adaptive.Basis)
+	for name, route := range routes {
+		switch target := route.Target(); {
+		case route.Listen == "" && !route.PlainHTTP:
+		case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !p.policy.Unlimited(job.Lane{Target: target}.Host()):
+		case route.Pool != "":
+			bases[name] = p.pools.Basis(route.Pool)
+		default:
+			bases[name] = p.jobs.PlainBasis(target)
+		}
+	}
+	return bases
 }
 
 // ownedLimits returns the limits of the routes that this node owns.

@@ -72,6 +72,15 @@ func (b *Budget) PlainLimit() *adaptive.Plain {
 	return nil
 }
 
+// PlainBasis returns what the node has learned about the limits of the target's plain calls.
+func (b *Budget) PlainBasis(now time.Time) adaptive.Basis {
+	hinted := b.learned.concurrency.value > 0 || b.Rate() < b.settings.RPS
+	if hinted || b.reportsQuota || b.PlainLimit() == nil {
+		return adaptive.OtherLimit
+	}
+	return b.adaptive.Plain.Basis(now)
+}
+
 // limitsOnlyPlain reports whether plain calls are in flight under Settings.AdaptivePlain.
 func (b *Budget) limitsOnlyPlain() bool {
 	return b.settings.AdaptivePlain && b.adaptive.Plain.InFlight() > 0 && !b.adaptive.Plain.Ineligible()

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
@@ -31,4 +32,15 @@ func (t *target) startPings(r *run) {
 			t.mu.Unlock()
 		}
 	})
+}
+
+// PlainBasis returns the pace.Budget.PlainBasis of a target.
+func (q *Queue) PlainBasis(name string) adaptive.Basis {
+	t := q.find(name)
+	if t == nil {
+		return adaptive.Untried
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.pace.Budget().PlainBasis(time.Now())
 }

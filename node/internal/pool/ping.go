@@ -127,3 +127,23 @@ func measureLag() (stop func() time.Duration) {
 		return <-total
 	}
 }
+
+// Basis returns what limits the plain calls to a pool's members.
+func (r *Registry) Basis(id string) (basis adaptive.Basis) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e, now := r.pools[id], time.Now()
+	if e == nil {
+		return adaptive.OtherLimit
+	}
+	for _, m := range e.members {
+		b := &m.backend
+		onlyAuto := b.Adaptive && b.RPM == 0 && b.SpillAfter == 0 && m.slots.total() == 0
+		learned := m.limit > 0 || now.Before(m.pausedUntil) || now.Sub(m.quotas.reportedAt) < quotaIdle
+		if !onlyAuto || learned {
+			return adaptive.OtherLimit
+		}
+		basis = max(basis, m.slots.auto.Plain.Basis(now))
+	}
+	return basis
+}

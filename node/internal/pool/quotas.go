@@ -43,8 +43,9 @@ type memberQuota struct {
 
 // memberQuotas holds a member's quotas by placement.Call.LimitKey. With the member's own API key, that depends on the model alone.
 type memberQuotas struct {
-	byKey   map[job.Tenant]*memberQuota
-	pruneAt int
+	byKey      map[job.Tenant]*memberQuota
+	pruneAt    int
+	reportedAt time.Time // when a response last stated a limit
 }
 
 // find returns the quota of a call, or nil if the member has had no such call lately.
@@ -162,6 +163,9 @@ func (l *lease) learn(limits []ratelimit.Quota, resp *http.Response, now time.Ti
 	q.responded = true
 	if l.want.Call.Navigation { // it waits for no quota
 		return
+	}
+	if len(limits) > 0 {
+		l.member.quotas.reportedAt = now
 	}
 	if q.sharing == nil {
 		q.Learn(&l.quotaTicket, limits, now)

@@ -16,7 +16,7 @@ import (
 // own limits delay a call.
 const (
 	routeStartRPS      = 10
-	routeRPS           = 10_000
+	routeRPS           = targets.RouteRPS
 	routeMaxConcurrent = pace.RouteMaxConcurrent
 	// routeTimeout is the least default timeout. A model may take minutes to respond.
 	routeTimeout = 10 * time.Minute

@@ -29,3 +29,27 @@ func (l *Limits) Done(t Ticket, s Sample, now time.Time) {
 		l.Limit.Done(t, s, now)
 	}
 }
+
+// Basis is what limits the plain calls to a target. That of several backends or nodes is the highest of theirs. Peers exchange the numbers.
+type Basis uint8
+
+const (
+	// Untried means that no limit is known, and no ping has been answered yet.
+	Untried Basis = iota
+	// PingsAlone means that only pings limit the calls. Pings show the load of all nodes, so the nodes need not coordinate.
+	PingsAlone
+	// OtherLimit means any other limit, configured or learned.
+	OtherLimit
+)
+
+// Basis returns what the limit rests on.
+func (p *Plain) Basis(now time.Time) Basis {
+	g := &p.pings
+	switch {
+	case g.ineligible, g.pausedUntil.Sub(now) > slowInterval, p.Searching() && now.Sub(p.filledAt) < memory:
+		return OtherLimit
+	case g.best > 0:
+		return PingsAlone
+	}
+	return Untried
+}

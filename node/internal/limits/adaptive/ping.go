@@ -115,6 +115,9 @@ func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 // Pinged records the result of a Ping, and may change Slots. The caller must then call NextPing.
 func (p *Plain) Pinged(r PingResult, now time.Time) {
 	g := &p.pings
+	if r.Took > 0 && p.isBest(r.Took) {
+		g.best = r.Took
+	}
 	g.account(r, now)
 	// By Little's law, calls that end at this rate are too short for a queue to matter.
 	shortCalls := time.Duration(max(g.round.inFlight, Initial))*now.Sub(g.round.issuedAt) < time.Duration(g.round.ended)*timeshare.ShortCall
@@ -136,6 +139,16 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 	}
 }
 
+// isBest reports whether a ping gives a better estimate of the time without load. A node may start under load.
+func (p *Plain) isBest(took time.Duration) bool {
+	g := &p.pings
+	if g.best > 0 {
+		return took < g.best
+	}
+	idle := max(g.round.inFlight, p.search.inFlight) <= 1
+	return idle || took < jitter || took < longWait && !g.round.queued(took)
+}
+
 // account decides when the next ping may be sent. A ping costs its duration without the wait in the backend's queue.
 func (g *pings) account(r PingResult, now time.Time) {
 	g.round.open = false
@@ -146,9 +159,6 @@ func (g *pings) account(r PingResult, now time.Time) {
 	case r.Ineligible:
 		g.pausedUntil = now.Add(memory)
 	case r.Took > 0:
-		if r.Took < cmp.Or(g.best, jitter) || g.best == 0 && (g.value() == 1 || !g.round.queued(r.Took)) {
-			g.best = r.Took
-		}
 		cost := min(r.Took, max(g.best, g.tolerated))
 		g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + pingShare*cost)
 	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):

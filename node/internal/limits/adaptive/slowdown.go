@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/bits"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 )
 
 const (
@@ -26,9 +28,12 @@ type level struct{ count, mean, variance float64 }
 func levelOf(inFlight int) int { return bits.Len(uint(inFlight - 1)) }
 
 func (c *latencyCurve) add(inFlight int, took time.Duration) {
+	if took < timeshare.ShortCall { // it may not need the scarce resource
+		return
+	}
 	l := &c.levels[levelOf(inFlight)]
 	l.count = min(l.count+1, smoothing)
-	deviation := math.Log(max(took, time.Microsecond).Seconds()) - l.mean
+	deviation := math.Log(took.Seconds()) - l.mean
 	l.mean += deviation / l.count
 	l.variance = (1 - 1/l.count) * (l.variance + deviation*deviation/l.count)
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
+// RouteRPS is the rate limit of a route's host if the YAML file sets none.
+const RouteRPS = 10_000
+
 // Config configures a Policy.
 type Config struct {
 	// Targets and Webhooks are the limits from the YAML file.
@@ -93,6 +96,16 @@ func (p *Policy) Adaptive(host string) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.targets.For(host).Adaptive
+}
+
+// Unlimited reports whether neither the YAML file nor an override sets a fixed limit for the host of a route.
+func (p *Policy) Unlimited(host string) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	t := p.targets.For(host)
+	defaultRate := t.Metering.StartRPS > 0 && (t.RPS == RouteRPS || t.RPS >= defaultPoolRPS)
+	paced := t.Metering.CostPerMinute > 0 || t.TenantHints || t.SlowStart
+	return defaultRate && !paced && t.MaxConcurrent == pace.RouteMaxConcurrent && p.overrides[host].At(time.Now()).Empty()
 }
 
 // Paused reports whether an operator has paused the host.

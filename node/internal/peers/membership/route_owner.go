@@ -2,12 +2,15 @@ package membership
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // targetPrefix starts the routing key of a target. No user ID contains a NUL.
@@ -19,6 +22,14 @@ func (c *Cluster) routeKey(route string) string {
 		return targetPrefix + target
 	}
 	return ""
+}
+
+// SendsItself reports whether this node sends a client's plain call to the backend, in place of the route's owner.
+func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
+	// The request that starts an MCP session has no ID yet, but accepts an event stream.
+	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
+	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	return !mayBeMCP && !c.cfg.Draining() && !cluster.Forwarded(r.Context()) && c.cfg.RouteOwners.PingsAlone(q.Route)
 }
 
 // ClaimRoute records that this node has got work for a route.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 )
 
@@ -33,6 +34,8 @@ type Report struct {
 	Claims map[string]int64 `json:"claims,omitempty"`
 	// Loads is what the node reports to other regions. Its peers pass that on for the routes that it owns.
 	Loads hop.Loads `json:"loads,omitempty"`
+	// Bases holds what limits the plain calls of each route. A route without an entry needs its owner, as all do at an older node.
+	Bases map[string]adaptive.Basis `json:"bases,omitempty"`
 }
 
 // Config configures a Table.
@@ -42,6 +45,8 @@ type Config struct {
 	Unavailable func() bool
 	// Loads returns this node's Report.Loads. It is nil without regions.
 	Loads func() hop.Loads
+	// Bases returns this node's Report.Bases. It may be nil.
+	Bases func() map[string]adaptive.Basis
 	// HasWork reports whether this node has unfinished jobs for a target.
 	HasWork func(target string) bool
 }
@@ -50,9 +55,10 @@ type Config struct {
 type Table struct {
 	cfg Config
 
-	mu     sync.Mutex         // guards the fields below
-	claims map[string]claim   // by target
-	peers  map[string]*Report // by ID; nil for a node of a release that places all calls by user
+	mu     sync.Mutex                // guards the fields below
+	claims map[string]claim          // by target
+	peers  map[string]*Report        // by ID; nil for a node of a release that places all calls by user
+	bases  map[string]adaptive.Basis // of this node's latest report
 }
 
 type claim struct{ since, usedAt time.Time }
@@ -111,8 +117,12 @@ func (t *Table) Report() *Report {
 	if t.cfg.Loads != nil {
 		r.Loads = t.cfg.Loads()
 	}
+	if t.cfg.Bases != nil {
+		r.Bases = t.cfg.Bases()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.bases = r.Bases
 	for target, c := range t.claims {
 		r.Claims[target] = c.since.UnixMilli()
 	}
@@ -143,6 +153,29 @@ func (t *Table) Supported() bool {
 		}
 	}
 	return true
+}
+
+// PingsAlone reports whether only pings limit a route's plain calls, at every member that responds.
+func (t *Table) PingsAlone(route string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	basis := basisIn(t.bases, route)
+	for _, r := range t.peers {
+		if r == nil {
+			return false
+		}
+		if !r.Unreachable {
+			basis = max(basis, basisIn(r.Bases, route))
+		}
+	}
+	return basis == adaptive.PingsAlone
+}
+
+func basisIn(bases map[string]adaptive.Basis, route string) adaptive.Basis {
+	if basis, ok := bases[route]; ok {
+		return basis
+	}
+	return adaptive.OtherLimit
 }
 
 // AnyAvailable reports whether one of the given peers can take calls.
