@@ -2,6 +2,7 @@ package adaptive
 
 import (
 	"cmp"
+	"math/bits"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
@@ -13,6 +14,9 @@ const (
 	PingTimeout = 2 * time.Second
 	// A ping is late if it takes twice its usual time plus jitter.
 	jitter = 10 * time.Millisecond
+	// A machine without spare CPU time delays most pings by more than strainDelay. That may be the backend's machine or the node's, so
+	// the limit still rises, but only once in strainedInterval. Real calls can then show a slowdown first.
+	strainDelay, strainedInterval = 2 * time.Millisecond, 500 * time.Millisecond
 	// pingDelay lets the calls that have just started reach the backend first.
 	pingDelay = 25 * time.Millisecond
 	// slowInterval is the time between pings while the limit has room, and between increases while no ping can be sent.
@@ -49,7 +53,8 @@ type pings struct {
 	tolerated time.Duration
 	leastLate time.Duration // the shortest of the late pings in a row, or 0
 	// changedAt is the time of the first of those or of a later decrease, and loweredAt that of the latest decrease.
-	changedAt, loweredAt time.Time
+	changedAt, loweredAt, raisedAt time.Time
+	delayed                        uint8 // one bit for each of the latest pings; see strainDelay
 	// The limit stays below busyAt until busyUntil; see longWait.
 	busyAt    int
 	busyUntil time.Time
@@ -73,6 +78,9 @@ type pingRound struct {
 func (r *pingRound) queued(took time.Duration) bool {
 	return !r.overtaken && (r.ended > 0 || took >= PingTimeout)
 }
+
+// strained reports whether the latest two pings were delayed, or most of the latest eight.
+func (g *pings) strained() bool { return g.delayed&0b11 == 0b11 || bits.OnesCount8(g.delayed) > 5 }
 
 func (g *pings) value() int { return cmp.Or(g.limit, Initial) }
 
@@ -130,7 +138,7 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		}
 	case r.Took-r.Lag < threshold:
 		g.tolerated -= g.tolerated / smoothing
-		p.raise(now)
+		p.prompt(now)
 	case g.leastLate > 0:
 		g.leastLate = min(g.leastLate, r.Took)
 		p.lower(r.Took, now)
@@ -159,6 +167,9 @@ func (g *pings) account(r PingResult, now time.Time) {
 	case r.Ineligible:
 		g.pausedUntil = now.Add(memory)
 	case r.Took > 0:
+		if g.delayed <<= 1; r.Took > 2*max(g.best, g.tolerated)+strainDelay {
+			g.delayed |= 1
+		}
 		cost := min(r.Took, max(g.best, g.tolerated))
 		g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + pingShare*cost)
 	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):
@@ -166,10 +177,23 @@ func (g *pings) account(r PingResult, now time.Time) {
 	}
 }
 
+// prompt reacts to a ping that was not late.
+func (p *Plain) prompt(now time.Time) {
+	g := &p.pings
+	g.leastLate = 0
+	switch {
+	case !g.strained() && g.delayed&1 == 0:
+		p.raise(now)
+	case g.strained() && now.Sub(g.raisedAt) >= strainedInterval:
+		g.step = cmp.Or(g.step, 1)
+		p.raise(now)
+	}
+}
+
 // raise reacts to a backend that has room. Each increase in a row is twice the previous one.
 func (p *Plain) raise(now time.Time) {
 	g := &p.pings
-	g.leastLate = 0
+	g.leastLate, g.raisedAt = 0, now
 	p.releaseStalled(now)
 	if !g.round.full {
 		return

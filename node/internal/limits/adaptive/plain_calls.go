@@ -78,7 +78,7 @@ func (p *Plain) Slots() int {
 }
 
 func (p *Plain) spareIsFree() bool {
-	holdsCalls := p.Searching() || p.search.updated.Sub(p.pings.loweredAt) < memory
+	holdsCalls := p.Searching() || p.pings.strained() || p.search.updated.Sub(p.pings.loweredAt) < memory
 	return holdsCalls && p.spare.IsZero() && p.search.last.rejectedAt == 0
 }
 
@@ -92,8 +92,7 @@ func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	p.pings.observe(t, s, now)
 	search, took := &p.search, now.Sub(t.started)
 	if t.inFlight == 0 && t.started.Equal(p.spare) {
-		p.spare = time.Time{}
-		search.noteSpare(s, took)
+		p.endSpare(s, took)
 		return
 	}
 	p.endedAt = now
@@ -121,9 +120,14 @@ func (p *Plain) followCurve(inFlight int, took time.Duration) {
 			p.endSearch()
 		}
 	} else if limit, slow := p.curve.findQueue(inFlight); limit > 0 {
-		p.patience, p.search.base, p.search.plan = slow, limit, plan{down: true}
-		p.search.restart()
+		p.startSearch(limit, slow)
 	}
+}
+
+func (p *Plain) startSearch(limit int, patience time.Duration) {
+	p.patience, p.search.base, p.search.plan = patience, limit, plan{down: true}
+	p.filledAt = p.search.updated
+	p.search.restart()
 }
 
 func (p *Plain) endSearch() {
@@ -138,17 +142,27 @@ func (p *Plain) releaseStalled(now time.Time) {
 	if p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience {
 		p.endSearch()
 	}
-	if !p.spare.IsZero() && now.Sub(p.spare) > max(p.patience, time.Second) {
+	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout {
 		p.spare = time.Time{}
 		p.search.Start(now)
 	}
 }
 
-// noteSpare records the result of a call in the spare slot.
-func (l *Limit) noteSpare(s Sample, took time.Duration) {
-	l.delaysLightUser = took > timeshare.ShortCall
-	if s.Outcome == Served && l.current.warmUp <= 0 {
-		l.current.light.add(max(took, time.Microsecond).Seconds())
+// endSpare records the result of a call in the spare slot. An operating system favors work as short as a ping, so slow pages
+// at a strained backend start the search too.
+func (p *Plain) endSpare(s Sample, took time.Duration) {
+	p.spare = time.Time{}
+	if s.Outcome != Served {
+		return
+	}
+	search, wasSlow := &p.search, p.search.delaysLightUser
+	search.delaysLightUser = took > timeshare.ShortCall
+	if search.current.warmUp <= 0 {
+		search.current.light.add(max(took, time.Microsecond).Seconds())
+	}
+	loaded := p.pings.strained() && search.inFlight >= Initial-1
+	if wasSlow && search.delaysLightUser && loaded && !p.Searching() {
+		p.startSearch(search.inFlight, 2*stallTime)
 	}
 }
 
