@@ -43,7 +43,7 @@ func (n *Node) addCluster(p *parts) error {
 	}
 	owners := routeowner.New(routeowner.Config{
 		Loads:       loads,
-		Bases:       func() map[string]adaptive.Basis { return p.plainBases(n.via.Load().Routes()) },
+		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
 		SelfID:      c.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
 		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
@@ -120,20 +120,16 @@ func (p *parts) ownedTarget(route *routing.Route) string {
 	return ""
 }
 
-// plainBases returns what limits the plain calls of each web service whose settings do not require an owner.
-func (p *parts) plainBases(routes routing.Table) map[string]adaptive.Basis {
-	bases := make(map[string]adaptive.Basis)
-	for name, route := range routes {
-		switch target := route.Target(); {
-		case route.Listen == "" && !route.PlainHTTP:
-		case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !p.policy.Unlimited(job.Lane{Target: target}.Host()):
-		case route.Pool != "":
-			bases[name] = p.pools.Basis(route.Pool)
-		default:
-			bases[name] = p.jobs.PlainBasis(target)
-		}
+// plainBasis returns what limits the web requests of a route at this node.
+func (p *parts) plainBasis(route *routing.Route) adaptive.Basis {
+	switch target := route.Target(); {
+	case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !p.policy.Unlimited(job.Lane{Target: target}.Host()):
+		return adaptive.OtherLimit
+	case route.Pool != "":
+		return p.pools.Basis(route.Pool)
+	default:
+		return p.jobs.PlainBasis(target)
 	}
-	return bases
 }
 
 // ownedLimits returns the limits of the routes that this node owns.

@@ -96,6 +96,8 @@ type Config struct {
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
 	Via      *routes.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
+	// SendsItself reports whether a web request needs no owner. It may be nil.
+	SendsItself func(r *http.Request, q *job.Request) bool
 	// ViaHolder is ViaOwner for a repeated request, which goes to the member that has its job. Without an idempotency key, it
 	// tries the members that are draining. It may be nil.
 	ViaHolder func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int

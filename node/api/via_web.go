@@ -18,7 +18,8 @@ import (
 func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer) int {
 	clustered := h.ViaOwner != nil
 	mayForward := clustered && t.Upload == nil // peers sign whole bodies, so an upload stays at this node
-	if mayForward {
+	sendsItself := h.SendsItself != nil && h.SendsItself(r, q)
+	if mayForward && !sendsItself {
 		if status := h.ViaOwner(w, r, q, route.MaxWait); status != 0 {
 			return status
 		}

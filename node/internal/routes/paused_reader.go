@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -13,7 +14,8 @@ import (
 func (w *waiter) CutPaused(paused time.Duration, timesOut bool) bool {
 	why := "its attempt times out"
 	if !timesOut {
-		if !w.service.slotIsNeeded(w.lane.Target) {
+		limitRises := w.call.IsPlain() && w.service.cfg.PlainBasis(w.route) == adaptive.PingsAlone
+		if limitRises || !w.service.slotIsNeeded(w.lane.Target) {
 			return false
 		}
 		why = "other calls wait for its slot"

@@ -13,7 +13,7 @@ const (
 	// PingTimeout is how long the sender of a ping waits for the response.
 	PingTimeout = 2 * time.Second
 	// A ping is late if it takes twice its usual time plus jitter.
-	jitter = 10 * time.Millisecond
+	jitter = 40 * time.Millisecond
 	// A machine without spare CPU time delays most pings by more than strainDelay. That may be the backend's machine or the node's, so
 	// the limit still rises, but only once in strainedInterval. Real calls can then show a slowdown first.
 	strainDelay, strainedInterval = 2 * time.Millisecond, 500 * time.Millisecond
@@ -154,7 +154,7 @@ func (p *Plain) isBest(took time.Duration) bool {
 		return took < g.best
 	}
 	idle := max(g.round.inFlight, p.search.inFlight) <= 1
-	return idle || took < jitter || took < longWait && !g.round.queued(took)
+	return idle || took < jitter/4 || took < longWait && !g.round.queued(took)
 }
 
 // account decides when the next ping may be sent. A ping costs its duration without the wait in the backend's queue.
@@ -170,7 +170,7 @@ func (g *pings) account(r PingResult, now time.Time) {
 		if g.delayed <<= 1; r.Took > 2*max(g.best, g.tolerated)+strainDelay {
 			g.delayed |= 1
 		}
-		cost := min(r.Took, max(g.best, g.tolerated))
+		cost := min(max(r.Took-r.Lag, strainDelay), max(g.best, g.tolerated))
 		g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + pingShare*cost)
 	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):
 		g.pausedUntil = now.Add(slowInterval)
