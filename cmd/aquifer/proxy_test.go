@@ -82,6 +82,7 @@ func TestProxyCommandNamesTheBadArgument(t *testing.T) {
 		"http://ada:secret@localhost:x":               `invalid port ":x"`,
 		server + " " + server:                         "different URLs",
 		"--api rest " + server:                        "--api must be",
+		"--health-path up " + server:                  "--health-path must be a URL-encoded path",
 		"--rps fast " + server:                        "--rps must be",
 		"--max-concurrent 0 " + server:                "--max-concurrent must be",
 		"--listen localhost " + server:                "--listen: must be a port or an address",

@@ -25,6 +25,8 @@ func fourWorkers(session string) http.HandlerFunc {
 	var reports atomic.Int64
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
+		case "/":
+			work(time.Millisecond)
 		case "/page":
 			work(20 * time.Millisecond)
 		case "/report":
@@ -100,7 +102,7 @@ func playWorkers(t *testing.T, settings string, scene func(*testing.T, *stage)) 
 	for _, backend := range oneServerAndPool {
 		t.Run(backend, func(t *testing.T) {
 			playFile(t, fmt.Sprintf("routes: {api: {api: http, %s, %s}}", backend, settings), func(t *testing.T, s *stage) {
-				defer serveHTTP(t, s.Fleet, "web.test", fourWorkers(""))()
+				defer s.servePrivately(fourWorkers(""))()
 				scene(t, s)
 			})
 		})

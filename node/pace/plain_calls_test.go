@@ -170,9 +170,9 @@ func TestAutoDoesNotCountLongPolls(t *testing.T) {
 		pause  float64
 		within float64
 	}{
-		"ended by a timer": {poller(40, 0), 100, 6},
-		"ended by events":  {poller(40, 0.4), 5, 900},
-		"hundreds":         {poller(300, 0), 5, 70},
+		"ended by a timer": {poller(40, 0), 100, 1},
+		"ended by events":  {poller(40, 0.4), 5, 1},
+		"hundreds":         {poller(300, 0), 5, 1},
 	} {
 		light := pageReader(1, c.pause)
 		v := newService(withAuto(), 4, 1, light, c.polls)
@@ -196,7 +196,7 @@ func TestAutoLimitsWorkBesideLongPolls(t *testing.T) {
 	}
 }
 
-func TestAutoTakesSlowWorkForLongPollsOnlyOnce(t *testing.T) {
+func TestAutoHoldsAFirstBurstOfSlowWork(t *testing.T) {
 	for _, sigma := range []float64{0, 0.3} {
 		heavy := heavyUser(200, 10)
 		heavy.sigma = sigma
@@ -204,7 +204,7 @@ func TestAutoTakesSlowWorkForLongPollsOnlyOnce(t *testing.T) {
 		v.run(300)
 		first := v.peak
 		v.run(1200)
-		if first > 72 || v.peak > 16 {
+		if first > 16 || v.peak > 16 {
 			t.Errorf("sigma %v: the server had %d requests at first, and %d later", sigma, first, v.peak)
 		}
 	}
@@ -255,7 +255,7 @@ func TestAutoLimitsSlowQueriesBesideAFastHealthCheck(t *testing.T) {
 	}
 }
 
-func TestAutoServesPagesBesidePollsThatItCounts(t *testing.T) {
+func TestAutoServesPagesBesideManyPolls(t *testing.T) {
 	answered := &plainUser{clients: 1, steps: []plainStep{{wait: 0.5, subject: 5}, {wait: 30, subject: 5}}, pause: 1}
 	late := poller(1, 0)
 	late.from = 2
@@ -272,7 +272,7 @@ func TestAutoServesPagesBesidePollsThatItCounts(t *testing.T) {
 	}
 }
 
-func TestAutoAcceptsTwoTimersOnOnePath(t *testing.T) {
+func TestAutoPassesPollsOfTwoLengths(t *testing.T) {
 	short := poller(30, 0)
 	short.steps[0].wait = 10
 	v := newService(withAuto(), 4, 1, short, poller(10, 0))
@@ -280,5 +280,50 @@ func TestAutoAcceptsTwoTimersOnOnePath(t *testing.T) {
 	v.run(300)
 	if longest := short.percentile(1); longest > 11 {
 		t.Errorf("a poll of 10 s took %.0f s", longest)
+	}
+}
+
+func TestAutoFindsAQueueThatPingsMiss(t *testing.T) {
+	for name, ping := range map[string]plainStep{"a front server answers": {wait: 0.001}, "no pings": {}} {
+		for seed := range uint64(5) {
+			heavy := heavyUser(100, 0.4)
+			v := newService(withAuto(), 4, seed, heavy)
+			v.ping = ping
+			v.run(30)
+			v.run(100)
+			if v.peak > 17 || len(heavy.latencies) < 900 {
+				t.Errorf("%s, seed %d: %d calls, up to %d at once", name, seed, len(heavy.latencies), v.peak)
+			}
+			heavy.steps = []plainStep{{wait: 30}}
+			v.run(20)
+			if len(heavy.queue) > 0 {
+				t.Errorf("%s, seed %d: %d polls wait after the overload", name, seed, len(heavy.queue))
+			}
+		}
+	}
+}
+
+func TestAutoHoldsNoCallsThatOnlyWait(t *testing.T) {
+	for seed := range uint64(20) {
+		polls := &plainUser{clients: 100, steps: []plainStep{{wait: 5}}, sigma: float64(seed%4) / 2}
+		newService(withAuto(), 4, seed, polls).run(100)
+		if open := polls.held / 100 / 100; open < 0.98 {
+			t.Errorf("seed %d: %.2f of the polls were open", seed, open)
+		}
+	}
+}
+
+func TestPingsTakeLittleOfTheServersTime(t *testing.T) {
+	for _, work := range []float64{0.002, 0.03, 0.3, 1} {
+		for _, from := range []float64{0, 5} {
+			heavy := heavyUser(50, 0.4)
+			heavy.from = from
+			v := newService(withAuto(), 4, 1, pageReader(1, 1), heavy)
+			v.ping.work = work
+			v.run(600)
+			if share := float64(v.pings) * work / 600; share > 0.02 || len(heavy.latencies) < 4200 {
+				t.Errorf("pings of %v s took %.3f of the time, beside %d calls from %v s on", work, share, len(heavy.latencies), from)
+			}
+		}
 	}
 }

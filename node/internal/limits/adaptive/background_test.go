@@ -43,7 +43,7 @@ func TestBackgroundRequestsFillLargeServerWithinFewRounds(t *testing.T) {
 }
 
 func TestSpareSlotExistsOnlyBesideBackgroundRequests(t *testing.T) {
-	l, now := new(adaptive.Limit), time.Unix(1, 0)
+	l, now := new(adaptive.Limits), time.Unix(1, 0)
 	if l.Value() != adaptive.Initial || l.ValueWithSpare() != adaptive.Initial {
 		t.Fatalf("an unused limit is %d, and %d with the spare slot", l.Value(), l.ValueWithSpare())
 	}

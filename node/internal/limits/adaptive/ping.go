@@ -60,6 +60,7 @@ type pings struct {
 	busyUntil time.Time
 
 	paidUntil, pausedUntil time.Time // see pingShare and rateLimitPause
+	unpriced               int       // the pings that were sent before their cost was known
 	ineligible             bool
 	round                  pingRound
 }
@@ -136,6 +137,8 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		if now.Sub(g.loweredAt) > memory || now.Sub(p.endedAt) > stallTime {
 			p.raise(now)
 		}
+	case g.strained() && p.hasSlowPages(now) && p.search.inFlight >= Initial-1 && !p.Searching():
+		p.relieve(now)
 	case r.Took-r.Lag < threshold:
 		g.tolerated -= g.tolerated / smoothing
 		p.prompt(now)
@@ -167,11 +170,14 @@ func (g *pings) account(r PingResult, now time.Time) {
 	case r.Ineligible:
 		g.pausedUntil = now.Add(memory)
 	case r.Took > 0:
-		if g.delayed <<= 1; r.Took > 2*max(g.best, g.tolerated)+strainDelay {
+		if g.delayed <<= 1; r.Took > 2*max(g.best, g.tolerated)+strainDelay || r.Lag > strainDelay {
 			g.delayed |= 1
 		}
 		cost := min(max(r.Took-r.Lag, strainDelay), max(g.best, g.tolerated))
-		g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + pingShare*cost)
+		if g.unpriced++; cost > 0 {
+			g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + time.Duration(pingShare*g.unpriced)*cost)
+			g.unpriced = 0
+		}
 	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):
 		g.pausedUntil = now.Add(slowInterval)
 	}
@@ -181,11 +187,12 @@ func (g *pings) account(r PingResult, now time.Time) {
 func (p *Plain) prompt(now time.Time) {
 	g := &p.pings
 	g.leastLate = 0
-	switch {
-	case !g.strained() && g.delayed&1 == 0:
+	waited := now.Sub(g.raisedAt) >= strainedInterval
+	switch doubtful := g.strained() || g.delayed != 0 && p.hasSlowPages(now); {
+	case !doubtful && g.delayed&1 == 0:
 		p.raise(now)
-	case g.strained() && now.Sub(g.raisedAt) >= strainedInterval:
-		g.step = cmp.Or(g.step, 1)
+	case doubtful && waited:
+		g.step = min(cmp.Or(g.step, 1), g.value()/2+1)
 		p.raise(now)
 	}
 }
@@ -206,19 +213,39 @@ func (p *Plain) raise(now time.Time) {
 	}
 }
 
-// lower reacts to a late ping. It takes a fifth off the limit once the previous decrease has taken effect.
+// lower reacts to a late ping.
 func (p *Plain) lower(took time.Duration, now time.Time) {
 	g, inFlight := &p.pings, p.pings.round.inFlight
 	if took >= longWait && now.Before(p.lightUntil) {
 		g.busyAt, g.busyUntil = inFlight, now.Add(idleFactor*took)
 	}
 	switch {
-	case inFlight > 1 && inFlight <= g.value() && (g.round.full || inFlight >= Initial):
-		g.limit, g.step = inFlight*4/5, 1
-		g.changedAt, g.loweredAt = now, now
+	case g.mayDecrease():
+		g.decrease(now)
 	case inFlight == 1 && g.round.overtaken: // the ping's page is slow by itself
 		g.tolerated = took
 	case !g.round.queued(took) && now.Sub(g.changedAt) > 2*stallTime: // holding calls has not helped
 		g.tolerated = g.leastLate
 	}
+}
+
+// relieve reacts to slow pages at a strained backend, whose operating system may favor work as short as a ping. The pages may also
+// be slow by themselves, so only the search goes below Initial.
+func (p *Plain) relieve(now time.Time) {
+	if p.search.inFlight <= Initial {
+		p.startSearch(Initial, stallTime, now)
+	} else if p.pings.mayDecrease() {
+		p.pings.decrease(now)
+	}
+}
+
+// mayDecrease reports whether the plain calls may be the backend's load, and the previous decrease has taken effect.
+func (g *pings) mayDecrease() bool {
+	inFlight := g.round.inFlight
+	return inFlight > 1 && inFlight <= g.value() && (g.round.full || inFlight >= Initial)
+}
+
+func (g *pings) decrease(now time.Time) {
+	g.limit, g.step = g.round.inFlight*4/5, 1
+	g.changedAt, g.loweredAt = now, now
 }

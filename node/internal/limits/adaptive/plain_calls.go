@@ -27,6 +27,7 @@ type Plain struct {
 
 	spare      time.Time // the start of the call in the spare slot, or zero
 	lightUntil time.Time // until when a light user is expected
+	pageAt     time.Time // see servedPage
 }
 
 // Start records that a call is sent. light says that its user is far below an equal share of the backend's time. The caller must pass
@@ -91,8 +92,11 @@ func (p *Plain) Searching() bool { return p.patience > 0 }
 func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	p.pings.observe(t, s, now)
 	search, took := &p.search, now.Sub(t.started)
+	if t.inFlight == 0 && s.Outcome == Served && took < stallTime {
+		p.servedPage(took, now)
+	}
 	if t.inFlight == 0 && t.started.Equal(p.spare) {
-		p.endSpare(s, took)
+		p.spare = time.Time{}
 		return
 	}
 	p.endedAt = now
@@ -108,25 +112,26 @@ func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	case search.paused && search.last.rejectedAt > 0:
 		p.patience = stallTime
 	case s.Outcome == Served:
-		p.followCurve(t.inFlight, took)
+		p.followCurve(t.inFlight, took, now)
 	}
 }
 
 // followCurve starts the search once calls have proved faster at a lower concurrency, and ends it when they no longer are.
-func (p *Plain) followCurve(inFlight int, took time.Duration) {
+func (p *Plain) followCurve(inFlight int, took time.Duration, now time.Time) {
 	p.curve.add(inFlight, took)
 	if p.Searching() {
 		if p.curve.refuted(p.search.baseValue()) {
 			p.endSearch()
 		}
 	} else if limit, slow := p.curve.findQueue(inFlight); limit > 0 {
-		p.startSearch(limit, slow)
+		p.startSearch(limit, slow, now)
 	}
 }
 
-func (p *Plain) startSearch(limit int, patience time.Duration) {
+func (p *Plain) startSearch(limit int, patience time.Duration, now time.Time) {
 	p.patience, p.search.base, p.search.plan = patience, limit, plan{down: true}
-	p.filledAt = p.search.updated
+	p.filledAt = now
+	p.search.advance(now)
 	p.search.restart()
 }
 
@@ -148,22 +153,17 @@ func (p *Plain) releaseStalled(now time.Time) {
 	}
 }
 
-// endSpare records the result of a call in the spare slot. An operating system favors work as short as a ping, so slow pages
-// at a strained backend start the search too.
-func (p *Plain) endSpare(s Sample, took time.Duration) {
-	p.spare = time.Time{}
-	if s.Outcome != Served {
-		return
-	}
-	search, wasSlow := &p.search, p.search.delaysLightUser
-	search.delaysLightUser = took > timeshare.ShortCall
+// servedPage records a call that has started in the spare slot.
+func (p *Plain) servedPage(took time.Duration, now time.Time) {
+	search := &p.search
+	search.delaysLightUser, p.pageAt = took > timeshare.ShortCall, now
 	if search.current.warmUp <= 0 {
 		search.current.light.add(max(took, time.Microsecond).Seconds())
 	}
-	loaded := p.pings.strained() && search.inFlight >= Initial-1
-	if wasSlow && search.delaysLightUser && loaded && !p.Searching() {
-		p.startSearch(search.inFlight, 2*stallTime)
-	}
+}
+
+func (p *Plain) hasSlowPages(now time.Time) bool {
+	return p.search.delaysLightUser && now.Sub(p.pageAt) < stallTime
 }
 
 // servedPlain is served for a plain call.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 )
 
 const gpu = "pool://gpu"
@@ -78,6 +79,28 @@ func TestSupportNeedsEveryPeerThatResponds(t *testing.T) {
 	} {
 		if step.do(); table.Supported() != step.want {
 			t.Errorf("%s: want %v", step.name, step.want)
+		}
+	}
+}
+
+func TestPingsAloneNeedsEveryMember(t *testing.T) {
+	web := func(b adaptive.Basis) map[string]adaptive.Basis { return map[string]adaptive.Basis{"web": b} }
+	for name, c := range map[string]struct {
+		own  adaptive.Basis
+		peer *Report
+		want bool
+	}{
+		"a peer has pinged":     {adaptive.Untried, &Report{Bases: web(adaptive.PingsAlone)}, true},
+		"nobody has pinged":     {adaptive.Untried, &Report{Bases: web(adaptive.Untried)}, false},
+		"a peer has a limit":    {adaptive.PingsAlone, &Report{Bases: web(adaptive.OtherLimit)}, false},
+		"a peer is older":       {adaptive.PingsAlone, &Report{}, false},
+		"a peer is unreachable": {adaptive.PingsAlone, &Report{Unreachable: true}, true},
+	} {
+		table := New(Config{Unavailable: func() bool { return false }, Bases: func() map[string]adaptive.Basis { return web(c.own) }})
+		table.Report()
+		table.Observe("peer", c.peer)
+		if got := table.PingsAlone("web"); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }

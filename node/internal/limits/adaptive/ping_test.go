@@ -1,0 +1,75 @@
+package adaptive_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+)
+
+// polled is a backend whose plain calls never end. Up to 200 of them start as soon as the limit allows.
+type polled struct {
+	adaptive.Limits
+	now time.Time
+}
+
+// newPolled returns a backend whose ping has taken a millisecond without load.
+func newPolled() *polled {
+	b := &polled{now: time.Unix(1, 0)}
+	b.Plain.Start(false, b.now)
+	b.Plain.NextPing(b.now)
+	b.Plain.Pinged(adaptive.PingResult{Took: time.Millisecond}, b.now)
+	return b
+}
+
+func (b *polled) run(d time.Duration, each adaptive.PingResult) {
+	for end := b.now.Add(d); b.now.Before(end); {
+		for b.Plain.InFlight() < min(b.Slots(), 200) {
+			b.Plain.Start(false, b.now)
+		}
+		ping, due := b.Plain.NextPing(b.now)
+		if !due {
+			return
+		}
+		var result adaptive.PingResult
+		if ping.Send {
+			result = each
+		}
+		b.now = b.now.Add(ping.Delay + result.Took)
+		b.Plain.Pinged(result, b.now)
+	}
+}
+
+func TestCallsThatNeverEndAreHeldOnlyAtABusyBackend(t *testing.T) {
+	const late = 100 * time.Millisecond
+	for name, c := range map[string]struct {
+		ping  adaptive.PingResult
+		after time.Duration
+		held  bool
+	}{
+		"prompt":                  {adaptive.PingResult{Took: time.Millisecond}, 200 * time.Millisecond, false},
+		"late":                    {adaptive.PingResult{Took: late}, 5 * time.Second, true},
+		"no free worker":          {adaptive.PingResult{Took: adaptive.PingTimeout}, time.Hour, true},
+		"the node lacks CPU time": {adaptive.PingResult{Took: late, Lag: late}, 7 * time.Second, false},
+		"the page has got slower": {adaptive.PingResult{Took: late}, 20 * time.Second, false},
+		"failing":                 {adaptive.PingResult{}, 5 * time.Second, false},
+		"rate limit":              {adaptive.PingResult{RateLimited: true}, 6 * time.Second, false},
+	} {
+		b := newPolled()
+		b.run(c.after, c.ping)
+		if n := b.Plain.InFlight(); c.held && n > adaptive.Initial+1 || !c.held && n < 200 {
+			t.Errorf("%s: %d calls are in flight", name, n)
+		}
+	}
+}
+
+func TestModelCallsKeepTheirLimitBesidePlainCalls(t *testing.T) {
+	b, models := newPolled(), 0
+	b.run(time.Second, adaptive.PingResult{Took: time.Millisecond})
+	for ; b.Plain.InFlight()+models < b.Slots(); models++ {
+		b.Start(b.now)
+	}
+	if models != adaptive.Initial {
+		t.Errorf("%d model calls have started", models)
+	}
+}

@@ -1,0 +1,127 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+// probedSite is a server at which /wait takes a second without any work. It counts the probes that it gets.
+type probedSite struct {
+	heads, checks atomic.Int64
+	header        atomic.Pointer[[2]string] // of every response
+}
+
+func (p *probedSite) serve(w http.ResponseWriter, r *http.Request) {
+	if h := p.header.Load(); h != nil {
+		w.Header().Set(h[0], h[1])
+	}
+	switch {
+	case r.Method == http.MethodHead:
+		p.heads.Add(1)
+	case r.URL.Path == "/healthz":
+		p.checks.Add(1)
+	case r.URL.Path == "/limited":
+		p.checks.Add(1)
+		w.WriteHeader(http.StatusTooManyRequests)
+	default:
+		time.Sleep(time.Second)
+	}
+}
+
+// servePrivately serves web.test at a private address.
+func (s *stage) servePrivately(h http.HandlerFunc) (stop func()) {
+	s.Net.MachineAt("web.test", "10.0.0.1")
+	return serveHTTP(s.t, s.Fleet, "web.test", h)
+}
+
+// burstAtPort sends 60 calls at once, and returns how long they took.
+func (s *stage) burstAtPort(path string) time.Duration {
+	began, calls := time.Now(), make([]*viaCall, 60)
+	for i := range calls {
+		calls[i] = s.callPort("GET", path)
+	}
+	for _, call := range calls {
+		call.want(s.t, 200, "")
+	}
+	return time.Since(began)
+}
+
+func TestAutoProbesOnlyWhereItMay(t *testing.T) {
+	for route, want := range map[string]struct {
+		heads, checks int64 // 2 stands for several
+		within        time.Duration
+	}{
+		`url: "http://web.test"`:                                     {2, 0, 1200 * time.Millisecond},
+		`urls: ["http://web.test"]`:                                  {2, 0, 1200 * time.Millisecond},
+		`url: "http://web.test", max_concurrent: 100`:                {0, 0, 1100 * time.Millisecond},
+		`url: "http://public.test"`:                                  {0, 0, 1100 * time.Millisecond},
+		`urls: ["http://public.test"]`:                               {0, 0, 4 * time.Second},
+		`url: "http://public.test", health_path: /healthz`:           {0, 2, 1200 * time.Millisecond},
+		`urls: ["http://public.test/app"], health_path: /healthz`:    {0, 2, 1200 * time.Millisecond},
+		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 1, 4 * time.Second},
+	} {
+		playFile(t, `routes: {api: {listen: ":3000", api: http, `+route+`}}`, func(t *testing.T, s *stage) {
+			var site probedSite
+			defer s.servePrivately(site.serve)()
+			defer serveHTTP(t, s.Fleet, "public.test", site.serve)()
+			took := s.burstAtPort("/wait")
+			heads, checks := site.heads.Load(), site.checks.Load()
+			if took > want.within || min(heads, 2) != want.heads || min(checks, 2) != want.checks {
+				t.Errorf("%s: the burst took %v, with %d HEADs and %d health checks", route, took, heads, checks)
+			}
+		})
+	}
+}
+
+func TestPortProtectsOnePrivateURL(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", api: http, url: "http://web.test"}}`, func(_ *testing.T, s *stage) {
+		defer s.servePrivately(fourWorkers(""))()
+		s.wantPromptPages(time.Minute, 2*time.Minute)
+	})
+}
+
+// nodesThatForward returns how many nodes pass a web request on to another.
+func (r *testCluster) nodesThatForward(headers ...string) (n int) {
+	for _, r.node = range r.nodes {
+		owner := r.callPort("GET", "/wait", headers...).want(r.t, 200, "").header.Get("X-Aquifer-Cluster-Owner")
+		if owner != "" && owner != r.node.Name {
+			n++
+		}
+	}
+	return n
+}
+
+func TestOnlyOtherLimitsThanProbesNeedAnOwner(t *testing.T) {
+	for _, backend := range oneServerAndPool {
+		for setting, want := range map[string]int{
+			"max_wait: 60": 0, "max_concurrent: auto": 0, "max_concurrent: auto up to 50": 2, "max_concurrent: 50": 2, "rps: 50": 2,
+			"users: {ada: {max_concurrent: 2}}": 2,
+		} {
+			path := filepath.Join(t.TempDir(), "aquifer.yaml")
+			runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+				var site probedSite
+				defer r.servePrivately(site.serve)()
+				for _, r.node = range r.nodes {
+					r.loadYAML(path, fmt.Sprintf(`routes: {api: {listen: ":3000", %s, %s}}`, backend, setting))
+				}
+				check := func(when string, want int, headers ...string) {
+					r.nodesThatForward()
+					time.Sleep(5 * time.Second)
+					if got := r.nodesThatForward(headers...); got != want {
+						t.Errorf("%s, %s, %s: %d nodes forward; want %d", backend, setting, when, got, want)
+					}
+				}
+				check("a page", want)
+				check("MCP", 2, "Accept", "application/json, text/event-stream")
+				site.header.Store(&[2]string{"X-Aqueduct-Max-Concurrent", "5"})
+				check("after a hint", 2)
+			}, func(c *node.Config) { c.ConfigPath = path })
+		}
+	}
+}
