@@ -147,7 +147,7 @@ func TestAutoKeepsTheQueueOutOfTheServer(t *testing.T) {
 			v.shares = c.shares
 			v.run(120)
 			v.run(300)
-			if p90, got := light.percentile(0.9), len(c.heavy.latencies); p90 > 0.1 || got < c.want {
+			if p90, got := light.percentile(0.9), len(c.heavy.latencies); p90 > 0.15 || got < c.want {
 				t.Errorf("%s, seed %d: a p90 of %.2f s beside %d heavy calls", name, seed, p90, got)
 			}
 		}

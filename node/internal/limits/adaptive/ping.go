@@ -12,8 +12,12 @@ import (
 const (
 	// PingTimeout is how long the sender of a ping waits for the response.
 	PingTimeout = 2 * time.Second
-	// A ping is late if it takes twice its usual time plus jitter.
-	jitter = 40 * time.Millisecond
+	// A ping is late if it takes twice its usual time plus lateness. Up to jitter, the backend is not suspected at all.
+	jitter, lateness = 10 * time.Millisecond, 40 * time.Millisecond
+	// Calls that are shorter than quickCall are never held.
+	quickCall = 25 * time.Millisecond
+	// firstPings are sent even without load, because a backend's very first response may be slow.
+	firstPings = 3
 	// A machine without spare CPU time delays most pings by more than strainDelay. That may be the backend's machine or the node's, so
 	// the limit still rises, but only once in strainedInterval. Real calls can then show a slowdown first.
 	strainDelay, strainedInterval = 2 * time.Millisecond, 500 * time.Millisecond
@@ -53,14 +57,15 @@ type pings struct {
 	tolerated time.Duration
 	leastLate time.Duration // the shortest of the late pings in a row, or 0
 	// changedAt is the time of the first of those or of a later decrease, and loweredAt that of the latest decrease.
-	changedAt, loweredAt, raisedAt time.Time
-	delayed                        uint8 // one bit for each of the latest pings; see strainDelay
+	changedAt, loweredAt time.Time
+	raisedAt, relievedAt time.Time
+	delayed              uint8 // one bit for each of the latest pings; see strainDelay
 	// The limit stays below busyAt until busyUntil; see longWait.
 	busyAt    int
 	busyUntil time.Time
 
 	paidUntil, pausedUntil time.Time // see pingShare and rateLimitPause
-	unpriced               int       // the pings that were sent before their cost was known
+	sent, paid             int       // a ping is paid for once its cost is known
 	ineligible             bool
 	round                  pingRound
 }
@@ -80,8 +85,18 @@ func (r *pingRound) queued(took time.Duration) bool {
 	return !r.overtaken && (r.ended > 0 || took >= PingTimeout)
 }
 
+// callsWithin reports whether calls take less than d on average, by Little's law.
+func (r *pingRound) callsWithin(d time.Duration, now time.Time) bool {
+	return time.Duration(max(r.inFlight, Initial))*now.Sub(r.issuedAt) < time.Duration(r.ended)*d
+}
+
+// allowed returns twice the usual time of a ping.
+func (g *pings) allowed() time.Duration { return 2 * max(g.best, g.tolerated) }
+
+func (g *pings) mostlyDelayed() bool { return bits.OnesCount8(g.delayed) > 5 }
+
 // strained reports whether the latest two pings were delayed, or most of the latest eight.
-func (g *pings) strained() bool { return g.delayed&0b11 == 0b11 || bits.OnesCount8(g.delayed) > 5 }
+func (g *pings) strained() bool { return g.delayed&0b11 == 0b11 || g.mostlyDelayed() }
 
 func (g *pings) value() int { return cmp.Or(g.limit, Initial) }
 
@@ -101,7 +116,7 @@ func (g *pings) observe(t Ticket, s Sample, now time.Time) {
 // Ineligible reports whether the backend has turned out to be one that must not get pings.
 func (p *Plain) Ineligible() bool { return p.pings.ineligible }
 
-// NextPing returns the ping that is due, if any. The first call causes one, which measures the backend without load.
+// NextPing returns the ping that is due, if any. The first calls cause some, which measure the backend without load.
 func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 	g, inFlight := &p.pings, p.search.inFlight
 	if g.round.open || inFlight == 0 {
@@ -109,7 +124,7 @@ func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 	}
 	since, unpaid := now.Sub(g.round.issuedAt), g.paidUntil.Sub(now)
 	ping := Ping{Send: unpaid <= slowInterval && !now.Before(g.pausedUntil)}
-	switch quiet := inFlight < Initial && since < memory; {
+	switch quiet := inFlight < Initial && since < memory && g.sent >= firstPings; {
 	case !p.full() && (quiet || since < slowInterval || unpaid > 0 || !ping.Send):
 		return Ping{}, false
 	case !ping.Send, p.Searching() && p.search.Value() < g.value():
@@ -128,20 +143,17 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.best = r.Took
 	}
 	g.account(r, now)
-	// By Little's law, calls that end at this rate are too short for a queue to matter.
-	shortCalls := time.Duration(max(g.round.inFlight, Initial))*now.Sub(g.round.issuedAt) < time.Duration(g.round.ended)*timeshare.ShortCall
-	switch threshold := 2*max(g.best, g.tolerated) + jitter; {
-	case shortCalls:
+	switch excess := r.Took - r.Lag - g.allowed(); {
+	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
 	case r.Took == 0: // without a ping, only recent evidence holds calls
 		if now.Sub(g.loweredAt) > memory || now.Sub(p.endedAt) > stallTime {
 			p.raise(now)
 		}
-	case g.strained() && p.hasSlowPages(now) && p.search.inFlight >= Initial-1 && !p.Searching():
+	case g.mostlyDelayed() && p.hasSlowPages(now) && p.search.inFlight >= Initial-1 && !p.Searching():
 		p.relieve(now)
-	case r.Took-r.Lag < threshold:
-		g.tolerated -= g.tolerated / smoothing
-		p.prompt(now)
+	case excess < lateness, g.round.callsWithin(timeshare.ShortCall, now):
+		p.notLate(excess, now)
 	case g.leastLate > 0:
 		g.leastLate = min(g.leastLate, r.Took)
 		p.lower(r.Took, now)
@@ -157,7 +169,7 @@ func (p *Plain) isBest(took time.Duration) bool {
 		return took < g.best
 	}
 	idle := max(g.round.inFlight, p.search.inFlight) <= 1
-	return idle || took < jitter/4 || took < longWait && !g.round.queued(took)
+	return idle || took < jitter || took < longWait && !g.round.queued(took)
 }
 
 // account decides when the next ping may be sent. A ping costs its duration without the wait in the backend's queue.
@@ -170,28 +182,34 @@ func (g *pings) account(r PingResult, now time.Time) {
 	case r.Ineligible:
 		g.pausedUntil = now.Add(memory)
 	case r.Took > 0:
-		if g.delayed <<= 1; r.Took > 2*max(g.best, g.tolerated)+strainDelay || r.Lag > strainDelay {
+		if g.delayed <<= 1; r.Took > g.allowed()+strainDelay || r.Lag > strainDelay {
 			g.delayed |= 1
 		}
 		cost := min(max(r.Took-r.Lag, strainDelay), max(g.best, g.tolerated))
-		if g.unpriced++; cost > 0 {
-			g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + time.Duration(pingShare*g.unpriced)*cost)
-			g.unpriced = 0
+		if g.sent++; cost > 0 {
+			g.paidUntil = now.Add(max(g.paidUntil.Sub(now), -pingSavings) + time.Duration(pingShare*(g.sent-g.paid))*cost)
+			g.paid = g.sent
 		}
 	case g.paidUntil.Before(now) && g.pausedUntil.Before(now):
 		g.pausedUntil = now.Add(slowInterval)
 	}
 }
 
-// prompt reacts to a ping that was not late.
-func (p *Plain) prompt(now time.Time) {
+// notLate raises the limit at once if pings are prompt, and slowly while there are signs of strain.
+func (p *Plain) notLate(excess time.Duration, now time.Time) {
 	g := &p.pings
 	g.leastLate = 0
-	waited := now.Sub(g.raisedAt) >= strainedInterval
-	switch doubtful := g.strained() || g.delayed != 0 && p.hasSlowPages(now); {
+	g.tolerated -= g.tolerated / smoothing
+	interval := strainedInterval
+	if excess > jitter {
+		interval = stallTime / 2
+	}
+	switch doubtful := g.strained() || now.Sub(g.relievedAt) < stallTime; {
+	case p.hasSlowPages(now) && bits.OnesCount8(g.delayed) > 2 && g.value() >= Initial:
+		p.releaseStalled(now)
 	case !doubtful && g.delayed&1 == 0:
 		p.raise(now)
-	case doubtful && waited:
+	case doubtful && now.Sub(g.raisedAt) >= interval:
 		g.step = min(cmp.Or(g.step, 1), g.value()/2+1)
 		p.raise(now)
 	}
@@ -236,6 +254,7 @@ func (p *Plain) relieve(now time.Time) {
 		p.startSearch(Initial, stallTime, now)
 	} else if p.pings.mayDecrease() {
 		p.pings.decrease(now)
+		p.pings.relievedAt = now
 	}
 }
 
