@@ -61,10 +61,10 @@ func TestAutoProbesOnlyWhereItMay(t *testing.T) {
 		`urls: ["http://web.test"]`:                                  {2, 0, 1200 * time.Millisecond},
 		`url: "http://web.test", max_concurrent: 100`:                {0, 0, 1100 * time.Millisecond},
 		`url: "http://public.test"`:                                  {0, 0, 1100 * time.Millisecond},
-		`urls: ["http://public.test"]`:                               {0, 0, 4 * time.Second},
+		`urls: ["http://public.test"]`:                               {0, 0, 4100 * time.Millisecond},
 		`url: "http://public.test", health_path: /healthz`:           {0, 2, 1200 * time.Millisecond},
 		`urls: ["http://public.test/app"], health_path: /healthz`:    {0, 2, 1200 * time.Millisecond},
-		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 1, 4 * time.Second},
+		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 1, 4100 * time.Millisecond},
 	} {
 		playFile(t, `routes: {api: {listen: ":3000", api: http, `+route+`}}`, func(t *testing.T, s *stage) {
 			var site probedSite

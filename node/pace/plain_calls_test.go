@@ -147,7 +147,7 @@ func TestAutoKeepsTheQueueOutOfTheServer(t *testing.T) {
 			v.shares = c.shares
 			v.run(120)
 			v.run(300)
-			if p90, got := light.percentile(0.9), len(c.heavy.latencies); p90 > 0.15 || got < c.want {
+			if p90, got := light.percentile(0.9), len(c.heavy.latencies); p90 > 0.1 || got < c.want {
 				t.Errorf("%s, seed %d: a p90 of %.2f s beside %d heavy calls", name, seed, p90, got)
 			}
 		}
@@ -191,8 +191,8 @@ func TestAutoLimitsWorkBesideLongPolls(t *testing.T) {
 	v.shares = true
 	v.run(240)
 	v.run(120)
-	if open := polls.held / 120; v.peak > 7 || open < 38 {
-		t.Errorf("the server had %d requests at once, and %.0f polls", v.peak, open)
+	if p90 := v.users[0].percentile(0.9); v.peak > 25 || p90 > 0.1 || len(polls.latencies) == 0 {
+		t.Errorf("the server had %d requests at once and %d polls, and the pages' p90 is %.2f s", v.peak, len(polls.latencies), p90)
 	}
 }
 

@@ -58,8 +58,8 @@ type pings struct {
 	leastLate time.Duration // the shortest of the late pings in a row, or 0
 	// changedAt is the time of the first of those or of a later decrease, and loweredAt that of the latest decrease.
 	changedAt, loweredAt time.Time
-	raisedAt, relievedAt time.Time
-	delayed              uint8 // one bit for each of the latest pings; see strainDelay
+	raisedAt, relievedAt time.Time // slow increases count from the former; see relieve for the latter
+	delayed              uint16    // one bit for each of the latest pings; see strainDelay
 	// The limit stays below busyAt until busyUntil; see longWait.
 	busyAt    int
 	busyUntil time.Time
@@ -93,7 +93,7 @@ func (r *pingRound) callsWithin(d time.Duration, now time.Time) bool {
 // allowed returns twice the usual time of a ping.
 func (g *pings) allowed() time.Duration { return 2 * max(g.best, g.tolerated) }
 
-func (g *pings) mostlyDelayed() bool { return bits.OnesCount8(g.delayed) > 5 }
+func (g *pings) mostlyDelayed() bool { return bits.OnesCount16(g.delayed&0xff) > 5 }
 
 // strained reports whether the latest two pings were delayed, or most of the latest eight.
 func (g *pings) strained() bool { return g.delayed&0b11 == 0b11 || g.mostlyDelayed() }
@@ -143,6 +143,7 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.best = r.Took
 	}
 	g.account(r, now)
+	mayRelieve := p.search.inFlight > 2*Initial || p.search.inFlight >= Initial-1 && !p.Searching()
 	switch excess := r.Took - r.Lag - g.allowed(); {
 	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
@@ -150,7 +151,7 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		if now.Sub(g.loweredAt) > memory || now.Sub(p.endedAt) > stallTime {
 			p.raise(now)
 		}
-	case g.mostlyDelayed() && p.hasSlowPages(now) && p.search.inFlight >= Initial-1 && !p.Searching():
+	case g.mostlyDelayed() && p.hasSlowPages(now) && mayRelieve:
 		p.relieve(now)
 	case excess < lateness, g.round.callsWithin(timeshare.ShortCall, now):
 		p.notLate(excess, now)
@@ -195,19 +196,22 @@ func (g *pings) account(r PingResult, now time.Time) {
 	}
 }
 
+// suspected reports whether pages are slow, and more than a few pings have been delayed.
+func (p *Plain) suspected(now time.Time) bool {
+	return p.hasSlowPages(now) && bits.OnesCount16(p.pings.delayed) > 2
+}
+
 // notLate raises the limit at once if pings are prompt, and slowly while there are signs of strain.
 func (p *Plain) notLate(excess time.Duration, now time.Time) {
 	g := &p.pings
 	g.leastLate = 0
 	g.tolerated -= g.tolerated / smoothing
-	interval := strainedInterval
-	if excess > jitter {
+	interval, suspected := strainedInterval, p.suspected(now)
+	if excess > jitter || suspected {
 		interval = stallTime / 2
 	}
-	switch doubtful := g.strained() || now.Sub(g.relievedAt) < stallTime; {
-	case p.hasSlowPages(now) && bits.OnesCount8(g.delayed) > 2 && g.value() >= Initial:
-		p.releaseStalled(now)
-	case !doubtful && g.delayed&1 == 0:
+	switch doubtful := suspected || g.strained() || g.delayed != 0 && now.Sub(g.relievedAt) < stallTime; {
+	case !doubtful && g.delayed&1 == 0 && p.full():
 		p.raise(now)
 	case doubtful && now.Sub(g.raisedAt) >= interval:
 		g.step = min(cmp.Or(g.step, 1), g.value()/2+1)
@@ -248,13 +252,15 @@ func (p *Plain) lower(took time.Duration, now time.Time) {
 }
 
 // relieve reacts to slow pages at a strained backend, whose operating system may favor work as short as a ping. The pages may also
-// be slow by themselves, so only the search goes below Initial.
+// be slow by themselves, so only the search goes to a low limit.
 func (p *Plain) relieve(now time.Time) {
-	if p.search.inFlight <= Initial {
-		p.startSearch(Initial, stallTime, now)
-	} else if p.pings.mayDecrease() {
-		p.pings.decrease(now)
-		p.pings.relievedAt = now
+	g := &p.pings
+	g.relievedAt, g.raisedAt, g.step = now, now, 1
+	if p.search.inFlight > 2*Initial && g.mayDecrease() {
+		g.decrease(now)
+	}
+	if limit := min(p.search.inFlight, g.value()); !p.Searching() || limit < p.search.Value() {
+		p.startSearch(limit, stallTime, now)
 	}
 }
 

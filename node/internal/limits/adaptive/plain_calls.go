@@ -42,7 +42,7 @@ func (p *Plain) Start(light bool, now time.Time) Ticket {
 	}
 	if p.OnlySpareIsFree() || light && p.spareIsFree() {
 		p.spare = now
-		return Ticket{started: now, plain: true}
+		return Ticket{started: now, plain: true, page: light}
 	}
 	t := p.search.Start(now)
 	if p.full() {
@@ -92,7 +92,7 @@ func (p *Plain) Searching() bool { return p.patience > 0 }
 func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	p.pings.observe(t, s, now)
 	search, took := &p.search, now.Sub(t.started)
-	if t.inFlight == 0 && s.Outcome == Served && took < stallTime {
+	if t.page && s.Outcome == Served && took < stallTime {
 		p.servedPage(took, now)
 	}
 	if t.inFlight == 0 && t.started.Equal(p.spare) {
@@ -129,7 +129,7 @@ func (p *Plain) followCurve(inFlight int, took time.Duration, now time.Time) {
 }
 
 func (p *Plain) startSearch(limit int, patience time.Duration, now time.Time) {
-	p.patience, p.search.base, p.search.plan = patience, limit, plan{down: true}
+	p.patience, p.search.base, p.search.probe, p.search.plan = patience, limit, 0, plan{down: true}
 	p.filledAt = now
 	p.search.advance(now)
 	p.search.restart()
@@ -144,7 +144,7 @@ func (p *Plain) endSearch() {
 
 // releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
 func (p *Plain) releaseStalled(now time.Time) {
-	if p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience {
+	if p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience && !p.suspected(now) {
 		p.endSearch()
 	}
 	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout {
@@ -153,10 +153,14 @@ func (p *Plain) releaseStalled(now time.Time) {
 	}
 }
 
-// servedPage records a call that has started in the spare slot.
+// servedPage records a light user's call that has started in the spare slot.
 func (p *Plain) servedPage(took time.Duration, now time.Time) {
 	search := &p.search
 	search.delaysLightUser, p.pageAt = took > timeshare.ShortCall, now
+	onlyPagesWereSlow := p.Searching() && p.curve.slow.count == 0 && search.probe == 0 && search.last == finding{}
+	if onlyPagesWereSlow && took < timeshare.ShortCall/2 {
+		p.endSearch()
+	}
 	if search.current.warmUp <= 0 {
 		search.current.light.add(max(took, time.Microsecond).Seconds())
 	}
