@@ -59,7 +59,7 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 	if err != nil {
 		return h.rejectVia(w, r, err)
 	}
-	w, r, end := h.watchTransfer(w, r, transfer)
+	w, r, end := h.watchStanding(w, r, transfer)
 	defer end()
 	e.Apply(s.Request)
 	header := w.Header()

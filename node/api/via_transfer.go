@@ -5,22 +5,29 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 )
 
-// watchTransfer returns the writer and the request for a call that may have to end although its client stays: an upload that breaks
-// off, or a standing stream at a shutdown. That also covers a stream that this node relays from the call's owner. The caller must call end.
-func (h *handler) watchTransfer(w http.ResponseWriter, r *http.Request, t sink.Transfer) (_ http.ResponseWriter, _ *http.Request, end func()) {
-	if t.Upload == nil && !t.MayStand {
+// watchUpload returns a request that also ends if its upload breaks off. body may be nil. The caller must call end.
+func watchUpload(r *http.Request, body *upload.Body) (_ *http.Request, end func()) {
+	if body == nil {
+		return r, func() {}
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	body.Failed = cancel
+	return r.WithContext(ctx), func() {
+		_ = body.Finish() // the client has its response
+		cancel()
+	}
+}
+
+// watchStanding returns a writer, and a request that ends at a shutdown if its response is a standing stream. That also covers a stream
+// that this node relays from the call's owner. The caller must call end.
+func (h *handler) watchStanding(w http.ResponseWriter, r *http.Request, t sink.Transfer) (_ http.ResponseWriter, _ *http.Request, end func()) {
+	if !t.MayStand {
 		return w, r, func() {}
 	}
 	ctx, cancel := context.WithCancel(r.Context())
-	if t.Upload != nil {
-		t.Upload.Failed = cancel
-		return w, r.WithContext(ctx), func() {
-			_ = t.Upload.Finish() // the client has its response
-			cancel()
-		}
-	}
 	closeWithSockets := func() {
 		stop := h.Via.OnCloseSockets(cancel)
 		context.AfterFunc(ctx, func() { stop() })

@@ -20,7 +20,7 @@ func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routin
 	mayForward := clustered && t.Upload == nil // peers sign whole bodies, so an upload stays at this node
 	sendsItself := h.SendsItself != nil && h.SendsItself(r, q)
 	if mayForward && !sendsItself {
-		if status := h.ViaOwner(w, r, q, route.MaxWait); status != 0 {
+		if status := h.forwardWeb(w, r, route, q, t); status != 0 {
 			return status
 		}
 	}
@@ -30,6 +30,8 @@ func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routin
 	got, err := h.Via.ServeWeb(r.Context(), route, client, q, func(got routes.Result) bool {
 		setJobID(w.Header(), got.ID)
 		status = got.Response.Status
+		w, r, end := h.watchStanding(w, r, sink.Transfer{MayStand: got.Response.Standing != nil})
+		defer end()
 		return writeResponse(w, r, got.Response)
 	})
 	switch {
@@ -39,11 +41,18 @@ func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routin
 		setJobID(w.Header(), got.ID)
 		return h.viaError(w, r, cmp.Or(uploadFault(t.Upload.Finish()), err))
 	case got.Movable:
-		return cmp.Or(got.Move(func() int { return h.ViaOwner(w, r, q, route.MaxWait) }), statusDraining)
+		return cmp.Or(got.Move(func() int { return h.forwardWeb(w, r, route, q, t) }), statusDraining)
 	case clustered && t.Upload != nil:
 		return cmp.Or(h.moveUpload(w, r, route, q, t.Upload), statusDraining)
 	}
 	return statusDraining
+}
+
+// forwardWeb is ViaOwner for a web request.
+func (h *handler) forwardWeb(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer) int {
+	w, r, end := h.watchStanding(w, r, t)
+	defer end()
+	return h.ViaOwner(w, r, q, route.MaxWait)
 }
 
 // moveUpload reads an upload that a draining node will not send, and forwards it like any other call, because git and browsers do not

@@ -12,12 +12,14 @@ const Redacted = "[redacted]"
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
 // X-Hub-Signature. docs/operate/security.md has the rule.
 func Secret(name string) bool {
-	switch name { // every call of an SDK has these
-	case "Authorization", "X-Api-Key":
+	switch name { // every call of an SDK or a browser has these
+	case "Authorization", "X-Api-Key", "Cookie":
 		return true
 	case "Accept", "Accept-Encoding", "Content-Type", "User-Agent", "X-Stainless-Arch", "X-Stainless-Lang", "X-Stainless-Os",
 		"X-Stainless-Package-Version", "X-Stainless-Retry-Count", "X-Stainless-Runtime", "X-Stainless-Runtime-Version",
-		"X-Stainless-Async", "X-Stainless-Timeout", "X-Stainless-Read-Timeout", "Anthropic-Version", "Accept-Language", "Sec-Fetch-Mode":
+		"X-Stainless-Async", "X-Stainless-Timeout", "X-Stainless-Read-Timeout", "Anthropic-Version", "Accept-Language", "Sec-Fetch-Mode",
+		"Sec-Fetch-Dest", "Sec-Fetch-Site", "Sec-Ch-Ua", "Sec-Ch-Ua-Mobile", "Sec-Ch-Ua-Platform", "Referer", "Origin", "Priority",
+		"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Aqueduct-Forwarded":
 		return false
 	}
 	joined := make([]byte, 0, 64)
