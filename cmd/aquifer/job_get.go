@@ -172,6 +172,9 @@ func formatAttempt(a client.Attempt) string {
 }
 
 func formatBody(r *client.Result) string {
+	if r.BodyTruncated && r.Body == "" {
+		return "not kept by the node"
+	}
 	text := excerpt(r.Body, r.BodyEncoding)
 	if r.DecodedBody != "" {
 		text = excerpt(r.DecodedBody, "") + " (decompressed)"

@@ -16,7 +16,7 @@ import (
 func site(urls string) func(*node.Config) { return ownPort(node.Route{URLs: urls, MaxConcurrent: 1}) }
 
 func (s *stage) logIn() *viaCall {
-	return s.startCallTo("POST", "http://"+s.routePort()+"/login?ticket=SECRET", strings.NewReader("password=SECRET"),
+	return s.startCallTo("POST", "http://"+s.routePort()+"/login;jsessionid=SECRET?ticket=SECRET", strings.NewReader("password=SECRET"),
 		"Cookie", "id=SECRET", "X-Login", "SECRET", "Referer", "http://site.test/reset/SECRET")
 }
 

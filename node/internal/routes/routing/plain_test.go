@@ -104,3 +104,26 @@ func TestQuotaAtAPortBelongsToTheCredentialOrElseToTheUser(t *testing.T) {
 		}
 	}
 }
+
+func TestNavigationIncludesTheFilesOfAPage(t *testing.T) {
+	for request, want := range map[string]bool{
+		"/ Sec-Fetch-Mode=navigate":                                       true,
+		"/a Sec-Fetch-Mode=no-cors Sec-Fetch-Dest=style":                  true,
+		"/a.js Sec-Fetch-Mode=cors Sec-Fetch-Dest=empty":                  false,
+		"/ User-Agent=Mozilla/5.0 Accept=text/html,application/xhtml+xml": true,
+		"/a User-Agent=Mozilla/5.0 Accept=text/css,*/*":                   true,
+		"/a.js?v User-Agent=Mozilla/5.0 Accept=*/*":                       true,
+		"/api User-Agent=Mozilla/5.0 Accept=*/*":                          false,
+		"/a.js User-Agent=Java/17 Accept=text/html":                       false,
+	} {
+		fields := strings.Fields(request)
+		q := &job.Request{URL: fields[0]}
+		for _, field := range fields[1:] {
+			name, value, _ := strings.Cut(field, "=")
+			q.Headers = append(q.Headers, job.Header{Name: name, Value: value})
+		}
+		if got := isNavigation(q); got != want {
+			t.Errorf("%s: got %v", request, got)
+		}
+	}
+}

@@ -80,15 +80,20 @@ func atPort(q *job.Request) bool {
 	return slices.ContainsFunc(q.Headers, func(h job.Header) bool { return h.Name == forwarded.Header })
 }
 
-// isNavigation reports whether a browser has sent a request to load a page or to submit a form. Browsers send Sec-Fetch-Mode only
-// over HTTPS and to localhost.
+// isNavigation reports whether a browser has sent a request to load a page or to submit a form. That includes the files without which
+// it does not show the page. Browsers send the Sec-Fetch headers only over HTTPS and to localhost.
 func isNavigation(q *job.Request) bool {
 	if mode, stated := q.Header("Sec-Fetch-Mode"); stated {
-		return mode == "navigate"
+		destination, _ := q.Header("Sec-Fetch-Dest")
+		return mode == "navigate" || slices.Contains([]string{"style", "script", "font", "image"}, destination)
+	}
+	if agent, _ := q.Header("User-Agent"); !strings.HasPrefix(agent, "Mozilla/") {
+		return false
 	}
 	accept, _ := q.Header("Accept")
-	agent, _ := q.Header("User-Agent")
-	return strings.HasPrefix(accept, "text/html,application/xhtml+xml") && strings.HasPrefix(agent, "Mozilla/")
+	prefers := func(types string) bool { return strings.HasPrefix(accept, types) }
+	path, _, _ := strings.Cut(q.URL, "?")
+	return prefers("text/html,application/xhtml+xml") || prefers("text/css") || prefers("image/") || strings.HasSuffix(path, ".js")
 }
 
 // opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.

@@ -118,7 +118,7 @@ function request(job) {
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
-    ["Redrive", job.request_withheld && isFinished(job) && "Not possible: the call had no Idempotency-Key, so its request was not stored."],
+    ["Redrive", job.request_withheld && isFinished(job) && "Not possible: the request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],
@@ -148,9 +148,10 @@ const attemptColumns = [
 
 function response(result) {
   const body = result.decoded_body ?? result.body;
+  const truncated = body ? "The stored body is truncated." : "The node has not kept the body.";
   const footer = [
     result.decoded_body ? "The body is shown decompressed." : result.body_encoding && "The body is shown in base64.",
-    result.body_truncated ? "The stored body is truncated." : result.decoded_truncated && "Only its start is shown.",
+    result.body_truncated ? truncated : result.decoded_truncated && "Only its start is shown.",
   ].filter(Boolean).join(" ");
   return card({ title: "Response", aside: statusCode(result.response_status), footer },
     headers(result.headers), body && h("pre", { class: "body", tabindex: 0 }, body));
