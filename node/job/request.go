@@ -98,6 +98,8 @@ type Call struct {
 	UserQuota bool `cbor:"-"`
 	// Navigation is set if a browser has sent such a request to load a page or to submit a form. It never waits because of a rejection.
 	Navigation bool `cbor:"-"`
+	// Computes is set for a plain call whose protocol shows that it makes its backend work, and is no long poll.
+	Computes bool `cbor:"-"`
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
 	SSESession uint64 `cbor:"-"`
 

@@ -45,7 +45,7 @@ func (b *Budget) startTrial(background bool, d *quota.Demand, now time.Time) *tr
 	case background && b.limitsBackground():
 		return &trial{b.adaptive, b.adaptive.StartBackground(now), b.settings.Adaptive}
 	case b.PlainLimit() != nil && d != nil && d.Subject != 0:
-		return &trial{b.adaptive, b.adaptive.Plain.Start(d.Light, now), true}
+		return &trial{b.adaptive, b.adaptive.Plain.Start(adaptive.Call{Light: d.Light, Computes: d.Computes}, now), true}
 	case b.settings.Adaptive:
 		return &trial{b.adaptive, b.adaptive.Start(now), true}
 	}

@@ -91,6 +91,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		return s, 0, false
 	}
 	d := k.demand(p, f.meter.jobs(more))
+	d.Computes = p.Computes
 	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), p.plainCall(), now)
 	d.ExtraSlot = t.extra.offered
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
@@ -117,7 +118,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		}
 	}
 	c := t.charge(p, k, k.head == f, maxCostDebt, now)
-	c.ticket.Light = d.Light
+	c.ticket.Light, c.ticket.Computes = d.Light, d.Computes
 	f.Weight = t.meter.weights[p.User]
 	k.serve(f, c)
 	contended := more && len(k.parked)+len(k.newcomers.flows) > 0 && k.head == f

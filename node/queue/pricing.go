@@ -27,7 +27,7 @@ func (t *target) priceOf(s *job.Snapshot) (_ *pace.Price, prompt *promptcache.Ca
 		e := q.estimateTokens(r)
 		c = &job.Call{Resource: e.Resource(), Model: e.Model, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	} else {
-		p.Tenant, p.Subject, p.Plain = job.TenantOf(r), c.Subject, c.Plain
+		p.Tenant, p.Subject, p.Plain, p.Computes = job.TenantOf(r), c.Subject, c.Plain, c.Computes
 	}
 	p.InputTokens, p.MaxOutputTokens, p.Key = c.InputTokens, c.MaxOutputTokens, r.LimitKey(c.Resource)
 	if c.StartBy != 0 && len(s.State.Attempts) == 0 { // after an attempt, the target's rejection is at hand

@@ -106,7 +106,7 @@ func (l *lease) startAdaptive(now time.Time) {
 		l.ticket = s.auto.Start(now)
 		return
 	}
-	l.ticket = s.auto.Plain.Start(call.Demand.Light, now)
+	l.ticket = s.auto.Plain.Start(adaptive.Call{Light: call.Demand.Light, Computes: call.Demand.Computes}, now)
 	if ping, due := s.auto.Plain.NextPing(now); due {
 		s.ping = new(ping)
 		l.registry.wakeChecks()

@@ -46,6 +46,7 @@ type Ticket struct {
 	inFlight int     // at the start, with this request
 	quiet    bool    // the limit was mostly unused at the start
 	plain    bool    // inFlight is then 0 for a call in the spare slot
+	computes bool    // Call.Computes
 	page     bool    // a light user's call in the spare slot
 
 	background int // like inFlight, for a background request; otherwise 0

@@ -10,13 +10,14 @@ import (
 // polled is a backend whose plain calls never end. Up to 200 of them start as soon as the limit allows.
 type polled struct {
 	adaptive.Limits
-	now time.Time
+	now  time.Time
+	call adaptive.Call
 }
 
 // newPolled returns a backend whose ping has taken a millisecond without load.
 func newPolled() *polled {
 	b := &polled{now: time.Unix(1, 0)}
-	b.Plain.Start(false, b.now)
+	b.Plain.Start(b.call, b.now)
 	b.Plain.NextPing(b.now)
 	b.Plain.Pinged(adaptive.PingResult{Took: time.Millisecond}, b.now)
 	return b
@@ -25,7 +26,7 @@ func newPolled() *polled {
 func (b *polled) run(d time.Duration, each adaptive.PingResult) {
 	for end := b.now.Add(d); b.now.Before(end); {
 		for b.Plain.InFlight() < min(b.Slots(), 200) {
-			b.Plain.Start(false, b.now)
+			b.Plain.Start(b.call, b.now)
 		}
 		ping, due := b.Plain.NextPing(b.now)
 		if !due {
@@ -71,5 +72,14 @@ func TestModelCallsKeepTheirLimitBesidePlainCalls(t *testing.T) {
 	}
 	if models != adaptive.Initial {
 		t.Errorf("%d model calls have started", models)
+	}
+}
+
+func TestBurstOfClonesIsHeldAlthoughPingsArePrompt(t *testing.T) {
+	b := newPolled()
+	b.call.Computes = true
+	b.run(30*time.Second, adaptive.PingResult{Took: time.Millisecond})
+	if got := b.Plain.InFlight(); got > adaptive.Initial+2 { // with the first call and the spare slot
+		t.Errorf("%d calls are in flight", got)
 	}
 }

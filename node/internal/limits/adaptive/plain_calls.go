@@ -11,6 +11,8 @@ const (
 	memory = time.Minute
 	// stallTime is how long no call may end before a limit that rests on old evidence is raised.
 	stallTime = 5 * time.Second
+	// computingBurst is the number of calls with Call.Computes in flight at which the search starts.
+	computingBurst = Initial
 )
 
 // Plain is the concurrency limit of one backend's plain calls. Such a call may cost nothing while it waits for an event or a slow
@@ -28,28 +30,50 @@ type Plain struct {
 	spare      time.Time // the start of the call in the spare slot, or zero
 	lightUntil time.Time // until when a light user is expected
 	pageAt     time.Time // see servedPage
+
+	computing  int       // the calls in flight with Call.Computes
+	computedAt time.Time // when one last started
 }
 
-// Start records that a call is sent. light says that its user is far below an equal share of the backend's time. The caller must pass
-// the result to Limits.Done exactly once, and should then call NextPing.
-func (p *Plain) Start(light bool, now time.Time) Ticket {
+// Call is what is known about a plain call before it is sent.
+type Call struct {
+	Light bool // its user is far below an equal share of the backend's time
+	// Computes is set if it is known to make the backend work, as a clone does. A server that starts a process for each such call
+	// answers pings promptly until it runs out of memory, so a burst of them starts the search without further evidence.
+	Computes bool
+}
+
+// Start records that a call is sent. The caller must pass the result to Limits.Done exactly once, and should then call NextPing.
+func (p *Plain) Start(c Call, now time.Time) Ticket {
 	if !p.filledAt.IsZero() && now.Sub(p.filledAt) > memory {
 		p.endSearch()
 		p.pings.limit, p.pings.step, p.filledAt = p.search.inFlight+Initial, 0, time.Time{}
 	}
-	if light {
+	if c.Light {
 		p.lightUntil = now.Add(timeshare.Active)
 	}
-	if p.OnlySpareIsFree() || light && p.spareIsFree() {
+	if p.OnlySpareIsFree() || c.Light && p.spareIsFree() {
 		p.spare = now
-		return Ticket{started: now, plain: true, page: light}
+		return Ticket{started: now, plain: true, page: c.Light}
 	}
 	t := p.search.Start(now)
 	if p.full() {
 		p.filledAt = now
 	}
-	t.plain = true
+	t.plain, t.computes = true, c.Computes
+	if c.Computes {
+		p.computing++
+		p.computedAt = now
+	}
+	if p.computing >= computingBurst && !p.Searching() {
+		p.startSearch(p.search.inFlight, stallTime, now)
+	}
 	return t
+}
+
+// isComputing reports whether the backend has or has just had calls that make it work.
+func (p *Plain) isComputing(now time.Time) bool {
+	return p.computing > 0 || now.Sub(p.computedAt) < stallTime
 }
 
 func (p *Plain) value() int {
@@ -100,6 +124,9 @@ func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 		return
 	}
 	p.endedAt = now
+	if t.computes {
+		p.computing--
+	}
 	if s.TimedOut || t.inFlight == 0 { // a healthy server may never answer a poll
 		s, t.clock = Sample{}, search.clock
 	}
@@ -144,10 +171,11 @@ func (p *Plain) endSearch() {
 
 // releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
 func (p *Plain) releaseStalled(now time.Time) {
-	if p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience && !p.suspected(now) {
+	stalled := p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience
+	if stalled && !p.suspected(now) && !p.isComputing(now) {
 		p.endSearch()
 	}
-	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout {
+	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout && !p.isComputing(now) {
 		p.spare = time.Time{}
 		p.search.Start(now)
 	}
@@ -158,7 +186,7 @@ func (p *Plain) servedPage(took time.Duration, now time.Time) {
 	search := &p.search
 	search.delaysLightUser, p.pageAt = took > timeshare.ShortCall, now
 	onlyPagesWereSlow := p.Searching() && p.curve.slow.count == 0 && search.probe == 0 && search.last == finding{}
-	if onlyPagesWereSlow && took < timeshare.ShortCall/2 {
+	if onlyPagesWereSlow && took < timeshare.ShortCall/2 && !p.isComputing(now) {
 		p.endSearch()
 	}
 	if search.current.warmUp <= 0 {

@@ -107,3 +107,8 @@ func isProvider(baseURL string) bool {
 	_, known := catalog.AtHost(strings.ToLower(u.Hostname()))
 	return known || u.Port() == catalog.OllamaPort
 }
+
+// isGitFetch reports whether a request is a step of a clone or a fetch. Each starts a process at the server.
+func isGitFetch(q *job.Request) bool {
+	return strings.HasSuffix(q.URL, "/git-upload-pack") || strings.HasSuffix(q.URL, "?service=git-upload-pack")
+}

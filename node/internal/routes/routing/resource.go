@@ -40,7 +40,7 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	c := &job.Call{Resource: storable(resource), Class: callclass.Small, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	c.Plain, c.ExactPath, c.RouteQueue = plain, r.PlainHTTP, r.ownQueues
 	if plain && q.Relayed {
-		c.Subject = subjectOf(q, content)
+		c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q)
 	}
 	c.AtPort = q.Web && atPort(q)
 	c.Navigation = c.AtPort && isNavigation(q)
