@@ -54,12 +54,12 @@ type pings struct {
 
 	best time.Duration // the shortest ping, or 0 while all may have waited in a queue
 	// tolerated replaces best after pings have stayed late although calls were held.
-	tolerated time.Duration
-	leastLate time.Duration // the shortest of the late pings in a row, or 0
-	// changedAt is the time of the first of those or of a later decrease, and loweredAt that of the latest decrease.
-	changedAt, loweredAt time.Time
-	raisedAt, relievedAt time.Time // slow increases count from the former; see relieve for the latter
-	delayed              uint16    // one bit for each of the latest pings; see strainDelay
+	tolerated            time.Duration
+	leastLate            time.Duration // the shortest of the late pings in a row, or 0
+	firstLate            latePing      // the first of those
+	loweredAt            time.Time     // when the limit last fell
+	raisedAt, relievedAt time.Time     // slow increases count from the former; see relieve for the latter
+	delayed              uint16        // one bit for each of the latest pings; see strainDelay
 	// The limit stays below busyAt until busyUntil; see longWait.
 	busyAt    int
 	busyUntil time.Time
@@ -68,6 +68,13 @@ type pings struct {
 	sent, paid             int       // a ping is paid for once its cost is known
 	ineligible             bool
 	round                  pingRound
+}
+
+// latePing is a late ping, and the state in which it found the limit.
+type latePing struct {
+	took            time.Duration
+	at, loweredAt   time.Time
+	inFlight, limit int
 }
 
 // pingRound is what has happened since the latest Ping was issued.
@@ -154,12 +161,14 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 	case g.mostlyDelayed() && p.hasSlowPages(now) && mayRelieve:
 		p.relieve(now)
 	case excess < lateness, g.round.callsWithin(timeshare.ShortCall, now):
+		g.tolerated -= max(g.tolerated-r.Took, 0) / smoothing
 		p.notLate(excess, now)
 	case g.leastLate > 0:
 		g.leastLate = min(g.leastLate, r.Took)
 		p.lower(r.Took, now)
 	default: // a single late ping may have met a pause of the backend
-		g.leastLate, g.changedAt = r.Took, now
+		g.leastLate = r.Took
+		g.firstLate = latePing{r.Took, now, g.loweredAt, max(g.round.inFlight, p.search.inFlight), g.value()}
 	}
 }
 
@@ -205,7 +214,6 @@ func (p *Plain) suspected(now time.Time) bool {
 func (p *Plain) notLate(excess time.Duration, now time.Time) {
 	g := &p.pings
 	g.leastLate = 0
-	g.tolerated -= g.tolerated / smoothing
 	interval, suspected := strainedInterval, p.suspected(now)
 	if excess > jitter || suspected {
 		interval = stallTime / 2
@@ -242,13 +250,25 @@ func (p *Plain) lower(took time.Duration, now time.Time) {
 		g.busyAt, g.busyUntil = inFlight, now.Add(idleFactor*took)
 	}
 	switch {
+	case g.holdingHasNotHelped(took, now):
+		g.tolerated, g.leastLate, g.busyUntil = g.leastLate, 0, time.Time{}
+		g.limit, g.step, g.loweredAt = g.firstLate.limit, 0, g.firstLate.loweredAt
 	case g.mayDecrease():
 		g.decrease(now)
 	case inFlight == 1 && g.round.overtaken: // the ping's page is slow by itself
 		g.tolerated = took
-	case !g.round.queued(took) && now.Sub(g.changedAt) > 2*stallTime: // holding calls has not helped
-		g.tolerated = g.leastLate
 	}
+}
+
+// holdingHasNotHelped reports whether the ping's page is slow by itself: pings are as late as at first, although half of the calls have
+// ended, or they have stayed late for long. A ping that waits for a worker gets faster with each call that is held.
+func (g *pings) holdingHasNotHelped(took time.Duration, now time.Time) bool {
+	first, inFlight := &g.firstLate, g.round.inFlight
+	noFaster := took < PingTimeout && g.leastLate > first.took*3/4
+	if now.Sub(first.at) > 2*stallTime {
+		return noFaster || !g.round.queued(took) && !g.mayDecrease()
+	}
+	return noFaster && 2*inFlight <= first.inFlight
 }
 
 // relieve reacts to slow pages at a strained backend, whose operating system may favor work as short as a ping. The pages may also
@@ -272,5 +292,5 @@ func (g *pings) mayDecrease() bool {
 
 func (g *pings) decrease(now time.Time) {
 	g.limit, g.step = g.round.inFlight*4/5, 1
-	g.changedAt, g.loweredAt = now, now
+	g.loweredAt = now
 }

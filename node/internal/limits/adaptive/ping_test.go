@@ -83,3 +83,42 @@ func TestBurstOfClonesIsHeldAlthoughPingsArePrompt(t *testing.T) {
 		t.Errorf("%d calls are in flight", got)
 	}
 }
+
+// serveSeconds keeps up to 20 calls of a second in flight, with a ping every half second. It returns how many started in the last second.
+func (b *polled) serveSeconds(seconds int, outcome adaptive.Outcome, pingTime time.Duration) int {
+	var halves [2][]adaptive.Ticket
+	for i := range 2 * seconds {
+		half := &halves[i%2]
+		for _, ticket := range *half {
+			b.Done(ticket, adaptive.Sample{Outcome: outcome}, b.now)
+		}
+		*half = nil
+		for len(*half) < 10 && b.Plain.InFlight() < b.Slots()-1 { // leaves the spare slot
+			*half = append(*half, b.Plain.Start(b.call, b.now))
+		}
+		ping, due := b.Plain.NextPing(b.now)
+		b.now = b.now.Add(time.Second / 2)
+		if due && ping.Send {
+			b.Plain.Pinged(adaptive.PingResult{Took: pingTime}, b.now)
+		} else if due {
+			b.Plain.Pinged(adaptive.PingResult{}, b.now)
+		}
+	}
+	last := append(halves[0], halves[1]...)
+	for _, ticket := range last {
+		b.Done(ticket, adaptive.Sample{Outcome: outcome}, b.now)
+	}
+	return len(last)
+}
+
+func TestLimitReturnsAfterAnOutageAndBesideASlowProbedPage(t *testing.T) {
+	b := newPolled()
+	b.serveSeconds(10, adaptive.Served, time.Millisecond)
+	b.serveSeconds(3, adaptive.Overloaded, 0)
+	if got := b.serveSeconds(4, adaptive.Served, time.Millisecond); got != 20 {
+		t.Errorf("%d of 20 calls a second start after an outage", got)
+	}
+	if got := b.serveSeconds(8, adaptive.Served, 150*time.Millisecond); got != 20 {
+		t.Errorf("%d of 20 calls a second start while only the probed page is slow", got)
+	}
+}

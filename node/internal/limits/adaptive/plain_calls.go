@@ -19,9 +19,10 @@ const (
 // reader, so it is held only while the backend is slower under load. Pings show that (ping.go). If they miss a bottleneck that real
 // calls meet (slowdown.go), the search by throughput applies too. A spare slot serves light users.
 type Plain struct {
-	pings  pings
-	curve  latencyCurve
-	search Limit // counts all calls but the one in the spare slot
+	pings    pings
+	curve    latencyCurve
+	capacity capacityEvidence
+	search   Limit // counts all calls but the one in the spare slot
 	// patience is 0 unless the search applies. It stops applying if no call ends for that long.
 	patience time.Duration
 
@@ -130,6 +131,8 @@ func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	if s.TimedOut || t.inFlight == 0 { // a healthy server may never answer a poll
 		s, t.clock = Sample{}, search.clock
 	}
+	s = p.capacity.observe(s, t.inFlight, now)
+	p.releaseRejected(now)
 	search.paused = !p.Searching()
 	if search.paused {
 		search.base = max(t.inFlight, search.inFlight) // a rejection lowers the limit from here
@@ -138,6 +141,7 @@ func (p *Plain) done(t Ticket, s Sample, now time.Time) {
 	switch {
 	case search.paused && search.last.rejectedAt > 0:
 		p.patience = stallTime
+		p.capacity.hold(now)
 	case s.Outcome == Served:
 		p.followCurve(t.inFlight, took, now)
 	}
@@ -157,7 +161,7 @@ func (p *Plain) followCurve(inFlight int, took time.Duration, now time.Time) {
 
 func (p *Plain) startSearch(limit int, patience time.Duration, now time.Time) {
 	p.patience, p.search.base, p.search.probe, p.search.plan = patience, limit, 0, plan{down: true}
-	p.filledAt = now
+	p.filledAt, p.capacity.holds = now, false
 	p.search.advance(now)
 	p.search.restart()
 }
@@ -165,8 +169,15 @@ func (p *Plain) startSearch(limit int, patience time.Duration, now time.Time) {
 func (p *Plain) endSearch() {
 	s := &p.search
 	p.pings.limit, p.pings.step = p.value(), 1
-	p.patience, p.curve = 0, latencyCurve{}
+	p.patience, p.curve, p.capacity.holds = 0, latencyCurve{}, false
 	s.probe, s.probed, s.last = 0, false, finding{}
+}
+
+// releaseRejected ends a search that rests only on rejections, so that the limit can rise if their cause has passed.
+func (p *Plain) releaseRejected(now time.Time) {
+	if p.capacity.holds && !now.Before(p.capacity.until) {
+		p.endSearch()
+	}
 }
 
 // releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
