@@ -24,6 +24,7 @@ type meter[T any] struct {
 
 	users        timeshare.Ledger // of plain calls
 	otherLatency movingAverage    // of all other dispatches
+	clientAt     time.Time        // when a waiting client's plain call was last due
 }
 
 // charge is what a dispatch at a metered target has been charged.

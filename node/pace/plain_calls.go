@@ -57,6 +57,12 @@ func (t *Target[T]) mustLeaveSlot(f *Flow[T], p *Price, now time.Time) bool {
 	if !p.Plain || f.Slotless {
 		return false
 	}
+	if p.ClientWaits {
+		t.meter.clientAt = now
+	}
+	if now.Sub(t.meter.clientAt) > timeshare.Active { // nobody waits for an asynchronous call
+		return false
+	}
 	slots, users := t.slotsFor(p), &t.meter.users
 	return slots.AreLast() && users.MustLeaveSlot(users.User(p.User, now), p.plainCall(), slots, now)
 }
