@@ -29,8 +29,10 @@ const (
 
 // message is the request and the response of an exchange.
 type message struct {
-	From    string   `cbor:"1,keyasint"`
-	Digests []string `cbor:"2,keyasint"`
+	From string `cbor:"1,keyasint"`
+	// Digests needs a new field number whenever the same file gets another digest, so that two releases do not compare theirs.
+	// v0.6.0 has 2.
+	Digests []string `cbor:"3,keyasint"`
 }
 
 // observation is a node's digests at some time. A member that has not responded has none.
