@@ -91,10 +91,18 @@ func moveUnderRoute(r *http.Request, route *routing.Route, conn *forwarded.Conn)
 
 // clientMaySend reports whether a route's port accepts a header. An anonymous client may not address the node at all.
 func clientMaySend(route *routing.Route, name string) bool {
+	if passesFor(name, route.UserHeader) {
+		return false
+	}
 	if route.Anonymous {
 		return !routing.IsNodeHeader(name)
 	}
 	return !isPeerHeader(name)
+}
+
+// passesFor reports whether a CGI or WSGI server would take a header for another, as it takes Remote_User for Remote-User.
+func passesFor(name, other string) bool {
+	return len(name) == len(other) && name != other && strings.EqualFold(strings.ReplaceAll(name, "_", "-"), other)
 }
 
 // isPeerHeader reports whether only nodes may send a header. They never use a route's port.
