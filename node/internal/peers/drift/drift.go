@@ -9,6 +9,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -116,6 +117,9 @@ func (m *Monitor) exchangeWith(ctx context.Context, id string) error {
 	began := time.Now()
 	response, err := exchange.Send(ctx, m.Peers, id, PeerPath, message{m.selfID, m.digests()})
 	m.record(id, observation{response.Digests, began})
+	if err == nil && len(response.Digests) == 0 {
+		return errors.New("the member has no digest to compare")
+	}
 	return err
 }
 
