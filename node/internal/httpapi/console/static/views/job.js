@@ -118,7 +118,7 @@ function request(job) {
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
-    ["Redrive", job.request_withheld && isFinished(job) && "Not possible: the request was not stored."],
+    ["Redrive", job.request_withheld && isFinished(job) && "Not possible: its request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],
