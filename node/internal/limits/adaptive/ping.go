@@ -54,12 +54,12 @@ type pings struct {
 
 	best time.Duration // the shortest ping, or 0 while all may have waited in a queue
 	// tolerated replaces best after pings have stayed late although calls were held.
-	tolerated            time.Duration
-	leastLate            time.Duration // the shortest of the late pings in a row, or 0
-	firstLate            latePing      // the first of those
-	loweredAt            time.Time     // when the limit last fell
-	raisedAt, relievedAt time.Time     // slow increases count from the former; see relieve for the latter
-	delayed              uint16        // one bit for each of the latest pings; see strainDelay
+	tolerated time.Duration
+	leastLate time.Duration // the shortest of the late pings in a row, or 0
+	firstLate latePing      // the first of those
+	loweredAt time.Time     // when the limit last fell
+	raisedAt  time.Time     // slow increases count from here
+	delayed   uint16        // one bit for each of the latest pings; see strainDelay
 	// The limit stays below busyAt until busyUntil; see longWait.
 	busyAt    int
 	busyUntil time.Time
@@ -150,7 +150,6 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.best = r.Took
 	}
 	g.account(r, now)
-	mayRelieve := p.search.inFlight > 2*Initial || p.search.inFlight >= Initial-1 && !p.Searching()
 	switch excess := r.Took - r.Lag - g.allowed(); {
 	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
@@ -158,8 +157,6 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		if now.Sub(g.loweredAt) > memory || now.Sub(p.endedAt) > stallTime {
 			p.raise(now)
 		}
-	case g.mostlyDelayed() && p.hasSlowPages(now) && mayRelieve:
-		p.relieve(now)
 	case excess < lateness, g.round.callsWithin(timeshare.ShortCall, now):
 		g.tolerated -= max(g.tolerated-r.Took, 0) / smoothing
 		p.notLate(excess, now)
@@ -205,20 +202,15 @@ func (g *pings) account(r PingResult, now time.Time) {
 	}
 }
 
-// suspected reports whether pages are slow, and more than a few pings have been delayed.
-func (p *Plain) suspected(now time.Time) bool {
-	return p.hasSlowPages(now) && bits.OnesCount16(p.pings.delayed) > 2
-}
-
 // notLate raises the limit at once if pings are prompt, and slowly while there are signs of strain.
 func (p *Plain) notLate(excess time.Duration, now time.Time) {
 	g := &p.pings
 	g.leastLate = 0
-	interval, suspected := strainedInterval, p.suspected(now)
-	if excess > jitter || suspected {
+	interval := strainedInterval
+	if excess > jitter {
 		interval = stallTime / 2
 	}
-	switch doubtful := suspected || g.strained() || g.delayed != 0 && now.Sub(g.relievedAt) < stallTime; {
+	switch doubtful := g.strained(); {
 	case !doubtful && g.delayed&1 == 0 && p.full():
 		p.raise(now)
 	case doubtful && now.Sub(g.raisedAt) >= interval:
@@ -252,7 +244,7 @@ func (p *Plain) lower(took time.Duration, now time.Time) {
 	switch {
 	case g.holdingHasNotHelped(took, now):
 		g.tolerated, g.leastLate, g.busyUntil = g.leastLate, 0, time.Time{}
-		g.limit, g.step, g.loweredAt = g.firstLate.limit, 0, g.firstLate.loweredAt
+		g.limit, g.step, g.loweredAt = g.firstLate.limit, g.firstLate.limit, g.firstLate.loweredAt
 	case g.mayDecrease():
 		g.decrease(now)
 	case inFlight == 1 && g.round.overtaken: // the ping's page is slow by itself
@@ -265,23 +257,10 @@ func (p *Plain) lower(took time.Duration, now time.Time) {
 func (g *pings) holdingHasNotHelped(took time.Duration, now time.Time) bool {
 	first, inFlight := &g.firstLate, g.round.inFlight
 	noFaster := took < PingTimeout && g.leastLate > first.took*3/4
-	if now.Sub(first.at) > 2*stallTime {
+	if now.Sub(first.at) > stallTime {
 		return noFaster || !g.round.queued(took) && !g.mayDecrease()
 	}
 	return noFaster && 2*inFlight <= first.inFlight
-}
-
-// relieve reacts to slow pages at a strained backend, whose operating system may favor work as short as a ping. The pages may also
-// be slow by themselves, so only the search goes to a low limit.
-func (p *Plain) relieve(now time.Time) {
-	g := &p.pings
-	g.relievedAt, g.raisedAt, g.step = now, now, 1
-	if p.search.inFlight > 2*Initial && g.mayDecrease() {
-		g.decrease(now)
-	}
-	if limit := min(p.search.inFlight, g.value()); !p.Searching() || limit < p.search.Value() {
-		p.startSearch(limit, stallTime, now)
-	}
 }
 
 // mayDecrease reports whether the plain calls may be the backend's load, and the previous decrease has taken effect.

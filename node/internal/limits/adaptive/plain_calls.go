@@ -30,7 +30,6 @@ type Plain struct {
 
 	spare      time.Time // the start of the call in the spare slot, or zero
 	lightUntil time.Time // until when a light user is expected
-	pageAt     time.Time // see servedPage
 
 	computing  int       // the calls in flight with Call.Computes
 	computedAt time.Time // when one last started
@@ -183,7 +182,7 @@ func (p *Plain) releaseRejected(now time.Time) {
 // releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
 func (p *Plain) releaseStalled(now time.Time) {
 	stalled := p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience
-	if stalled && !p.suspected(now) && !p.isComputing(now) {
+	if stalled && !p.isComputing(now) {
 		p.endSearch()
 	}
 	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout && !p.isComputing(now) {
@@ -195,18 +194,14 @@ func (p *Plain) releaseStalled(now time.Time) {
 // servedPage records a light user's call that has started in the spare slot.
 func (p *Plain) servedPage(took time.Duration, now time.Time) {
 	search := &p.search
-	search.delaysLightUser, p.pageAt = took > timeshare.ShortCall, now
-	onlyPagesWereSlow := p.Searching() && p.curve.slow.count == 0 && search.probe == 0 && search.last == finding{}
-	if onlyPagesWereSlow && took < timeshare.ShortCall/2 && !p.isComputing(now) {
+	search.delaysLightUser = took > timeshare.ShortCall
+	lacksEvidence := p.Searching() && p.curve.slow.count == 0 && search.probe == 0 && search.last == finding{}
+	if lacksEvidence && took < timeshare.ShortCall/2 && !p.isComputing(now) {
 		p.endSearch()
 	}
 	if search.current.warmUp <= 0 {
 		search.current.light.add(max(took, time.Microsecond).Seconds())
 	}
-}
-
-func (p *Plain) hasSlowPages(now time.Time) bool {
-	return p.search.delaysLightUser && now.Sub(p.pageAt) < stallTime
 }
 
 // servedPlain is served for a plain call.
