@@ -35,7 +35,7 @@ async def visit(arm: Arm, name: str) -> list[str]:
     if await gitea.round_trip(arm, name, 5) != gitea.SAME:
         raise RuntimeError("the clone differs from the push")
     await gitea.api(arm, "PATCH", f"/repos/{gitea.USER}/{name}", description=PRIVATE_TEXT)
-    async with httpx.AsyncClient(base_url=arm.url, timeout=30) as browser:
+    async with httpx.AsyncClient(base_url=arm.url, timeout=30, follow_redirects=True) as browser:
         await browser.post("/user/login", data={"user_name": gitea.USER, "password": gitea.PASSWORD})
         for _ in range(30):
             page = (await browser.get(f"/{gitea.USER}/{name}")).raise_for_status()
