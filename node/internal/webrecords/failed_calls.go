@@ -30,14 +30,14 @@ func (c *failedCalls) store(ctx context.Context, f store.Finish) bool {
 	}
 	j := *f.Job
 	j.Request.Web = false
-	done := make(chan error, 1)
+	done := make(chan bool, 1)
 	go func() {
 		_, err := c.importer.Import(ctx, []store.Handed{{Job: &j, State: f.Next}})
-		done <- err
+		done <- err == nil
 	}()
 	select {
-	case err := <-done:
-		return err == nil
+	case stored := <-done:
+		return stored
 	case <-time.After(storeTimeout):
 	}
 	c.overdue.Add(1)
