@@ -37,17 +37,7 @@ func (n *Node) addCluster(p *parts) error {
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	var loads func() hop.Loads
-	if p.regions != nil {
-		loads = func() hop.Loads { return n.via.Load().Loads() }
-	}
-	owners := routeowner.New(routeowner.Config{
-		Loads:       loads,
-		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
-		SelfID:      c.SelfID,
-		Unavailable: func() bool { return n.draining.Load() || p.full() },
-		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
-	})
+	owners := n.newRouteOwners(p)
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
 		RouteOf: batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
@@ -88,6 +78,21 @@ func (n *Node) addCluster(p *parts) error {
 		name: "leases", routes: []mux.Route{{Pattern: "POST " + lending.Path, Access: mux.Peer, Handler: leases}}, run: leases.Run,
 	})
 	return nil
+}
+
+// newRouteOwners returns the table that chooses the node which schedules a route.
+func (n *Node) newRouteOwners(p *parts) *routeowner.Table {
+	var loads func() hop.Loads
+	if p.regions != nil {
+		loads = func() hop.Loads { return n.via.Load().Loads() }
+	}
+	return routeowner.New(routeowner.Config{
+		Loads:       loads,
+		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
+		SelfID:      n.cfg.Cluster.SelfID,
+		Unavailable: func() bool { return n.draining.Load() || p.full() },
+		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
+	})
 }
 
 // clusterStatus returns the cluster entry of GET /health.
