@@ -53,6 +53,9 @@ func newRunWorld(t *testing.T) *runWorld {
 }
 
 func (w *runWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodHead { // a probe of the adaptive limit
+		return
+	}
 	n, name := w.executed.Add(1), filepath.Base(r.URL.Path)
 	if name == "completions" {
 		chatProvider(n == 1).ServeHTTP(out, r)

@@ -19,6 +19,7 @@ type plainStep struct {
 
 // plainUser has clients that each repeat the steps, with a pause after each response.
 type plainUser struct {
+	fetches bool // its calls are those of git
 	clients int
 	steps   []plainStep
 	pause   float64
@@ -127,7 +128,7 @@ func (v *service) dispatch() float64 {
 			return wait.For.Seconds()
 		}
 		u, r := f.Lane, f.Lane.queue[0]
-		price := &Price{User: strconv.Itoa(u.id), ClientWaits: true, Plain: !v.models, Subject: r.spec().subject + 1}
+		price := &Price{User: strconv.Itoa(u.id), ClientWaits: true, Plain: !v.models, Subject: r.spec().subject + 1, Computes: u.fetches}
 		slot, costWait, ok := v.target.StartMetered(price, len(u.queue) > 1, v.time())
 		if costWait > 0 {
 			return costWait.Seconds()

@@ -24,7 +24,7 @@ func pageReader(clients int, pause float64) *plainUser {
 // cloner sends two cheap requests before each expensive one, as git does. The last two have one path.
 func cloner(clients int) *plainUser {
 	steps := []plainStep{{work: 0.02, subject: 3}, {work: 0.02, subject: 4}, {work: 1, subject: 4, bytes: 10 << 20}}
-	return &plainUser{clients: clients, steps: steps, sigma: 0.1}
+	return &plainUser{clients: clients, steps: steps, sigma: 0.1, fetches: true}
 }
 
 func poller(clients int, sigma float64) *plainUser {

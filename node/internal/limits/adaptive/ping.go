@@ -57,6 +57,7 @@ type pings struct {
 	tolerated time.Duration
 	leastLate time.Duration // the shortest of the late pings in a row, or 0
 	firstLate latePing      // the first of those
+	timedOut  bool          // one of those has timed out
 	loweredAt time.Time     // when the limit last fell
 	raisedAt  time.Time     // slow increases count from here
 	delayed   uint16        // one bit for each of the latest pings; see strainDelay
@@ -150,6 +151,7 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.best = r.Took
 	}
 	g.account(r, now)
+	p.searchIfPingsAreSlow(now)
 	switch excess := r.Took - r.Lag - g.allowed(); {
 	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
@@ -161,10 +163,10 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.tolerated -= max(g.tolerated-r.Took, 0) / smoothing
 		p.notLate(excess, now)
 	case g.leastLate > 0:
-		g.leastLate = min(g.leastLate, r.Took)
+		g.leastLate, g.timedOut = min(g.leastLate, r.Took), g.timedOut || r.Took >= PingTimeout
 		p.lower(r.Took, now)
 	default: // a single late ping may have met a pause of the backend
-		g.leastLate = r.Took
+		g.leastLate, g.timedOut = r.Took, r.Took >= PingTimeout
 		g.firstLate = latePing{r.Took, now, g.loweredAt, max(g.round.inFlight, p.search.inFlight), g.value()}
 	}
 }
@@ -242,25 +244,40 @@ func (p *Plain) lower(took time.Duration, now time.Time) {
 		g.busyAt, g.busyUntil = inFlight, now.Add(idleFactor*took)
 	}
 	switch {
-	case g.holdingHasNotHelped(took, now):
-		g.tolerated, g.leastLate, g.busyUntil = g.leastLate, 0, time.Time{}
-		g.limit, g.step, g.loweredAt = g.firstLate.limit, g.firstLate.limit, g.firstLate.loweredAt
+	case g.holdingHasNotHelped(now):
+		g.tolerate()
 	case g.mayDecrease():
 		g.decrease(now)
 	case inFlight == 1 && g.round.overtaken: // the ping's page is slow by itself
 		g.tolerated = took
+	case !g.round.queued(took) && min(now.Sub(g.firstLate.at), now.Sub(g.loweredAt)) > 2*stallTime: // it is slow, and varies
+		g.tolerated = g.leastLate
 	}
 }
 
 // holdingHasNotHelped reports whether the ping's page is slow by itself: pings are as late as at first, although half of the calls have
-// ended, or they have stayed late for long. A ping that waits for a worker gets faster with each call that is held.
-func (g *pings) holdingHasNotHelped(took time.Duration, now time.Time) bool {
-	first, inFlight := &g.firstLate, g.round.inFlight
-	noFaster := took < PingTimeout && g.leastLate > first.took*3/4
-	if now.Sub(first.at) > stallTime {
-		return noFaster || !g.round.queued(took) && !g.mayDecrease()
+// ended, or seconds have passed. A ping that waits for a worker gets faster with each call that is held.
+func (g *pings) holdingHasNotHelped(now time.Time) bool {
+	first := &g.firstLate
+	noFaster := !g.timedOut && g.leastLate > first.took*3/4
+	return noFaster && (2*g.round.inFlight <= first.inFlight || now.Sub(first.at) > stallTime)
+}
+
+// tolerate accepts the present duration of pings, and undoes the decreases that it has caused.
+func (g *pings) tolerate() {
+	g.tolerated, g.leastLate, g.busyUntil = g.leastLate, 0, time.Time{}
+	g.limit, g.step, g.loweredAt = g.firstLate.limit, g.firstLate.limit, g.firstLate.loweredAt
+}
+
+// searchIfPingsAreSlow leaves the limit to the search if a ping is no trivial request. Such pings are too rare to stop a rise.
+func (p *Plain) searchIfPingsAreSlow(now time.Time) {
+	g := &p.pings
+	slow := max(g.best, g.tolerated) >= harmlessWait
+	if slow && !p.Searching() && now.Sub(p.endedAt) < stallTime {
+		g.limit, g.loweredAt = max(g.value(), Initial), time.Time{}
+		p.startSearch(g.limit, stallTime, now)
+		p.search.plan = plan{} // nothing suggests a lower limit
 	}
-	return noFaster && 2*inFlight <= first.inFlight
 }
 
 // mayDecrease reports whether the plain calls may be the backend's load, and the previous decrease has taken effect.

@@ -62,13 +62,23 @@ func (p *Plain) Start(c Call, now time.Time) Ticket {
 	}
 	t.plain, t.computes = true, c.Computes
 	if c.Computes {
-		p.computing++
-		p.computedAt = now
-	}
-	if p.computing >= computingBurst && !p.Searching() {
-		p.startSearch(p.search.inFlight, stallTime, now)
+		p.startComputing(now)
 	}
 	return t
+}
+
+// startComputing counts a call with Call.Computes. A burst of them starts the search at the present concurrency. That may include long
+// polls, whose slots the burst then takes over, so the search starts again without them if pages suffer before it has a result.
+func (p *Plain) startComputing(now time.Time) {
+	p.computing++
+	p.computedAt = now
+	tookOverPolls := p.computing > 2*computingBurst && p.search.last == finding{}
+	switch {
+	case p.computing >= computingBurst && !p.Searching():
+		p.startSearch(p.search.inFlight, stallTime, now)
+	case tookOverPolls && p.search.delaysLightUser:
+		p.startSearch(computingBurst, stallTime, now)
+	}
 }
 
 // isComputing reports whether the backend has or has just had calls that make it work.
