@@ -61,7 +61,7 @@ func TestAutoProbesOnlyWhereItMay(t *testing.T) {
 		`urls: ["http://web.test"]`:                                  {2, 0, 1200 * time.Millisecond},
 		`url: "http://web.test", max_concurrent: 100`:                {0, 0, 1100 * time.Millisecond},
 		`url: "http://public.test"`:                                  {0, 0, 1100 * time.Millisecond},
-		`urls: ["http://public.test"]`:                               {0, 0, 4100 * time.Millisecond},
+		`urls: ["http://public.test"]`:                               {0, 0, 5100 * time.Millisecond},
 		`url: "http://public.test", health_path: /healthz`:           {0, 2, 1200 * time.Millisecond},
 		`urls: ["http://public.test/app"], health_path: /healthz`:    {0, 2, 1200 * time.Millisecond},
 		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 1, 4100 * time.Millisecond},

@@ -151,7 +151,10 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.best = r.Took
 	}
 	g.account(r, now)
-	p.searchIfPingsAreSlow(now)
+	if r.Ineligible && p.endedAt.IsZero() { // the first calls get stallTime to end
+		p.endedAt = now
+	}
+	p.searchWithoutPings(now)
 	switch excess := r.Took - r.Lag - g.allowed(); {
 	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
@@ -269,11 +272,11 @@ func (g *pings) tolerate() {
 	g.limit, g.step, g.loweredAt = g.firstLate.limit, g.firstLate.limit, g.firstLate.loweredAt
 }
 
-// searchIfPingsAreSlow leaves the limit to the search if a ping is no trivial request. Such pings are too rare to stop a rise.
-func (p *Plain) searchIfPingsAreSlow(now time.Time) {
+// searchWithoutPings leaves the limit to the search if pings cannot stop a rise: slow ones are too rare, and some backends get none.
+func (p *Plain) searchWithoutPings(now time.Time) {
 	g := &p.pings
-	slow := max(g.best, g.tolerated) >= harmlessWait
-	if slow && !p.Searching() && now.Sub(p.endedAt) < stallTime {
+	useless := g.ineligible || max(g.best, g.tolerated) >= harmlessWait
+	if useless && !p.Searching() && now.Sub(p.endedAt) < stallTime {
 		g.limit, g.loweredAt = max(g.value(), Initial), time.Time{}
 		p.startSearch(g.limit, stallTime, now)
 		p.search.plan = plan{} // nothing suggests a lower limit
