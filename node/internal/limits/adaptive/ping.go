@@ -154,7 +154,7 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 	if r.Ineligible && p.endedAt.IsZero() { // the first calls get stallTime to end
 		p.endedAt = now
 	}
-	p.searchWithoutPings(now)
+	p.searchIfPingsCannotLimit(now)
 	switch excess := r.Took - r.Lag - g.allowed(); {
 	case g.round.callsWithin(quickCall, now):
 		p.raise(now)
@@ -272,8 +272,8 @@ func (g *pings) tolerate() {
 	g.limit, g.step, g.loweredAt = g.firstLate.limit, g.firstLate.limit, g.firstLate.loweredAt
 }
 
-// searchWithoutPings leaves the limit to the search if pings cannot stop a rise: slow ones are too rare, and some backends get none.
-func (p *Plain) searchWithoutPings(now time.Time) {
+// searchIfPingsCannotLimit leaves the limit to the search if pings cannot stop a rise: slow ones are too rare, and some backends get none.
+func (p *Plain) searchIfPingsCannotLimit(now time.Time) {
 	g := &p.pings
 	useless := g.ineligible || max(g.best, g.tolerated) >= harmlessWait
 	if useless && !p.Searching() && now.Sub(p.endedAt) < stallTime {
