@@ -79,8 +79,16 @@ func TestBurstOfClonesIsHeldAlthoughPingsArePrompt(t *testing.T) {
 	b := newPolled()
 	b.call.Computes = true
 	b.run(30*time.Second, adaptive.PingResult{Took: time.Millisecond})
-	if got := b.Plain.InFlight(); got > adaptive.Initial+2 { // with the first call and the spare slot
+	if got := b.Plain.InFlight(); got > 6 { // four clones, the first call and the spare slot
 		t.Errorf("%d calls are in flight", got)
+	}
+}
+
+func TestBackendWithoutPingsIsLimitedByTheSearch(t *testing.T) {
+	b := newPolled()
+	b.run(4*time.Second, adaptive.PingResult{Ineligible: true})
+	if n := b.Plain.InFlight(); !b.Plain.Searching() || n > adaptive.Initial+2 { // the spare slot is reused after 2 s
+		t.Errorf("%d calls are in flight before any has ended; searching: %v", n, b.Plain.Searching())
 	}
 }
 

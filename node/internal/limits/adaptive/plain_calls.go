@@ -11,8 +11,9 @@ const (
 	memory = time.Minute
 	// stallTime is how long no call may end before a limit that rests on old evidence is raised.
 	stallTime = 5 * time.Second
-	// computingBurst is the number of calls with Call.Computes in flight at which the search starts.
-	computingBurst = Initial
+	// computingBurst is the number of calls with Call.Computes in flight at which the search starts. Such calls are slow, so a
+	// search from a higher number needs minutes to come down on a small server.
+	computingBurst = Initial / 2
 )
 
 // Plain is the concurrency limit of one backend's plain calls. Such a call may cost nothing while it waits for an event or a slow
