@@ -31,7 +31,7 @@ func (n *Node) listenForRoute(address string) (net.Listener, error) {
 func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
 	p.server.BaseContext = ports.BaseContext
 	handler := &ports.Handler{
-		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed,
+		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed, Draining: n.draining.Load,
 		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
 	}
 	p.server.Handler = handler

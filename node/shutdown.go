@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 )
 
@@ -61,11 +59,15 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
 	calls.begin()
 	n.draining.Store(true)
+	p.keepsSites = calls.sitesOpen
 	awaitFeatures := p.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 
-	quiesce(workCtx, p.server, min(n.cfg.ShutdownQuiesce(), grace/2))
+	calls.quiesce(workCtx, min(n.cfg.ShutdownQuiesce(), grace/2))
 	calls.recheckPeers()
+	if calls.sitesOpen {
+		calls.serveSitesAlone(workCtx, plan.abort)
+	}
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
@@ -83,9 +85,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	close(workEnded)
 	calls.reject()
 	awaitFeatures()
-	if now := time.Now(); calls.extended && now.After(plan.work) {
-		plan = newDeadlines(now, cleanupTime, 0)
-	}
+	plan = calls.replan(plan, time.Now())
 	if grace > 0 && p.superseded.Err() != nil {
 		settling, cancel := context.WithTimeout(context.Background(), min(time.Until(plan.work), replication.SettleTime))
 		defer cancel()
@@ -143,14 +143,6 @@ func (p *parts) stopSteps(deadline time.Time) (steps []step) {
 		}
 	}
 	return steps
-}
-
-// quiesce keeps the port open for d, so that load balancers notice that the node is draining. Keep-alive connections are closed
-// halfway through. A peer that was just using one can then still reconnect and get a proper rejection.
-func quiesce(ctx context.Context, server *http.Server, d time.Duration) {
-	ctxtime.Sleep(ctx, d/2)
-	server.SetKeepAlivesEnabled(false)
-	ctxtime.Sleep(ctx, d-d/2)
 }
 
 // step is one named step of the shutdown.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 )
 
 const (
@@ -35,6 +36,11 @@ type callDrain struct {
 	// reject sends the 503 of the calls that the node can neither run nor forward. They wait until a retry can succeed.
 	reject context.CancelFunc
 	logCut sync.Once
+
+	// For shutdown_sites.go. The goroutine of Run owns sitesOpen until it starts await.
+	ports       *ports.Set
+	socketGrace time.Duration
+	sitesOpen   bool
 }
 
 // newCallDrain plans the wait for calls. Unless it is extended, it leaves a tenth of the time until workEnd for the last handoff.
@@ -42,6 +48,8 @@ func (n *Node) newCallDrain(p *parts, workEnd time.Time, grace time.Duration) *c
 	d := &callDrain{parts: p, requests: &n.viaRequests, service: n.via.Load(), log: n.deps.Logger, began: time.Now()}
 	d.limit = workEnd.Sub(d.began).Round(time.Millisecond)
 	d.mayExtend = grace > 0 && !n.cfg.hasShutdownTimeout()
+	d.ports, d.socketGrace = &n.ports, seconds(n.cfg.WebSocket.DrainGraceSeconds)
+	d.sitesOpen = grace > 0 && n.hasSites()
 	if p.hasSuccessors() {
 		d.limit -= d.limit / 10
 	}
@@ -57,10 +65,27 @@ func (d *callDrain) begin() {
 	d.requests.Drain(rejecting.Done())
 }
 
+// quiesce keeps the port open for a period, so that load balancers notice that the node is draining. A node without sites closes its
+// keep-alive connections halfway through. A peer that was just using one can then still reconnect and get a proper rejection.
+func (d *callDrain) quiesce(ctx context.Context, period time.Duration) {
+	if d.peerServes() {
+		d.service.StopWeb() // the waiting requests move to the next owner
+	}
+	ctxtime.Sleep(ctx, period/2)
+	if !d.sitesOpen {
+		d.parts.server.SetKeepAlivesEnabled(false)
+	}
+	ctxtime.Sleep(ctx, period-period/2)
+}
+
+func (d *callDrain) peerServes() bool {
+	return d.parts.cluster != nil && d.parts.cluster.HasAvailablePeer()
+}
+
 // extendIfPeerServes gives the calls more time if a peer can serve the routes meanwhile. That peer can also serve a retry at once.
 // The result is true if the limit has changed.
 func (d *callDrain) extendIfPeerServes() bool {
-	if c := d.parts.cluster; c == nil || !c.HasAvailablePeer() {
+	if !d.peerServes() {
 		return false
 	}
 	d.requests.SetRetryAfter(0)
@@ -88,7 +113,7 @@ func (d *callDrain) inProgress() int {
 
 // closeIfIdle rejects new calls if none is in progress or awaits its client's retry, and reports whether that was so.
 func (d *callDrain) closeIfIdle() bool {
-	if d.inProgress() > 0 || d.service.HasOrphans() {
+	if d.sitesOpen || d.inProgress() > 0 || d.service.HasOrphans() {
 		return false
 	}
 	d.requests.Close()
@@ -96,21 +121,42 @@ func (d *callDrain) closeIfIdle() bool {
 }
 
 // await returns when no call is in progress, or their time is up.
-//
-// The node forwards new calls for as long as it has to stay for earlier ones, but only in the first half of that time, so that they
-// can finish too. New calls alone keep it open only for balancerTime, because clients that know no other node never stop calling.
 func (d *callDrain) await() {
 	ctx, cancel := context.WithDeadline(d.parts.superseded, d.began.Add(d.limit))
 	defer cancel()
+	if d.sitesOpen {
+		d.forwardSites(ctx)
+	}
 	pollUntil(ctx, func() bool {
-		running, _ := d.parts.jobRunner.Worker.Running()
-		elapsed := time.Since(d.began)
-		onlyNewCalls := running == 0 && d.requests.Early() == 0
-		if elapsed >= d.limit/2 || onlyNewCalls && elapsed >= balancerTime {
+		if d.hasForwardedEnough() {
 			d.requests.Close()
 		}
 		return d.closeIfIdle()
 	})
+}
+
+// hasForwardedEnough reports whether the node may stop accepting calls.
+//
+// The node forwards new calls for as long as it has to stay for earlier ones, but only in the first half of that time, so that they
+// can finish too. New calls alone keep it open only for balancerTime, because clients that know no other node never stop calling.
+func (d *callDrain) hasForwardedEnough() bool {
+	running, _ := d.parts.jobRunner.Worker.Running()
+	elapsed := time.Since(d.began)
+	onlyNewCalls := running == 0 && d.requests.Early() == 0
+	return elapsed >= d.limit/2 || onlyNewCalls && elapsed >= balancerTime
+}
+
+// replan returns the deadlines for the rest of a shutdown whose calls have ended, perhaps after plan.work.
+func (d *callDrain) replan(plan deadlines, now time.Time) deadlines {
+	switch {
+	case now.Before(plan.work):
+	case d.extended:
+		plan = newDeadlines(now, cleanupTime, 0)
+	case d.parts.keepsSites: // visitors wait for the next process, so a slow reader gets little more time
+		plan = newDeadlines(now, plan.store.Sub(now), 0)
+		plan.abort = now.Add(min(lastRequestTime, plan.abort.Sub(now)))
+	}
+	return plan
 }
 
 // handoffContext returns the context for handing off what calls leave. work is that of the shutdown's other work. After the

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/activation"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -35,7 +36,13 @@ func (c serveCommand) Run(p *process) error {
 			logger.Info("batch scheduling is not available", "error", err)
 		}
 	}
-	n, err := node.New(cfg, node.Deps{Logger: logger, Registry: processMetrics(), Descriptors: openFileLimit(), Adapters: p.adapters(cfg.Adapters)})
+	sockets, err := activation.Inherit(p.env)
+	if err != nil {
+		return err
+	}
+	n, err := node.New(cfg, node.Deps{
+		Logger: logger, Registry: processMetrics(), Descriptors: openFileLimit(), Adapters: p.adapters(cfg.Adapters), Listen: sockets.Listen,
+	})
 	if err != nil {
 		return err
 	}
@@ -51,7 +58,18 @@ func (c serveCommand) Run(p *process) error {
 		},
 	})
 	defer stop()
+	go warnOfUnusedSockets(ctx, n, sockets, logger)
 	return n.Run(ctx)
+}
+
+func warnOfUnusedSockets(ctx context.Context, n *node.Node, sockets activation.Sockets, logger *slog.Logger) {
+	select {
+	case <-n.Ready():
+		for _, address := range sockets.Unused() {
+			logger.Warn("an inherited socket matches neither AQUIFER_LISTEN nor a route's listen, so its clients get no response", "address", address)
+		}
+	case <-ctx.Done():
+	}
 }
 
 // tuneRuntime sets the runtime's defaults for a process that runs a node.

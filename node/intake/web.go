@@ -8,7 +8,7 @@ import (
 )
 
 // AcceptWeb admits a web request and reserves its queue position, but stores nothing. It calls record with the request's job. The caller
-// must then enter the queue with the reservation. The errors are those of Submit.
+// must then enter the queue with the reservation. The errors are those of Submit, but a draining node still accepts it.
 func (in *Intake) AcceptWeb(ctx context.Context, r *job.Request, record func(*job.Job)) (*queue.Place, Load, error) {
 	if err := in.checkWeb(ctx, r); err != nil {
 		return nil, Load{}, err
@@ -31,8 +31,8 @@ func (in *Intake) AcceptWeb(ctx context.Context, r *job.Request, record func(*jo
 }
 
 func (in *Intake) checkWeb(ctx context.Context, r *job.Request) error {
-	err := in.checkDraining()
-	if err == nil && in.Check != nil {
+	var err error
+	if in.Check != nil {
 		err = in.Check(ctx, r)
 	}
 	if err == nil && in.AdmitWeb != nil {

@@ -9,7 +9,8 @@ import (
 const settlePollInterval = 250 * time.Millisecond
 
 // Settle is like WaitIdle, but ignores jobs that cannot start before ctx's deadline because their target is paused or
-// rate-limited. If ctx has no deadline, Settle ignores only the jobs of paused targets.
+// rate-limited. If ctx has no deadline, Settle ignores only the jobs of paused targets. It does not wait for a target
+// that has only guests, which may never stop arriving.
 func (q *Queue) Settle(ctx context.Context) error {
 	for q.canProgress(ctx) {
 		step, cancel := context.WithTimeout(ctx, settlePollInterval)
@@ -33,13 +34,19 @@ func (q *Queue) canProgress(ctx context.Context) bool {
 func (t *target) canProgress(by time.Time, bounded bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	busy := 0
+	busy, guests := 0, 0
 	for _, p := range t.present {
+		if p.tenantQueue.tenant.InMemory() {
+			guests++
+		}
 		switch p.state {
 		case waiting, withdrawn, suspended:
 		default:
 			busy++
 		}
+	}
+	if guests > 0 && guests >= t.backlog {
+		return false
 	}
 	if busy > 0 {
 		return true

@@ -22,12 +22,12 @@ type Requests struct {
 // Ticket identifies a request from Enter to Leave.
 type Ticket struct{ early bool }
 
-// Enter counts a request. After Close it accepts only a request that may join an earlier call. If it returns true, the caller must
+// Enter counts a request. After Close it accepts only an exempt request. If it returns true, the caller must
 // call Leave.
-func (q *Requests) Enter(mayJoin bool) (Ticket, bool) {
+func (q *Requests) Enter(exempt bool) (Ticket, bool) {
 	q.mu.RLock()
 	defer q.mu.RUnlock()
-	if q.closed && !mayJoin {
+	if q.closed && !exempt {
 		return Ticket{}, false
 	}
 	q.active.Add(1)
@@ -90,5 +90,22 @@ func (q *Requests) AwaitStop(ctx context.Context) {
 	select {
 	case <-stopped:
 	case <-ctx.Done():
+	}
+}
+
+// StopWeb rejects the web requests that wait for an attempt, now and from now on.
+func (s *Service) StopWeb() { s.stopWeb() }
+
+// WatchWeb returns a function that reports whether the web requests since the previous call have ended. It ignores later requests, and
+// open WebSockets and standing streams.
+func (s *Service) WatchWeb() (ended func() bool) {
+	count := s.newWeb.Swap(new(atomic.Int64))
+	return func() bool { return count.Load() == 0 }
+}
+
+func (r *webRequest) uncount() {
+	if r.countedIn != nil {
+		r.countedIn.Add(-1)
+		r.countedIn = nil
 	}
 }

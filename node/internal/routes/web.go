@@ -3,8 +3,10 @@ package routes
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -32,6 +34,7 @@ type webRequest struct {
 	guest     *queue.Guest
 	found     int // the unfinished requests that it has found in its tenant queue
 	cancelled <-chan struct{}
+	countedIn *atomic.Int64 // for WatchWeb; nil after uncount
 
 	attempt   *relay.WebAttempt // nil between attempts
 	unwatch   func()            // ends the attempt's watch for a hang-up
@@ -49,6 +52,9 @@ func (s *Service) ServeWeb(
 	}
 	q.Call.Streamed = client.Transfer.Upload != nil
 	r := &webRequest{waiter: s.newWaiter(route, client, q), ctx: ctx, request: q, respond: respond}
+	r.countedIn = s.newWeb.Load()
+	r.countedIn.Add(1)
+	defer r.uncount()
 	s.metrics.waiting.Inc()
 	if err := r.withholding(q, r.enterQueue); err != nil {
 		return r.deliver(nil, err)
@@ -63,6 +69,9 @@ func (s *Service) ServeWeb(
 
 // enterQueue admits and records the request, and queues it for a permit.
 func (r *webRequest) enterQueue() error {
+	if r.service.webStopped.Err() != nil {
+		return fault.New(fault.Draining, "the node is draining")
+	}
 	cfg := &r.service.cfg
 	place, load, err := cfg.Web.Intake.AcceptWeb(r.ctx, r.request, func(j *job.Job) {
 		r.cancelled = cfg.Web.Records.Add(j)
@@ -114,7 +123,7 @@ func (r *webRequest) awaitPermit(retry <-chan time.Time) (*queue.Turn, *relay.Re
 	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
 	for ; r.ctx.Err() == nil; estimate = r.leastWait {
-		resp, next, err := r.check(r.ctx, estimate, s.isDraining())
+		resp, next, err := r.check(r.ctx, estimate, s.webStopped.Err() != nil)
 		if resp != nil || err != nil {
 			return nil, resp, err
 		}
@@ -128,7 +137,7 @@ func (r *webRequest) awaitPermit(retry <-chan time.Time) (*queue.Turn, *relay.Re
 			r.keepAlive(now)
 		case <-r.cancelled:
 			return nil, nil, errCancelled()
-		case <-s.draining:
+		case <-s.webStopped.Done():
 		case <-r.ctx.Done():
 		}
 	}
@@ -164,6 +173,9 @@ func (r *webRequest) deliver(resp *relay.Response, err error) (Result, error) {
 		return res, err
 	}
 	defer res.uncountSocket()
+	if resp.Socket != nil || resp.Standing != nil {
+		r.uncount()
+	}
 	r.request.Body = nil // the memory budget no longer counts it while a slow client reads
 	r.delivered = r.respond(res)
 	return res, nil

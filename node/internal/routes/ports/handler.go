@@ -23,10 +23,15 @@ type Handler struct {
 	Via, SameSiteVia http.Handler
 	// Dialed reports whether the node itself has opened a connection, given the addresses of its ends.
 	Dialed func(from, to string) bool
+	// Draining reports whether the node is shutting down. Each response then closes its connection.
+	Draining func() bool
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.Draining() && r.Header["Upgrade"] == nil {
+		w.Header().Set("Connection", "close") // HTTP/2 sends GOAWAY instead
+	}
 	if address, ok := r.Context().Value(addressKey{}).(string); ok {
 		h.servePort(w, r, address)
 		return

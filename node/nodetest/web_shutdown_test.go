@@ -1,0 +1,107 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+)
+
+// sleepByPath takes as long as the path says, such as /3s.
+func sleepByPath(w http.ResponseWriter, r *http.Request) {
+	d, _ := time.ParseDuration(r.URL.Path[1:])
+	select {
+	case <-time.After(d):
+		fmt.Fprint(w, "done")
+	case <-r.Context().Done():
+	}
+}
+
+// stopUnderLoad stops the node while four clients post to its port. Each must get only 200 until its connection is refused. The
+// results are the times from the start of the shutdown to the first refusal and to its end.
+func (s *stage) stopUnderLoad() (refused, stopped time.Duration) {
+	start := time.Now().Add(time.Second)
+	client := &http.Client{Transport: s.Transport("visitor.test")}
+	var clients sync.WaitGroup
+	var first sync.Once
+	for range 4 {
+		clients.Go(func() {
+			for {
+				sent := time.Since(start)
+				resp, err := client.Post("http://"+s.routePort()+"/190ms", "text/plain", strings.NewReader("form"))
+				if err != nil {
+					first.Do(func() { refused = sent })
+					if !strings.Contains(err.Error(), "refused") {
+						s.t.Errorf("at %v: %v", sent, err)
+					}
+					return
+				}
+				body, _ := io.ReadAll(resp.Body)
+				if string(body) != "done" || resp.Close != (sent > 0) {
+					s.t.Errorf("at %v: %s %s, closes: %v", sent, resp.Status, body, resp.Close)
+					return
+				}
+			}
+		})
+	}
+	time.Sleep(time.Until(start))
+	stopped = s.node.Stop()
+	clients.Wait()
+	return refused, stopped
+}
+
+var smallSite = ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 4})
+
+func TestSingleNodeServesItsSiteUntilItStops(t *testing.T) {
+	for name, c := range map[string]struct {
+		older, newer string
+		stopsBy      time.Duration
+	}{
+		"only brief requests":   {"/0s", "", 2 * time.Second},
+		"an older long request": {"/9s", "", 10 * time.Second},
+		"a newer long request":  {"/9s", "/10s", 19 * time.Second},
+		"an endless request":    {"/1h", "", 27 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *stage) {
+				defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
+				older := s.callPort("GET", c.older)
+				if c.newer != "" {
+					time.AfterFunc(8*time.Second, func() { s.callPort("GET", c.newer).want(t, 200, "done") })
+				}
+				if refused, stopped := s.stopUnderLoad(); stopped-refused > time.Second || stopped > c.stopsBy {
+					t.Errorf("the port closed after %v, and the node stopped after %v", refused, stopped)
+				}
+				if older.wait(); c.older != "/1h" {
+					older.want(t, 200, "done")
+				}
+			}, smallSite)
+		})
+	}
+}
+
+func TestMemberServesItsSiteUntilABalancerHasNoticed(t *testing.T) {
+	for _, stopsOwner := range []bool{false, true} {
+		runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+			defer serveHTTP(t, r.Fleet, "web.test", sleepByPath)()
+			other := r.enterBesideOwner()
+			if stopsOwner {
+				r.node, other = other, r.node
+			}
+			if refused, stopped := r.stopUnderLoad(); refused < 10*time.Second || stopped > 12*time.Second {
+				t.Errorf("the port closed after %v, and the node stopped after %v", refused, stopped)
+			}
+
+			r.node = other
+			r.callPort("GET", "/9s")
+			if refused, stopped := r.stopUnderLoad(); stopped-refused > time.Second {
+				t.Errorf("the last member closed its port after %v, and stopped after %v", refused, stopped)
+			}
+		}, smallSite)
+	}
+}
