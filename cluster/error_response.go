@@ -33,7 +33,8 @@ func writeRetryLater(w http.ResponseWriter, status int, body any) int {
 func (t *forwarding) retryLater(status int, body errorBody) int {
 	if t.call.Transparent {
 		detail := sdkerror.Detail{Message: body.Error, MaybeExecuted: status == http.StatusGatewayTimeout}
-		return writeRetryLater(t.w, status, sdkerror.New(detail))
+		t.w.Header().Set("Retry-After", "1")
+		return sdkerror.Write(t.w, t.r, status, detail)
 	}
 	return writeRetryLater(t.w, status, body)
 }

@@ -98,6 +98,7 @@ type Config struct {
 	DebugAddr string `section:"Logging and profiling" env:"AQUIFER_DEBUG_ADDR" unit:"host:port" doc:"Address of the pprof server; off when empty. Never expose it publicly."`
 	Log       string `env:"AQUIFER_LOG" envDefault:"auto" oneof:"auto,json,text" doc:"Log format. auto is text on a terminal and json otherwise."`
 	LogLevel  string `env:"AQUIFER_LOG_LEVEL" envDefault:"info" oneof:"debug,info,warn,error" doc:"Lowest level that is logged."`
+	AccessLog bool   `env:"AQUIFER_ACCESS_LOG" envDefault:"false" doc:"Log a line for each request to a route, with its path, client, status and times. See docs/operate/access-log.md."`
 	LogCalls  bool   `env:"AQUIFER_LOG_CALLS" envDefault:"false" doc:"Log a line for each call of a route, with its user, model, backend, wait and tokens."`
 
 	// Targets holds the limits of each target, and Webhooks those of each webhook receiver. FromEnv reads both from the YAML file.

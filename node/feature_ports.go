@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 )
@@ -33,6 +34,10 @@ func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
 	handler := &ports.Handler{
 		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed, Draining: n.draining.Load,
 		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
+	}
+	if n.cfg.AccessLog {
+		log := accesslog.Log{Handler: n.deps.Logger.Handler(), Routes: handler.Routes}
+		handler.API, handler.Via, handler.SameSiteVia = log.Wrap(handler.API), log.Wrap(handler.Via), log.Wrap(handler.SameSiteVia)
 	}
 	p.server.Handler = handler
 	connContext := p.server.ConnContext

@@ -111,7 +111,10 @@ func formatReason(reason string) string {
 func formatRequest(j client.Job) string {
 	target := j.URL
 	if j.PoolID != "" {
-		target = "pool " + j.PoolID
+		if target != "" {
+			target += " at "
+		}
+		target += "pool " + j.PoolID
 		if j.Progress.Backend != "" {
 			target += " (" + j.Progress.Backend + ")"
 		}

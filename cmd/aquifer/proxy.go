@@ -32,6 +32,7 @@ type proxyCommand struct {
 	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
 	API           nonEmpty    `name:"api" placeholder:"KIND" help:"With http, no request counts as a model call (default: auto)."`
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, whose delay shows that a server is busy (default: HEAD /)."`
+	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
 }
 
@@ -59,10 +60,12 @@ func (c *proxyCommand) start(ctx context.Context, p *process, dir, apiPort strin
 	if err != nil {
 		return nil, err
 	}
+	environ := []string{"AQUIFER_LISTEN=" + c.apiAddress(ctx, apiPort), fmt.Sprint("AQUIFER_ACCESS_LOG=", c.Log)}
+	logger := slog.New(requestPrinter{newLogger(p.stderr, "text", slog.LevelWarn).Handler(), p.stdout})
 	n, err := loopback.StartNode(ctx, loopback.NodeOptions{
-		ID: "proxy", Dir: dir, YAML: string(config), Environ: []string{"AQUIFER_LISTEN=" + c.apiAddress(ctx, apiPort)},
+		ID: "proxy", Dir: dir, YAML: string(config), Environ: environ,
 		Deps: node.Deps{
-			Logger: newLogger(p.stderr, "text", slog.LevelWarn), Registry: processMetrics(), Descriptors: openFileLimit(), Listen: c.listen,
+			Logger: logger, Registry: processMetrics(), Descriptors: openFileLimit(), Listen: c.listen,
 		},
 	})
 	if err != nil {

@@ -21,6 +21,8 @@ type Answer struct {
 	Tried bool
 	// Attempt is the number of that attempt.
 	Attempt int
+	// Member is the ID of the pool member that got the attempt, or "".
+	Member string
 	// Recorded is set if the store has the job's next state. Otherwise the node is stopping, and the next process knows only of the attempt.
 	Recorded bool
 	// Completed is set if the job is recorded as completed with this outcome. Otherwise it is queued or has failed.
@@ -70,7 +72,7 @@ func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answ
 	if w.Ending.traces(s.Job) {
 		w.traceAttempt(run, d.attempt)
 	}
-	tried := Answer{Outcome: *out, Attempt: s.State.Tried, Tried: true}
+	tried := Answer{Outcome: *out, Attempt: s.State.Tried, Member: d.attempt.Member, Tried: true}
 	if d.end == nil {
 		*answer = tried
 		return w.scheduleRetry(ctx, t.Entry, *s, &d, answer)

@@ -58,6 +58,18 @@ func (p Proxies) Visitor(r *http.Request) string {
 	return c.senderOf(r).user
 }
 
+// ClientIP returns the address of a request's sender, or at a route's port that of the visitor behind the proxies.
+func (p Proxies) ClientIP(r *http.Request) string {
+	addr := parseAddr(r.RemoteAddr)
+	if c := ConnOf(r.Context()); c != nil && p.Trusts(c, r) {
+		addr = p.lastUntrusted(addr, r.Header["X-Forwarded-For"])
+	}
+	if !addr.IsValid() {
+		return unknownIP
+	}
+	return addr.String()
+}
+
 // lastUntrusted follows X-Forwarded-For back from a trusted proxy. A visitor can forge all entries before its own.
 func (p Proxies) lastUntrusted(hop netip.Addr, lines []string) netip.Addr {
 	for _, line := range slices.Backward(lines) {

@@ -82,6 +82,8 @@ func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) {
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()
 	w.history.inFlight--
+	w.atBackend += now.Sub(w.began)
+	w.member = a.Member
 	if overtaken {
 		w.progress.overtaken++
 	}

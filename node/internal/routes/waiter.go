@@ -48,9 +48,11 @@ type waiter struct {
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
 	// register. They run one at a time, and so read those fields without the lock.
-	began     time.Time   // of the attempt in flight; zero if there is none, or if it began before w joined
-	sentAt    time.Time   // when the latest attempt began, unless the node will retry it
-	expiry    *time.Timer // set while w is an orphan
+	began     time.Time     // of the attempt in flight; zero if there is none, or if it began before w joined
+	sentAt    time.Time     // when the latest attempt began, unless the node will retry it
+	expiry    *time.Timer   // set while w is an orphan
+	atBackend time.Duration // of the attempts that have ended
+	member    string        // of the latest of them
 	streamed  bool
 	unclaimed bool // w counts in waitlist.unclaimed
 	progress  progress

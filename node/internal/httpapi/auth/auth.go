@@ -214,7 +214,7 @@ func (e *rejection) write(w http.ResponseWriter, r *http.Request, rt mux.Route) 
 	}
 	w.Header().Set("WWW-Authenticate", challenge)
 	if rt.SDKErrors {
-		httpjson.Write(w, status, sdkerror.New(sdkerror.Detail{Message: e.message}))
+		sdkerror.Write(w, r, status, sdkerror.Detail{Message: e.message})
 		return
 	}
 	httpjson.Error(w, status, e.message)

@@ -81,7 +81,7 @@ func (l *Limiter) reject(w http.ResponseWriter, r *http.Request, rt mux.Route) {
 	mux.DiscardBody(w, r)
 	w.Header().Set("Retry-After", "5")
 	if rt.SDKErrors {
-		httpjson.Write(w, http.StatusTooManyRequests, sdkerror.New(sdkerror.Detail{Code: reason, Message: message}))
+		sdkerror.Write(w, r, http.StatusTooManyRequests, sdkerror.Detail{Code: reason, Message: message})
 		return
 	}
 	httpjson.Error(w, http.StatusTooManyRequests, message)

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -57,13 +56,13 @@ func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, address stri
 	switch {
 	case route == nil: // the connection is older than a reload
 		w.Header().Set("Connection", "close")
-		reject(w, http.StatusMisdirectedRequest, "no route listens at this address any more")
+		reject(w, r, http.StatusMisdirectedRequest, "no route listens at this address any more")
 		return
 	case r.URL.Path != "" && r.URL.Path[0] != '/':
-		reject(w, http.StatusBadRequest, "the path must start with a slash")
+		reject(w, r, http.StatusBadRequest, "the path must start with a slash")
 		return
 	case route.HasKeys && conn.IsOwn(r): // a job, a webhook or a pool's member would otherwise pass for a loopback client
-		reject(w, http.StatusForbidden, "the route "+route.Name+" has API keys, so its port does not serve the node's own requests")
+		reject(w, r, http.StatusForbidden, "the route "+route.Name+" has API keys, so its port does not serve the node's own requests")
 		return
 	}
 	if proxy, found := unlisted.Observe(route.Proxies, conn, r); found {
@@ -124,6 +123,6 @@ func addPrefix(r *http.Request, route string) {
 	r.RequestURI = r.URL.RequestURI()
 }
 
-func reject(w http.ResponseWriter, status int, message string) {
-	httpjson.Write(w, status, sdkerror.New(sdkerror.Detail{Message: message}))
+func reject(w http.ResponseWriter, r *http.Request, status int, message string) {
+	sdkerror.Write(w, r, status, sdkerror.Detail{Message: message})
 }

@@ -13,7 +13,7 @@ export function statusBadge(job) {
 
 export const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
 
-export const destination = (job) => [muted(`${job.method} `), job.pool_id ? `pool:${job.pool_id}` : maskURLs(job.url)];
+export const destination = (job) => [muted(`${job.method} `), job.pool_id ? `pool:${job.pool_id} ${maskURLs(job.url)}`.trim() : maskURLs(job.url)];
 
 /** Shortens the default user ID of a route call to the digits that the routes page shows. */
 export const shortUser = (id) => id.replace(/^(key-[0-9a-f]{8})[0-9a-f]{24}$/, "$1…");

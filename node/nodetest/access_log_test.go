@@ -1,0 +1,62 @@
+package nodetest_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func withAccessLog(c *node.Config) { c.AccessLog = true }
+
+// wantAccessLine checks that one line of the access log has all fields.
+func wantAccessLine(t *testing.T, n *nodetest.Node, fields string) {
+	t.Helper()
+	time.Sleep(time.Second)
+	lines := slices.DeleteFunc(n.Log(), func(line string) bool { return !strings.Contains(line, "request_bytes") })
+	for _, line := range lines {
+		got := strings.Fields(line)
+		if !slices.ContainsFunc(strings.Fields(fields), func(f string) bool { return !slices.Contains(got, f) }) {
+			return
+		}
+	}
+	t.Errorf("no line has %s:\n%s", fields, strings.Join(lines, "\n"))
+}
+
+func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
+	for _, backend := range oneServerAndPool {
+		yaml := `routes: {api: {listen: ":3000", max_concurrent: 1, timeout: 5, trusted_proxies: [0.0.0.0/0], ` + backend + `}}`
+		playFile(t, yaml, func(t *testing.T, s *stage) {
+			defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
+			s.callPort("GET", "/3s?token=secret", "X-Forwarded-For", "192.0.2.7")
+			time.Sleep(time.Second)
+			gone := s.callPort("GET", "/a%0Ab;session=secret")
+			time.Sleep(time.Second)
+			gone.hangUp()
+			s.startCallTo("POST", "http://"+s.routePort()+"/2s", strings.NewReader("hello")).want(t, 200, "done")
+			s.startViaRequest("GET", "/via/api/4s", "", "X-Aqueduct-User-Id", "ada").want(t, 200, "done")
+			s.startViaRequest("GET", "/via/typo/x", "").want(t, 404, "")
+			s.callPort("GET", "/1h", "Sec-Fetch-Mode", "navigate").want(t, 504, "<h1>504 Gateway Timeout</h1>")
+
+			wantAccessLine(t, s.node, "route=api method=GET path=/3s client=192.0.2.7 user_id=ip-192.0.2.7 status=200 backend=web.test")
+			wantAccessLine(t, s.node, "path=/a%0Ab status=499 wait_ms=1000 backend_ms=0")
+			wantAccessLine(t, s.node, "method=POST request_bytes=5 response_bytes=4 duration_ms=3000 wait_ms=1000 backend_ms=2000")
+			wantAccessLine(t, s.node, "path=/4s user_id=ada backend_ms=4000 backend=web.test")
+			wantAccessLine(t, s.node, "route=typo status=404")
+			wantAccessLine(t, s.node, "path=/1h status=504 backend_ms=5000 backend=web.test")
+		}, withAccessLog)
+	}
+}
+
+func TestAccessLogLinksAForwardedRequest(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		owner := r.enterBesideOwner()
+		c := r.callPort("GET", "/2s").want(t, 200, "done")
+		wantAccessLine(t, r.node, "path=/2s duration_ms=2000 job_id="+c.id())
+		wantAccessLine(t, owner, "path=/2s backend_ms=2000 forwarded=true job_id="+c.id())
+	}, smallSite, withAccessLog)
+}
