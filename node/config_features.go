@@ -21,7 +21,7 @@ type BrowserConfig struct {
 
 // TLSConfig holds the certificate of the API port. Without one, the port serves plain HTTP.
 type TLSConfig struct {
-	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. SIGHUP reloads it. See docs/operate/security.md."`
+	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. The node notices a renewal within 10 s. See docs/operate/security.md."`
 	KeyFile  string `env:"AQUIFER_TLS_KEY_FILE" unit:"path" doc:"PEM file with the certificate's private key."`
 }
 

@@ -11,10 +11,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
 
-// addReload registers POST /reload.
+// addReload registers POST /reload, and the check for a renewed certificate.
 func (n *Node) addReload(p *parts) {
 	route := mux.Route{Pattern: "POST /reload", Access: mux.Admin, Handler: http.HandlerFunc(n.serveReload)}
 	p.register(feature{name: "reload", routes: []mux.Route{route}})
+	if n.cfg.TLS.enabled() {
+		p.register(feature{name: "certificate", run: n.watchCertificate})
+	}
 }
 
 func (n *Node) serveReload(w http.ResponseWriter, r *http.Request) {

@@ -28,7 +28,7 @@ type mcpCommand struct {
 
 // Run does not check that the node is up. An MCP client starts the command only once, and the node may start later.
 func (c mcpCommand) Run(p *process) error {
-	remote, err := nodeFlags(c).client()
+	remote, err := nodeFlags(c).client(p)
 	if err != nil {
 		return fail(exitUsage, "--server or %s must be the http or https address of a node, got %q", serverVar, c.Server)
 	}

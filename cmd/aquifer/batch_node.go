@@ -106,7 +106,7 @@ func (n *batchNode) connect(api batchrun.API, tag string, journal *os.File) (*ba
 func (n *batchNode) remoteClient(api batchrun.API, tag string) (*batchrun.Client, error) {
 	p := n.process
 	server := nodeFlags{Server: cmp.Or(string(n.Remote.Server), p.env(serverVar), "http://localhost:8080")}
-	if _, err := server.client(); err != nil {
+	if _, err := server.client(p); err != nil {
 		return nil, err
 	}
 	path := n.route(p, api)
@@ -119,6 +119,6 @@ func (n *batchNode) remoteClient(api batchrun.API, tag string) (*batchrun.Client
 	if token := strings.TrimSpace(p.env(client.TokenVariable)); token != "" {
 		header.Set("X-Aqueduct-Token", token)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: 5 * time.Minute}
+	transport := server.transport(p, &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: 5 * time.Minute})
 	return &batchrun.Client{BaseURL: server.url() + "/via/" + path, Header: header, Transport: transport, Tag: tag}, nil
 }

@@ -78,18 +78,18 @@ func run(p *process) exitCode {
 	case err != nil:
 		return reportUsage(p.stderr, err)
 	}
-	return report(p.stderr, runSelected(ctx))
+	return report(p.stderr, runSelected(p, ctx))
 }
 
 // runSelected runs the selected command, with a client if the command embeds nodeFlags.
-func runSelected(ctx *kong.Context) error {
+func runSelected(p *process, ctx *kong.Context) error {
 	remote, ok := ctx.Selected().Target.Addr().Interface().(interface {
-		client() (*client.Client, error)
+		client(*process) (*client.Client, error)
 	})
 	if !ok {
 		return ctx.Run()
 	}
-	node, err := remote.client()
+	node, err := remote.client(p)
 	if err != nil {
 		return err
 	}

@@ -50,8 +50,9 @@ func (f nodeFlags) url() string {
 }
 
 // client returns a client of the node.
-func (f nodeFlags) client() (*client.Client, error) {
-	c, err := client.New(f.url(), http.DefaultTransport)
+func (f nodeFlags) client(p *process) (*client.Client, error) {
+	base, _ := http.DefaultTransport.(*http.Transport)
+	c, err := client.New(f.url(), f.transport(p, base))
 	if err != nil {
 		return nil, &exitError{code: exitUsage, err: fmt.Errorf("--server or %s: %w", serverVar, err)}
 	}

@@ -22,11 +22,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// writeCertificate writes a new self-signed certificate for 127.0.0.1 and its key to one file.
+// writeCertificate writes a new self-signed certificate for 127.0.0.1 and a site, and its key, to one file.
 func writeCertificate(t *testing.T, path string) *x509.CertPool {
 	t.Helper()
 	public, private, keyErr := ed25519.GenerateKey(rand.Reader)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	template.DNSNames = []string{"*.shop.test"}
 	der, certErr := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	key, encodeErr := x509.MarshalPKCS8PrivateKey(private)
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
@@ -69,6 +70,26 @@ func TestServeTLSReloadsTheCertificateOnSIGHUP(t *testing.T) {
 	args := []string{"health", "--server", strings.Replace(c.url, "127.0.0.1", "localhost", 1)}
 	if code := run(&process{args: args, environ: environ, stdout: &out, stderr: &out}); code != exitDone {
 		t.Errorf("the health check beside the node exits with %d: %s", code, &out)
+	}
+}
+
+func TestCommandsReachALocalNodeWithASiteCertificate(t *testing.T) {
+	own, other := filepath.Join(t.TempDir(), "node.pem"), filepath.Join(t.TempDir(), "other.pem")
+	writeCertificate(t, own)
+	writeCertificate(t, other)
+	address := strings.Replace(serve(t, "AQUIFER_TLS_CERT_FILE="+own, "AQUIFER_TLS_KEY_FILE="+own).url, "http://127.0.0.1", "://localhost", 1)
+	for _, c := range []struct {
+		scheme, file string
+		works        bool
+	}{{"http", "", true}, {"https", own, true}, {"https", other, false}, {"https", "", false}} {
+		for _, command := range []string{"status", "reload", "job submit --pool p --user u --delay 1h"} {
+			var out strings.Builder
+			args := append(strings.Fields(command), "--server", c.scheme+address)
+			code := run(&process{args: args, environ: []string{"AQUIFER_TLS_CERT_FILE=" + c.file}, stdout: &out, stderr: &out})
+			if (code == exitDone) != c.works {
+				t.Errorf("%s with %+v exits with %d: %s", command, c, code, &out)
+			}
+		}
 	}
 }
 
