@@ -22,7 +22,7 @@ import (
 
 // proxy serves POST /proxy. It relays the target's response or streams the job's events.
 func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
-	w, done := socket.ResetOnAbort(w, r)
+	w, done := socket.ResetOnAbort(untrustedWriter{w}, r)
 	defer done()
 	var got proxy.Result
 	var err error

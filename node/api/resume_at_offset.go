@@ -37,7 +37,7 @@ var (
 
 // response serves GET /jobs/{id}/response, which sends the decoded body of the target's response from an offset, and follows it.
 func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
-	w, done := socket.ResetOnAbort(w, r)
+	w, done := socket.ResetOnAbort(untrustedWriter{w}, r)
 	defer done()
 	id, idErr := idOf(r)
 	offset, offsetErr := queryCount(r, "offset")
