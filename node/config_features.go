@@ -210,7 +210,7 @@ type WebSocketConfig struct {
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
 	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"Entries that a transcript keeps at least, within its size limit; older ones are trimmed."`
 	StreamMaxBytes    int64  `env:"AQUIFER_WS_STREAM_MAX_BYTES" envDefault:"67108864" unit:"bytes" min:"0" max:"1099511627776" doc:"Size above which a transcript's oldest entries are trimmed; 0 for no limit. A small Valkey or disk lowers it."`
-	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry."`
+	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry. A connected session renews it after each third of that time."`
 	ReadBatch         int    `env:"AQUIFER_WS_READ_BATCH" envDefault:"100" unit:"entries" min:"1" max:"10000" doc:"Entries in one read of a replay."`
 	ReadBlockMS       int    `env:"AQUIFER_WS_READ_BLOCK_MS" envDefault:"1000" unit:"ms" min:"0" max:"3600000" doc:"Accepted for compatibility and without effect: no read blocks or polls."`
 	ReaderShards      int    `env:"AQUIFER_WS_READER_SHARDS" envDefault:"8" min:"1" max:"256" doc:"valkey: pub/sub connections that all sessions share."`

@@ -131,17 +131,27 @@ func TestWebSocketGapIsExplicit(t *testing.T) {
 	})
 }
 
-func TestWebSocketIdleSessionOutlivesItsTranscript(t *testing.T) {
-	runWS(t, func(c *node.Config) { c.WebSocket.StreamTTLSeconds = 60 }, func(t *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s wsStage) {
+func TestWebSocketQuietSessionKeepsItsTranscript(t *testing.T) {
+	runWS(t, func(c *node.Config) { c.WebSocket.StreamTTLSeconds = 60 }, func(t *testing.T, f *nodetest.Fleet, n *nodetest.Node, s wsStage) {
 		client, backend := s.open(n.URL(), "session_id=s")
 		backend.event("old")
 		old := client.expect("event old")
-		time.Sleep(time.Hour)
-		backend.event("new")
-		epoch := client.expect("replay_complete").Epoch
-		if e := client.expect("event new"); e.StreamID.String() != epoch+"-1" || e.StreamID.Compare(old.StreamID) <= 0 {
-			t.Errorf("%v is followed by %v in epoch %s", old.StreamID, e.StreamID, epoch)
+		summary := func() string {
+			body := (&stage{t: t, Fleet: f, node: n}).startViaRequest("GET", "/websocket/sessions", "").want(t, 200, "updated_at").body
+			body, _, _ = strings.Cut(body, "expires_at")
+			return body
 		}
+		before := summary()
+		time.Sleep(time.Hour)
+		if after := summary(); after != before {
+			t.Errorf("%s has become %s", before, after)
+		}
+		n.Stop()
+		n.Start()
+		time.Sleep(30 * time.Second)
+		s.dial(n.URL(), wsResume("s", old)).expect("replaying") // shortly before the transcript expires
+		time.Sleep(time.Hour)
+		s.dial(n.URL(), "session_id=s").expect("replaying", "event old")
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -193,4 +194,14 @@ func TestWebSocketOnValkeyKeepsWhatASlowReaderHasMissed(t *testing.T) {
 		t.Fatalf("%d events were recorded and %d delivered", recorded, received)
 	}
 	wsExpectEvents(v.dial(a, wsResume("s", last)), received, int(recorded))
+}
+
+func TestWebSocketOnValkeyQuietSessionKeepsItsTranscript(t *testing.T) {
+	v := newWSValkey(t)
+	a, _ := v.node("AQUIFER_WS_STREAM_TTL_SECONDS=4")
+	client, backend := v.open(a, "session_id=s")
+	backend.event("old")
+	old := client.expect("event old")
+	time.Sleep(4500 * time.Millisecond) // Valkey's own timer runs out
+	v.dial(a, wsResume("s", old)).expect("replaying", "replay_complete")
 }

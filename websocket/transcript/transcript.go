@@ -41,6 +41,14 @@ type Store interface {
 	Watch(session, writer string, wake func()) (stop func())
 }
 
+// Renewer is a Store that can keep the transcript of a connected but quiet session.
+type Renewer interface {
+	// TTL returns Retention.TTL.
+	TTL() time.Duration
+	// Renew restarts the TTL of a session's transcript, if there is one.
+	Renew(ctx context.Context, session string) error
+}
+
 // ErrFull, wrapped in an error of Append, means that the store has no room for the entries now. Nothing of the batch is applied.
 // A batch without entries may still succeed.
 var ErrFull = errors.New("no room for the transcript")
@@ -55,7 +63,7 @@ type Retention struct {
 	// MaxBytes, if not 0, is the size above which older entries are trimmed, even if fewer than MaxEntries are left. This spares the
 	// last batch, and the commands that are queued or that a writer has just claimed. A store that is short of space may keep less.
 	MaxBytes int64
-	// TTL is how long a transcript is kept after its last entry.
+	// TTL is how long a transcript is kept after its last entry or renewal.
 	TTL time.Duration
 }
 

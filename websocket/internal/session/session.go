@@ -59,6 +59,7 @@ type Session struct {
 	tracker  *tracker
 	holder   *holder
 	unwatch  func()
+	renewal  *time.Timer // nil unless the store is a transcript.Renewer
 }
 
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
@@ -91,6 +92,9 @@ func (s *Session) Discard() {
 	s.recorder.Close()
 	s.holder.Unregister()
 	s.life.Cancel()
+	if s.renewal != nil {
+		s.renewal.Stop()
+	}
 }
 
 // NeedsTicket reports whether a session that starts from state will dial at once.
@@ -107,6 +111,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 		s.Discard()
 		done()
 	})
+	s.startRenewals(state.Epoch)
 	s.recorder.Start(state)
 	s.tracker.Start(state.Connections)
 	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)

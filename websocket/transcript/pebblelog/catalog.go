@@ -65,8 +65,9 @@ func (t *txn) stat(s sessionKey) (transcript.Summary, error) {
 	var id []byte
 	err := t.get(s.prefix(kindID), &id)
 	expires := time.UnixMilli(int64(h.Expires))
+	updated := expires.Add(-t.retention.TTL - time.Duration(h.Renewed)*time.Millisecond)
 	return transcript.Summary{
-		Bounds: h.bounds(), Key: transcript.Key(s), Session: string(id), Updated: expires.Add(-t.retention.TTL), Expires: expires,
+		Bounds: h.bounds(), Key: transcript.Key(s), Session: string(id), Updated: updated, Expires: expires,
 	}, err
 }
 

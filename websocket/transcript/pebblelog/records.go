@@ -55,6 +55,8 @@ type head struct {
 	// Bytes is the stored size of the entries, except those of earlier releases.
 	Bytes int64 `cbor:"9,keyasint,omitempty"`
 	Pin   pin   `cbor:"10,keyasint,omitzero"`
+	// Renewed is how many milliseconds renewals have added to Expires since the last entry.
+	Renewed int64 `cbor:"11,keyasint,omitempty"`
 }
 
 func (h head) bounds() transcript.Bounds {

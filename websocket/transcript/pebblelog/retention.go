@@ -51,3 +51,13 @@ func (t *txn) entriesToKeep(s sessionKey, h *head, spared uint64) (keep uint64, 
 	})
 	return keep, err
 }
+
+func (t *txn) renew(s sessionKey) error {
+	var h head
+	if err := t.get(s.prefix(kindHead), &h); err != nil || h.Expires <= milliseconds(t.now) {
+		return err
+	}
+	h.Renewed += int64(t.expires()) - int64(h.Expires)
+	h.Expires = t.expires()
+	return t.set(s.prefix(kindHead), &h)
+}

@@ -136,6 +136,15 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 	})
 }
 
+// TTL implements transcript.Renewer.
+func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
+
+// Renew implements transcript.Renewer.
+func (s *Store) Renew(ctx context.Context, session string) error {
+	_, err := call(ctx, s, session, func(t *txn, key sessionKey) (struct{}, error) { return struct{}{}, t.renew(key) })
+	return err
+}
+
 // Read implements transcript.Store.
 func (s *Store) Read(ctx context.Context, session string, after protocol.Cursor, limit int) (transcript.Page, error) {
 	return s.ReadKey(ctx, transcript.KeyOf(session), after, limit)

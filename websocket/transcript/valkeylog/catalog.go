@@ -38,10 +38,11 @@ func (s *Store) Stat(ctx context.Context, key transcript.Key) (transcript.Summar
 		return transcript.Summary{}, nil
 	}
 	var d decoder
-	reply = d.exactly(4, reply)
+	reply = d.exactly(5, reply)
 	expires := time.Now().Add(time.Duration(d.number(reply[3])) * time.Millisecond)
+	updated := expires.Add(-s.cfg.Retention.TTL - time.Duration(d.number(reply[4]))*time.Millisecond)
 	summary := transcript.Summary{
-		Bounds: d.bounds(reply[0]), Key: key, Session: d.text(reply[1]), Updated: expires.Add(-s.cfg.Retention.TTL), Expires: expires,
+		Bounds: d.bounds(reply[0]), Key: key, Session: d.text(reply[1]), Updated: updated, Expires: expires,
 	}
 	if sealed := d.text(reply[2]); sealed != "" {
 		id, _ := cipher{s.ring, key}.open(fieldSession, sealed) // without its key, the transcript is still listed

@@ -11,6 +11,7 @@
 --            bytes, weighed               the size of the entries, and the cursor at which it was right. Earlier releases omit both
 --            pin, pin_writer, pin_until   the first command that a writer has claimed and is about to read
 --            keys                         the IDs of the encryption keys that a writer must have
+--            renewed, renewed_at          the milliseconds that renewals have added to the TTL, and the cursor at which they did
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
 -- KEYS[4]  the stream of an encrypted transcript
@@ -63,6 +64,12 @@ local function extend(ttl)
   for _, key in ipairs({stream, meta, commands, encrypted and KEYS[1] or nil}) do
     redis.call('PEXPIRE', key, ttl)
   end
+end
+
+-- renewed returns the milliseconds that renewals have added since the last entry.
+local function renewed(head)
+  local fields = redis.call('HMGET', meta, 'renewed', 'renewed_at')
+  return fields[2] == cursor(head.epoch, head.newest) and tonumber(fields[1]) or 0
 end
 
 -- start begins a transcript.

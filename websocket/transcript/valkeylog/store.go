@@ -45,6 +45,8 @@ var (
 	trimLua string
 	//go:embed reclaim.lua
 	reclaimLua string
+	//go:embed renew.lua
+	renewLua string
 )
 
 const (
@@ -79,6 +81,7 @@ type Store struct {
 	ring                                   keyring.Ring
 	keyIDs                                 string
 	open, append, read, stat, trim, memory *valkey.Lua
+	renew                                  *valkey.Lua
 	shards                                 []*shard
 	appends                                atomic.Uint64 // numbers the appends
 	short                                  chan struct{} // signals that Valkey is short of memory
@@ -91,7 +94,7 @@ func New(cfg Config) *Store {
 	s := &Store{
 		cfg: cfg, ring: ring, keyIDs: keyIDs(ring), short: make(chan struct{}, 1),
 		open: valkey.NewLuaScript(commonLua + memoryLua + openLua), append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua),
-		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua),
+		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
 		trim: valkey.NewLuaScript(commonLua + trimLua + reclaimLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
 	}
 	for range cfg.Shards {
@@ -232,6 +235,16 @@ func (s *Store) appendArgs(ctx context.Context, session, channel string, c ciphe
 		args = append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, payload, decimal(e.Generation), decimal(e.RecordedAt))
 	}
 	return args, nil
+}
+
+// TTL implements transcript.Renewer.
+func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
+
+// Renew implements transcript.Renewer.
+func (s *Store) Renew(ctx context.Context, session string) error {
+	args := []string{decimal(s.TTL().Milliseconds())}
+	_, _, err := s.do(ctx, call{s.renew, s.keysOf(transcript.KeyOf(session)), args, openAttempts})
+	return err
 }
 
 // Read implements transcript.Store.
