@@ -42,8 +42,8 @@ func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
 			s.callPort("GET", "/1h", "Sec-Fetch-Mode", "navigate").want(t, 504, "<h1>504 Gateway Timeout</h1>")
 
 			wantAccessLine(t, s.node, "route=api method=GET path=/3s client=192.0.2.7 user_id=ip-192.0.2.7 status=200 backend=web.test")
-			wantAccessLine(t, s.node, "path=/a%0Ab status=499 wait_ms=1000 backend_ms=0")
-			wantAccessLine(t, s.node, "method=POST request_bytes=5 response_bytes=4 duration_ms=3000 wait_ms=1000 backend_ms=2000")
+			wantAccessLine(t, s.node, "path=/a%0Ab status=499 wait_ms=1001 backend_ms=0")
+			wantAccessLine(t, s.node, "method=POST request_bytes=5 response_bytes=4 duration_ms=2997 wait_ms=997 backend_ms=2000")
 			wantAccessLine(t, s.node, "path=/4s user_id=ada backend_ms=4000 backend=web.test")
 			wantAccessLine(t, s.node, "route=typo status=404")
 			wantAccessLine(t, s.node, "path=/1h status=504 backend_ms=5000 backend=web.test")

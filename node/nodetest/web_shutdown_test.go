@@ -99,7 +99,7 @@ func TestMemberServesItsSiteUntilABalancerHasNoticed(t *testing.T) {
 
 			r.node = other
 			r.callPort("GET", "/9s")
-			if refused, stopped := r.stopUnderLoad(); stopped-refused > time.Second {
+			if refused, stopped := r.stopUnderLoad(); refused < 8*time.Second || stopped > 13*time.Second { // it still tries a handoff
 				t.Errorf("the last member closed its port after %v, and stopped after %v", refused, stopped)
 			}
 		}, smallSite)

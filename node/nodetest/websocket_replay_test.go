@@ -126,6 +126,8 @@ func TestWebSocketGapIsExplicit(t *testing.T) {
 		future.StreamID.Seq++
 		s.rejected(n.URL(), wsResume("s", future), 409, "replay_gap")
 		s.rejected(n.URL(), "session_id=s&epoch=1", 409, "replay_gap")
+		n.Stop() // a connected session would renew the transcript
+		n.Start()
 		time.Sleep(601 * time.Second)
 		s.rejected(n.URL(), wsResume("s", last), 409, `"oldest":"0-0","newest":"0-0"`)
 	})
