@@ -27,7 +27,8 @@ func wantAccessLine(t *testing.T, n *nodetest.Node, fields string) {
 }
 
 func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
-	for _, backend := range oneServerAndPool {
+	for i, backend := range oneServerAndPool {
+		name := []string{"web.test", "http://web.test"}[i]
 		yaml := `routes: {api: {listen: ":3000", max_concurrent: 1, timeout: 5, trusted_proxies: [0.0.0.0/0], ` + backend + `}}`
 		playFile(t, yaml, func(t *testing.T, s *stage) {
 			defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
@@ -41,12 +42,12 @@ func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
 			s.startViaRequest("GET", "/via/typo/x", "").want(t, 404, "")
 			s.callPort("GET", "/1h", "Sec-Fetch-Mode", "navigate").want(t, 504, "<h1>504 Gateway Timeout</h1>")
 
-			wantAccessLine(t, s.node, "route=api method=GET path=/3s client=192.0.2.7 user_id=ip-192.0.2.7 status=200 backend=web.test")
+			wantAccessLine(t, s.node, "route=api method=GET path=/3s client=192.0.2.7 user_id=ip-192.0.2.7 status=200 backend="+name)
 			wantAccessLine(t, s.node, "path=/a%0Ab status=499 wait_ms=1001 backend_ms=0")
 			wantAccessLine(t, s.node, "method=POST request_bytes=5 response_bytes=4 duration_ms=2997 wait_ms=997 backend_ms=2000")
-			wantAccessLine(t, s.node, "path=/4s user_id=ada backend_ms=4000 backend=web.test")
+			wantAccessLine(t, s.node, "path=/4s user_id=ada backend_ms=4000 backend="+name)
 			wantAccessLine(t, s.node, "route=typo status=404")
-			wantAccessLine(t, s.node, "path=/1h status=504 backend_ms=5000 backend=web.test")
+			wantAccessLine(t, s.node, "path=/1h status=504 backend_ms=5000 backend="+name)
 		}, withAccessLog)
 	}
 }

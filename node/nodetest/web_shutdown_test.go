@@ -105,3 +105,24 @@ func TestMemberServesItsSiteUntilABalancerHasNoticed(t *testing.T) {
 		}, smallSite)
 	}
 }
+
+func TestAcceptedConnectionIsServedAfterItsPortHasClosed(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		visitor, start := s.Net.Machine("visitor.test").Process(), time.Now()
+		conn, err := visitor.Dial(t.Context(), "tcp", s.routePort())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		s.node.Leave()
+		for s.callPort("GET", "/10ms").wait().err == nil {
+			time.Sleep(time.Millisecond)
+		}
+		fmt.Fprint(conn, "POST /1s HTTP/1.1\r\nHost: site\r\n\r\n")
+		if response, _ := io.ReadAll(conn); !strings.HasSuffix(string(response), "done") {
+			t.Errorf("got %q", response)
+		}
+		s.node.Left(start)
+	}, smallSite)
+}

@@ -115,11 +115,13 @@ func (s *Set) serve(server *http.Server, p *port) {
 	})
 }
 
-// Close closes all ports for good.
+// Close closes all ports for good. The connections that they have accepted keep their routes.
 func (s *Set) Close() {
 	s.mu.Lock()
 	s.closed = true
-	_ = s.apply(nil) // it opens nothing
+	for _, p := range s.open {
+		_ = p.Close() // the server may have closed it
+	}
 	s.mu.Unlock()
 	s.serving.Wait()
 }
@@ -129,7 +131,7 @@ func (s *Set) Addr(route string) net.Addr {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.open {
-		if p.route == route {
+		if p.route == route && !s.closed {
 			return p.Addr()
 		}
 	}
