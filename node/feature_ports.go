@@ -5,8 +5,8 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 )
 

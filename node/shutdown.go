@@ -59,12 +59,10 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
 	calls.begin()
 	n.draining.Store(true)
-	p.keepsSites = calls.sitesOpen
 	awaitFeatures := p.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 
 	calls.quiesce(workCtx, min(n.cfg.ShutdownQuiesce(), grace/2))
-	calls.recheckPeers()
 	if calls.sitesOpen {
 		calls.serveSitesAlone(workCtx, plan.abort)
 	}

@@ -61,6 +61,7 @@ func (d *callDrain) begin() {
 	d.parts.shareUserLoads(d.began.Add(d.limit)) // before the waiting calls move to other nodes
 	rejecting, reject := context.WithCancel(context.Background())
 	d.reject = reject
+	d.parts.keepsSites = d.sitesOpen
 	d.extendIfPeerServes()
 	d.requests.Drain(rejecting.Done())
 }
@@ -76,6 +77,7 @@ func (d *callDrain) quiesce(ctx context.Context, period time.Duration) {
 		d.parts.server.SetKeepAlivesEnabled(false)
 	}
 	ctxtime.Sleep(ctx, period-period/2)
+	d.recheckPeers()
 }
 
 func (d *callDrain) peerServes() bool {

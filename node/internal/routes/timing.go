@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/accesslog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 )
 
 // reportTiming passes the times of a request whose wait is over to the access log. The attempt of a stream is still running then.
