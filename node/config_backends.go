@@ -38,6 +38,7 @@ func (r Route) forRouting() routing.Config {
 		TrustedProxies: r.TrustedProxies, UserHeader: r.UserHeader,
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
 		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP, HealthPath: r.HealthPath,
+		Sticky: r.Sticky,
 	}
 	if r.Users != nil {
 		c.Users = convertValues(*r.Users, func(u UserLimits) routing.UserConfig { return routing.UserConfig(u) })
@@ -61,6 +62,7 @@ func routeOf(c routing.Config) Route {
 		TrustedProxies: c.TrustedProxies, UserHeader: c.UserHeader,
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
 		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP, HealthPath: c.HealthPath,
+		Sticky: c.Sticky,
 	}
 	if c.Users != nil {
 		r.Users = new(convertValues(c.Users, func(u routing.UserConfig) UserLimits { return UserLimits(u) }))

@@ -24,6 +24,7 @@ type Target struct {
 	Adaptive      bool          // find the least concurrency that gives full throughput; MaxConcurrent is the maximum
 	HoldWhileDown time.Duration // how long work waits, without using retries, for a target that is down; ignored for webhook receivers
 	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
+	AwaitRestart  bool          // if HoldWhileDown is 0, work waits 30 s for a target that has responded before
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers.
@@ -87,8 +88,11 @@ type Route struct {
 	Anonymous bool
 	// PlainHTTP is api: http, and means that no call of the route is a model call.
 	PlainHTTP bool
-	// HealthPath is a path, such as "/healthz", for which each backend answers a GET cheaply. An adaptive limit probes it.
-	HealthPath string
+	// HealthPath is a path, such as "/healthz", for which each backend answers a GET cheaply. The node checks it regularly.
+	// See docs/guides/health-checks.md.
+	HealthPath string `json:",omitempty"`
+	// Sticky keeps each user with one backend while that is healthy.
+	Sticky bool `json:",omitempty"`
 }
 
 // UserLimits holds the limits of one user on a Route. A nil field is inherited from the entry "*", and 0 means no limit.

@@ -39,7 +39,7 @@ func (n *Node) addPools(p *parts) error {
 	if n.cfg.Cluster.Enabled {
 		p.register(feature{name: "pool sync", run: func(ctx context.Context) error { p.pools.CopyFromPeer(ctx, p.cluster.Fetch); return nil }})
 	}
-	return nil
+	return n.deps.Registry.Register(p.pools.BackendMetrics())
 }
 
 // addBackendsNeeded registers the gauge for autoscalers. It reads the job queue, so it must be added after that.

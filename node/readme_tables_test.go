@@ -121,7 +121,7 @@ func workOnce(t *testing.T, registry *prometheus.Registry) {
 		"AQUIFER_REPLICATION=valkey", "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_WS_STORE=pebble")
 	model := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(model.Close)
-	cfg.Routes = map[string]Route{"llm": {URL: model.URL}}
+	cfg.Routes = map[string]Route{"llm": {URL: model.URL}, "site": {URLs: model.URL}}
 	cfg.Targets.Pools = map[string]Target{"unused": cfg.Targets.Default}
 	n, err := New(cfg, Deps{FS: vfs.NewMem(), Registry: registry})
 	if err != nil {

@@ -31,8 +31,9 @@ type proxyCommand struct {
 	MaxConcurrent nonEmpty    `placeholder:"N" help:"Limit each server to this many requests in flight. By default, the node finds its capacity."`
 	RPS           nonEmpty    `name:"rps" placeholder:"RATE" help:"Limit all servers together to this rate, such as 5 or 300/min."`
 	API           nonEmpty    `name:"api" placeholder:"KIND" help:"With http, no request counts as a model call (default: auto)."`
-	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, whose delay shows that a server is busy (default: HEAD /)."`
 	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
+	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
+	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
 }
 
@@ -83,8 +84,9 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 		MaxConcurrent nonEmpty   `yaml:"max_concurrent,omitempty"`
 		RPS           nonEmpty   `yaml:"rps,omitempty"`
 		HealthPath    nonEmpty   `yaml:"health_path,omitempty"`
+		Sticky        bool       `yaml:"sticky,omitempty"`
 		API           nonEmpty   `yaml:"api,omitempty"`
-	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath}
+	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath, Sticky: c.Sticky}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
 	}

@@ -106,6 +106,34 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the attempts at {{ $labels.target }} get a 5xx or no response."
           description: Check the target. Jobs fail once their retries are used up.
+      - alert: AquiferBackendDown
+        expr: min by (job, target, backend) (avg_over_time(aquifer_backend_up[1m])) < 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backend {{ $labels.backend }} of {{ $labels.target }} is down or hung."
+          description: Other backends take its calls, if there are any. Restart it, or pause it if the outage is planned.
+      - alert: AquiferBackendErrors
+        expr: >-
+          sum by (job, target, backend) (rate(aquifer_backend_requests_total{status_class=~"5xx|error"}[5m]))
+          / sum by (job, target, backend) (rate(aquifer_backend_requests_total[5m])) > 0.2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.backend }} get a 5xx or no response."
+          description: Read the backend's log. Its health path may not cover what is broken.
+      - alert: AquiferBackendSlow
+        expr: >-
+          sum by (job, target, backend) (rate(aquifer_backend_response_seconds_sum[10m]))
+          / sum by (job, target, backend) (rate(aquifer_backend_response_seconds_count[10m]))
+          > on (job, target) group_left () 1 + 5 * min by (job, target) (
+          sum by (job, target, backend) (rate(aquifer_backend_response_seconds_sum[10m]))
+          / sum by (job, target, backend) (rate(aquifer_backend_response_seconds_count[10m])))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.backend }} takes {{ $value | humanizeDuration }} to respond, over five times as long as another backend."
+          description: Check its machine. Exclude the routes whose backends serve different models from this rule.
       - alert: AquiferJobsFailing
         expr: >-
           sum by (job, target) (rate(aquifer_jobs_total{outcome="failed"}[5m]))

@@ -1,6 +1,10 @@
 package pace
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+)
 
 // With Settings.HoldWhileDown, an attempt that finds the target down slows the whole target to the rate of a probe, and says nothing
 // about its flow or its API key. Like a loan, that rate only delays dispatches and does not count in estimates.
@@ -12,7 +16,11 @@ func (b *Budget) Hold(s Signal, now time.Time) (_ Signal, held bool) {
 		return s, s.Held
 	}
 	b.advance(now)
-	held = b.outage.Fail(b.settings.HoldWhileDown, now)
+	if b.awaitsRestart() {
+		held = b.outage.FailRestart(now)
+	} else {
+		held = b.outage.Fail(b.settings.HoldWhileDown, now)
+	}
 	if held {
 		s = Signal{Down: true, Unreachable: true}
 	}
@@ -20,13 +28,23 @@ func (b *Budget) Hold(s Signal, now time.Time) (_ Signal, held bool) {
 }
 
 // Holding reports whether work waits because the target is down.
-func (b *Budget) Holding(now time.Time) bool { return b.outage.Holds(b.settings.HoldWhileDown, now) }
+func (b *Budget) Holding(now time.Time) bool {
+	if b.awaitsRestart() {
+		return b.outage.Holds(hold.RestartTime, now)
+	}
+	return b.outage.Holds(b.settings.HoldWhileDown, now)
+}
+
+func (b *Budget) awaitsRestart() bool {
+	return b.settings.AwaitRestart && b.settings.HoldWhileDown == 0 && b.hasResponded
+}
 
 // Wake must be called when work arrives at a target with Settings.HoldWhileDown that had none.
 func (b *Budget) Wake(now time.Time) { b.outage.Wake(now) }
 
 // responded ends an outage, and raises the rate after it. A metered success counts twice, at its head and at its end.
 func (b *Budget) responded(now time.Time) {
+	b.hasResponded = true
 	if b.outage.Active() {
 		b.advance(now)
 		b.outage.Respond()

@@ -19,10 +19,12 @@ type Budget struct {
 	lent     lentPart
 	learned  learnedLimits
 	adaptive *adaptive.Limits // nil without Settings.Adaptive, AdaptiveBackground and AdaptivePlain
-	starts   ratemath.Bucket
-	sends    ratemath.Bucket // counts the requests that were actually sent
-	inFlight int
-	lastUsed time.Time // when a dispatch last started or ended; zero if none has
+
+	hasResponded bool // the target has worked at some time
+	starts       ratemath.Bucket
+	sends        ratemath.Bucket // counts the requests that were actually sent
+	inFlight     int
+	lastUsed     time.Time // when a dispatch last started or ended; zero if none has
 
 	reportsQuota bool // the target has stated a rate limit for some API key
 

@@ -40,6 +40,8 @@ type Settings struct {
 	TenantHints bool
 	// HoldWhileDown is how long jobs wait for a target that is down before their attempts count as failures. See Budget.Hold.
 	HoldWhileDown time.Duration
+	// AwaitRestart holds jobs for 30 s at a target that has responded before, if HoldWhileDown is 0.
+	AwaitRestart bool
 }
 
 const (

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
@@ -10,11 +11,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-var errStalled = errors.New("the backend has stalled before the first token")
+var errStalled = errors.New("the backend has stalled before any output")
 
 // stallWatcher is a Member.Lease that can notice a stalled member.
 type stallWatcher interface {
-	Watched() (watched, mayMove bool)
+	Watched(safe bool) (watched, mayMove bool)
 	Watch(c *dispatch.Call, move func())
 	Output(streamed bool)
 }
@@ -38,7 +39,7 @@ func (r *jobRun) watchForStall(ctx context.Context) (context.Context, *stallWatc
 	if watcher == nil {
 		return ctx, nil
 	}
-	watched, mayMove := watcher.Watched()
+	watched, mayMove := watcher.Watched(r.isSafe())
 	if !watched {
 		return ctx, nil
 	}
@@ -80,6 +81,11 @@ func (w *stallWatch) end(out *dispatch.Outcome) (stalled bool) {
 	if w.sink != nil {
 		w.sink.Withdraw()
 		w.sink.HoldUntilOutput(false)
+	}
+	for _, late := range []io.Closer{out.Socket, out.Standing} { // the response may have begun during the move
+		if late != nil {
+			_ = late.Close()
+		}
 	}
 	*out = dispatch.Outcome{Class: job.Timeout, Err: errStalled, MaybeExecuted: true, Silent: true, StartedAt: out.StartedAt, Took: out.Took}
 	return true

@@ -48,6 +48,7 @@ type Call struct {
 	Pool  string
 	Model string // "" if the call names none
 	Plain bool   // job.Call.Plain
+	Web   bool   // job.Request.Web
 	// AtPort and Navigation are those of job.Call.
 	AtPort, Navigation bool
 	// Slotless is set for job.SlotlessClass.
@@ -120,7 +121,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	r := &s.Job.Request
 	c := &Call{
 		ID: s.Job.ID, Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
-		MayCross: MayCross(r), Plain: r.Call.IsPlain(), History: HistoryOf(&s.State), pools: pools,
+		MayCross: MayCross(r), Plain: r.Call.IsPlain(), Web: r.Web, History: HistoryOf(&s.State), pools: pools,
 	}
 	if !c.Plain {
 		c.Endpoint = modelapi.Endpoint(r.URL)

@@ -45,7 +45,7 @@ func (r *Registry) Reserve(call *placement.Call, overtakes bool) (_ placement.Re
 
 // othersMayPass reports whether the calls behind a waiting call might start before it.
 func (p *pool) othersMayPass(call *placement.Call, candidates []*member, c *conditions) bool {
-	return p.leavesRoom(call, candidates, c) || p.waitsForSubject(call, c.now)
+	return p.leavesRoom(call, candidates, c) || p.waitsForSubject(call, c.now) || p.sticky && p.hasRoomBeside(candidates, c)
 }
 
 // CanStart implements placement.Pools.

@@ -111,6 +111,9 @@ func (a rank) compare(b rank) int {
 // that is not first in line, and so may only spill.
 func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) options {
 	o := options{candidates: p.candidates(want.Call, c.now), call: want.Call}
+	if p.sticky && want.Call != nil {
+		o.candidates = stickyCandidates(o.candidates, want, c.now)
+	}
 	c.allDown = allDown(o.candidates, c.now)
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)

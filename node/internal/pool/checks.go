@@ -128,6 +128,7 @@ func (r *Registry) startChecks(ctx context.Context, wg *sync.WaitGroup) {
 	defer r.mu.Unlock()
 	now := time.Now()
 	for id, e := range r.pools {
+		r.startHealthChecks(ctx, id, &e.pool, wg, now)
 		for _, m := range e.members {
 			if test := r.checkStall(id, &e.pool, m, now); test != nil { // another check may hang at the same member
 				wg.Go(func() { test(ctx) })

@@ -52,6 +52,7 @@ func (l *lease) Observe(resp *http.Response) {
 	var bindsContent bool
 	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
 		bindsContent, l.member.answered = p.bindsContent(), true
+		l.noteAnswer(now)
 		l.learn(limits, resp, now)
 		l.endpointServed = modelapi.LacksEndpoint(resp.StatusCode) && l.member.endpoint(l.want.Call, now).served
 		if resp.StatusCode < http.StatusBadRequest {

@@ -78,6 +78,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 			l.modelUse = m.loaded.Start(m.ollamaName(want.Call.Model), c.now.Sub(want.Call.Arrived), c.now)
 		}
 		l.chooseWatch(o.candidates)
+		l.awaitAnswer()
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
 	}
@@ -97,6 +98,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 		m.slots.inFlight--
 	}
 	m.stalls.End(l.pending)
+	delete(m.checks.unanswered, l)
 	l.modelUse.End(l.cacheResult.Served, now)
 	if l.adaptive {
 		m.slots.auto.Done(l.ticket, s, now)

@@ -61,6 +61,8 @@ type member struct {
 
 	discovery discovery
 	probe     probeState
+	checks    checkState
+	traffic   traffic
 	checking  bool // a fetch of the model list or a probe is running
 
 	// limit is a rate below capacity that the member's responses have imposed, or 0. Successes raise it after limitUntil.
@@ -152,6 +154,7 @@ func (m *member) seemsHung(f *feedback, now time.Time) bool {
 func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	if f.responded {
 		m.respondedAt, m.answered = now, true
+		m.checks.Answered(now)
 	}
 	if m.seemsHung(&f, now) {
 		m.health.hang(now)
@@ -171,7 +174,7 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	m.slots.observe(f, now)
 	mayCoolDown := !f.lastResort && !f.overQuota
 	switch {
-	case f.ofSubject:
+	case f.ofSubject, m.checks.failed:
 	case f.verdict == success:
 		if m.static && m.health.down() { // no heartbeat has raised the score meanwhile
 			m.reputation = newReputation()

@@ -9,13 +9,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/healthcheck"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // A static member that is down gets no call that another member can serve, until it passes a probe. A probe has two steps:
 //
-//  1. The member must respond, to a fetch of its model list or else to HEAD. That suffices if it had refused connections.
+//  1. The member must respond, at its health path, to a fetch of its model list or else to HEAD. That suffices if it had refused
+//     connections.
 //  2. If it had accepted a call and then failed, it must run that call's model for one token.
 //
 // If the second step is not possible, as in an API without models, the member gets one call at a time until one succeeds.
@@ -150,6 +152,10 @@ func (r *Registry) runProbe(ctx context.Context, pr *probe) {
 		if pr.fetchList {
 			m.applyList(&list, pr.check, now)
 		}
+		if m.checks.failed && result == responding { // the health path has shown the failure, so it also shows the recovery
+			result = working
+		}
+		m.checks.failed = m.checks.failed && result != working
 		switch {
 		case !m.awaitsProbe(): // a call has succeeded meanwhile
 		case result == working:
@@ -164,12 +170,10 @@ func (r *Registry) runProbe(ctx context.Context, pr *probe) {
 
 // responds is the first step of a probe. listStatus is that of the fetch of the model list, or 0.
 func (r *Registry) responds(ctx context.Context, pr *probe, listStatus int) bool {
-	if pr.fetchList && listStatus < http.StatusInternalServerError {
+	if pr.fetchList && listStatus < http.StatusInternalServerError && pr.backend.HealthPath == "" {
 		return listStatus != 0
 	}
-	out, _ := r.send(ctx, pr.check, dispatch.Call{Method: http.MethodHead, Timeout: listTimeout})
-	gatewayError := out.Status >= http.StatusBadGateway && out.Status <= http.StatusGatewayTimeout
-	return out.Class == "" && !gatewayError
+	return r.checkHealth(ctx, pr.check) == healthcheck.Passed
 }
 
 // infer is the second step of a probe.

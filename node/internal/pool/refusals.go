@@ -19,7 +19,7 @@ const maxSecondTryWait = time.Minute
 
 // withoutRefusers returns those of a call's candidates that are not expected to refuse it, or all if there is no better choice.
 func (p *pool) withoutRefusers(members []*member, call *placement.Call, now time.Time) []*member {
-	if len(members) < 2 || call.NamesState() { // only the state decides
+	if len(members) < 2 || call.NamesState() || p.sticky && call.Plain { // only the state or the user decides
 		return members
 	}
 	members = withoutAvoided(members, now, func(m *member) bool { return m.users.Avoided(call.User, now) })

@@ -71,6 +71,7 @@ type Registry struct {
 	mu     sync.Mutex                // guards the fields below, and everything in the pools
 	pools  map[string]*entry         // has no empty pool
 	paused func(pauses.Backend) bool // nil before SetPaused
+	sticky map[string]bool           // by pool ID
 }
 
 // entry is a pool with the limits that the job queue last got for it.
@@ -131,6 +132,7 @@ func (r *Registry) update(id string, edit func(p *pool, now time.Time)) {
 	if e == nil {
 		e = new(entry)
 	}
+	e.sticky = r.sticky[id]
 	edit(&e.pool, now)
 	e.serveWaiting(share, now)
 	before := e.published

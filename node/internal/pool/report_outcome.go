@@ -28,6 +28,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 	r.update(to.Pool, func(p *pool, now time.Time) {
 		f.overQuota = l.settle(&sig, now)
 		l.release(sig.Sample(), now)
+		l.countRequest(&out)
 		m := l.member
 		// The outcome of a request to a member's previous address says nothing about its current address.
 		if p.find(to.ID) != m || m.address != to.Address {
@@ -50,7 +51,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 			r.evict(to.Pool, p, m.id, evictedFailing)
 		}
 		onlyBusy := f.verdict == pressure && !m.health.down()
-		l.stays = onlyBusy && l.staysForCache(f.retryAfter, now)
+		l.stays = onlyBusy && (p.sticky || l.staysForCache(f.retryAfter, now))
 		r.followHealth(to.Pool, m, before)
 		r.probeAfter(l, out, before, now)
 		if sig.Down || l.refused {
@@ -90,6 +91,9 @@ func (r *Registry) feedbackOf(l *lease, out *dispatch.Outcome, sig *pace.Signal)
 
 // saysNothingOfHealth reports whether a response must not count as a success or a failure of the member. The caller holds Registry.mu.
 func (l *lease) saysNothingOfHealth(refusal modelapi.Refusal, out dispatch.Outcome) bool {
+	if l.moved { // the health check has already counted the silence
+		return true
+	}
 	ordinaryError := refusal == modelapi.Unexplained && !l.refused
 	if refusal == modelapi.NoRefusal || ordinaryError {
 		return l.member.health.inferred && out.Status >= http.StatusBadRequest

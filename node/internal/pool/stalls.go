@@ -13,9 +13,13 @@ import (
 // This file connects the members to package stall, which has the policy. Only inference servers are watched, because a provider would
 // charge for both attempts.
 
-// Watched reports whether the lease's call is watched for a stall, and whether it may then move.
-func (l *lease) Watched() (watched, mayMove bool) {
+// Watched reports whether the lease's call is watched for a stall, and whether it may then move. safe marks a GET or HEAD.
+func (l *lease) Watched(safe bool) (watched, mayMove bool) {
 	call := l.want.Call
+	if l.checked {
+		mayMove = safe && l.hasOthers && !call.Moved && !call.NamesState()
+		return mayMove, mayMove
+	}
 	if !l.watched || !l.hasOthers {
 		return l.watched, false
 	}
@@ -24,6 +28,12 @@ func (l *lease) Watched() (watched, mayMove bool) {
 
 // Watch starts the watch of a request. move is nil if the call must stay. It is called without Registry.mu.
 func (l *lease) Watch(c *dispatch.Call, move func()) {
+	if l.checked {
+		l.registry.mu.Lock()
+		defer l.registry.mu.Unlock()
+		l.move = move
+		return
+	}
 	call, url, body := l.want.Call, c.URL, c.Body
 	l.pending = &stall.Call{
 		Model: call.Model, Tokens: float64(call.Prompt.Prompt.Tokens), Move: move, Buffered: l.ollama && modelapi.OffersTools(body),
@@ -36,7 +46,7 @@ func (l *lease) Watch(c *dispatch.Call, move func()) {
 
 // Output reports that the response has had more output.
 func (l *lease) Output(streamed bool) {
-	if l.hadOutput {
+	if l.hadOutput || l.checked {
 		l.member.stalls.Output(time.Now())
 		return
 	}
@@ -85,6 +95,11 @@ type watchState struct {
 	hasOthers bool        // the call had another candidate
 	pending   *stall.Call // nil until the request is sent
 	hadOutput bool        // the call's worker owns it
+
+	answeredAt time.Time // when the response began
+	checked    bool      // health checks watch the call, in place of package stall
+	move       func()    // nil unless such a call may move
+	moved      bool
 }
 
 // chooseWatch decides whether the lease's call is watched. The caller holds Registry.mu.

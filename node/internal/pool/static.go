@@ -18,6 +18,7 @@ func (r *Registry) SetRoutes(table routing.Table) {
 	r.dns.mu.Lock()
 	defer r.dns.mu.Unlock()
 	r.dns.setRoutes(table)
+	r.setSticky(table)
 	for _, id := range r.ids() {
 		if table[id] == nil || table[id].Backends == nil {
 			r.setBackends(id, nil)
@@ -47,7 +48,9 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 		listed[b.Name] = true
 	}
 	r.update(id, func(p *pool, now time.Time) {
-		p.members = slices.DeleteFunc(p.members, func(m *member) bool { return m.static && !listed[m.id] })
+		unlisted := func(m *member) bool { return m.static && !listed[m.id] }
+		p.removed = append(p.removed, filter(p.members, unlisted)...)
+		p.members = slices.DeleteFunc(p.members, unlisted)
 		for _, b := range backends {
 			m := p.find(b.Name)
 			if m == nil {
@@ -71,6 +74,7 @@ func (m *member) configure(b routing.Backend) {
 		m.models, m.discovery, m.server = modelSet{}, discovery{}, serverState{}
 		m.refusals, m.subjects, m.answered = refusals.Backend{}, refusals.Subjects{}, false
 		m.users, m.suspicion = refusals.Users{}, suspicion{}
+		m.checks.failed = false
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS

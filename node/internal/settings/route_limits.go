@@ -32,6 +32,9 @@ func (f *File) setRouteLimits(d document, r *Report) {
 	byHost := make(map[string][]hostEntry)
 	for name, route := range sorted(f.RouteTable()) {
 		host, e := routeHost(route), hostEntry{"routes", name, d.Routes[name].block}
+		if own, ok := targets.MatchHost(upstreams, job.Lane{Target: job.TargetOf(f.Routes[name].URL)}.Host()); ok && f.Routes[name].NeedsPool() {
+			r.Warnf(own.path(), "these limits do not apply to a route whose url is a pool of one backend; set them in %s", e.path())
+		}
 		if route.Backends != nil {
 			e.block.MaxConcurrent = nil // it limits each backend, and not their pool
 		}
@@ -48,7 +51,8 @@ func (f *File) setRouteLimits(d document, r *Report) {
 			l.hasPort = l.hasPort || f.Routes[e.key].Listen != ""
 		}
 		if id, ok := job.PoolOfHost(host); ok {
-			f.setPoolRouteLimits(id, l.route.or(d.Pools[id]), d.Defaults)
+			l.upstream = d.Pools[id]
+			f.setPoolRouteLimits(id, l)
 			continue
 		}
 		t := l.applyTo(f.Targets.For(host))
@@ -72,13 +76,15 @@ func (d document) entriesByPattern() map[string]hostEntry {
 	return entries
 }
 
-// setPoolRouteLimits sets the limits of a pool that has a route. own holds the keys of its routes and of its entry under pools.
+// setPoolRouteLimits sets the limits of a pool that has a route. l.upstream is its entry under pools.
 //
 // The pool does not learn limits from rate-limit headers by default, because each member reports its own. StartRPS imposes no ramp, but
 // makes the queue inspect the calls, so that the queues of one tenant have one share.
-func (f *File) setPoolRouteLimits(id string, own, defaults block) {
+func (f *File) setPoolRouteLimits(id string, l routeLimits) {
+	own := l.route.or(l.upstream)
 	t := own.applyTo(targets.PoolDefaults(f.Targets.Default))
-	if own.or(defaults).Timeout == nil && t.Timeout != 0 {
+	t.AwaitRestart = l.awaitsRestart()
+	if own.or(l.defaults).Timeout == nil && t.Timeout != 0 {
 		t.Timeout = max(t.Timeout, routeTimeout)
 	}
 	if own.MaxConcurrent == nil {
@@ -97,11 +103,16 @@ type routeLimits struct {
 	hasPort                   bool // a route to the host has listen
 }
 
+func (l routeLimits) awaitsRestart() bool {
+	return l.hasPort && l.route.or(l.upstream).or(l.defaults).HoldWhileDown == nil
+}
+
 // applyTo returns t, which has the limits of upstream and defaults, with the route's limits and the defaults of routes.
 func (l routeLimits) applyTo(t targets.Target) targets.Target {
 	t = l.route.applyTo(t)
 	set := l.route.or(l.upstream).or(l.defaults)
 	t.AdaptivePlain = l.hasPort && set.RPS == nil && set.MaxConcurrent == nil
+	t.AwaitRestart = l.awaitsRestart()
 	if set.LearnLimits == nil {
 		t.Metering.LearnLimits = true
 	}

@@ -98,7 +98,7 @@ func localAddr(host string) netip.Addr {
 	return addr
 }
 
-// formatService returns those of the keys listen, anonymous, api and health_path that a route sets, each after a comma.
+// formatService returns the keys for web services that a route sets, each after a comma.
 func formatService(r *routing.Route) (text string) {
 	if r.Listen != "" {
 		text += fmt.Sprintf(", listen: %q", r.Listen) + formatProxies(r)
@@ -108,6 +108,9 @@ func formatService(r *routing.Route) (text string) {
 	}
 	if r.PlainHTTP {
 		text += ", api: " + apiHTTP
+	}
+	if r.Sticky {
+		text += ", sticky: true"
 	}
 	if r.HealthPath != "" {
 		text += fmt.Sprintf(", health_path: %q", RedactURL(r.HealthPath))

@@ -35,6 +35,7 @@ type routeBlock struct {
 	Anonymous    bool                 `yaml:"anonymous"`
 	API          string               `yaml:"api"`
 	HealthPath   string               `yaml:"health_path"`
+	Sticky       bool                 `yaml:"sticky"`
 	apiKeyBlock  `yaml:",inline"`
 	block        `yaml:",inline"`
 }
@@ -57,6 +58,7 @@ var routeKeys = []key{
 	{"anonymous", boolRule, "", normalizeBool},
 	{"api", apiRule, "", normalizeWord},
 	{"health_path", healthPathRule, "", nil},
+	{"sticky", boolRule, "", normalizeBool},
 	{"api_key_env", apiKeyEnvRule, "", nil},
 	{"api_key_file", apiKeyFileRule, "", nil},
 	{"api_key_header", apiKeyHeaderRule, "", nil},
@@ -101,12 +103,13 @@ func (f *File) setRoutes(d document, r *Report) {
 		route := routing.Config{URL: strings.TrimSpace(b.URL), URLs: strings.Join(b.URLs, " "), Pool: b.Pool}
 		route.Backends = f.readBackends(b.Backends, path, r)
 		route.IsolateUsers, route.Users = b.IsolateUsers, readUsers(b.Users)
+		route.HealthPath, route.Sticky = b.HealthPath, b.Sticky
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))
 		} else {
 			f.checkRoute(name, route, path, r)
 		}
-		if c := b.MaxConcurrent; c != nil && (b.URLs != nil || b.Backends != nil) {
+		if c := b.MaxConcurrent; c != nil && (b.URLs != nil || b.Backends != nil || route.NeedsPool()) {
 			route.MaxConcurrent, route.Adaptive = c.ofBackend()
 		}
 		b.check(path, r)
@@ -126,7 +129,6 @@ func (f *File) setRoutes(d document, r *Report) {
 		r.Check(route.LocalBatches || b.Batches == "" || b.Batches == batchesProvider, path+".batches", batchesRule, b.Batches)
 		route.Listen, route.Anonymous, route.PlainHTTP = strings.TrimSpace(b.Listen), b.Anonymous, b.API == apiHTTP
 		r.Check(slices.Contains([]string{"", apiAuto, apiHTTP}, b.API), path+".api", apiRule, b.API)
-		route.HealthPath = b.HealthPath
 		f.Routes[name] = route
 	}
 	f.checkServices("routes.", r)

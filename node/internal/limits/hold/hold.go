@@ -11,6 +11,11 @@ const (
 	rampStep = 1
 	// minQuiet is the time without a failure after which new work gets a new hold. It outlasts an SDK's delay before its retry.
 	minQuiet = 15 * time.Second
+
+	// RestartTime is how long work waits for a site's backend if hold_while_down is not set.
+	RestartTime = 30 * time.Second
+	// restartRPS replaces probeRPS during that time, because visitors wait.
+	restartRPS = 10
 )
 
 // State is the outage of one target. The zero State is that of a target that is up.
@@ -18,6 +23,7 @@ type State struct {
 	since    time.Time // the first failure of the outage; zero while the target is up
 	failedAt time.Time // the latest failure
 	rps      float64   // 0 if the outage limits nothing
+	restart  bool      // the outage ends without a ramp
 }
 
 // Holds reports whether the target is down and has been so for less than limit.
@@ -45,8 +51,20 @@ func (s *State) Fail(limit time.Duration, now time.Time) (held bool) {
 	return held
 }
 
+// FailRestart is Fail for a target that has worked, and is probably being deployed. Its first response releases all work.
+func (s *State) FailRestart(now time.Time) (held bool) {
+	held = s.Fail(RestartTime, now)
+	if held {
+		s.rps, s.restart = restartRPS, true
+	}
+	return held
+}
+
 // Respond records a response, which ends the outage and raises the rate.
 func (s *State) Respond() {
+	if s.restart {
+		*s = State{}
+	}
 	s.since = time.Time{}
 	if s.rps > 0 {
 		s.rps += rampStep

@@ -27,6 +27,7 @@ type Target struct {
 	Adaptive      bool          // find the least concurrency that gives full throughput; MaxConcurrent is the maximum
 	HoldWhileDown time.Duration // how long work waits, without using retries, for a target that is down; ignored for webhook receivers
 	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
+	AwaitRestart  bool          // if HoldWhileDown is 0, work waits 30 s for a target that has responded before
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers. It mirrors node.Targets.

@@ -122,7 +122,7 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	defer p.mu.RUnlock()
 	t := p.targets.For(host)
 	s, o := p.settings(lending.Key{Host: host}, t), p.overrides[host].At(time.Now())
-	s.Metering, s.HoldWhileDown = t.Metering, t.HoldWhileDown
+	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
 	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
 	if o.RPS > 0 {
 		s.RPS, s.Parts.RPS = o.RPS, 1

@@ -47,12 +47,18 @@ type Backend struct {
 	Adaptive      bool
 	// RPM and TPM limit the requests and the tokens a minute, for all models together, unless they are 0.
 	RPM, TPM float64
+
+	// HealthPath is the route's, if the node checks it at this backend.
+	HealthPath string
 }
 
 // BaseURL returns the Backend.URL for a configured URL, and reports whether that has DNSPrefix.
 func BaseURL(configured string) (url string, dns bool) {
 	return strings.CutPrefix(strings.TrimRight(configured, "/"), DNSPrefix)
 }
+
+// NeedsPool reports whether a route's single URL has settings that only a pool's member can have. It then counts as URLs.
+func (c Config) NeedsPool() bool { return c.URL != "" && c.HealthPath != "" }
 
 // backendsWithDefaults returns the backends of URLs and of Backends, or nil if there are none.
 func (c Config) backendsWithDefaults() (backends []Backend) {
@@ -68,6 +74,9 @@ func (c Config) backendsWithDefaults() (backends []Backend) {
 		b.URL, b.DNS = BaseURL(b.URL)
 		if b.Name == "" {
 			b.Name = unusedName(b.URL, backends)
+		}
+		if b.SpillAfter == 0 && !isProvider(b.URL) { // checks would keep a spare backend from scaling to zero
+			b.HealthPath = c.HealthPath
 		}
 		if !b.hasLimit() {
 			b.MaxConcurrent, b.Adaptive = c.MaxConcurrent, c.Adaptive

@@ -37,6 +37,7 @@ type Config struct {
 	Anonymous     bool
 	PlainHTTP     bool
 	HealthPath    string
+	Sticky        bool
 
 	TrustedProxies, UserHeader string
 }
@@ -60,6 +61,9 @@ type Route struct {
 
 // New returns the route with the given name. maxBodyBytes is the default of Config.MaxBodyBytes.
 func New(name string, c Config, maxBodyBytes int64) *Route {
+	if c.NeedsPool() {
+		c.URL, c.URLs = "", c.URL
+	}
 	r := &Route{Config: c, Name: name}
 	r.URL = strings.TrimRight(c.URL, "/")
 	r.Proxies, _ = forwarded.ParseProxies(c.TrustedProxies) // package settings rejects invalid entries
