@@ -56,7 +56,7 @@ func ParseRate(text string) (float64, error) {
 
 // Route is a named route. The node sends each request to /via/NAME/PATH on to URL/PATH. See docs/guides/routes.md.
 type Route struct {
-	URL          string        // absolute http or https URL, which may have a path
+	URL          string        // absolute http or https URL, which may have a path; or "unix:" and the path of a socket
 	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes
 	MaxBodyBytes int64         // largest request body; 0 means 32 MiB, or Config.MaxBodyBytes if that is larger or below 1 MiB
 	ResumeFor    time.Duration // how long a call outlives a hang-up of its client; 0 cancels it at once
@@ -93,6 +93,10 @@ type Route struct {
 	HealthPath string `json:",omitempty"`
 	// Sticky keeps each user with one backend while that is healthy.
 	Sticky bool `json:",omitempty"`
+	// CA holds certificates in PEM, which replace the system's roots for the route's https backends.
+	CA string `json:",omitempty"`
+	// ServerName is the name in those backends' certificates, if that is not the host of their URLs.
+	ServerName string `json:",omitempty"`
 }
 
 // UserLimits holds the limits of one user on a Route. A nil field is inherited from the entry "*", and 0 means no limit.

@@ -60,7 +60,9 @@ func (p *parts) fencedBackends(routes routing.Table) (backends []fence.Backend) 
 			keyless = p.pools.Addresses(route.Pool)
 		default:
 			for _, b := range owner.Backends {
-				backends = append(backends, fence.Backend{Route: route.Name, URL: b.URL, HasKey: b.APIKey != ""})
+				if b.Socket() == "" { // no URL leads to a socket
+					backends = append(backends, fence.Backend{Route: route.Name, URL: b.URL, HasKey: b.APIKey != ""})
+				}
 			}
 		}
 		if route.Anonymous { // a job's call there would not count as its user's

@@ -34,7 +34,7 @@ type proxyCommand struct {
 	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
 	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
-	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000 or localhost:3000."`
+	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000, localhost:3000 or unix:/run/app.sock."`
 }
 
 func (c *proxyCommand) Run(p *process) error {
@@ -139,11 +139,18 @@ func (c *proxyCommand) announce(ctx context.Context, p *process, n *loopback.Nod
 func probe(ctx context.Context, server serverURL) string {
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no response within %v", probeTimeout))
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodHead, strings.TrimPrefix(server.url.String(), "dns+"), http.NoBody)
+	target, transport := strings.TrimPrefix(server.url.String(), "dns+"), &http.Transport{DisableKeepAlives: true}
+	if server.url.Scheme == "unix" {
+		target = "http://localhost"
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", server.url.Path)
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, target, http.NoBody)
 	if err != nil {
 		return err.Error()
 	}
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "did not answer: " + printable(err.Error())
 	}

@@ -23,7 +23,7 @@ func (s *serverURL) UnmarshalText(text []byte) (err error) {
 	if port := strings.TrimPrefix(address, ":"); isPort(port) {
 		address = "localhost:" + port
 	}
-	if !strings.Contains(address, ":/") {
+	if !strings.Contains(address, ":/") && !strings.HasPrefix(address, "unix:") {
 		address = "http://" + address
 	}
 	if s.url, err = url.Parse(address); err != nil {

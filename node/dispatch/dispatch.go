@@ -52,8 +52,9 @@ func New(c Config) *Dispatcher {
 type Call struct {
 	Method string
 	URL    string
-	// Address and Host are those of egress.Request.
+	// Address, Server and Host are those of egress.Request.
 	Address netip.Addr
+	Server  *egress.Server
 	Host    string
 	// Headers are the client's headers. Their names are sent as the client spelled them.
 	Headers []job.Header
@@ -126,7 +127,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
 func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
-	r.Address, r.Host = c.Address, c.Host
+	r.Address, r.Server, r.Host = c.Address, c.Server, c.Host
 	r.WebSocket = c.Sink != nil && c.Sink.WebSocket
 	var t *transfer
 	switch how := c.transfer(); {

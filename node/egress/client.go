@@ -122,11 +122,13 @@ func New(cfg Config) (*Client, error) {
 		resets: new(atomic.Int64),
 		follow: redirectPolicy{max: cfg.FollowRedirects, secret: cfg.Secret, allowed: cfg.HopAllowed},
 	}
-	newPools := func(of *Client) {
+	newPools := func(of *Client, server *Server) {
+		cfg := cfg
+		cfg.TLS = server.applyTo(cfg.TLS)
 		of.pool = newConnPool(cfg, c.dialer)
 		of.transports = newTransportSelector(func() *http.Transport { return newTransport(cfg, c.dialer, c.resets) }, m)
 	}
-	newPools(c)
+	newPools(c, nil)
 	c.pinned = &pinnedClients{newPools: newPools, clients: make(map[pin]*pinnedClient)}
 	return c, nil
 }
@@ -160,7 +162,8 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 	if err != nil {
 		return nil, &Error{Cause: Unsendable, Err: err}
 	}
-	p := pin{fence: fence.FromContext(ctx)}
+	r.Host = cmp.Or(r.Host, r.Server.Host(u))
+	p := pin{fence: fence.FromContext(ctx), server: r.Server}
 	if r.Address.IsValid() {
 		p.host, p.address = strings.ToLower(u.Hostname()), r.Address
 	}

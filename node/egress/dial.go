@@ -90,6 +90,9 @@ func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop
 }
 
 func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop) (c net.Conn, err error) {
+	if p, _ := ctx.Value(pinKey{}).(pin); p.server != nil && p.server.Socket != "" {
+		return d.connectSocket(ctx, p.server.Socket)
+	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err

@@ -17,6 +17,8 @@ type pin struct {
 	address netip.Addr
 	// fence keeps a request from the connections that were not checked against it. It may be set without a host.
 	fence *fence.Fence
+	// server may be set without a host too.
+	server *Server
 }
 
 // pinKey is the context key under which a request passes its pin to the dialer.
@@ -24,7 +26,7 @@ type pinKey struct{}
 
 // pinnedClients holds a Client for each pin, because connection pools are keyed by the host's name.
 type pinnedClients struct {
-	newPools func(*Client) // gives a client connection pools of its own
+	newPools func(*Client, *Server) // gives a client connection pools of its own
 
 	mu      sync.Mutex // guards clients
 	clients map[pin]*pinnedClient
@@ -45,11 +47,14 @@ func (c *Client) pinnedTo(ctx context.Context, p pin) (context.Context, *Client)
 	if own == nil {
 		// The pools of a forgotten client close their connections at the idle timeout.
 		maps.DeleteFunc(c.pinned.clients, func(_ pin, old *pinnedClient) bool { return now.Sub(old.usedAt) > idleConnTimeout })
-		c.pinned.newPools(&same)
+		c.pinned.newPools(&same, p.server)
 		own = &pinnedClient{pool: same.pool, transports: same.transports}
 		c.pinned.clients[p] = own
 	}
 	own.usedAt = now
+	if p.server != nil {
+		same.follow = redirectPolicy{}
+	}
 	same.pool, same.transports = own.pool, own.transports
 	return context.WithValue(ctx, pinKey{}, p), &same
 }

@@ -27,6 +27,8 @@ type Request struct {
 	// Address, if valid, is where connections to the URL's host go, in place of a DNS lookup. The Host header and the TLS name stay
 	// those of the URL. A proxy that gets the request itself, and not a tunnel, still resolves the name.
 	Address netip.Addr
+	// Server, if not nil, says how to connect.
+	Server *Server
 	// Host, if not empty, replaces the URL's host in the Host header. It is ignored if a proxy gets the request itself, because that
 	// proxy would connect to it.
 	Host string

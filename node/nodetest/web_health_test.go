@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,4 +140,19 @@ func TestCallsDoNotWaitForABackendThatNeverWorkedOrIsNotHeld(t *testing.T) {
 			}
 		}, siteInFile(t, keys))
 	}
+}
+
+func TestNameWithSeveralAddressesGetsOneWarningAndStaysHiddenFromVisitors(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		const header = "X-Aqueduct-Backend"
+		atPort, atAPI := s.callPort("GET", "/").wait().header.Get(header), s.startVia().wait().header.Get(header)
+		if atPort != "backend-1" || atAPI != "http://target.test" {
+			t.Errorf("the backend is %q at the port, and %q under /via/", atPort, atAPI)
+		}
+		s.Net.Publish("target.test", s.Net.MachineAt("a.test", "10.9.0.1"), s.Net.MachineAt("b.test", "10.9.0.2"))
+		time.Sleep(time.Minute)
+		if n := strings.Count(fmt.Sprint(s.node.Log()), "put dns+ before"); n != 1 {
+			t.Errorf("got %d warnings", n)
+		}
+	}, siteInFile(t, "urls: [http://target.test]"))
 }

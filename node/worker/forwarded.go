@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,19 +13,30 @@ import (
 
 // addressBackend adapts a call that has arrived outside /via/, once its backend is known.
 //
-// An https backend keeps its own Host, which must match its certificate, and may be a third party that should not learn the client's
-// address. A backend with an API key keeps its Host too, because the client's could direct that key to another virtual host.
-func addressBackend(c *dispatch.Call, q *job.Request) {
+// An https backend keeps its own Host, which must match its certificate, and at a public address it may be a third party that should not
+// learn the client's. A backend with an API key keeps its Host too, because the client's could direct that key to another virtual host.
+func (w *Worker) addressBackend(ctx context.Context, c *dispatch.Call, q *job.Request) {
 	if c.Method == http.MethodGet && !c.HasAPIKey {
 		c.URL = forwarded.WellKnownURL(c.URL, q.Route)
 	}
 	client, headers, atPort := forwarded.Cut(c.Headers)
 	c.Headers = headers
-	if !atPort || !strings.HasPrefix(c.URL, "http://") {
+	secure := !strings.HasPrefix(c.URL, "http://")
+	if !atPort || secure && !w.isPrivate(ctx, c.URL) {
 		return
 	}
 	c.Extra = slices.Concat(c.Extra, client.Headers(headers))
-	if !c.HasAPIKey {
+	if !secure && !c.HasAPIKey {
 		c.Host = client.Host
 	}
+}
+
+// hostLocator is a Pools that knows whether the host of a backend's URL has only private addresses.
+type hostLocator interface {
+	IsPrivate(ctx context.Context, url string) bool
+}
+
+func (w *Worker) isPrivate(ctx context.Context, url string) bool {
+	hosts, ok := w.Pools.(hostLocator)
+	return ok && hosts.IsPrivate(ctx, url)
 }

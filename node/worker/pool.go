@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -43,9 +44,10 @@ type Choice struct {
 // Member identifies a member of a pool.
 type Member struct {
 	Pool, ID string
-	Address  string     // the URL of the request, or its base URL if the job has a path
-	IP       netip.Addr // if valid, where to connect in place of a lookup of the URL's host
-	Lease    any        // the Balancer's record of the slot
+	Address  string         // the URL of the request, or its base URL if the job has a path
+	IP       netip.Addr     // if valid, where to connect in place of a lookup of the URL's host
+	Server   *egress.Server // may be nil
+	Lease    any            // the Balancer's record of the slot
 }
 
 // exchange is the Member.Lease of a route's call.

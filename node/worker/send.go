@@ -39,7 +39,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 func (w *Worker) request(run *jobRun) {
 	toRegion := run.call.Exchange != nil
 	if run.Job.Request.Route != "" && !toRegion {
-		addressBackend(&run.call, &run.Job.Request)
+		w.addressBackend(run, &run.call, &run.Job.Request)
 	}
 	run.call.Inference = w.runsModel(&run.Job.Request, run.call.URL)
 	w.noteRequest(run)

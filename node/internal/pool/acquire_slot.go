@@ -135,7 +135,7 @@ func (r *Registry) awaitSend(ctx context.Context, l *lease) (to worker.Member, o
 	if wait <= 0 || ctxtime.Sleep(ctx, wait) {
 		r.update(l.want.Pool, func(p *pool, now time.Time) {
 			m := l.member
-			to = worker.Member{Pool: l.want.Pool, ID: m.id, Address: m.address, IP: m.backend.Address, Lease: l}
+			to = worker.Member{Pool: l.want.Pool, ID: m.id, Address: m.address, IP: m.backend.Address, Server: m.backend.Server, Lease: l}
 			l.backend, l.account = m.backend, m.account
 			ok = p.find(m.id) == m && m.weight(now) > 0
 		})

@@ -74,6 +74,7 @@ func (s *sampleCall) pathOrEmpty() string {
 // send sends a request of a check. The URL of request is relative to the member's.
 func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (dispatch.Outcome, pace.Signal) {
 	request.URL, request.Address = job.JoinURL(c.address, modelapi.PathUnder(c.address, request.URL)), c.backend.Address
+	request.Server = c.backend.Server
 	if c.call != nil {
 		request.URL, request.Headers = job.JoinURL(request.URL, "?"+c.call.query), c.call.headers
 	}

@@ -3,10 +3,8 @@ package pool
 import (
 	"context"
 	"errors"
-	"maps"
 	"net"
 	"net/netip"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +26,7 @@ type LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 // dnsNames holds the routes, and the addresses of their backends that have DNS set.
 type dnsNames struct {
 	changed chan struct{} // capacity 1; wakes Discover
+	private sync.Map      // by host name, whether all its addresses are private
 
 	mu        sync.Mutex // guards the fields below; lock it before Registry.mu
 	routes    routing.Table
@@ -50,11 +49,10 @@ func (d *dnsNames) setRoutes(routes routing.Table) {
 
 // hostOf returns the name to look up for a backend, or "" if there is none.
 func hostOf(b routing.Backend) string {
-	u, err := url.Parse(b.URL)
-	if !b.DNS || err != nil {
+	if !b.DNS {
 		return ""
 	}
-	return u.Hostname()
+	return hostname(b.URL)
 }
 
 // expand replaces each backend that has DNS set with one for each address. A name without addresses stays one backend, so that it
@@ -74,19 +72,35 @@ func (d *dnsNames) expand(backends []routing.Backend) (members []routing.Backend
 	return members
 }
 
-// hosts returns the names to look up.
-func (d *dnsNames) hosts() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Collect(maps.Keys(d.addresses))
+// dnsName is a backend's host name. With dns+, it is expanded.
+type dnsName struct {
+	host     string
+	expanded bool
 }
 
-// Discover follows the addresses of the routes' dns+ backends until ctx ends. Each name has its own goroutine, so that a slow lookup
+// hosts returns the names to look up.
+func (d *dnsNames) hosts() (names []dnsName) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for host := range d.addresses {
+		names = append(names, dnsName{host, true})
+	}
+	for _, route := range d.routes {
+		for _, host := range namesToWatch(route) {
+			if _, expanded := d.addresses[host]; !expanded {
+				names = append(names, dnsName{host, false})
+			}
+		}
+	}
+	return names
+}
+
+// Discover follows the addresses of the routes' backends until ctx ends. Each name has its own goroutine, so that a slow lookup
 // delays no other.
 func (r *Registry) Discover(ctx context.Context, lookup LookupIP) {
 	var group sync.WaitGroup
 	defer group.Wait()
-	following := make(map[string]context.CancelFunc)
+	following := make(map[dnsName]context.CancelFunc)
 	for {
 		hosts := r.dns.hosts()
 		for host, stop := range following {
@@ -99,7 +113,11 @@ func (r *Registry) Discover(ctx context.Context, lookup LookupIP) {
 			if following[host] == nil {
 				hostCtx, stop := context.WithCancel(ctx)
 				following[host] = stop
-				group.Go(func() { r.follow(hostCtx, host, lookup) })
+				run := r.watch
+				if host.expanded {
+					run = r.follow
+				}
+				group.Go(func() { run(hostCtx, host.host, lookup) })
 			}
 		}
 		select {
@@ -114,7 +132,7 @@ func (r *Registry) Discover(ctx context.Context, lookup LookupIP) {
 func (r *Registry) follow(ctx context.Context, host string, lookup LookupIP) {
 	failing := false
 	for ctx.Err() == nil {
-		addresses, err := lookup.sorted(ctx, host)
+		addresses, err := r.lookUp(ctx, host, lookup)
 		switch {
 		case err == nil:
 			r.setAddresses(host, addresses)

@@ -50,7 +50,7 @@ func serveSameModels(members []*member) bool {
 		case m.hasList():
 			return m.models.fingerprint != first.fingerprint
 		}
-		return !slices.ContainsFunc(members, func(other *member) bool { return other.backend.URL == m.backend.URL && other.hasList() })
+		return !slices.ContainsFunc(members, func(other *member) bool { return other.location() == m.location() && other.hasList() })
 	})
 }
 

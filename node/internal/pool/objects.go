@@ -69,7 +69,7 @@ func (p *pool) holders(call *placement.Call, now time.Time) []*member {
 // it does not know.
 func (m *member) resembles(other *member) bool {
 	a, b := &m.backend, &other.backend
-	return a.URL == b.URL || a.APIKey == b.APIKey && a.SpillAfter == b.SpillAfter && maps.Equal(a.Models, b.Models)
+	return a.Location() == b.Location() || a.APIKey == b.APIKey && a.SpillAfter == b.SpillAfter && maps.Equal(a.Models, b.Models)
 }
 
 // bindsContent reports whether it matters which member has produced some content. It does not among inference servers.

@@ -21,7 +21,7 @@ func allPaused(members []*member) bool {
 func (m *member) out() bool { return m.paused || m.health.down() }
 
 func (m *member) forPauses(pool string) pauses.Backend {
-	return pauses.Backend{Pool: pool, Name: m.id, URL: m.address, IP: m.backend.Address, InFlight: m.slots.inFlight, IsRegion: !isLocal(m)}
+	return pauses.Backend{Pool: pool, Name: m.id, URL: m.location(), IP: m.backend.Address, InFlight: m.slots.inFlight, IsRegion: !isLocal(m)}
 }
 
 // Members implements pauses.Pools.

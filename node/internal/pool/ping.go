@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"net/netip"
-	"net/url"
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -26,7 +22,6 @@ type pinger struct {
 	registry *Registry
 	check    *check
 	target   string
-	private  bool // a lookup has found only private addresses
 }
 
 // Pinger implements placement.Pingers.
@@ -93,18 +88,7 @@ func (r *Registry) sendHealthRequest(ctx context.Context, c check, path string, 
 
 // isOwnServer reports whether the backend has no API key and only private addresses.
 func (p *pinger) isOwnServer(ctx context.Context) bool {
-	u, err := url.Parse(p.check.address)
-	if err != nil || p.check.backend.APIKey != "" {
-		return false
-	}
-	if ip, err := netip.ParseAddr(u.Hostname()); err == nil {
-		return fence.IsPrivate(ip)
-	}
-	if !p.private {
-		ips, _ := p.registry.cfg.LookupIP.sorted(ctx, u.Hostname()) // a name that only a proxy can resolve counts as public
-		p.private = len(ips) > 0 && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !fence.IsPrivate(ip) })
-	}
-	return p.private
+	return p.check.backend.APIKey == "" && (p.check.backend.Socket() != "" || p.registry.IsPrivate(ctx, p.check.address))
 }
 
 // measureLag sums the delays of a timer until stop is called. It ignores those within the timer's precision.

@@ -1,7 +1,9 @@
 package pool
 
 import (
+	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -69,7 +71,7 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 
 // configure applies a route's entry to a member.
 func (m *member) configure(b routing.Backend) {
-	if b.APIKey != m.backend.APIKey || b.URL != m.backend.URL { // what the node has learned belongs to the previous account
+	if b.APIKey != m.backend.APIKey || b.Location() != m.backend.Location() { // what the node has learned belongs to the previous account
 		m.health, m.quotas = health{probing: m.health.probing}, memberQuotas{}
 		m.models, m.discovery, m.server = modelSet{}, discovery{}, serverState{}
 		m.refusals, m.subjects, m.answered = refusals.Backend{}, refusals.Subjects{}, false
@@ -78,7 +80,7 @@ func (m *member) configure(b routing.Backend) {
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS
-	m.account = issuers.AccountOf(fmt.Sprint(b.URL, " ", b.Address, " ", b.Region), string(b.APIKey))
+	m.account = issuers.AccountOf(fmt.Sprint(b.Location(), " ", b.Address, " ", b.Region), string(b.APIKey))
 	m.slots.declared = b.MaxConcurrent
 	m.setSearch()
 }
@@ -90,7 +92,24 @@ func (r *Registry) Addresses(id string) (addresses []string) {
 	if e := r.pools[id]; e != nil {
 		for _, m := range e.members {
 			addresses = append(addresses, m.address)
+			if named := m.namedURL(); named != "" {
+				addresses = append(addresses, named)
+			}
 		}
 	}
 	return addresses
 }
+
+// namedURL returns the member's URL with its server name, as the member writes it in links, or "" if it has no such name.
+func (m *member) namedURL() string {
+	server := m.backend.Server
+	if server == nil || server.Name == "" {
+		return ""
+	}
+	u, _ := url.Parse(m.address) // package settings has checked it
+	u.Host = server.Host(u)
+	return u.String()
+}
+
+// location returns the member's URL or socket, for operators.
+func (m *member) location() string { return cmp.Or(m.backend.Location(), m.address) }

@@ -91,7 +91,7 @@ func (r *Registry) view(id string, limit int) api.Pool {
 
 func (m *member) view(share targets.PoolShare, now time.Time) api.PoolMember {
 	v := api.PoolMember{
-		ID: m.id, Address: m.address, Static: m.static, Failing: m.health.down(), Reputation: m.reputation.score,
+		ID: m.id, Address: m.location(), Static: m.static, Failing: m.health.down(), Reputation: m.reputation.score,
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), DeclaredMaxConcurrent: m.slots.declared,
 	}
 	if !m.static {

@@ -154,14 +154,14 @@ func (f File) checkBackends(backends []routing.Backend, path string, r *Report) 
 			f.checkRegions(b, at, r)
 			continue
 		}
-		f.checkRouteURL(b.URL, at+".url", r)
+		f.checkLocation(b, at+".url", r)
 		if len(r.Problems) > before { // the default name is as invalid as the URL
 			continue
 		}
 		checkBackend(b, at, r)
 		for j, other := range backends[:i] {
 			r.Check(b.Name != other.Name, at+".name", "different from that of "+backendItem(j), b.Name)
-			if b.URL == other.URL && b.APIKey == other.APIKey && maps.Equal(b.Models, other.Models) && !keyRejected(r, at) {
+			if b.Location() == other.Location() && b.APIKey == other.APIKey && maps.Equal(b.Models, other.Models) && !keyRejected(r, at) {
 				r.AddError(at, fmt.Errorf("the URL, the API key or the models must differ from those of %s", backendItem(j)))
 				break
 			}
@@ -195,7 +195,7 @@ func configuredURL(b routing.Backend) string {
 	if b.DNS {
 		return routing.DNSPrefix + b.URL
 	}
-	return b.URL
+	return b.Location()
 }
 
 // formatBackend returns a backend as a YAML flow mapping, with its API key redacted.
@@ -213,7 +213,7 @@ func formatBackend(b routing.Backend) string {
 	for model, own := range sorted(b.Models) {
 		models = append(models, strconv.Quote(model)+": "+strconv.Quote(own))
 	}
-	optional(b.Name != b.URL, "name", strconv.Quote(b.Name))
+	optional(b.Name != b.Location(), "name", strconv.Quote(b.Name))
 	optional(b.APIKey != "", "api_key", job.Redacted)
 	optional(b.APIKeyHeader != "", "api_key_header", b.APIKeyHeader)
 	optional(len(models) > 0, "models", "{"+strings.Join(models, ", ")+"}")

@@ -29,6 +29,7 @@ func (f File) checkServices(prefix string, r *Report) {
 	for name, route := range sorted(f.RouteTable()) {
 		path := prefix + RedactURL(name)
 		checkProxies(route, path, r)
+		checkTLS(route, path, r)
 		r.Check(healthPath.MatchString(route.HealthPath), path+".health_path", healthPathRule, RedactURL(route.HealthPath))
 		if route.Anonymous {
 			r.Check(route.Listen != "", path+".anonymous", "false on a route without listen", true)
@@ -108,6 +109,12 @@ func formatService(r *routing.Route) (text string) {
 	}
 	if r.PlainHTTP {
 		text += ", api: " + apiHTTP
+	}
+	if r.CA != "" {
+		text += ", ca_file: set"
+	}
+	if r.ServerName != "" {
+		text += ", server_name: " + r.ServerName
 	}
 	if r.Sticky {
 		text += ", sticky: true"

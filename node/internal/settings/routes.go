@@ -36,6 +36,8 @@ type routeBlock struct {
 	API          string               `yaml:"api"`
 	HealthPath   string               `yaml:"health_path"`
 	Sticky       bool                 `yaml:"sticky"`
+	CAFile       string               `yaml:"ca_file"`
+	ServerName   string               `yaml:"server_name"`
 	apiKeyBlock  `yaml:",inline"`
 	block        `yaml:",inline"`
 }
@@ -59,6 +61,8 @@ var routeKeys = []key{
 	{"api", apiRule, "", normalizeWord},
 	{"health_path", healthPathRule, "", nil},
 	{"sticky", boolRule, "", normalizeBool},
+	{"ca_file", caFileRule, "", nil},
+	{"server_name", serverNameRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
 	{"api_key_file", apiKeyFileRule, "", nil},
 	{"api_key_header", apiKeyHeaderRule, "", nil},
@@ -104,6 +108,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.Backends = f.readBackends(b.Backends, path, r)
 		route.IsolateUsers, route.Users = b.IsolateUsers, readUsers(b.Users)
 		route.HealthPath, route.Sticky = b.HealthPath, b.Sticky
+		route.CA, route.ServerName = f.readCA(b.CAFile, path+".ca_file", r), strings.TrimSpace(b.ServerName)
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))
 		} else {
@@ -149,6 +154,8 @@ func (f File) checkRoute(name string, route routing.Config, path string, r *Repo
 		f.checkURLs(routing.New(name, route, 0).Backends, path+".urls", r)
 	case route.Backends != nil:
 		f.checkBackends(routing.New(name, route, 0).Backends, path, r)
+	case route.NeedsPool() && visibleASCII.MatchString(route.URL):
+		f.checkURLs(routing.New(name, route, 0).Backends, path+".url", r)
 	default:
 		f.checkRouteURL(route.URL, path+".url", r)
 	}
@@ -169,9 +176,9 @@ func countTrue(conditions ...bool) (n int) {
 
 func (f File) checkURLs(backends []routing.Backend, path string, r *Report) {
 	for i, b := range backends {
-		f.checkRouteURL(b.URL, path, r)
-		repeated := slices.ContainsFunc(backends[:i], func(other routing.Backend) bool { return other.URL == b.URL })
-		r.Check(i != maxRouteURLs && !repeated, path, routeURLsRule, RedactURL(b.URL))
+		f.checkLocation(b, path, r)
+		repeated := slices.ContainsFunc(backends[:i], func(other routing.Backend) bool { return other.Location() == b.Location() })
+		r.Check(i != maxRouteURLs && !repeated, path, routeURLsRule, RedactURL(b.Location()))
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
 // DNSPrefix starts the configured URL of a backend that has DNS set.
@@ -28,6 +30,8 @@ type Backend struct {
 	DNS bool
 	// Address is set in the copy that the pool makes for each of those addresses.
 	Address netip.Addr
+	// Server is nil unless the backend is a socket, or its route sets a CA or a server name.
+	Server *egress.Server
 	// Regions, if not nil, makes the same route in each of these regions a backend. Only Models and SpillAfter apply to such an entry.
 	Regions []string
 	// Region is set in the copy that the pool makes for each of those regions.
@@ -58,7 +62,10 @@ func BaseURL(configured string) (url string, dns bool) {
 }
 
 // NeedsPool reports whether a route's single URL has settings that only a pool's member can have. It then counts as URLs.
-func (c Config) NeedsPool() bool { return c.URL != "" && c.HealthPath != "" }
+func (c Config) NeedsPool() bool {
+	prefixed := strings.HasPrefix(c.URL, SocketPrefix) || strings.HasPrefix(c.URL, DNSPrefix)
+	return prefixed || c.URL != "" && c.HealthPath+c.CA+c.ServerName != ""
+}
 
 // backendsWithDefaults returns the backends of URLs and of Backends, or nil if there are none.
 func (c Config) backendsWithDefaults() (backends []Backend) {
@@ -75,7 +82,8 @@ func (c Config) backendsWithDefaults() (backends []Backend) {
 		if b.Name == "" {
 			b.Name = unusedName(b.URL, backends)
 		}
-		if b.SpillAfter == 0 && !isProvider(b.URL) { // checks would keep a spare backend from scaling to zero
+		c.setServer(b)
+		if b.SpillAfter == 0 && !IsHosted(b.URL) { // checks would keep a spare backend from scaling to zero
 			b.HealthPath = c.HealthPath
 		}
 		if !b.hasLimit() {

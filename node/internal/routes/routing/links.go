@@ -39,6 +39,9 @@ func RewriteLinks(w http.ResponseWriter, r *http.Request, route *Route, target s
 // LinkWriter is the result of RewriteLinks.
 type LinkWriter struct {
 	http.ResponseWriter
+	// HideBackend keeps addresses out of BackendHeader.
+	HideBackend bool
+
 	r       *http.Request
 	pools   Pools
 	route   *Route
@@ -52,6 +55,10 @@ func (w *LinkWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
 func (w *LinkWriter) WriteHeader(status int) {
+	if header := w.Header(); w.HideBackend && len(header[BackendHeader]) > 0 {
+		name := []string{w.route.opaqueName(header[BackendHeader][0])}
+		header[BackendHeader], header[BackendHeaderAlias] = name, name
+	}
 	if status >= http.StatusOK && !w.proxied { // the headers of an interim response stay in the map, and must not be rewritten twice
 		header := w.Header()
 		for name, values := range header {

@@ -101,11 +101,17 @@ func (r *Route) traitsWith(backends []Backend) apiTraits {
 
 func isProvider(baseURL string) bool {
 	u, err := url.Parse(baseURL)
+	return err == nil && u.Port() == catalog.OllamaPort || IsHosted(baseURL)
+}
+
+// IsHosted reports whether a URL is at the host of a known model provider.
+func IsHosted(baseURL string) bool {
+	u, err := url.Parse(baseURL)
 	if err != nil {
 		return false
 	}
 	_, known := catalog.AtHost(strings.ToLower(u.Hostname()))
-	return known || u.Port() == catalog.OllamaPort
+	return known
 }
 
 // isGitFetch reports whether a request is a step of a clone or a fetch. Each starts a process at the server.

@@ -40,6 +40,7 @@ type Config struct {
 	Sticky        bool
 
 	TrustedProxies, UserHeader string
+	CA, ServerName             string
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,
