@@ -15,12 +15,15 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 // batchCommand sends a file of requests, and writes a file of results.
 type batchCommand struct {
 	File   nonEmpty `arg:"" help:"A table (CSV, .xlsx, JSON or JSON lines), or the batch requests of OpenAI, Azure or Anthropic; - is standard input."`
 	Output nonEmpty `short:"o" required:"" placeholder:"FILE" help:"File for the results. What earlier runs with this output have paid for is not sent again."`
+
+	Encoding textfile.Encoding `placeholder:"NAME" help:"Code page of an input that is not Unicode, such as big5, shift_jis or windows-1250."`
 
 	Rows      promptFlags    `embed:"" group:"For a table:"`
 	Temporary temporaryFlags `embed:"" group:"On a temporary node, which aquifer run shares:"`
@@ -55,7 +58,7 @@ func (c *batchCommand) Run(p *process) error {
 		screen.note(warning)
 	}
 	o := batchrun.Options{
-		Input: in, InputName: string(c.File), Output: string(c.Output), Prompt: prompt, Connect: node.connect,
+		Input: in, InputName: string(c.File), Encoding: c.Encoding, Output: string(c.Output), Prompt: prompt, Connect: node.connect,
 		Limit: int(c.Limit), MaxTokens: int64(c.MaxTokens), KeepGoing: c.KeepGoing, Note: screen.note, Show: screen.show,
 	}
 	defer func() { node.leave() }()

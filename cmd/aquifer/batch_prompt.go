@@ -16,7 +16,6 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 // longestAnswer is the largest --max-tokens that may be meant for one answer.
@@ -54,9 +53,9 @@ func (c *batchCommand) prompt(p *process) (prompt batchrun.Prompt, err error) {
 	if route == string(batchrun.Anthropic) {
 		prompt.API = batchrun.Anthropic
 	}
-	template, templateErr := readTextFlag("--prompt-file", f.PromptFile)
-	system, systemErr := readTextFlag("--system-file", f.SystemFile)
-	schema, schemaErr := readTextFlag("--schema", f.Schema)
+	template, templateErr := c.readTextFlag("--prompt-file", f.PromptFile)
+	system, systemErr := c.readTextFlag("--system-file", f.SystemFile)
+	schema, schemaErr := c.readTextFlag("--schema", f.Schema)
 	if err := cmp.Or(templateErr, systemErr, schemaErr); err != nil {
 		return prompt, err
 	}
@@ -71,13 +70,13 @@ func (c *batchCommand) prompt(p *process) (prompt batchrun.Prompt, err error) {
 }
 
 // readTextFlag returns the text of a flag's file without its last line end, or "" if the flag is not set.
-func readTextFlag(flag string, path nonEmpty) (string, error) {
+func (c *batchCommand) readTextFlag(flag string, path nonEmpty) (string, error) {
 	if path == "" {
 		return "", nil
 	}
 	text, err := os.ReadFile(string(path))
 	if err == nil {
-		text, err = textfile.Decode(text)
+		text, err = c.Encoding.Decode(text)
 	}
 	switch {
 	case err != nil:

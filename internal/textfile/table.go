@@ -3,12 +3,14 @@ package textfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/transform"
 )
@@ -30,13 +32,20 @@ type RowError struct{ error }
 // NewTable reads text from NewReader up to its header, which is the first row that has the given columns. It finds the separator,
 // and reads the bytes that are not UTF-8 as Windows-1252. A row may have limit bytes.
 func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
-	head, _ := text.Peek(headBytes) // the first read returns the error again
-	head, _, _ = transform.Bytes(&windows1252{}, head)
+	head, err := text.Peek(headBytes)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	isCut := err == nil
+	head, used, err := decodeHead(head, isCut)
+	if err != nil {
+		return nil, err
+	}
 	l, err := findLayout(head, columns)
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{Header: l.header, Separator: l.separator, layout: l}
+	t := &Table{Header: l.header, Separator: l.separator, layout: l, fallback: windows1252{used: used}}
 	if l.separator == noSeparator {
 		t.Separator = ','
 	}
@@ -55,6 +64,17 @@ func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
 	return t, nil
 }
 
+// decodeHead returns the start of a file in UTF-8, and reports whether it has needed Windows-1252.
+func decodeHead(head []byte, isCut bool) (_ []byte, used bool, _ error) {
+	whole := head
+	if isCut { // perhaps inside a character
+		whole = bytes.TrimRightFunc(head, func(r rune) bool { return r == utf8.RuneError })
+	}
+	fallback := windows1252{used: !utf8.Valid(whole)}
+	text, _, _ := transform.Bytes(&fallback, whole)
+	return append(text, head[len(whole):]...), fallback.used, fallback.check()
+}
+
 // Windows1252 reports whether the rows so far were read in that encoding.
 func (t *Table) Windows1252() bool { return t.fallback.used }
 
@@ -69,7 +89,7 @@ func (t *Table) Column(name string) int { return ColumnIndex(t.Header, name) }
 func (t *Table) Next() (row []string, line int, err error) {
 	for !slices.ContainsFunc(row, hasText) || t.isHeader(row) {
 		if row, err = t.rows.Read(); err != nil {
-			return nil, t.raw.lines + 1, err
+			return nil, t.raw.lines + 1, cmp.Or(t.fallback.check(), err)
 		}
 		line, _ = t.rows.FieldPos(0)
 		if err := t.check(row, t.raw.take(t.rows.InputOffset())); err != nil {
@@ -89,8 +109,6 @@ func hasText(field string) bool { return strings.TrimSpace(field) != "" }
 
 func (t *Table) check(row []string, raw []byte) error {
 	switch {
-	case t.fallback.implausible:
-		return errors.New("the file must be encoded as UTF-8, UTF-16 or Windows-1252, got another code page; save it as CSV UTF-8")
 	case len(raw) > t.raw.limit:
 		return RowError{tooLong("the row", t.raw.limit)}
 	case t.misquoted(raw):

@@ -9,10 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
@@ -27,7 +25,10 @@ const (
 
 // NewReader returns the text of a file, which may be compressed with gzip. It converts UTF-16 and UTF-32 to UTF-8, removes a byte
 // order mark, and ends each line with LF. Other bytes pass unchanged, even if they are not UTF-8.
-func NewReader(file io.Reader) (*bufio.Reader, error) {
+func NewReader(file io.Reader) (*bufio.Reader, error) { return Encoding{}.NewReader(file) }
+
+// NewReader is like the function NewReader, but also converts from e unless the file is evidently Unicode.
+func (e Encoding) NewReader(file io.Reader) (*bufio.Reader, error) {
 	in := bufio.NewReader(file)
 	head, err := in.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -48,6 +49,8 @@ func NewReader(file io.Reader) (*bufio.Reader, error) {
 	var text io.Reader = in
 	if wide := wideEncoding(head); wide != nil {
 		text = wide.NewDecoder().Reader(in)
+	} else if e.codePage != nil {
+		text = e.convert(in)
 	}
 	out := bufio.NewReaderSize(transform.NewReader(text, &lineEnds{}), headBytes)
 	if mark, _ := out.Peek(len(ByteOrderMark)); string(mark) == ByteOrderMark {
@@ -103,47 +106,6 @@ func (l *lineEnds) Transform(dst, src []byte, _ bool) (written, read int, err er
 		l.afterCR = src[read] == '\r'
 	}
 	return written, read, nil
-}
-
-// windows1252 keeps valid UTF-8, and decodes every other byte as Windows-1252.
-type windows1252 struct {
-	used bool
-	// implausible is set by text that no Western language has. The file then has another code page, such as Shift JIS or Windows-1251.
-	implausible bool
-	letters     int // the decoded letters since the last ASCII character
-}
-
-// maxAccents is the longest run of accented letters in a plausible word.
-const maxAccents = 3
-
-func (w *windows1252) Reset() { *w = windows1252{} }
-
-func (w *windows1252) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
-	for read < len(src) {
-		if !atEOF && !utf8.FullRune(src[read:]) {
-			return written, read, transform.ErrShortSrc
-		}
-		if len(dst)-written < utf8.UTFMax {
-			return written, read, transform.ErrShortDst
-		}
-		r, size := utf8.DecodeRune(src[read:])
-		if r == utf8.RuneError && size == 1 {
-			r = w.decode(src[read])
-		} else if size == 1 {
-			w.letters = 0
-		}
-		written, read = written+utf8.EncodeRune(dst[written:], r), read+size
-	}
-	return written, read, nil
-}
-
-func (w *windows1252) decode(b byte) rune {
-	r := charmap.Windows1252.DecodeByte(b)
-	if r >= 'À' && r <= 'ƒ' {
-		w.letters++
-	}
-	w.used, w.implausible = true, w.implausible || r == utf8.RuneError || w.letters > maxAccents
-	return r
 }
 
 // tooLong is the error for a line or a value past its limit.

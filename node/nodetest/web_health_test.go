@@ -20,7 +20,11 @@ func siteInFile(t *testing.T, keys string) func(*node.Config) {
 	if err := os.WriteFile(path, fmt.Appendf(nil, `routes: {api: {listen: ":3000", %s}}`, keys), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return func(c *node.Config) { c.ConfigPath = path }
+	read, _, err := node.FromEnv([]string{"CONFIG_PATH=" + path}, "host")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(c *node.Config) { c.Routes, c.Targets = read.Routes, read.Targets }
 }
 
 func (s *stage) wantBackendsUp(want float64) {

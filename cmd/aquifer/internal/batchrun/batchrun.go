@@ -12,12 +12,15 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 // Options describe a run.
 type Options struct {
 	Input     io.Reader
 	InputName string // for messages
+	Encoding  textfile.Encoding
 	Output    string // a path
 	Prompt    Prompt // the zero value if the input has whole requests
 

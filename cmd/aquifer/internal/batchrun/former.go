@@ -38,7 +38,7 @@ func reuseFormer(in *input, j *journal, note func(string)) error {
 	}
 	reused := 0
 	err := in.each(func(r request) error {
-		if r.Former == nil || j.has(r.Key) {
+		if r.Former == nil || j.has(r.Key) || r.lackedMerged() {
 			return nil
 		}
 		former, err := j.findEquivalent(*r.Former)

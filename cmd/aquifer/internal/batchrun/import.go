@@ -94,7 +94,7 @@ func recordOf(columns []string, row []cell) record {
 
 func (f *tableFormat) read(m *importer) error {
 	required := []string{hashColumn + f.suffix, answerColumn + f.suffix}
-	table, err := openTable(m.file, required, maxResultBytes)
+	table, err := openTable(m.file, textfile.Encoding{}, required, maxResultBytes)
 	if err != nil {
 		return err
 	}

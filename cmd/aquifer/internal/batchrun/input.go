@@ -13,8 +13,6 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
-
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 const (
@@ -99,11 +97,11 @@ func openSource(o Options) (source, error) {
 	case startsWith(file, "PAR1\x15"):
 		return nil, errors.New("the file must be CSV, JSON or .xlsx, got Parquet; pandas converts it with read_parquet and to_csv")
 	case o.Prompt.Model != "":
-		return newTableSource(file, o.Prompt)
+		return newTableSource(file, o.Encoding, o.Prompt)
 	case isWorkbook(file):
 		return nil, errors.New("a workbook needs --model and --prompt")
 	}
-	text, err := textfile.NewReader(file)
+	text, err := o.Encoding.NewReader(file)
 	if err != nil {
 		return nil, err
 	}

@@ -139,7 +139,7 @@ func decodeLine(text []byte) (l jsonLine, err error) {
 // explainJSON rewords the error of decoding text, which may be nil.
 func explainJSON(text []byte, err error) error {
 	if !utf8.Valid(text) {
-		return errors.New("JSON must be encoded as UTF-8 or UTF-16, got another encoding")
+		return errors.New("JSON must be encoded as UTF-8 or UTF-16, got another encoding; name it with --encoding")
 	}
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		return fmt.Errorf("invalid JSON at byte %d: %w", syntax.ByteOffset+1, syntax.Err)

@@ -54,7 +54,7 @@ func placeholders(template string) (names []string) {
 	return names
 }
 
-func newTableSource(file *bufio.Reader, p Prompt) (_ *tableSource, err error) {
+func newTableSource(file *bufio.Reader, encoding textfile.Encoding, p Prompt) (_ *tableSource, err error) {
 	s := &tableSource{Prompt: p, names: placeholders(p.Template + "\n" + p.System), formerCounts: make(map[key]uint32)}
 	columns := s.names
 	if p.Template == "" {
@@ -62,7 +62,7 @@ func newTableSource(file *bufio.Reader, p Prompt) (_ *tableSource, err error) {
 	} else if columns == nil {
 		return nil, fmt.Errorf("--prompt must name a column in single braces, as in 'Summarize: {text}', got %.64q", p.Template)
 	}
-	if s.table, err = openTable(file, columns, maxLineBytes); err != nil && p.Template == "" {
+	if s.table, err = openTable(file, encoding, columns, maxLineBytes); err != nil && p.Template == "" {
 		err = fmt.Errorf("%w; name another column with --prompt '{name}'", err)
 	}
 	if sheet, ok := s.table.(*workbookReader); ok && err == nil {

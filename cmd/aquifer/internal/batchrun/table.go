@@ -96,11 +96,11 @@ var jsonStart = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*[{"\[\]])`)
 
 // openTable recognizes a table by its content, because v0.4.0 wrote CSV under any name. The header is the first row that has the
 // given columns.
-func openTable(file *bufio.Reader, columns []string, limit int) (tableReader, error) {
+func openTable(file *bufio.Reader, encoding textfile.Encoding, columns []string, limit int) (tableReader, error) {
 	if isWorkbook(file) {
 		return newWorkbookReader(file, columns)
 	}
-	text, err := textfile.NewReader(file)
+	text, err := encoding.NewReader(file)
 	if err != nil {
 		return nil, err
 	}

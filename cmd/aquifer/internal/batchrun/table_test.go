@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/xuri/excelize/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/textfile"
 )
 
 func readTable(t *testing.T, path string) (rows []record) {
 	t.Helper()
 	text, _ := os.ReadFile(path)
-	table, err := openTable(bufio.NewReader(strings.NewReader(string(text))), []string{answerColumn}, maxResultBytes)
+	table, err := openTable(bufio.NewReader(strings.NewReader(string(text))), textfile.Encoding{}, []string{answerColumn}, maxResultBytes)
 	for err == nil {
 		var row []cell
 		if row, _, err = table.next(); err == nil {

@@ -36,7 +36,9 @@ type workbookReader struct {
 	header  int        // a line number, as is line
 	line    int
 	names   []string
-	stored  []cell // the current row, with its numbers unformatted
+	stored  []cell          // the current row, with its numbers unformatted
+	merges  map[int][]merge // by their first line
+	merged  []merge         // those that reach the current row
 
 	needed       []string // the columns whose formulas must have values
 	uncalculated bool     // the program that wrote the file has left its formulas to the spreadsheet
@@ -70,7 +72,7 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 			for _, row := range rows[header:] { // a column may have no name
 				r.names = append(r.names, make([]string, max(len(row)-len(r.names), 0))...)
 			}
-			return r, nil
+			return r, r.readMerges()
 		}
 		if seen == nil && len(rows) > 0 {
 			seen = rows[0]
@@ -120,7 +122,7 @@ func (r *workbookReader) next() ([]cell, int, error) {
 				return nil, r.line, badLineError{err}
 			}
 		}
-		if slices.ContainsFunc(row, func(c cell) bool { return !c.isBlank() }) {
+		if r.fillMerged(row) {
 			return row, r.line, nil
 		}
 	}

@@ -55,14 +55,16 @@ func TestRowsThatWereSentUnformattedKeepTheirAnswersAndEdits(t *testing.T) {
 	}
 }
 
-func TestOnlyTheFirstOfMergedCellsHasTheNumber(t *testing.T) {
+func TestEachRowGetsTheValueThatIsMergedBesideIt(t *testing.T) {
 	book, _ := excelize.OpenReader(strings.NewReader(formattedWorkbook("0.00", 3.3)))
-	_ = book.SetSheetCol("Sheet1", "B1", &[]string{"name", "a", "b"})
-	_ = book.MergeCell("Sheet1", "A2", "A3")
+	_ = book.SetSheetCol("Sheet1", "B1", &[]string{"name", "a", "b", "c", "", "d"})
+	_ = book.MergeCell("Sheet1", "A2", "A5")
+	_ = book.MergeCell("Sheet1", "B4", "B5") // a tall row
 	file, _ := book.WriteToBuffer()
 	w := newWorkspace(t, "out.csv")
 	w.Prompt.Template = "{name}{text}"
-	w.run(file.String(), "a3.30 b")
+	w.run("text,name\n,b\n", "b") // as an earlier release sent that row
+	w.run(file.String(), "a3.30 b3.30 c3.30 d")
 }
 
 func TestARowWithANewFormatIsSentAgain(t *testing.T) {
