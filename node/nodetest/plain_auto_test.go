@@ -54,17 +54,17 @@ func (s *stage) burstAtPort(path string) time.Duration {
 
 func TestAutoProbesOnlyWhereItMay(t *testing.T) {
 	for route, want := range map[string]struct {
-		heads, checks int64 // 2 stands for several
+		heads, checks int64 // 3 stands for several
 		within        time.Duration
 	}{
-		`url: "http://web.test"`:                                     {2, 0, 1200 * time.Millisecond},
-		`urls: ["http://web.test"]`:                                  {2, 0, 1200 * time.Millisecond},
+		`url: "http://web.test"`:                                     {3, 0, 1200 * time.Millisecond},
+		`urls: ["http://web.test"]`:                                  {3, 0, 1200 * time.Millisecond},
 		`url: "http://web.test", max_concurrent: 100`:                {0, 0, 1100 * time.Millisecond},
 		`url: "http://public.test"`:                                  {0, 0, 1100 * time.Millisecond},
 		`urls: ["http://public.test"]`:                               {0, 0, 5100 * time.Millisecond},
-		`url: "http://public.test", health_path: /healthz`:           {0, 2, 1200 * time.Millisecond},
-		`urls: ["http://public.test/app"], health_path: /healthz`:    {0, 2, 1200 * time.Millisecond},
-		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 1, 4100 * time.Millisecond},
+		`url: "http://public.test", health_path: /healthz`:           {0, 3, 1200 * time.Millisecond},
+		`urls: ["http://public.test/app"], health_path: /healthz`:    {0, 3, 1200 * time.Millisecond},
+		`urls: ["http://web.test"], health_path: "/limited?by=test"`: {0, 2, 4100 * time.Millisecond}, // a probe and a health check
 	} {
 		playFile(t, `routes: {api: {listen: ":3000", api: http, `+route+`}}`, func(t *testing.T, s *stage) {
 			var site probedSite
@@ -72,7 +72,7 @@ func TestAutoProbesOnlyWhereItMay(t *testing.T) {
 			defer serveHTTP(t, s.Fleet, "public.test", site.serve)()
 			took := s.burstAtPort("/wait")
 			heads, checks := site.heads.Load(), site.checks.Load()
-			if took > want.within || min(heads, 2) != want.heads || min(checks, 2) != want.checks {
+			if took > want.within || min(heads, 3) != want.heads || min(checks, 3) != want.checks {
 				t.Errorf("%s: the burst took %v, with %d HEADs and %d health checks", route, took, heads, checks)
 			}
 		})

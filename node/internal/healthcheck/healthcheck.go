@@ -11,6 +11,8 @@ const (
 	interval = 2 * time.Second
 	// Without a health path, a backend is checked once it has answered nothing for quietTime although a call is waiting.
 	quietTime = 5 * time.Second
+	// limitedInterval replaces interval after a check has met a rate limit.
+	limitedInterval = time.Minute
 	// maxFailures in a row mark a backend as down.
 	maxFailures = 2
 )
@@ -22,10 +24,14 @@ type Result uint8
 const (
 	Inconclusive Result = iota // the check has failed within the node
 	Passed
+	RateLimited // passed, but the checks use up a quota
 	Failed      // the response has an error status
 	Unreachable // the connection has failed
 	TimedOut
 )
+
+// OK reports whether the check has passed.
+func (r Result) OK() bool { return r == Passed || r == RateLimited }
 
 // Verdict is what the checks say about a backend.
 type Verdict uint8
@@ -39,7 +45,7 @@ const (
 
 // State holds the checks of one backend. The zero value is ready.
 type State struct {
-	running               bool
+	running, limited      bool
 	startedAt, answeredAt time.Time
 	silentSince           time.Time // the start of the first check since the latest answer, or zero
 	failures              int
@@ -48,7 +54,11 @@ type State struct {
 // Due reports whether the regular check of a health path is due. A failure is confirmed at once.
 func (s *State) Due(now time.Time) bool {
 	unconfirmed := s.failures > 0 && s.failures < maxFailures
-	return !s.running && (unconfirmed || now.Sub(s.startedAt) >= interval)
+	wait := interval
+	if s.limited {
+		wait = limitedInterval
+	}
+	return !s.running && (unconfirmed || now.Sub(s.startedAt) >= wait)
 }
 
 // DueFor reports whether a check is due because a call that was sent at the given time has no answer.
@@ -70,7 +80,7 @@ func (s *State) Answered(now time.Time) { s.answeredAt, s.silentSince = now, tim
 
 // End records the result of a check. A timeout is no failure, because a backend that still answers calls is only slow.
 func (s *State) End(r Result, now time.Time) Verdict {
-	s.running = false
+	s.running, s.limited = false, r == RateLimited
 	if r == Failed || r == Unreachable {
 		s.failures++
 	} else {

@@ -70,7 +70,7 @@ func (r *Registry) startHealthChecks(ctx context.Context, id string, p *pool, wg
 }
 
 func (r *Registry) runHealthCheck(ctx context.Context, c *check, started time.Time) {
-	result := r.checkHealth(ctx, c)
+	result := r.checkHealth(ctx, c, healthcheck.Timeout)
 	var verdict healthcheck.Verdict
 	r.update(c.pool, func(_ *pool, now time.Time) { verdict = c.member.checks.End(result, now) })
 	r.finish(c, func(m *member, now time.Time) {
@@ -92,13 +92,15 @@ func (r *Registry) runHealthCheck(ctx context.Context, c *check, started time.Ti
 }
 
 // checkHealth sends one health request. Without a health path a 500 passes, because many servers have no page at their root.
-func (r *Registry) checkHealth(ctx context.Context, c *check) healthcheck.Result {
-	out, sig := r.sendHealthRequest(ctx, *c, c.backend.HealthPath, healthcheck.Timeout)
+func (r *Registry) checkHealth(ctx context.Context, c *check, timeout time.Duration) healthcheck.Result {
+	out, sig := r.sendHealthRequest(ctx, *c, c.backend.HealthPath, timeout)
 	c.answered = c.answered || out.Status != 0
 	gatewayError := out.Status >= http.StatusBadGateway && out.Status <= http.StatusGatewayTimeout
 	switch {
 	case gatewayError, out.Status >= http.StatusInternalServerError && c.backend.HealthPath != "":
 		return healthcheck.Failed
+	case out.Status != 0 && sig.Throttled:
+		return healthcheck.RateLimited
 	case out.Status != 0:
 		return healthcheck.Passed
 	case !sig.Failed:

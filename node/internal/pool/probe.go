@@ -170,10 +170,13 @@ func (r *Registry) runProbe(ctx context.Context, pr *probe) {
 
 // responds is the first step of a probe. listStatus is that of the fetch of the model list, or 0.
 func (r *Registry) responds(ctx context.Context, pr *probe, listStatus int) bool {
-	if pr.fetchList && listStatus < http.StatusInternalServerError && pr.backend.HealthPath == "" {
+	if pr.backend.HealthPath != "" {
+		return r.checkHealth(ctx, pr.check, healthcheck.Timeout).OK()
+	}
+	if pr.fetchList && listStatus < http.StatusInternalServerError {
 		return listStatus != 0
 	}
-	return r.checkHealth(ctx, pr.check) == healthcheck.Passed
+	return r.checkHealth(ctx, pr.check, listTimeout).OK()
 }
 
 // infer is the second step of a probe.

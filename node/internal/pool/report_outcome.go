@@ -64,16 +64,21 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 			p.work.add(m, out.Took)
 			p.noteServed(out.Took)
 		}
-		// A fixed list has no rate that failures could lower, so its tenants slow down as they do at a single target.
-		switch {
-		case !m.static: // the member's own rate falls instead
-		case f.verdict == outage && !slices.ContainsFunc(p.members, func(m *member) bool { return !m.health.down() }):
-			whole.Isolated = false
-		case f.lastResort && l.want.Call == nil: // a call's rejection counts in the member's quota
-			whole.Isolated, whole.Throttled, whole.RetryAfter = false, true, sig.RetryAfter
-		}
+		l.slowTenants(&whole, &f, sig.RetryAfter)
 	})
 	return whole
+}
+
+// slowTenants completes the pool's signal. A fixed list has no rate that failures could lower, so its tenants slow down as they do at a
+// single target. The caller holds Registry.mu.
+func (l *lease) slowTenants(whole *pace.Signal, f *feedback, retryAfter pace.RetryAfter) {
+	switch {
+	case !l.member.static: // the member's own rate falls instead
+	case f.verdict == outage && !slices.ContainsFunc(l.pool.members, func(m *member) bool { return !m.health.down() }):
+		whole.Isolated = false
+	case f.lastResort && l.want.Call == nil: // a call's rejection counts in the member's quota
+		whole.Isolated, whole.Throttled, whole.RetryAfter = false, true, retryAfter
+	}
 }
 
 // feedbackOf returns what an attempt says about its member, as far as that needs no lock.
