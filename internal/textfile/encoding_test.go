@@ -38,7 +38,7 @@ func TestOtherCodePagesNeedTheirName(t *testing.T) {
 }
 
 func TestAnotherCodePageIsFoundAtTheEndOfALongFile(t *testing.T) {
-	if file := "text\n" + strings.Repeat("\n", headBytes) + "\xab\xdc\xa6\x6e"; !strings.Contains(readTable(file), "--encoding") {
+	if file := "text\n" + strings.Repeat(strings.Repeat(" ", 64)+"\n", headBytes/64) + "\xab\xdc\xa6\x6e"; !strings.Contains(readTable(file), "--encoding") {
 		t.Error("Big5 passes for Windows-1252")
 	}
 }

@@ -26,7 +26,7 @@ const (
 
 var (
 	oddSpelling = regexp.MustCompile(strings.Join([]string{
-		`[\x{80}-\x{9f}\x{250}-\x{2af}\x{370}-\x{1dff}\x{2e80}-\x{fdff}\x{fffd}]`, // another script, or no character
+		`[\x{80}-\x{9f}\x{100}-\x{151}\x{193}-\x{2c5}\x{2dd}-\x{1dff}\x{2e80}-\x{fdff}\x{fffd}]`, // another script, or no character
 		accented + `{4}`,
 		letter + sign + `+` + letter,
 		rareSign + letter + `|[^ -~]` + rareSign + `|` + rareSign + `[^ -~]`,
@@ -35,6 +35,7 @@ var (
 		`[¢-ª¬¯-³µ¶¸-º¼-¾×÷]` + accented + `[^a-zA-Z]`, // a character of two bytes
 		`[¢¤¦-ª¬¯-³µ¶¸-º¼-¾×÷]{3}`,
 		accented + `[¢-¨¬¯±¶¸¼-¿÷]|[¢-¨¬¯±¶¸¹¼-¾÷]` + accented,
+		`[¡¿ªº°²³µ·]` + accented + `{2}|` + accented + `[ªº²³µ¹«»]` + accented + `|[°·ªº][£¥¼-¾]|¥[A-Za-z][^ -~]`,
 		`ø[íá]|áø|õl?$`,   // Czech and Hungarian
 		`ý.*ý|[aeiouý]þ$`, // Turkish
 	}, "|"))
