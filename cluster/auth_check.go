@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 )
 
 const (
@@ -106,11 +108,16 @@ type pollResult struct {
 	rejectedBy []Member
 	err        error
 	timedOut   bool // a reachable member did not respond
+	// untrusted is the error for a member whose certificate this node rejects.
+	untrusted error
 }
 
 // merge combines v with the result of polling further members.
 func (v pollResult) merge(more pollResult) pollResult {
-	return pollResult{more.acceptedBy, append(v.rejectedBy, more.rejectedBy...), cmp.Or(v.err, more.err), v.timedOut || more.timedOut}
+	return pollResult{
+		acceptedBy: more.acceptedBy, rejectedBy: append(v.rejectedBy, more.rejectedBy...), err: cmp.Or(v.err, more.err),
+		timedOut: v.timedOut || more.timedOut, untrusted: cmp.Or(v.untrusted, more.untrusted),
+	}
 }
 
 // poll sends a signed probe to the members in parallel. It returns as soon as one accepts the signature.
@@ -133,7 +140,9 @@ func (f *Forwarder) poll(ctx context.Context, members []Member) (v pollResult) {
 		case errors.Is(a.err, errWrongNode):
 		case errors.Is(a.err, errSignatureRejected):
 			v.rejectedBy, v.err = append(v.rejectedBy, a.of), a.err
-		case errors.Is(a.err, errNoResponse):
+		case dialerr.BadCertificate(a.err):
+			v.untrusted = fmt.Errorf("this node rejects the TLS certificate of %s, and reaches no other member: %w", a.of.ID, a.err)
+		case errors.Is(a.err, errNoResponse), errors.Is(a.err, errNoSocket):
 			v.timedOut = true
 		}
 	}

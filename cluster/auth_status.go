@@ -75,8 +75,8 @@ type authMonitor struct {
 	yieldingSince time.Time // when the node began to yield to peers; zero if it is not yielding
 }
 
-// check returns an error if this node must own nothing: no responding peer accepts its signature, and it loses the tie-break. A
-// check usually costs one request, to the member that last accepted the signature.
+// check returns an error if this node must own nothing: a certificate cuts it off, or no responding peer accepts its signature and
+// it loses the tie-break. A check usually costs one request, to the member that last accepted the signature.
 func (l *authMonitor) check(ctx context.Context) error {
 	others := l.others()
 	if i := slices.IndexFunc(others, func(m Member) bool { return m.ID == l.acceptedBy }); i > 0 {
@@ -87,7 +87,12 @@ func (l *authMonitor) check(ctx context.Context) error {
 	if v.acceptedBy == "" {
 		v = v.merge(l.poll(ctx, others[next:]))
 	}
-	if v.acceptedBy != "" {
+	if len(others) > 0 && l.usesTLS() {
+		if err := l.checkCertificates(ctx, v); err != nil {
+			return err
+		}
+	}
+	if v.acceptedBy != "" || !l.Owners.auth.enabled {
 		l.acceptedBy, l.yieldingSince = v.acceptedBy, time.Time{}
 		return nil
 	}

@@ -129,7 +129,7 @@ func (t *forwarding) ask(m Member, decide bool) (*peerResponse, error) {
 	// The member may have closed an idle connection just as it was reused. Resending to the same member is safe, because the
 	// member deduplicates by idempotency key.
 	if decide && t.call.hasKey() && errors.Is(err, errConnClosed) {
-		if resp, err = t.send(m, hop); errors.Is(err, errUnsent) {
+		if resp, err = t.send(m, hop); errors.Is(err, errUnsent) || errors.Is(err, errNoSocket) {
 			err = fmt.Errorf("%w; retry failed: %v", errConnClosed, err) //nolint:errorlint // must not match errUnsent
 		}
 	}
@@ -169,6 +169,10 @@ func (t *forwarding) failed(m Member, err error) int {
 	case t.r.Context().Err() != nil:
 		t.f.metrics.gone.Inc()
 		return statusClientClosed // the client has disconnected
+	case errors.Is(err, errNoSocket):
+		t.f.metrics.unreachable.Inc()
+		t.f.warn(t.r, "no socket for a request to a member", m, err)
+		return t.retryLater(http.StatusServiceUnavailable, errorBody{Error: errNoSocket.Error(), OwnerID: m.ID})
 	case errors.Is(err, errUnsent):
 		t.f.metrics.unreachable.Inc()
 		return t.failOver(m, err)

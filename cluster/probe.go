@@ -19,11 +19,11 @@ const probeInterval = time.Second
 // a pruned member for the whole PruneTTL, and detects a dead missing member only when it forwards a request.
 //
 // Run also aborts the relayed responses of a member that hangs. If OwnersConfig.Sealed is set, it checks that the other members
-// accept this node's signature.
+// accept this node's signature. If the node has an https address, Run checks the certificates.
 func (f *Forwarder) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
 	defer watch.Wait()
-	if f.Owners.auth.enabled {
+	if f.Owners.auth.enabled || f.usesTLS() {
 		watch.Go(func() { f.watchAuthStatus(ctx) })
 	}
 	watch.Go(func() { ctxtime.Every(ctx, probeInterval, f.abortHungRelays) })
@@ -74,7 +74,7 @@ func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 		return nil
 	case errors.Is(err, errNotReady), errors.Is(err, errSignatureRejected):
 		return nil
-	case errors.Is(err, errUnsent), errors.Is(err, errNoResponse) && !errors.Is(err, errConnClosed):
+	case errors.Is(err, errUnsent), errors.Is(err, errNoSocket), errors.Is(err, errNoResponse) && !errors.Is(err, errConnClosed):
 		return err
 	default:
 		return fmt.Errorf("%w: %v", errUnsent, err) //nolint:errorlint // only the probe was sent

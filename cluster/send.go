@@ -10,12 +10,16 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 )
 
 // Errors from sending a request to a member.
 var (
 	// errUnsent means that the member has certainly not read the request.
 	errUnsent = errors.New("the member could not be reached")
+	// errNoSocket means that this node could not ask the member, which may be running.
+	errNoSocket = errors.New("this node cannot open a connection")
 	// errNoResponse means that the member did not respond but may have read the request.
 	errNoResponse = errors.New("the member did not respond")
 	// errConnClosed is an errNoResponse in which the connection closed.
@@ -91,10 +95,12 @@ func (f *Forwarder) roundTrip(ctx context.Context, r *http.Request, m Member, c 
 	return f.Transport.RoundTrip(req)
 }
 
-// classify wraps a transport error in errUnsent, errNoResponse or errConnClosed.
+// classify wraps a transport error in errNoSocket, errUnsent, errNoResponse or errConnClosed.
 func (f *Forwarder) classify(ctx context.Context, a *attempt, err error) error {
 	unsent := a.traced && !a.connected.Load() || !a.traced && f.Unsent(err)
 	switch {
+	case unsent && dialerr.NoSocket(err):
+		return fmt.Errorf("%w: %w", errNoSocket, err)
 	case unsent:
 		return fmt.Errorf("%w: %w", errUnsent, err)
 	case ctx.Err() != nil:

@@ -93,7 +93,8 @@ func (f *Forwarder) hung(ctx context.Context, m Member) bool {
 			err = f.ready(bounded, m)
 		}
 		cancel()
-		if err == nil || ctx.Err() != nil || time.Since(start) < min(hungProbeTimeout, f.ConnectTimeout, f.AnswerTimeout) {
+		early := time.Since(start) < min(hungProbeTimeout, f.ConnectTimeout, f.AnswerTimeout)
+		if err == nil || ctx.Err() != nil || early || errors.Is(err, errNoSocket) {
 			return false
 		}
 	}

@@ -148,6 +148,9 @@ func (a *attempt) underlyingErr(err error) error {
 // fail converts an error of send to an *Error.
 func (a *attempt) fail(err error) *Error {
 	e := &Error{Cause: a.cause(err), Sent: a.sentEarlier || a.wrote() && !rejected(err), Err: a.underlyingErr(err)}
+	if e.Cause == ConnectTimeout {
+		e.Err = a.client.dialer.withShortage(e.Err, a.start)
+	}
 	a.closeStream()
 	a.evictIfDead(e.Cause)
 	return e

@@ -9,12 +9,13 @@ import (
 	"net/http/httptrace"
 	"net/netip"
 	"net/url"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 )
 
 // dialer opens connections that the guard allows, and tracks them.
@@ -35,6 +36,8 @@ type dialer struct {
 	stopWatch  func() bool     // stops watching Config.Context
 
 	batches sync.Pool // of *bytes.Buffer, so that an idle connection's writeBatcher holds no buffer
+
+	shortage atomic.Pointer[shortage] // the latest
 
 	mu     sync.Mutex
 	conns  map[*conn]connEnds
@@ -116,9 +119,11 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 				err = checkFencedConn(ctx, address, c)
 			}
 		}
-		if !exhausted(err) {
+		reason := dialerr.Shortage(err)
+		if reason == nil {
 			return c, err
 		}
+		d.shortage.Store(&shortage{at: time.Now(), err: reason})
 		if !ctxtime.Sleep(ctx, exhaustedPause) {
 			return nil, errors.Join(ctx.Err(), err)
 		}
@@ -128,16 +133,20 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 // exhaustedPause is how long a dial waits before it tries again when the machine is out of sockets or memory.
 const exhaustedPause = 100 * time.Millisecond
 
-// exhausted reports whether err means that this machine is out of file descriptors or memory. The target is not to blame for
-// that.
-func exhausted(err error) bool {
-	lookup, named := errors.AsType[*net.DNSError](err) // a DNSError keeps only the text of the errno
-	for _, reason := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM} {
-		if errors.Is(err, reason) || named && strings.HasSuffix(lookup.Err, reason.Error()) {
-			return true
-		}
+// shortage is a dial that found this machine exhausted.
+type shortage struct {
+	at  time.Time
+	err error
+}
+
+// withShortage adds a shortage since start to the error of a request that got no connection. The dial waits for the shortage to
+// end, so the request's own error is only a timeout, as if the host were down.
+func (d *dialer) withShortage(err error, start time.Time) error {
+	last := d.shortage.Load()
+	if last == nil || last.at.Before(start) || dialerr.NoSocket(err) {
+		return err
 	}
-	return false
+	return fmt.Errorf("%w: %w", err, last.err)
 }
 
 // open makes one connection attempt with the custom, unguarded or guarded dialer.

@@ -29,7 +29,7 @@ const (
 	responsive health = iota
 	// slow means that the peer has missed announceTimeout. Only the tenants that it can hold wait for it.
 	slow
-	// silent means that the peer has missed lookupTimeout or cannot read its store. The keys that it can hold are unknown.
+	// silent means that the peer has missed lookupTimeout, cannot read its store or cannot be asked. The keys that it can hold are unknown.
 	silent
 	// abandoned means that the peer has been silent for maxSilence. It is skipped.
 	abandoned
@@ -59,6 +59,7 @@ type peer struct {
 	// failedAt is when the peer stopped responding, and missed counts the probes that have failed since.
 	failedAt time.Time
 	missed   int
+	unasked  bool // that of the latest outcome
 }
 
 func newPeer(id string) *peer {
@@ -83,6 +84,8 @@ func (p *peer) stepFor(t tenant, announce bool, now time.Time) step {
 	case p.health >= abandoned:
 		return skip
 	case holds && p.health == silent:
+		return unknown
+	case p.unasked && now.Sub(p.contact.seenAt) > copyTTL: // this node may have missed its announcements
 		return unknown
 	case holds:
 		return require
@@ -199,14 +202,15 @@ func (p *peer) record(o outcome, probe bool, now time.Time) (before, after healt
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before, after = p.health, o.health
-	if before == responsive || before == down && !o.unsent {
+	p.unasked = o.unasked
+	if before == responsive || before == down && !o.unsent || o.unasked {
 		p.failedAt, p.missed = now, 0
 	}
 	if probe {
 		p.missed++
 	}
 	switch {
-	case after == responsive || after == down:
+	case after == responsive || after == down || o.unasked:
 	case o.unsent && (before == down || p.missed >= maxMissedDials):
 		after = down
 	case p.missed >= maxMissedProbes && now.Sub(p.failedAt) >= maxSilence:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -116,7 +117,9 @@ func (s *Service) borrowCopy(ctx context.Context, of *peer) {
 type outcome struct {
 	health health
 	unsent bool // the request got no connection
-	err    error
+	// unasked means that this node has no socket or rejects the peer's certificate. Neither shows that the peer has stopped.
+	unasked bool
+	err     error
 }
 
 var errUnreadable = errors.New("the member cannot read its store")
@@ -141,6 +144,8 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 		case err == nil:
 			p.observe(resp.Process, false)
 			return resp, outcome{health: responsive}
+		case dialerr.NoSocket(err), dialerr.BadCertificate(err):
+			return response{}, outcome{health: silent, unasked: true, err: err}
 		case timedOut && timeout <= announceTimeout:
 			return response{}, outcome{health: slow, unsent: outbound.Unsent(err), err: err}
 		case timedOut:

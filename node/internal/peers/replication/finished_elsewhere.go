@@ -4,7 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -58,7 +59,11 @@ func (r *Replicator) passOnDone(ctx context.Context, copies []jobCopy, silent ma
 	if len(work) == 0 || r.node.Peers == nil {
 		return copies, nil
 	}
-	for peer, ids := range r.doneAtPeers(ctx, work, silent) {
+	doneAt, err := r.doneAtPeers(ctx, work, silent)
+	if err != nil {
+		return nil, err
+	}
+	for peer, ids := range doneAt {
 		var done []store.Handed
 		var rest []jobCopy
 		for _, c := range copies {
@@ -78,7 +83,7 @@ func (r *Replicator) passOnDone(ctx context.Context, copies []jobCopy, silent ma
 
 // doneAtPeers returns the IDs of the work that each peer has done. It skips the peers in silent, and adds those that do not
 // respond, so that a peer that hangs delays only one page of an inbox.
-func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent map[string]bool) map[string][]string {
+func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent map[string]bool) (map[string][]string, error) {
 	var peers []string
 	for node := range r.lease.view.Load().renewedAt {
 		if node != r.cfg.NodeID && !silent[node] {
@@ -87,11 +92,16 @@ func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent
 	}
 	body, _ := json.Marshal(query{Work: work}) // a query is always valid JSON
 	responses := make([]*running, len(peers))
-	var asking sync.WaitGroup
+	var asking errgroup.Group
 	for i, peer := range peers {
-		asking.Go(func() { responses[i], _ = r.ask(ctx, peer, body) }) // the response is nil after an error
+		asking.Go(func() (err error) {
+			responses[i], err = r.ask(ctx, peer, body)
+			return err
+		})
 	}
-	asking.Wait()
+	if err := asking.Wait(); err != nil {
+		return nil, err
+	}
 	done := make(map[string][]string)
 	for i, peer := range peers {
 		if responses[i] == nil {
@@ -100,5 +110,5 @@ func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent
 			done[peer] = responses[i].Done
 		}
 	}
-	return done
+	return done, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 )
 
@@ -60,7 +61,7 @@ func (r *Replicator) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 // vouch asks a member whose lease has lapsed whether it still runs its jobs. If it does, vouch notes that in its lease, which
 // restarts the takeover timer of all nodes, also of those that cannot reach the member. It returns false if the member is gone,
-// and true also after an error of Valkey.
+// and true also if this node cannot find out.
 func (r *Replicator) vouch(ctx context.Context, node string) bool {
 	if r.node.Peers == nil {
 		return false
@@ -73,7 +74,8 @@ func (r *Replicator) vouch(ctx context.Context, node string) bool {
 	return n == 1 || err != nil
 }
 
-// ask sends a request to Path at the address in a node's lease. It returns nil if the node does not respond. Its errors are Valkey's.
+// ask sends a request to Path at the address in a node's lease. It returns nil if the node does not respond.
+// An error means that this node could not ask.
 func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*running, error) {
 	// The member list lacks a member that has lost Valkey, if Valkey provides that list.
 	address, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
@@ -88,6 +90,9 @@ func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*runnin
 	asking, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	body, err = r.node.Peers.PostTo(asking, cluster.Member{ID: node, Address: address}, Path, body)
+	if dialerr.NoSocket(err) {
+		return nil, err
+	}
 	resp := new(running)
 	if err != nil || json.Unmarshal(body, resp) != nil {
 		resp = nil

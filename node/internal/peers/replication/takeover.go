@@ -25,14 +25,20 @@ func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
 		}
 	}
 	var asking sync.WaitGroup
+	var mayRun sync.Map // the IDs of the nodes that are not known to be gone
 	for node := range v.renewedAt {
 		if node != r.cfg.NodeID && !r.live(v, node) {
-			asking.Go(func() { r.vouch(ctx, node) })
+			asking.Go(func() {
+				if r.vouch(ctx, node) {
+					mayRun.Store(node, true)
+				}
+			})
 		}
 	}
 	asking.Wait()
 	for node, renewedAt := range v.renewedAt {
-		if node == r.cfg.NodeID || v.now-max(renewedAt, v.since) < r.cfg.Takeover.Milliseconds() {
+		_, spared := mayRun.Load(node)
+		if node == r.cfg.NodeID || spared || v.now-max(renewedAt, v.since) < r.cfg.Takeover.Milliseconds() {
 			continue
 		}
 		if _, failed := r.takeOver(ctx, node, renewedAt, r.cfg.Takeover); !fault.Is(failed, fault.Conflict) {
