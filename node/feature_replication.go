@@ -80,14 +80,17 @@ func (n *Node) addReplication(p *parts) (err error) {
 		routes = []mux.Route{{Pattern: "POST " + replication.Path, Access: mux.Peer, Handler: r}}
 	}
 	p.register(feature{
-		name:      "replication",
-		routes:    routes,
-		ready:     r.Ready,
-		configure: func(c *api.Config) { c.Orphan, c.TakeOver = r.Orphan, r.TakeOver },
-		health:    func(h *api.Health) { h.Replication = new(r.Status()) },
-		run:       r.Run,
-		stop:      func(deadline time.Time) error { r.Flush(deadline); return nil },
-		close:     r.Close,
+		name:   "replication",
+		routes: routes,
+		ready:  r.Ready,
+		configure: func(c *api.Config) {
+			c.Orphan, c.TakeOver = r.Orphan, r.TakeOver
+			c.CheckAbsent, c.Unrestored = r.CheckAbsent, r.Unrestored
+		},
+		health: func(h *api.Health) { h.Replication = new(r.Status()) },
+		run:    r.Run,
+		stop:   func(deadline time.Time) error { r.Flush(deadline); return nil },
+		close:  r.Close,
 	})
 	return nil
 }

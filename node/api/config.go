@@ -87,6 +87,10 @@ type Config struct {
 	Advertise func(userID string) string
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
+	// CheckAbsent returns a fault if a job that no node has found may have a copy. Unrestored returns this node's ID while it may have
+	// jobs to restore. Both are nil without replication.
+	CheckAbsent func(ctx context.Context, id job.ID) error
+	Unrestored  func() string
 	// Orphan returns a job from its copy while no running node has the job. TakeOver moves the jobs of a dead node to the other
 	// nodes, and returns their number or a fault. Both are nil without replication.
 	Orphan   func(ctx context.Context, id job.ID) (job.Snapshot, bool)

@@ -81,6 +81,7 @@ func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error
 
 // selectLocal is selectJobs for the jobs of this node.
 func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection, _ error) {
+	found.skipped = h.unrestored()
 	q, pages := f.query, 1
 	if f.conditions != (conditions{}) {
 		q.Limit, pages = maxLimit, maxStorePages

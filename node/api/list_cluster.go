@@ -83,6 +83,7 @@ func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter)
 	if err != nil {
 		return found, err
 	}
+	found.skipped = got.SkippedNodes
 	for _, s := range got.Jobs {
 		jobID, err := job.ParseID(s.JobID)
 		if err != nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -67,6 +68,7 @@ func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) 
 		if status := h.inOtherRegion(w, r); status != 0 {
 			return status
 		}
+		err = cmp.Or(h.checkAbsent(r), err)
 	}
 	return h.fail(w, r, err)
 }

@@ -28,6 +28,24 @@ func (h *handler) orphan(r *http.Request, id job.ID) (job.Snapshot, bool) {
 	return h.Orphan(r.Context(), id)
 }
 
+// checkAbsent returns a fault if the job in a request's path may exist although no node has it.
+func (h *handler) checkAbsent(r *http.Request) error {
+	if id, err := idOf(r); err == nil && h.CheckAbsent != nil && !cluster.Forwarded(r.Context()) {
+		return h.CheckAbsent(r.Context(), id)
+	}
+	return nil
+}
+
+// unrestored lists this node while a page of its store may lack jobs.
+func (h *handler) unrestored() []skippedNode {
+	if h.Unrestored != nil {
+		if id := h.Unrestored(); id != "" {
+			return []skippedNode{{NodeID: id, Error: "it has yet to restore its jobs from Valkey"}}
+		}
+	}
+	return nil
+}
+
 // takeover is the response to POST /cluster/takeover/{node}.
 type takeover struct {
 	Node string `json:"node"`

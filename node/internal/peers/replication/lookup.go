@@ -22,6 +22,28 @@ func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool)
 	return s, err == nil
 }
 
+// CheckAbsent returns a fault unless the copies confirm that a job which no node has found does not exist. An unfinished copy counts
+// even if its holder is running, because that node may have adopted the job since it was asked.
+func (r *Replicator) CheckAbsent(ctx context.Context, id job.ID) error {
+	switch s, err := r.Get(ctx, id); {
+	case errors.Is(err, store.ErrNotFound):
+		return nil
+	case err != nil, s.State.Phase().Ended():
+		return err
+	}
+	return &fault.Error{Kind: fault.Unavailable, Detail: "job " + id.String() + " has a copy in Valkey, but no node has returned it", RetryAfter: time.Second}
+}
+
+// Unrestored returns the node's ID while it may have jobs to restore from their copies, and otherwise "".
+func (r *Replicator) Unrestored() string {
+	v := r.lease.view.Load()
+	newDisk := len(r.checkpoints.processes()) <= 1 // after any other restart, the inbox has the jobs of the store
+	if v.now == 0 || newDisk && v.inbox > r.unreadableCopies() {
+		return r.cfg.NodeID
+	}
+	return ""
+}
+
 func (r *Replicator) readCopy(ctx context.Context, args ...string) (job.Snapshot, error) {
 	if !r.state().reachable() {
 		return job.Snapshot{}, copyUnreadable(errUnavailable)

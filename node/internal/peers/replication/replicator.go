@@ -104,6 +104,7 @@ type Replicator struct {
 	adopted    atomic.Int64
 	dropped    atomic.Int64
 	failureLog ratelog.Limiter
+	usersLog   ratelog.Limiter
 
 	superseded     context.Context
 	markSuperseded context.CancelFunc

@@ -14,14 +14,21 @@ const (
 	usersField = "users"
 )
 
-// ReadUsers implements revocation.Copy.
+// ReadUsers implements revocation.Copy. A copy that cannot be decrypted is an error, so that the node does not overwrite it.
 func (r *Replicator) ReadUsers(ctx context.Context) ([]byte, error) {
 	values, err := r.texts(ctx, r.scripts.readUsers)
 	if err != nil || values[0] == "" {
 		return nil, err
 	}
-	users, _ := r.codec.ring.Open(nil, usersField, []byte(values[0])) // the encryption key may be retired
-	return users, nil
+	users, err := r.codec.ring.Open(nil, usersField, []byte(values[0]))
+	if err == nil {
+		return users, nil
+	}
+	if _, ok := r.usersLog.Allow(time.Hour); ok {
+		r.cfg.Logger.Error("the copy of this node's revocations is unreadable and is not updated; restore its encryption key or delete it",
+			"valkey_key", r.prefix+"users:"+r.cfg.NodeID, "error", err)
+	}
+	return nil, err
 }
 
 // WriteUsers implements revocation.Copy.

@@ -3,6 +3,7 @@ package replication_test
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,5 +43,26 @@ func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
 		if got := users.EndsCall("bob", 1); got != start.revokesBob {
 			t.Errorf("start %d, %+v: got %t", i, start, got)
 		}
+	}
+}
+
+func TestUndecryptableUsersAreAnError(t *testing.T) {
+	w, log := newWorld(t), new(logBuffer)
+	withKey := func(letter string) *replication.Replicator {
+		r, err := replication.New(replication.Config{
+			Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{strings.Repeat(letter, 32)},
+			Logger: slog.New(slog.NewTextHandler(log, nil)),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(r.Close)
+		return r
+	}
+	if err := withKey("a").WriteUsers(t.Context(), []byte("users"), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := withKey("b").ReadUsers(t.Context()); err == nil || !log.has(prefix+"users:a") {
+		t.Errorf("got %v, want an error and a log line with the Valkey key", err)
 	}
 }

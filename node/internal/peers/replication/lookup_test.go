@@ -1,0 +1,38 @@
+package replication_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+func TestCancellationOnAnEmptyDiskWaitsForValkey(t *testing.T) {
+	w := newWorld(t)
+	a, delayed := w.start("a"), w.job("u", "k")
+	delayed.DelayMS = 3_600_000
+	id := a.submit(delayed, "replicated")
+	a.stop()
+	a.dir = t.TempDir()
+	a.cable.cut()
+	a.run()
+	cancelled := func() bool {
+		_, err := a.Cancel(t.Context(), id)
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Status != 503 {
+			t.Fatalf("got %v, want 200 or 503", err)
+		}
+		return err == nil
+	}
+	if cancelled() {
+		t.Fatal("cancelled without Valkey")
+	}
+	var last error
+	for _, err := range a.CancelMatching(t.Context(), client.Query{UserID: "u"}) {
+		last = err
+	}
+	if !errors.As(last, new(*client.SkippedNodesError)) {
+		t.Errorf("a cancellation by filter ended with %v", last)
+	}
+	a.cable.mend()
+	w.until("the job is cancelled", cancelled)
+}
