@@ -91,6 +91,7 @@ func (n *Node) newRouteOwners(p *parts) *routeowner.Table {
 		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
 		SelfID:      n.cfg.Cluster.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
+		HasOrphans:  func() bool { return n.via.Load().HasOrphans() },
 		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
 	})
 }

@@ -25,8 +25,8 @@ type viaStep int
 const (
 	serveHere  viaStep = iota
 	toOwner            // forward the call, unless this node is its owner
-	toHolder           // look for the call's orphan on the draining nodes, and then go to the owner
-	orphanGone         // a peer looks for an orphan here, but this node has restarted since it drained
+	toHolder           // look for the call's orphan on other nodes, and then go to the owner
+	orphanGone         // a peer looks for an orphan that this node does not have
 )
 
 // viaState holds the facts that decide where a call runs. An orphan is a job whose client has disconnected, and may resume it.
@@ -35,6 +35,7 @@ type viaState struct {
 	clustered bool
 	draining  bool
 	resumes   bool // the call is a retry that may take over an orphan
+	hasOrphan bool // that orphan is on this node
 	onlyJoins bool // the node accepts no new calls, but may have the job that this one repeats
 }
 
@@ -42,16 +43,16 @@ type viaState struct {
 func (v viaState) mayMove() bool { return v.clustered && !v.hop.Forwarded && !v.onlyJoins }
 
 func (v viaState) firstStep() viaStep {
+	mayHaveOrphan := v.hasOrphan || v.resumes && v.draining
 	if v.hop.Forwarded {
 		seeksOrphan := v.resumes && !v.hop.Decide
-		if seeksOrphan && !v.draining {
+		if seeksOrphan && !mayHaveOrphan {
 			return orphanGone
 		}
 		if v.clustered {
 			return toOwner
 		}
 	}
-	mayHaveOrphan := v.resumes && v.draining
 	switch {
 	case !v.mayMove(), mayHaveOrphan:
 		return serveHere
@@ -72,6 +73,7 @@ func (h *handler) placeVia(
 	hop, _ := cluster.HopOf(r)
 	resumes := client.Retry && s.Request.Attached && route.ResumeFor > 0
 	state := viaState{hop: hop, clustered: h.ViaOwner != nil, draining: h.Draining(), resumes: resumes}
+	state.hasOrphan = resumes && state.clustered && h.Via.HasOrphanOf(route, s.Request)
 	if state.draining {
 		state.onlyJoins = h.ViaRequests.Closed() && mayRepeat(w, r)
 	}
@@ -79,7 +81,7 @@ func (h *handler) placeVia(
 	switch state.firstStep() {
 	case serveHere:
 	case orphanGone: // Draining is the rejection after which the sender goes on to the owner
-		return got, 0, fault.New(fault.Draining, "the node has restarted")
+		return got, 0, fault.New(fault.Draining, "the node does not have the call")
 	case toOwner:
 		forwarded = h.ViaOwner(w, r, s.Request, route.MaxWait)
 	case toHolder:
@@ -111,7 +113,7 @@ func awaitTry(ctx context.Context, try int) bool {
 	return try < holderTries && ctxtime.Sleep(ctx, holderInterval)
 }
 
-// forwardVia forwards a client's call to its owner. A retry that may resume a call first looks for that on the draining nodes.
+// forwardVia forwards a client's call to its owner. A retry that may resume a call first looks for that on other nodes.
 func (h *handler) forwardVia(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, resumes bool) int {
 	if resumes && h.ViaHolder != nil {
 		if status := h.ViaHolder(w, r, q, route.MaxWait); status != 0 {

@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -137,6 +138,17 @@ func (w *waiter) orphanTime(sent bool) time.Duration {
 
 // HasOrphans reports whether a call awaits its client's retry, or is being cancelled for lack of one.
 func (s *Service) HasOrphans() bool { return s.orphans.Load() > 0 }
+
+// HasOrphanOf reports whether a retry would find its first try on this node.
+func (s *Service) HasOrphanOf(route *routing.Route, q *job.Request) bool {
+	if !s.HasOrphans() {
+		return false
+	}
+	l, fingerprint := s.waitlists.of(cmp.Or(route.URL, route.Pool)), routing.FingerprintOf(q)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.orphans[fingerprint]) > 0
+}
 
 // removeOrphan ends w's time as an orphan. The caller holds l.mu.
 func (l *waitlist) removeOrphan(w *waiter) {

@@ -37,12 +37,14 @@ func (c *Cluster) ViaMember(w http.ResponseWriter, r *http.Request, q *job.Reque
 	return c.forwarder.ToMember(w, r, viaCall(r, q, wait), id)
 }
 
-// ViaDraining offers a retry to the draining members, one of which may still run its first try. It returns 0 if none accepts it.
-func (c *Cluster) ViaDraining(w http.ResponseWriter, r *http.Request, q *job.Request, wait time.Duration) int {
-	pruned := c.owners.Pruned()
+// ViaOrphan offers a retry to the members that may have its first try. Those include the route's owner, which would decline a new
+// call while it is full. ViaOrphan returns 0 if none accepts the retry.
+func (c *Cluster) ViaOrphan(w http.ResponseWriter, r *http.Request, q *job.Request, wait time.Duration) int {
+	pruned, target := c.owners.Pruned(), c.cfg.OwnedTarget(q.Route)
+	owner, _ := c.RouteOwner(q.Route)
 	for _, m := range c.source.view.Roster().Members {
 		skipped := m.State == cluster.Draining || slices.Contains(pruned, m.ID)
-		if !c.cfg.RouteOwners.MayBeDraining(m.ID, skipped) {
+		if !c.cfg.RouteOwners.MayHaveOrphan(m.ID, target, skipped || m.ID == owner) {
 			continue
 		}
 		if status := c.ViaMember(w, r, q, wait, m.ID); status != 0 {

@@ -28,6 +28,8 @@ type Report struct {
 	Unavailable bool `json:"unavailable,omitempty"`
 	// Draining means that the node is shutting down, and may still run calls.
 	Draining bool `json:"draining,omitempty"`
+	// Orphans means that the node keeps calls for their clients' retries.
+	Orphans bool `json:"orphans,omitempty"`
 	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
 	Unreachable bool `json:"-"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
@@ -47,6 +49,8 @@ type Config struct {
 	Loads func() hop.Loads
 	// Bases returns this node's Report.Bases. It may be nil.
 	Bases func() map[string]adaptive.Basis
+	// HasOrphans returns this node's Report.Orphans. It may be nil.
+	HasOrphans func() bool
 	// HasWork reports whether this node has unfinished jobs for a target.
 	HasWork func(target string) bool
 }
@@ -114,6 +118,7 @@ func (t *Table) release(target string) {
 // Report returns this node's report.
 func (t *Table) Report() *Report {
 	r := &Report{Unavailable: t.cfg.Unavailable(), Claims: make(map[string]int64)}
+	r.Orphans = t.cfg.HasOrphans != nil && t.cfg.HasOrphans()
 	if t.cfg.Loads != nil {
 		r.Loads = t.cfg.Loads()
 	}
@@ -185,13 +190,17 @@ func (t *Table) AnyAvailable(ids []string) bool {
 	return slices.ContainsFunc(ids, func(id string) bool { return t.peers[id] == nil || !t.peers[id].Unavailable })
 }
 
-// MayBeDraining reports whether a peer responds and may be draining. skipped means that this node routes around it, which can be
-// newer than its report.
-func (t *Table) MayBeDraining(id string, skipped bool) bool {
+// MayHaveOrphan reports whether a peer responds and may keep a call for its client's retry. target is "" for a route without an owner.
+// likely means that this node has a reason of its own to ask, which can be newer than the peer's report.
+func (t *Table) MayHaveOrphan(id, target string, likely bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.peers[id]
-	return r != nil && (r.Draining || skipped && !r.Unavailable)
+	if r == nil || r.Unreachable {
+		return false
+	}
+	hadCalls := target != "" && (r.Orphans || r.Claims[target] != 0)
+	return likely || r.Draining || hadCalls
 }
 
 // StateOf returns the state of a peer according to its latest probe.
