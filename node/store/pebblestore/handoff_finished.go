@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -13,33 +14,69 @@ import (
 // finishedPage is how many entries of the expiry index Finished reads at a time.
 const finishedPage = 512
 
-// Finished iterates over copies of the jobs that have ended, have no pending webhook and have not expired. The jobs that
-// expire last come first. A copy has the same Moves as its original, because the original stays.
+// Finished iterates over copies of the jobs that have ended, have no pending webhook and have not expired. Jobs with an idempotency
+// key come before the others, because their copies prevent repeats. In each group, the jobs that expire last come first. A copy has
+// the same Moves as its original, because the original stays.
 func (s *Store) Finished(ctx context.Context) iter.Seq2[store.Handed, error] {
 	return func(yield func(store.Handed, error) bool) {
-		for before := prefixEnd([]byte{kindExpiry}); ; {
-			page, err := s.unexpiredBefore(ctx, before)
-			if err != nil {
-				yield(store.Handed{}, err)
-			}
-			if err != nil || len(page) == 0 {
-				return
-			}
-			for _, x := range page {
-				h, err := s.readHanded(ctx, x.id)
-				if store.MovedOn(err) || err == nil && !h.Finished() {
-					continue
-				}
-				if err == nil {
-					h.Job.Moves--
-				}
-				if !yield(h, err) || err != nil {
-					return
-				}
-			}
-			before = page[len(page)-1].key()
+		holders, err := s.keyHolders(ctx)
+		if err != nil {
+			yield(store.Handed{}, err)
+			return
+		}
+		if s.yieldFinished(ctx, holders, true, yield) {
+			s.yieldFinished(ctx, holders, false, yield)
 		}
 	}
+}
+
+// yieldFinished yields the finished jobs that are among holders, or those that are not. It reports whether it has yielded all.
+func (s *Store) yieldFinished(ctx context.Context, holders []job.ID, among bool, yield func(store.Handed, error) bool) bool {
+	for before := prefixEnd([]byte{kindExpiry}); ; {
+		page, err := s.unexpiredBefore(ctx, before)
+		if err != nil {
+			yield(store.Handed{}, err)
+		}
+		if err != nil || len(page) == 0 {
+			return err == nil
+		}
+		for _, x := range page {
+			if _, found := slices.BinarySearchFunc(holders, x.id, compareIDs); found != among {
+				continue
+			}
+			h, err := s.readHanded(ctx, x.id)
+			if store.MovedOn(err) || err == nil && !h.Finished() {
+				continue
+			}
+			if err == nil {
+				h.Job.Moves--
+			}
+			if !yield(h, err) || err != nil {
+				return false
+			}
+		}
+		before = page[len(page)-1].key()
+	}
+}
+
+// keyHolders returns the sorted IDs of the jobs that have an idempotency key.
+func (s *Store) keyHolders(ctx context.Context) (ids []job.ID, _ error) {
+	leave, err := s.beginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	it, err := s.iterate([]byte{kindKey})
+	if err != nil {
+		return nil, err
+	}
+	for ok := it.First(); ok && ctx.Err() == nil; ok = it.Next() {
+		if holder := it.Value(); len(holder) >= idLen {
+			ids = append(ids, job.ID(holder))
+		}
+	}
+	slices.SortFunc(ids, compareIDs)
+	return ids, errors.Join(it.Close(), ctx.Err())
 }
 
 // unexpiredBefore returns a page of the expiry index in descending order, starting below a key.
@@ -158,7 +195,7 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 // importKey assigns a job its idempotency key if no other job has the key.
 func (s *Store) importKey(ctx context.Context, c *change, j *job.Job, taken map[job.KeyHash]bool) error {
 	hash := j.Request.Key().Hash()
-	if !j.RedriveOf.IsZero() || taken[hash] {
+	if !indexesKey(j) || taken[hash] {
 		return nil
 	}
 	switch _, held, err := s.holder(ctx, hash); {

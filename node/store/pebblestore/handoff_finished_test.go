@@ -170,3 +170,18 @@ func TestImportSettlesAnOfferThatThePeerHasFinished(t *testing.T) {
 		}
 	})
 }
+
+func TestFinishedJobsWithAKeyComeFirst(t *testing.T) {
+	withImportFixture(t, func(c importFixture) {
+		keyed, call := c.finish(1, time.Minute, job.WebhookDelivered), benchJob(2)
+		call.Request.Attached = true
+		_, err := c.origin.Insert(c.Context(), call, store.Default)
+		c.ok(err)
+		c.end(c.origin, call, time.Hour, job.WebhookDelivered)
+		for _, from := range []*pebblestore.Store{c.origin, c.peer} {
+			if ids, _ := c.copyAll(from, c.peer); !slices.Equal(ids, []job.ID{keyed.ID, call.ID}) {
+				c.Errorf("got %v", ids)
+			}
+		}
+	})
+}

@@ -74,23 +74,35 @@ func (s *Store) Offers(ctx context.Context) iter.Seq2[store.Offered, error] {
 	}
 }
 
-// Finished iterates over copies of the jobs that have ended, have no pending webhook and have not expired. The jobs that expire
-// last come first. A copy has the same Moves as its original, because the original stays.
+// Finished iterates over copies of the jobs that have ended, have no pending webhook and have not expired. Jobs with an idempotency
+// key come before the others, because their copies prevent repeats. In each group, the jobs that expire last come first. A copy has
+// the same Moves as its original, because the original stays.
 func (s *Store) Finished(ctx context.Context) iter.Seq2[store.Handed, error] {
 	type row struct {
 		expiresAt int64
 		id        job.ID
+		keyed     bool
 	}
 	rows := paged(ctx, s, func(db *database, last row) ([]row, error) {
 		if last == (row{}) {
 			last.expiresAt = math.MaxInt64
 		}
-		return selectAll(db, func(r *row) []any { return []any{&r.expiresAt, fixedBlob(r.id[:])} }, `
-			SELECT expires_at, id FROM states WHERE expires_at > ? AND (expires_at, id) < (?, ?)
+		return selectAll(db, func(r *row) []any { return []any{&r.expiresAt, fixedBlob(r.id[:]), &r.keyed} }, `
+			SELECT expires_at, id, key_hash IS NOT NULL FROM states JOIN jobs USING (id) WHERE expires_at > ? AND (expires_at, id) < (?, ?)
 			ORDER BY expires_at DESC, id DESC LIMIT ?`, time.Now().UnixMilli(), last.expiresAt, last.id[:], pageRows)
 	})
+	keyedFirst := func(yield func(row, error) bool) {
+		for _, keyed := range []bool{true, false} {
+			for r, err := range rows {
+				wanted := err != nil || r.keyed == keyed
+				if wanted && !yield(r, err) {
+					return
+				}
+			}
+		}
+	}
 	return func(yield func(store.Handed, error) bool) {
-		yieldLoaded(rows, func(r row) (store.Handed, error) {
+		yieldLoaded(keyedFirst, func(r row) (store.Handed, error) {
 			x, err := s.copyOf(ctx, r.id, (*record).finished)
 			if err == nil {
 				x.Job.Moves--

@@ -142,6 +142,7 @@ func (db *database) create(r *record, ownsKey bool) error {
 		return err
 	}
 	var key []byte
+	ownsKey = ownsKey && !j.Request.Attached // no client knows the random key of an attached job
 	if ownsKey {
 		hash := j.Request.Key().Hash()
 		key = hash[:]

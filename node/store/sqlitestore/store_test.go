@@ -185,3 +185,20 @@ func TestImportKeepsExistingJobsAndKeys(t *testing.T) {
 		t.Errorf("the copy is %+v", x)
 	}
 }
+
+func TestFinishedJobsWithAKeyComeFirst(t *testing.T) {
+	from, to := open(t, newPath(t)), open(t, newPath(t))
+	for n := 1; n <= 2; n++ {
+		j := newJob(n)
+		j.Request.Attached = n == 2
+		insert(t, from, j)
+		finish(t, from, j)
+	}
+	for range 2 {
+		got := collect(t, from.Finished(t.Context()))
+		if _, err := to.Import(t.Context(), got); err != nil || len(got) != 2 || got[0].Job.ID != jobID(1) {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+		from, to = to, from
+	}
+}

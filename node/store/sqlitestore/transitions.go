@@ -83,7 +83,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		r.State.Order, r.State.DueAt = 0, 0
 		if f.ReplaceJob {
 			r.job = f.Job
-			if err := db.create(r, !f.Job.Request.Attached); err != nil { // no client knows the random key of an attached job
+			if err := db.create(r, true); err != nil {
 				return err
 			}
 		}
