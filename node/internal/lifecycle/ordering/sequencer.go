@@ -62,6 +62,8 @@ type Config struct {
 	Scheduler Scheduler
 	// Peers is nil on a single node. It must not change after the first Reserve or Run.
 	Peers Peers
+	// Admit returns a fault if the backlog of a job's target has no room for it. It may be nil.
+	Admit func(j *job.Job) error
 	// Draining reports whether the node is shutting down. Parked jobs then stay parked.
 	Draining func() bool
 	// QueuedTTL is how long a job without execute_before may wait after the delays of the jobs ahead of it.
@@ -159,6 +161,12 @@ func (s *Sequencer) Reserve(ctx context.Context, j *job.Job) (parked bool, done 
 	if err == nil {
 		parked, err = s.number(k, j, elsewhere)
 	}
+	if err == nil && !parked && s.Peers != nil {
+		parked = !s.mayStartNow(ctx, k, j)
+	}
+	if parked && elsewhere.Jobs == 0 {
+		err = s.admitParked(k, j)
+	}
 	if err != nil {
 		s.accepted(k, j, false)
 		return false, nil, err
@@ -185,10 +193,35 @@ func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool
 	if !busy {
 		k.firstSeq = j.OrderSeq
 	}
-	if parked = busy || s.Peers != nil; !parked {
+	if parked = busy || elsewhere.Jobs > 0; !parked {
 		k.current = j.ID
 	}
 	return parked, nil
+}
+
+// mayStartNow makes the checks of release for a new job that is the first of its key here. The job can then join its queue like any
+// other, and counts against the backlog limit at once. Peers already see it, because it has its number.
+func (s *Sequencer) mayStartNow(ctx context.Context, k *keyState, j *job.Job) bool {
+	began := time.Now()
+	_, ok := s.Peers.MayStart(ctx, store.OrderEntryOf(j))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ok && s.movedAt.Before(began) { // a job that has just arrived may be an earlier one
+		return true
+	}
+	k.clearCurrent(j.ID)
+	return false
+}
+
+// admitParked applies the backlog limit to a parked job that follows no stored job, and so has no place in the backlog to inherit.
+func (s *Sequencer) admitParked(k *keyState, j *job.Job) error {
+	var follows bool
+	s.update(func() { follows = k.Jobs > len(k.inserting) })
+	delayed := j.Request.ExecuteAfter > j.CreatedAt
+	if follows || delayed || s.Admit == nil {
+		return nil
+	}
+	return s.Admit(j)
 }
 
 func errKeyFull(j *job.Job, jobs int) error {

@@ -51,6 +51,14 @@ func (c *Controller) AdmitJoined(l queue.Load) (pressure float64, err error) {
 	return b.Pressure(), c.Refuse(rejected)
 }
 
+// AdmitParked is AdmitJoined for a job that joins its queue later.
+func (c *Controller) AdmitParked(j *job.Job) error {
+	reservation, load := c.Jobs.Join(j.Lane(), j.ID)
+	reservation.Cancel()
+	_, err := c.AdmitJoined(load)
+	return err
+}
+
 // AdmitDirect reports whether a direct attempt may start. Direct attempts count against the target's backlog limit, because
 // all of them fall back to the queue at once if the target fails.
 func (c *Controller) AdmitDirect(l queue.Load) bool {
