@@ -62,6 +62,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addPipeline,
 		n.addOrderKeys,
 		n.addGauges,
+		n.addDiskWatch,
 		n.addBackendsNeeded,
 		n.addRegions,
 		n.addCluster,

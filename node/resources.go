@@ -84,7 +84,7 @@ func (n *Node) diskSpace() (free, total int64, err error) {
 	return int64(u.AvailBytes), int64(u.TotalBytes), err
 }
 
-// full reports whether the node rejects all new work for lack of memory or disk space.
+// full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
 func (p *parts) full() bool {
 	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
 }

@@ -168,6 +168,9 @@ func (n *Node) allowsPeerFields(r *http.Request) bool {
 // ready backs GET /ready. A temporary admission limit does not make the node unready, because each rejection already
 // carries a Retry-After.
 func (p *parts) ready() error {
+	if p.gate.Stalled() {
+		return fault.New(fault.Unavailable, "the disk has stalled")
+	}
 	if storeFull(p.local) || p.gate.DiskIsFull() {
 		return fault.New(fault.Unavailable, "the disk is full")
 	}

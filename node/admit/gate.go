@@ -40,6 +40,7 @@ type Gate struct {
 	charged    atomic.Int64              // the part of reserved that Charge has added
 	rejections [2]*prometheus.CounterVec // one count under two metric names
 	streak     atomic.Int64              // rejections since the last admission
+	stalled    atomic.Bool
 }
 
 // New returns a gate.
@@ -56,7 +57,7 @@ func New(c Config) *Gate {
 		{Name: "aquifer_admission_rejected_total", Help: "The same count as aquifer_admission_refusals_total."},
 	} {
 		g.rejections[i] = promauto.With(c.Registerer).NewCounterVec(opts, []string{"reason"})
-		for _, reason := range []string{Memory, DBSize, diskFull, SyncLag, QueueFairShare, UpstreamQueue, WebhookBacklog} {
+		for _, reason := range []string{Memory, DBSize, diskFull, diskStalled, SyncLag, QueueFairShare, UpstreamQueue, WebhookBacklog} {
 			g.rejections[i].WithLabelValues(reason)
 		}
 	}
@@ -98,7 +99,7 @@ func (g *Gate) AdmitAttached(bytes int64) error {
 func (g *Gate) AdmitWeb() error { return g.Refuse(g.CheckMemory()) }
 
 func (g *Gate) admit(limits Limits, bytes int64) error {
-	rejected := Decide(limits, g.read())
+	rejected := g.decide(limits)
 	if rejected == nil {
 		g.config.Sampler.Add(bytes)
 		if g.streak.Load() != 0 {
@@ -108,6 +109,20 @@ func (g *Gate) admit(limits Limits, bytes int64) error {
 	}
 	return g.reject(rejected)
 }
+
+// decide is Decide for work that needs the disk. A stall comes first, because it also stops the readings.
+func (g *Gate) decide(limits Limits) *fault.Error {
+	if g.Stalled() {
+		return &fault.Error{Kind: fault.Unavailable, Detail: "the disk has stalled", Limit: &fault.Limit{Reason: diskStalled}}
+	}
+	return Decide(limits, g.read())
+}
+
+// SetStalled records whether the disk has stalled, and reports whether that is a change.
+func (g *Gate) SetStalled(stalled bool) bool { return g.stalled.Swap(stalled) != stalled }
+
+// Stalled reports whether Admit rejects every job because the disk has stalled.
+func (g *Gate) Stalled() bool { return g.stalled.Load() }
 
 // Forgo returns bytes that Admit counted for a job that was then not stored.
 func (g *Gate) Forgo(bytes int64) { g.config.Sampler.Add(-bytes) }
@@ -194,8 +209,8 @@ func (g *Gate) CheckMemory() *fault.Error {
 	return Decide(Limits{Memory: g.config.Limits.Memory}, g.read())
 }
 
-// CheckDisk is like CheckMemory, but checks the size of the stores.
-func (g *Gate) CheckDisk() *fault.Error { return Decide(Limits{DB: g.config.Limits.DB}, g.read()) }
+// CheckDisk is like CheckMemory, but checks the size of the stores, and that the disk has not stalled.
+func (g *Gate) CheckDisk() *fault.Error { return g.decide(Limits{DB: g.config.Limits.DB}) }
 
 // DiskIsFull reports whether Admit rejects every job for lack of free space on the volume.
 func (g *Gate) DiskIsFull() bool { return g.config.Limits.diskIsFull(g.read()) }

@@ -24,7 +24,8 @@ const (
 	DBSize  = "db_size"  // in bytes
 	SyncLag = "sync_lag" // in ms
 
-	diskFull = "disk_full" // has no limit or current value
+	diskFull    = "disk_full"    // has no limit or current value
+	diskStalled = "disk_stalled" // likewise
 )
 
 // Auto selects a limit derived from the machine's resources.

@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/stopwatch"
 )
 
 const (
@@ -48,7 +49,8 @@ type committer struct {
 	closed bool
 	wake   chan struct{} // capacity 1; signals that the queue has changes or is closed
 
-	lastSeq atomic.Uint64 // the highest sequence number that was taken
+	applying stopwatch.Watch // runs while Pebble applies a batch
+	lastSeq  atomic.Uint64   // the highest sequence number that was taken
 
 	// run owns these fields: the highest sequence number reserved on disk, and scratch space for merge.
 	reservedSeq    job.Order
@@ -178,7 +180,9 @@ func (c *committer) apply(changes []*change) {
 		err = c.volume.failure()
 	}
 	if err == nil {
+		c.applying.Start()
 		err = c.db.ApplyNoSyncWait(batch, pebble.Sync)
+		c.applying.Stop()
 	}
 	if err != nil {
 		// Nothing was applied: the batch is malformed, or the store has failed.

@@ -82,6 +82,15 @@ func (s *Store) Usage() store.Usage {
 	}
 }
 
+// WriteLag returns how long the oldest unfinished write and sync have waited for the disk. Unlike Usage, it never blocks.
+func (s *Store) WriteLag() (write, sync time.Duration) {
+	now := time.Now()
+	sync = s.wal.diskLag(now)
+	// A batch that starts a new WAL waits for a sync of the old one. While syncs succeed, a batch waits only for compactions.
+	rotating := min(s.committer.applying.Elapsed(), sync)
+	return max(s.committer.lag(now), rotating), sync
+}
+
 // size returns the store's size on disk and its memory outside the Go heap. Each new measurement also checks that the directory
 // still exists.
 func (s *Store) size(now time.Time) (bytes, memory int64) {

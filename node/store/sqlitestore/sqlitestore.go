@@ -21,6 +21,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/stopwatch"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/storemetrics"
 )
 
@@ -59,10 +60,11 @@ type Store struct {
 
 	unregisterMetrics func()
 
-	bytes     atomic.Int64  // size of the pages in use
-	commits   atomic.Int64  // transactions that changed a row
-	fullUntil atomic.Int64  // Unix ms
-	ledgered  atomic.Uint64 // ledger entries appended since Open
+	bytes     atomic.Int64    // size of the pages in use
+	commits   atomic.Int64    // transactions that changed a row
+	writing   stopwatch.Watch // runs during a transaction
+	fullUntil atomic.Int64    // Unix ms
+	ledgered  atomic.Uint64   // ledger entries appended since Open
 
 	// failed is canceled with the cause when the store fails.
 	failed context.Context
@@ -145,4 +147,9 @@ func (s *Store) Usage() store.Usage {
 	u.Memory = min(u.Bytes, s.options.CacheBytes)
 	u.SyncLag, u.DiskLag = s.wal.lag(s.syncInterval())
 	return u
+}
+
+// WriteLag returns how long the oldest unfinished write and sync have waited for the disk.
+func (s *Store) WriteLag() (write, sync time.Duration) {
+	return s.writing.Elapsed(), s.Usage().DiskLag
 }

@@ -79,6 +79,8 @@ func (s *Store) commit(f func() error) error {
 	if err := context.Cause(s.failed); err != nil {
 		return err
 	}
+	s.writing.Start()
+	defer s.writing.Stop()
 	bytes, err := s.db.transact(f)
 	// A checkpoint lets SQLite reuse the WAL from its start, so the transaction may then need no new space.
 	if resultCode(err) == sqlite3.SQLITE_FULL && s.db.exec(`PRAGMA wal_checkpoint(RESTART)`) == nil {
