@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -119,6 +120,9 @@ func (c *chaosCmd) rounds() []round {
 		if len(c.Only) > 0 && !slices.Contains(c.Only, s.name) || c.Short && !s.short {
 			continue
 		}
+		if s.ownVolume && len(c.Only) == 0 && os.Geteuid() != 0 {
+			continue
+		}
 		for _, p := range c.Provider {
 			r := round{scenario: s, provider: p}
 			if s.replicated {
@@ -185,6 +189,15 @@ func (c *chaosCmd) inTestbed(ctx context.Context, dir string, r round) (a accoun
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	w.load.rate, w.load.users = c.Rate, c.Users
+	if r.mixed {
+		w.ledger.replication, w.load.mix = true, &jobMix{rand: rand.New(rand.NewPCG(0, 0))}
+	}
+	if r.ownVolume {
+		if err := w.members[1].mountVolume(ctx); err != nil {
+			return a, 0, err
+		}
+		defer func() { err = errors.Join(err, w.members[1].unmountVolume(ctx)) }()
+	}
 	if r.script != nil {
 		a, err = w.runScript(ctx, r.script(w))
 		return a, 0, err

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
@@ -29,6 +30,8 @@ type load struct {
 	balancer *balancer
 	http     *http.Client
 	ledger   *ledger
+
+	allDemand atomic.Bool // every request demands a copy
 }
 
 // The client's timeout and retry delays.
@@ -115,7 +118,7 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 // call sends a job once. If the job is not acknowledged, it returns the node's Retry-After.
 func (l *load) call(ctx context.Context, at backend, key string, body []byte) (asked time.Duration, done bool) {
 	req := harness.Request{Method: http.MethodPost, URL: at.url + "/jobs", Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
-	if has(key, demandSuffix) {
+	if has(key, demandSuffix) || l.allDemand.Load() {
 		req.Header.Set(durabilityHeader, durabilityReplicated)
 	}
 	resp, err := req.Send(ctx, l.http, callTimeout)

@@ -20,6 +20,10 @@ type scenario struct {
 	script func(w *testbed) []step
 	// replicated turns replication on.
 	replicated bool
+	// mixed adds the delays, the cancellations and the verdict of a replicated scenario to one without replication.
+	mixed bool
+	// ownVolume mounts a file system for the second node. Without root, the scenario runs only if --only names it.
+	ownVolume bool
 	// calm requires that every client request gets a 2xx response.
 	calm bool
 	// resubmit makes clients repeat each acknowledged key.
@@ -33,7 +37,7 @@ const initialNodes = 3
 // scenarios returns all scenarios in the order in which they run.
 func scenarios() []scenario {
 	withValkey := []string{"valkey"}
-	return slices.Concat(stopScenarios(), []scenario{
+	return slices.Concat(stopScenarios(), troubleScenarios(), []scenario{
 		{
 			name: "slow-2s", about: "traffic from one node to the others is delayed by 2 s for 12 s", short: true,
 			run: slow(2*time.Second, 12*time.Second), maxAckWait: 12 * time.Second,

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -156,6 +157,14 @@ type Machine struct {
 	// Guarded by the network's lock.
 	ports   map[uint16]*listener
 	process *Process // the machine's current process
+	dialErr error
+}
+
+// FailDials makes the machine's new outgoing connections fail with err, until it is called with nil.
+func (m *Machine) FailDials(err error) {
+	m.net.mu.Lock()
+	defer m.net.mu.Unlock()
+	m.dialErr = err
 }
 
 // Name returns the name with which the machine was created.
@@ -226,7 +235,7 @@ func (p *Process) dial(ctx context.Context, address string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
-		if err := ctx.Err(); err != nil {
+		if err := cmp.Or(ctx.Err(), p.machine.dialErr); err != nil {
 			return nil, err
 		}
 		to, err := n.lookup(host)
