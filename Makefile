@@ -33,7 +33,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -275,8 +275,11 @@ e2e-regions: build ## Fail over between three regions of real nodes; no request 
 	.ci/e2e-deps
 	bin/aquifer-scenario route-regions $(if $(OLD),--old $(OLD))
 
-e2e-compose: ## Kill containers of compose.yaml under load; does nothing without a Docker engine.
-	.ci/e2e-compose
+e2e-compose: ## Kill the nodes of compose.yaml, and restart a site behind Caddy, under load; needs Docker or Podman.
+	.ci/e2e-containers compose_fleet compose_site
+
+e2e-k8s: ## Restart a site and its nodes under load, in kubectl's current cluster; takes REGISTRY or IMAGE_LOAD.
+	.ci/e2e-containers kubernetes_site
 
 e2e-deploy: ## Check the deployment recipes with Kubernetes' API server, buildah and linters; needs Linux, root and micromamba.
 	.ci/e2e-deploy

@@ -2,12 +2,14 @@
 #
 #   docker compose up                      nodes discover each other by gossip
 #   docker compose --profile valkey up     nodes discover each other through Valkey
+#   docker compose --profile '*' down      removes the containers of both profiles
 #
 # Both profiles run the same three nodes on the same volumes. The secrets in this file are public: do not use it in production.
 
 x-image: &image
   image: ${AQUIFER_IMAGE:-aquifer}
   build: {context: ., dockerfile: deploy/Dockerfile}
+  restart: unless-stopped
 
 x-node: &node
   <<: *image
@@ -51,7 +53,8 @@ services:
     environment: {<<: *gossip, AQUIFER_CLUSTER_SELF_ID: node-1, AQUIFER_CLUSTER_SELF_ADDR: "http://node-1:8080"}
     networks: {default: {aliases: [node-1, nodes]}}
     ports: ["127.0.0.1:${PORT_1:-8081}:8080"]
-    volumes: ["node-1:/data", &targets "./deploy/targets.yaml:/etc/aquifer/targets.yaml:ro"]
+    # Editors replace a file, and a mount of only that file would keep the old one.
+    volumes: ["node-1:/data", &targets "./deploy:/etc/aquifer:ro"]
   gossip-2:
     <<: *node
     profiles: [gossip]
@@ -73,6 +76,7 @@ services:
     profiles: [valkey]
     entrypoint: [valkey-server, --save, "", --maxmemory-policy, noeviction, --protected-mode, "no"]
     user: "65532:65532"
+    restart: unless-stopped
   valkey-1:
     <<: *node
     profiles: [valkey]

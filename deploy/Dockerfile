@@ -9,7 +9,8 @@ LABEL org.opencontainers.image.title="Aquifer" \
       org.opencontainers.image.description="Accepts HTTP jobs, stores them on disk, and sends them to each target within its rate limit." \
       org.opencontainers.image.source="https://github.com/aquifer-fleet/aquifer" \
       org.opencontainers.image.licenses="Apache-2.0"
-ENV DB_PATH=/data/aquifer.db
+# Temporary files go to the volume, so that aquifer proxy also runs with a read-only root.
+ENV DB_PATH=/data/aquifer.db TMPDIR=/data
 EXPOSE 8080 7946 7946/udp
 # Fly.io's init looks the user and the group up, and may stop if these files are missing.
 COPY deploy/etc /etc

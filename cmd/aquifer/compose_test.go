@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ type composeFile struct {
 
 type composeService struct {
 	Image       string
+	Restart     string
 	Profiles    []string
 	Command     []string
 	Environment map[string]string
@@ -44,9 +46,9 @@ func readCompose(t *testing.T) composeFile {
 	return c
 }
 
-func readFile(t *testing.T, path string) string {
+func readFile(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,6 +87,11 @@ func TestComposeNodes(t *testing.T) {
 		}
 		commandOf(t, name, append([]string{"aquifer"}, s.Command...))
 	}
+	for name, s := range file.Services {
+		if s.Restart == "" {
+			t.Errorf("nothing restarts %s", name)
+		}
+	}
 	if n := len(file.Services); n != 9 {
 		t.Errorf("got %d services, want 9", n)
 	}
@@ -96,8 +103,8 @@ func settingsOf(t *testing.T, name string, s composeService) node.Config {
 	env := imageEnv(t)
 	for key, value := range s.Environment {
 		if key == "CONFIG_PATH" {
-			if !slices.Contains(s.Volumes, "./deploy/targets.yaml:"+value+":ro") {
-				t.Errorf("%s: no file is mounted at %s", name, value)
+			if !slices.Contains(s.Volumes, "./deploy:"+path.Dir(value)+":ro") {
+				t.Errorf("%s: the folder of %s is not mounted, so a reload would miss an edit", name, value)
 			}
 			value = "../../deploy/targets.yaml"
 		}

@@ -19,7 +19,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-var composeCommand = flag.String("compose", "docker compose", "how Docker Compose is called here")
+var (
+	engineCommand  = flag.String("engine", "docker", "docker or podman")
+	composeCommand = flag.String("compose", "docker compose", "how Docker Compose is called here")
+)
 
 // project separates the fleet of the test from one that a user has started from the same file.
 const project = "aquifer-e2e"
@@ -96,7 +99,7 @@ func (f *fleet) compose(ctx context.Context, args ...string) string {
 // docker runs a Docker command on a service's container. The container keeps its volume and port.
 func (f *fleet) docker(verb, service string) string {
 	f.t.Helper()
-	return f.run(f.t.Context(), "docker", verb, f.ids[service])
+	return f.run(f.t.Context(), *engineCommand, verb, f.ids[service])
 }
 
 func (f *fleet) run(ctx context.Context, words ...string) string {

@@ -23,6 +23,7 @@ func TestFlyDeployScript(t *testing.T) {
 	}
 	testscript.Run(t, testscript.Params{Dir: "testdata/fly", Setup: func(env *testscript.Env) error {
 		env.Setenv("DEPLOY", script)
+		env.Setenv("SITE", filepath.Join(filepath.Dir(script), "site.yaml"))
 		env.Setenv("PATH", env.WorkDir+string(os.PathListSeparator)+env.Getenv("PATH"))
 		return flytest.InstallFlyctl(env.WorkDir)
 	}})

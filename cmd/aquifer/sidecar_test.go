@@ -59,9 +59,9 @@ func TestSidecarServesItsApplicationOnLoopback(t *testing.T) {
 	}
 	for _, probe := range []execProbe{sidecar.Startup, sidecar.Liveness} {
 		commandOf(t, "deploy/sidecar", probe.Exec.Command)
-		if !slices.Contains(probe.Exec.Command, server) {
-			t.Errorf("the probe %q does not call %s", probe.Exec.Command, server)
-		}
+	}
+	if !slices.Contains(sidecar.environ(), serverVar+"="+server) {
+		t.Errorf("with %q, commands in the sidecar do not call %s", sidecar.environ(), server)
 	}
 	if grace := time.Duration(pod.GraceSeconds) * time.Second; grace <= cfg.ShutdownTimeout() {
 		t.Errorf("the pod has %v to stop; the shutdown may take %v", grace, cfg.ShutdownTimeout())

@@ -14,8 +14,19 @@ secret() { aws secretsmanager get-secret-value --secret-id "$1" --query SecretSt
 api_token=$(secret "$api_secret")
 admin_token=$(secret "$admin_secret")
 
-# The running node stays untouched if the new build rejects the file.
-./aquifer config --config targets.yaml >/dev/null
+trap 'rm -f environment' EXIT
+install -m 600 /dev/stdin environment <<END
+DB_PATH=$data/aquifer.db
+CONFIG_PATH=$root/etc/aquifer/targets.yaml
+AQUIFER_NODE_ID=$volume
+AQUIFER_API_TOKENS=$api_token
+AQUIFER_ADMIN_TOKENS=$admin_token
+END
+
+# The running node stays untouched if the new build rejects its settings. Those include the variables from systemctl edit.
+mapfile -t added < <(grep -hs '^Environment' "$root"/etc/systemd/system/aquifer.service.d/*.conf)
+systemd-run --quiet --pipe --collect --same-dir --property="EnvironmentFile=$PWD/environment" "${added[@]/#/--property=}" \
+	"$PWD/aquifer" config --config targets.yaml >/dev/null
 
 if [ ! -e "$device" ]; then
 	echo "the volume $volume is not attached: $device does not exist" >&2
@@ -39,13 +50,7 @@ chown aquifer: "$data"
 install -D -m 755 aquifer "$root/usr/local/bin/aquifer"
 install -D -m 644 aquifer.service "$root/etc/systemd/system/aquifer.service"
 install -m 644 targets.yaml "$root/etc/aquifer/targets.yaml"
-install -m 600 /dev/stdin "$root/etc/aquifer/environment" <<END
-DB_PATH=$data/aquifer.db
-CONFIG_PATH=$root/etc/aquifer/targets.yaml
-AQUIFER_NODE_ID=$volume
-AQUIFER_API_TOKENS=$api_token
-AQUIFER_ADMIN_TOKENS=$admin_token
-END
+install -m 600 environment "$root/etc/aquifer/environment"
 
 systemctl daemon-reload
 systemctl enable --quiet aquifer

@@ -7,6 +7,7 @@
 x-image: &image
   image: ${AQUIFER_IMAGE:-aquifer}
   build: {context: ../.., dockerfile: deploy/Dockerfile}
+  restart: unless-stopped
 
 x-node: &node
   <<: *image
@@ -32,17 +33,19 @@ services:
     environment: {CANALIS_VALKEY_URL: "redis://valkey:6379"}
     ports: ["127.0.0.1:${CANALIS_PORT:-8080}:8080"]
     volumes: ["canalis:/data"]
+    restart: unless-stopped
 
   valkey:
     image: ${VALKEY_IMAGE:-valkey/valkey:8-alpine}
     command: [valkey-server, --dir, /data, --appendonly, "yes", --protected-mode, "no"]
     volumes: ["valkey:/data"]
+    restart: unless-stopped
 
   node-1:
     <<: *node
     environment: {<<: *settings, AQUIFER_NODE_ID: node-1}
     ports: ["127.0.0.1:${PORT_1:-8081}:8080"]
-    volumes: ["node-1:/data", &targets "../targets.yaml:/etc/aquifer/targets.yaml:ro"]
+    volumes: ["node-1:/data", &targets "..:/etc/aquifer:ro"]
   node-2:
     <<: *node
     environment: {<<: *settings, AQUIFER_NODE_ID: node-2}

@@ -10,6 +10,7 @@ Usage: deploy/fly/deploy.sh [OPTION...] APP REGION...
   APP             name of the Fly.io app; it is created if it does not exist
   REGION...       all regions of the fleet, such as: ord iad ams
   --config FILE   YAML file with routes and limits; pass it every time
+  --site          publish the route at port 8088 on the internet, as in site.yaml; pass it every time
   --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them
   --valkey URL    Valkey that all regions share, for WebSocket replay; the app keeps it
   --org ORG       organization of a new app
@@ -25,10 +26,11 @@ fail() {
 generated=(AQUIFER_PEER_SECRET AQUIFER_CLUSTER_GOSSIP_KEY)
 config_path=/etc/aquifer-config.yaml
 
-config='' secrets='' valkey='' org='' machines=2 positional=()
+site='' config='' secrets='' valkey='' org='' machines=2 positional=()
 while (($#)); do
 	case $1 in
 	-h | --help) usage && exit ;;
+	--site) site=true ;;
 	--config | --secrets | --valkey | --org | --machines)
 		[[ $# -gt 1 && $2 != --* ]] || fail "$1 needs a value"
 		printf -v "${1#--}" %s "$2"
@@ -48,6 +50,7 @@ for region in "${regions[@]}"; do
 	[[ ${regions[*]} != *$region*$region* ]] || fail "each region must be named once, got \"$region\" again"
 done
 [[ -z $config || -f $config ]] || fail "--config must be a file, got \"$config\""
+[[ -z $site ]] || grep -qs 'listen:.*8088' "$config" || fail "--site needs a --config whose route listens at port 8088, got \"$config\""
 [[ -z $config || $config == /* ]] || config=$PWD/$config
 [[ -z $secrets || (-r $secrets && ! -d $secrets) ]] || fail "--secrets must be a readable file, got \"$secrets\""
 [[ -z $valkey || $valkey =~ ^(redis|valkey)s?:// ]] || fail "--valkey must begin with redis://, rediss://, valkey:// or valkeys://"
@@ -76,8 +79,14 @@ has_secret() {
 	grep -qwE "$1" <<<"$stored" || grep -qE "^$1=." <<<"$staged"
 }
 
+# Changing an app's kind would publish its API, or cut off the API's clients.
+if [[ -z $site && $existing =~ \"internal_port\":\ *8088 ]]; then
+	fail "$app was deployed with --site; pass it again"
+elif [[ -n $site && $existing =~ \"internal_port\":\ *8080 ]]; then
+	fail "$app was deployed without --site; choose another app for the site"
+fi
 tokens='AQUIFER_(API|ADMIN|USER)_TOKENS(_FILE)?'
-if grep -qE 'v[46].*public' <<<"$addresses" && ! has_secret "$tokens"; then
+if [[ -z $site ]] && grep -qE 'v[46].*public' <<<"$addresses" && ! has_secret "$tokens"; then
 	fail "$app has a public address and no tokens, so anyone could submit jobs; run fly ips release, or pass tokens in --secrets"
 fi
 if [[ -z $config && $existing == *"$config_path"* ]]; then
@@ -90,7 +99,27 @@ done
 # Secrets reach fly through standard input, so that they do not appear in the process list.
 [[ -z $staged ]] || printf %s "$staged" | fly secrets import --app "$app" --stage
 
-[[ $addresses == *fdaa:* ]] || fly ips allocate-v6 --private --app "$app"
+# prepare_site gives the app public addresses, and writes the files that name them and the site's service.
+prepare_site() {
+	grep -q 'v6.*public' <<<"$addresses" || fly ips allocate-v6 --app "$app"
+	grep -q 'v4.*public' <<<"$addresses" || fly ips allocate-v4 --shared --app "$app"
+	local public
+	public=$(fly ips list --app "$app" | sed -nE 's/^.*v[46][^0-9]+([0-9a-f.:]+).*public.*/\1/p' | paste -sd, -)
+	[[ -n $public ]] || fail "fly ips list shows no public address of $app"
+
+	site_files=$(mktemp -d)
+	trap 'rm -rf "$site_files"' EXIT
+	sed "s/APP_ADDRESSES/$public/" "$config" >"$site_files/config.yaml"
+	config=$site_files/config.yaml
+	sed '/^# The services come last/,$d' fly.toml | cat - deploy/fly/site.toml >"$site_files/fly.toml"
+	ln -s "$PWD/deploy" "$site_files" # flyctl looks for the Dockerfile beside its configuration
+}
+
+if [[ -n $site ]]; then
+	prepare_site
+elif [[ $addresses != *fdaa:* ]]; then
+	fly ips allocate-v6 --private --app "$app"
+fi
 
 # With one region redirects stay off. Otherwise a failing target would get 429 responses where it should get a queue.
 fleet=''
@@ -99,6 +128,7 @@ if ((${#regions[@]} > 1)); then
 fi
 settings=(--env "AQUIFER_FLY_REGIONS=$fleet")
 [[ -z $config ]] || settings+=(--env "CONFIG_PATH=$config_path" --file-local "$config_path=$config")
+[[ -z $site ]] || settings+=(--config "$site_files/fly.toml")
 fly deploy --app "$app" --primary-region "${regions[0]}" "${settings[@]}" --ha=false --no-public-ips --yes
 
 # fly scale count gives each new Machine a volume. It would also destroy surplus Machines, so it runs only to add some.
@@ -110,6 +140,10 @@ for region in "${regions[@]}"; do
 	fi
 done
 
+if [[ -n $site ]]; then
+	echo "The site is at https://$app.fly.dev. To reach the API, run: fly proxy 8080 --app $app"
+	exit
+fi
 echo "Aquifer is at http://$app.flycast:8080 in your private network."
 if [[ -z $config ]]; then
 	echo "Without --config, it has no routes of your own, and every target has the default limits."

@@ -34,14 +34,15 @@ spec:
             - {name: CONFIG_PATH, value: /etc/aquifer/routes.yaml}
             # Only this pod reaches the node, so it needs no tokens. Port 8080 stays free for the application.
             - {name: AQUIFER_LISTEN, value: "127.0.0.1:8090"}
+            - {name: AQUIFER_SERVER, value: "http://127.0.0.1:8090"} # for the probes and other commands
           # The kubelet sends an HTTP probe to the pod's address, where the node does not listen.
           startupProbe:
-            exec: {command: [/usr/bin/aquifer, health, --ready, --server, "http://127.0.0.1:8090"]}
+            exec: {command: [/usr/bin/aquifer, health, --ready]}
             periodSeconds: 2
             timeoutSeconds: 6
             failureThreshold: 60
           livenessProbe:
-            exec: {command: [/usr/bin/aquifer, health, --server, "http://127.0.0.1:8090"]}
+            exec: {command: [/usr/bin/aquifer, health]}
             periodSeconds: 10
             timeoutSeconds: 6
             failureThreshold: 6

@@ -19,4 +19,7 @@ check_image() {
 	await bash -c ': </dev/tcp/127.0.0.1/9000'
 	timeout 60 "${run[@]}" "${entrypoint[@]}" job submit --server http://127.0.0.1:8080 --user ada --url http://127.0.0.1:9000/charge --wait
 	await grep /charge "$work/sink.log"
+
+	start proxy "${run[@]}" "${entrypoint[@]}" proxy 127.0.0.1:9000
+	await grep answered "$work/proxy.log"
 }

@@ -10,7 +10,12 @@ case "$1 $2" in
 "secrets list") cut -d= -f1 "$state/secrets" ;;
 "secrets import") cat >>"$state/secrets" ;;
 "ips list") cat "$state/addresses" ;;
-"ips allocate-v6") echo "v6 fdaa:0:1::2 private global" >>"$state/addresses" ;;
+"ips allocate-v4") echo "v4 192.0.2.1 public (shared) Jan 1 0001 00:00" >>"$state/addresses" ;;
+"ips allocate-v6")
+	address="2001:db8::1 public (dedicated)"
+	[ "$3" != --private ] || address="fdaa:0:1::2 private"
+	echo "v6 $address global" >>"$state/addresses"
+	;;
 "machine list") cat "$state/machines" ;;
 "scale count") ;;
 "deploy "*)
@@ -18,6 +23,7 @@ case "$1 $2" in
 	: >"$state/environment"
 	while shift && [ $# -gt 1 ]; do
 		case $1 in
+		--config) cp "$2" "$state/fly.toml" ;;
 		--env) echo "$2" >>"$state/environment" ;;
 		--file-local) cp "${2#*=}" "$state/file" && guest=${2%%=*} ;;
 		esac
