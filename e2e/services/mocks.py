@@ -48,6 +48,9 @@ class Handler(mock_http.Handler):
 
     def respond(self) -> None:
         body = self.read_body()
+        if (self.command, self.path) == ("HEAD", "/"):  # the node's probe, which a mock must not count as a call
+            self.send(404, {}, b"")
+            return
         with self.server.lock:
             response = self.server.mock(Request(self.command, self.path, self.headers, body))
         if response is None:
