@@ -67,11 +67,12 @@ func (a *attempt) send() (*http.Response, error) {
 	return a.roundTrip(via)
 }
 
+func (a *attempt) repeatable() bool { return isSafeMethod(a.request.Method) && a.request.Upload == nil }
+
 // allowResend reports whether a request that was already written may be sent again, and records the resend. Only a safe
 // method is resent, and only once, so a target that closes every connection receives the request at most twice.
 func (a *attempt) allowResend() bool {
-	repeatable := isSafeMethod(a.request.Method) && a.request.Upload == nil
-	if a.resent || !repeatable {
+	if a.resent || !a.repeatable() {
 		return false
 	}
 	a.sentEarlier, a.resent = true, true

@@ -37,11 +37,13 @@ type hostConns struct {
 	waiters     []waiter       // oldest first
 	evictedAt   time.Time      // when evictHost last closed them
 	http2UsedAt time.Time      // time of the last request, if the host chose HTTP/2; otherwise zero
+	keepAlive   keepAlive
 }
 
 // unused reports whether the pool may forget the host.
 func (h *hostConns) unused(now time.Time) bool {
-	return len(h.idle) == 0 && len(h.waiters) == 0 && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout
+	empty := len(h.idle) == 0 && len(h.waiters) == 0
+	return empty && !h.keepAlive.closes(now) && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout
 }
 
 // sweepInterval is how often the pool closes idle connections that have timed out or that the peer has closed.
@@ -62,7 +64,7 @@ func (p *connPool) get(a *attempt, to endpoint) (_ *persistConn, reused bool, er
 		if err := a.abortErr(); err != nil {
 			return nil, false, err
 		}
-		g := grant{conn: p.take(to), idle: true}
+		g := grant{conn: p.take(to, a.repeatable()), idle: true}
 		if g.conn == nil {
 			g = p.open(a, to)
 		}
@@ -100,14 +102,21 @@ func (p *connPool) open(a *attempt, to endpoint) grant {
 	return grant{conn: newPersistConn(c, nil, to)}
 }
 
-func (p *connPool) take(to endpoint) *persistConn {
+// take returns an idle connection, or nil. For a request that cannot be repeated, it closes those that the host may be closing too.
+func (p *connPool) take(to endpoint, repeatable bool) (pc *persistConn) {
+	var toClose []*persistConn
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	h := p.hosts[to]
-	if h == nil || len(h.idle) == 0 {
-		return nil
+	switch h := p.hosts[to]; {
+	case h == nil || len(h.idle) == 0:
+	case repeatable || !h.mayCloseSoon():
+		pc = p.popIdle(h)
+	default:
+		toClose, h.idle = h.idle, nil
+		p.idleCount -= len(toClose)
 	}
-	return p.popIdle(h)
+	p.mu.Unlock()
+	closeAll(toClose)
+	return pc
 }
 
 // popIdle removes the most recently used of a host's idle connections. The caller must hold p.mu.
@@ -213,6 +222,7 @@ func (p *connPool) closeIdle(to endpoint) {
 	var toClose []*persistConn
 	p.mu.Lock()
 	if h := p.hosts[to]; h != nil {
+		h.keepAlive = keepAlive{closedAt: time.Now()}
 		toClose, h.idle = h.idle, nil
 		p.idleCount -= len(toClose)
 	}
@@ -228,7 +238,9 @@ func (p *connPool) sweep() {
 	p.mu.Lock()
 	for to, h := range p.hosts {
 		h.idle = slices.DeleteFunc(h.idle, func(pc *persistConn) bool {
-			old := pc.sinceLastRead() >= idleConnTimeout || pc.stale()
+			idle, stale := pc.sinceLastRead(), pc.stale()
+			h.keepAlive.observe(idle, !stale, now)
+			old := stale || idle >= idleConnTimeout
 			if old {
 				toClose = append(toClose, pc)
 			}
