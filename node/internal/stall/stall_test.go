@@ -83,3 +83,18 @@ func TestBufferedCallExplainsSilenceUntilItEnds(t *testing.T) {
 		t.Error("a later stall is missed")
 	}
 }
+
+func TestStreamBehindAnUnstreamedCallKeepsItsPlace(t *testing.T) {
+	s, times := warmServer()
+	whole, stream := newCall(0, false), newCall(0, true)
+	stream.Responded = true
+	s.Start(whole, at(0))
+	s.Start(stream, at(1))
+	if calls, test := s.Overdue(times, at(100)); len(calls) != 0 || !test {
+		t.Errorf("%d calls move, and test is %v", len(calls), test)
+	}
+	s.FirstOutput(whole, false, times, at(101))
+	if calls, _ := s.Overdue(times, at(200)); len(calls) != 1 {
+		t.Error("a later stall is missed")
+	}
+}
