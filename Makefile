@@ -33,7 +33,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -193,6 +193,11 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 bench-dynamo: build ## Run agents on NVIDIA Dynamo's simulated servers, beside smg and Dynamo's router; downloads a tokenizer, needs Linux.
 	.ci/bench-dynamo --cache 160000 --peer node-no-usage,smg-tuned,dynamo-router
 	.ci/bench-dynamo --cache 960000 --peer node-on-router,dynamo-router
+
+bench-vllm: build ## Run agents on your own vLLM servers, through a node and SGLang's router; takes SERVERS=HOST:PORT,HOST:PORT.
+	$(if $(SERVERS),,$(error name the servers, as in: make bench-vllm SERVERS=gpu-1:8000))
+	.ci/venv .tools/peers/vllm-router e2e/peers/requirements.txt
+	PATH="$(CURDIR)/.tools/peers/vllm-router/bin:$$PATH" bin/aquifer-bench cache --vllm $(SERVERS) --peer sglang-router-tuned
 
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)

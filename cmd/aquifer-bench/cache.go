@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -27,9 +28,10 @@ type cacheCmd struct {
 	Unstreamed  bool          `help:"Ask for whole responses, so that the first token comes with the last."`
 	MaxOutput   int           `help:"The most output tokens of a call." default:"4096"`
 	Dynamo      string        `help:"Use NVIDIA Dynamo's mocker as the servers, with the model in this directory." type:"existingdir"`
+	VLLM        []string      `name:"vllm" help:"Use these running vLLM servers, each as HOST:PORT. They must serve one model, without an API key."`
 	Servers     int           `help:"Inference servers of each balancer." default:"4"`
 	Cache       int           `help:"Tokens in each server's cache." default:"400000"`
-	Details     string        `help:"What the servers report: all (cached tokens and /metrics), usage (cached tokens) or none." enum:"all,usage,none" default:"all"`
+	Details     string        `help:"What the servers report: metrics, as vLLM does, usage (cached tokens), all or none." enum:"metrics,all,usage,none" default:"metrics"`
 	Speed       float64       `help:"Simulated seconds in a real one." default:"10"`
 	JSON        bool          `name:"json" help:"Print JSON instead of tables."`
 }
@@ -41,6 +43,7 @@ Another user asks a short question every 10 s. Times are simulated seconds, so -
 The node's route has only its URLs, and the default max_wait in simulated time. With one server, it has max_concurrent: auto.
 haproxy must be in PATH. Run sglang-router under .ci/bench-peers. Its tuned form balances sooner, which suits agents.
 Run --dynamo, smg and dynamo-router with .ci/bench-dynamo.
+With --vllm, the balancers take turns at real speed, and the agents' prompts add up to 1.8 times the caches unless --load is set.
 node-no-usage is a node whose clients omit include_usage. It may take 1.1 of the node's time.
 node-on-router is a node in front of Dynamo's router. It may take 1.05 of that router's time.
 Failed calls are reported. The exit code is 1 if the measurement failed, a balancer served no call, or a node took too long.`
@@ -73,20 +76,37 @@ func (c *cacheCmd) Validate() error {
 
 // Run measures and reports.
 func (c *cacheCmd) Run(ctx context.Context, s commandline.Streams) error {
-	generator := llmsim.NewGenerator(c.Seed)
-	work, err := c.workload(generator)
-	if err != nil {
-		return err
-	}
-	chat := generator.Chat(c.Span)
 	names := []string{contenderNode}
 	if c.Old != "" {
 		names = append(names, contenderOld)
 	}
 	names = append(names, c.Peer...)
 
-	rep := cacheReport{Machine: thisMachine(), Contenders: make([]cacheFigures, len(names))}
-	err = c.withRig(func(servers rig) error {
+	rep := cacheReport{Machine: thisMachine(), RealServers: len(c.VLLM) > 0}
+	measure := c.measureSimulated
+	if rep.RealServers {
+		measure = c.measureVLLM
+	}
+	var err error
+	if rep.Contenders, err = measure(ctx, names, s.Err); err != nil {
+		return err
+	}
+	if c.JSON {
+		return errors.Join(writeIndented(s.Out, rep), rep.check(s.Err))
+	}
+	return errors.Join(rep.write(s.Out), rep.check(s.Out))
+}
+
+// measureSimulated runs all contenders at the same time, each with its own servers.
+func (c *cacheCmd) measureSimulated(ctx context.Context, names []string, progress io.Writer) ([]cacheFigures, error) {
+	generator := llmsim.NewGenerator(c.Seed)
+	work, err := c.workload(generator)
+	if err != nil {
+		return nil, err
+	}
+	chat := generator.Chat(c.Span)
+	figures := make([]cacheFigures, len(names))
+	return figures, c.withRig(func(servers rig) error {
 		ctx, cancel := context.WithCancel(ctx) // stops the inference servers
 		defer cancel()
 		var balancers []*balancer
@@ -100,16 +120,9 @@ func (c *cacheCmd) Run(ctx context.Context, s commandline.Streams) error {
 		var runs sync.WaitGroup
 		failures := make([]error, len(names))
 		for i, b := range balancers {
-			runs.Go(func() { rep.Contenders[i], failures[i] = b.measure(ctx, work, chat, s.Err) })
+			runs.Go(func() { figures[i], failures[i] = b.measure(ctx, work, chat, progress) })
 		}
 		runs.Wait()
 		return errors.Join(failures...)
 	})
-	if err != nil {
-		return err
-	}
-	if c.JSON {
-		return errors.Join(writeIndented(s.Out, rep), rep.check(s.Err))
-	}
-	return errors.Join(rep.write(s.Out), rep.check(s.Out))
 }

@@ -44,7 +44,7 @@ func (b *balancer) measure(ctx context.Context, work, chat []llmsim.Script, prog
 	if f.Mean == 0 {
 		return f, fmt.Errorf("%s served no call: %s", b.name, f.FirstError)
 	}
-	fmt.Fprintf(progress, "%s finished after %.0f simulated seconds\n", b.name, finished)
+	fmt.Fprintf(progress, "%s finished after %.0f s\n", b.name, finished)
 	return f, nil
 }
 
@@ -105,7 +105,8 @@ func (b *balancer) call(ctx context.Context, user string, turn llmsim.Turn) (r c
 func (b *balancer) request(turn llmsim.Turn) (path string, body []byte) {
 	turn.OutputTokens = min(turn.OutputTokens, b.options.MaxOutput)
 	turn.OmitUsage = b.name == nodeNoUsage
-	if b.options.Dynamo != "" { // the mocker always generates max_tokens
+	turn.RealModel = b.model
+	if b.options.Dynamo != "" || b.model != "" { // these always generate max_tokens
 		turn.MaxTokens = turn.OutputTokens
 	}
 	return turn.Request(!b.options.Completions, !b.options.Unstreamed)

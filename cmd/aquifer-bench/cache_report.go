@@ -9,8 +9,9 @@ import (
 )
 
 type cacheReport struct {
-	Machine    machine        `json:"machine"`
-	Contenders []cacheFigures `json:"contenders"` // the node is the first
+	RealServers bool           `json:"real_servers,omitempty"`
+	Machine     machine        `json:"machine"`
+	Contenders  []cacheFigures `json:"contenders"` // the node is the first
 }
 
 // cacheFigures describe one balancer. Times are simulated seconds, and leave out failed calls. Only the counts include the chat.
@@ -94,7 +95,10 @@ func (r cacheReport) write(w io.Writer) error {
 			failures.add(f.Contender, f.FirstError)
 		}
 	}
-	fmt.Fprintf(w, "%s\nThe servers are simulated, and times are simulated seconds.\n", r.Machine)
+	fmt.Fprintln(w, r.Machine)
+	if !r.RealServers {
+		fmt.Fprintln(w, "The servers are simulated, and times are simulated seconds.")
+	}
 	return writeTables(w, figures, ratios, failures)
 }
 

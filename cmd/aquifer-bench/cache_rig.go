@@ -30,6 +30,7 @@ type balancer struct {
 	options *cacheCmd
 	name    string
 	url     string // before /v1
+	model   string // of real servers
 	servers []inferenceServer
 	client  *http.Client
 }
@@ -43,8 +44,12 @@ func usesDynamoRouter(contender string) bool {
 	return contender == dynamoRouter || contender == nodeOnRouter
 }
 
-// startServer starts Dynamo with the given workers, or else an engine that runs in this process until ctx ends.
-func (c *cacheCmd) startServer(ctx context.Context, r rig, workers int) (inferenceServer, error) {
+// startServer starts Dynamo with the given workers, or else an engine that runs in this process until ctx ends. With --vllm, it
+// returns the server with index i instead.
+func (c *cacheCmd) startServer(ctx context.Context, r rig, i, workers int) (inferenceServer, error) {
+	if len(c.VLLM) > 0 {
+		return attachVLLM(ctx, c.VLLM[i])
+	}
 	if c.Dynamo != "" {
 		return c.startDynamo(ctx, r, workers)
 	}
@@ -53,7 +58,8 @@ func (c *cacheCmd) startServer(ctx context.Context, r rig, workers int) (inferen
 		return inferenceServer{}, fmt.Errorf("listen: %w", err)
 	}
 	engine := llmsim.NewEngine(llmsim.EngineOptions{
-		CacheTokens: c.Cache, Speed: c.Speed, CachedTokens: c.Details != "none", Metrics: c.Details == "all",
+		CacheTokens: c.Cache, Speed: c.Speed,
+		CachedTokens: c.Details == "all" || c.Details == "usage", Metrics: c.Details == "all" || c.Details == "metrics",
 	})
 	go func() { _ = harness.Serve(ctx, ln, engine) }() // a failure shows up as failed calls
 	return inferenceServer{addr: ln.Addr().String(), totals: func() (llmsim.Totals, error) { return engine.Totals(), nil }}, nil
@@ -67,8 +73,8 @@ func (c *cacheCmd) startBalancer(ctx context.Context, r rig, name string, client
 		servers, workers = 1, c.Servers
 	}
 	var addrs, urls []string
-	for range servers {
-		server, err := c.startServer(ctx, r, workers)
+	for i := range servers {
+		server, err := c.startServer(ctx, r, i, workers)
 		if err != nil {
 			return nil, err
 		}

@@ -49,12 +49,15 @@ func (e *Engine) maxTokens() int { return e.cache.capacity * BlockTokens }
 func (e *Engine) writeMetrics(w http.ResponseWriter) {
 	const labels = `{engine="0",model_name="` + EngineModel + `"}`
 	e.mu.Lock()
-	running, waiting, pinned := len(e.running), len(e.waiting), e.cache.pinned
+	running, waiting, pinned, totals := len(e.running), len(e.waiting), e.cache.pinned, e.totals
 	e.mu.Unlock()
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	fmt.Fprintf(w, "vllm:num_requests_running%s %d.0\n", labels, running)
 	fmt.Fprintf(w, "vllm:num_requests_waiting%s %d.0\n", labels, waiting)
 	fmt.Fprintf(w, "vllm:kv_cache_usage_perc%s %f\n", labels, float64(pinned)/float64(e.cache.capacity))
+	fmt.Fprintf(w, "vllm:request_success_total%s %d.0\n", labels, totals.Calls)
+	fmt.Fprintf(w, "vllm:prefix_cache_queries_total%s %d.0\n", labels, totals.PromptTokens)
+	fmt.Fprintf(w, "vllm:prefix_cache_hits_total%s %d.0\n", labels, totals.CachedTokens)
 	fmt.Fprintf(w, `vllm:cache_config_info{block_size="%d",enable_prefix_caching="True",engine="0",num_gpu_blocks="%d"} 1.0`+"\n",
 		BlockTokens, e.cache.capacity)
 }

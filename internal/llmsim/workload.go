@@ -21,6 +21,8 @@ type Turn struct {
 	OutputTokens int
 	MaxTokens    int  // 0 means 4,096
 	OmitUsage    bool // a stream does not ask for its usage
+	// RealModel replaces EngineModel. A real server then generates exactly MaxTokens.
+	RealModel string
 }
 
 // Request returns the path and the body of a chat completion, or else of a completion. Each block after the system message is a
@@ -28,7 +30,10 @@ type Turn struct {
 func (t Turn) Request(chat, stream bool) (path string, body []byte) {
 	const blockBytes = BlockTokens * BytesPerToken
 	path, body = "/v1/completions", make([]byte, 0, len(t.Blocks)*(blockBytes+40)+300)
-	body = fmt.Appendf(body, `{"model":%q,"max_tokens":%d,`, EngineModel, cmp.Or(t.MaxTokens, 4096))
+	body = fmt.Appendf(body, `{"model":%q,"max_tokens":%d,`, cmp.Or(t.RealModel, EngineModel), cmp.Or(t.MaxTokens, 4096))
+	if t.RealModel != "" {
+		body = append(body, `"ignore_eos":true,`...)
+	}
 	if stream {
 		body = append(body, `"stream":true,`...)
 	}
@@ -83,6 +88,9 @@ func NewGenerator(seed uint64) *Generator {
 	return &Generator{random: rand.New(rand.NewPCG(seed, seed))}
 }
 
+// StartAt makes the generator's blocks follow the given number of others, so that a real server has not cached them in an earlier run.
+func (g *Generator) StartAt(blocks int) { g.lastID = -blocks }
+
 // extend returns a copy of prefix with n new blocks.
 func (g *Generator) extend(prefix []int, n int) []int {
 	blocks := slices.Clone(prefix)
@@ -107,6 +115,23 @@ func (g *Generator) Agents(n int) []Script {
 	for i := range scripts {
 		scripts[i] = append(g.task(systems[g.random.IntN(3)]), g.task(systems[g.random.IntN(3)])...)
 		scripts[i][0].Pause = time.Duration(g.between(0, 30_000)) * time.Millisecond
+	}
+	return scripts
+}
+
+// ShortTasks returns n agents with one task of eight turns, for a quick test of real servers. A prompt has about the given tokens on
+// average, and grows by one block in each turn.
+func (g *Generator) ShortTasks(n, tokens int) []Script {
+	system, scripts := g.extend(nil, 1), make([]Script, n)
+	for i := range scripts {
+		history := g.extend(system, max(tokens/BlockTokens-5, 1))
+		for range 8 {
+			history = g.extend(history, 1)
+			scripts[i] = append(scripts[i], Turn{
+				Pause: g.exponential(time.Second), Blocks: history, SystemBlocks: 1, OutputTokens: 32,
+				InputTokens: len(history) * BlockTokens,
+			})
+		}
 	}
 	return scripts
 }
