@@ -16,6 +16,7 @@ const statusModels = 3
 
 // printBackends prints the backends of each route. Those that rest come first, so that the cap on rows does not hide them.
 func printBackends(b *strings.Builder, routes []client.Route) {
+	defer printUnusedSizes(b, routes)
 	if !slices.ContainsFunc(routes, func(r client.Route) bool { return len(r.Backends) > 0 }) {
 		return
 	}
@@ -34,6 +35,21 @@ func printBackends(b *strings.Builder, routes []client.Route) {
 	_ = w.Flush() // a Builder never fails
 	if hidden > 0 {
 		fmt.Fprintf(b, "and %d more; see aquifer status --json\n", hidden)
+	}
+}
+
+// printUnusedSizes names the prompt caches that the node does not protect, with the reason.
+func printUnusedSizes(b *strings.Builder, routes []client.Route) {
+	explain := func(name string, c *client.PromptCache) {
+		if c != nil && c.SizeUnused != "" {
+			fmt.Fprintf(b, "The cache size of %s is not in use: %s.\n", printable(name), printable(c.SizeUnused))
+		}
+	}
+	for _, r := range routes {
+		explain(r.Name, r.PromptCache)
+		for _, backend := range r.Backends {
+			explain(backend.Name, backend.PromptCache)
+		}
 	}
 }
 
@@ -79,7 +95,7 @@ func formatBackendLoad(l *client.BackendLoad) string {
 }
 
 func formatHitRate(c *client.PromptCache) string {
-	if c == nil {
+	if c == nil || c.Estimated && c.SizeUnused != "" { // an estimate rests on the size
 		return "-"
 	}
 	text := fmt.Sprintf("%.0f%%", 100*c.HitRate)

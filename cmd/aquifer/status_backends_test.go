@@ -52,3 +52,12 @@ func TestStatusShowsTheCacheOfASingleServer(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusSaysWhyACacheSizeIsNotInUse(t *testing.T) {
+	var out strings.Builder
+	cache := &client.PromptCache{HitRate: 0.9, Estimated: true, SizeUnused: "the reason"}
+	printBackends(&out, []client.Route{{Name: "llm", Backends: []client.RouteBackend{{Name: "gpu", PromptCache: cache}}}})
+	if got := out.String(); strings.Contains(got, "90%") || !strings.HasSuffix(got, "The cache size of gpu is not in use: the reason.\n") {
+		t.Errorf("got:\n%s", got)
+	}
+}

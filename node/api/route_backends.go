@@ -39,16 +39,17 @@ type promptCacheView struct {
 	CachedTokens int64   `json:"cached_tokens"`
 	Estimated    bool    `json:"estimated"`
 	SizeTokens   int     `json:"size_tokens,omitzero"`
+	SizeUnused   string  `json:"size_unused,omitzero"`
 }
 
-// promptCacheViewOf returns the JSON form of a cache, or nil if its hit rate is unknown.
+// promptCacheViewOf returns the JSON form of a cache, or nil if it has neither a known hit rate nor a problem.
 func promptCacheViewOf(c promptcache.View) *promptCacheView {
-	if !c.HasHitRate() {
+	if !c.HasHitRate() && c.Unused == "" {
 		return nil
 	}
 	return &promptCacheView{
-		HitRate: c.Cached / c.Prompt, PromptTokens: int64(c.Prompt), CachedTokens: int64(c.Cached),
-		Estimated: c.Estimated, SizeTokens: c.Size,
+		HitRate: c.Cached / max(c.Prompt, 1), PromptTokens: int64(c.Prompt), CachedTokens: int64(c.Cached),
+		Estimated: c.Estimated, SizeTokens: c.Size, SizeUnused: c.Unused,
 	}
 }
 

@@ -51,6 +51,8 @@ type PromptCache struct {
 	Estimated bool `json:"estimated"`
 	// SizeTokens is the size of the cache for the model that was used last, or 0 if it is not known.
 	SizeTokens int `json:"size_tokens,omitzero"`
+	// SizeUnused says why the node does not schedule by the size that the backend reports. It is usually empty.
+	SizeUnused string `json:"size_unused,omitzero"`
 }
 
 // BackendQuota is a rate limit that a backend reports for an API key and model.

@@ -2,10 +2,12 @@ package nodetest_test
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,15 +18,19 @@ import (
 
 // startEngine starts a simulated inference server at a host.
 func (s *stage) startEngine(host string, o llmsim.EngineOptions) *llmsim.Engine {
+	engine := llmsim.NewEngine(o)
+	s.serveAt(host, engine)
+	return engine
+}
+
+func (s *stage) serveAt(host string, handler http.Handler) {
 	listener, err := s.Net.Machine(host).Process().Listen(s.t.Context(), "tcp", ":80")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	engine := llmsim.NewEngine(o)
-	server := &http.Server{Handler: engine, ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()
 	s.t.Cleanup(func() { _ = server.Close() })
-	return engine
 }
 
 func (s *stage) startTurn(turn llmsim.Turn, stream bool, headers ...string) *viaCall {
@@ -311,5 +317,35 @@ func TestViaServerWithAnAPIKeyKeepsAuto(t *testing.T) {
 			}
 			wantAllServed(t, heavy)
 		}, listing(node.Backend{URL: "http://a.test", APIKey: "k", Models: models}))
+	}
+}
+
+// SGLang states its cache's size only with its API key, and would cache Claude Code's billing line as a part of the prompt.
+func TestViaServesSGLangWithTheClientsAPIKey(t *testing.T) {
+	for route, pooled := range map[string]bool{`urls: ["http://a.test"]`: true, `url: "http://a.test", max_concurrent: auto`: false} {
+		playFile(t, "routes: {api: {"+route+"}}", func(t *testing.T, s *stage) {
+			var sizeRead, billed atomic.Bool
+			s.serveAt("a.test", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				body, _ := io.ReadAll(r.Body)
+				switch {
+				case r.Header.Get("Authorization") != "Bearer secret":
+					w.WriteHeader(http.StatusUnauthorized)
+				case r.URL.Path == "/v1/models":
+					fmt.Fprint(w, `{"object":"list","data":[{"id":"m","owned_by":"sglang"}]}`)
+				case r.URL.Path == "/server_info":
+					sizeRead.Store(true)
+				case r.Method == http.MethodPost:
+					billed.Store(strings.Contains(string(body), "cch="))
+				}
+			}))
+			call := `{"model":"m","system":"x-anthropic-billing-header: cch=1;","messages":[{"content":"` + strings.Repeat("word ", 3000) + `"}]}`
+			for range 3 {
+				s.startViaRequest(http.MethodPost, "/via/api/v1/messages", call, "Authorization", "Bearer secret").want(t, 200, "")
+				time.Sleep(2 * time.Second)
+			}
+			if !sizeRead.Load() || pooled && billed.Load() {
+				t.Errorf("%s: the size was read: %v; the billing line was sent: %v", route, sizeRead.Load(), billed.Load())
+			}
+		})
 	}
 }

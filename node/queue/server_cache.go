@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
@@ -34,8 +35,8 @@ type cacheUse struct {
 	result promptcache.Result
 }
 
-// useCache records that a job starts. It returns nil unless the target follows the job's prompt.
-func (t *target) useCache(r *run, p *Place) *cacheUse {
+// useCache records that a job starts. It returns nil unless the target follows the job's prompt. held may be nil.
+func (t *target) useCache(r *run, p *Place, held *job.Snapshot) *cacheUse {
 	if p.prompt == nil || p.placement() != nil {
 		return nil
 	}
@@ -45,14 +46,18 @@ func (t *target) useCache(r *run, p *Place) *cacheUse {
 	c, now := t.cache, time.Now()
 	u := &cacheUse{target: t, use: c.scheduler.Start(p.prompt, &c.backend, now)}
 	if t.q.cfg.Pools != nil && c.backend.ReportDue(now) {
-		t.q.working.Go(func() { t.readCache(r.reads) })
+		var headers []job.Header
+		if held != nil {
+			headers = slices.Clone(held.Job.Request.Headers)
+		}
+		t.q.working.Go(func() { t.readCache(r.reads, headers) })
 	}
 	return u
 }
 
 // readCache asks the server for the size of its cache.
-func (t *target) readCache(ctx context.Context) {
-	report := t.q.cfg.Pools.ReadCache(ctx, t.name)
+func (t *target) readCache(ctx context.Context, headers []job.Header) {
+	report := t.q.cfg.Pools.ReadCache(ctx, t.name, headers)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cache.backend.SetReport(report)

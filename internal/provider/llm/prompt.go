@@ -27,6 +27,18 @@ type Prompt struct {
 	Earlier [4]uint64
 }
 
+// Salt makes the prompt match only those with the same salts.
+func (p *Prompt) Salt(salt uint64) {
+	p.Whole ^= salt
+	for _, hashes := range [][]uint64{p.Blocks, p.Earlier[:]} {
+		for i, hash := range hashes {
+			if hash != 0 {
+				hashes[i] ^= salt
+			}
+		}
+	}
+}
+
 // The sections of a prompt, in the order in which a model reads them. A request may have them in any order.
 const (
 	toolsSection = iota
@@ -120,6 +132,7 @@ type promptHasher struct {
 	name     []byte    // the latest member name, with its quotes
 	// markerDepth is the depth of the cache marker that is being skipped, or 0.
 	markerDepth int
+	salt        uint64 // the hash of cache_salt, or 0
 }
 
 func (h *promptHasher) setName(name []byte) {
@@ -153,11 +166,10 @@ func (h *promptHasher) counts() bool {
 	return h.current != nil && (h.markerDepth == 0 || h.depth < h.markerDepth)
 }
 
-// billingLine starts a block of Claude Code's system prompt that changes with each request. Servers keep it out of their caches.
-const billingLine = `"x-anthropic-billing-header:`
-
 func (h *promptHasher) addString(v []byte) {
 	switch {
+	case h.depth == 1 && string(h.name) == `"cache_salt"`:
+		h.salt = xxhash.Sum64(v)
 	case !h.counts(), string(h.name) == `"type"`: // not text of the prompt
 	case len(v) < blockBytes && bytes.HasPrefix(v, []byte(billingLine)): // not cached
 	case isAttachment(h.name, v):
@@ -184,6 +196,7 @@ func (h *promptHasher) prompt() Prompt {
 		p.Tokens += s.size / bytesPerToken
 		before = bits.RotateLeft64(before^s.digest.Sum64(), 1)
 	}
+	p.Salt(h.salt)
 	return p
 }
 

@@ -94,3 +94,13 @@ func TestPromptsOfNativeAPIsAreHashed(t *testing.T) {
 		}
 	}
 }
+
+func TestPromptsMatchOnlyWithTheSameCacheSalt(t *testing.T) {
+	firstBlock := func(salt string) uint64 {
+		body := `{"prompt":"` + strings.Repeat("word ", 300) + `","cache_salt":` + salt + `}`
+		return HashPrompt("/v1/completions", []byte(body)).Blocks[0]
+	}
+	if a := firstBlock(`"a"`); a != firstBlock(` "a"`) || a == firstBlock(`"b"`) || a == firstBlock("null") {
+		t.Error("the hash does not follow the salt")
+	}
+}

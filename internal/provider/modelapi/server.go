@@ -33,6 +33,9 @@ func FromServer(list []Model) bool {
 // FromLlamaCpp reports whether a model list is that of llama.cpp.
 func FromLlamaCpp(list []Model) bool { return ownedBy(list, llamaCppOwner) }
 
+// FromSGLang reports whether a model list is that of SGLang.
+func FromSGLang(list []Model) bool { return ownedBy(list, sglangOwner) }
+
 // ChecksNames reports whether the server of a model list is known to refuse a model that it does not have. Many servers, such as
 // SGLang, TGI, llama.cpp and LM Studio, run their loaded model for any name, so an unknown one is assumed to do the same.
 //
@@ -82,6 +85,8 @@ type Cache struct {
 	Disabled bool
 	// Routed is set if a router spreads the calls over several workers, whose caches Tokens sums.
 	Routed bool
+	// Queried and Hit are vLLM's counters of the prompt tokens that it has looked up, and of those that it has found.
+	Queried, Hit float64
 }
 
 // ReadCache asks an inference server about its cache. get returns the body of a successful GET of a path under ServerRoot, or nil.
@@ -132,7 +137,20 @@ func parseVLLM(metrics []byte) Cache {
 	return Cache{
 		Tokens:   cmp.Or(number("kv_cache_size_tokens"), number("num_gpu_blocks")*number("block_size")),
 		Disabled: labels["enable_prefix_caching"] == "False",
+		Queried:  firstSample(metrics, "vllm:prefix_cache_queries_total"),
+		Hit:      firstSample(metrics, "vllm:prefix_cache_hits_total"),
 	}
+}
+
+// firstSample returns the value in a metric's first line, or 0.
+func firstSample(metrics []byte, name string) float64 {
+	_, rest, _ := bytes.Cut(metrics, []byte("\n"+name+"{"))
+	line, _, _ := bytes.Cut(rest, []byte("\n"))
+	value, err := strconv.ParseFloat(string(line[bytes.LastIndexByte(line, ' ')+1:]), 64)
+	if err != nil {
+		return 0
+	}
+	return value
 }
 
 // llama.cpp's default slots share one cache, and each reports all of it. Four slots from --parallel look the same although they do not

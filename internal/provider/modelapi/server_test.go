@@ -14,6 +14,10 @@ func TestReadCache(t *testing.T) {
 		{"/metrics", help + `{block_size="16",enable_prefix_caching="True",num_gpu_blocks="1000"} 1.0`, Cache{Tokens: 16_000}},
 		{"/metrics", help + `{block_size="16",kv_cache_size_tokens="9000",num_gpu_blocks="1000"} 1.0`, Cache{Tokens: 9000}},
 		{"/metrics", help + `{block_size="16",enable_prefix_caching="False",num_gpu_blocks="None"} 1.0`, Cache{Disabled: true}},
+		{
+			"/metrics", "# TYPE vllm:prefix_cache_hits_total counter\nvllm:prefix_cache_hits_total{model_name=\"a b\"} 16.0\n" +
+				"vllm:prefix_cache_queries_total{engine=\"0\"} 1.5e+06\n", Cache{Queried: 1_500_000, Hit: 16},
+		},
 		{"/metrics", "llamacpp:prompt_tokens_total 5", Cache{}},
 		{"/server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":false}`, Cache{Tokens: 5000}},
 		{"/get_server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":true}`, Cache{Tokens: 5000, Disabled: true}},

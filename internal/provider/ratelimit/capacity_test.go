@@ -18,6 +18,7 @@ func TestLackOfCapacityIsThrottling(t *testing.T) {
 	}{
 		{"vLLM/requests", 503, errorMessage("The engine is currently busy and cannot accept new requests."), queueFull},
 		{"vLLM/tokens", 503, errorMessage("The engine has reached its prefill token backlog limit."), queueFull},
+		{"SGLang/timeout", 503, `{"object":"error","message":"Request waiting timeout reached.","code":503}`, queueFull},
 		{"SGLang/queue", 503, `{"object":"error","message":"The request queue is full.","code":503}`, queueFull},
 		{"SGLang/priority", 503, errorMessage("The request is aborted by a higher priority request."), queueFull},
 		{"Ollama", 503, `{"error":"server busy, please try again.  maximum pending requests exceeded"}`, queueFull},

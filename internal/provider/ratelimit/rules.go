@@ -52,7 +52,7 @@ var rules = []rule{
 	{[]int{498}, message(`(?i)capacity`), throttledAlone}, // ArcGIS uses 498 for an invalid token
 	// A full queue: vLLM, SGLang and Ollama.
 	{[]int{503}, message(`^The engine (is currently busy|has reached its prefill token backlog limit)`), queueFull},
-	{[]int{503}, message(`^The request (queue is full|is aborted by a higher priority request)`), queueFull},
+	{[]int{503}, message(`^(The request (queue is full|is aborted by a higher priority request)|Request waiting timeout reached)`), queueFull},
 	{[]int{503}, message(`^server busy, please try again`), queueFull},
 	// A 503 that states no wait may come from a target that is down, so it is transient.
 	{[]int{503}, hasRetryAfter, throttled},

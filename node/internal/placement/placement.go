@@ -31,8 +31,9 @@ type Pools interface {
 	DrainTime(c *Call, d quota.Demand, ahead float64) time.Duration
 	// Bottleneck is quota.Pooled.Bottleneck for a call. It reads only the fields that never change.
 	Bottleneck(c *Call, total quota.Demand) quota.Bottleneck
-	// ReadCache asks a server outside of any pool about its prompt cache. The queue calls it without its lock.
-	ReadCache(ctx context.Context, url string) modelapi.Cache
+	// ReadCache asks a server outside of any pool about its prompt cache, with the credentials in a call's headers. The queue calls it
+	// without its lock.
+	ReadCache(ctx context.Context, url string, headers []job.Header) modelapi.Cache
 }
 
 // A Reservation holds a slot of a backend, and a part of its quota.

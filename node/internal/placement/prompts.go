@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
@@ -30,10 +32,11 @@ func NeedsHash(r *job.Request) bool {
 // NewPrompt describes a call. content is its decoded body, and may be nil.
 func NewPrompt(r *job.Request, content []byte) *promptcache.Call {
 	model, _, _ := strings.Cut(r.Call.Resource, " ") // a server has one cache for all service tiers and accounts
-	c := &promptcache.Call{Model: cmp.Or(r.Call.Model, model), User: r.UserID, Priority: r.Priority}
+	c := &promptcache.Call{Model: cmp.Or(r.Call.Model, model), User: r.UserID, Priority: r.Priority, API: promptcache.APIOf(r.URL)}
 	if c.Prompt = llm.HashPrompt(r.URL, content); c.Prompt.Tokens == 0 {
 		c.Prompt.Tokens = min(int(r.Call.InputTokens), llm.BlockTokens)
 	}
+	c.Prompt.Salt(^xxhash.Sum64String(c.Model)) // LoRA adapters share a cache, but no prompt; the complement differs from a user's salt
 	if mark.On(r) {
 		c.Isolate()
 	}

@@ -20,6 +20,7 @@ type exchange struct {
 	backend       routing.Backend // a copy, because a reload changes the member's
 	account       issuers.Account // likewise
 	ollama        bool            // the call names a model, and the member is an Ollama server
+	sglang        bool
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
@@ -41,6 +42,7 @@ func (l *lease) Prepare(c *dispatch.Call) {
 		l.prepareHop(c)
 	} else {
 		l.useBackendKey(c)
+		l.keepPromptCacheable(c)
 		l.refuseSubstitution(c)
 		l.broadcastRemoval(c)
 	}
@@ -58,6 +60,7 @@ func (l *lease) Observe(resp *http.Response) {
 		if resp.StatusCode < http.StatusBadRequest {
 			l.member.calls++
 			l.accepted(now)
+			l.requestCacheReport(now)
 			if l.pending != nil {
 				l.pending.Responded = true
 			}

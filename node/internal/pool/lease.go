@@ -81,6 +81,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 		l.awaitAnswer()
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
+		l.sglang = m.server.sglang
 	}
 	return l
 }

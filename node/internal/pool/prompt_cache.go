@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -75,6 +77,21 @@ func (p *pool) cacheCandidates(members []*member, want worker.Choice, o *options
 	}
 	p.candidatesBuffer = candidates
 	return candidates
+}
+
+// keepPromptCacheable keeps Claude Code's billing line from making each of its calls to SGLang a miss.
+func (l *lease) keepPromptCacheable(c *dispatch.Call) {
+	if l.sglang && l.cacheUse != nil {
+		c.Body = llm.WithoutBillingValues(c.Body)
+	}
+}
+
+// requestCacheReport has a member that has accepted the call asked about its cache, if that is due. The caller holds the lock.
+func (l *lease) requestCacheReport(now time.Time) {
+	if m := l.member; m.server.identified && m.cache.ReportDue(now) {
+		m.server.cacheCall = newSampleCall(l.calledPath(), l.clientHeaders)
+		l.registry.wakeChecks()
+	}
 }
 
 // CacheObserver returns the observer of the call, or nil if the call has no prompt.

@@ -9,12 +9,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // serverState says whether a static member is an inference server. Its model list shows that.
 type serverState struct {
 	identified bool
 	ollama     bool
+	sglang     bool
+	// cacheCall is set while a report on the cache is due. SGLang gives that only with its API key, which may be the client's.
+	cacheCall *sampleCall
 	// neededUntil is set once a call names state. Such calls wait for the list until then.
 	neededUntil time.Time
 	// A member whose models are configured has its list fetched only for this. askAt is when that is due, unless answered is set.
@@ -28,6 +32,7 @@ type serverState struct {
 func (m *member) identify(list []modelapi.Model) {
 	m.cache.Exclusive = modelapi.FromLlamaCpp(list)
 	m.server.identified, m.server.ollama = modelapi.FromServer(list), modelapi.FromOllama(list)
+	m.server.sglang = modelapi.FromSGLang(list)
 	m.refusals.Context = modelapi.ContextLength(list)
 	m.setSearch()
 }
@@ -93,8 +98,9 @@ func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) 
 	case p.tracksLoads(m) && m.loaded.ReportDue(now):
 		c := newCheck(id, m, nil)
 		return func(ctx context.Context) { r.readLoadedModels(ctx, c) }
-	case s.identified && m.cache.ReportDue(now):
-		c := newCheck(id, m, nil)
+	case s.cacheCall != nil:
+		c := newCheck(id, m, s.cacheCall)
+		s.cacheCall = nil
 		return func(ctx context.Context) {
 			report := r.readCache(ctx, c)
 			r.finish(c, func(m *member, _ time.Time) { m.cache.SetReport(report) })
@@ -112,8 +118,8 @@ func (r *Registry) identify(ctx context.Context, c *check) {
 }
 
 // ReadCache implements placement.Pools.
-func (r *Registry) ReadCache(ctx context.Context, url string) modelapi.Cache {
-	return r.readCache(ctx, &check{address: url})
+func (r *Registry) ReadCache(ctx context.Context, url string, headers []job.Header) modelapi.Cache {
+	return r.readCache(ctx, &check{address: url, call: newSampleCall("", headers)})
 }
 
 func (r *Registry) readCache(ctx context.Context, of *check) modelapi.Cache {

@@ -1,7 +1,6 @@
 package promptcache
 
 import (
-	"cmp"
 	"container/list"
 	"time"
 
@@ -9,21 +8,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 )
 
-const (
-	// maxModels limits the models for which a backend has an index. Clients choose the names.
-	maxModels = 16
-	reportTTL = 10 * time.Minute
-)
+// maxModels limits the models for which a backend has an index. Clients choose the names.
+const maxModels = 16
 
 // Backend is what the node knows about the caches of one backend. The zero Backend is ready for use.
 type Backend struct {
 	// Exclusive is set for llama.cpp, where a prompt belongs to one slot. No other call can use it while its call is in flight.
 	Exclusive bool
 
-	models map[string]*model
-	report modelapi.Cache
-	// reportAt is when the server should next be asked for its report. It is zero before the first long prompt.
-	reportAt time.Time
+	models map[string]*model // by cacheOf
+	report report
 
 	inFlight     list.List // of *Use, the oldest first
 	backlog      int       // the prompt tokens to compute for those that have no first token yet
@@ -40,10 +34,10 @@ type model struct {
 	index
 	evidence sizeEstimate
 	trial    sizeTrial
-	useless  bool // the cache has no hits
-	reports  bool // a response has stated its cached tokens
-	estimate int  // of the cache's size, in tokens, or 0; see resize
-	reported int  // the server's figure in estimated tokens, or 0
+	useless  bool                      // the cache has no hits
+	reports  [len(commonAPIs) + 1]bool // by API: a response has stated its cached tokens
+	estimate int                       // of the cache's size, in tokens, or 0; see resize
+	reported int                       // the server's figure in estimated tokens, or 0
 	prefill  prefillTime
 	hitStart samples // the first token of a stream that was mostly cached and had no prompt ahead
 	hitTime  samples // of each output token of a whole response that should have hit
@@ -53,34 +47,23 @@ type model struct {
 	waiting    waitingTokens
 }
 
-// HadLongPrompt reports whether the backend has had a call that could be held.
-func (b *Backend) HadLongPrompt() bool { return !b.reportAt.IsZero() }
-
-// ReportDue reports whether the caller should now ask the server about its cache, and pass the result to SetReport.
-func (b *Backend) ReportDue(now time.Time) bool {
-	if !b.HadLongPrompt() || now.Before(b.reportAt) {
-		return false
-	}
-	b.reportAt = now.Add(reportTTL)
-	return true
-}
-
-// SetReport records what the server reports about its cache. An empty report changes nothing, because the server may be too busy.
-func (b *Backend) SetReport(c modelapi.Cache) {
-	b.report = cmp.Or(c, b.report)
-	for _, m := range b.models {
-		m.resize(b.report)
-	}
-}
-
 // Forget drops what is known about the caches, because the backend is now another server or account.
 func (b *Backend) Forget() {
-	b.models, b.report, b.reportAt, b.mostRunning = nil, modelapi.Cache{}, time.Time{}, 0
+	b.models, b.report, b.mostRunning = nil, report{}, 0
 	b.shortTurns = shortTurns{}
+}
+
+// cacheOf returns the key of a model's cache. A server that reports a size has one cache for all its aliases and LoRA adapters.
+func (b *Backend) cacheOf(model string) string {
+	if b.report.Tokens > 0 {
+		return ""
+	}
+	return model
 }
 
 // modelFor returns the cache of a model, and adds it if needed.
 func (b *Backend) modelFor(name string, now time.Time) *model {
+	name = b.cacheOf(name)
 	m := b.models[name]
 	if m == nil {
 		if b.models == nil {
@@ -90,7 +73,7 @@ func (b *Backend) modelFor(name string, now time.Time) *model {
 			delete(b.models, b.oldestModel())
 		}
 		m = new(model)
-		m.resize(b.report)
+		m.resize(b.report.trusted())
 		b.models[name] = m
 	}
 	m.usedAt = now
@@ -107,8 +90,16 @@ func (b *Backend) oldestModel() (name string) {
 	return name
 }
 
-// resize estimates the cache's size anew. Several replicas behind one URL also report a size, that of one of them. So the index gets a
-// size only once misses have confirmed it, unless responses state their hits and would soon correct it.
+func (b *Backend) latestModel() (latest *model) {
+	for _, m := range b.models {
+		if latest == nil || m.usedAt.After(latest.usedAt) {
+			latest = m
+		}
+	}
+	return latest
+}
+
+// resize estimates the cache's size anew. The reported size applies until calls contradict it.
 func (m *model) resize(c modelapi.Cache) {
 	m.reported = int(float64(c.Tokens) / m.tokenRatio.or(1))
 	m.estimate, m.useless = m.evidence.estimate(m.reported)
@@ -118,9 +109,7 @@ func (m *model) resize(c modelapi.Cache) {
 	if c.Disabled {
 		m.estimate, m.useless = 0, true
 	}
-	if m.size > 0 || m.reports || m.evidence.missesBeyond(m.estimate) {
-		m.size = m.estimate
-	}
+	m.size = m.estimate
 	if m.size > 0 {
 		m.size = max(m.size, m.trial.size)
 	}
@@ -129,7 +118,7 @@ func (m *model) resize(c modelapi.Cache) {
 
 // match returns the cache of a call's model and what it holds of the prompt. The cache is nil if the backend has had no such call.
 func (b *Backend) match(c *Call) (*model, match) {
-	m := b.models[c.Model]
+	m := b.models[b.cacheOf(c.Model)]
 	if m == nil {
 		return nil, match{}
 	}
@@ -164,16 +153,18 @@ type View struct {
 	Totals
 	// Size is the cache's size in tokens for the model that was used last, or 0 if it is unknown.
 	Size int
+	// Unused says why the size that the server reports is not in use. It is usually empty.
+	Unused string
 }
 
 // View returns the state of the cache.
 func (b *Backend) View() View {
 	v := View{Totals: b.totals, Size: b.report.Tokens}
-	var latest time.Time
-	for _, m := range b.models {
-		if m.usedAt.After(latest) {
-			latest, v.Size = m.usedAt, int(float64(m.estimate)*m.tokenRatio.or(1))
-		}
+	if m := b.latestModel(); m != nil {
+		v.Size = int(float64(m.estimate) * m.tokenRatio.or(1))
+	}
+	if v.Size == 0 {
+		v.Unused = b.report.whyUnused()
 	}
 	return v
 }

@@ -49,15 +49,6 @@ func (s *sizeEstimate) observe(depth int, hit bool) {
 	s.deepestHit = max(s.deepestHit, depth)
 }
 
-// missesBeyond reports whether calls have missed at depths beyond a size.
-func (s *sizeEstimate) missesBeyond(size int) bool {
-	sum := 0
-	for _, score := range s.scores[bucketOf(size):] {
-		sum += min(int(score), 0)
-	}
-	return sum <= -confirming
-}
-
 // estimate returns the size in tokens, or 0 if the cache has shown no limit. useless reports that even recent prompts miss. reported is
 // the server's figure, or 0.
 func (s *sizeEstimate) estimate(reported int) (size int, useless bool) {

@@ -1,6 +1,8 @@
 package promptcache
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -18,6 +20,7 @@ type Call struct {
 	Model    string
 	User     string
 	Priority job.Priority
+	API      API
 	// ClientWaits is not set for an asynchronous call or a line of a batch.
 	ClientWaits bool
 	Arrived     time.Time
@@ -42,17 +45,19 @@ type Call struct {
 }
 
 // Isolate makes the prompt match only those of its user, so that neither a backend's name nor a hold reveals another user's prompt.
-func (c *Call) Isolate() {
-	p, salt := &c.Prompt, xxhash.Sum64String(c.User)
-	p.Whole ^= salt
-	for _, hashes := range [][]uint64{p.Blocks, p.Earlier[:]} {
-		for i, hash := range hashes {
-			if hash != 0 {
-				hashes[i] ^= salt
-			}
-		}
-	}
+func (c *Call) Isolate() { c.Prompt.Salt(xxhash.Sum64String(c.User)) }
+
+// API identifies an endpoint of a server. vLLM states cached tokens at some of them only.
+type API uint8
+
+// APIOf returns the endpoint of a URL. All but the common ones count as one.
+func APIOf(url string) API {
+	path, _, _ := strings.Cut(url, "?")
+	endsPath := func(suffix string) bool { return strings.HasSuffix(path, suffix) }
+	return API(1 + slices.IndexFunc(commonAPIs[:], endsPath))
 }
+
+var commonAPIs = [...]string{"/chat/completions", "/completions", "/responses", "/messages"}
 
 // Long reports whether the prompt is long enough for the call to be held.
 func (c *Call) Long() bool { return c.Prompt.Tokens > shortPrompt }

@@ -7,8 +7,8 @@ import (
 )
 
 // A call tests the cache with the part of its prompt that the backend has had before. The best evidence of a hit is the count in the
-// response. Without that, a stream's first token shows it. The duration of any other response is so vague that it can only confirm or
-// refute the size that the server reports.
+// response. Without that or the server's counters (report.go), a stream's first token shows it. The duration of any other response is so
+// vague that it can only correct the size that the server reports.
 
 const (
 	// providerTTL is how long a provider keeps a prompt. An older prompt may miss whatever the cache's size.
@@ -54,7 +54,7 @@ func (u *Use) observe(hit bool) {
 	if m := u.model; u.test.tokens > 0 && (hit || !u.test.expired) {
 		m.evidence.observe(u.test.depth, hit)
 		m.advanceTrial(u.test.depth, hit)
-		m.resize(u.backend.report)
+		m.resize(u.backend.report.trusted())
 	}
 	if !hit {
 		u.lost = u.test.tokens
@@ -64,7 +64,8 @@ func (u *Use) observe(hit bool) {
 
 // showsInTime reports whether the call's times must and can tell a hit from a miss.
 func (u *Use) showsInTime() bool {
-	return !u.model.reports && u.test.tokens >= timedFactor*max(u.unseen, minEvidence)
+	counted := u.model.reports[u.call.API] || u.backend.report.checksSize()
+	return !counted && u.test.tokens >= timedFactor*max(u.unseen, minEvidence)
 }
 
 // learnFromFirstToken tells a hit from a miss by a stream's first token, and learns the server's speed.
@@ -135,14 +136,15 @@ func (u *Use) learnFromUsage(r Result) {
 	if r.Output > 0 {
 		u.scheduler.output.add(r.Output)
 	}
-	m.reports = m.reports || r.HasCached // vLLM omits the count if it is 0
+	reports := &m.reports[u.call.API]
+	*reports = *reports || r.HasCached // vLLM omits the count if it is 0
 	ratio := r.Prompt / float64(max(u.tokens, 1))
 	calibrates := u.tokens >= minEvidence && ratio > 1.0/maxTokenRatio && ratio < maxTokenRatio
 	if calibrates {
 		m.tokenRatio.add(ratio)
-		m.resize(u.backend.report)
+		m.resize(u.backend.report.trusted())
 	}
-	if totals.Estimated = !m.reports || r.Prompt == 0; totals.Estimated {
+	if totals.Estimated = !*reports || r.Prompt == 0; totals.Estimated {
 		u.countEstimate()
 		return
 	}

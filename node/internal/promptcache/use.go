@@ -51,8 +51,8 @@ func (s *Scheduler) Start(c *Call, b *Backend, now time.Time) *Use {
 	}
 	u.test = m.testOf(found, u.continues, now)
 	s.turns.observe(c, found)
-	if c.Long() && !b.HadLongPrompt() {
-		b.reportAt = now
+	if c.Long() {
+		b.report.wanted = true
 	}
 	if len(p.Blocks) > 0 {
 		u.entry = &entry{blocks: p.Blocks, messages: p.Messages, user: c.User, rank: c.rank()}

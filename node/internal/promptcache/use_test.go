@@ -88,8 +88,8 @@ func TestLeastLimit(t *testing.T) {
 	}
 }
 
-// The server reports the size of one of its replicas, or its true size.
-func TestMissesMustConfirmAReportedSize(t *testing.T) {
+// A server without counters reports the size of one of its replicas, or its true size.
+func TestTimedHitsRaiseAReportedSize(t *testing.T) {
 	for _, overflows := range []bool{true, false} {
 		f := newFleet(1)
 		b := f.candidates[0].Backend
@@ -105,7 +105,7 @@ func TestMissesMustConfirmAReportedSize(t *testing.T) {
 				}
 			}
 		}
-		if size := b.models[""].size; size > 0 != overflows {
+		if size := b.models[""].size; overflows && size != 50_000 || !overflows && size < 8*10_240 {
 			t.Errorf("overflows %t: the index has a size of %d", overflows, size)
 		}
 	}

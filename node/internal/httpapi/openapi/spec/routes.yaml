@@ -61,6 +61,7 @@ components:
         cached_tokens: {type: integer, format: int64}
         estimated: {type: boolean, description: "The backend does not report its cached tokens, so the node estimates them."}
         size_tokens: {type: integer, description: The size of the cache for the model that was used last. Absent if it is not known.}
+        size_unused: {type: string, description: Why the node does not schedule by the size that the backend reports. Usually absent.}
     BackendQuota:
       type: object
       description: A rate limit that a backend reports for an API key and model.
