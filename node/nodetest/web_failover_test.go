@@ -79,3 +79,23 @@ func TestPathAloneMakesAModelCallAtAPortOnlyIfServersListModels(t *testing.T) {
 		}
 	}, site("http://target.test http://other.test"))
 }
+
+func TestPageThatARestartHasCutWaitsForTheBackendOnce(t *testing.T) {
+	for _, keys := range []string{"url: http://target.test", "urls: [http://target.test]"} {
+		for restarts, status := range map[int]int{1: 200, 2: 502} {
+			play(t, func(t *testing.T, s *stage) {
+				s.callPort("GET", "/").want(t, 200, "")
+				time.Sleep(time.Second)
+				s.target.Reply(nodetest.Text("page").Late(4 * time.Second))
+				page := s.callPort("GET", "/page")
+				for range restarts {
+					time.Sleep(3 * time.Second)
+					s.target.Stop()
+					time.Sleep(8 * time.Second)
+					s.target.Start()
+				}
+				page.want(t, status, "")
+			}, siteInFile(t, keys))
+		}
+	}
+}
