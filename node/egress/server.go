@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 )
 
 // Server says how to connect to a server that an operator has configured. No URL can express it, so a client cannot name a socket.
@@ -53,7 +54,7 @@ func (d *dialer) connectSocket(ctx context.Context, path string) (net.Conn, erro
 	defer cancel()
 	for {
 		c, err := d.open(ctx, "unix", path, true)
-		if !errors.Is(err, syscall.EAGAIN) && !exhausted(err) {
+		if !errors.Is(err, syscall.EAGAIN) && dialerr.Shortage(err) == nil {
 			return c, err
 		}
 		if !ctxtime.Sleep(ctx, exhaustedPause) {
