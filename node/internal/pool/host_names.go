@@ -17,7 +17,7 @@ import (
 // maxWatchInterval is the longest time between the lookups of a name without dns+.
 const maxWatchInterval = time.Minute
 
-// IsPrivate reports whether the host of a backend's URL has only private addresses. Only the first call for a name waits for a lookup.
+// IsPrivate reports whether the host of a backend's URL has only private addresses. It waits for a lookup only if the name is not known yet.
 // A name that only a proxy can resolve counts as public.
 func (r *Registry) IsPrivate(ctx context.Context, rawURL string) bool {
 	host := hostname(job.TargetOf(rawURL))
@@ -27,7 +27,13 @@ func (r *Registry) IsPrivate(ctx context.Context, rawURL string) bool {
 	if private, known := r.dns.private.Load(host); known {
 		return private.(bool)
 	}
-	addresses, _ := r.lookUp(ctx, host, r.cfg.LookupIP)
+	addresses, err := r.lookUp(ctx, host, r.cfg.LookupIP)
+	if len(addresses) == 0 && ctx.Err() == nil {
+		r.dns.private.LoadOrStore(host, false)
+		if err == nil { // a container's name exists only once it has started
+			time.AfterFunc(lookupInterval, func() { r.dns.private.CompareAndDelete(host, false) })
+		}
+	}
 	return allPrivate(addresses)
 }
 
@@ -48,8 +54,6 @@ func (r *Registry) lookUp(ctx context.Context, host string, lookup LookupIP) ([]
 	addresses, err := lookup.sorted(ctx, host)
 	if len(addresses) > 0 {
 		r.dns.private.Store(host, allPrivate(addresses))
-	} else if ctx.Err() == nil {
-		r.dns.private.LoadOrStore(host, false)
 	}
 	return addresses, err
 }

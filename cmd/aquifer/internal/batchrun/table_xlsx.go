@@ -72,7 +72,8 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 			for _, row := range rows[header:] { // a column may have no name
 				r.names = append(r.names, make([]string, max(len(row)-len(r.names), 0))...)
 			}
-			return r, r.readMerges()
+			err = r.readMerges()
+			return r, err
 		}
 		if seen == nil && len(rows) > 0 {
 			seen = rows[0]
