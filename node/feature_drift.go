@@ -44,16 +44,7 @@ func (c *Config) fileSum() [sha256.Size]byte {
 		return r
 	})
 	text, _ := json.Marshal(routes) // cannot fail for valid routes; fmt would print their pointers
-	return sha256.Sum256(fmt.Append(text, c.Targets.hashed(), c.Webhooks.hashed()))
-}
-
-// hashed returns the limits as v0.6.0 hashes them. It leaves out the fields that follow from a route's listen.
-func (t Targets) hashed() any {
-	format := func(t Target) string {
-		return fmt.Sprintf("{%v %v %v %v %v %v %v %v %v %v}",
-			t.RPS, t.MaxConcurrent, t.Timeout, t.SlowStart, t.ShareByUse, t.Shared, t.Metering, t.TenantHints, t.Adaptive, t.HoldWhileDown)
-	}
-	return struct{ Default, Hosts, Pools any }{format(t.Default), convertValues(t.Hosts, format), convertValues(t.Pools, format)}
+	return sha256.Sum256(fmt.Append(text, c.Targets, c.Webhooks))
 }
 
 // updateDigest passes the configuration in effect to the drift monitor. The caller holds n.reloads.mu.
