@@ -99,3 +99,16 @@ func TestPageThatARestartHasCutWaitsForTheBackendOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyBackendGetsABrokenGETOnceMore(t *testing.T) {
+	for _, route := range []node.Route{{URL: "http://target.test"}, {URLs: "http://target.test", MaxConcurrent: 1}} {
+		play(t, func(t *testing.T, s *stage) {
+			s.target.Reply(nodetest.Reset())
+			s.callPort("GET", "/page").want(t, 502, "")
+			s.callPort("POST", "/form").want(t, 502, "")
+			if gets, posts := countRequests("/page", s.target), countRequests("/form", s.target); gets != 2 || posts != 1 {
+				t.Errorf("the backend got %d GETs and %d POSTs, want 2 and 1", gets, posts)
+			}
+		}, ownPort(route))
+	}
+}

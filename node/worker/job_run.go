@@ -40,12 +40,13 @@ type runState struct {
 	open        job.Attempt // the start of the latest request; written under runningJobs.mu, for OpenAttempt
 
 	// The latest request and what came of it.
-	call    dispatch.Call
-	outcome dispatch.Outcome
-	signal  pace.Signal
-	usage   pace.Usage
-	request calls.Request
-	stalled bool // the pool has ended the request, because its member had stalled
+	call       dispatch.Call
+	outcome    dispatch.Outcome
+	signal     pace.Signal
+	usage      pace.Usage
+	request    calls.Request
+	stalled    bool // the pool has ended the request, because its member had stalled
+	failedOver bool // the attempt has moved to another member
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.

@@ -30,7 +30,7 @@ func (m relayedMode) decide(run *jobRun, state sink.State) decision {
 	switch {
 	case responded && !rejected:
 		return p.completed(newDecision(s, out, sig.RetryAfter), out)
-	case !responded && reached && !run.resendFoundNoServer():
+	case !responded && reached:
 		return p.failed(newDecision(s, out, sig.RetryAfter).withReason(out), out)
 	}
 	d := p.decide(retry.Policy.NextRelayed, s, out, sig.RetryAfter, rand.Float64())
@@ -38,12 +38,4 @@ func (m relayedMode) decide(run *jobRun, state sink.State) decision {
 		d.end.Status, d.end.Reason = job.Failed, job.ReasonNotExecuted
 	}
 	return d
-}
-
-// resendFoundNoServer reports whether a GET or HEAD has lost its connection and could not open another, as when its backend restarts. It
-// then keeps its one resend. Only the first attempt does, because the request may be what stops the backend.
-func (r *jobRun) resendFoundNoServer() bool {
-	class := r.outcome.Class
-	unreachable := class == job.ConnectRefused || class == job.ConnectTimeout || class == job.DNS
-	return unreachable && r.isSafe() && r.State.Tried <= 1
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -44,6 +45,21 @@ func (m *webMode) request(run *jobRun) {
 		out.NoRetry = true
 		*sig = pace.Signal{Status: sig.Status, OfUser: sig.OfUser, Failed: true, Isolated: true, Repeated: true} // slows nobody down
 	}
+}
+
+// decide sends a visitor's GET once more if its connection has broken, and no other backend has taken it. A server that stops for a
+// deployment resets the connections that it has not accepted yet.
+func (m *webMode) decide(run *jobRun, state sink.State) decision {
+	if run.Job.Request.Call.AtPort && run.brokeUnderSafeRequest() && run.mayResend() {
+		return m.w.Policy.held(run.Snapshot, run.outcome, pace.RetryAfter{})
+	}
+	return m.relayedMode.decide(run, state)
+}
+
+// mayResend reports whether the client still waits for a request that has broken only once. The request may be what stops the backends.
+func (r *jobRun) mayResend() bool {
+	resent := r.failedOver || placement.HistoryOf(&r.State).Suspect
+	return !resent && !r.sink.HungUp()
 }
 
 // report does nothing, because RunWeb returns the outcome.
