@@ -28,7 +28,7 @@ func troubleScenarios() []scenario {
 			run: diskStalled, mixed: true, resubmit: true, ownVolume: true, maxAckWait: 45 * time.Second,
 		},
 		{
-			name: "valkey-hung", about: "Valkey is stopped with SIGSTOP for 10 s, and again while a node starts on an empty disk",
+			name: "valkey-hung", about: "Valkey is stopped with SIGSTOP for 10 s while a node starts on an empty disk, and again later",
 			run: valkeyHung, replicated: true, resubmit: true,
 			maxAckWait: time.Minute, // with shared idempotency, a dead node's claim blocks its key for 30 s
 		},
@@ -55,15 +55,17 @@ func diskStalled(ctx context.Context, w *testbed) error {
 	return errors.Join(err, thawed, eventually(w.responds(m, "/ready", http.StatusOK))(ctx))
 }
 
-// valkeyHung makes all clients demand a copy before a disk is lost. Only Valkey then has that disk's idempotency keys, and a node
-// accepts other jobs without asking it.
+// valkeyHung loses the disk first, because a node that catches up after an outage can be seconds behind with its outcomes. Meanwhile
+// all clients demand a copy: only Valkey has that disk's idempotency keys, and a node accepts other jobs without asking it.
 func valkeyHung(ctx context.Context, w *testbed) error {
 	m := w.members[1]
-	demand := do(func() error { w.load.allDemand.Store(true); return nil })
-	return inOrder(
-		stall(w.valkey.Supervisor, 10*time.Second), eventually(w.replicated), demand, after(3*time.Second),
-		do(func() error { return w.wipe(m) }), stall(w.valkey.Supervisor, 10*time.Second, m.start),
-	)(ctx)
+	w.load.allDemand.Store(true)
+	err := inOrder(after(3*time.Second), do(func() error { return w.wipe(m) }), stall(w.valkey.Supervisor, 10*time.Second, m.start))(ctx)
+	if err = errors.Join(err, await(ctx, startTimeout, w.replicated)); err != nil {
+		return err
+	}
+	w.load.allDemand.Store(false)
+	return inOrder(after(3*time.Second), stall(w.valkey.Supervisor, 10*time.Second))(ctx)
 }
 
 // responds checks the status of a GET.

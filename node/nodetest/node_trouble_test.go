@@ -37,6 +37,8 @@ func TestNodeThatCannotAskItsPeerAcceptsNoKeyAgain(t *testing.T) {
 				r.settled(r.submitAt(peer, forwarded))
 				n.Machine.FailDials(failure)
 				peer.Kill(nodetest.ProcessDeath) // closes the pooled connections
+				time.Sleep(time.Millisecond)
+				r.cut(peer, true) // the node cannot accept connections either
 				peer.Start()
 				for range 4 { // longer than a node waits for a silent peer
 					r.wantSubmitStatus(n, moved, 503)
@@ -44,6 +46,7 @@ func TestNodeThatCannotAskItsPeerAcceptsNoKeyAgain(t *testing.T) {
 					time.Sleep(25 * time.Second)
 				}
 				n.Machine.FailDials(nil)
+				r.cut(peer, false)
 				time.Sleep(time.Second)
 				wantDuplicate(t, n, moved, id, "completed")
 				r.wantTargetRequests(2)
