@@ -85,7 +85,7 @@ func (n *Node) addReplication(p *parts) (err error) {
 		ready:  r.Ready,
 		configure: func(c *api.Config) {
 			c.Orphan, c.TakeOver = r.Orphan, r.TakeOver
-			c.CheckAbsent, c.Unrestored = r.CheckAbsent, r.Unrestored
+			c.CheckAbsent, c.Unrestored, c.ConfirmCancelled = r.CheckAbsent, r.Unrestored, r.ConfirmCancelled
 		},
 		health: func(h *api.Health) { h.Replication = new(r.Status()) },
 		run:    r.Run,

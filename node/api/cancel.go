@@ -25,6 +25,9 @@ func (h lookup) cancel(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, err)
 	}
 	s, err := h.Cancel(r.Context(), id)
+	if err == nil && h.ConfirmCancelled != nil {
+		err = h.ConfirmCancelled(r.Context(), s.Job)
+	}
 	switch {
 	case fault.Is(err, fault.Conflict):
 		return writeJSON(w, http.StatusConflict, alreadyFinished{asFault(err).Detail, id.String(), s.State.Phase(), s.State.Reason})

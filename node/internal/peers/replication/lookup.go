@@ -92,6 +92,18 @@ func (r *Replicator) Confirm(ctx context.Context, id job.ID) error {
 	return nil
 }
 
+// ConfirmCancelled returns a fault while an older copy could run a cancelled job after the loss of this node's disk.
+func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
+	if !isCopied(j) {
+		return nil
+	}
+	r.markChanged(j.ID) // the worker may not have done so yet
+	if r.ConfirmOutcomes(ctx, []job.ID{j.ID}) {
+		return nil
+	}
+	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy in Valkey", RetryAfter: time.Second}
+}
+
 // TakenOver reports whether Valkey has no copy left in the name of a node, because others have taken them over.
 func (r *Replicator) TakenOver(node string) bool {
 	if !r.state().reachable() {

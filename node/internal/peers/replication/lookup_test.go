@@ -36,3 +36,19 @@ func TestCancellationOnAnEmptyDiskWaitsForValkey(t *testing.T) {
 	a.cable.mend()
 	w.until("the job is cancelled", cancelled)
 }
+
+func TestCancellationIsConfirmedOnlyWithItsCopy(t *testing.T) {
+	w := newWorld(t)
+	a := w.start("a")
+	a.pause()
+	id := a.submit(w.job("u", "k"), "replicated")
+	a.cable.cut()
+	if _, err := a.Cancel(t.Context(), id); err == nil {
+		t.Error("confirmed without Valkey")
+	}
+	a.cable.mend()
+	w.until("the cancellation is confirmed", func() bool { _, err := a.Cancel(t.Context(), id); return err == nil })
+	if w.field(id, "finished") == "0" {
+		t.Error("the copy is unfinished")
+	}
+}
