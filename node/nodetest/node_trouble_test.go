@@ -58,9 +58,10 @@ func TestNodeThatCannotAskItsPeerAcceptsNoKeyAgain(t *testing.T) {
 func TestForwardedCallSurvivesALackOfDescriptors(t *testing.T) {
 	runPooled(t, func(t *testing.T, r *testCluster, _ *nodetest.Node) {
 		r.target.Reply(nodetest.Text("done").Late(25 * time.Second))
+		calls := []*viaCall{r.startVia()}
+		time.Sleep(time.Millisecond)
 		r.node.Machine.FailDials(syscall.EMFILE)
 		defer r.node.Machine.FailDials(nil)
-		var calls []*viaCall
 		for range 20 { // these take all pooled connections
 			calls = append(calls, r.startVia())
 			time.Sleep(time.Millisecond)
