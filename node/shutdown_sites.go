@@ -52,11 +52,16 @@ func (d *callDrain) serveSitesAlone(work context.Context, deadline time.Time) {
 func (d *callDrain) awaitOlderWork(ctx context.Context) {
 	d.parts.awaitIdle(ctx)
 	pollUntil(ctx, func() bool { return d.socketsMayClose() && !d.service.HasOrphans() })
-	for {
+	for brief := 0; brief < 2; { // a slow request may start during one brief round
 		start := time.Now()
 		pollUntil(ctx, d.service.WatchWeb())
-		if time.Since(start) < briefRequestTime || time.Since(d.began) >= d.limit/2 {
+		switch {
+		case time.Since(d.began) >= d.limit/2:
 			return
+		case time.Since(start) < briefRequestTime:
+			brief++
+		default:
+			brief = 0
 		}
 	}
 }

@@ -62,7 +62,7 @@ func TestHealthPathDecidesWhateverTheCallsGet(t *testing.T) {
 }
 
 func TestOnlyGETsLeaveAHungBackend(t *testing.T) {
-	for keys, limit := range map[string]time.Duration{", health_path: /healthz": 12 * time.Second, "": 16 * time.Second} {
+	for keys, limit := range map[string]time.Duration{", health_path: /healthz": 12 * time.Second, "": 72 * time.Second} {
 		play(t, func(t *testing.T, s *stage) {
 			second := s.Target("second.test")
 			second.Reply(nodetest.Text("page").Late(time.Millisecond))
@@ -84,8 +84,35 @@ func TestOnlyGETsLeaveAHungBackend(t *testing.T) {
 			if gets, posts := countRequests("/page", s.target, second), countRequests("/form", s.target, second); gets != 3 || posts != 2 {
 				t.Errorf("the backends got %d GETs and %d POSTs, want 3 and 2", gets, posts)
 			}
-		}, siteInFile(t, twoCopies+", max_concurrent: 4, timeout: 40"+keys))
+		}, siteInFile(t, twoCopies+", max_concurrent: 4, timeout: 100"+keys))
 	}
+}
+
+func TestSlowGETAtTheOnlyWorkerRunsOnceWithoutAHealthPath(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		second := s.Target("second.test")
+		time.Sleep(5 * time.Second)
+		s.target.Reply(nodetest.Text("report").Late(30 * time.Second))
+		second.Reply(nodetest.Text("report").Late(time.Second))
+		for _, page := range []*viaCall{s.callPort("GET", "/report"), s.callPort("GET", "/report")} {
+			page.want(t, 200, "report")
+		}
+		if slow, quick := countRequests("/report", s.target), countRequests("/report", second); slow != 1 || quick != 1 {
+			t.Errorf("the backends got %d and %d requests", slow, quick)
+		}
+	}, siteInFile(t, twoCopies+", max_concurrent: 4"))
+}
+
+func TestFirstCallWaitsForABackendThatHasPassedItsChecks(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		time.Sleep(10 * time.Second)
+		s.target.Stop()
+		time.Sleep(time.Second)
+		form := s.callPort("POST", "/form")
+		time.Sleep(20 * time.Second)
+		s.target.Start()
+		form.want(t, 200, "")
+	}, siteInFile(t, "url: http://target.test, health_path: /healthz"))
 }
 
 func TestGETStaysIfNoBackendAnswers(t *testing.T) {

@@ -67,3 +67,20 @@ func TestStickyUserHasTheSameBackendAtEveryNode(t *testing.T) {
 		}
 	}, config)
 }
+
+func TestOverlappingCallsOfAStickyUserReturnTogetherAfterACrash(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		user := s.stickyUsers()["first"]
+		for range 5 {
+			s.callPort("POST", "/slow", "X-Aqueduct-User-Id", user)
+		}
+		time.Sleep(time.Second / 2)
+		s.target.Stop()
+		time.Sleep(time.Second)
+		s.target.Start()
+		time.Sleep(10 * time.Second)
+		for _, c := range []*viaCall{s.visitAs(user, "/slow"), s.visitAs(user, "/slow")} {
+			c.want(t, 200, "first")
+		}
+	}, siteInFile(t, twoCopies+", sticky: true"))
+}

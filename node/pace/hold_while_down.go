@@ -16,6 +16,7 @@ func (b *Budget) Hold(s Signal, now time.Time) (_ Signal, held bool) {
 		return s, s.Held
 	}
 	b.advance(now)
+	b.hasResponded = b.hasResponded || s.WasUp
 	if b.awaitsRestart() {
 		held = b.outage.FailRestart(now)
 	} else {

@@ -6,6 +6,8 @@ import "time"
 const (
 	// Timeout is how long a backend may answer neither a check nor a call. It also limits a check.
 	Timeout = 10 * time.Second
+	// BusyTime is how long a call stays at a silent backend without a health path, whose only worker may be running that call.
+	BusyTime = time.Minute
 
 	// interval is the time between the checks of a health path.
 	interval = 2 * time.Second

@@ -72,7 +72,10 @@ func (r *Registry) startHealthChecks(ctx context.Context, id string, p *pool, wg
 func (r *Registry) runHealthCheck(ctx context.Context, c *check, started time.Time) {
 	result := r.checkHealth(ctx, c, healthcheck.Timeout)
 	var verdict healthcheck.Verdict
-	r.update(c.pool, func(_ *pool, now time.Time) { verdict = c.member.checks.End(result, now) })
+	r.update(c.pool, func(p *pool, now time.Time) {
+		verdict = c.member.checks.End(result, now)
+		p.passedCheck = p.passedCheck || result.OK()
+	})
 	r.finish(c, func(m *member, now time.Time) {
 		failing := verdict == healthcheck.Failing && m.backend.HealthPath != ""
 		m.checks.failed = failing || m.checks.failed && m.awaitsProbe()
@@ -113,7 +116,11 @@ func (r *Registry) checkHealth(ctx context.Context, c *check, timeout time.Durat
 
 // moveUnanswered ends the safe requests at a silent member that another member can take. The caller holds Registry.mu.
 func (p *pool) moveUnanswered(m *member, now time.Time) {
+	mayBeBusy := m.backend.HealthPath == "" && !slices.Contains(p.removed, m)
 	for l := range m.checks.unanswered {
+		if mayBeBusy && now.Sub(l.sendAt) < healthcheck.BusyTime {
+			continue
+		}
 		if l.move != nil && !l.moved && !l.lastResort(now) && p.anotherIsUp(m, now) {
 			l.moved = true
 			go l.move()

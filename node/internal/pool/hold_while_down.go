@@ -17,7 +17,7 @@ func (l *lease) reportDown(whole *pace.Signal, now time.Time) {
 	call := l.want.Call
 	switch candidates := l.pool.candidates(call, now); {
 	case allDown(l.pool.members, now):
-		whole.Down = true
+		whole.Down, whole.WasUp = true, l.pool.passedCheck
 	case call != nil && allDown(candidates, now):
 		for _, m := range candidates {
 			held := m.hold.Fail(l.holdFor, now)

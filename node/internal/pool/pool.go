@@ -18,11 +18,12 @@ import (
 type pool struct {
 	sharing quota.Sharing // which of the members' API keys and models share a quota
 
-	members  []*member
-	removed  []*member // former static members that still have unanswered calls
-	sticky   bool
-	inFlight int       // also at members that have left
-	waiting  []*waiter // the requests that have a permit but no member yet, oldest first
+	members     []*member
+	removed     []*member // former static members that still have unanswered calls
+	passedCheck bool      // a member has passed a health check
+	sticky      bool
+	inFlight    int       // also at members that have left
+	waiting     []*waiter // the requests that have a permit but no member yet, oldest first
 	// blocked is set if the queue holds a call for which no member had room, and so must learn of the next change.
 	blocked bool
 	// servesModels is set once the members' model lists are needed.

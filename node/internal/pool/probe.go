@@ -152,7 +152,8 @@ func (r *Registry) runProbe(ctx context.Context, pr *probe) {
 		if pr.fetchList {
 			m.applyList(&list, pr.check, now)
 		}
-		if m.checks.failed && result == responding { // the health path has shown the failure, so it also shows the recovery
+		// A health path that has shown the failure also shows the recovery. A trial with one call would split a sticky user's calls.
+		if result == responding && (m.checks.failed || r.sticky[pr.pool]) {
 			result = working
 		}
 		m.checks.failed = m.checks.failed && result != working
