@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/ianaindex"
 	"golang.org/x/text/encoding/unicode"
@@ -62,7 +63,10 @@ func (e Encoding) Decode(file []byte) ([]byte, error) {
 
 // convert returns the text in UTF-8. It keeps a file that has been saved as UTF-8 since the user named its encoding.
 func (e Encoding) convert(file io.Reader) io.Reader {
-	const byChance = 8 // so many continuation bytes may be valid UTF-8 in a file of another encoding
+	byChance := 8 // so many continuation bytes may be valid UTF-8 in a double-byte code page
+	if _, singleByte := e.codePage.(*charmap.Charmap); singleByte {
+		byChance = 0
+	}
 	in := bufio.NewReaderSize(file, headBytes)
 	head, _ := in.Peek(headBytes) // the first read returns the error again
 	if len(head) == headBytes {

@@ -47,7 +47,7 @@ func TestWesternTextIsReadWithoutAName(t *testing.T) {
 	for _, text := range []string{
 		"„Fuß“ und Größe", "«\u00a0été\u00a0» à l’hôtel", "¿Qué? ¡Sí! 1ª nº 3", "informações", "Það þýðir", "col·lecció", "hyvää yötä",
 		"20°C ±2 5µm 3m² ½kg 4×4 £5m €3 §2 ©Acme", "NESCAFÉ® it´s so—so…ok", "na hÉireann", "Müller-Sørensen", "£££ ¥¥¥",
-		"NºCliente MªJosé 1ºandar £bn",
+		"NºCliente MªJosé 1ºandar £bn", "Malmö–København", strings.Repeat("the mean±SD of ", 40) + "all",
 	} {
 		if got := readTable(encoded(charmap.Windows1252, "text\n"+text)); got != "text 2:"+text {
 			t.Errorf("%s: got %q", text, got)
@@ -60,6 +60,9 @@ func TestNamedEncodingYieldsToUnicodeAndRejectsInvalidBytes(t *testing.T) {
 		if got, _ := readAs(t, "big5", file); got != strings.TrimPrefix(file, ByteOrderMark) {
 			t.Errorf("%s: got %q", file, got)
 		}
+	}
+	if got, _ := readAs(t, "windows-1252", "café"); got != "café" {
+		t.Errorf("UTF-8 with one accent: got %q", got)
 	}
 	if _, err := readAs(t, "big5", "caf\xe9\n"); err == nil {
 		t.Error("invalid Big5 was read")

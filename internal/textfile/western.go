@@ -16,6 +16,8 @@ const (
 	// Western text may have one odd word, such as a typing error, in this many words that are not ASCII.
 	wordsPerOddWord = 40
 	maxWordBytes    = 64
+	// A text of longText words may also have one term with a misplaced sign, such as mean±SD, any number of times.
+	longText = 100
 
 	letter, accented = `[A-Za-zÀ-ÖØ-öø-ž]`, `[À-ÖØ-öø-ž]`
 	rareSign         = `[¤¦¨¬¯¶¸ˆ˜ƒ]`
@@ -39,6 +41,7 @@ var (
 		`ø[íá]|áø|õl?$`,   // Czech and Hungarian
 		`ý.*ý|[aeiouý]þ$`, // Turkish
 	}, "|"))
+	signedTerm = regexp.MustCompile(`^[A-Za-z]*[¡£¨±³¿”][ -~]+¨?$`)
 	// alphabets holds the accented letters of Western languages. A word takes all of its own from one.
 	alphabets = []string{
 		"àâæçéèêëîïôœùûüÿ", "äöüßéè", "áéíóúüñï", "áàâãçéêíóôõúü", "àèéìíòóùú", "àçéèíïòóúüá", "æøåéèêóòô", "äöåé", "äöõüšž", "áéíóúýþæöð",
@@ -48,13 +51,18 @@ var (
 
 // isOdd reports whether no Western language would have a word.
 func isOdd(word string) bool {
+	parts := strings.FieldsFunc(word, func(r rune) bool { return strings.ContainsRune("–—…", r) })
+	return oddSpelling.MatchString(word) || slices.ContainsFunc(parts, mixesAlphabets)
+}
+
+func mixesAlphabets(word string) bool {
 	letters := strings.Map(func(r rune) rune {
 		if r < 'ß' || r > 'ž' || r == '÷' {
 			return -1
 		}
 		return r
 	}, strings.ToLower(word))
-	return oddSpelling.MatchString(word) || !slices.ContainsFunc(alphabets, func(a string) bool { return strings.Trim(letters, a) == "" })
+	return !slices.ContainsFunc(alphabets, func(a string) bool { return strings.Trim(letters, a) == "" })
 }
 
 // windows1252 keeps valid UTF-8, and decodes every other byte as Windows-1252. It counts the words that suggest another code page.
@@ -64,6 +72,8 @@ type windows1252 struct {
 	decoded    bool // the word has a byte that is not UTF-8
 	words, odd int  // of such words
 	firstOdd   string
+	otherOdd   bool // an odd word differs from the first
+	allWords   int
 }
 
 // Reset keeps used, which the caller may know from an earlier pass.
@@ -103,11 +113,15 @@ func (w *windows1252) validByChance(sequence []byte) bool {
 }
 
 func (w *windows1252) endWord() {
+	if len(w.word) > 0 {
+		w.allWords++
+	}
 	if w.decoded {
 		w.words++
 		if word := string(w.word); isOdd(word) {
 			w.odd++
 			w.firstOdd = cmp.Or(w.firstOdd, word)
+			w.otherOdd = w.otherOdd || word != w.firstOdd
 		}
 	}
 	w.word, w.decoded = w.word[:0], false
@@ -116,7 +130,8 @@ func (w *windows1252) endWord() {
 // check returns an error if the text, which has ended, is not Western.
 func (w *windows1252) check() error {
 	w.endWord()
-	if w.odd*wordsPerOddWord <= w.words {
+	oneTerm := w.allWords >= longText && !w.otherOdd && signedTerm.MatchString(w.firstOdd)
+	if oneTerm || w.odd*wordsPerOddWord <= w.words {
 		return nil
 	}
 	return fmt.Errorf("the file must be encoded as UTF-8, UTF-16 or Windows-1252, got another code page, which gives %.24q; "+
