@@ -18,6 +18,9 @@ const (
 	maxShortfall = 0.3
 	// Each window with fewer hits cuts 1/maxCuts from the size. windowsPerCut windows in a row that agree undo one cut.
 	maxCuts, windowsPerCut = 4, 8
+	// A hit rate that lies minSurplus above the prediction doubles the size, because the server also keeps prompts elsewhere. With more
+	// than maxCounted times the node's tokens, the hits may be those of other clients.
+	minSurplus, maxCounted, maxDoublings = 0.1, 1.5, 8
 )
 
 // report is what a server states about its cache. The node trusts the size, and checks it against the server's counters if it has any.
@@ -27,10 +30,11 @@ type report struct {
 	askedAt  time.Time
 	interval time.Duration
 
-	window   window
-	replicas bool // the server has counted only a part of the latest window
-	cuts     int
-	agreeing int // windows since cuts has changed
+	window    window
+	replicas  bool // the server has counted only a part of the latest window
+	cuts      int
+	doublings int
+	agreeing  int // windows since cuts has changed
 }
 
 // window holds the server's counters and the node's totals at the start of a comparison.
@@ -43,6 +47,7 @@ type window struct {
 // trusted returns the report with the size that the counters support. Other clients, for example, take a part of a cache.
 func (r *report) trusted() modelapi.Cache {
 	c := r.Cache
+	c.Tokens <<= r.doublings
 	c.Tokens -= c.Tokens * r.cuts / maxCuts
 	if r.replicas {
 		c.Tokens = 0
@@ -61,7 +66,7 @@ func (r *report) whyUnused() string {
 	case r.Tokens == 0:
 		return ""
 	case r.replicas:
-		return "the server counts only some of the calls; if the URL leads to several replicas, list each as a backend"
+		return "that cache sees only some of the calls; if the URL leads to several replicas or ranks, give each its own"
 	}
 	return "prompts miss the cache although they fit"
 }
@@ -77,19 +82,25 @@ func (r *report) check(totals Totals) {
 		if !r.windowIsComplete(totals) {
 			return
 		}
-		sent, queried := totals.Prompt-w.totals.Prompt, r.Queried-w.queried
-		r.replicas = queried < minCounted*sent
-		predicted := (totals.Cached - w.totals.Cached) / sent
-		if !r.replicas {
-			r.followHits(predicted - (r.Hit-w.hit)/min(queried, sent)) // the misses of other clients do not count
-		}
+		r.compare(totals.Prompt-w.totals.Prompt, totals.Cached-w.totals.Cached, r.Queried-w.queried, r.Hit-w.hit)
 	}
 	*w = window{open: true, queried: r.Queried, hit: r.Hit, totals: totals}
 }
 
-func (r *report) followHits(shortfall float64) {
+// compare corrects the size by the tokens of a window: those that the node has sent and predicted to hit, and the server's counts.
+func (r *report) compare(sent, predicted, queried, hit float64) {
+	r.replicas = queried < minCounted*sent
+	fewerHits := predicted/sent-hit/min(queried, sent) > maxShortfall // the misses of other clients do not count
+	moreHits := hit/queried-predicted/sent > minSurplus && queried < maxCounted*sent
 	switch {
-	case shortfall > maxShortfall && r.cuts < maxCuts: // without a size, the index predicts too many hits
+	case r.replicas:
+	case moreHits && r.cuts > 0:
+		r.cuts--
+	case moreHits:
+		r.doublings = min(r.doublings+1, maxDoublings)
+	case fewerHits && r.doublings > 0:
+		r.doublings--
+	case fewerHits && r.cuts < maxCuts: // without a size, the index predicts too many hits
 		r.cuts, r.agreeing = r.cuts+1, 0
 	case r.agreeing+1 < windowsPerCut:
 		r.agreeing++

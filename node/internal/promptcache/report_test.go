@@ -14,6 +14,7 @@ type vllm struct {
 	*Backend
 	metrics modelapi.Cache
 	turn    int
+	others  int // conversations beside the first
 }
 
 func newVLLM() *vllm {
@@ -21,12 +22,12 @@ func newVLLM() *vllm {
 	return &vllm{fleet: f, Backend: f.candidates[0].Backend, metrics: modelapi.Cache{Tokens: 100_000}}
 }
 
-// converse serves turns of one conversation. The server counts a share of their tokens, and finds a share of those.
+// converse serves the conversations in turn. The server counts a share of their tokens, and finds a share of those.
 func (v *vllm) converse(turns int, counted, hit float64) {
 	const tokens = 10_240
 	for range turns {
 		v.turn++
-		v.start(chat(1, tokens, v.turn), 0).Done(Result{Served: true, Prompt: tokens}, v.now)
+		v.start(chat(1+v.turn%(1+v.others), tokens, v.turn), 0).Done(Result{Served: true, Prompt: tokens}, v.now)
 		v.metrics.Queried += counted * tokens
 		v.metrics.Hit += counted * hit * tokens
 		v.pass(time.Second)
@@ -59,6 +60,17 @@ func TestCountersCheckAReportedSize(t *testing.T) {
 		v.converse(2500, 1, 0.9)
 		if size := v.latestModel().size; size != 100_000 {
 			t.Errorf("%s: the size is %d after a restart has removed the cause", name, size)
+		}
+	}
+}
+
+func TestHitsBeyondAReportedSizeRaiseIt(t *testing.T) {
+	for hit, want := range map[float64]int{0: 100_000, 0.9: 400_000} {
+		v := newVLLM()
+		v.others = 29
+		v.converse(600, 1, hit)
+		if size := v.latestModel().size; size < want || hit == 0 && size > want {
+			t.Errorf("30 conversations with a hit rate of %v: the size is %d", hit, size)
 		}
 	}
 }

@@ -4,7 +4,7 @@
 // looks stalled, however long it waits. The silence that a prompt may cause is learned for each model, from the slowest prompt so far.
 //
 // A server also says nothing while it generates a response that is not streamed or a tool call that it buffers, or while it loads a
-// model. Such a call and those behind it move only if the server does not respond to any request, like a stopped process.
+// model. Such a call moves only if the server does not respond to any request, like a stopped process.
 //
 // The package has no clock, lock or goroutine. Only Server.Output may be called concurrently with the rest.
 package stall
@@ -18,6 +18,8 @@ import (
 const (
 	// minSilence is the least silence that counts as a stall.
 	minSilence = 10 * time.Second
+	// minUnstreamed replaces it for a stream behind a call that is not streamed.
+	minUnstreamed = 2 * time.Minute
 	// margin is how many times slower than the slowest so far a call may be.
 	margin = 4
 	// overheadTokens stands for the work that any prompt takes.
@@ -173,7 +175,7 @@ func (s *Server) Overdue(t *Times, now time.Time) (calls []*Call, test bool) {
 	}
 	for _, c := range s.pending {
 		if !c.Responded && !c.asksForStream() { // the later calls may be waiting for its slot or memory
-			break
+			bound = max(bound, minUnstreamed, margin*t.byModel[c.Model].unstreamed)
 		}
 		if s.silence(c, now) >= bound && s.owesToken(c) {
 			return s.take(t, s.owesToken, now), false

@@ -93,8 +93,7 @@ func TestStreamBehindAnUnstreamedCallKeepsItsPlace(t *testing.T) {
 	if calls, test := s.Overdue(times, at(100)); len(calls) != 0 || !test {
 		t.Errorf("%d calls move, and test is %v", len(calls), test)
 	}
-	s.FirstOutput(whole, false, times, at(101))
-	if calls, _ := s.Overdue(times, at(200)); len(calls) != 1 {
-		t.Error("a later stall is missed")
+	if calls, _ := s.Overdue(times, at(125)); len(calls) != 1 || calls[0] != stream {
+		t.Error("the stream stays at an engine that hangs")
 	}
 }
