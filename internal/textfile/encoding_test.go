@@ -47,10 +47,18 @@ func TestWesternTextIsReadWithoutAName(t *testing.T) {
 	for _, text := range []string{
 		"„Fuß“ und Größe", "«\u00a0été\u00a0» à l’hôtel", "¿Qué? ¡Sí! 1ª nº 3", "informações", "Það þýðir", "col·lecció", "hyvää yötä",
 		"20°C ±2 5µm 3m² ½kg 4×4 £5m €3 §2 ©Acme", "NESCAFÉ® it´s so—so…ok", "na hÉireann", "Müller-Sørensen", "£££ ¥¥¥",
-		"NºCliente MªJosé 1ºandar £bn", "Malmö–København", strings.Repeat("the mean±SD of ", 40) + "all",
+		"NºCliente MªJosé 1ºandar £bn", "Malmö–København",
 	} {
 		if got := readTable(encoded(charmap.Windows1252, "text\n"+text)); got != "text 2:"+text {
 			t.Errorf("%s: got %q", text, got)
+		}
+	}
+}
+
+func TestLongTextMayHaveOneTermWithASign(t *testing.T) {
+	for last, accepted := range map[string]bool{"mean\xb1SD": true, "S\xb3aba": false, "\xab\xdc\xa6\x6e": false} {
+		if _, err := (Encoding{}).Decode([]byte(strings.Repeat("the mean\xb1SD of\n", 40) + last)); (err == nil) != accepted {
+			t.Errorf("%q: %v", last, err)
 		}
 	}
 }
