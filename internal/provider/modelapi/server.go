@@ -85,7 +85,9 @@ type Cache struct {
 	Disabled bool
 	// Routed is set if a router spreads the calls over several workers, whose caches Tokens sums.
 	Routed bool
-	// Queried and Hit are vLLM's counters of the prompt tokens that it has looked up, and of those that it has found or loaded.
+	// Offloads is set if the server has loaded prompts from other memory, which Tokens leaves out.
+	Offloads bool
+	// Queried and Hit are vLLM's counters of the prompt tokens that it has looked up, and of those that it has found.
 	Queried, Hit float64
 }
 
@@ -138,7 +140,8 @@ func parseVLLM(metrics []byte) Cache {
 		Tokens:   cmp.Or(number("kv_cache_size_tokens"), number("num_gpu_blocks")*number("block_size")),
 		Disabled: labels["enable_prefix_caching"] == "False",
 		Queried:  firstSample(metrics, "vllm:prefix_cache_queries_total"),
-		Hit:      firstSample(metrics, "vllm:prefix_cache_hits_total") + firstSample(metrics, "vllm:external_prefix_cache_hits_total"),
+		Hit:      firstSample(metrics, "vllm:prefix_cache_hits_total"),
+		Offloads: firstSample(metrics, "vllm:external_prefix_cache_hits_total") > 0,
 	}
 }
 

@@ -18,6 +18,7 @@ func TestReadCache(t *testing.T) {
 			"/metrics", "# TYPE vllm:prefix_cache_hits_total counter\nvllm:prefix_cache_hits_total{model_name=\"a b\"} 16.0\n" +
 				"vllm:prefix_cache_queries_total{engine=\"0\"} 1.5e+06\n", Cache{Queried: 1_500_000, Hit: 16},
 		},
+		{"/metrics", "\nvllm:external_prefix_cache_hits_total{engine=\"0\"} 32.0", Cache{Offloads: true}},
 		{"/metrics", "llamacpp:prompt_tokens_total 5", Cache{}},
 		{"/server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":false}`, Cache{Tokens: 5000}},
 		{"/get_server_info", `{"max_total_num_tokens":5000,"disable_radix_cache":true}`, Cache{Tokens: 5000, Disabled: true}},

@@ -18,8 +18,8 @@ const (
 	maxShortfall = 0.3
 	// Each window with fewer hits cuts 1/maxCuts from the size. windowsPerCut windows in a row that agree undo one cut.
 	maxCuts, windowsPerCut = 4, 8
-	// A hit rate that lies minSurplus above the prediction doubles the size, because the server also keeps prompts elsewhere. With more
-	// than maxCounted times the node's tokens, the hits may be those of other clients.
+	// A hit rate that lies minSurplus above the prediction doubles the size. If the server counts over maxCounted times the node's
+	// tokens, those hits may be those of other clients.
 	minSurplus, maxCounted, maxDoublings = 0.1, 1.5, 8
 )
 
@@ -49,7 +49,7 @@ func (r *report) trusted() modelapi.Cache {
 	c := r.Cache
 	c.Tokens <<= r.doublings
 	c.Tokens -= c.Tokens * r.cuts / maxCuts
-	if r.replicas {
+	if r.replicas || r.Offloads {
 		c.Tokens = 0
 	}
 	return c
@@ -65,6 +65,8 @@ func (r *report) whyUnused() string {
 		return "the server has prefix caching turned off"
 	case r.Tokens == 0:
 		return ""
+	case r.Offloads:
+		return "the server also keeps prompts in other memory"
 	case r.replicas:
 		return "that cache sees only some of the calls; if the URL leads to several replicas or ranks, give each its own"
 	}

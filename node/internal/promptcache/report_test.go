@@ -75,6 +75,15 @@ func TestHitsBeyondAReportedSizeRaiseIt(t *testing.T) {
 	}
 }
 
+func TestServerThatOffloadsIsNotHeldToItsReportedSize(t *testing.T) {
+	v := newVLLM()
+	v.metrics.Offloads = true
+	v.converse(1, 1, 0)
+	if size, unused := v.latestModel().size, v.View().Unused; size != 0 || !strings.Contains(unused, "other memory") {
+		t.Errorf("the index has a size of %d; unused: %q", size, unused)
+	}
+}
+
 func TestCachedTokensAtOneEndpointMakeNoMissesAtAnother(t *testing.T) {
 	v := newVLLM()
 	v.start(&Call{API: APIOf("/v1/responses?trace=1")}, 0).Done(Result{Served: true, Prompt: 10, HasCached: true}, v.now)
