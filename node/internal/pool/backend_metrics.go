@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -99,7 +100,7 @@ func (r *Registry) backendSamples() (samples []backendSample) {
 	defer r.mu.Unlock()
 	for id, e := range r.pools {
 		for _, m := range filter(e.members, (*member).isLocalBackend) {
-			samples = append(samples, backendSample{m.traffic, job.PoolTarget(id), m.id, m.health.down(), m.paused})
+			samples = append(samples, backendSample{m.traffic, job.PoolTarget(id), calls.BackendLabel(m.id), m.health.down(), m.paused})
 		}
 	}
 	return samples
