@@ -3,8 +3,8 @@ package egress
 import "time"
 
 const (
-	// minKeepAlive is how long any server is assumed to keep an idle connection.
-	minKeepAlive = time.Second
+	// minKeepAlive is how long any host is assumed to keep an idle connection, and usualKeepAlive one that has closed none.
+	minKeepAlive, usualKeepAlive = time.Second, 2 * time.Second
 	// keepAliveMemory is how long the pool remembers that a host closes idle connections.
 	keepAliveMemory = 10 * time.Minute
 )
@@ -29,7 +29,13 @@ func (k *keepAlive) closes(now time.Time) bool { return now.Sub(k.closedAt) < ke
 
 // covers reports whether the host surely keeps a connection beyond an idle time. The margin allows for the network, and for a busy
 // server that once closed a connection late.
-func (k *keepAlive) covers(idle time.Duration) bool { return idle < max(k.longest, minKeepAlive)*3/4 }
+func (k *keepAlive) covers(idle time.Duration) bool {
+	assumed := minKeepAlive
+	if k.closedAt.IsZero() {
+		assumed = usualKeepAlive
+	}
+	return idle < max(k.longest, assumed)*3/4
+}
 
 // mayCloseSoon reports whether the host may be about to close even the newest idle connection. A TLS connection is expensive, so it is
 // suspected only at a host that has closed one before. The caller must hold the pool's lock.
