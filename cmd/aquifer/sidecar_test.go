@@ -45,7 +45,8 @@ func TestSidecarServesItsApplicationOnLoopback(t *testing.T) {
 	}
 	pod := deployment.Spec.Template.Spec
 	app, sidecar := pod.Containers[0], pod.InitContainers[0]
-	cfg, warnings, err := node.FromEnv(append(imageEnv(t), sidecar.environ()...), "host")
+	settings := slices.DeleteFunc(sidecar.environ(), func(v string) bool { return strings.HasPrefix(v, serverVar+"=") })
+	cfg, warnings, err := node.FromEnv(append(imageEnv(t), settings...), "host")
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%v, warnings %v", err, warnings)
 	}
