@@ -41,7 +41,7 @@ func TestOnlyARouteCanNameASocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close()
+		t.Cleanup(func() { _ = l.Close() })
 		go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, name, r.URL) }))
 		routes[name] = Route{URL: "unix:" + l.Addr().String()}
 	}

@@ -31,7 +31,7 @@ type load struct {
 	http     *http.Client
 	ledger   *ledger
 
-	allDemand atomic.Bool // every request demands a copy
+	allDemand *atomic.Bool // every request demands a copy; may be nil
 }
 
 // The client's timeout and retry delays.
@@ -118,7 +118,7 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 // call sends a job once. If the job is not acknowledged, it returns the node's Retry-After.
 func (l *load) call(ctx context.Context, at backend, key string, body []byte) (asked time.Duration, done bool) {
 	req := harness.Request{Method: http.MethodPost, URL: at.url + "/jobs", Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
-	if has(key, demandSuffix) || l.allDemand.Load() {
+	if has(key, demandSuffix) || l.allDemand != nil && l.allDemand.Load() {
 		req.Header.Set(durabilityHeader, durabilityReplicated)
 	}
 	resp, err := req.Send(ctx, l.http, callTimeout)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/port"
@@ -100,7 +101,8 @@ func newTestbed(s setup) (w *testbed, err error) {
 		return nil, errors.Join(err, w.close())
 	}
 	w.load = load{
-		target: "http://" + at[target], receiver: "http://" + at[receiver],
+		allDemand: new(atomic.Bool),
+		target:    "http://" + at[target], receiver: "http://" + at[receiver],
 		balancer: w.balancer, http: w.http, ledger: w.ledger,
 		// Each rejection pauses its tenant, which would keep a few tenants far below the limit under test.
 		noBusy: w.sharedRPS > 0,

@@ -41,7 +41,7 @@ var (
 		`ø[íá]|áø|õl?$`,   // Czech and Hungarian
 		`ý.*ý|[aeiouý]þ$`, // Turkish
 	}, "|"))
-	signedTerm = regexp.MustCompile(`^[A-Za-z]*[¡£¨±³¿”][ -~]+¨?$`)
+	signedTerm = regexp.MustCompile(`^[A-Za-z]*[¡£¨±³¿”][[:print:]]+¨?$`)
 	// alphabets holds the accented letters of Western languages. A word takes all of its own from one.
 	alphabets = []string{
 		"àâæçéèêëîïôœùûüÿ", "äöüßéè", "áéíóúüñï", "áàâãçéêíóôõúü", "àèéìíòóùú", "àçéèíïòóúüá", "æøåéèêóòô", "äöåé", "äöõüšž", "áéíóúýþæöð",

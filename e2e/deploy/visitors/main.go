@@ -81,7 +81,7 @@ func browse(site string, keepAlive bool, sum *totals) {
 			start := time.Now()
 			err := s.send(client, site)
 			sum.add(time.Since(start), err)
-			time.Sleep(pause)
+			<-time.After(pause)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func awaitSite(site string) {
 			return
 		}
 		log.Print("waiting for the site: ", err)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 	}
 }
 
