@@ -33,7 +33,7 @@ func checkFileModes(t *testing.T, backend, dir string) {
 		cfg := node.DefaultConfig()
 		cfg.Listen, cfg.StoreBackend, cfg.DBPath, cfg.MemoryLimitMB = ":80", backend, filepath.Join(dir, "aquifer.db"), 0
 		process := f.Net.Machine("one.test").Process()
-		n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial})
+		n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial, LookupIP: f.Net.LookupIP})
 		if err != nil {
 			t.Fatal(err)
 		}

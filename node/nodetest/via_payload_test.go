@@ -61,7 +61,7 @@ func checkPayloadOnDisk(t *testing.T, s *stage, backend string) {
 	synced(&cfg)
 	s.node.Stop() // the embedded node takes its address
 	process := s.node.Machine.Process()
-	n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial})
+	n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial, LookupIP: s.Net.LookupIP})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func simulate(t *testing.T, plan Plan, backend http.HandlerFunc, limit time.Dura
 		defer cancel()
 		report, err = Run(ctx, plan, Env{
 			Dir: t.TempDir(), Progress: func(string) {},
-			Deps: node.Deps{Listen: listen, Dial: process.Dial, FS: nodetest.NewDisk().FS()},
+			Deps: node.Deps{Listen: listen, Dial: process.Dial, LookupIP: network.LookupIP, FS: nodetest.NewDisk().FS()},
 		})
 	})
 	return report, err
