@@ -331,7 +331,7 @@ func TestViaServesSGLangWithTheClientsAPIKey(t *testing.T) {
 				case r.Header.Get("Authorization") != "Bearer secret":
 					w.WriteHeader(http.StatusUnauthorized)
 				case r.URL.Path == "/v1/models":
-					fmt.Fprint(w, `{"object":"list","data":[{"id":"m","owned_by":"sglang"}]}`)
+					fmt.Fprint(w, `{"object":"list","data":[{"id":"m","object":"model","owned_by":"sglang"}]}`)
 				case r.URL.Path == "/server_info":
 					sizeRead.Store(true)
 				case r.Method == http.MethodPost:
