@@ -33,10 +33,12 @@ type cacheUse struct {
 	target *target
 	use    *promptcache.Use
 	result promptcache.Result
+	// reportRun is set if the attempt should ask the server about its cache.
+	reportRun *run
 }
 
-// useCache records that a job starts. It returns nil unless the target follows the job's prompt. held may be nil.
-func (t *target) useCache(r *run, p *Place, held *job.Snapshot) *cacheUse {
+// useCache records that a job starts. It returns nil unless the target follows the job's prompt.
+func (t *target) useCache(r *run, p *Place) *cacheUse {
 	if p.prompt == nil || p.placement() != nil {
 		return nil
 	}
@@ -46,13 +48,18 @@ func (t *target) useCache(r *run, p *Place, held *job.Snapshot) *cacheUse {
 	c, now := t.cache, time.Now()
 	u := &cacheUse{target: t, use: c.scheduler.Start(p.prompt, &c.backend, now)}
 	if t.q.cfg.Pools != nil && c.backend.ReportDue(now) {
-		var headers []job.Header
-		if held != nil {
-			headers = slices.Clone(held.Job.Request.Headers)
-		}
-		t.q.working.Go(func() { t.readCache(r.reads, headers) })
+		u.reportRun = r
 	}
 	return u
+}
+
+// Sending implements placement.CredentialObserver.
+func (u *cacheUse) Sending(headers []job.Header) {
+	if r := u.reportRun; r != nil {
+		u.reportRun = nil
+		kept := slices.Clone(headers)
+		u.target.q.working.Go(func() { u.target.readCache(r.reads, kept) })
+	}
 }
 
 // readCache asks the server for the size of its cache.

@@ -20,6 +20,13 @@ func (r *jobRun) cacheObserver() placement.CacheObserver {
 	return nil
 }
 
+// lendCredentials shows a request's headers to an observer that needs them. cache may be nil.
+func lendCredentials(cache placement.CacheObserver, c *dispatch.Call) {
+	if o, ok := cache.(placement.CredentialObserver); ok {
+		o.Sending(c.Headers)
+	}
+}
+
 // cacheResult describes a request that has ended. body may be nil.
 func cacheResult(out *dispatch.Outcome, body *llm.Reader) promptcache.Result {
 	r := promptcache.Result{Served: out.Class == "" && out.Status == http.StatusOK}

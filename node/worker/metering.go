@@ -29,6 +29,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		queueNeeds bool
 	}
 	member, cache := c.Observe, run.cacheObserver()
+	lendCredentials(cache, c)
 	inference := c.Inference || run.usesTokens()
 	ctx, watch := run.watchForStall(ctx)
 	c.Observe = func(resp *http.Response) {
