@@ -20,11 +20,13 @@ func (r *jobRun) cacheObserver() placement.CacheObserver {
 	return nil
 }
 
-// lendCredentials shows a request's headers to an observer that needs them. cache may be nil.
-func lendCredentials(cache placement.CacheObserver, c *dispatch.Call) {
+// observeCache is cacheObserver for a request that is about to be sent. It shows the headers to an observer that needs them.
+func (r *jobRun) observeCache() placement.CacheObserver {
+	cache := r.cacheObserver()
 	if o, ok := cache.(placement.CredentialObserver); ok {
-		o.Sending(c.Headers)
+		o.Sending(r.call.Headers)
 	}
+	return cache
 }
 
 // cacheResult describes a request that has ended. body may be nil.

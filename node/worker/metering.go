@@ -28,8 +28,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		stream     *bodyMeter
 		queueNeeds bool
 	}
-	member, cache := c.Observe, run.cacheObserver()
-	lendCredentials(cache, c)
+	member, cache := c.Observe, run.observeCache()
 	inference := c.Inference || run.usesTokens()
 	ctx, watch := run.watchForStall(ctx)
 	c.Observe = func(resp *http.Response) {
