@@ -14,9 +14,13 @@ import (
 // statusModels caps the models that the status names for a backend.
 const statusModels = 3
 
-// printBackends prints the backends of each route. Those that rest come first, so that the cap on rows does not hide them.
 func printBackends(b *strings.Builder, routes []client.Route) {
-	defer printUnusedSizes(b, routes)
+	printBackendTable(b, routes)
+	printUnusedSizes(b, routes)
+}
+
+// printBackendTable prints the backends of each route. The unhealthy ones come first, so that the cap on rows does not hide them.
+func printBackendTable(b *strings.Builder, routes []client.Route) {
 	if !slices.ContainsFunc(routes, func(r client.Route) bool { return len(r.Backends) > 0 }) {
 		return
 	}

@@ -111,8 +111,7 @@ func (p *connPool) take(to endpoint, repeatable bool) (pc *persistConn) {
 	case repeatable || !h.mayCloseSoon():
 		pc = p.popIdle(h)
 	default:
-		toClose, h.idle = h.idle, nil
-		p.idleCount -= len(toClose)
+		toClose = p.popAllIdle(h)
 	}
 	p.mu.Unlock()
 	closeAll(toClose)
@@ -127,6 +126,14 @@ func (p *connPool) popIdle(h *hostConns) *persistConn {
 	h.idle = h.idle[:last]
 	p.idleCount--
 	return pc
+}
+
+// popAllIdle removes a host's idle connections. The caller must hold p.mu, and close them after releasing it.
+func (p *connPool) popAllIdle(h *hostConns) []*persistConn {
+	idle := h.idle
+	h.idle = nil
+	p.idleCount -= len(idle)
+	return idle
 }
 
 // put returns a connection to the pool. If the pool is full, it closes this or another idle connection.
@@ -208,8 +215,7 @@ func (p *connPool) evictHost(to endpoint) {
 	var toClose []*persistConn
 	p.mu.Lock()
 	if h := p.hosts[to]; h != nil && len(h.idle) > 0 && now.Sub(h.evictedAt) >= evictionInterval {
-		toClose, h.idle, h.evictedAt = h.idle, nil, now
-		p.idleCount -= len(toClose)
+		toClose, h.evictedAt = p.popAllIdle(h), now
 		p.dialer.metrics.evictions.Inc()
 	}
 	p.mu.Unlock()
@@ -223,8 +229,7 @@ func (p *connPool) closeIdle(to endpoint) {
 	p.mu.Lock()
 	if h := p.hosts[to]; h != nil {
 		h.keepAlive = keepAlive{closedAt: time.Now()}
-		toClose, h.idle = h.idle, nil
-		p.idleCount -= len(toClose)
+		toClose = p.popAllIdle(h)
 	}
 	p.mu.Unlock()
 	closeAll(toClose)

@@ -20,7 +20,7 @@ type exchange struct {
 	backend       routing.Backend // a copy, because a reload changes the member's
 	account       issuers.Account // likewise
 	ollama        bool            // the call names a model, and the member is an Ollama server
-	sglang        bool
+	sglang        bool            // the call has a prompt, and the member is an SGLang server
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may

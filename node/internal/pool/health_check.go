@@ -23,8 +23,8 @@ type checkState struct {
 	failed bool
 }
 
-// awaitAnswer adds a plain call to those that the checks protect. The caller holds Registry.mu.
-func (l *lease) awaitAnswer() {
+// trackUnanswered adds a plain call to those that the checks protect. The caller holds Registry.mu.
+func (l *lease) trackUnanswered() {
 	m, call := l.member, l.want.Call
 	ownSite := call.Web && m.static && m.backend.APIKey == ""
 	l.checked = ownSite || call.Plain && m.backend.HealthPath != ""

@@ -78,10 +78,10 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 			l.modelUse = m.loaded.Start(m.ollamaName(want.Call.Model), c.now.Sub(want.Call.Arrived), c.now)
 		}
 		l.chooseWatch(o.candidates)
-		l.awaitAnswer()
+		l.trackUnanswered()
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
-		l.sglang = m.server.sglang
+		l.sglang = m.server.sglang && l.cacheUse != nil
 	}
 	return l
 }

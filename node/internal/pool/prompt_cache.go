@@ -81,7 +81,7 @@ func (p *pool) cacheCandidates(members []*member, want worker.Choice, o *options
 
 // keepPromptCacheable keeps Claude Code's billing line from making each of its calls to SGLang a miss.
 func (l *lease) keepPromptCacheable(c *dispatch.Call) {
-	if l.sglang && l.cacheUse != nil {
+	if l.sglang {
 		c.Body = llm.WithoutBillingValues(c.Body)
 	}
 }
