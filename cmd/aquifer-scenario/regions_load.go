@@ -58,7 +58,7 @@ func (f *regionalFleet) send(ctx context.Context, r *proxyRecord, node int) {
 	body := f.jobJSON(r.user, r.key, r.method, "/work/"+r.key)
 	url := "http://" + f.nodes[r.entered][node%nodesPerRegion].Addr + "/proxy"
 	start := time.Now()
-	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, repeatAfter) {
+	for range ctxtime.Rounds(ctx, repeatAfter) {
 		resp, err := harness.Request{Method: http.MethodPost, URL: url, Body: body}.Send(ctx, f.http, giveUpAfter)
 		if err != nil {
 			resp.Status = 0

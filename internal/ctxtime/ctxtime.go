@@ -16,6 +16,15 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Rounds is for a loop that runs at once, and again after each pause, until ctx ends.
+func Rounds(ctx context.Context, pause time.Duration) func(yield func() bool) {
+	return func(yield func() bool) {
+		for ctx.Err() == nil && yield() {
+			Sleep(ctx, pause)
+		}
+	}
+}
+
 // Every calls f once per interval until ctx ends. The first call comes after one interval, and calls never overlap.
 func Every(ctx context.Context, interval time.Duration, f func(context.Context)) {
 	tick := time.NewTicker(interval)

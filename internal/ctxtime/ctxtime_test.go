@@ -39,3 +39,19 @@ func TestEveryKeepsItsIntervalUntilTheContextEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestRoundsStartAtOnceAndPauseBetween(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		began := time.Now()
+		var starts []time.Duration
+		for range ctxtime.Rounds(ctx, 2*time.Second) {
+			starts = append(starts, time.Since(began))
+			time.Sleep(time.Second)
+		}
+		if len(starts) != 2 || starts[0] != 0 || starts[1] != 3*time.Second {
+			t.Errorf("rounds started at %v, want 0s and 3s", starts)
+		}
+	})
+}

@@ -165,8 +165,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	}
 	smallError := resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
 	held := c.HoldErrors && smallError
-	mayRelay := c.Sink != nil && !held
-	relayed := mayRelay && relayable(resp) && c.Sink.Offer(resp, d.limit)
+	relayed := c.Sink != nil && !held && relayable(resp) && c.Sink.Offer(resp, d.limit)
 	return d.read(resp, c, mem, o, relayed)
 }
 

@@ -206,8 +206,7 @@ func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 
 func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	draining := in.checkDraining()
-	keyedCall := s.Request.Relayed && !s.Request.Attached
-	mayJoin := s.Request.Route != "" && keyedCall // a call in flight may outlast the drain's start by minutes
+	mayJoin := s.Request.Route != "" && s.Request.Relayed && !s.Request.Attached // a call in flight may outlast the drain's start by minutes
 	if draining != nil && !mayJoin {
 		return Receipt{}, draining
 	}
@@ -320,8 +319,7 @@ func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Re
 	done, stored, err := in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)
 	direct := stored && in.startOrEnqueue(ctx, s, held, place, done.Entry)
-	queued := stored && !direct
-	if queued && !j.DirectOnly {
+	if stored && !direct && !j.DirectOnly {
 		in.Keep(j)
 	}
 	switch {

@@ -46,8 +46,7 @@ func (t *target) allowsDirect(now time.Time) bool {
 // reroutable attempt that was reserved just before the breaker opened still starts, or its job would be queued here.
 func (t *target) directEnabled(now time.Time, reroutable bool) bool {
 	kind, _ := t.pace.Budget().Breaker().Open(now)
-	exempt := kind == pace.BreakerReroute && reroutable
-	passes := kind == pace.BreakerClosed || exempt
+	passes := kind == pace.BreakerClosed || (kind == pace.BreakerReroute && reroutable)
 	active := t.q.run.Load() != nil && !t.paused
 	return passes && active
 }

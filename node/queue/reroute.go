@@ -19,6 +19,5 @@ func (q *Queue) Rerouting(name string) bool {
 	breaker := t.pace.Budget().Breaker()
 	kind, _ := breaker.Open(time.Now())
 	stillFails := t.backlog > t.direct && breaker.Unrecovered()
-	reroutes := kind == pace.BreakerReroute || stillFails
-	return reroutes && !t.paused
+	return (kind == pace.BreakerReroute || stillFails) && !t.paused
 }

@@ -82,8 +82,7 @@ func (b *backlogReasons) add(l *tenantQueue, jobs int) {
 // target's rate or concurrency for a limit that it does not model, such as a user's.
 func withReason(b pace.Bottleneck, jobs waitreason.Tally) pace.Bottleneck {
 	reason := jobs.Main()
-	hidden := b.Limit == pace.LimitPaused || isFallback(b)
-	unexplained := hidden || reason.LimitsUser()
+	unexplained := b.Limit == pace.LimitPaused || isFallback(b) || reason.LimitsUser()
 	if unexplained && reason.String() != b.Limit {
 		b.Reason = reason
 	}

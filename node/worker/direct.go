@@ -80,8 +80,7 @@ func (m directMode) decide(run *jobRun, state sink.State) decision {
 	p, d := m.w.Policy, newDecision(s, out, sig.RetryAfter)
 	responded := out.Class == ""
 	unsuccessful := out.Throttled || out.Status/100 != http.StatusOK/100
-	overloaded := sig.Overload.Rejects() && unsuccessful
-	rejected := overloaded && state != sink.Streaming
+	rejected := sig.Overload.Rejects() && unsuccessful && state != sink.Streaming
 	if responded && !rejected {
 		return p.completed(d, out)
 	}

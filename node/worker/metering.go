@@ -95,8 +95,7 @@ func (w *Worker) recordRequest(run *jobRun) {
 	out := &run.outcome
 	unanswered := out.Status == 0 && out.MaybeExecuted
 	gaveUp := out.Canceled() || out.Class == job.Timeout
-	abandoned := unanswered && gaveUp
-	if abandoned && !run.stalled && run.usesTokens() {
+	if unanswered && gaveUp && !run.stalled && run.usesTokens() {
 		run.request = calls.Abandoned(run.Job.Request.Call)
 	}
 	run.request.ErrorInBody = out.ErrorInBody

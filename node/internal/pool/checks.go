@@ -185,8 +185,7 @@ func (r *Registry) refreshList(ctx context.Context, c *check) {
 	r.finish(c, func(m *member, now time.Time) {
 		m.applyList(&res, c, now)
 		loading := res.status == http.StatusServiceUnavailable && m.discovery.unreachable // llama.cpp
-		unavailable := res.down || loading
-		if unavailable && !m.health.down() {
+		if (res.down || loading) && !m.health.down() {
 			m.health.fail(false, started, now)
 			r.scheduleProbe(m, failedCall{call: c.call}, now)
 		}

@@ -55,8 +55,7 @@ func (o *options) sessionMember(want worker.Choice, c *conditions) (best *member
 	for _, m := range o.candidates {
 		tried := m.id == want.Avoid || slices.Contains(want.Tried, m.id)
 		sameTier := isLocal(m) && m.backend.SpillAfter == o.ready[0].backend.SpillAfter
-		eligible := sameTier && !tried
-		if !eligible || m.losesSessions(c) {
+		if !sameTier || tried || m.losesSessions(c) {
 			continue
 		}
 		if score := m.capacity / -math.Log(uniform(want.Affinity^m.seed)); score > top {

@@ -140,8 +140,19 @@ type feedback struct {
 	responded     bool          // a response has begun, with more than headers and opening events
 	abandoned     bool          // the node or its client stopped waiting for that
 	overQuota     bool          // a rejection that the reported limits of one API key and model explain
-	ofSubject     bool          // a failure that concerns only the calls like this one, or those of its user
+	down          bool          // pace.Signal.Down
+	silentForUser bool          // the member sent no output during the call, which its user may have caused
+	scope         scope
 }
+
+// scope says which calls a failure concerns.
+type scope uint8
+
+const (
+	allCalls scope = iota
+	oneSubject
+	oneUser
+)
 
 // seemsHung reports whether a static member has responded to no call during an abandoned one. No missed heartbeat reveals that it hangs,
 // and the retries of its conversations would return to it.
@@ -165,8 +176,7 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	}
 	// A route has clients with their own API keys. The wait in a 429 may apply to one of them only.
 	backendPressure := m.static && f.verdict == pressure
-	ofSomeCalls := f.ofSubject || backendPressure
-	pausesAll := f.retryAfter > 0 && !ofSomeCalls
+	pausesAll := f.retryAfter > 0 && f.scope == allCalls && !backendPressure
 	if until := now.Add(f.retryAfter); pausesAll && until.After(m.pausedUntil) {
 		m.pausedUntil = until
 	}
@@ -174,7 +184,7 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	m.slots.observe(f, now)
 	mayCoolDown := !f.lastResort && !f.overQuota
 	switch {
-	case f.ofSubject, m.checks.failed:
+	case f.scope != allCalls, m.checks.failed:
 	case f.verdict == success:
 		if m.static && m.health.down() { // no heartbeat has raised the score meanwhile
 			m.reputation = newReputation()

@@ -228,8 +228,7 @@ func (l *lease) searchOn(certain bool, now time.Time) bool {
 	untried := func(m *member) bool {
 		bothServers := m.server.identified && l.member.server.identified
 		alike := k.Kind() == issuers.Content && bothServers
-		skipped := alike || l.lostSessions(m)
-		return !skipped && !p.issuers.HasRefused(k, m.account)
+		return !alike && !l.lostSessions(m) && !p.issuers.HasRefused(k, m.account)
 	}
 	return slices.ContainsFunc(p.candidates(call, now), untried) || p.issuers.EndSearch(k, certain)
 }

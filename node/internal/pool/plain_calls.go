@@ -8,7 +8,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // This file has the rules for plain calls, and connects the members to refusals.Subjects.
@@ -36,44 +35,65 @@ func (l *lease) lostSessions(m *member) bool {
 
 // allowMaintenancePage keeps a site's 503 from delaying the next visitors, who should see that page, and the site as soon as it is back.
 // Its Retry-After applies to the call alone, and the last member that is up stays healthy. The caller holds Registry.mu.
-func (l *lease) allowMaintenancePage(f *feedback, sig *pace.Signal, now time.Time) {
+func (l *lease) allowMaintenancePage(f *feedback, now time.Time) {
 	if l.want.Call == nil || !l.want.Call.AtPort || !f.responded {
 		return
 	}
 	f.retryAfter = 0
 	isOtherUp := func(m *member) bool { return m != l.member && m.up(now) }
-	if f.verdict == outage && !sig.Down && !slices.ContainsFunc(l.pool.members, isOtherUp) {
+	if f.verdict == outage && !f.down && !slices.ContainsFunc(l.pool.members, isOtherUp) {
 		f.verdict = inconclusive
 	}
 }
 
-// blamesSubject records an outcome, and reports whether it is a failure that says nothing about the member's other calls. The caller
-// holds Registry.mu.
-func (l *lease) blamesSubject(f *feedback, now time.Time) bool {
-	m, call := l.member, l.want.Call
-	var subject uint32
-	if call != nil {
-		subject = call.Subject
+// subject returns the subject of the lease's call, or 0 if it has none.
+func (l *lease) subject() uint32 {
+	if l.want.Call == nil {
+		return 0
 	}
+	return l.want.Call.Subject
+}
+
+// subjectMayHaveFailed reports whether an outcome is a failure that the call's subject may have caused.
+func (l *lease) subjectMayHaveFailed(f *feedback) bool {
+	if f.verdict == success || f.verdict == inconclusive {
+		return false
+	}
+	return l.subject() != 0 && !f.broken && !l.member.health.down()
+}
+
+// concernsOnlySubject reports whether an outcome is a failure that says nothing about the member's other calls. The caller holds
+// Registry.mu.
+func (l *lease) concernsOnlySubject(f *feedback, now time.Time) bool {
+	if !l.subjectMayHaveFailed(f) {
+		return false
+	}
+	run := l.member.subjects.RunWith(l.subject(), now)
 	switch {
-	case f.verdict == success:
-		m.subjects.Served(subject, now)
+	case f.verdict == pressure:
+		return !run.Widespread()
+	case f.verdict == outage && run.Widespread():
 		return false
-	case subject == 0, f.verdict == inconclusive, f.broken, m.health.down():
-		return false
-	case f.verdict == pressure: // the member's quota pauses the subject
-		m.subjects.Rejected(subject, now)
-		return !m.subjects.Widespread()
-	case f.verdict == outage:
-		m.subjects.Failed(subject, max(f.retryAfter, connectInterval), now)
-		if m.subjects.Widespread() {
-			return false
-		}
-	default:
-		m.subjects.Failed(subject, f.retryAfter, now)
 	}
-	doesBetter := func(other *member) bool { return other.up(now) && m.subjects.WorseThan(&other.subjects) }
-	return call.NamesState() || !slices.ContainsFunc(l.pool.members, doesBetter)
+	doesBetter := func(other *member) bool { return other != l.member && other.up(now) && run.WorseThan(&other.subjects) }
+	return l.want.Call.NamesState() || !slices.ContainsFunc(l.pool.members, doesBetter)
+}
+
+// recordForSubject adds an outcome to the member's evidence about subjects. The caller holds Registry.mu.
+func (l *lease) recordForSubject(f *feedback, now time.Time) {
+	subjects := &l.member.subjects
+	switch {
+	case f.down:
+	case f.verdict == success:
+		subjects.Served(l.subject(), now)
+	case !l.subjectMayHaveFailed(f):
+	case f.verdict == pressure: // the member's quota pauses the subject
+		subjects.Rejected(l.subject(), now)
+	case f.verdict == outage:
+		subjects.Failed(l.subject(), max(f.retryAfter, connectInterval), now)
+	default:
+		subjects.Failed(l.subject(), f.retryAfter, now)
+	}
 }
 
 // withoutAvoided removes the members that a call avoids after failures, if another one is up.

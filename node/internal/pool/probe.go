@@ -50,8 +50,7 @@ type probeState struct {
 // unharmed, so that needs no probe.
 func (m *member) awaitsProbe() bool {
 	failed := m.health.down() && m.health.refusal == modelapi.NoRefusal
-	unverified := failed && !m.probe.passed
-	return unverified && m.isLocalBackend()
+	return failed && !m.probe.passed && m.isLocalBackend()
 }
 
 // probeAfter schedules a probe if the outcome of a lease has started or prolonged a static member's cooldown. The caller holds r.mu.

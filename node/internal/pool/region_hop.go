@@ -90,8 +90,7 @@ func (l *lease) observeHop(resp *http.Response) {
 func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pace.Signal {
 	whole := pace.Signal{Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, Usage: sig.Usage}
 	declined := out.Class == "" && (l.crossing.declined || l.keyRefused(out))
-	unanswered := out.Class != "" && out.Status == 0
-	broken := unanswered && !out.Canceled()
+	broken := out.Class != "" && out.Status == 0 && !out.Canceled()
 	refusal := modelapi.NoRefusal
 	if !declined {
 		refusal = l.refusalIn(out)

@@ -38,35 +38,65 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if l.want.Call != nil {
 			l.conclude(refusal, out, now)
 		}
-		if l.saysNothingOfHealth(refusal, out) || m.seemsHung(&f, now) && l.mayBeSlow(out, now) {
-			f.verdict, f.abandoned = inconclusive, false
-		}
-		l.allowMaintenancePage(&f, &sig, now)
-		throttled := f.verdict == pressure && sig.Throttled
-		f.lastResort = throttled && l.lastResort(now)
-		if !sig.Down {
-			f.ofSubject = l.blamesSubject(&f, now) || l.blamesUser(&f, now)
-		}
-		if m.observe(f, now) {
+		f = l.judge(f, refusal, &out, &sig, now)
+		if l.record(&f, &out, now) {
 			r.evict(to.Pool, p, m.id, evictedFailing)
 		}
-		onlyBusy := f.verdict == pressure && !m.health.down()
-		l.stays = onlyBusy && (p.sticky || l.staysForCache(f.retryAfter, now))
+		l.stays = l.waitsForMember(&f, now)
 		r.followHealth(to.Pool, m, before)
 		r.probeAfter(l, out, before, now)
 		if sig.Down || l.refused {
 			l.reportDown(&whole, now)
 		}
-		compares := l.refused && refusal.NeedsComparison()
-		whole.Held = whole.Held || compares // a second backend must not cost the call a retry
-		if f.verdict == success {
-			m.hold.Respond()
-			p.work.add(m, out.Took)
-			p.noteServed(out.Took)
+		if l.refused && refusal.NeedsComparison() {
+			whole.Held = true // a second backend must not cost the call a retry
 		}
 		l.slowTenants(&whole, &f, sig.RetryAfter)
 	})
 	return whole
+}
+
+// judge completes an attempt's feedback from the state of the pool, and changes nothing. The caller holds Registry.mu.
+func (l *lease) judge(f feedback, refusal modelapi.Refusal, out *dispatch.Outcome, sig *pace.Signal, now time.Time) feedback {
+	if l.saysNothingOfHealth(refusal, *out) {
+		f.verdict, f.abandoned = inconclusive, false
+	}
+	if l.member.seemsHung(&f, now) && l.mayBeSlow(out) {
+		f.silentForUser = !l.member.stalls.OutputSince(out.StartedAt)
+		if !f.silentForUser || !l.member.users.FailingForOther(l.want.Call.User) {
+			f.verdict, f.abandoned = inconclusive, false
+		}
+	}
+	l.allowMaintenancePage(&f, now)
+	f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
+	switch {
+	case f.down:
+	case l.concernsOnlySubject(&f, now):
+		f.scope = oneSubject
+	case l.concernsOnlyUser(&f):
+		f.scope = oneUser
+	}
+	return f
+}
+
+// record applies the result of judge, and reports whether the member must be evicted. The caller holds Registry.mu.
+func (l *lease) record(f *feedback, out *dispatch.Outcome, now time.Time) (evict bool) {
+	l.recordForSubject(f, now)
+	l.recordForUser(f, now)
+	if f.verdict == success {
+		l.member.hold.Respond()
+		l.pool.work.add(l.member, out.Took)
+		l.pool.noteServed(out.Took)
+	}
+	return l.member.observe(*f, now)
+}
+
+// waitsForMember reports whether a call stays with a member that is only busy, to keep its session or its cached prompt.
+func (l *lease) waitsForMember(f *feedback, now time.Time) bool {
+	if f.verdict != pressure || l.member.health.down() {
+		return false
+	}
+	return l.pool.sticky || l.staysForCache(f.retryAfter, now)
 }
 
 // slowTenants completes the pool's signal. A fixed list has no rate that failures could lower, so its tenants slow down as they do at a
@@ -88,7 +118,7 @@ func (r *Registry) feedbackOf(l *lease, out *dispatch.Outcome, sig *pace.Signal)
 	f := feedback{
 		verdict: verdictOf(*out, sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
 		hintTTL: r.cfg.HintTTL, broken: out.Class != "" && out.Class != job.Timeout, suspect: l.want.Suspect,
-		responded: responded, abandoned: !responded && gaveUp,
+		responded: responded, abandoned: !responded && gaveUp, down: sig.Down,
 	}
 	f.rps, _ = sig.RequestedRate()
 	return f

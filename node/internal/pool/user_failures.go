@@ -20,47 +20,51 @@ type suspicion struct {
 	dueAt time.Time
 }
 
-// blamesUser records an outcome, and reports whether it is a failure that only the call's user has had. The caller holds Registry.mu.
-func (l *lease) blamesUser(f *feedback, now time.Time) bool {
-	m, call := l.member, l.want.Call
-	if call == nil || !m.static {
+// userMayHaveFailed reports whether an outcome is a failure that the call's user may have caused.
+func (l *lease) userMayHaveFailed(f *feedback) bool {
+	if l.want.Call == nil || !l.member.static || l.member.health.down() {
 		return false
 	}
-	if f.verdict == success {
-		m.users.Served(call.User)
-	}
-	unavailablePage := f.verdict == outage && f.responded && call.Plain
-	mayBeOwn := f.verdict == failure || unavailablePage
-	if !mayBeOwn || m.health.down() {
-		return false
-	}
-	var avoidFor time.Duration
-	if f.broken || unavailablePage {
-		avoidFor = maxCooldown
-	}
-	return l.suspectUser(avoidFor, false, now)
+	unavailablePage := f.verdict == outage && f.responded && l.want.Call.Plain
+	return f.verdict == failure || unavailablePage
 }
 
-// mayBeSlow records a call during which its member seemed to hang, and reports whether the call may only have needed more time. The
-// caller holds Registry.mu.
-func (l *lease) mayBeSlow(out dispatch.Outcome, now time.Time) bool {
-	m, accepted := l.member, out.Status != 0 || out.MaybeExecuted
+// concernsOnlyUser reports whether an outcome is a failure that only the call's user has had. The caller holds Registry.mu.
+func (l *lease) concernsOnlyUser(f *feedback) bool {
+	return l.userMayHaveFailed(f) && !l.member.users.FailingForOther(l.want.Call.User)
+}
+
+// recordForUser adds an outcome to the member's evidence about users. The caller holds Registry.mu.
+func (l *lease) recordForUser(f *feedback, now time.Time) {
 	switch {
-	case l.want.Call == nil, !accepted, m.health.down(), l.pending.Stalled():
-		return false
-	case m.stalls.OutputSince(out.StartedAt):
-		return true
-	case l.testableModel(now): // the user stays away until the probe has ended
-		return l.suspectUser(hangCooldown+probeTimeout, true, now)
+	case f.silentForUser && l.testableModel(now): // the user stays away until the probe has ended
+		l.suspectUser(hangCooldown+probeTimeout, true, now)
+	case f.silentForUser:
+		l.suspectUser(hangCooldown, true, now)
+	case f.down, f.scope == oneSubject, l.want.Call == nil:
+	case f.verdict == success:
+		l.member.users.Served(l.want.Call.User)
+	case !l.userMayHaveFailed(f):
+	case f.broken, f.verdict == outage:
+		l.suspectUser(maxCooldown, false, now)
+	default:
+		l.suspectUser(0, false, now)
 	}
-	return l.suspectUser(hangCooldown, true, now)
 }
 
-// suspectUser records a failure, and reports whether no other user shares it. It asks for a probe once the user avoids the member.
-func (l *lease) suspectUser(avoidFor time.Duration, hung bool, now time.Time) bool {
+// mayBeSlow reports whether a call during which its member seemed to hang may only have needed more time. The caller holds Registry.mu.
+func (l *lease) mayBeSlow(out *dispatch.Outcome) bool {
+	if l.want.Call == nil || l.member.health.down() || l.pending.Stalled() {
+		return false
+	}
+	return out.Status != 0 || out.MaybeExecuted
+}
+
+// suspectUser records a failure. Unless another user shares it, it asks for a probe once the user avoids the member.
+func (l *lease) suspectUser(avoidFor time.Duration, hung bool, now time.Time) {
 	m, user := l.member, l.want.Call.User
 	if shared := m.users.Failed(user, avoidFor, now); shared {
-		return false
+		return
 	}
 	if s := &m.suspicion; m.users.Avoided(user, now) {
 		s.failedCall, s.user, s.hung = l.failedCall(true), user, hung
@@ -69,7 +73,6 @@ func (l *lease) suspectUser(avoidFor time.Duration, hung bool, now time.Time) bo
 		}
 		l.registry.wakeChecks()
 	}
-	return true
 }
 
 // testableModel reports whether a probe of the call's model tests the member. A user may choose a model that does not fit in memory.

@@ -21,8 +21,11 @@ const (
 type Subjects struct {
 	avoided  map[uint32]avoidance
 	servedAt time.Time
+	run      Run
+}
 
-	// The failures since servedAt.
+// A Run is the failures of a backend since it last served a call.
+type Run struct {
 	failures int
 	since    time.Time
 	spread   quota.Spread
@@ -39,13 +42,19 @@ func (s *Subjects) Served(subject uint32, now time.Time) {
 	*s = Subjects{avoided: s.avoided, servedAt: now}
 }
 
-// Rejected records a failure after which the subject may return at once.
-func (s *Subjects) Rejected(subject uint32, now time.Time) {
-	if s.failures++; s.failures == 1 {
-		s.since = now
+// RunWith returns the current run as it would be after one more failure.
+func (s *Subjects) RunWith(subject uint32, now time.Time) Run {
+	run := s.run
+	if run.failures == 0 {
+		run.since = now
 	}
-	s.spread.Add(subject)
+	run.failures++
+	run.spread.Add(subject)
+	return run
 }
+
+// Rejected records a failure after which the subject may return at once.
+func (s *Subjects) Rejected(subject uint32, now time.Time) { s.run = s.RunWith(subject, now) }
 
 // Failed records a failure after which the subject should avoid the backend, for at least the given time.
 func (s *Subjects) Failed(subject uint32, least time.Duration, now time.Time) {
@@ -65,15 +74,15 @@ func (s *Subjects) Avoided(subject uint32, now time.Time) bool {
 	return now.Before(s.avoided[subject].until)
 }
 
-// Widespread reports whether several subjects have failed, and none was served in between.
-func (s *Subjects) Widespread() bool { return s.spread.Wide() }
+// Widespread reports whether several subjects have failed.
+func (r Run) Widespread() bool { return r.spread.Wide() }
 
 // WorseThan reports whether the backend keeps failing while another one serves calls and has no failing subject.
-func (s *Subjects) WorseThan(other *Subjects) bool {
+func (r Run) WorseThan(other *Subjects) bool {
 	for _, a := range other.avoided {
-		if a.until.After(s.since) {
+		if a.until.After(r.since) {
 			return false
 		}
 	}
-	return s.failures >= suspectRun && !other.servedAt.Before(s.since)
+	return r.failures >= suspectRun && !other.servedAt.Before(r.since)
 }

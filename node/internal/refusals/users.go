@@ -29,7 +29,7 @@ func (u *Users) Served(user string) {
 // Failed records a failure, and reports whether it directly follows another user's. The user avoids the backend after several
 // failures. If avoidFor is positive, the user avoids it at once and for at least that long.
 func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shared bool) {
-	shared = u.failing && u.latest != user
+	shared = u.FailingForOther(user)
 	u.failing, u.latest = true, user
 	if u.runs == nil {
 		u.runs = make(map[string]failureRun)
@@ -52,6 +52,9 @@ func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shar
 
 // Failing reports whether the backend has served nobody since its latest failure.
 func (u *Users) Failing() bool { return u.failing }
+
+// FailingForOther reports whether the latest outcome was a failure of another user.
+func (u *Users) FailingForOther(user string) bool { return u.failing && u.latest != user }
 
 // Avoided reports whether a user's calls should go to another backend.
 func (u *Users) Avoided(user string, now time.Time) bool { return now.Before(u.runs[user].until) }

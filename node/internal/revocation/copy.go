@@ -21,11 +21,14 @@ type Copy interface {
 // KeepCopy restores the users that the node had on an earlier disk, and then updates c until ctx ends. Call it after SetUsers.
 // It reads c only once, because in a rolling deployment the node's successor writes its new users there.
 func (l *List) KeepCopy(ctx context.Context, c Copy) {
-	for restored := false; ctx.Err() == nil; ctxtime.Sleep(ctx, syncInterval) {
-		if restored = restored || l.restore(ctx, c) == nil; restored {
-			value, _ := cbor.Marshal(l.snapshot())  // records always encode
-			_ = c.WriteUsers(ctx, value, retention) // replication reports an outage
+	for range ctxtime.Rounds(ctx, syncInterval) {
+		if err := l.restore(ctx, c); err == nil {
+			break
 		}
+	}
+	for range ctxtime.Rounds(ctx, syncInterval) {
+		value, _ := cbor.Marshal(l.snapshot())  // records always encode
+		_ = c.WriteUsers(ctx, value, retention) // replication reports an outage
 	}
 }
 

@@ -81,8 +81,7 @@ func leadsToItself(route *routing.Route) bool {
 			continue
 		}
 		backend := localAddr(u.Hostname())
-		covered := backend == own || own.IsUnspecified()
-		viaLoopback := backend.IsLoopback() && covered
+		viaLoopback := backend.IsLoopback() && (backend == own || own.IsUnspecified())
 		if u.Hostname() == host || viaLoopback {
 			return true
 		}

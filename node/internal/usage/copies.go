@@ -46,7 +46,7 @@ type Write struct {
 func (l *Ledger) KeepCopies(ctx context.Context, copies Copies, hasRoutes func() bool) {
 	var copied uint64
 	var comparedAt time.Time
-	for running := true; running; running = ctxtime.Sleep(ctx, copyInterval) {
+	for range ctxtime.Rounds(ctx, copyInterval) {
 		added, empty := l.progress()
 		if empty && !hasRoutes() {
 			continue

@@ -67,7 +67,8 @@ type resyncer struct {
 func (r resyncer) run(ctx context.Context) {
 	var next time.Time
 	var wait time.Duration
-	for due := true; ctx.Err() == nil; ctxtime.Sleep(ctx, resyncInterval) {
+	due := true
+	for range ctxtime.Rounds(ctx, resyncInterval) {
 		lost, err := r.lost(ctx)
 		if err != nil {
 			continue // check again after the interval

@@ -152,7 +152,7 @@ func (s *Service) LoadMembers(ctx context.Context, from store.KeyValues) error {
 // SaveMembers keeps the list for LoadMembers up to date until ctx ends.
 func (s *Service) SaveMembers(ctx context.Context, to store.KeyValues) {
 	var saved string
-	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, retryInterval) {
+	for range ctxtime.Rounds(ctx, retryInterval) {
 		ids := []string{s.SelfID}
 		for _, p := range slices.DeleteFunc(s.known(), s.givenUp) {
 			ids = append(ids, p.id)

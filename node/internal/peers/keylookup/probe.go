@@ -29,7 +29,8 @@ func (s *Service) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { s.scan(ctx) })
-	for watched := make(map[*peer]context.CancelFunc); ctx.Err() == nil; ctxtime.Sleep(ctx, retryInterval) {
+	watched := make(map[*peer]context.CancelFunc)
+	for range ctxtime.Rounds(ctx, retryInterval) {
 		s.summary.settle(time.Now())
 		m := s.members()
 		for _, p := range m.peers {

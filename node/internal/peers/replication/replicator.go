@@ -177,7 +177,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 func (r *Replicator) Run(ctx context.Context) error {
 	var first *leaseView
 	var checked bool
-	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, r.interval()) {
+	for range ctxtime.Rounds(ctx, r.interval()) {
 		if r.node.Draining() || !r.state().reachable() {
 			continue
 		}

@@ -24,7 +24,7 @@ type resync struct {
 // made the first part of a pass.
 func (r *Replicator) resyncLoop(ctx context.Context, started bool) {
 	s := &r.resync
-	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, r.interval()/5) {
+	for range ctxtime.Rounds(ctx, r.interval()/5) {
 		var err error
 		if state := r.state(); state.reachable() && s.due.Load() || state.takesCopies() && s.overflowed.Load() {
 			err, started = r.copyUnfinished(ctx), true

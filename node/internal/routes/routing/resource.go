@@ -117,11 +117,7 @@ func account(q *job.Request) (hash string, hasCredential bool) {
 	keyless := !slices.ContainsFunc(q.Headers, func(h job.Header) bool { return slices.Contains(keyHeaders[:], h.Name) })
 	hasCredential = !keyless
 	for _, h := range q.Headers {
-		poolSession := q.PoolID != "" && slices.Contains(sessionHeaders[:], h.Name)
-		conversation := h.Name == mcpwire.SessionHeader || poolSession
-		mayIdentify := keyless && !conversation
-		credential := mayIdentify && !isNonce(h.Name) && job.Secret(h.Name)
-		if credential || SelectsAccount(h.Name) {
+		if (keyless && identifiesClient(h.Name, q.PoolID != "")) || SelectsAccount(h.Name) {
 			parts = append(parts, h.Value)
 			hasCredential = hasCredential || !isCookie(h) && h.Name != subprotocolsHeader
 		}
@@ -153,4 +149,12 @@ func collection(path string) string {
 		}
 	}
 	return ""
+}
+
+// identifiesClient reports whether a header is a secret that outlasts one request and one conversation.
+func identifiesClient(header string, pooled bool) bool {
+	if pooled && slices.Contains(sessionHeaders[:], header) {
+		return false
+	}
+	return header != mcpwire.SessionHeader && !isNonce(header) && job.Secret(header)
 }
