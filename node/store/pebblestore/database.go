@@ -178,6 +178,10 @@ func (s *Store) checkVersion() error {
 			store.ErrVersion, found, formatVersion)
 	case found == formatVersion:
 		return nil
+	case found == 0:
+		if err := s.checkEmpty(); err != nil {
+			return err
+		}
 	}
 	b := s.db.NewBatch()
 	defer func() { _ = b.Close() }()
@@ -185,6 +189,18 @@ func (s *Store) checkVersion() error {
 		return err
 	}
 	return b.Commit(pebble.Sync)
+}
+
+// checkEmpty rejects another program's database, whose jobs would otherwise seem to have vanished. The version is a store's first key.
+func (s *Store) checkEmpty() error {
+	it, err := s.db.NewIter(nil)
+	if err != nil {
+		return err
+	}
+	if it.First() {
+		err = errors.New("another program wrote this Pebble database; use a new directory")
+	}
+	return errors.Join(err, it.Close())
 }
 
 // loadSequence makes the committer continue above every sequence number that an earlier process may have assigned.

@@ -180,3 +180,20 @@ func TestCloseUnregistersMetrics(t *testing.T) {
 		t.Fatalf("metrics after the end: %v, %v", all, err)
 	}
 }
+
+func TestOpenRejectsAnotherProgramsDatabase(t *testing.T) {
+	mem := vfs.NewMem()
+	db, err := pebble.Open("data", &pebble.Options{FS: mem, Logger: quiet{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(db.Set([]byte("job:1"), []byte("{}"), pebble.Sync), db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // the first attempt must not mark it as ours
+		_, err := pebblestore.Open(t.Context(), pebblestore.Options{Dir: "data", FS: mem})
+		if err == nil || !strings.Contains(err.Error(), "another program") {
+			t.Fatalf("got %v, want an error about another program", err)
+		}
+	}
+}
