@@ -33,10 +33,6 @@ listen bench
 
 // startHAProxy starts HAProxy in front of targets, and waits until it is ready. With a certificate, it uses TLS and HTTP/2.
 func (r rig) startHAProxy(ctx context.Context, targets []string, certificate string, clients int) (*dispatcher, error) {
-	addr, err := port.Take()
-	if err != nil {
-		return nil, err
-	}
 	var servers, tls string
 	if certificate != "" {
 		tls = fmt.Sprintf(" ssl alpn h2 ca-file %q", certificate)
@@ -46,6 +42,15 @@ func (r rig) startHAProxy(ctx context.Context, targets []string, certificate str
 	}
 	for i, target := range targets {
 		servers += fmt.Sprintf("\tserver target%d %s%s\n", i, target, tls)
+	}
+	return r.startHAProxyWith(ctx, servers, clients)
+}
+
+// startHAProxyWith starts HAProxy with the given last lines of its listen section, and waits until it is ready.
+func (r rig) startHAProxyWith(ctx context.Context, servers string, clients int) (*dispatcher, error) {
+	addr, err := port.Take()
+	if err != nil {
+		return nil, err
 	}
 	config := filepath.Join(r.Dir, "haproxy.cfg")
 	if err := os.WriteFile(config, fmt.Appendf(nil, haproxyConfig, clients+100, addr, servers), 0o600); err != nil {

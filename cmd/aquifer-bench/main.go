@@ -14,18 +14,19 @@ import (
 
 // commands is the command line.
 type commands struct {
-	E2E     e2eCmd     `cmd:"" name:"e2e" help:"Measure the whole path against the relay."`
-	Gate    gateCmd    `cmd:"" help:"Measure both durability modes and compare the figures with their goals."`
-	Cost    costCmd    `cmd:"" help:"Compare the CPU time of a job and of a chat call between two builds."`
-	Backlog backlogCmd `cmd:"" help:"Measure restart time and accept rate with a large backlog."`
-	Delayed delayedCmd `cmd:"" help:"Measure how memory use depends on the number of delayed jobs."`
-	Soak    soakCmd    `cmd:"" help:"Run a long test with restarts, and check that resource use does not grow."`
-	Pace    paceCmd    `cmd:"" help:"Measure the accuracy of rate limits and the fairness between tenants."`
-	Proxy   proxyCmd   `cmd:"" help:"Measure POST /proxy against a reverse proxy that stores nothing."`
-	Route   routeCmd   `cmd:"" help:"Measure chat calls and streams through a named route against other proxies."`
-	Cache   cacheCmd   `cmd:"" help:"Measure balancers in front of simulated inference servers that cache prompts."`
-	WS      wsCmd      `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`
-	Fleet   fleetCmd   `cmd:"" help:"Measure how the cost of jobs, calls and membership grows with the number of nodes."`
+	E2E      e2eCmd      `cmd:"" name:"e2e" help:"Measure the whole path against the relay."`
+	Gate     gateCmd     `cmd:"" help:"Measure both durability modes and compare the figures with their goals."`
+	Cost     costCmd     `cmd:"" help:"Compare the CPU time of a job and of a chat call between two builds."`
+	Backlog  backlogCmd  `cmd:"" help:"Measure restart time and accept rate with a large backlog."`
+	Delayed  delayedCmd  `cmd:"" help:"Measure how memory use depends on the number of delayed jobs."`
+	Soak     soakCmd     `cmd:"" help:"Run a long test with restarts, and check that resource use does not grow."`
+	Pace     paceCmd     `cmd:"" help:"Measure the accuracy of rate limits and the fairness between tenants."`
+	Proxy    proxyCmd    `cmd:"" help:"Measure POST /proxy against a reverse proxy that stores nothing."`
+	Route    routeCmd    `cmd:"" help:"Measure chat calls and streams through a named route against other proxies."`
+	Overload overloadCmd `cmd:"" help:"Measure useful work and a light user's wait as the load on a simulated service rises."`
+	Cache    cacheCmd    `cmd:"" help:"Measure balancers in front of simulated inference servers that cache prompts."`
+	WS       wsCmd       `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`
+	Fleet    fleetCmd    `cmd:"" help:"Measure how the cost of jobs, calls and membership grows with the number of nodes."`
 
 	Sinks sinksCmd `cmd:"" hidden:"" help:"The target and the webhook receiver, as e2e starts them."`
 	Relay relayCmd `cmd:"" hidden:"" help:"The relay, as e2e starts it."`

@@ -9,7 +9,7 @@ import (
 
 // demoCommand runs temporary nodes with simulated backends and clients.
 type demoCommand struct {
-	Console bool `xor:"demo" help:"Keep the demo running with simulated traffic, and print the address of its web console."`
+	Console bool `xor:"demo" help:"Keep a node busy with model calls and jobs, and print the address of its web console."`
 	Fleet   bool `xor:"demo" help:"Run three regions of two nodes, and fail their backends and nodes with key presses."`
 }
 
@@ -25,15 +25,15 @@ func (c demoCommand) Run(p *process) error {
 		case c.Console:
 			return demo.Console(ctx, dir, p.stdout)
 		default:
-			return demo.Burst(ctx, dir, p.stdout)
+			return demo.Overload(ctx, dir, p.stdout)
 		}
 	})
 }
 
 func (*demoCommand) examples() string {
-	return `The demo starts a node with a temporary store, a target limited to 5 requests a second, and a webhook
-receiver, all in this process on loopback ports. It removes its files when it ends. It animates the
-progress on a terminal, and writes one line a second to a file or a pipe.
+	return `For 30 s, the demo overloads two copies of a simulated service, one directly and one through a node.
+It shows the useful work of each, and how long a light user waits. Everything runs in this process on
+loopback ports, and the demo removes its files when it ends.
 
 With --console, one user's coding agents fill two simulated GPU servers while another user chats.
 

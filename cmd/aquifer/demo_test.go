@@ -25,7 +25,7 @@ func emptyTemp(t *testing.T) string {
 
 func TestDemoEndsCleanWithCtrlC(t *testing.T) {
 	c := start(t, (*exec.Cmd).StdoutPipe, []string{"TMPDIR=" + emptyTemp(t), "PORT=nonsense"}, "demo")
-	c.line("accepted 40/40")
+	c.line("useful work, light user's wait")
 	c.signal(syscall.SIGINT)
 	if code := c.wait(); code != 130 {
 		t.Errorf("exit code %d, want 130", code)

@@ -8,13 +8,13 @@ import (
 )
 
 // description precedes the list of commands. Kong wraps its paragraphs, and keeps the indented lines.
-const description = `Aquifer is a load balancer with a queue. When your servers or a model API are at their limit,
+const description = `Aquifer is a load balancer with a durable queue. When your servers or a model API are at their limit,
 requests wait, fairly between users, instead of failing. Start here:
 
   aquifer proxy host-1:8000 host-2:8000  balance servers, at localhost:8088
   aquifer run -- python eval.py          pace a program's model calls
   aquifer batch in.jsonl -o out.jsonl    send a file of prompts
-  aquifer demo --console                 see it work; needs nothing else
+  aquifer demo                           see it work; needs nothing else
 
 For tokens, durable jobs or a cluster, run "aquifer serve --config FILE" with routes such as these:
 

@@ -1,8 +1,6 @@
 package demo
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -11,7 +9,7 @@ import (
 	"golang.org/x/term"
 )
 
-// screen displays snapshots. It redraws in place on a terminal and writes one line per snapshot elsewhere. It is not safe for
+// screen displays views. It redraws in place on a terminal and writes one line per view elsewhere. It is not safe for
 // concurrent use.
 type screen struct {
 	w     io.Writer
@@ -43,25 +41,6 @@ func (s *screen) period() time.Duration {
 	return time.Second
 }
 
-// follow displays snapshots until the demo is done. It returns an error if ctx ends or the node stops first.
-func (s *screen) follow(ctx context.Context, stopped <-chan struct{}, look func() snapshot) error {
-	tick := time.NewTicker(s.period())
-	defer tick.Stop()
-	for {
-		now := look()
-		if err := s.show(now); err != nil || now.done() {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-stopped:
-			return errors.New("the node has stopped in the middle of the demo")
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
 // A view is the state of a demo at one instant.
 type view interface {
 	frame() []string // for a terminal; the number of lines must not shrink
@@ -84,6 +63,15 @@ func (s *screen) show(sc view) error {
 	}
 	s.drawn = len(lines)
 	_, err := io.WriteString(s.w, b.String())
+	return err
+}
+
+// showWhole is like show, but writes the whole frame to a file or a pipe too.
+func (s *screen) showWhole(v view) error {
+	if s.live {
+		return s.show(v)
+	}
+	_, err := fmt.Fprintf(s.w, "\n%s\n", strings.Join(v.frame(), "\n"))
 	return err
 }
 

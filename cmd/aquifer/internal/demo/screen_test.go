@@ -1,15 +1,11 @@
 package demo
 
 import (
-	"context"
-	"errors"
-	"io"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode/utf8"
 )
@@ -54,9 +50,8 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 	var w strings.Builder
 	width := 200
 	s := &screen{w: &w, live: true, width: func() int { return width }}
-	first := snapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4}}}
-	last := snapshot{rps: 5, tenants: []tenantCounts{{name: "alice", burst: 4, accepted: 4, released: 3}}}
-	for _, sc := range []snapshot{first, last, last} {
+	first, last := overloadView{}, overloadView{elapsed: time.Minute}
+	for _, sc := range []view{first, last, last} {
 		if err := s.show(sc); err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +78,7 @@ func TestScreenWritesPlainLinesIntoAFile(t *testing.T) {
 	var w strings.Builder
 	s := newScreen(&w)
 	for range 2 {
-		if err := s.show(snapshot{tenants: []tenantCounts{{name: "alice", burst: 4}}}); err != nil {
+		if err := s.show(overloadView{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -91,50 +86,3 @@ func TestScreenWritesPlainLinesIntoAFile(t *testing.T) {
 		t.Errorf("not two plain lines: %q", got)
 	}
 }
-
-func TestFollowEnds(t *testing.T) {
-	waiting := snapshot{tenants: []tenantCounts{{name: "alice", burst: 1}}}
-	delivered := snapshot{tenants: []tenantCounts{{name: "alice", burst: 1, accepted: 1, released: 1, delivered: 1}}}
-	full := errors.New("disk full")
-	closed := make(chan struct{})
-	close(closed)
-	tests := []struct {
-		name    string
-		w       io.Writer
-		stopped <-chan struct{}
-		after   time.Duration // when the last webhook is delivered
-		want    string        // part of the error
-		took    time.Duration
-	}{
-		{name: "when all is delivered", w: io.Discard, after: 2500 * time.Millisecond, took: 3 * time.Second},
-		{name: "when the node stops", w: io.Discard, stopped: closed, after: time.Hour, want: "the node has stopped"},
-		{name: "when the output fails", w: failing{full}, after: time.Hour, want: "disk full"},
-		{name: "when the time is over", w: io.Discard, after: time.Hour, want: "timed out", took: time.Minute},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				began := time.Now()
-				ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errTimeout)
-				defer cancel()
-				err := newScreen(tt.w).follow(ctx, tt.stopped, func() snapshot {
-					if time.Since(began) >= tt.after {
-						return delivered
-					}
-					return waiting
-				})
-				if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
-					t.Errorf("error %v, want %q", err, tt.want)
-				}
-				if took := time.Since(began); took != tt.took {
-					t.Errorf("took %v, want %v", took, tt.took)
-				}
-			})
-		})
-	}
-}
-
-// failing is a writer that always fails.
-type failing struct{ err error }
-
-func (f failing) Write([]byte) (int, error) { return 0, f.err }
