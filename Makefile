@@ -14,6 +14,8 @@ GOLANGCI_LINT_VERSION := v2.15.0
 GOLANGCI_LINT := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
+GOTESTSUM_VERSION := v1.13.0
+GOTESTSUM := .tools/gotestsum-$(GOTESTSUM_VERSION)
 
 # RELEASED is the commit of the last release, v0.6.0, and EARLIER lists those before it: v0.1.0 to v0.5.0.
 # make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
@@ -33,7 +35,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-overload bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,30 +81,35 @@ deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/python
 	.ci/e2e-deps
 
-tools: $(GOLANGCI_LINT) $(APIDIFF)
+tools: $(GOLANGCI_LINT) $(APIDIFF) $(GOTESTSUM)
 
 # make lint runs the checks of go vet.
-GO_TEST = test -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
+# gotestsum prints each package as it ends. go test would hold them all back until the first and slowest one has ended.
+GO_TEST = $(CURDIR)/$(GOTESTSUM) --format-hide-empty-pkg --hide-summary skipped -- -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
+
+$(GOTESTSUM):
+	GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
+	mv .tools/gotestsum $@
 
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
 LARGE_MODULES := cockroachdb/pebble|modernc.org/sqlite|valkey-io/valkey-go|xuri/excelize|superfly/fly-go
 QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '$(LARGE_MODULES)' | sed -n 's/\.test .*//p'
 
-quick: ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
-	packages=$$($(QUICK_PACKAGES)); go $(GO_TEST) -short $$packages
+quick: $(GOTESTSUM) ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
+	packages=$$($(QUICK_PACKAGES)); $(GO_TEST) -short $$packages
 ifdef RUN
-	go $(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./node/nodetest ./node ./cmd/aquifer
+	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./node/nodetest ./node ./cmd/aquifer
 endif
 
 test: deps build ## Install what the tests need and run them all: the root module, e2e/ and the Python and TypeScript clients.
-	$(MAKE) --jobs 2 --output-sync test-root test-others
+	$(MAKE) --jobs 2 test-root test-others
 
 # The slowest packages start first, so that none of them runs alone at the end.
-test-root:
-	go $(GO_TEST) -parallel $(PACKAGES) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./...
+test-root: $(GOTESTSUM)
+	$(GO_TEST) -parallel $(PACKAGES) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./...
 
-test-others:
-	go -C e2e $(GO_TEST) ./...
+test-others: $(GOTESTSUM)
+	cd e2e && $(GO_TEST) ./...
 	AQUIFER_BIN=bin/aquifer .ci/client-python test
 	AQUIFER_BIN=bin/aquifer .ci/client-typescript test
 
@@ -110,7 +117,7 @@ test-others:
 # which happens with zero-duration timers and late receivers. So the tests run with -cpu 1.
 # By default the detector also sleeps for a second before each exit, and the tests start hundreds of processes.
 # The detector needs cgo. The tag keeps Pebble from compiling its C library.
-RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go $(GO_TEST) -race -cpu 1 -tags pebblegozstd
+RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -cpu 1 -tags pebblegozstd
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
 RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
@@ -118,7 +125,7 @@ RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,wor
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
 race: PACKAGES = $(CORES)
-race: ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
+race: $(GOTESTSUM) ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
 ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)
 else
@@ -154,13 +161,13 @@ release-correctness: ## Check that nothing is lost, repeated or broken: races, f
 		e2e e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
-	$(MAKE) -j1 bench bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-clone-storm e2e-cluster
+	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-clone-storm e2e-cluster
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
 
-BENCH_SHORT = $(if $(LONG),,--rounds 1 --duration 2s)
-BENCH_WS    = $(BENCH_SHORT) $(if $(LONG),,--idle-for 5s)
+BENCH_SHORT = $(if $(LONG),,--rounds 3 --duration 2s)
+BENCH_WS    = $(if $(LONG),,--rounds 1 --duration 2s --idle-for 5s)
 BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(BENCH_SHORT)
 
 $(RELEASED_NODE):
@@ -177,10 +184,10 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	bin/aquifer-bench cost --old $(RELEASED_NODE) $(if $(LONG),,--rounds 1)
 	bin/aquifer-bench cost --old $(RELEASED_NODE) --pool $(if $(LONG),,--rounds 1 --requests 3200)
 	go -C e2e/jetstream build -o $(CURDIR)/bin/ .
-	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 1 --jobs $(E2E_JOBS))
+	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 3 --jobs 20000)
 	bin/aquifer-bench pace $(if $(LONG),,--quick)
 	bin/aquifer-bench proxy $(BENCH_SHORT)
-	$(BENCH_ROUTE)
+	$(BENCH_ROUTE) --sizes 100,1000
 	$(BENCH_ROUTE) --streams $(if $(LONG),2000,200)
 	$(BENCH_ROUTE) --http2 --sizes 1
 	$(if $(LONG),$(BENCH_ROUTE) --scale)
@@ -189,6 +196,10 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	bin/aquifer-bench ws $(BENCH_WS)
 	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
 	bin/aquifer-bench fleet $(if $(LONG),,--only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s)
+
+bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the README's chart into ./bin.
+	.ci/haproxy
+	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
 
 bench-dynamo: build ## Run agents on NVIDIA Dynamo's simulated servers, beside smg and Dynamo's router; downloads a tokenizer, needs Linux.
 	.ci/bench-dynamo --cache 160000 --peer node-no-usage,smg-tuned,dynamo-router
