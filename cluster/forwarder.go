@@ -95,7 +95,7 @@ type Call struct {
 	// valid, so the client gets a 503 instead of that response.
 	Unsupported string
 	// Transparent marks a request that the owner passes on to a third party. The Forwarder adds no Accept-Encoding and no
-	// User-Agent, and does not resend the request without an Idempotency-Key. ToOwner returns 0 if the owner does not serve
+	// User-Agent, and without an Idempotency-Key resends only a GET or HEAD. ToOwner returns 0 if the owner does not serve
 	// the request's path, or if the request has no Idempotency-Key and half of the waiting limits are in use. The error field of
 	// an error response is an object, as SDKs expect.
 	Transparent bool

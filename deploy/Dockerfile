@@ -6,7 +6,7 @@ ARG GO=1.26
 
 FROM scratch AS node
 LABEL org.opencontainers.image.title="Aquifer" \
-      org.opencontainers.image.description="Accepts HTTP jobs, stores them on disk, and sends them to each target within its rate limit." \
+      org.opencontainers.image.description="A load balancer with a durable queue, for backends that cannot take a burst." \
       org.opencontainers.image.source="https://github.com/aquifer-fleet/aquifer" \
       org.opencontainers.image.licenses="Apache-2.0"
 # Temporary files go to the volume, so that aquifer proxy also runs with a read-only root.

@@ -235,7 +235,7 @@ type WebSocketConfig struct {
 // AdaptersConfig selects the built-in adapters. Package node does not link the adapters, so the program that creates the node
 // must pass each selected adapter in Deps.Adapters.
 type AdaptersConfig struct {
-	Name         string `section:"MCP and A2A" env:"AQUIFER_ADAPTER" envDefault:"http" oneof:"http,mcp-stdio,a2a" doc:"mcp-stdio serves one MCP client on standard input and output, and opens the API port only for AQUIFER_MCP_HTTP, a cluster, regions or a registry. a2a adds the A2A endpoint to the API port. See docs/guides/agents.md and docs/guides/agents.md."`
+	Name         string `section:"MCP and A2A" env:"AQUIFER_ADAPTER" envDefault:"http" oneof:"http,mcp-stdio,a2a" doc:"mcp-stdio serves one MCP client on standard input and output, and opens the API port only for AQUIFER_MCP_HTTP, a cluster, regions or a registry. a2a adds the A2A endpoint to the API port. See docs/guides/agents.md."`
 	MCPHTTP      bool   `env:"AQUIFER_MCP_HTTP" envDefault:"false" doc:"Serves MCP over streamable HTTP at /mcp on the API port."`
 	A2APublicURL string `env:"AQUIFER_A2A_PUBLIC_URL" unit:"URL" secret:"url" doc:"URL of the A2A endpoint in the agent card. When empty, the card names the host from which the client has fetched the card."`
 }

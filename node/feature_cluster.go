@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime/debug"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/intake"
@@ -226,18 +226,8 @@ func (c *Config) peerBodyBytes() int64 {
 func (c ClusterConfig) self() cluster.Member {
 	address, _ := cluster.ParseAddress(c.SelfAddr) // Validate rejects an invalid address
 	return cluster.Member{
-		ID: c.SelfID, Address: address, Region: c.Region, State: cluster.Active, Capacity: c.MaxActiveUsers, Version: version(),
+		ID: c.SelfID, Address: address, Region: c.Region, State: cluster.Active, Capacity: c.MaxActiveUsers, Version: version.String(),
 	}
-}
-
-// version returns the main module's version from the build information.
-func version() string {
-	const unknown = "(devel)"
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return unknown
-	}
-	return cmp.Or(info.Main.Version, unknown)
 }
 
 // logAttrs returns the log attributes that describe the node's membership, or nil without a cluster.

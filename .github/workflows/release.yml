@@ -22,12 +22,14 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the version comes from git describe
+          fetch-depth: 0 # .ci/install-check clones the checkout
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
           cache: false
+      - name: Check that the tag matches internal/version/VERSION
+        run: test "$GITHUB_REF_NAME" = "v$(.ci/version)"
       - name: Build the release files, and install them
         run: |
           make dist

@@ -8,10 +8,9 @@ import (
 	"runtime/debug"
 
 	"github.com/alecthomas/kong"
-)
 
-// version is set by the linker in packages and images. Go records none if it builds without the repository, or with -buildvcs=false.
-var version string
+	"github.com/aquifer-fleet/aquifer/internal/version"
+)
 
 // versionCommand prints the version.
 type versionCommand struct{}
@@ -36,8 +35,7 @@ func printVersion(w io.Writer) error {
 	return err
 }
 
-// versionLine formats the version, commit and commit date that the build recorded. A version that ends in +dirty was built with
-// uncommitted changes.
+// versionLine formats the version, and the commit and commit date that the build recorded.
 func versionLine(info *debug.BuildInfo) string {
 	if info == nil {
 		info = &debug.BuildInfo{}
@@ -46,7 +44,7 @@ func versionLine(info *debug.BuildInfo) string {
 	for _, s := range info.Settings {
 		stamp[s.Key] = s.Value
 	}
-	return fmt.Sprintf("aquifer %s (commit %s of %s, %s %s/%s)", cmp.Or(version, info.Main.Version, "(devel)"),
+	return fmt.Sprintf("aquifer %s (commit %s of %s, %s %s/%s)", version.String(),
 		cmp.Or(stamp["vcs.revision"], "unknown"), cmp.Or(stamp["vcs.time"], "unknown date"),
 		runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }

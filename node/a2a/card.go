@@ -8,7 +8,7 @@ import (
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 	"github.com/a2aproject/a2a-go/v2/a2asrv"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/internal/version"
 )
 
 // agentCard is the SDK's card with the security requirements in the form of the specification. The SDK writes the scopes of a
@@ -41,7 +41,7 @@ func (a *agent) card(endpoint string) agentCard {
 	card := agentCard{AgentCard: &sdk.AgentCard{
 		Name:                "Aquifer",
 		Description:         "Sends HTTP requests from a durable queue, no faster than each API allows, and retries them.",
-		Version:             agentrpc.Version(),
+		Version:             version.String(),
 		Provider:            &sdk.AgentProvider{Org: "Aquifer", URL: "https://github.com/aquifer-fleet/aquifer"},
 		SupportedInterfaces: []*sdk.AgentInterface{sdk.NewAgentInterface(endpoint, sdk.TransportProtocolJSONRPC)},
 		Capabilities:        sdk.AgentCapabilities{Streaming: true, PushNotifications: true},

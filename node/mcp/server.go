@@ -10,6 +10,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
+	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
@@ -40,7 +41,7 @@ type server struct {
 func newServer(node *client.Client, enqueue schema) *server {
 	s := &server{node: node}
 	s.stopping, s.endWaits = context.WithCancel(context.Background())
-	s.sdk = sdk.NewServer(&sdk.Implementation{Name: "aquifer", Title: "Aquifer", Version: agentrpc.Version()}, &sdk.ServerOptions{
+	s.sdk = sdk.NewServer(&sdk.Implementation{Name: "aquifer", Title: "Aquifer", Version: version.String()}, &sdk.ServerOptions{
 		Instructions: instructions,
 		// The lists never change, so clients need not subscribe to them.
 		Capabilities: &sdk.ServerCapabilities{Tools: &sdk.ToolCapabilities{}, Resources: &sdk.ResourceCapabilities{}},

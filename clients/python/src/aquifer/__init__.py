@@ -1,4 +1,4 @@
-"""Client for Aquifer, a durable, paced HTTP dispatcher."""
+"""Client for Aquifer, a load balancer with a durable queue."""
 
 from ._client import AsyncClient, Client
 from ._errors import APIError, InvalidSignatureError, SkippedNodesError

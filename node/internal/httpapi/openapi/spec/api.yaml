@@ -3,7 +3,7 @@ openapi: 3.1.0
 info:
   title: Aquifer
   version: "1"
-  summary: A durable, paced HTTP dispatcher.
+  summary: A load balancer with a durable queue.
   description: |
     A job is an HTTP request that a node stores and later sends. The target is the server that the request goes to.
 
