@@ -55,7 +55,7 @@ type overloadSeries struct {
 	Useful   []spread `json:"useful_work"`
 	PageWait []spread `json:"page_p90_seconds"`
 
-	color string
+	pen pen
 }
 
 // Run measures and reports.
@@ -83,7 +83,7 @@ func (c *overloadCmd) Run(ctx context.Context, s commandline.Streams) error {
 
 func (r *overloadReport) summarize(rounds []overloadRound) {
 	for _, contender := range overloadContenders {
-		series := overloadSeries{Name: contender.name, color: contender.color}
+		series := overloadSeries{Name: contender.name, pen: contender.pen}
 		for _, load := range r.Loads {
 			var useful, waits []float64
 			for _, round := range rounds {

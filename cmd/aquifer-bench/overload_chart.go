@@ -19,6 +19,17 @@ const chartHead = `<svg xmlns="http://www.w3.org/2000/svg" width="860" height="2
 // The area of a panel's lines, in pixels.
 const panelTop, panelWidth, panelHeight = 38.0, 340.0, 140.0
 
+// A pen is the style of a line. Dashes keep two lines visible where they coincide.
+type pen struct {
+	color  string
+	width  int
+	dashes string
+}
+
+const solid, dashed = "none", "8 6"
+
+var gridPen = pen{"#e3e3e3", 1, solid}
+
 // A chartPanel plots one figure against the load.
 type chartPanel struct {
 	title  string
@@ -48,7 +59,7 @@ func (r *overloadReport) chart() []byte {
 	}
 	x := 60.0
 	for _, s := range slices.Backward(r.Contenders) {
-		drawLine(b, s.color, 3, svgPoint(x, 241), svgPoint(x+22, 241))
+		drawLine(b, s.pen, svgPoint(x, 241), svgPoint(x+22, 241))
 		drawText(b, x+28, 245, "start", s.Name)
 		x += 70 + 7*float64(len(s.Name))
 	}
@@ -65,7 +76,7 @@ func (p chartPanel) draw(w io.Writer, r *overloadReport) {
 	drawText(w, p.left+panelWidth/2, bottom+37, "middle", "A heavy user's load, in multiples of the capacity")
 	for i, label := range p.ticks {
 		y := bottom - panelHeight*float64(i)/float64(len(p.ticks)-1)
-		drawLine(w, "#e3e3e3", 1, svgPoint(p.left, y), svgPoint(p.left+panelWidth, y))
+		drawLine(w, gridPen, svgPoint(p.left, y), svgPoint(p.left+panelWidth, y))
 		drawText(w, p.left-8, y+4, "end", label)
 	}
 	for load := loadStep; load <= maxLoad; load += loadStep {
@@ -76,14 +87,15 @@ func (p chartPanel) draw(w io.Writer, r *overloadReport) {
 		for i, v := range p.values(s) {
 			points = append(points, svgPoint(xOf(r.Loads[i]), bottom-panelHeight*v.Median/p.max))
 		}
-		drawLine(w, s.color, 3, points...)
+		drawLine(w, s.pen, points...)
 	}
 }
 
 func svgPoint(x, y float64) string { return fmt.Sprintf("%.1f,%.1f", x, y) }
 
-func drawLine(w io.Writer, color string, width int, points ...string) {
-	fmt.Fprintf(w, `<polyline fill="none" stroke=%q stroke-width="%d" stroke-linejoin="round" points=%q/>`+"\n", color, width, strings.Join(points, " "))
+func drawLine(w io.Writer, p pen, points ...string) {
+	fmt.Fprintf(w, `<polyline fill="none" stroke=%q stroke-width="%d" stroke-dasharray=%q stroke-linejoin="round" points=%q/>`+"\n",
+		p.color, p.width, p.dashes, strings.Join(points, " "))
 }
 
 func drawText(w io.Writer, x, y float64, anchor, text string) {

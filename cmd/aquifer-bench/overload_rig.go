@@ -27,16 +27,17 @@ const haproxyTuned = haproxyLimited + `	timeout queue 4s
 
 // An overloadContender stands between the users and the service.
 type overloadContender struct {
-	name, color string
+	name string
+	pen  pen
 	// start takes the service's address, and returns the one for its users.
 	start func(ctx context.Context, r rig, service string) (string, error)
 }
 
 var overloadContenders = []overloadContender{
-	{"Directly", "#777777", func(_ context.Context, _ rig, service string) (string, error) { return service, nil }},
-	{"HAProxy, maxconn", "#d55e00", haproxyWith(haproxyLimited)},
-	{"HAProxy, tuned to this load", "#e6b000", haproxyWith(haproxyTuned)},
-	{"Aquifer, no settings", "#0072b2", startProxyCommand},
+	{"Directly", pen{"#aaaaaa", 5, solid}, func(_ context.Context, _ rig, service string) (string, error) { return service, nil }},
+	{"HAProxy, maxconn", pen{"#c43c00", 3, dashed}, haproxyWith(haproxyLimited)},
+	{"HAProxy, tuned to this load", pen{"#e69f00", 3, dashed}, haproxyWith(haproxyTuned)},
+	{"Aquifer, no settings", pen{"#0072b2", 3, solid}, startProxyCommand},
 }
 
 func haproxyWith(rules string) func(context.Context, rig, string) (string, error) {

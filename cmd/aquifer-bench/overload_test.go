@@ -28,7 +28,7 @@ func TestOverloadChartPlotsMedians(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, points := range map[string]string{"from half to none": "230.0,108.0 400.0,178.0", "from no wait to giving up": "665.0,178.0 835.0,38.0"} {
-		if !slices.Contains(svg.Lines, line{contender.color, points}) {
+		if !slices.Contains(svg.Lines, line{contender.pen.color, points}) {
 			t.Errorf("no line %s in %v", name, svg.Lines)
 		}
 	}
