@@ -139,7 +139,7 @@ func (r *reader) read(b block) {
 			r.follow(c)
 		}
 	case "sh":
-		if b.text == "go run ./cmd/aquifer\n" || strings.Contains(b.text, startsNode) {
+		if strings.Contains(b.text, startsNode) {
 			return // the test has already started the node
 		}
 		if out, err := r.shell(b.text); err != nil || strings.Contains(out, `"error"`) {
