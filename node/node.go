@@ -10,7 +10,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
 	"log/slog"
@@ -97,7 +96,7 @@ func (d Deps) withDefaults() Deps {
 	}
 	d.Logger = cmp.Or(d.Logger, slog.New(slog.DiscardHandler))
 	if d.Rand == nil {
-		d.Rand = rand.Reader
+		d.Rand = newBufferedRand()
 	}
 	return d
 }
