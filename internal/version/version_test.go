@@ -35,7 +35,7 @@ func TestCopiesOfTheNumberAgree(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if match := regexp.MustCompile(pattern).FindSubmatch(text); match == nil || string(match[1]) != want {
+		if match := regexp.MustCompile(pattern).FindSubmatch(text); len(match) < 2 || string(match[1]) != want {
 			t.Errorf("%s has %q, want the version %s", file, match, want)
 		}
 	}

@@ -14,8 +14,10 @@ import (
 const (
 	// Patience is how long both users wait for a response.
 	Patience = 5 * time.Second
-	// Duration is the length of a run, and Window its last part, which is measured.
-	Duration, Window = 30 * time.Second, 15 * time.Second
+	// Duration is the length of a run.
+	Duration = 30 * time.Second
+	// Window is the last part of a run, which is measured.
+	Window = 15 * time.Second
 
 	// A report takes 200 to 600 ms.
 	meanReportWork = 400 * time.Millisecond
