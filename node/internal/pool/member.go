@@ -140,7 +140,7 @@ type feedback struct {
 	responded     bool          // a response has begun, with more than headers and opening events
 	abandoned     bool          // the node or its client stopped waiting for that
 	overQuota     bool          // a rejection that the reported limits of one API key and model explain
-	down          bool          // pace.Signal.Down
+	down          bool          // the member counts as down, so no subject or user is to blame
 	silentForUser bool          // the member sent no output during the call, which its user may have caused
 	scope         scope
 }

@@ -54,8 +54,8 @@ func (l *lease) subject() uint32 {
 	return l.want.Call.Subject
 }
 
-// subjectMayHaveFailed reports whether an outcome is a failure that the call's subject may have caused.
-func (l *lease) subjectMayHaveFailed(f *feedback) bool {
+// mayBeSubjectsFault reports whether an outcome is a failure that the call's subject may have caused.
+func (l *lease) mayBeSubjectsFault(f *feedback) bool {
 	if f.verdict == success || f.verdict == inconclusive {
 		return false
 	}
@@ -65,7 +65,7 @@ func (l *lease) subjectMayHaveFailed(f *feedback) bool {
 // concernsOnlySubject reports whether an outcome is a failure that says nothing about the member's other calls. The caller holds
 // Registry.mu.
 func (l *lease) concernsOnlySubject(f *feedback, now time.Time) bool {
-	if !l.subjectMayHaveFailed(f) {
+	if !l.mayBeSubjectsFault(f) {
 		return false
 	}
 	run := l.member.subjects.RunWith(l.subject(), now)
@@ -86,7 +86,7 @@ func (l *lease) recordForSubject(f *feedback, now time.Time) {
 	case f.down:
 	case f.verdict == success:
 		subjects.Served(l.subject(), now)
-	case !l.subjectMayHaveFailed(f):
+	case !l.mayBeSubjectsFault(f):
 	case f.verdict == pressure: // the member's quota pauses the subject
 		subjects.Rejected(l.subject(), now)
 	case f.verdict == outage:

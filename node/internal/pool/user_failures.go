@@ -20,8 +20,8 @@ type suspicion struct {
 	dueAt time.Time
 }
 
-// userMayHaveFailed reports whether an outcome is a failure that the call's user may have caused.
-func (l *lease) userMayHaveFailed(f *feedback) bool {
+// mayBeUsersFault reports whether an outcome is a failure that the call's user may have caused.
+func (l *lease) mayBeUsersFault(f *feedback) bool {
 	if l.want.Call == nil || !l.member.static || l.member.health.down() {
 		return false
 	}
@@ -31,7 +31,7 @@ func (l *lease) userMayHaveFailed(f *feedback) bool {
 
 // concernsOnlyUser reports whether an outcome is a failure that only the call's user has had. The caller holds Registry.mu.
 func (l *lease) concernsOnlyUser(f *feedback) bool {
-	return l.userMayHaveFailed(f) && !l.member.users.FailingForOther(l.want.Call.User)
+	return l.mayBeUsersFault(f) && !l.member.users.FailingForOther(l.want.Call.User)
 }
 
 // recordForUser adds an outcome to the member's evidence about users. The caller holds Registry.mu.
@@ -44,7 +44,7 @@ func (l *lease) recordForUser(f *feedback, now time.Time) {
 	case f.down, f.scope == oneSubject, l.want.Call == nil:
 	case f.verdict == success:
 		l.member.users.Served(l.want.Call.User)
-	case !l.userMayHaveFailed(f):
+	case !l.mayBeUsersFault(f):
 	case f.broken, f.verdict == outage:
 		l.suspectUser(maxCooldown, false, now)
 	default:
@@ -63,7 +63,9 @@ func (l *lease) mayBeSlow(out *dispatch.Outcome) bool {
 // suspectUser records a failure. Unless another user shares it, it asks for a probe once the user avoids the member.
 func (l *lease) suspectUser(avoidFor time.Duration, hung bool, now time.Time) {
 	m, user := l.member, l.want.Call.User
-	if shared := m.users.Failed(user, avoidFor, now); shared {
+	shared := m.users.FailingForOther(user)
+	m.users.Failed(user, avoidFor, now)
+	if shared {
 		return
 	}
 	if s := &m.suspicion; m.users.Avoided(user, now) {

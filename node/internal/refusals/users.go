@@ -26,10 +26,9 @@ func (u *Users) Served(user string) {
 	u.failing = false
 }
 
-// Failed records a failure, and reports whether it directly follows another user's. The user avoids the backend after several
-// failures. If avoidFor is positive, the user avoids it at once and for at least that long.
-func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shared bool) {
-	shared = u.FailingForOther(user)
+// Failed records a failure. The user avoids the backend after several failures. If avoidFor is positive,
+// the user avoids it at once and for at least that long.
+func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) {
 	u.failing, u.latest = true, user
 	if u.runs == nil {
 		u.runs = make(map[string]failureRun)
@@ -47,7 +46,6 @@ func (u *Users) Failed(user string, avoidFor time.Duration, now time.Time) (shar
 	if len(u.runs) < maxRecords {
 		u.runs[user] = r
 	}
-	return shared
 }
 
 // Failing reports whether the backend has served nobody since its latest failure.

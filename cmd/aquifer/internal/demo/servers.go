@@ -15,13 +15,13 @@ type server struct{ *http.Server }
 // serve starts a server that passes each POST request with a path of one segment to respond.
 func serve(ctx context.Context, respond http.HandlerFunc) (server, error) {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /{tenant}", respond)
+	mux.HandleFunc("POST /{name}", respond)
 	s, err := loopback.Serve(ctx, node.Deps{}, mux)
 	return server{s}, err
 }
 
-// url returns the server's URL for a tenant.
-func (s server) url(tenant string) string { return "http://" + s.Addr + "/" + tenant }
+// url returns the server's URL for a path of one segment.
+func (s server) url(name string) string { return "http://" + s.Addr + "/" + name }
 
 // startNode starts a node with the given YAML file, and keeps its files in dir.
 func startNode(ctx context.Context, dir, yaml string) (*loopback.Node, error) {
