@@ -61,9 +61,10 @@ func TestRunOnATerminalShowsAStatusLineAndPassesOnCtrlC(t *testing.T) {
 	}
 	await("aquifer: 1 waiting, 1 in flight, 0 done")
 	terminal.WriteString("\x03")
-	await("\x1b[J\x1b8interrupted\r\n") // the line is erased first
+	// The status line is erased first. It may be drawn again before the newline, which a terminal can deliver separately.
+	await("\x1b[J\x1b8interrupted")
 	terminal.WriteString("text\r")
-	await("read text\r\n")
+	await("read text")
 	await("2 hang-ups")
 	if err := cmd.Wait(); err != nil || bytes.Count(output, []byte("interrupted")) != 1 {
 		t.Errorf("%v: %q", err, output)
