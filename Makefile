@@ -84,8 +84,9 @@ deps: ## Install the Debian, PyPI and npm packages that the tests need.
 tools: $(GOLANGCI_LINT) $(APIDIFF) $(GOTESTSUM)
 
 # make lint runs the checks of go vet.
-# gotestsum prints each package as it ends. go test would hold them all back until the first and slowest one has ended.
-GO_TEST = $(CURDIR)/$(GOTESTSUM) --format-hide-empty-pkg --hide-summary skipped -- -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
+# gotestsum prints each package and each failed test as it ends. go test would hold them back until the first and slowest package ends.
+GO_TEST = $(CURDIR)/$(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --hide-summary skipped \
+	-- -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
 
 $(GOTESTSUM):
 	GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
