@@ -199,7 +199,7 @@ func TestIdlePipeIsWatched(t *testing.T) {
 					for req, body := c.next(); req != nil; req, body = c.next() {
 						requests = append(requests, body)
 						c.say(okResponse)
-						if len(requests) == 2 {
+						if body == "b" {
 							time.Sleep(time.Second)
 							end(c)
 						}
