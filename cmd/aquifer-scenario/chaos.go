@@ -136,17 +136,24 @@ func (c *chaosCmd) rounds() []round {
 	return list
 }
 
-// runAll runs every round, up to --parallel at a time.
+// runAll runs every round, up to --parallel at a time, except for those that must run alone.
 func (c *chaosCmd) runAll(ctx context.Context, root string, rounds []round, s commandline.Streams) ([]outcome, error) {
 	list := make([]outcome, len(rounds))
 	var (
+		machine sync.RWMutex
 		writing sync.Mutex
 		lines   = json.NewEncoder(s.Out)
 	)
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(c.Parallel)
 	for i, r := range rounds {
+		share := machine.RLocker()
+		if r.alone {
+			share = &machine
+		}
+		share.Lock()
 		group.Go(func() error {
+			defer share.Unlock()
 			o := c.runRound(ctx, filepath.Join(root, r.name+"-"+r.provider), r)
 			if ctx.Err() != nil {
 				return ctx.Err()

@@ -28,6 +28,9 @@ type scenario struct {
 	calm bool
 	// resubmit makes clients repeat each acknowledged key.
 	resubmit bool
+	// alone keeps other rounds from running at the same time. Repeated keys make five times as many requests, so three such clusters
+	// overload two cores, and requests fail for that reason.
+	alone bool
 	// maxAckWait is the longest time that a client may need to get a job acknowledged, including retries.
 	maxAckWait time.Duration
 }
@@ -98,7 +101,7 @@ func stopScenarios() []scenario {
 		},
 		{
 			name: "rolling", about: "each node in turn is stopped with SIGTERM and started again, while clients repeat every key", short: true,
-			run: rolling, maxAckWait: 5 * time.Second, calm: true, resubmit: true,
+			run: rolling, maxAckWait: 5 * time.Second, calm: true, resubmit: true, alone: true,
 		},
 		{
 			name: "killed-leaving", about: "a node is stopped with SIGTERM and killed with -9 while it hands its work over, three times",
@@ -106,7 +109,7 @@ func stopScenarios() []scenario {
 		},
 		{
 			name: "scale", about: "two nodes join, then three leave for good, while clients repeat every key", short: true, nodes: 5,
-			run: scale, maxAckWait: 5 * time.Second, calm: true, resubmit: true,
+			run: scale, maxAckWait: 5 * time.Second, calm: true, resubmit: true, alone: true,
 		},
 		{
 			name: "ordered", about: "10,000 jobs with 100 order keys meet a rolling restart, a new node, kill -9 and two lost disks", nodes: 4,
