@@ -1,4 +1,4 @@
-# Run make help to list the targets. LONG=1 makes release-check, fuzz, bench and the e2e targets run at full length.
+# Run make help to list the targets. LONG=1 makes release-check, race, fuzz, bench and the e2e targets run at full length.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -29,7 +29,7 @@ KILLS     := $(if $(LONG),200,$(if $(SHORT),4,20))
 BENCHTIME ?= 1s
 E2E_JOBS  ?= 4000
 # PATIENCE is the test timeout per package. Go's default of 10 minutes is too short for the race detector on two slow cores.
-PATIENCE  := 45m
+PATIENCE  := $(if $(LONG),4h,90m)
 # Packages, and parallel tests of a package, that run at a time. Tests with real servers mostly wait, so Go's one per core would
 # leave cores idle.
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
@@ -125,12 +125,13 @@ RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,wor
 	./node/internal/{limits/{lending,targets},pool,relay/...,routes,upload} ./cluster ./websocket/{client,internal/...}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
+# A simulated day takes minutes, so the scenarios have their full size only with LONG=1.
 race: PACKAGES = $(CORES)
 race: $(GOTESTSUM) ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
 ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)
 else
-	$(RACE) ./node/nodetest ./... # the slowest package starts first
+	$(RACE) $(if $(LONG),,-short) ./node/nodetest ./... # the slowest package starts first
 	cd e2e && $(RACE) ./console
 endif
 	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
