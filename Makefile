@@ -28,8 +28,8 @@ FUZZ      := $(if $(LONG),60s,5000x)
 KILLS     := $(if $(LONG),200,$(if $(SHORT),4,20))
 BENCHTIME ?= 1s
 E2E_JOBS  ?= 4000
-# PATIENCE is the test timeout per package. Go's default of 10 minutes is too short for the race detector on two slow cores.
-PATIENCE  := $(if $(LONG),4h,90m)
+# PATIENCE is the test timeout per package. Go's default of 10 minutes is too short on two slow cores.
+PATIENCE  := 45m
 # Packages, and parallel tests of a package, that run at a time. Tests with real servers mostly wait, so Go's one per core would
 # leave cores idle.
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
@@ -125,8 +125,9 @@ RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,wor
 	./node/internal/{limits/{lending,targets},pool,relay/...,routes,upload} ./cluster ./websocket/{client,internal/...}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
-# A simulated day takes minutes, so the scenarios have their full size only with LONG=1.
 race: PACKAGES = $(CORES)
+# A simulated day takes minutes, so the scenarios have their full size only with LONG=1.
+race: PATIENCE = $(if $(LONG),4h,90m)
 race: $(GOTESTSUM) ## Run the tests with the race detector (needs a C compiler); SHORT=1 runs the concurrent core.
 ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)

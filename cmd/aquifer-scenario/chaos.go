@@ -147,13 +147,13 @@ func (c *chaosCmd) runAll(ctx context.Context, root string, rounds []round, s co
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(c.Parallel)
 	for i, r := range rounds {
-		share := machine.RLocker()
+		lock := machine.RLocker()
 		if r.alone {
-			share = &machine
+			lock = &machine
 		}
-		share.Lock()
+		lock.Lock() // outside the goroutine, so that the rounds start in order
 		group.Go(func() error {
-			defer share.Unlock()
+			defer lock.Unlock()
 			o := c.runRound(ctx, filepath.Join(root, r.name+"-"+r.provider), r)
 			if ctx.Err() != nil {
 				return ctx.Err()
