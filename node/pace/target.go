@@ -196,6 +196,9 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	} else {
 		t.share.Serve(s.charged, f.weight(), stays)
 	}
+	if t.showsReturn(s) {
+		t.admitNewcomers(s, now)
+	}
 	t.countDispatch(f, s.first && more, now)
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
