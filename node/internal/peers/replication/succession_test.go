@@ -18,9 +18,14 @@ func (m *member) checkSuperseded() {
 	if err := m.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("the readiness check got %v", err)
 	}
-	if _, err := m.Submit(t.Context(), m.w.job("ada", "late")); !fault.Is(err, fault.Draining) {
-		t.Errorf("a new job got %v", err)
-	}
+	m.w.until(m.id+" is draining", func() bool {
+		_, err := m.Submit(t.Context(), m.w.job("ada", "late"))
+		draining := fault.Is(err, fault.Draining)
+		if !draining && !fault.Is(err, fault.Unavailable) { // the store rejects jobs a moment before the node drains
+			t.Fatalf("a new job got %v", err)
+		}
+		return draining
+	})
 }
 
 func TestNewProcessRunsExactlyTheJobsThatTheOldOneLeaves(t *testing.T) {
