@@ -33,7 +33,8 @@ func (s *stage) stopUnderLoad() (refused, stopped time.Duration) {
 		clients.Go(func() {
 			for {
 				sent := time.Since(start)
-				resp, err := client.Post("http://"+s.routePort()+"/190ms", "text/plain", strings.NewReader("form"))
+				// With whole milliseconds, a client may connect at the instant when the port closes, which resets the connection.
+				resp, err := client.Post("http://"+s.routePort()+"/190.001ms", "text/plain", strings.NewReader("form"))
 				if err != nil {
 					first.Do(func() { refused = sent })
 					if !strings.Contains(err.Error(), "refused") {
