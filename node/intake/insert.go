@@ -60,7 +60,8 @@ func size(r *job.Request) int64 {
 	return int64(n)
 }
 
-// storeFault converts a store error to a fault for the client.
+// storeFault converts a store error to a fault for the client. Replication's Draining becomes Unavailable: the job's copy may have
+// reached Valkey, so a peer must not send the job to another node.
 func storeFault(err error) error {
 	detail := "the store cannot take the job now"
 	switch {

@@ -29,8 +29,8 @@
 //   - While two flows have work, each gets its weighted share to within one dispatch of each flow. A flow that gets new work
 //     waits for at most one dispatch of every other flow. Virtual time never decreases.
 //   - The exception is the first dispatch of a new tenant (Introduce). Newcomers share one queue, which weighs as much as two
-//     flows, and at most as all waiting regulars. No stream of newcomers can therefore starve a flow. A tenant's second dispatch
-//     takes up to eight others out of that queue, so that users who start together do not wait for many rounds.
+//     flows, and at most as all waiting regulars. No stream of one-time tenants can therefore starve a flow. A tenant that comes back
+//     may turn up to eight newcomers into ordinary flows, so a stream of such tenants does lengthen the rounds.
 //   - While flows wait for slots, a plain call (Price.Plain) costs the time for which it holds one, and the last free slot may be
 //     kept for a light user (package timeshare).
 //   - Sibling flows (JoinShare) together get the share of one flow, and one can give its dispatch to another (Lend).

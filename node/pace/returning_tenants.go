@@ -13,8 +13,8 @@ const (
 	maxOpeningTime = 2 * time.Second
 )
 
-// showsReturn reports whether a dispatch is a sign that a new tenant stays. Call it before countDispatch.
-func (t *Target[T]) showsReturn(s Slot[T]) bool {
+// suggestsTenantStays reports whether a dispatch is its tenant's second, and not part of a short task. Call it before countDispatch.
+func (t *Target[T]) suggestsTenantStays(s Slot[T]) bool {
 	if s.flow.dispatches != 1 || s.flow.Slotless {
 		return false
 	}

@@ -42,10 +42,8 @@ func TestUsersWhoStartTogetherAllGetATurn(t *testing.T) {
 				}
 				before := l.started
 				users = append(users, l.enterMany(c.team)...)
-				for range c.dispatches {
-					if l.started-before < c.dispatches {
-						l.converse(users)
-					}
+				for step := 0; step < c.dispatches && l.started-before < c.dispatches; step++ {
+					l.converse(users)
 				}
 				if at := slices.IndexFunc(users, func(s *sender) bool { return s.served == 0 }); at >= 0 {
 					t.Errorf("user %d has had none of %d dispatches", at, l.started-before)

@@ -196,7 +196,7 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	} else {
 		t.share.Serve(s.charged, f.weight(), stays)
 	}
-	if t.showsReturn(s) {
+	if t.suggestsTenantStays(s) {
 		t.admitNewcomers(s, now)
 	}
 	t.countDispatch(f, s.first && more, now)
