@@ -138,9 +138,21 @@ func (r *fixture) start(t testing.TB) (stop func()) {
 	}
 }
 
+// finishRefills runs the store reads that a stopped queue keeps for its next Run. WaitIdle waits only for jobs, so the
+// queue may stop before the read that finds a tenant queue empty.
+func (r *fixture) finishRefills(ctx context.Context) {
+	for _, target := range r.targets {
+		if len(target.refills) > 0 && !target.reading {
+			r.working.Add(1)
+			target.readAll(&run{reads: ctx})
+		}
+	}
+}
+
 // empty checks that nothing is left.
 func (r *fixture) empty(t testing.TB) {
 	t.Helper()
+	r.finishRefills(t.Context())
 	if s := r.Stats(); s != (Stats{}) {
 		t.Errorf("left: %+v", s)
 	}
