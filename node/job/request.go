@@ -1,5 +1,10 @@
 package job
 
+import (
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+)
+
 // Request is a client's job request, validated and in canonical form. Decode creates it.
 type Request struct {
 	UserID  string `cbor:"1,keyasint"`
@@ -100,6 +105,9 @@ type Call struct {
 	Navigation bool `cbor:"-"`
 	// Computes is set for a plain call whose protocol shows that it makes its backend work, and is no long poll.
 	Computes bool `cbor:"-"`
+	// URL and Cookies are set with Subject. They are hashes that outlast Withhold.
+	URL     kinds.URL        `cbor:"-"`
+	Cookies fairtree.Cookies `cbor:"-"`
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
 	SSESession uint64 `cbor:"-"`
 

@@ -15,20 +15,25 @@ type Served struct {
 	Tokens float64
 	// FirstByte is the time until the first byte of a stream's body, or 0 if the response is not a stream.
 	FirstByte time.Duration
-	// Bytes is the size of a plain call's response, which has neither Tokens nor FirstByte.
+	// Bytes is the size of a plain call's response. No limit depends on it.
 	Bytes int64
 }
 
 // Sample returns what the attempt says about the target's capacity.
-func (s *Signal) Sample() adaptive.Sample {
+func (s *Signal) Sample() (sample adaptive.Sample) {
+	rejected := s.Throttled && !s.Exhausted && !s.OfUser
 	switch {
-	case s.TimedOut, s.Throttled && !s.Exhausted && !s.OfUser, s.Failed && s.Status == http.StatusServiceUnavailable:
-		rateLimited := s.Throttled && s.Status < http.StatusInternalServerError
-		return adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant, TimedOut: s.TimedOut, RateLimited: rateLimited}
-	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest:
-		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Bytes: s.Served.Bytes, Tenant: s.Tenant}
+	case s.TimedOut, rejected, s.Failed && s.Status == http.StatusServiceUnavailable:
+		sample = adaptive.Sample{Outcome: adaptive.Overloaded, Tenant: s.Tenant}
+	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest && !s.HungUp:
+		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Tenant: s.Tenant}
 	}
-	return adaptive.Sample{}
+	if !s.HungUp && !s.TimedOut && !s.Unreachable {
+		sample.Broke = s.Status == http.StatusBadGateway || s.Status == 0 && s.Failed
+		sample.Failed = sample.Broke || rejected || s.Status >= http.StatusInternalServerError
+		sample.RateLimited = rejected && s.Status < http.StatusInternalServerError
+	}
+	return sample
 }
 
 // trial is a dispatch from which an adaptive limit learns.
@@ -44,8 +49,7 @@ func (b *Budget) startTrial(background bool, d *quota.Demand, now time.Time) *tr
 	switch {
 	case background && b.limitsBackground():
 		return &trial{b.adaptive, b.adaptive.StartBackground(now), b.settings.Adaptive}
-	case b.PlainLimit() != nil && d != nil && d.Subject != 0:
-		return &trial{b.adaptive, b.adaptive.Plain.Start(adaptive.Call{Light: d.Light, Computes: d.Computes}, now), true}
+	case d != nil && d.Subject != 0: // the caller applies PlainLimit
 	case b.settings.Adaptive:
 		return &trial{b.adaptive, b.adaptive.Start(now), true}
 	}
@@ -64,7 +68,8 @@ func (t *trial) end(sig *Signal, now time.Time) {
 	t.limit.Done(t.ticket, sample, now)
 }
 
-// PlainLimit returns the adaptive limit of plain calls, or nil if there is none. The caller must send its pings.
+// PlainLimit returns the adaptive limit of plain calls, or nil if there is none. The caller must apply it to the jobs with a
+// Price.Subject, and send its pings.
 func (b *Budget) PlainLimit() *adaptive.Plain {
 	if b.settings.Adaptive || b.settings.AdaptivePlain {
 		return &b.adaptive.Plain

@@ -18,6 +18,8 @@ type Loan struct {
 	// Unavailable is a number of slots that cannot be used for a moment. Like lent slots, they do not count in estimates. It applies
 	// even to a limit that is not divided.
 	Unavailable int
+	// Usable, unless 0, replaces the concurrency limit in all but estimates, because the caller finds a slot for each job.
+	Usable int
 }
 
 // lentPart is the part of a node's share that other nodes may be using.
@@ -25,12 +27,13 @@ type lentPart struct {
 	rate, cost float64 // fractions below 1
 	slots      int
 	unknown    bool // any part may be lent
+	usable     int  // Loan.Usable
 }
 
 // lent returns the part of this node's share that is lent.
 func (s Settings) lent() lentPart {
 	loan := s.Parts.Loan
-	l := lentPart{unknown: loan.Hold, slots: loan.Unavailable}
+	l := lentPart{unknown: loan.Hold, slots: loan.Unavailable, usable: loan.Usable}
 	if s.Parts.RPS > 1 {
 		l.rate = max(-loan.Shares, 0)
 	}
@@ -56,6 +59,9 @@ func (b *Budget) usableRate() float64 { return b.outage.Limit(b.learned.rps(b.ke
 func (b *Budget) usableSlots() int {
 	if b.lent.unknown {
 		return 0
+	}
+	if b.lent.usable > 0 {
+		return b.lent.usable
 	}
 	return min(b.slots((*adaptive.Limits).ValueWithSpare), b.keptSlots())
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
@@ -22,9 +21,7 @@ type meter[T any] struct {
 
 	awaitBackend []*apiKey[T] // keys whose head may wait for a backend of a pool
 
-	users        timeshare.Ledger // of plain calls
-	otherLatency movingAverage    // of all other dispatches
-	clientAt     time.Time        // when a waiting client's plain call was last due
+	otherLatency movingAverage // of the dispatches that are no plain calls
 }
 
 // charge is what a dispatch at a metered target has been charged.
@@ -34,8 +31,6 @@ type charge[T any] struct {
 	ticket      quota.Ticket
 	cost        float64 // the estimate; Settle corrects it
 	start, send booking // send is zero until the request is sent
-
-	user *timeshare.User // nil unless the dispatch is a plain call that holds a slot
 }
 
 // configureMeter applies a change of Settings.Metering. The cost budget is not part of it: its rate is read at each use.
@@ -87,13 +82,7 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	if t.share.Next() != f { // another flow now comes first, such as the next one of the key whose head f was
 		return s, 0, false
 	}
-	if t.mustLeaveSlot(f, p, now) {
-		t.leaveSlot(f, now)
-		return s, 0, false
-	}
 	d := k.demand(p, f.meter.jobs(more))
-	d.Computes = p.Computes
-	d.Light = p.Plain && t.meter.users.IsLight(t.meter.users.User(p.User, now), p.plainCall(), now)
 	d.ExtraSlot = t.extra.offered
 	f.meter.client, f.meter.tenant = p.ClientWaits, p.Tenant
 	behindHead := k.head != f && !k.admits(p, now)
@@ -119,7 +108,6 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 		}
 	}
 	c := t.charge(p, k, k.head == f, maxCostDebt, now)
-	c.ticket.Light, c.ticket.Computes = d.Light, d.Computes
 	f.Weight = t.meter.weights[p.User]
 	k.serve(f, c)
 	contended := more && len(k.parked)+len(k.newcomers.flows) > 0 && k.head == f
@@ -216,9 +204,6 @@ func (t *Target[T]) endCharge(s Slot[T], cost float64, now time.Time) {
 		t.meter.sends.correct(&c.send, cost, t.costRate(), now)
 	}
 	s.correctAtKey(cost - c.cost)
-	if c.user != nil {
-		t.meter.users.End(c.user, now.Sub(s.started), now)
-	}
 	c.cost = cost
 	c.key.End(&c.ticket)
 	c.key.usedAt = now

@@ -3,26 +3,56 @@ package pace
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 )
 
 // One plain call may take a hundred times as long as another. While slots are scarce, it therefore costs the time for which it holds
-// one, and the last free slot may be kept for a light user.
+// one. The calls of waiting clients are ordered outside the Target, which gets one of them at a time; see Opening.
 
 const (
 	// scarcityMemory is the number of dispatches for which slots count as scarce after a wait for one.
 	scarcityMemory = 16
 	// maxChargedTime bounds what one call costs, and with it how long its user's next call waits for others to catch up.
 	maxChargedTime = 2 * time.Minute
-	// keptSlotRecheck is how soon a flow notices that the light user for whom it leaves a slot has gone.
-	keptSlotRecheck = 500 * time.Millisecond
+	// alwaysCharged is the time that a call may cost even without a backlog.
+	alwaysCharged = time.Second
 )
 
-// pooledCall is what the placement of a plain call offers beyond quota.Pooled.
-type pooledCall interface {
-	// Slots returns the slots of the backends that may serve the call.
-	Slots() timeshare.Slots
+// Opening returns how long work that waits outside the Target must wait for the target's rate and concurrency, and records that reason.
+// ok is false if it must wait for Done or Configure.
+func (t *Target[T]) Opening(now time.Time) (wait time.Duration, ok bool) {
+	wait, ok = t.budget.Wait(now)
+	if !ok {
+		t.AwaitSlot(now)
+		return t.extra.wait(t.budget.inFlight, now)
+	}
+	if wait > 0 {
+		t.recordWait(waitreason.Rate, now)
+	}
+	return wait, true
+}
+
+// AwaitSlot records that work outside the Target waits for a slot.
+func (t *Target[T]) AwaitSlot(now time.Time) {
+	t.recordWait(waitreason.Concurrency, now)
+	t.noteSlotWait()
+}
+
+// Competes reports whether f is in the fair queue, so that only the target's limits and other flows delay it.
+func (t *Target[T]) Competes(f *Flow[T]) bool { return f.waiting }
+
+// Weight returns a user's entry in Metering.Weights, or 0.
+func (t *Target[T]) Weight(user string) float64 {
+	if t.meter == nil {
+		return 0
+	}
+	return t.meter.weights[user]
+}
+
+// LeastCost returns the time in a slot that is as scarce as one dispatch of the rate limit.
+func (b *Budget) LeastCost() time.Duration {
+	return ratemath.Seconds(float64(b.MaxConcurrent()) / b.Rate())
 }
 
 // noteSlotWait records that a flow waits for a slot.
@@ -41,76 +71,25 @@ func (t *Target[T]) chargesTime(c *charge[T]) bool {
 
 // timeCost returns the cost of a plain call that holds a slot for the given time. The unit is the duration of the target's other
 // dispatches, which cost 1. A call costs at least its part of the rate limit, so calls are equal where the rate is scarcer.
-func (t *Target[T]) timeCost(c *charge[T], took time.Duration) float64 {
-	least, unit := float64(t.budget.MaxConcurrent())/t.budget.Rate(), time.Second
+func (t *Target[T]) timeCost(took time.Duration) float64 {
+	least, unit := t.budget.LeastCost().Seconds(), time.Second
 	if t.meter.otherLatency > 0 {
 		unit = time.Duration(t.meter.otherLatency)
 	}
-	if c.user == nil { // it holds no slot that another call could use
-		took = min(took, time.Millisecond)
-	}
 	return max(min(took, maxChargedTime).Seconds(), least) / max(unit.Seconds(), least)
-}
-
-// mustLeaveSlot reports whether the plain call of f would take a slot that is kept for a light user.
-func (t *Target[T]) mustLeaveSlot(f *Flow[T], p *Price, now time.Time) bool {
-	if !p.Plain || f.Slotless {
-		return false
-	}
-	if p.ClientWaits {
-		t.meter.clientAt = now
-	}
-	if now.Sub(t.meter.clientAt) > timeshare.Active { // nobody waits for an asynchronous call
-		return false
-	}
-	slots, users := t.slotsFor(p), &t.meter.users
-	return slots.AreLast() && users.MustLeaveSlot(users.User(p.User, now), p.plainCall(), slots, now)
-}
-
-func (p *Price) plainCall() timeshare.Call {
-	return timeshare.Call{Subject: p.Subject, Backend: p.Backend}
-}
-
-// slotsFor returns the slots that a plain call may use.
-func (t *Target[T]) slotsFor(p *Price) timeshare.Slots {
-	total := t.budget.usableSlots()
-	slots := timeshare.Slots{Total: total, Free: total - t.budget.inFlight}
-	switch call, pooled := p.Pooled.(pooledCall); {
-	case pooled && p.Backend != "":
-		return call.Slots()
-	case pooled && t.slotsAreScarce():
-		slots.Spare = call.Slots().Spare
-	case t.budget.PlainLimit() != nil && t.budget.adaptive.Plain.OnlySpareIsFree():
-		slots.Spare = 1
-	}
-	return slots
-}
-
-// leaveSlot takes f from the top of the fair queue until another slot is free.
-func (t *Target[T]) leaveSlot(f *Flow[T], now time.Time) {
-	t.noteSlotWait()
-	f.Waits.Record(waitreason.Concurrency, now)
-	t.holdForSlot(f, now.Add(keptSlotRecheck))
-}
-
-// startPlain counts a plain call toward its user's time, unless it needs no slot.
-func (t *Target[T]) startPlain(s Slot[T], more bool, now time.Time) {
-	c, users := s.charge, &t.meter.users
-	if !s.flow.Slotless {
-		c.user = users.User(c.price.User, now)
-		users.Start(c.user, c.price.plainCall(), more, now)
-	}
 }
 
 // chargedTime returns how much of a duration a dispatch is charged for. A user without a backlog pays for about one round at most,
 // because one download would otherwise delay that user's next page until every other user has had as much time. So does a
 // newcomer, whose call would delay the other newcomers.
-func (t *Target[T]) chargedTime(s Slot[T], took time.Duration, now time.Time) time.Duration {
-	if !t.chargesTime(s.charge) || s.charge.user == nil {
+func (t *Target[T]) chargedTime(s Slot[T], took time.Duration) time.Duration {
+	switch {
+	case !t.chargesTime(s.charge):
 		return took
-	}
-	if user := s.charge.user; user.CaughtUpSince(s.started) || s.first {
-		return min(took, t.meter.users.MaxCharge(user, now))
+	case s.flow.Slotless: // it holds no slot that another call could use
+		return min(took, time.Millisecond)
+	case s.first || !s.backlog:
+		return min(took, max(alwaysCharged, 3*time.Duration(t.latency)/2))
 	}
 	return took
 }

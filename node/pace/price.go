@@ -29,7 +29,7 @@ type Price struct {
 	ClientWaits bool
 	// Plain marks a call that addresses no model. While slots are scarce, it costs the time for which it holds one.
 	Plain bool
-	// Computes marks a plain call that is known to make the target work.
+	// Computes marks a plain call that is known to make the target work. The caller applies it with Budget.PlainLimit.
 	Computes bool
 	// Subject, unless 0, identifies the calls that a rejection of this one pauses, as long as its Key has no others rejected.
 	Subject uint32

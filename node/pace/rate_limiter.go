@@ -167,16 +167,20 @@ func (b *Budget) InFlight() int { return b.inFlight }
 func (b *Budget) Rate() float64 { return b.learned.rps(b.settings.RPS) }
 
 // MaxConcurrent returns the current concurrency limit.
-func (b *Budget) MaxConcurrent() int { return b.slots((*adaptive.Limits).Slots) }
+func (b *Budget) MaxConcurrent() int {
+	slots := b.slots((*adaptive.Limits).Slots)
+	if b.limitsOnlyPlain() {
+		others := max(b.inFlight-b.adaptive.Plain.InFlight(), 0)
+		return min(slots, b.adaptive.Plain.Slots()+others)
+	}
+	return slots
+}
 
 // slots returns the lowest of the concurrency limits. value reads the adaptive one.
 func (b *Budget) slots(value func(*adaptive.Limits) int) int {
 	configured := b.settings.MaxConcurrent
 	if b.settings.Adaptive {
 		configured = min(configured, value(b.adaptive))
-	} else if b.limitsOnlyPlain() {
-		others := max(b.inFlight-b.adaptive.Plain.InFlight(), 0)
-		configured = min(configured, b.adaptive.Plain.Slots()+others)
 	}
 	if learned := b.learned.concurrency.value; learned > 0 && learned < float64(configured) {
 		return int(learned)

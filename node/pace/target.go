@@ -44,8 +44,9 @@ type Slot[T any] struct {
 	charge  *charge[T] // nil unless the dispatch is metered
 	trial   *trial     // nil unless the concurrency limit is adaptive
 
-	first bool // the flow was a newcomer
-	extra bool // the dispatch has the extra slot
+	first   bool // the flow was a newcomer
+	extra   bool // the dispatch has the extra slot
+	backlog bool // the flow had more work
 }
 
 // Started returns when the dispatch began. It is zero for a direct attempt.
@@ -177,20 +178,17 @@ func (t *Target[T]) Start(cost float64, more bool, now time.Time) Slot[T] {
 // start is Start for a Slot that has its cost and its charge. stays says whether the flow remains in the fair queue.
 func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	f := t.share.Next()
-	s.flow, s.started, s.extra = f, now, t.extra.offered
+	s.flow, s.started, s.extra, s.backlog = f, now, t.extra.offered, more
 	t.extra.taken = t.extra.taken || s.extra
 	if !f.Slotless {
 		s.trial = t.budget.startTrial(f.Background, s.demand(), now)
-	}
-	if s.charge != nil && s.charge.price.Plain {
-		t.startPlain(s, more, now)
 	}
 	estimate := time.Duration(cmp.Or(f.latency, t.latency))
 	s.first = f.newcomer != nil
 	if s.first {
 		estimate = time.Duration(cmp.Or(t.firstLatency, t.latency))
 	}
-	s.charged = s.cost * t.usage(s.charge, t.chargedTime(s, estimate, now))
+	s.charged = s.cost * t.usage(s.charge, t.chargedTime(s, estimate))
 	if s.first {
 		t.share.serveNewcomer(f, s.charged, stays)
 	} else {
@@ -265,7 +263,7 @@ func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKi
 			t.meter.otherLatency.add(took)
 		}
 	}
-	extra := s.cost*t.usage(s.charge, t.chargedTime(s, took, now)) - s.charged
+	extra := s.cost*t.usage(s.charge, t.chargedTime(s, took)) - s.charged
 	t.endSlot(s, extra)
 	if t.chargesTime(s.charge) {
 		t.applyCorrection(s, extra)
@@ -314,7 +312,7 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 // long costs proportionally more than 1. c may be nil.
 func (t *Target[T]) usage(c *charge[T], took time.Duration) float64 {
 	if t.chargesTime(c) {
-		return t.timeCost(c, took)
+		return t.timeCost(took)
 	}
 	if t.budget.settings.Fairness != ByUse {
 		return 1

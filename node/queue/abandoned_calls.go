@@ -41,7 +41,11 @@ func (q *Queue) Abandon(lane job.Lane, id job.ID, arrived time.Time) {
 	} else if p.state == running { // its attempt has ended
 		return
 	}
-	if l := p.tenantQueue; l.holdsCalls && p.mostlyWaitedForSlot(arrived, waitEnd, now) {
+	switch l := p.tenantQueue; {
+	case !l.holdsCalls || !p.mostlyWaitedForSlot(arrived, waitEnd, now):
+	case p.plain != nil && p.state != waiting:
+		t.plain.tree.GaveUp(&p.plain.Call, now)
+	default:
 		if l.patience == nil {
 			l.patience = new(patience.Estimate)
 		}
@@ -72,6 +76,9 @@ func (l *tenantQueue) outlasting(now time.Time) int {
 
 // reorder decides which job starts next. A retry has waited before, so no newer call passes it.
 func (l *tenantQueue) reorder(now time.Time) {
+	if all := l.target.plain; all != nil && l.promoted != nil && l.promoted == all.offered {
+		return
+	}
 	l.promoted = nil
 	if len(l.window) == 0 || l.outlasting(now) > 0 {
 		return
@@ -80,11 +87,16 @@ func (l *tenantQueue) reorder(now time.Time) {
 	if l.retries > 0 {
 		at = slices.IndexFunc(l.window, func(p *Place) bool { return p.retry })
 	}
-	l.promoted = l.window[at]
+	if p := l.window[at]; p.plain == nil || !p.plain.Unsafe {
+		l.promoted = p
+	}
 }
 
 // aheadInOrder returns how many of the n jobs that have arrived before a job are sure to start before it.
-func (l *tenantQueue) aheadInOrder(n int, now time.Time) int {
+func (l *tenantQueue) aheadInOrder(id job.ID, n int, now time.Time) int {
+	if p := l.target.present[id]; p != nil && p.state == ordering {
+		return min(n, len(l.window)+p.plain.MostAhead(now))
+	}
 	if l.patience.Limit(now) == 0 {
 		return n
 	}

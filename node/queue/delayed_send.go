@@ -139,6 +139,9 @@ func (t *target) refundSlot(turn *Turn, now time.Time) {
 	t.markReleased(turn, now)
 	t.pace.Undo(turn.slot, now)
 	turn.cacheUse.end(now)
+	if turn.place.plain != nil {
+		t.endPlain(turn, nil, now)
+	}
 	t.q.counts.inFlight.Add(-1)
 }
 

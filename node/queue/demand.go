@@ -58,7 +58,7 @@ func (q *Queue) Rebalance(host string) {
 	})
 }
 
-func (t *target) waitsForLimits() bool { return !t.paused && t.pace.Len() > 0 }
+func (t *target) waitsForLimits() bool { return !t.paused && t.pace.Len()+t.inTree() > 0 }
 
 // eachAt calls do for every known target of a host.
 func (q *Queue) eachAt(host string, do func(*target)) {

@@ -17,7 +17,7 @@ func (q *Queue) ExpectedWait(lane job.Lane, id job.ID, ahead int) time.Duration 
 			own = l.queued()
 			n = max(min(n, own-1), 0)
 		}
-		n = l.aheadInOrder(n, time.Now())
+		n = l.aheadInOrder(id, n, time.Now())
 		first, considered := l.otherPriorities(max(n, 0))
 		others := t.backlog - own - considered - t.pace.Budget().InFlight()
 		return t.pace.PricedETA(f, l.likelyPrice(id), n+first, others, time.Now()).For
@@ -28,7 +28,7 @@ func (q *Queue) ExpectedWait(lane job.Lane, id job.ID, ahead int) time.Duration 
 func (q *Queue) LeastWait(lane job.Lane, id job.ID, ahead int) time.Duration {
 	return q.waitOf(lane, id, func(t *target, l *tenantQueue) time.Duration {
 		ahead := max(ahead-int(l.held), 0) // the job may pass them
-		ahead = l.aheadInOrder(ahead, time.Now())
+		ahead = l.aheadInOrder(id, ahead, time.Now())
 		first, _ := l.otherPriorities(ahead)
 		return t.pace.LeastWait(l.flow(), l.likelyPrice(id), ahead+first, time.Now())
 	})

@@ -77,7 +77,7 @@ func (t *target) acquireNow(p *Place, now time.Time) (slot pace.Slot[*tenantQueu
 	}
 	if !t.metered.Load() {
 		slot, ok = t.pace.StartAtOnce(p.tenantQueue.flow(), 1, now)
-	} else if p.price != nil && t.userAllows(p, now) && t.holdTime(p, now) == 0 {
+	} else if p.price != nil && t.userAllows(p, now) && t.holdTime(p, now) == 0 && t.hasTurn(p, now) {
 		slot, ok = t.pace.StartMeteredAtOnce(p.tenantQueue.flow(), p.price, now)
 	}
 	if ok {

@@ -57,7 +57,7 @@ type Turn struct {
 func (t *Turn) Load() Load { return t.load }
 
 // Adaptive reports whether the target's concurrency limit learns from this attempt.
-func (t *Turn) Adaptive() bool { return t.slot.Adaptive() }
+func (t *Turn) Adaptive() bool { return t.slot.Adaptive() || t.place.plain != nil }
 
 // Release frees the concurrency slot and passes the response's rate-limit signal to the limiter. Only the first call has an
 // effect.
@@ -87,6 +87,9 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 		t.q.counts.metrics.trips.WithLabelValues(opened.String()).Inc()
 	}
 	turn.cacheUse.end(now)
+	if turn.place.plain != nil {
+		t.endPlain(turn, &s, now)
+	}
 	if p := turn.place.price; p != nil && p.Subject != 0 { // the outcome may have ended its subject's pause
 		t.wakeHolds()
 	}

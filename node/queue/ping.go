@@ -11,7 +11,7 @@ import (
 // holds the target's lock.
 func (t *target) startPings(r *run) {
 	limit := t.pace.Budget().PlainLimit()
-	pools, ok := t.q.cfg.Pools.(placement.Pingers)
+	pools, ok := t.q.cfg.Pools.(placement.PlainLimits)
 	if limit == nil || !ok {
 		return
 	}
@@ -20,17 +20,13 @@ func (t *target) startPings(r *run) {
 		return
 	}
 	t.q.working.Go(func() {
-		ping := pools.Pinger(t.name)
-		for next, due := first, true; due && r.reads.Err() == nil; {
-			result := ping(r.reads, next)
+		pools.Ping(r.reads, t.name, first, func(use func(*adaptive.Plain, time.Time)) {
 			t.mu.Lock()
+			defer t.mu.Unlock()
 			now := time.Now()
-			limit.Pinged(result, now)
-			next, due = limit.NextPing(now)
-			t.pace.Configure(t.settings) // wakes the flows that have left the last slot free
+			use(limit, now)
 			t.schedule(now)
-			t.mu.Unlock()
-		}
+		})
 	})
 }
 

@@ -59,6 +59,8 @@ func (q *Queue) ahead(e job.Entry) (n int, after job.Order, ok bool) {
 		return 0, 0, false
 	case p != nil && p.order != e.Order:
 		return 0, 0, false
+	case p != nil && p.state == ordering:
+		return len(l.window) + p.plain.Position(MaxPosition), 0, true
 	case p != nil && p.state == suspended:
 		n, _ = slices.BinarySearchFunc(l.window, p.order, func(other *Place, o job.Order) int { return cmp.Compare(other.order, o) })
 		return n, 0, true
@@ -83,7 +85,7 @@ func (q *Queue) estimate(e job.Entry, n int) (Standing, bool) {
 	if l == nil {
 		return Standing{}, false
 	}
-	n = l.aheadInOrder(n, time.Now())
+	n = l.aheadInOrder(e.ID, n, time.Now())
 	first, considered := l.otherPriorities(n)
 	others := t.backlog - int(l.backlog) - considered - t.pace.Budget().InFlight()
 	w := t.pace.PricedETA(l.flow(), l.likelyPrice(e.ID), n+first, others, time.Now())

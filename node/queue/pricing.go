@@ -78,9 +78,11 @@ func (p *Place) quote(held *job.Snapshot) {
 		return
 	}
 	price, prompt := t.priceOf(held)
+	plain := t.newPlainCall(held.Job)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setPrice(p, price, prompt)
+	t.setPlain(p, plain)
 }
 
 func (t *target) setPrice(p *Place, price *pace.Price, prompt *promptcache.Call) {
@@ -129,6 +131,10 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 	if hold := t.pace.SubjectWait(price, now); hold > 0 {
 		l.flow().Waits.Record(waitreason.Slowdown, now)
 		t.hold(l, hold, now)
+		return true
+	}
+	if !t.hasTurn(first, now) {
+		t.awaitTurn(f, l, now)
 		return true
 	}
 	f.SetBacklog(f.Lane.flowBacklog() - f.InFlight())
@@ -220,6 +226,7 @@ func (t *target) priceAll(r *run) {
 func (t *target) readPrice(r *run, p *Place) {
 	held, price := p.cached, &pace.Price{}
 	var prompt *promptcache.Call
+	var plain *plainCall
 	t.mu.Unlock()
 	if held == nil && t.q.cfg.Read != nil {
 		if s, err := t.q.cfg.Read(r.reads, p.id); err == nil {
@@ -228,10 +235,12 @@ func (t *target) readPrice(r *run, p *Place) {
 	}
 	if held != nil {
 		price, prompt = t.priceOf(held)
+		plain = t.newPlainCall(held.Job)
 	}
 	t.mu.Lock()
 	if held != nil || r.reads.Err() == nil {
 		t.setPrice(p, price, prompt)
+		t.setPlain(p, plain)
 	}
 }
 

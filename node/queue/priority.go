@@ -123,7 +123,7 @@ func (l *tenantQueue) queued() int {
 	if l.more {
 		return len(l.window) + int(l.backlog-l.tracked)
 	}
-	return len(l.window)
+	return len(l.window) + int(l.inTree)
 }
 
 // otherPriorities looks at the tenant's jobs of other priorities, for a job that has n jobs ahead of it in l. It returns how many

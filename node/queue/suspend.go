@@ -32,8 +32,13 @@ func (t *target) suspend(id job.ID, p *Place) {
 		t.suspended = make(map[job.ID]bool)
 	}
 	t.suspended[id] = true
-	if p != nil && p.state == waiting {
+	switch {
+	case p == nil:
+	case p.state == waiting:
 		t.setAside(p)
+	case p.state == ordering:
+		t.leaveTree(p)
+		p.state = suspended
 	}
 }
 

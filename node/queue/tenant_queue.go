@@ -28,6 +28,7 @@ type tenantQueue struct {
 	backlog int32 // unfinished jobs
 	tracked int32 // jobs that have a Place in memory
 	held    int32 // jobs in target.holds
+	inTree  int32 // jobs in the tree of plain calls
 	retries int32 // jobs in the window with Place.retry
 
 	holdsCalls  bool // a client waits for each job, so the window has no limit

@@ -66,7 +66,7 @@ func (t *target) callGroups() map[groupKey]callGroup {
 			add(l, p, userlimit.Activity{Running: 1})
 		case t.isHeld(p.id):
 			add(l, p, userlimit.Activity{Waiting: 1, LongestWait: p.waited(now), Reason: waitreason.PromptCache})
-		case p.state == waiting || p.state == suspended:
+		case p.state == waiting || p.state == suspended || p.state == ordering:
 			add(l, p, userlimit.Activity{Waiting: 1, LongestWait: p.waited(now), Reason: t.currentReason(l)})
 		}
 	}

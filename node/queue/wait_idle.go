@@ -40,7 +40,7 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 			guests++
 		}
 		switch p.state {
-		case waiting, withdrawn, suspended:
+		case waiting, withdrawn, suspended, ordering:
 		default:
 			busy++
 		}

@@ -29,6 +29,14 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 		return true
 	case p == nil || p.order != e.Order:
 		return false
+	case p.state == ordering:
+		t.leaveTree(p)
+		p.takeSnapshot()
+		p.state = withdrawn
+		if len(l.window) > 0 {
+			t.schedule(time.Now())
+		}
+		return true
 	case p.state == suspended:
 		p.takeSnapshot()
 		p.state = withdrawn

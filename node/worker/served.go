@@ -19,17 +19,13 @@ const inputWeight = 0.05
 // the number of tokens, which most streams do not report.
 type bodyMeter struct {
 	io.ReadCloser
-	separator []byte // occurs once in each event; nil for a plain call, whose bytes count instead
+	separator []byte // occurs once in each event
 	firstByte time.Time
 	events    int
-	bytes     int64
 }
 
-// meterBody measures a stream, or the response to a plain call. It returns nil if there is nothing to measure. call may be nil.
-func meterBody(resp *http.Response, call *job.Call) *bodyMeter {
-	if call != nil && call.Subject != 0 {
-		return meterPlain(resp)
-	}
+// meterBody measures a stream. It returns nil for any other response.
+func meterBody(resp *http.Response) *bodyMeter {
 	m := &bodyMeter{ReadCloser: resp.Body}
 	switch format := llm.FormatOf(resp.Header); {
 	case resp.Body == http.NoBody, resp.Header.Get("Content-Encoding") != "":
@@ -45,23 +41,9 @@ func meterBody(resp *http.Response, call *job.Call) *bodyMeter {
 	return m
 }
 
-// meterPlain measures the size of the response to a plain call.
-func meterPlain(resp *http.Response) *bodyMeter {
-	if resp.ContentLength >= 0 || resp.Body == http.NoBody {
-		return &bodyMeter{bytes: max(resp.ContentLength, 0)}
-	}
-	m := &bodyMeter{ReadCloser: resp.Body}
-	resp.Body = m
-	return m
-}
-
 // Read implements io.Reader.
 func (m *bodyMeter) Read(p []byte) (int, error) {
 	n, err := m.ReadCloser.Read(p)
-	if m.separator == nil {
-		m.bytes += int64(n)
-		return n, err
-	}
 	if n > 0 && m.firstByte.IsZero() {
 		m.firstByte = time.Now()
 	}
@@ -73,9 +55,6 @@ func (m *bodyMeter) Read(p []byte) (int, error) {
 func describeWork(sig *pace.Signal, out *dispatch.Outcome, usage pace.Usage, stream *bodyMeter) {
 	sig.TimedOut = out.Class == job.Timeout
 	sig.Served.Complete = out.Class == ""
-	if stream != nil {
-		sig.Served.Bytes = stream.bytes
-	}
 	if stream != nil && !stream.firstByte.IsZero() {
 		sig.Served.FirstByte, sig.Served.Tokens = max(stream.firstByte.Sub(out.StartedAt), 1), float64(stream.events)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
@@ -55,6 +56,8 @@ type Call struct {
 	// Slotless is set for job.SlotlessClass.
 	Slotless bool
 	Subject  uint32 // job.Call.Subject
+	// AtLimit is nil unless the call is a waiting client's plain call that needs a slot.
+	AtLimit *adaptive.Call
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
 	// Size is the refusals.Call.Size of a call that asks a model for output, and 0 for any other.

@@ -215,7 +215,14 @@ func (m *member) hasRoomFor(want worker.Choice, c *conditions) bool {
 	if !want.Call.NeedsSlot() {
 		return m.takesRequests(c)
 	}
-	return m.room(c, c.bounded || want.Affinity != 0) > 0
+	breaker := c.bounded || want.Affinity != 0
+	if want.Call != nil && want.Call.AtLimit != nil {
+		return m.hasRoomForPlain(want.Call.AtLimit, c, breaker)
+	}
+	if m.adaptive(c.share) { // the limit of plain calls does not apply
+		return m.roomWithin(min(m.ownSlots(c.share), m.slots.auto.Shared()), c, breaker) > 0
+	}
+	return m.room(c, breaker) > 0
 }
 
 // takesRequests reports whether the member gets a request once it has a free slot.

@@ -65,6 +65,11 @@ func (p *pool) rate(now time.Time) float64 {
 
 // room returns the number of requests that the member can take now. With breaker, its health counts.
 func (m *member) room(c *conditions, breaker bool) int {
+	return m.roomWithin(m.maxConcurrent(c.share), c, breaker)
+}
+
+// roomWithin is room under the given concurrency limit.
+func (m *member) roomWithin(limit int, c *conditions, breaker bool) int {
 	wait, interval, maxWait := m.wait(c.share, c.now), m.sendInterval(c.share), c.maxWait
 	if c.bounded {
 		maxWait = min(maxWait, max(interval, boundedSendWait))
@@ -72,7 +77,7 @@ func (m *member) room(c *conditions, breaker bool) int {
 	if m.weight(c.now) == 0 || wait > maxWait {
 		return 0
 	}
-	free := max(m.maxConcurrent(c.share)-m.slots.inFlight, 0)
+	free := max(limit-m.slots.inFlight, 0)
 	if interval > 0 {
 		free = int(min(int64(free), 1+int64((maxWait-wait)/interval)))
 	}
@@ -99,6 +104,7 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 	own.Slots = max(own.Slots, 1)
 	for _, m := range p.members {
 		usable += m.room(&c, true)
+		total.ByKind = total.ByKind || m.adaptive(share) && m.slots.auto.OnlyPlain() && m.roomWithin(m.ownSlots(share), &c, true) > 0
 		if n := m.maxConcurrent(own); n != unlimited && !m.out() {
 			usual += n
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
@@ -41,17 +40,20 @@ func (m *member) adaptive(share targets.PoolShare) bool {
 	return m.slots.search || inherited
 }
 
-// maxConcurrent returns the number of requests that this node may have in flight at the member. Shares are rounded down, but a
-// node that holds a share has at least one slot.
+// maxConcurrent returns the number of requests that this node may have in flight at the member.
 func (m *member) maxConcurrent(share targets.PoolShare) int {
-	n := unlimited
-	if total := m.slots.total(); total > 0 {
-		n = max(total*min(share.Slots, share.Nodes)/share.Nodes, min(share.Slots, 1))
-	}
 	if m.adaptive(share) {
-		n = min(n, m.slots.auto.Slots())
+		return min(m.ownSlots(share), m.slots.auto.Slots())
 	}
-	return n
+	return m.ownSlots(share)
+}
+
+// ownSlots is maxConcurrent without the adaptive limit. Shares are rounded down, but a node that holds a share has at least one slot.
+func (m *member) ownSlots(share targets.PoolShare) int {
+	if total := m.slots.total(); total > 0 {
+		return max(total*min(share.Slots, share.Nodes)/share.Nodes, min(share.Slots, 1))
+	}
+	return unlimited
 }
 
 // sharesInUse returns how many nodes' shares the requests in flight occupy.
@@ -80,35 +82,62 @@ func (s *slots) observe(f feedback, now time.Time) {
 	}
 }
 
-// Slots implements placement.SlotCounter.
-func (r *Registry) Slots(call *placement.Call) (sum timeshare.Slots) {
+// HasRoom implements placement.PlainLimits. A call to a pool that is down need not wait for a slot, so that it fails or is held.
+func (r *Registry) HasRoom(call *placement.Call) bool {
 	share := r.cfg.Share(call.Pool)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e := r.pools[call.Pool]; e != nil {
-		for _, m := range filter(e.candidates(call, time.Now()), isLocal) {
-			limit := m.maxConcurrent(share)
-			free := max(limit-m.slots.inFlight, 0)
-			sum.Total += limit
-			sum.Free += free
-			if free == 1 && m.slots.auto.Plain.OnlySpareIsFree() {
-				sum.Spare++
-			}
+	e := r.pools[call.Pool]
+	if e == nil {
+		return true
+	}
+	c, anyUp := e.conditions(share, time.Now()), false
+	first := cheapest(filter(e.members, isLocal))
+	for _, m := range first {
+		if !m.paused && m.hasRoomForPlain(call.AtLimit, &c, c.bounded) {
+			return true
 		}
 	}
-	return sum
+	for _, m := range e.members {
+		anyUp = anyUp || m.up(c.now) && !m.paused && (isLocal(m) || call.MayCross)
+	}
+	return !anyUp || len(first) < len(e.members) && len(e.options(choiceOf(call), false, &c).ready) > 0
+}
+
+// hasRoomForPlain is room for a plain call, to which the adaptive limit may give room by its kind.
+func (m *member) hasRoomForPlain(call *adaptive.Call, c *conditions, breaker bool) bool {
+	if m.roomWithin(m.ownSlots(c.share), c, breaker) == 0 {
+		return false
+	}
+	return !m.adaptive(c.share) || m.slots.auto.Plain.Admits(call, c.now)
 }
 
 // startAdaptive counts the request in its member's adaptive limit.
 func (l *lease) startAdaptive(now time.Time) {
-	s, call := &l.member.slots, l.want.Call
-	if call == nil || call.Subject == 0 {
+	s, call := &l.member.slots, l.atLimit()
+	if call == nil {
 		l.ticket = s.auto.Start(now)
 		return
 	}
-	l.ticket = s.auto.Plain.Start(adaptive.Call{Light: call.Demand.Light, Computes: call.Demand.Computes}, now)
+	s.auto.Plain.Start(call, now)
 	if ping, due := s.auto.Plain.NextPing(now); due {
 		s.ping = new(ping)
 		l.registry.wakeChecks()
 	}
+}
+
+func (l *lease) endAdaptive(s adaptive.Sample, now time.Time) {
+	if call := l.atLimit(); call != nil {
+		l.member.slots.auto.Plain.Done(call, s, now)
+	} else {
+		l.member.slots.auto.Done(l.ticket, s, now)
+	}
+}
+
+// atLimit returns nil unless the request is a waiting client's plain call.
+func (l *lease) atLimit() *adaptive.Call {
+	if l.want.Call == nil {
+		return nil
+	}
+	return l.want.Call.AtLimit
 }

@@ -102,7 +102,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	delete(m.checks.unanswered, l)
 	l.modelUse.End(l.cacheResult.Served, now)
 	if l.adaptive {
-		m.slots.auto.Done(l.ticket, s, now)
+		l.endAdaptive(s, now)
 	}
 	l.raiseLimit(l.cacheUse.Done(l.cacheResult, now))
 	if l.probe {

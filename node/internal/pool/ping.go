@@ -4,18 +4,41 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // lagTick is the period of the timer whose delays show that the node lacks CPU time.
-const lagTick = 2 * time.Millisecond
+const lagTick = 5 * time.Millisecond
+
+// Ping implements placement.PlainLimits.
+func (r *Registry) Ping(ctx context.Context, target string, first adaptive.Ping, limit placement.LockedLimit) {
+	p := pinger{registry: r, check: &check{}, target: target}
+	p.run(ctx, first, limit)
+}
+
+// pingMember is Ping for a member of a pool.
+func (r *Registry) pingMember(ctx context.Context, c *check, first adaptive.Ping) {
+	p := pinger{registry: r, check: c, target: job.PoolTarget(c.pool)}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p.run(ctx, first, func(use func(*adaptive.Plain, time.Time)) {
+		r.update(c.pool, func(pool *pool, now time.Time) {
+			use(&c.member.slots.auto.Plain, now)
+			if p.check = newCheck(c.pool, c.member, nil); pool.find(c.member.id) != c.member {
+				cancel()
+			}
+		})
+	})
+}
 
 // pinger sends the pings of one backend's adaptive limit, one at a time.
 type pinger struct {
@@ -24,45 +47,43 @@ type pinger struct {
 	target   string
 }
 
-// Pinger implements placement.Pingers.
-func (r *Registry) Pinger(target string) func(context.Context, adaptive.Ping) adaptive.PingResult {
-	return (&pinger{registry: r, check: &check{}, target: target}).ping
-}
-
-// pingMember sends a member's pings for as long as one is due.
-func (r *Registry) pingMember(ctx context.Context, c *check, next adaptive.Ping) {
-	p, limit := pinger{registry: r, check: c, target: job.PoolTarget(c.pool)}, &c.member.slots.auto.Plain
-	for due := true; due && ctx.Err() == nil; {
-		result := p.ping(ctx, next)
-		r.update(c.pool, func(pool *pool, now time.Time) {
+func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.LockedLimit) {
+	for due := true; due && ctxtime.Sleep(ctx, next.Delay); {
+		locked(func(limit *adaptive.Plain, now time.Time) { limit.Sending(now) })
+		result := p.ping(ctx, next.Send)
+		locked(func(limit *adaptive.Plain, now time.Time) {
 			limit.Pinged(result, now)
 			next, due = limit.NextPing(now)
-			due = due && pool.find(c.member.id) == c.member
-			p.check = newCheck(c.pool, c.member, nil)
 		})
 	}
 }
 
-func (p *pinger) ping(ctx context.Context, ping adaptive.Ping) adaptive.PingResult {
-	if !ctxtime.Sleep(ctx, ping.Delay) || !ping.Send {
-		return adaptive.PingResult{}
-	}
+// ping measures the node's own delays even if it sends nothing.
+func (p *pinger) ping(ctx context.Context, send bool) (result adaptive.PingResult) {
 	base, path := p.registry.healthRequest(p.target)
 	p.check.address = cmp.Or(p.check.address, base)
-	if path == "" && !p.isOwnServer(ctx) {
-		return adaptive.PingResult{Ineligible: true}
-	}
+	result.Ineligible = send && path == "" && !p.isOwnServer(ctx)
 	lag := measureLag()
+	defer func() { result.Lag = lag() }()
+	if !send || result.Ineligible {
+		ctxtime.Sleep(ctx, 2*lagTick)
+		return result
+	}
 	out, sig := p.registry.sendHealthRequest(ctx, *p.check, path, adaptive.PingTimeout)
-	result := adaptive.PingResult{Took: max(out.Took, 1), Lag: lag()}
 	switch {
 	case out.Class == job.Timeout:
-	case out.Class != "", out.Status >= http.StatusBadGateway:
-		return adaptive.PingResult{}
-	case sig.Throttled, len(ratelimit.Quotas(out.Header, time.Now())) > 0:
+	case out.Class != "", out.Status >= http.StatusInternalServerError:
+		return result
+	case sig.Throttled, slices.ContainsFunc(ratelimit.Quotas(out.Header, time.Now()), isScarce):
 		return adaptive.PingResult{RateLimited: true}
 	}
-	return result
+	return adaptive.PingResult{Took: max(out.Took, 1)}
+}
+
+// isScarce reports whether pings might use up a quota that real calls need.
+func isScarce(q ratelimit.Quota) bool {
+	const plenty = 10
+	return q.Remaining < max(plenty, q.Limit/2)
 }
 
 // healthRequest returns the url and the health_path of the routes to a target. Either may be empty.
@@ -91,7 +112,7 @@ func (p *pinger) isOwnServer(ctx context.Context) bool {
 	return p.check.backend.APIKey == "" && (p.check.backend.Socket() != "" || p.registry.IsPrivate(ctx, p.check.address))
 }
 
-// measureLag sums the delays of a timer until stop is called. It ignores those within the timer's precision.
+// measureLag finds the longest delay of a timer until stop is called. It ignores those within the timer's precision.
 func measureLag() (stop func() time.Duration) {
 	stopped, total, last := make(chan struct{}), make(chan time.Duration), time.Now()
 	go func() {
@@ -102,7 +123,7 @@ func measureLag() (stop func() time.Duration) {
 			case <-stopped:
 				running = false
 			}
-			lag += max(time.Since(last)-2*lagTick, 0)
+			lag = max(lag, time.Since(last)-2*lagTick)
 		}
 		total <- lag
 	}()

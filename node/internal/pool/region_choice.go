@@ -17,15 +17,6 @@ import (
 // maxQueuedHops limits the calls that have failed over and wait at one node. The others stay here, in case a local backend returns.
 const maxQueuedHops = 16
 
-// hopWindow returns how many calls may wait at a node before this one has to stay here. A light user's call passes the others, so that
-// it can take the slot which that node keeps for it. call may be nil.
-func hopWindow(call *placement.Call) int {
-	if call != nil && call.Demand.Light {
-		return 2 * maxQueuedHops
-	}
-	return maxQueuedHops
-}
-
 func isLocal(m *member) bool { return m.region == nil }
 
 func (p *pool) hasRegions() bool {
@@ -99,7 +90,7 @@ func (g *region) soonest(call *placement.Call, failover bool) (best *regionNode,
 		case !g.serves(n), n.load.Standby && all.hasOwner:
 			continue
 		case since < n.load.Spare, !call.NeedsSlot(): // the call starts at once
-		case failover && n.inFlight < n.load.Slots+hopWindow(call):
+		case failover && n.inFlight < n.load.Slots+maxQueuedHops:
 			r.wait = time.Duration(n.load.Ahead(since)) * all.interval
 		default:
 			continue

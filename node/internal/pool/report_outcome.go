@@ -23,6 +23,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 	whole := pace.Signal{
 		Status: sig.Status, Failed: sig.Failed, Isolated: true, Repeated: true, // such a failure slows no tenant down
 		Usage: sig.Usage, AccountQueue: sig.AccountQueue, SlowStart: sig.SlowStart, MaxBacklog: sig.MaxBacklog,
+		Served: sig.Served, HungUp: sig.HungUp,
 	}
 	refusal := l.refusalIn(out)
 	r.update(to.Pool, func(p *pool, now time.Time) {

@@ -53,13 +53,13 @@ func (l *Limit) BackgroundValue() int {
 // BackgroundFull reports whether a background request must wait.
 func (l *Limit) BackgroundFull() bool { return l.background >= l.BackgroundValue() }
 
-// ValueWithSpare is Slots, with one more slot while background requests hold all. A client then need not wait for one of them to
+// ValueWithSpare is Shared, with one more slot while background requests hold all. A client then need not wait for one of them to
 // end. A backend that rejects requests beyond its capacity gets no such slot.
 func (l *Limits) ValueWithSpare() int {
 	if l.last.rejectedAt > 0 {
-		return l.Slots()
+		return l.Shared()
 	}
-	return max(l.Slots(), l.background+1)
+	return max(l.Shared(), l.background+1)
 }
 
 // startingUp reports whether neither the startup nor a probe has produced a result.

@@ -1,10 +1,6 @@
 package adaptive
 
-import (
-	"math"
-
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
-)
+import "math"
 
 // Gains are logarithms of throughput ratios. The following are fractions of the gain of a backend that scales in proportion.
 const (
@@ -18,10 +14,6 @@ const (
 // A gain counts if it exceeds significant standard errors. A comparison ends early if it is decisive standard errors away from
 // the gain that it needs.
 const significant, decisive = 1.2, 2.5
-
-// A lower limit that makes light users' calls lightSlowdown times faster may cost the throughput of one worker, as a kept slot does at
-// a fixed limit. idleWorker includes a margin for noise.
-const lightSlowdown, idleWorker = 4, 1.25
 
 // comparison is the result of a probe so far.
 type comparison struct {
@@ -47,19 +39,7 @@ func (l *Limit) compare() comparison {
 	if l.plan.shortcut {
 		c.needed = c.full * shortcutLoss
 	}
-	if c.queuesLightUsers() {
-		c.needed += math.Log1p(idleWorker / float64(min(l.probe, l.baseValue())))
-	}
 	return c
-}
-
-// queuesLightUsers reports whether light users wait for a worker of the backend at the higher limit, and find an idle one at the lower.
-func (c comparison) queuesLightUsers() bool {
-	if c.low.light.count == 0 || c.high.light.count == 0 {
-		return false
-	}
-	low, high := math.Exp(c.low.light.recent), math.Exp(c.high.light.recent)
-	return high > max(lightSlowdown*low, timeshare.ShortCall.Seconds())
 }
 
 // margin returns the distance between the gain and the needed gain, in standard errors. A gain outside the plausible range is

@@ -27,7 +27,7 @@ func (l *Limit) Explain() string {
 
 // Explain returns the reason for the limit of the requests that the backend gets.
 func (l *Limits) Explain() string {
-	if l.onlyPlain() {
+	if l.OnlyPlain() {
 		return l.Plain.Explain()
 	}
 	return l.Limit.Explain()
@@ -36,10 +36,14 @@ func (l *Limits) Explain() string {
 // Explain returns the reason for the current value, for operators.
 func (p *Plain) Explain() string {
 	switch {
-	case p.Searching():
-		return p.search.Explain()
-	case p.search.updated.Sub(p.pings.loweredAt) < memory:
+	case p.ceiling.value > 0 && (p.limit.state == open || p.ceiling.value <= p.limit.value):
+		return "the backend fails requests with more in flight"
+	case p.bindingKind() != nil:
+		return "the busiest kind of request gets slower with more in flight"
+	case p.limit.state != open && p.limit.by == fromPings:
 		return "the backend answers probes late with more in flight"
+	case p.limit.state != open:
+		return "requests get slower with more in flight"
 	}
 	return "the backend has not been slower under load, so the limit rises with the demand"
 }

@@ -33,10 +33,9 @@ type Sample struct {
 	FirstByte time.Duration
 	// Tenant identifies the sender of the request.
 	Tenant uint64
-	// Bytes is the size of a plain call's response.
-	Bytes int64
-	// TimedOut and RateLimited give the reason for Overloaded, if it is one of these.
-	TimedOut, RateLimited bool
+	// Failed marks a 5xx, a 429 or a broken connection. Broke is also set if no application has responded. RateLimited marks the 429.
+	// Only plain calls need them.
+	Failed, Broke, RateLimited bool
 }
 
 // Ticket identifies a request between Start and Done.
@@ -45,9 +44,6 @@ type Ticket struct {
 	clock    float64 // Limit.clock at the start
 	inFlight int     // at the start, with this request
 	quiet    bool    // the limit was mostly unused at the start
-	plain    bool    // inFlight is then 0 for a call in the spare slot
-	computes bool    // Call.Computes
-	page     bool    // a light user's call in the spare slot
 
 	background int // like inFlight, for a background request; otherwise 0
 }
@@ -78,11 +74,6 @@ type Limit struct {
 	tenants   tenants
 	last      finding
 	startup   startup
-
-	// The following fields serve the search of a Plain.
-	weights         weights
-	paused          bool // only rejections count
-	delaysLightUser bool // a light user's calls take so long that they may be waiting in the backend
 }
 
 // Value returns the limit.
@@ -109,13 +100,9 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
 		r := response{work: l.work(s.Tokens), sized: s.Tokens > 0, cost: cost, took: now.Sub(t.started), firstByte: s.FirstByte}
-		switch {
-		case t.background > 0 && l.startingUp():
+		if t.background > 0 && l.startingUp() {
 			l.servedInStartup(r, t.background)
-		case l.paused:
-		case t.plain:
-			l.servedPlain(r, s)
-		default:
+		} else {
 			l.served(r)
 		}
 	case Overloaded:

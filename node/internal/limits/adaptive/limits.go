@@ -8,27 +8,19 @@ type Limits struct {
 	Plain Plain
 }
 
-// Slots returns the number of requests that may be in flight. If both kinds are, the next one must fit both limits.
+// Slots returns the number of requests that may be in flight, for estimates and for operators.
 func (l *Limits) Slots() int {
-	switch {
-	case l.onlyPlain():
+	if l.OnlyPlain() {
 		return l.Plain.Slots()
-	case l.Plain.InFlight() == 0:
-		return l.Value()
 	}
-	return min(l.Value()+l.Plain.InFlight(), l.Plain.Slots()+l.inFlight)
+	return l.Shared()
 }
 
-func (l *Limits) onlyPlain() bool { return l.inFlight == 0 && l.Plain.search.updated.After(l.updated) }
+// Shared returns the number of requests that may be in flight, as far as Limit is concerned. A plain call also needs Plain.Admits.
+func (l *Limits) Shared() int { return l.Value() + l.Plain.InFlight() }
 
-// Done records the end of a request of either kind.
-func (l *Limits) Done(t Ticket, s Sample, now time.Time) {
-	if t.plain {
-		l.Plain.done(t, s, now)
-	} else {
-		l.Limit.Done(t, s, now)
-	}
-}
+// OnlyPlain reports whether the backend has lately had only plain calls.
+func (l *Limits) OnlyPlain() bool { return l.inFlight == 0 && l.Plain.usedAt.After(l.updated) }
 
 // Basis is what limits the plain calls to a target. That of several backends or nodes is the highest of theirs. Peers exchange the numbers.
 type Basis uint8
@@ -36,7 +28,7 @@ type Basis uint8
 const (
 	// Untried means that no limit is known, and no ping has been answered yet.
 	Untried Basis = iota
-	// PingsAlone means that only pings limit the calls. Pings show the load of all nodes, so the nodes need not coordinate.
+	// PingsAlone means that no evidence has lately limited the calls, so the nodes need not coordinate.
 	PingsAlone
 	// OtherLimit means any other limit, configured or learned.
 	OtherLimit
@@ -46,7 +38,7 @@ const (
 func (p *Plain) Basis(now time.Time) Basis {
 	g := &p.pings
 	switch {
-	case g.ineligible, g.pausedUntil.Sub(now) > slowInterval, p.Searching() && now.Sub(p.filledAt) < memory:
+	case g.ineligible, now.Before(g.pausedUntil), !p.heldAt.IsZero() && now.Sub(p.heldAt) < memory:
 		return OtherLimit
 	case g.best > 0:
 		return PingsAlone

@@ -2,228 +2,285 @@ package adaptive
 
 import (
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/timeshare"
 )
 
 const (
-	// memory is how long a limit of plain calls outlasts its use. The next burst may consist of other calls.
-	memory = time.Minute
-	// stallTime is how long no call may end before a limit that rests on old evidence is raised.
-	stallTime = 5 * time.Second
-	// computingBurst is the number of calls with Call.Computes in flight at which the search starts. Such calls are slow, so a
-	// search from a higher number needs minutes to come down on a small server.
-	computingBurst = Initial / 2
+	// A call is short if it costs less than 1/shortFactor of the ordinary calls in flight. The short calls in flight may amount to that
+	// part of their work, and to maxShort calls.
+	shortFactor, maxShort = 4, 128
+	// pollTime is the age at which a call is a long poll, if the backend has room meanwhile.
+	pollTime = 5 * time.Second
+	// firstComputing is the first limit of calls with Call.Computes.
+	firstComputing = 2
+	// Without evidence, an open limit doubles after openPatience, and any other takes a step after at least closedPatience.
+	openPatience, closedPatience = 250 * time.Millisecond, 10 * time.Second
 )
 
-// Plain is the concurrency limit of one backend's plain calls. Such a call may cost nothing while it waits for an event or a slow
-// reader, so it is held only while the backend is slower under load. Pings show that (ping.go). If they miss a bottleneck that real
-// calls meet (slowdown.go), the search by throughput applies too. A spare slot serves light users.
-type Plain struct {
-	pings    pings
-	curve    latencyCurve
-	capacity capacityEvidence
-	search   Limit // counts all calls but the one in the spare slot
-	// patience is 0 unless the search applies. It stops applying if no call ends for that long.
-	patience time.Duration
+// lane is the room that a call takes.
+type lane uint8
 
-	filledAt, endedAt time.Time // when a call last filled the limit, and when one ended
+const (
+	ordinary lane = iota // a slot of the limit
+	short                // the room of short calls
+	polling              // none
+	lanes
+)
 
-	spare      time.Time // the start of the call in the spare slot, or zero
-	lightUntil time.Time // until when a light user is expected
-
-	computing  int       // the calls in flight with Call.Computes
-	computedAt time.Time // when one last started
-}
-
-// Call is what is known about a plain call before it is sent.
+// Call is one plain call. The caller sets the first group of fields before Admits and Start.
 type Call struct {
-	Light bool // its user is far below an equal share of the backend's time
-	// Computes is set if it is known to make the backend work, as a clone does. A server that starts a process for each such call
-	// answers pings promptly until it runs out of memory, so a burst of them starts the search without further evidence.
+	Kind uint32
+	// Cost is the expected duration. Usual and Longest are the mean and the longest duration of the kind's calls that had the least
+	// company, or 0 if none has succeeded.
+	Cost, Usual, Longest time.Duration
+	// Computes is set if the call is known to make the backend work, as a clone does. A server that starts a process for each such call
+	// answers pings promptly until it runs out of memory.
 	Computes bool
+
+	// Result is set when the call is done.
+	Result Result
+
+	kind  *kindState
+	lane  lane
+	index int // in Plain.running
+	sent  time.Time
+	late  bool
+	// At the start: the ordinary calls in flight, those of its kind, and all but polls.
+	company, kin, total int
+	ends, kinEnds       int // Plain.ends and kindState.ends at the start
 }
 
-// Start records that a call is sent. The caller must pass the result to Limits.Done exactly once, and should then call NextPing.
-func (p *Plain) Start(c Call, now time.Time) Ticket {
-	if !p.filledAt.IsZero() && now.Sub(p.filledAt) > memory {
-		p.endSearch()
-		p.pings.limit, p.pings.step, p.filledAt = p.search.inFlight+Initial, 0, time.Time{}
-	}
-	if c.Light {
-		p.lightUntil = now.Add(timeshare.Active)
-	}
-	if p.OnlySpareIsFree() || c.Light && p.spareIsFree() {
-		p.spare = now
-		return Ticket{started: now, plain: true, page: c.Light}
-	}
-	t := p.search.Start(now)
-	if p.full() {
-		p.filledAt = now
-	}
-	t.plain, t.computes = true, c.Computes
-	if c.Computes {
-		p.startComputing(now)
-	}
-	return t
+// Result is what a backend's limit has learned about a call.
+type Result struct {
+	// Took is the duration, without a short call's wait in the backend.
+	Took time.Duration
+	// Company is the number of other calls that may have delayed it.
+	Company int
+	// Rebase means that its kind has become slower by itself.
+	Rebase bool
 }
 
-// startComputing counts a call with Call.Computes. A burst of them starts the search at the present concurrency. That may include long
-// polls, whose slots the burst then takes over, so the search starts again without them if pages suffer before it has a result.
-func (p *Plain) startComputing(now time.Time) {
-	p.computing++
-	p.computedAt = now
-	tookOverPolls := p.computing > 2*computingBurst && p.search.last == finding{}
+// Polls reports whether the call has proved to cost the backend nothing.
+func (c *Call) Polls() bool { return c.lane == polling }
+
+// kindState is what one backend has shown about a kind of call.
+type kindState struct {
+	limit  plainLimit
+	calls  [lanes]int // in flight
+	ends   int        // of calls that were not short
+	polls  int        // how many may be in flight without a slot
+	usedAt time.Time
+	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
+	usual, longest time.Duration
+	lateness
+}
+
+func (k *kindState) kin() int { return k.calls[ordinary] + k.calls[polling] }
+
+// Plain limits the plain calls to one backend. The zero Plain is ready for use. It has three limits of one type, plainLimit:
+//
+//   - That of ordinary calls. Late pings and late calls lower it (ping.go, late_calls.go).
+//   - One for each kind that is only in its own way, as behind a slow dependency (late_calls.go).
+//   - A ceiling on all calls but long polls, which failures lower (failures.go).
+//
+// Short calls have room of their own, and long polls need none.
+type Plain struct {
+	limit, ceiling plainLimit
+	kinds          map[uint32]*kindState
+
+	running []*Call
+	calls   [lanes]int
+	work    [lanes]time.Duration // the sum of the Cost of the calls in flight
+	ends    int                  // of ordinary calls
+
+	pings    pings
+	failures failures
+
+	roomAt     time.Time // when the latest call or ping was sent that was on time
+	suspect    bool      // some kind was late at the latest review
+	reviewedAt time.Time
+	heldAt     time.Time // when evidence last lowered a limit or delayed a call
+	usedAt     time.Time
+}
+
+func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
+	k := p.kinds[c.Kind]
+	if k == nil {
+		if p.kinds == nil {
+			p.kinds = make(map[uint32]*kindState)
+		}
+		k = new(kindState)
+		p.kinds[c.Kind] = k
+	}
+	k.usedAt, k.usual, k.longest = now, c.Usual, c.Longest
+	p.dropVoidEvidence(k, now)
+	if c.Computes && k.limit.value == 0 {
+		k.limit.lower(firstComputing, fromCalls, 0, now)
+	}
+	return k
+}
+
+// laneOf returns the lane of a call that starts now.
+func (p *Plain) laneOf(c *Call, k *kindState) lane {
+	if k.calls[polling] < k.polls && (k.usual == 0 || k.usual > pollTime) {
+		return polling
+	}
+	room := p.work[ordinary] / shortFactor
+	isShort := c.Usual > 0 && !c.Computes && c.Cost*time.Duration(p.calls[ordinary]) < room
+	if isShort && p.work[short] < room && p.calls[short] < maxShort {
+		return short
+	}
+	return ordinary
+}
+
+func (p *Plain) total() int { return p.calls[ordinary] + p.calls[short] }
+
+// Admits reports whether a call may start now. Otherwise the caller must ask again within a fraction of a second.
+func (p *Plain) Admits(c *Call, now time.Time) bool {
+	p.review(now)
+	k := p.kindOf(c, now)
+	var full *plainLimit
+	switch lane := p.laneOf(c, k); {
+	case lane != short && !k.limit.admits(k.kin()):
+		full = &k.limit
+	case lane != polling && !p.ceiling.admits(p.total()):
+		full = &p.ceiling
+	case lane == ordinary && !p.limit.admits(p.calls[ordinary]):
+		full = &p.limit
+	default:
+		return true
+	}
+	patience := max(closedPatience, 2*c.Longest)
 	switch {
-	case p.computing >= computingBurst && !p.Searching():
-		p.startSearch(p.search.inFlight, stallTime, now)
-	case tookOverPolls && p.search.delaysLightUser:
-		p.startSearch(computingBurst, stallTime, now)
+	case full.state != open:
+		p.heldAt = now
+		if c.Computes && c.Usual == 0 {
+			patience = memory
+		}
+	case !p.suspect && !p.pings.usable():
+		patience = openPatience
 	}
+	full.hold(patience, now)
+	return false
 }
 
-// isComputing reports whether the backend has or has just had calls that make it work.
-func (p *Plain) isComputing(now time.Time) bool {
-	return p.computing > 0 || now.Sub(p.computedAt) < stallTime
+// Start records that a call is sent. The caller must call Done exactly once, and should then call NextPing.
+func (p *Plain) Start(c *Call, now time.Time) {
+	p.review(now)
+	k := p.kindOf(c, now)
+	c.kind, c.lane, c.index, c.sent, c.late = k, p.laneOf(c, k), len(p.running), now, false
+	c.company, c.kin, c.total, c.ends, c.kinEnds = p.calls[ordinary], k.kin(), p.total(), p.ends, k.ends
+	p.running, p.usedAt = append(p.running, c), now
+	p.count(c, 1)
 }
 
-func (p *Plain) value() int {
-	if p.Searching() {
-		return min(p.pings.value(), p.search.Value())
+func (p *Plain) count(c *Call, n int) {
+	p.calls[c.lane] += n
+	p.work[c.lane] += time.Duration(n) * c.Cost
+	c.kind.calls[c.lane] += n
+}
+
+// Done records the end of a call, and sets its Result.
+func (p *Plain) Done(c *Call, s Sample, now time.Time) {
+	last := len(p.running) - 1
+	p.running[c.index], p.running[last].index = p.running[last], c.index
+	p.running[last], p.running, p.usedAt = nil, p.running[:last], now
+	p.count(c, -1)
+
+	if until := now.Add(memory); s.RateLimited && until.After(p.pings.dueAt) { // pings would count against that limit
+		p.pings.dueAt, p.pings.pausedUntil, p.pings.failing = until, until, true
 	}
-	return p.pings.value()
-}
-
-// full reports whether calls may be waiting. The queue may keep the last slot for a light user.
-func (p *Plain) full() bool { return p.search.inFlight >= p.value()-1 }
-
-// InFlight returns the number of calls in flight.
-func (p *Plain) InFlight() int {
-	if p.spare.IsZero() {
-		return p.search.inFlight
+	c.Result = Result{Took: now.Sub(c.sent), Company: max(c.company, c.kin)}
+	switch {
+	case s.Failed:
+		p.failed(c, s.Broke, now)
+	case s.Outcome == Served:
+		p.failures.served(c, now)
+		p.ceiling.sawRoom(fromFailures, c.total, c.sent, now)
+		p.judge(c, now)
 	}
-	return p.search.inFlight + 1
-}
-
-// Slots returns the number of calls that may be in flight. The spare slot is available even while the others exceed a lowered limit.
-func (p *Plain) Slots() int {
-	if p.spare.IsZero() && !p.spareIsFree() {
-		return p.value()
-	}
-	return max(p.value(), p.search.inFlight) + 1
-}
-
-func (p *Plain) spareIsFree() bool {
-	holdsCalls := p.Searching() || p.pings.strained() || p.search.updated.Sub(p.pings.loweredAt) < memory
-	return holdsCalls && p.spare.IsZero() && p.search.last.rejectedAt == 0
-}
-
-// OnlySpareIsFree reports whether the next call would take the spare slot.
-func (p *Plain) OnlySpareIsFree() bool { return p.search.inFlight >= p.value() && p.spareIsFree() }
-
-// Searching reports whether the limit rests on the durations or the rejections of real calls.
-func (p *Plain) Searching() bool { return p.patience > 0 }
-
-func (p *Plain) done(t Ticket, s Sample, now time.Time) {
-	p.pings.observe(t, s, now)
-	search, took := &p.search, now.Sub(t.started)
-	if t.page && s.Outcome == Served && took < stallTime {
-		p.servedPage(took, now)
-	}
-	if t.inFlight == 0 && t.started.Equal(p.spare) {
-		p.spare = time.Time{}
+	if c.lane == short {
+		c.Result.Took = min(c.Result.Took, p.lateAfter(c.kind))
 		return
 	}
-	p.endedAt = now
-	if t.computes {
-		p.computing--
-	}
-	if s.TimedOut || t.inFlight == 0 { // a healthy server may never answer a poll
-		s, t.clock = Sample{}, search.clock
-	}
-	s = p.capacity.observe(s, t.inFlight, now)
-	p.releaseRejected(now)
-	search.paused = !p.Searching()
-	if search.paused {
-		search.base = max(t.inFlight, search.inFlight) // a rejection lowers the limit from here
-	}
-	search.Done(t, s, now)
-	switch {
-	case search.paused && search.last.rejectedAt > 0:
-		p.patience = stallTime
-		p.capacity.hold(now)
-	case s.Outcome == Served:
-		p.followCurve(t.inFlight, took, now)
+	if c.kind.ends++; c.lane == ordinary {
+		p.ends++
 	}
 }
 
-// followCurve starts the search once calls have proved faster at a lower concurrency, and ends it when they no longer are.
-func (p *Plain) followCurve(inFlight int, took time.Duration, now time.Time) {
-	p.curve.add(inFlight, took)
-	if p.Searching() {
-		if p.curve.refuted(p.search.baseValue()) {
-			p.endSearch()
+// InFlight returns the number of calls in flight.
+func (p *Plain) InFlight() int { return len(p.running) }
+
+// Slots returns the number of calls that may be in flight now, for estimates and for operators. Admits decides about a call.
+func (p *Plain) Slots() int {
+	free := max(p.limit.value, 1) - p.calls[ordinary]
+	if p.limit.value == 0 {
+		free = Initial
+	}
+	if p.ceiling.value > 0 {
+		free = min(free, p.ceiling.value-p.total())
+	}
+	if k := p.bindingKind(); k != nil {
+		free = min(free, k.limit.value-k.kin())
+	}
+	return max(len(p.running)+free, 1)
+}
+
+// bindingKind returns the kind that has a limit of its own and most of the ordinary calls, or nil.
+func (p *Plain) bindingKind() *kindState {
+	for _, k := range p.kinds {
+		if k.limit.value > 0 && 2*k.calls[ordinary] > p.calls[ordinary] {
+			return k
 		}
-	} else if limit, slow := p.curve.findQueue(inFlight); limit > 0 {
-		p.startSearch(limit, slow, now)
+	}
+	return nil
+}
+
+// reviewInterval is the least time between two scans of the calls in flight.
+const reviewInterval = 50 * time.Millisecond
+
+// review applies what the passing of time shows.
+func (p *Plain) review(now time.Time) {
+	if now.Sub(p.reviewedAt) < reviewInterval {
+		return
+	}
+	p.reviewedAt = now
+	if p.limit.unused(now) {
+		p.limit.reopen(Initial+2*p.calls[ordinary], now)
+	}
+	if p.ceiling.unused(now) {
+		p.ceiling.reopen(0, now)
+	}
+	p.findLateCalls(now)
+	p.suspect = p.pings.lateInARow > 0
+	for id, k := range p.kinds {
+		if k.limit.unused(now) {
+			k.limit.reopen(0, now)
+		}
+		if k.calls == [lanes]int{} && now.Sub(k.usedAt) > memory {
+			delete(p.kinds, id)
+		}
+		p.suspect = p.suspect || k.suspect(now)
+	}
+	if !p.suspect {
+		p.findPolls(now)
 	}
 }
 
-func (p *Plain) startSearch(limit int, patience time.Duration, now time.Time) {
-	p.patience, p.search.base, p.search.probe, p.search.plan = patience, limit, 0, plan{down: true}
-	p.filledAt, p.capacity.holds = now, false
-	p.search.advance(now)
-	p.search.restart()
-}
-
-func (p *Plain) endSearch() {
-	s := &p.search
-	p.pings.limit, p.pings.step = p.value(), 1
-	p.patience, p.curve, p.capacity.holds = 0, latencyCurve{}, false
-	s.probe, s.probed, s.last = 0, false, finding{}
-}
-
-// releaseRejected ends a search that rests only on rejections, so that the limit can rise if their cause has passed.
-func (p *Plain) releaseRejected(now time.Time) {
-	if p.capacity.holds && !now.Before(p.capacity.until) {
-		p.endSearch()
-	}
-}
-
-// releaseStalled stops holding slots for calls that outlast the others at a backend that has room.
-func (p *Plain) releaseStalled(now time.Time) {
-	stalled := p.Searching() && p.full() && now.Sub(p.search.updated) > p.patience
-	if stalled && !p.isComputing(now) {
-		p.endSearch()
-	}
-	if !p.spare.IsZero() && now.Sub(p.spare) > PingTimeout && !p.isComputing(now) {
-		p.spare = time.Time{}
-		p.search.Start(now)
-	}
-}
-
-// servedPage records a light user's call that has started in the spare slot.
-func (p *Plain) servedPage(took time.Duration, now time.Time) {
-	search := &p.search
-	search.delaysLightUser = took > timeshare.ShortCall
-	lacksEvidence := p.Searching() && p.curve.slow.count == 0 && search.probe == 0 && search.last == finding{}
-	if lacksEvidence && took < timeshare.ShortCall/2 && !p.isComputing(now) {
-		p.endSearch()
-	}
-	if search.current.warmUp <= 0 {
-		search.current.light.add(max(took, time.Microsecond).Seconds())
-	}
-}
-
-// servedPlain is served for a plain call.
-func (l *Limit) servedPlain(r response, s Sample) {
-	w := &l.weights
-	r.work = w.weigh(s.Tenant, s.Bytes, r.took)
-	if w.outweighsHistory(r.work) { // the measurements so far describe another workload
-		l.probe, l.plan, l.probed = 0, plan{}, false
-		l.restart()
-	}
-	if sum, complete := w.collect(r); complete {
-		l.served(sum)
+// findPolls frees the slots of lingering calls that are not waiting in the backend. If a kind lingers even without company, any room
+// shows that, and as many of its calls need no slot from then on. Otherwise a later call of the kind must have been on time.
+func (p *Plain) findPolls(now time.Time) {
+	for _, c := range p.running {
+		k, old := c.kind, now.Sub(c.sent) > pollTime
+		lingers := k.usual > pollTime || k.usual == 0 && (old || k.calls[polling] > 0)
+		passed := lingers && p.roomAt.After(c.sent) && now.Sub(p.roomAt) < pollTime || old && k.promptAt.After(c.sent)
+		if c.Computes || c.lane == polling || !passed {
+			continue
+		}
+		p.count(c, -1)
+		c.lane = polling
+		p.count(c, 1)
+		if n := k.calls[polling]; lingers {
+			k.polls = max(k.polls, n+n/8+1)
+		}
 	}
 }

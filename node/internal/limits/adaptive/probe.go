@@ -53,9 +53,6 @@ func (l *Limit) considerProbe() {
 		return
 	}
 	queue := w.apparentQueue(l.delays.leastFirstByte)
-	if l.delaysLightUser {
-		queue = max(queue, 1/fastStep)
-	}
 	if !l.probed && queue > clearQueue && base > 1 {
 		l.plan.shortcut = true
 		l.startProbe(below(base, 1/max(1-queue, 1/(fastStep*fastStep))))
@@ -106,14 +103,11 @@ func (l *Limit) judgeProbe() {
 // endShortcut keeps a shortcut, and allows another if it lost nothing. If the queue was only apparent, the search starts upward.
 func (l *Limit) endShortcut(c comparison) {
 	if c.gain < c.needed {
-		l.keepProbe(plan{down: c.gain < c.full*worthwhile || l.delaysLightUser, careful: true})
+		l.keepProbe(plan{down: c.gain < c.full*worthwhile, careful: true})
 		l.probed = !l.plan.down
 		return
 	}
 	l.probe, l.plan = 0, plan{}
-	if c.queuesLightUsers() { // the queue was real, and the step too large
-		l.plan = plan{down: true, careful: true}
-	}
 	l.delays.resume()
 	l.restart()
 }

@@ -22,11 +22,10 @@ const (
 
 // response is a request that the backend has served.
 type response struct {
-	work            float64 // tokens, a plain call's weight, or 1
+	work            float64 // tokens, or 1
 	sized           bool    // the response reported its tokens
 	cost            float64 // the request's share of the backend's time, in seconds
 	took, firstByte time.Duration
-	plainCalls      int // the number of plain calls whose sum this is, or 0
 }
 
 // window measures the throughput at one limit.
@@ -37,7 +36,6 @@ type window struct {
 	noiseBound float64
 
 	responses, sized   int
-	plainCalls         int
 	seconds, discarded float64 // the time measured, and the part of it that went to requests without a result
 	requestSeconds     float64 // the integral of the requests in flight over seconds
 
@@ -45,8 +43,6 @@ type window struct {
 
 	streams          int
 	firstByte, total time.Duration // sums over the streams
-
-	light trend // the durations of the calls in the spare slot
 }
 
 func (w *window) pass(seconds float64, inFlight int) {
@@ -58,7 +54,6 @@ func (w *window) discard(cost float64) { w.discarded += cost }
 
 func (w *window) add(r response) {
 	w.responses++
-	w.plainCalls += r.plainCalls
 	w.unused = 0
 	w.work += r.work
 	w.cost += r.cost
@@ -95,9 +90,6 @@ func (w *window) variation() float64 {
 // not independent, because each waits for the work of others. That has opposite effects with and without token counts.
 func (w *window) noise() float64 {
 	variation := w.variation()
-	if w.plainCalls > 0 { // their clients wait, so a slow search costs more than a wrong step
-		return variation
-	}
 	if 2*w.sized <= w.responses { // the waits hide how much the requests vary
 		return max(variation, min(hiddenVariation*variation, heavyVariation, cmp.Or(w.noiseBound, heavyVariation)))
 	}
@@ -161,9 +153,5 @@ func (w *window) apparentQueue(unqueued time.Duration) float64 {
 }
 
 func (w *window) point() point {
-	p := point{inFlight: w.meanInFlight(), throughput: w.throughput()}
-	if w.plainCalls > 0 { // their weights mean nothing to an operator
-		p.throughput *= float64(w.plainCalls) / w.work
-	}
-	return p
+	return point{inFlight: w.meanInFlight(), throughput: w.throughput()}
 }

@@ -31,10 +31,6 @@ type Demand struct {
 	ClientWaits bool
 	// ExtraSlot marks a job that may exceed a concurrency limit, because abandoned calls hold all slots.
 	ExtraSlot bool
-	// Light marks a plain call whose user is far below an equal share of the target's time.
-	Light bool
-	// Computes marks a plain call that is known to make its backend work.
-	Computes bool
 	// Subject, unless 0, identifies the calls that are like this one; see subjects.go.
 	Subject uint32
 	// StartBy, unless zero, is when that client gives up.

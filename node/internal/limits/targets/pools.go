@@ -35,6 +35,8 @@ type PoolCapacity struct {
 	RPS float64 // from all nodes together; 0 while no member can take a request
 	// MaxConcurrent is this node's limit, or 0 if no member has one. Unavailable of these slots cannot be used at the moment.
 	MaxConcurrent, Unavailable int
+	// ByKind is set if a member may have room for some kinds of plain call, even beyond MaxConcurrent.
+	ByKind bool
 	// Listed is set if a route lists members.
 	Listed bool
 	// Paused is set if an operator has paused every member.
@@ -115,6 +117,9 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 	}
 	if live.Listed && !s.Metering.Enabled() { // only a metered target reserves backends; this rate imposes no ramp
 		s.Metering.StartRPS = defaultPoolRPS
+	}
+	if live.ByKind {
+		s.Parts.Loan.Usable = s.Own().MaxConcurrent
 	}
 	if live.MaxConcurrent > 0 {
 		s.MaxConcurrent, s.Parts.MaxConcurrent = min(s.Own().MaxConcurrent, live.MaxConcurrent), 1

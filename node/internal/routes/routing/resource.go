@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -40,7 +41,7 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	c := &job.Call{Resource: storable(resource), Class: callclass.Small, InputTokens: e.Input, MaxOutputTokens: e.MaxOutput}
 	c.Plain, c.ExactPath, c.RouteQueue = plain, r.PlainHTTP, r.ownQueues
 	if plain && q.Relayed {
-		c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q)
+		r.inspectPlain(c, q, content)
 	}
 	c.AtPort = q.Web && atPort(q)
 	c.Navigation = c.AtPort && isNavigation(q)
@@ -68,6 +69,17 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 		c.Class = callclass.Medium
 	}
 	return c
+}
+
+// inspectPlain describes the plain call of a waiting client.
+func (r *Route) inspectPlain(c *job.Call, q *job.Request, content []byte) {
+	c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q)
+	c.URL = kinds.Parse(q.Method, strings.TrimPrefix(q.URL, r.URL), c.Subject)
+	for _, h := range q.Headers {
+		if isCookie(h) {
+			c.Cookies = c.Cookies.Add(h.Value)
+		}
+	}
 }
 
 // MarkCrossed adapts the result of Inspect for a call from another region. That region has seen the header that names the conversation.

@@ -1,0 +1,88 @@
+package adaptive
+
+import (
+	"math"
+	"time"
+)
+
+// A service that is full fails the calls that have the most company. A broken page or a deployment fails them at any concurrency.
+
+const (
+	// A ceiling first rests for firstRest, or for restAfterCrash. Each further failure multiplies that by restGrowth, up to maxRest.
+	firstRest, restAfterCrash, maxRest = time.Second, 16 * time.Second, 10 * time.Minute
+	restGrowth                         = 4
+	// minFailures is how many of the latest outcomes must be failures, unless one had more company than any success.
+	minFailures = 3
+)
+
+// failures holds the latest outcomes of a backend's calls.
+type failures struct {
+	latest [16]outcome // a ring
+	count  int
+
+	peak     int       // the most company that a success has lately had
+	peakAt   time.Time // when that was
+	failedAt time.Time
+	rest     time.Duration
+}
+
+type outcome struct {
+	company int
+	failed  bool
+}
+
+func (f *failures) add(o outcome) {
+	f.latest[f.count%len(f.latest)] = o
+	f.count++
+}
+
+func (f *failures) served(c *Call, now time.Time) {
+	if c.total >= f.peak || now.Sub(f.peakAt) > memory {
+		f.peak, f.peakAt = c.total, now
+	}
+	f.add(outcome{company: c.total})
+}
+
+// crowded reports whether several calls have failed, and each had more company than the average success. It returns the least.
+func (f *failures) crowded() (least int, ok bool) {
+	var failed, served, company int
+	least = math.MaxInt
+	for _, o := range f.latest[:min(f.count, len(f.latest))] {
+		if o.failed {
+			failed, least = failed+1, min(least, o.company)
+		} else {
+			served, company = served+1, company+o.company
+		}
+	}
+	return least, failed >= minFailures && least*served > company
+}
+
+// failed lowers the ceiling if a failure shows that the backend was full. broke means that no application has responded.
+func (p *Plain) failed(c *Call, broke bool, now time.Time) {
+	f := &p.failures
+	if c.Usual == 0 || c.lane == polling || c.sent.Before(f.failedAt) { // calls that fail together count once
+		return
+	}
+	company := c.total
+	if broke {
+		company = max(company, p.total())
+	}
+	f.failedAt = now
+	f.add(outcome{company, true})
+	if least, ok := f.crowded(); ok {
+		company = least
+	} else if company <= f.peak || company == 0 {
+		return
+	}
+	if p.ceiling.state == open {
+		f.rest = 0
+	}
+	if p.ceiling.state != resting {
+		f.rest = min(max(restGrowth*f.rest, firstRest), maxRest)
+	}
+	if broke { // a crash costs far more than a rejection
+		company, f.rest = (company+1)/2, max(f.rest, restAfterCrash)
+	}
+	p.ceiling.lower(company, fromFailures, f.rest, now)
+	f.peak, f.peakAt, f.count, p.heldAt = company-1, now, 0, now
+}

@@ -1,0 +1,163 @@
+package adaptive
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// A call is late if it takes clearly longer than those of its kind that had the least company. One late call may just be a large one. If
+// all calls of a kind are late for a while, they wait in the backend, and the calls that end meanwhile show the length of that queue.
+
+const (
+	// leastDelay is the wait that never makes a call or a ping late.
+	leastDelay = 40 * time.Millisecond
+	// A kind shows a queue once minLate calls in a row have been late, for minLateTime.
+	minLate, minLateTime = 4, time.Second
+	// restAfterQueue is how long a limit does not rise after late calls have lowered it.
+	restAfterQueue = time.Second
+)
+
+// lateness is the evidence of one kind of call, or of pings.
+type lateness struct {
+	promptAt  time.Time   // when the latest call was sent that was on time
+	promptKin int         // that call's kin
+	late      []time.Time // when the first late calls since then were sent
+	lateAt    time.Time   // when the latest was found
+	fits      [4]int      // how many calls fit, according to the latest late ones that have ended
+	peak      load        // the late calls with the most company
+	refuting  int         // late calls in a row that were as slow as peak, with far less company
+}
+
+type load struct {
+	company int
+	took    time.Duration
+}
+
+// suspect reports whether the calls of a kind may be waiting in the backend.
+func (l *lateness) suspect(now time.Time) bool {
+	return len(l.late) >= minLate && now.Sub(l.lateAt) < pollTime
+}
+
+// onTime drops the evidence of the calls that one has overtaken.
+func (l *lateness) onTime(sent time.Time, kin int) {
+	if !sent.Before(l.promptAt) {
+		l.late = slices.DeleteFunc(l.late, func(at time.Time) bool { return !at.After(sent) })
+		l.promptAt, l.promptKin, l.peak, l.refuting = sent, kin, load{}, 0
+	}
+}
+
+// refutes records a late call that has ended. It reports whether holding calls has not helped, so that they are slow by themselves.
+func (l *lateness) refutes(now load) bool {
+	const lessCompany, asSlow = 4, 0.75
+	switch {
+	case now.company >= l.peak.company:
+		l.peak, l.refuting = load{now.company, (now.took + max(l.peak.took, now.took)) / 2}, 0
+	case now.company <= max(l.peak.company/lessCompany, 1) && now.took.Seconds() >= asSlow*l.peak.took.Seconds():
+		l.refuting++
+	default:
+		l.refuting = 0
+	}
+	return l.refuting >= 2
+}
+
+// lateAfter returns the duration beyond which a call is late. A node that lacks CPU time makes every call look slower.
+func (p *Plain) lateAfter(k *kindState) time.Duration {
+	return k.longest + k.longest/4 + leastDelay + p.pings.slack
+}
+
+// findLateCalls counts the calls that have become late, without waiting for their ends.
+func (p *Plain) findLateCalls(now time.Time) {
+	for _, c := range p.running {
+		if !c.late && c.kind.usual > 0 && now.Sub(c.sent) > p.lateAfter(c.kind) && p.markLate(c, now) {
+			limit, company, _ := p.blamed(c)
+			p.lowerFor(c, limit, company, now)
+		}
+	}
+}
+
+// markLate reports whether a late call is evidence: it had company, and no later call of its kind has been on time.
+func (p *Plain) markLate(c *Call, now time.Time) bool {
+	k, isEvidence := c.kind, max(c.company, c.kin) > 1 && c.sent.After(c.kind.promptAt)
+	if isEvidence && !c.late {
+		if k.lateAt = now; len(k.late) < 4*minLate {
+			k.late = append(k.late, c.sent)
+		}
+	}
+	c.late = true
+	return isEvidence
+}
+
+// blamed returns the limit that a late call speaks against, with its company there and the calls that have ended since it was sent. A
+// kind that made up most of its own company gets a limit of its own.
+func (p *Plain) blamed(c *Call) (_ *plainLimit, company, ends int) {
+	if c.lane != short && 3*c.kin > 2*c.company {
+		return &c.kind.limit, c.kin, c.kind.ends - c.kinEnds
+	}
+	return &p.limit, c.company, p.ends - c.ends
+}
+
+// lowerFor lowers a limit if the kind of a late call shows a queue. The margin keeps the backend busy.
+func (p *Plain) lowerFor(c *Call, limit *plainLimit, fits int, now time.Time) {
+	late := c.kind.late
+	if len(late) >= minLate && now.Sub(late[0]) >= minLateTime+p.lateAfter(c.kind) {
+		if limit.lower(fits+1+fits/8, fromCalls, restAfterQueue, now) {
+			limit.witness, limit.witnessUsual = c.kind, c.kind.usual
+		}
+		p.heldAt = now
+	}
+}
+
+// dropVoidEvidence reopens the limits that a kind has lowered, if it has since proved to be far slower by itself.
+func (p *Plain) dropVoidEvidence(k *kindState, now time.Time) {
+	for _, limit := range [...]*plainLimit{&k.limit, &p.limit} {
+		if limit.witness == k && k.usual > 3*limit.witnessUsual {
+			limit.reopen(limit.before, now)
+		}
+	}
+}
+
+// fitting returns how much company would have let a call start after one end. ends were counted during all of took.
+func fitting(company, ends int, took, usual time.Duration) int {
+	whileWaiting := int(math.Round(float64(ends) * (1 - usual.Seconds()/took.Seconds())))
+	return max(company+1-max(whileWaiting, 1), company/2)
+}
+
+// judge applies the evidence of a call that has succeeded.
+func (p *Plain) judge(c *Call, now time.Time) {
+	k, took := c.kind, c.Result.Took
+	if k.usual == 0 || took <= p.lateAfter(c.kind) {
+		p.onTime(c, now)
+		return
+	}
+	if !p.markLate(c, now) {
+		return
+	}
+	limit, company, ends := p.blamed(c)
+	sameCrowd := took > pollTime && c.kin <= k.promptKin+k.promptKin/4+1 && k.limit.state != rising // long polls without events
+	if sameCrowd && limit == &k.limit && k.kin() < limit.value-1 || sameCrowd && limit.value == 0 || k.refutes(load{company, took}) {
+		c.Result.Rebase, k.lateness = true, lateness{promptAt: now, promptKin: c.kin}
+		if limit.state != open {
+			limit.reopen(limit.before, now)
+		}
+		return
+	}
+	copy(k.fits[1:], k.fits[:])
+	k.fits[0] = fitting(company, ends, took, k.usual)
+	p.lowerFor(c, limit, slices.Max(k.fits[:]), now)
+}
+
+func (p *Plain) onTime(c *Call, now time.Time) {
+	k, took := c.kind, c.Result.Took
+	k.onTime(c.sent, c.kin)
+	if c.Usual > 0 && took < pollTime && c.sent.After(p.roomAt) {
+		p.roomAt = c.sent
+	}
+	if c.lane == short || c.Computes && took > c.Usual+c.Usual/4+leastDelay { // more of those must not even slow each other down
+		return
+	}
+	k.limit.sawRoom(fromCalls, c.kin, c.sent, now)
+	if c.lane == ordinary {
+		p.limit.sawRoom(fromCalls, c.company, c.sent, now)
+	}
+}

@@ -1,0 +1,293 @@
+package fairtree
+
+import (
+	"cmp"
+	"container/list"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+)
+
+// NormalRank is the Call.Rank of a call without a priority.
+const NormalRank = 1
+
+// Call is one plain call. The caller sets its exported fields before Add or Start.
+type Call[T any] struct {
+	Item    T
+	Arrived time.Time
+	Kind    *kinds.Kind
+	URL     uint64 // a hash
+
+	User    uint64  // a hash
+	Weight  float64 // of the user; must be positive
+	Named   bool    // the operator knows the user, who is thus no stranger
+	Cookies Cookies
+	Browser bool
+	Rank    int  // of its priority; 0 is the highest
+	Unsafe  bool // it may change something
+
+	sequence         uint64 // 0 until the Tree has seen the call
+	user, own, payer *account[T]
+	flow             *flow[T]      // kept after the call has left it
+	inFlow, inChain  *list.Element // nil if absent
+	charged          usage
+}
+
+func (c *Call[T]) before(other *Call[T]) bool { return c.sequence < other.sequence }
+
+// MostAhead returns an upper bound on the calls of its flow or chain that start before a waiting call.
+func (c *Call[T]) MostAhead(now time.Time) int {
+	switch {
+	case c.inFlow == nil:
+		return math.MaxInt32
+	case c.flow.overflows(now):
+		return 0
+	}
+	return c.flow.calls.Len() - 1
+}
+
+// Position counts the older calls in the flow or the chain of a waiting call, up to the given number.
+func (c *Call[T]) Position(most int) (n int) {
+	for e := cmp.Or(c.inChain, c.inFlow).Prev(); e != nil && n < most; e = e.Prev() {
+		n++
+	}
+	return n
+}
+
+// Tree holds the waiting calls of a target, and what its users have had lately. The zero Tree is empty. It is not safe for concurrent use.
+type Tree[T any] struct {
+	groups [groups]group[T]
+	shared [8]account[T]
+	// chains holds each user's unsafe calls by arrival. Only the first of a chain is in a flow.
+	chains map[chainID]*list.List
+
+	accounts      recent[*account[T]]
+	cookies, urls recent[struct{}] // that the backend has set, and has served
+
+	clock                 clock
+	len                   int
+	arrivals, activations uint64
+}
+
+type chainID struct {
+	user uint64
+	rank int
+}
+
+// Len returns the number of waiting calls.
+func (t *Tree[T]) Len() int { return t.len }
+
+// identify finds the accounts of a call, and reports whether the call is new.
+func (t *Tree[T]) identify(c *Call[T], now time.Time) (isNew bool) {
+	if c.sequence != 0 {
+		return false
+	}
+	t.arrivals++
+	c.sequence = t.arrivals
+	c.own, c.payer = t.accountsOf(c, now)
+	return true
+}
+
+// Add makes a call wait. A call that has been in the Tree before returns to its position.
+func (t *Tree[T]) Add(c *Call[T], now time.Time) {
+	isNew := t.identify(c, now)
+	t.len++
+	if c.Unsafe && !t.joinChain(c) {
+		return
+	}
+	t.joinFlow(c)
+	switch f := c.flow; {
+	case !f.standing(now): // a burst is no rate
+		f.arrived, f.answered = rate{}, rate{}
+	case isNew:
+		f.arrived.add(now)
+	}
+}
+
+// joinChain reports whether the call is now the first of its chain.
+func (t *Tree[T]) joinChain(c *Call[T]) bool {
+	id := chainID{c.User, c.Rank}
+	if t.chains[id] == nil {
+		if t.chains == nil {
+			t.chains = make(map[chainID]*list.List)
+		}
+		t.chains[id] = list.New()
+	}
+	c.inChain = insertByArrival(t.chains[id], c)
+	if c.inChain.Prev() != nil {
+		return false
+	}
+	if second := c.inChain.Next(); second != nil {
+		t.leaveFlow(second.Value.(*Call[T]))
+	}
+	return true
+}
+
+func (t *Tree[T]) joinFlow(c *Call[T]) {
+	a := c.payer
+	at := slices.IndexFunc(a.flows, func(f *flow[T]) bool { return f.kind == c.Kind && f.rank == c.Rank })
+	if at < 0 {
+		at, a.flows = len(a.flows), append(a.flows, &flow[T]{account: a, kind: c.Kind, rank: c.Rank})
+	}
+	f := a.flows[at]
+	c.flow, c.inFlow = f, insertByArrival(&f.calls, c)
+	if f.queue == nil {
+		t.activate(f)
+	}
+}
+
+func (t *Tree[T]) leaveFlow(c *Call[T]) {
+	c.flow.calls.Remove(c.inFlow)
+	if c.inFlow = nil; c.flow.calls.Len() == 0 {
+		t.deactivate(c.flow)
+	}
+}
+
+// Remove takes a waiting call out of the Tree.
+func (t *Tree[T]) Remove(c *Call[T]) {
+	t.len--
+	if c.inChain != nil {
+		id := chainID{c.User, c.Rank}
+		chain := t.chains[id]
+		chain.Remove(c.inChain)
+		if c.inChain = nil; chain.Len() == 0 {
+			delete(t.chains, id)
+		} else if c.inFlow != nil {
+			t.joinFlow(chain.Front().Value.(*Call[T]))
+		}
+	}
+	if c.inFlow != nil {
+		t.leaveFlow(c)
+	}
+}
+
+// Take removes and returns the call that starts next, of those for whose kind the target has room. It returns nil if there is none.
+// hasRoom gets one call of each kind that it must judge.
+func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
+	var best *flow[T]
+	var bestKey float64
+	for i := range t.groups {
+		f := t.groups[i].first(hasRoom)
+		if f == nil {
+			continue
+		}
+		if key := t.keyOf(f.account); best == nil || key < bestKey {
+			best, bestKey = f, key
+		}
+	}
+	if best == nil {
+		return nil
+	}
+	for _, f := range best.account.flows {
+		if f.queue != nil && f != best && f.before(best, t.clock.now) && hasRoom(f.oldest()) {
+			best = f
+		}
+	}
+	c := best.next(now)
+	if best.passed++; c == best.oldest() {
+		best.passed = 0
+	}
+	t.Remove(c)
+	return c
+}
+
+// first returns a flow of the account with the least usage, or nil.
+func (g *group[T]) first(hasRoom func(*Call[T]) bool) (best *flow[T]) {
+	for _, q := range g.kinds {
+		if f := q.flows[0]; (best == nil || f.hasLessUsage(best)) && hasRoom(f.oldest()) {
+			best = f
+		}
+	}
+	return best
+}
+
+// keyOf returns the usage by which an account competes with those of other groups.
+func (t *Tree[T]) keyOf(a *account[T]) float64 {
+	if a.group == known {
+		return a.key
+	}
+	weight := float64(max(t.groups[known].waiting, 1))
+	if t.groups[busyStrangers].waiting > 0 && t.groups[firstCallers].waiting > 0 {
+		weight /= 2
+	}
+	return t.groups[a.group].usage.key() - math.Log(weight)
+}
+
+// Start charges a call that is not in the Tree with its expected cost. The caller must then call End.
+func (t *Tree[T]) Start(c *Call[T], cost time.Duration, now time.Time) {
+	t.identify(c, now)
+	t.clock.advance(now, t.groups[known].waiting+t.groups[busyStrangers].waiting+t.groups[firstCallers].waiting)
+	c.charged = usage{cost.Seconds(), t.clock.now}
+	t.charge(c, c.charged.sum)
+}
+
+// End corrects the charge of a call. served means that the backend has done its work, and answered that its client was still there.
+func (t *Tree[T]) End(c *Call[T], cost time.Duration, served, answered bool, now time.Time) {
+	correction := cost.Seconds() - c.charged.sum
+	if correction < 0 { // the charge has faded meanwhile
+		correction = usage{correction, c.charged.at}.value(t.clock.now)
+	}
+	t.charge(c, correction)
+	if answered && c.flow != nil {
+		c.flow.answered.add(now)
+	}
+	if !served {
+		return
+	}
+	t.urls.put(c.URL, struct{}{})
+	if c.user.servedAt.IsZero() {
+		c.user.servedAt = now
+	} else if now.Sub(c.user.servedAt) >= strangerTime {
+		t.promote(c.own)
+	}
+}
+
+func (t *Tree[T]) charge(c *Call[T], seconds float64) {
+	now := t.clock.now
+	c.own.charge(seconds/c.Weight, now)
+	if c.payer != c.own {
+		c.payer.charge(seconds, now)
+	}
+	if c.payer.group != known {
+		t.groups[c.payer.group].usage.add(seconds, now)
+	}
+	if c.flow != nil {
+		c.flow.usage.add(seconds, now)
+	}
+}
+
+// GaveUp records that the client of a call has left after a long wait.
+func (t *Tree[T]) GaveUp(c *Call[T], now time.Time) {
+	if c.flow != nil {
+		c.flow.patience.Record(now.Sub(c.Arrived), now)
+	}
+}
+
+// Refile moves the calls of a kind that has been split to the flows of their present kinds.
+func (t *Tree[T]) Refile(split *kinds.Kind, kindOf func(*Call[T]) *kinds.Kind) {
+	var calls []*Call[T]
+	for i := range t.groups {
+		for _, q := range t.groups[i].kinds {
+			if q.kind == split {
+				calls = q.appendCalls(calls)
+			}
+		}
+	}
+	for _, c := range calls {
+		if c.Kind = kindOf(c); c.Kind != split {
+			t.leaveFlow(c)
+			t.joinFlow(c)
+		}
+	}
+}
+
+func (q *kindQueue[T]) appendCalls(calls []*Call[T]) []*Call[T] {
+	for _, f := range q.flows {
+		for e := f.calls.Front(); e != nil; e = e.Next() {
+			calls = append(calls, e.Value.(*Call[T]))
+		}
+	}
+	return calls
+}

@@ -1,0 +1,176 @@
+// Package kinds learns what a site's requests cost from their methods and URLs, in bounded memory.
+//
+// Requests start as one kind for each shape: the method, the depth of the path, and whether there is an extension and a query. A word, such
+// as "blame" in the third segment or "action=history", gets a kind of its own once its requests are clearly slower or faster than the
+// others of their kind. So does a segment that many of them have. Numbers, hashes and invented names create no kinds.
+//
+// The package has no clock, goroutine or lock.
+package kinds
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// maxSplits bounds the kinds that words have created. The least recently used one makes room.
+	maxSplits = 128
+	// A word splits a kind if the durations with and without it differ by splitFactor, and by splitScore standard errors.
+	splitFactor, splitScore = 2.5, 4
+	// A segment splits a kind if minCommon of its recent requests have it, and at least one in commonShare.
+	minCommon, commonShare = 3, 4
+	// minVariance keeps a few similar durations from looking precise. It applies to their logarithms.
+	minVariance = 0.1
+)
+
+// Table holds the kinds of one site. The zero Table is ready for use. It is not safe for concurrent use.
+type Table struct {
+	shapes  map[shape]*Kind
+	splits  []*Kind
+	learned uint64 // samples so far
+	lastID  uint32
+}
+
+// Of returns the kind of a request. It may change with each call of Learn.
+func (t *Table) Of(u *URL) *Kind {
+	k := t.shapes[u.shape]
+	if k == nil {
+		if t.shapes == nil {
+			t.shapes = make(map[shape]*Kind)
+		}
+		k = t.newKind()
+		t.shapes[u.shape] = k
+	}
+	for i := 0; i < len(k.children); i++ {
+		if child := k.children[i]; u.words.has(child.word) {
+			k, i = child, -1
+		}
+	}
+	return k
+}
+
+func (t *Table) newKind() *Kind {
+	t.lastID++
+	return &Kind{ID: t.lastID}
+}
+
+// Learn records a successful request. If that splits its kind, Learn returns that kind, which has lost some of its URLs.
+func (t *Table) Learn(u *URL, m Measurement) (split *Kind) {
+	k := t.Of(u)
+	t.learned++
+	k.usedAt = t.learned
+	s := sample{words: u.words, took: m.Took, company: m.Company, log: logOf(m.Took)}
+	wasOutlier := k.outlier
+	k.outlier = math.Abs(s.log-logOf(k.cost)) > math.Ln2
+	k.add(s, m.Rebase)
+	word := k.commonSegment(u)
+	if word == 0 && (k.outlier || wasOutlier) { // the word may be that of the majority, and so in the sample after an outlier
+		word = k.tellingWord(&s.words)
+	}
+	if word == 0 {
+		return nil
+	}
+	t.split(k, word)
+	return k
+}
+
+// logOf returns the logarithm of a duration. It ignores differences of a few milliseconds.
+func logOf(d time.Duration) float64 { return math.Log((d + 10*time.Millisecond).Seconds()) }
+
+// commonSegment returns a segment of u that many of the kind's recent requests have, but that the kind does not require. It returns 0 if
+// there is none.
+func (k *Kind) commonSegment(u *URL) uint16 {
+	for at, word := range u.words[:min(u.shape.depth, maxSegments)] {
+		if k.requires(word) {
+			continue
+		}
+		n := 0
+		for i := range k.recent {
+			if k.recent[i].words[at] == word {
+				n++
+			}
+		}
+		if n >= minCommon && n*commonShare >= len(k.recent) {
+			return word
+		}
+	}
+	return 0
+}
+
+func (k *Kind) requires(word uint16) bool {
+	return k != nil && (k.word == word || k.parent.requires(word))
+}
+
+// tellingWord returns the one of the given words that best separates the kind's recent durations, or 0 if none does so clearly.
+func (k *Kind) tellingWord(candidates *words) (best uint16) {
+	bestScore := float64(splitScore)
+	for _, word := range candidates {
+		if word == 0 {
+			break
+		}
+		var with, without moments
+		for i := range k.recent {
+			if s := &k.recent[i]; s.words.has(word) {
+				with.add(s.log)
+			} else {
+				without.add(s.log)
+			}
+		}
+		if score := separation(with, without); score > bestScore {
+			best, bestScore = word, score
+		}
+	}
+	return best
+}
+
+type moments struct{ n, sum, squares float64 }
+
+func (m *moments) add(x float64) { m.n, m.sum, m.squares = m.n+1, m.sum+x, m.squares+x*x }
+
+// separation returns the distance of two means in standard errors, or 0 if it is below splitFactor.
+func separation(a, b moments) float64 {
+	if min(a.n, b.n) < 2 {
+		return 0
+	}
+	distance := math.Abs(a.sum/a.n - b.sum/b.n)
+	if distance < math.Log(splitFactor) {
+		return 0
+	}
+	variance := (a.squares - a.sum*a.sum/a.n + b.squares - b.sum*b.sum/b.n) / (a.n + b.n - 2)
+	return distance / math.Sqrt((variance+minVariance)*(1/a.n+1/b.n))
+}
+
+// split moves the URLs with a word to a new kind. Both kinds keep their own samples, and the one with more keeps the ID.
+func (t *Table) split(k *Kind, word uint16) {
+	child := t.newKind()
+	child.parent, child.word, child.usedAt = k, word, t.learned
+	k.children = append(k.children, child)
+	samples := slices.Concat(k.quiet, k.recent[k.next:], k.recent[:k.next])
+	k.history = history{}
+	for _, s := range samples {
+		if s.words.has(word) {
+			child.restore(s)
+		} else {
+			k.restore(s)
+		}
+	}
+	if len(child.recent) > len(k.recent) {
+		child.ID, k.ID = k.ID, child.ID
+	}
+	if t.splits = append(t.splits, child); len(t.splits) > maxSplits {
+		t.mergeLeastUsed()
+	}
+}
+
+// mergeLeastUsed returns the URLs of one kind to its parent.
+func (t *Table) mergeLeastUsed() {
+	var least *Kind
+	for _, k := range t.splits {
+		if len(k.children) == 0 && (least == nil || k.usedAt < least.usedAt) {
+			least = k
+		}
+	}
+	isLeast := func(k *Kind) bool { return k == least }
+	t.splits, least.parent.children = slices.DeleteFunc(t.splits, isLeast), slices.DeleteFunc(least.parent.children, isLeast)
+}

@@ -1,0 +1,78 @@
+package kinds
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// The words of a URL are its first segments, its extension, the names and the values of its first parameters, and its subject.
+const (
+	maxSegments, maxParameters = 4, 4
+	maxWords                   = maxSegments + 1 + 2*maxParameters + 1
+)
+
+// maxDepth is the number of segments beyond which URLs have the same shape.
+const maxDepth = 6
+
+// URL holds the hashes by which a request's kind is found. It keeps no text.
+type URL struct {
+	ID    uint64 // of the whole URL; never 0
+	shape shape
+	words words
+}
+
+// shape is what all URLs of a kind have in common. There are only a few hundred shapes.
+type shape struct {
+	method, depth          uint8
+	hasExtension, hasQuery bool
+}
+
+// words lists the most general words first, and ends with zeros.
+type words [maxWords]uint16
+
+func (w *words) has(word uint16) bool { return slices.Contains(w[:], word) }
+
+// Parse describes a request. target is its path and query. subject is a hash of what it addresses, such as the operation in its body.
+func Parse(method, target string, subject uint32) URL {
+	path, query, _ := strings.Cut(target, "?")
+	path = strings.Trim(path, "/")
+	u := URL{ID: xxhash.Sum64String(target) | 1, shape: shape{method: methodNumber(method), hasQuery: query != ""}}
+	found := u.words[:0]
+	add := func(place uint8, text string) {
+		found = append(found, max(uint16(xxhash.Sum64String(text))+uint16(place), 1)) //nolint:gosec // a hash
+	}
+	for segment, rest := "", path; rest != "" && u.shape.depth < maxDepth; u.shape.depth++ {
+		if segment, rest, _ = strings.Cut(rest, "/"); u.shape.depth < maxSegments {
+			add(u.shape.depth, segment)
+		}
+	}
+	if dot := strings.LastIndexByte(path, '.'); dot > strings.LastIndexByte(path, '/') {
+		u.shape.hasExtension = true
+		add(maxSegments, path[dot:])
+	}
+	for parameter, n := "", 0; query != "" && n < maxParameters; n++ {
+		parameter, query, _ = strings.Cut(query, "&")
+		name, _, _ := strings.Cut(parameter, "=")
+		add(maxSegments+1, name)
+		add(maxSegments+1, parameter)
+	}
+	u.words[len(found)] = uint16(subject >> 16)
+	return u
+}
+
+func methodNumber(method string) uint8 {
+	switch method {
+	case http.MethodGet:
+		return 1
+	case http.MethodHead, http.MethodOptions:
+		return 2
+	case http.MethodPost:
+		return 3
+	case http.MethodPut, http.MethodPatch, http.MethodDelete:
+		return 4
+	}
+	return 0
+}

@@ -1,0 +1,20 @@
+package placement
+
+import (
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+)
+
+// PlainLimits is the part of the pool registry that serves the limits of plain calls. It is separate from Pools because the released
+// queue.Config exposes that interface.
+type PlainLimits interface {
+	// HasRoom reports whether a call of c's kind has no reason to wait for a slot. The queue's lock is held.
+	HasRoom(c *Call) bool
+	// Ping sends the pings of a server outside of any pool, for as long as one is due. The queue calls it without its lock.
+	Ping(ctx context.Context, target string, first adaptive.Ping, limit LockedLimit)
+}
+
+// LockedLimit calls use with a backend's limit, under the lock that guards it.
+type LockedLimit func(use func(limit *adaptive.Plain, now time.Time))

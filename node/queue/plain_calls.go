@@ -1,0 +1,223 @@
+package queue
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// The plain calls of waiting clients, such as web requests, wait in a fair tree. Whenever the target could start a dispatch, the tree offers
+// one call, which enters the window of its tenant queue. There it competes with jobs and model calls, and meets the limits of its own user
+// and API key. If those delay it, the tree offers the next call. A delayed call has lost its turn, and returns to the tree if others wait.
+
+// plainRecheck is how often the backends are asked again for room, because their limits also rise as time passes.
+const plainRecheck = 50 * time.Millisecond
+
+// plainCalls is what a target has for plain calls.
+type plainCalls struct {
+	tree    fairtree.Tree[*Place]
+	kinds   kinds.Table
+	offered *Place // the call whose turn it is; may have left its window since
+}
+
+// plainCall is what the tree and the backend's limit know about a job.
+type plainCall struct {
+	fairtree.Call[*Place]
+	url     kinds.URL
+	atLimit adaptive.Call
+	limit   *adaptive.Plain // set while the call is in flight under the limit of a single server
+}
+
+// newPlainCall returns nil unless the job is the plain call of a waiting client, and needs a slot.
+func (t *target) newPlainCall(j *job.Job) *plainCall {
+	r := &j.Request
+	if r.Call == nil || r.Call.Subject == 0 || r.Call.Class == job.SlotlessClass {
+		return nil
+	}
+	c := &plainCall{url: r.Call.URL, atLimit: adaptive.Call{Computes: r.Call.Computes}}
+	if c.url.ID == 0 { // the job was read from the store
+		c.url = kinds.Parse(r.Method, r.URL, r.Call.Subject)
+	}
+	agent, _ := r.Header("User-Agent")
+	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions || r.Call.Computes
+	c.Call = fairtree.Call[*Place]{
+		Arrived: j.ID.Time(), URL: c.url.ID, User: job.TenantOf(r).Name().Owner, Cookies: r.Call.Cookies,
+		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe,
+	}
+	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
+		c.User, c.Named = xxhash.Sum64String(r.UserID), true
+	}
+	return c
+}
+
+// setPlain attaches the result of newPlainCall to a priced job.
+func (t *target) setPlain(p *Place, c *plainCall) {
+	if c == nil || p.direct {
+		return
+	}
+	if t.plain == nil {
+		t.plain = new(plainCalls)
+	}
+	weight := t.pace.Weight(p.price.User)
+	c.Item, c.Rank, c.Weight, c.Named = p, p.tenantQueue.rank(), cmp.Or(weight, 1), c.Named || weight > 0
+	if p.plain = c; p.placement() != nil {
+		p.placement().AtLimit = &c.atLimit
+	}
+}
+
+// inTree returns the number of calls that wait in the tree.
+func (t *target) inTree() int {
+	if t.plain == nil {
+		return 0
+	}
+	return t.plain.tree.Len()
+}
+
+func (t *target) enterTree(p *Place) {
+	p.state, p.plain.Kind = ordering, t.plain.kinds.Of(&p.plain.url)
+	p.tenantQueue.inTree++
+	t.plain.tree.Add(&p.plain.Call, time.Now())
+}
+
+// leaveTree removes a call that is not to start now. The caller sets its state.
+func (t *target) leaveTree(p *Place) {
+	t.plain.tree.Remove(&p.plain.Call)
+	l := p.tenantQueue
+	if l.inTree--; l.firstInBranch() != nil { // they have waited for its turn
+		t.ready(l)
+	}
+}
+
+// offerPlain moves the next call from the tree to its window, if the target has room for it. It reports whether it did.
+func (t *target) offerPlain(now time.Time) bool {
+	if t.inTree() == 0 {
+		return false
+	}
+	if p := t.plain.offered; p != nil && p.state == waiting && t.pace.Competes(p.tenantQueue.flow()) {
+		return false
+	}
+	if wait, ok := t.pace.Opening(now); !ok || wait > 0 {
+		if wait > 0 {
+			t.arm(now, wait)
+		}
+		return false
+	}
+	c := t.plain.tree.Take(func(c *fairtree.Call[*Place]) bool { return t.backendHasRoom(c.Item, now) }, now)
+	if c == nil {
+		t.pace.AwaitSlot(now)
+		t.arm(now, plainRecheck)
+		return false
+	}
+	t.plain.offered = c.Item
+	c.Item.tenantQueue.inTree--
+	t.enterWindow(c.Item)
+	return true
+}
+
+// backendHasRoom reports whether the limits of the backends admit a call of p's kind. It also prepares p for them.
+func (t *target) backendHasRoom(p *Place, now time.Time) bool {
+	c := p.plain
+	kind := t.plain.kinds.Of(&c.url)
+	c.atLimit.Kind, c.atLimit.Cost = kind.ID, fairtree.Cost(kind)
+	c.atLimit.Usual, c.atLimit.Longest = kind.Usual()
+	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
+		return pools.HasRoom(p.placement())
+	}
+	limit := t.pace.Budget().PlainLimit()
+	return limit == nil || limit.Ineligible() && !t.settings.Adaptive || limit.Admits(&c.atLimit, now)
+}
+
+// hasTurn reports whether a job that heads its window may start, as far as the tree and the backends' limits are concerned.
+func (t *target) hasTurn(p *Place, now time.Time) bool {
+	if p.plain == nil {
+		return true
+	}
+	offered := t.plain.offered
+	isOffered := offered != nil && offered.state == waiting && p.state == waiting && offered.tenantQueue == p.tenantQueue
+	return (isOffered || t.inTree() == 0) && t.backendHasRoom(p, now)
+}
+
+// awaitTurn returns the first job of l to the tree. The jobs behind it stay out of the fair queue meanwhile, so that a long window does
+// not go back and forth. f is the flow that is due.
+func (t *target) awaitTurn(f *pace.Flow[*tenantQueue], l *tenantQueue, now time.Time) {
+	p := l.next()
+	l.remove(p)
+	t.enterTree(p)
+	if offered := t.plain.offered; offered != nil && offered.tenantQueue == l {
+		t.plain.offered = nil
+	}
+	if l.flow() == f {
+		t.pace.Skip(now)
+	}
+}
+
+// startPlain charges a call that has got its permit.
+func (t *target) startPlain(p *Place, now time.Time) {
+	c := p.plain
+	if t.plain.offered = nil; p.placement() == nil {
+		if c.limit = t.pace.Budget().PlainLimit(); c.limit != nil {
+			c.limit.Start(&c.atLimit, now)
+		}
+	}
+	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.Cost), now)
+}
+
+// plainCost returns what a call of the given duration costs its user. Calls are equal where the rate is scarcer than the slots.
+func (t *target) plainCost(p *Place, took time.Duration) time.Duration {
+	if p.plain.atLimit.Polls() {
+		took = 0
+	}
+	if t.settings.Metering.CostPerMinute > 0 {
+		took = max(took, time.Duration(cmp.Or(p.price.Cost, 1)*float64(time.Second)))
+	}
+	return max(took, t.pace.Budget().LeastCost())
+}
+
+// endPlain learns from a call whose permit has ended. s is nil if it was not sent.
+func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
+	c, all := turn.place.plain, t.plain
+	var sample adaptive.Sample
+	if s != nil {
+		sample = s.Sample()
+	}
+	if c.limit != nil {
+		c.limit.Done(&c.atLimit, sample, now)
+	}
+	result := c.atLimit.Result
+	c.limit, c.atLimit.Result = nil, adaptive.Result{}
+	if s == nil {
+		all.tree.End(&c.Call, 0, false, false, now)
+		return
+	}
+	if result.Took == 0 { // no adaptive limit has measured it
+		result.Took = max(now.Sub(turn.slot.Started()), 1)
+	}
+	served := s.Status >= http.StatusContinue && s.Status < http.StatusBadRequest
+	all.tree.End(&c.Call, t.plainCost(turn.place, result.Took), served, !turn.abandoned, now)
+	if sample.Outcome != adaptive.Served {
+		return
+	}
+	if split := all.kinds.Learn(&c.url, kinds.Measurement(result)); split != nil {
+		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.url) })
+	}
+}
+
+// NoteCookies records the cookies that the response to a plain call sets. They tell the people at one address apart.
+func (t *Turn) NoteCookies(h http.Header) {
+	if cookies := h["Set-Cookie"]; cookies != nil && t.place.plain != nil {
+		target := t.place.tenantQueue.target
+		target.mu.Lock()
+		defer target.mu.Unlock()
+		target.plain.tree.SetCookies(cookies)
+	}
+}
