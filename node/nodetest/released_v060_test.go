@@ -22,25 +22,27 @@ func TestUsageOwnersAndPausesOfV060StillApply(t *testing.T) {
 }
 
 func TestOrderKeysAndRevocationsOfV060StillApply(t *testing.T) {
-	orderStoresOfV060.open(t, func(t *testing.T, s *stage) {
-		s.target = s.Add(nodetest.NewServer(s.Net.MachineAt("target.test", "127.0.0.1"), "9000"))
-		s.node.Configure(withUserTokens) // Cy has none
-		s.node.Configure(func(c *node.Config) {
-			c.Auth.AdminTokens = []string{"token-of-admin"}
-			c.Routes = map[string]node.Route{"api": {URL: "http://127.0.0.1:9000"}}
-		})
-		s.node.Start()
+	orderStoresOfV060.open(t, checkReleasedOrder)
+}
 
-		s.as("ada", "POST", "/via/api/fourth", "", "Prefer", "respond-async", "X-Aqueduct-Order-Key", "steps").want(t, 202, "")
-		s.as("admin", "POST", "/targets/127.0.0.1:9000/resume", "").want(t, 200, "")
-		time.Sleep(time.Minute)
-		var paths []string
-		for _, r := range s.target.Requests() {
-			paths = append(paths, r.Path)
-		}
-		if !slices.Equal(paths, []string{"/first", "/second", "/third", "/fourth"}) {
-			t.Errorf("the target received %q", paths)
-		}
-		s.as("admin", "GET", "/jobs?user_id=cy", "").want(t, 200, "cancelled")
+func checkReleasedOrder(t *testing.T, s *stage) {
+	s.target = s.Add(nodetest.NewServer(s.Net.MachineAt("target.test", "127.0.0.1"), "9000"))
+	s.node.Configure(withUserTokens) // Cy has none
+	s.node.Configure(func(c *node.Config) {
+		c.Auth.AdminTokens = []string{"token-of-admin"}
+		c.Routes = map[string]node.Route{"api": {URL: "http://127.0.0.1:9000"}}
 	})
+	s.node.Start()
+
+	s.as("ada", "POST", "/via/api/fourth", "", "Prefer", "respond-async", "X-Aqueduct-Order-Key", "steps").want(t, 202, "")
+	s.as("admin", "POST", "/targets/127.0.0.1:9000/resume", "").want(t, 200, "")
+	time.Sleep(time.Minute)
+	var paths []string
+	for _, r := range s.target.Requests() {
+		paths = append(paths, r.Path)
+	}
+	if !slices.Equal(paths, []string{"/first", "/second", "/third", "/fourth"}) {
+		t.Errorf("the target received %q", paths)
+	}
+	s.as("admin", "GET", "/jobs?user_id=cy", "").want(t, 200, "cancelled")
 }

@@ -22,6 +22,7 @@ func TestFileOfV030IsReplayed(t *testing.T) {
 func TestFileOfV040IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.4.0.responses") }
 func TestFileOfV050IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.5.0.responses") }
 func TestFileOfV060IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.6.0.responses") }
+func TestFileOfV070IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.7.0.responses") }
 
 // The scripts under node/nodetest/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {

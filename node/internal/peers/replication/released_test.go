@@ -23,6 +23,7 @@ const (
 	fixturesV040     = "testdata/v0.4.0/"
 	fixturesV050     = "testdata/v0.5.0/"
 	fixturesV060     = "testdata/v0.6.0/"
+	fixturesV070     = "testdata/v0.7.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -36,8 +37,15 @@ func TestCopiesOfV060AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV060, "first", "second", "third")
 }
 
-func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) {
-	w := worldWithCopies(t, fixturesV060)
+func TestCopiesOfV070AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV070, "first", "second", "third")
+}
+
+func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
+func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
+
+func checkReleasedUsers(t *testing.T, fixtures string) {
+	w := worldWithCopies(t, fixtures)
 	r, err := replication.New(replication.Config{
 		Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{releasedKey}, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -84,6 +92,10 @@ func TestBackupsOfV050RestoreAndTheirWorkRuns(t *testing.T) { checkReleasedBacku
 
 func TestBackupsOfV060RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV060, "first", "second", "third")
+}
+
+func TestBackupsOfV070RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV070, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
