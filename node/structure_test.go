@@ -51,7 +51,7 @@ var layers = [][]string{
 	{"node/internal/settings"},
 	{"node"},
 	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
-	{"cmd", "internal/harness"},
+	{"cmd", "internal/harness", "node/internal/sites"},
 }
 
 func layerOf(name string) (layer int) {

@@ -1,0 +1,237 @@
+package sites
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+const (
+	calmTime     = 10 * time.Second // before the surge
+	surgeTime    = 56 * time.Second
+	settlingTime = 8 * time.Second // the start of the surge, which is not measured
+	cdnAddress   = "10.1.0.1"
+)
+
+// traffic plays the clients of a site. All but scripts and polls follow a timetable, so every contender gets the same tasks.
+type traffic struct {
+	*site
+	network      *nodetest.Network
+	cdnMachine   *nodetest.Machine
+	urls         []string // each request goes to a random one
+	disguise     *disguise
+	placeholders *regexp.Regexp
+
+	ctx       context.Context // ends the requests that the CDN keeps open
+	from, to  time.Time       // the measured period
+	addresses atomic.Int64
+	running   sync.WaitGroup
+
+	mu      sync.Mutex // guards the fields below
+	useful  usage      // the work whose results reached a client in the measured period
+	tallies map[*group]*tally
+}
+
+// play returns when the last task has ended.
+func (t *traffic) play(ctx context.Context, r random) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t.ctx = ctx
+	t.from, t.to = time.Now().Add(calmTime+settlingTime), time.Now().Add(calmTime+surgeTime)
+	t.tallies = make(map[*group]*tally)
+	for _, g := range t.groups {
+		t.tallies[g] = &tally{}
+	}
+	for _, g := range t.groups {
+		own := r.fork()
+		t.running.Go(func() { t.playGroup(g, own) })
+	}
+	t.running.Wait()
+}
+
+func (t *traffic) playGroup(g *group, r random) {
+	if g.surge {
+		time.Sleep(calmTime)
+	}
+	shared := make([]int64, max(g.addresses, 1))
+	for i := range shared {
+		shared[i] = t.addresses.Add(1)
+	}
+	nextUser := func() *user {
+		if g.addresses == 0 && !g.is(office) {
+			return t.newUser(g, t.addresses.Add(1))
+		}
+		return t.newUser(g, oneOf(r, shared...))
+	}
+	if g.is(regulars, office, scripts, polls) {
+		for range g.members() {
+			u, own := nextUser(), r.fork()
+			t.running.Go(func() {
+				time.Sleep(seconds(max(g.pause, 0.1) * own.Float64()))
+				t.visit(u, own, math.MaxInt)
+			})
+		}
+		return
+	}
+	for time.Now().Before(t.to) {
+		u, own := nextUser(), r.fork()
+		t.running.Go(func() { t.visit(u, own, g.visits) })
+		time.Sleep(seconds(r.ExpFloat64() * float64(g.visits) / g.size))
+	}
+}
+
+type user struct {
+	*group
+	transport    *http.Transport
+	forwardedFor string
+	cookie       atomic.Pointer[string]
+}
+
+// newUser returns a user at the address with the given number.
+func (t *traffic) newUser(g *group, address int64) *user {
+	u := &user{group: g}
+	machine := t.cdnMachine
+	if t.cdn {
+		u.forwardedFor = fmt.Sprintf("198.18.%d.%d", byte(address>>8), byte(address))
+	} else {
+		machine = t.network.Machine(fmt.Sprint("client-", address))
+	}
+	u.transport = &http.Transport{DialContext: machine.Process().Dial, MaxIdleConnsPerHost: 64, IdleConnTimeout: 5 * time.Second}
+	return u
+}
+
+// visit starts a number of tasks, with a pause after each. Only scripts and polls wait for a task to end.
+func (t *traffic) visit(u *user, r random, tasks int) {
+	for ; tasks > 0 && time.Now().Before(t.to); tasks-- {
+		own := r.fork()
+		if !u.is(scripts, polls) {
+			t.running.Go(func() { t.runTask(u, own) })
+		} else if !t.runTask(u, own) {
+			time.Sleep(2 * time.Second)
+		}
+		time.Sleep(seconds(u.pause * (0.5 + r.Float64())))
+	}
+}
+
+func (t *traffic) drawTemplate(g *group, r random) *template {
+	chosen := &template{"GET /events?since=NUMBER", noResource, pollTime, 0.4} // polls have an empty mix
+	left := r.Float64()
+	for i, share := range g.mix {
+		if share > 0 && left >= 0 {
+			chosen = t.templates[i]
+			left -= share
+		}
+	}
+	return chosen
+}
+
+// runTask reports whether the task has succeeded.
+func (t *traffic) runTask(u *user, r random) bool {
+	c := t.drawTemplate(u.group, r).drawCall(r, t.placeholders)
+	began, patience := time.Now(), seconds(u.patience)
+	ok := t.send(u, c, began.Add(patience))
+	for try := 1; !ok && u.is(sdks) && try < sdkTries; try++ {
+		time.Sleep(seconds(float64(try) * (0.25 + r.Float64()/2)))
+		ok = t.send(u, c, time.Now().Add(patience))
+	}
+	if ok && u.isPeople() {
+		ok = t.loadAssets(u, r, began.Add(patience))
+	}
+	took, idle := time.Since(began), seconds(c.cost)
+	if !ok {
+		took = max(took, patience)
+	} else if u.is(polls) { // only their delay counts
+		took, idle = took-idle, 0
+	}
+	if began.After(t.from) && began.Before(t.to.Add(-personPatience)) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.tallies[u.group].add(ok, took, idle)
+	}
+	return ok
+}
+
+func (t *traffic) loadAssets(u *user, r random, deadline time.Time) bool {
+	results := make(chan bool)
+	for range t.assetsPerPage {
+		c := t.asset.drawCall(r, t.placeholders)
+		go func() { results <- t.send(u, c, deadline) }()
+	}
+	ok := true
+	for range t.assetsPerPage {
+		ok = <-results && ok
+	}
+	return ok
+}
+
+// send reports whether a whole 200 has arrived by the deadline.
+func (t *traffic) send(u *user, c call, deadline time.Time) bool {
+	ctx, hangUp := context.WithCancel(t.ctx)
+	if !t.cdn {
+		defer hangUp()
+	}
+	result := make(chan bool, 1)
+	go func() {
+		defer hangUp()
+		result <- t.roundTrip(ctx, u, c)
+	}()
+	select {
+	case ok := <-result:
+		if now := time.Now(); ok && now.After(t.from) && now.Before(t.to) {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.useful.add(t.usageOf(c.resource, c.cost), 1)
+		}
+		return ok
+	case <-time.After(time.Until(deadline)):
+		return false
+	}
+}
+
+func (t *traffic) roundTrip(ctx context.Context, u *user, c call) bool {
+	request, err := http.NewRequestWithContext(ctx, c.method, t.urls[rand.N(len(t.urls))]+c.path, http.NoBody)
+	if err != nil {
+		panic(err)
+	}
+	request.Header.Set(workHeader, fmt.Sprint(int(c.resource), c.cost))
+	u.identify(request.Header)
+	disguised := t.disguise != nil && u.is(crawlers)
+	if disguised {
+		t.disguise.apply(request.Header)
+	}
+	response, err := u.transport.RoundTrip(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	switch cookie := response.Header.Get("Set-Cookie"); {
+	case cookie != "" && disguised:
+		t.disguise.collect(cookie)
+	case cookie != "" && u.cookies:
+		u.cookie.Store(&cookie)
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return err == nil && response.StatusCode == http.StatusOK
+}
+
+func (u *user) identify(h http.Header) {
+	if u.forwardedFor != "" {
+		h.Set("X-Forwarded-For", u.forwardedFor)
+	}
+	if u.browser {
+		h.Set("User-Agent", "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0")
+		h.Set("Accept", "text/html,*/*")
+	}
+	if cookie := u.cookie.Load(); cookie != nil {
+		h.Set("Cookie", *cookie)
+	}
+}

@@ -1,0 +1,25 @@
+// Package sites tests that a node does not make an ordinary website worse. It has only tests.
+//
+// A seed generates a site: a service, its URLs, and groups of clients that want 0.3 to 10 times its capacity. The test plays the site
+// twice in virtual time, directly and through real nodes, and reports the harms:
+//
+//   - light:fails: a light group loses over 5 points of its successes, and at least three tasks.
+//   - light:slow: its p90 exceeds 1.5 times the direct one plus 0.2 s. Long polls count only their delay, and get 1 s.
+//   - room:fails and room:slow: the same for any group, at a demand under 0.8.
+//   - goodput: the share of the busiest resource whose results reach a client is over 0.1 lower.
+//   - crashes: the service crashes more often.
+//
+// A task is a page with its assets, a call with its retries, or one request. A group is light if all demand would fit, with a fifth
+// to spare, if no user got more than one of this group wants.
+//
+// To play many seeds, run
+//
+//	make bench-sites SEEDS=1-100
+//
+// Its last line has two means over the overloaded sites: goodput, and prompt, the share of light groups' tasks that succeed within
+// 1 s plus twice their time on an idle service. NODES=3 plays a cluster, and CONTENDER=fifo a first-in-first-out queue that knows
+// the number of workers. DISGUISE=1 makes crawlers pose as many users. VERBOSE=1 prints each site with the figures of its groups.
+//
+// A seed fixes the site and its timetable, but not the order of simultaneous events, so a borderline harm comes and goes. Judge a
+// change on seeds that it was not tuned to. Virtual time cannot show a lack of CPU time.
+package sites
