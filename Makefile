@@ -17,10 +17,10 @@ APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM := .tools/gotestsum-$(GOTESTSUM_VERSION)
 
-# RELEASED is the commit of the last release, v0.6.0, and EARLIER lists those before it: v0.1.0 to v0.5.0.
+# RELEASED is the commit of the last release, v0.7.0, and EARLIER lists those before it: v0.1.0 to v0.6.0.
 # make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
-RELEASED := 5f2e8d3f
-EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7 789af228
+RELEASED := 0ca3f6f6
+EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7 789af228 5f2e8d3f
 RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
@@ -35,7 +35,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-overload bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -203,6 +203,11 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the README's chart into ./bin.
 	.ci/haproxy
 	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
+
+bench-sites: ## Play generated sites directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3, DISGUISE=1, CONTENDER=fifo and VERBOSE=1.
+	go test -c -vet=off -o bin/sites.test ./node/internal/sites
+	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
+		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
 
 bench-dynamo: build ## Run agents on NVIDIA Dynamo's simulated servers, beside smg and Dynamo's router; downloads a tokenizer, needs Linux.
 	.ci/bench-dynamo --cache 160000 --peer node-no-usage,smg-tuned,dynamo-router
