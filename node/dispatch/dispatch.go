@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -101,7 +102,9 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	o := Outcome{StartedAt: time.Now()}
 	err := d.exchange(ctx, &c, &o)
 	o.Took = time.Since(o.StartedAt)
-	if err != nil && c.MaskError != nil {
+	if err != nil && c.hangUp().Passed() {
+		err = afterHangUp(err, o.Status)
+	} else if err != nil && c.MaskError != nil {
 		err = c.MaskError(err)
 	}
 	if err != nil {
@@ -136,12 +139,17 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	case how != sink.Transfer{}:
 		ctx, t = startTransfer(ctx, how, c.Timeout, &r)
 		defer t.end()
+		r.HangUp, r.Cancel = c.hangUp(), t
 	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}
 	resp, err := d.send(ctx, c, r) //nolint:bodyclose // ReadBody closes it
 	if err != nil {
 		return err
+	}
+	if r.HangUp.Passed() && resp.StatusCode >= http.StatusBadRequest { // probably from a cancelled handler, so no limit may learn from it
+		_ = resp.Body.Close()
+		return &egress.Error{Cause: egress.Canceled, Sent: true, Err: hangup.ErrPassed}
 	}
 	o.Status, o.Header = resp.StatusCode, resp.Header
 	if resp.StatusCode == http.StatusSwitchingProtocols {

@@ -62,6 +62,9 @@ func (t *transfer) detach(body io.ReadCloser) io.ReadCloser {
 	return &standingBody{body: body, cancel: t.cancel}
 }
 
+// PassHangUp implements hangup.Exchange.
+func (t *transfer) PassHangUp() { t.cancel(nil) }
+
 func (t *transfer) end() {
 	t.unwatch()
 	t.timer.Stop()

@@ -12,6 +12,8 @@ import (
 	"net/textproto"
 	"os"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 )
 
 // exchange is one request and response on a pooled HTTP/1.1 connection. It also serves as the response's Body. The caller's
@@ -23,6 +25,7 @@ type exchange struct {
 	in         *bufio.Reader
 	trace      *httptrace.ClientTrace // from the request's context; may be nil
 	stopCancel func() bool            // stops the per-request context watch; nil if there is none
+	hangUp     *hangup.Watch          // Request.HangUp
 	upload     <-chan error           // result of a background write of the request; nil if it was written synchronously
 	source     io.Closer              // the open Request.Upload, or nil
 	reusable   bool                   // the connection may be reused after the response is read
@@ -39,7 +42,7 @@ func (a *attempt) exchange(to endpoint) (*http.Response, error) {
 		switch {
 		case err == nil:
 			return resp, nil
-		case !a.reused || a.receivedAny() || a.abortErr() != nil || errors.Is(err, os.ErrDeadlineExceeded):
+		case !a.reused || a.receivedAny() || a.abortErr() != nil || errors.Is(err, os.ErrDeadlineExceeded), a.request.HangUp.Passed():
 			return nil, err
 		case a.wrote():
 			a.client.pool.closeIdle(to)
@@ -72,6 +75,8 @@ func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 	}
 	e.in.Reset(pc)
 	e.watchCancel()
+	e.hangUp, enc.user = a.request.HangUp, e
+	e.hangUp.Begin(e)
 	resp, err := e.run(enc)
 	if err != nil {
 		e.finish(false)
@@ -87,13 +92,15 @@ const earlyResponseWait = time.Second
 func (e *exchange) run(enc *requestEncoder) (*http.Response, error) {
 	writeErr := e.send(enc)
 	if writeErr != nil && !e.awaitEarlyResponse(writeErr) {
+		e.hangUp.End()
 		return nil, writeErr
 	}
 	resp, err := e.receive()
+	e.hangUp.End()
 	if err != nil {
 		return nil, cmp.Or(writeErr, err)
 	}
-	e.reusable = writeErr == nil && !resp.Close && !closesUnannounced(resp)
+	e.reusable = writeErr == nil && !resp.Close && !closesUnannounced(resp) && !e.hangUp.Passed()
 	e.body = resp.Body
 	if resp.Body == http.NoBody {
 		e.finish(true)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 )
 
 // Request is an outgoing HTTP request. Do does not modify it.
@@ -46,6 +47,11 @@ type Request struct {
 	// WebSocket makes the request a WebSocket handshake over HTTP/1.1. Header must yield the Sec-WebSocket-* fields. The body of
 	// a 101 response is the connection, an io.ReadWriteCloser that outlives Deadline and the request's context.
 	WebSocket bool
+	// HangUp, if not nil, half-closes an HTTP/1.1 connection if the caller's client leaves before the response begins. Do then still waits for
+	// the response, but neither resends the request nor reuses the connection. Where a half-close is impossible, as with HTTP/2,
+	// the watch calls Cancel instead, which must end the request's context.
+	HangUp *hangup.Watch
+	Cancel hangup.Exchange
 }
 
 // Upload is a request body that can be read only once.

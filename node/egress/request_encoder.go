@@ -15,6 +15,7 @@ type requestEncoder struct {
 	err   error                         // why the request cannot be sent
 	field func(name, value string) bool // the add method, bound once to avoid an allocation per request
 	free  func()                        // returns the encoder to its pool; also bound once
+	user  *exchange                     // nil until there is a connection; it frees the encoder as soon as the request is written
 }
 
 // encoderPool reuses encoders and their buffers.
@@ -33,6 +34,10 @@ func (p *encoderPool) get() *requestEncoder {
 }
 
 func (p *encoderPool) put(enc *requestEncoder) {
+	if e := enc.user; e != nil {
+		enc.user = nil
+		e.requestWritten()
+	}
 	if cap(enc.bytes) <= maxPooledBufferBytes {
 		p.pool.Put(enc)
 	}

@@ -107,6 +107,9 @@ func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 	if !a.deadline.IsZero() {
 		ctx, cancel = context.WithDeadline(ctx, a.deadline)
 	}
+	a.request.HangUp.Begin(a.request.Cancel)
+	a.request.HangUp.Sent(a.request.Cancel) // unlike a half-close, a cancellation need not wait for the write
+	defer a.request.HangUp.End()
 	t := &tripContext{Context: ctx, attempt: a, via: via}
 	t.trace.GotConn = t.gotConn
 	traced := httptrace.WithClientTrace(t, &t.trace)

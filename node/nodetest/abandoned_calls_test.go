@@ -13,7 +13,7 @@ import (
 func (s *stage) wantExtraSlot() {
 	s.target.Answer(func(r nodetest.Request) nodetest.Reply {
 		if r.Path == "/stuck" {
-			return nodetest.Hang()
+			return ignoresHangUp
 		}
 		return nodetest.Status(200)
 	})

@@ -12,6 +12,9 @@ import (
 
 const queryTime = 10 * time.Second
 
+// ignoresHangUp is the reply of a stuck backend. Unlike nodetest.Hang, it keeps a half-closed connection open.
+var ignoresHangUp = nodetest.Status(200).Late(time.Hour)
+
 // oneSlotService is a route with api: http whose backends have one slot each.
 func oneSlotService(urls string, resumeFor time.Duration) func(*node.Config) {
 	return func(c *node.Config) {
@@ -65,7 +68,7 @@ func TestPlainHangUpKeepsTheSlotUntilTheBackendResponds(t *testing.T) {
 	}{
 		"response":                  {reply: slow, want: queryTime},
 		"rejection":                 {reply: nodetest.Status(429).Late(queryTime), want: queryTime},
-		"timeout":                   {reply: nodetest.Hang(), want: 2 * time.Minute},
+		"timeout":                   {reply: ignoresHangUp, want: 2 * time.Minute},
 		"finished upload":           {reply: slow, body: large, want: queryTime},
 		"late download":             {reply: download.Late(queryTime), want: queryTime},
 		"late download, resume_for": {reply: download.Late(queryTime), resumeFor: time.Second, want: queryTime},
@@ -127,7 +130,7 @@ func TestPlainHangUpDuringAnUploadFreesTheSlot(t *testing.T) {
 
 func TestPlainHangUpDoesNotDelayAShutdown(t *testing.T) {
 	play(t, func(t *testing.T, s *stage) {
-		s.target.Reply(nodetest.Hang())
+		s.target.Reply(ignoresHangUp)
 		call := s.startVia()
 		time.Sleep(time.Second)
 		call.hangUp()

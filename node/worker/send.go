@@ -30,6 +30,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 	}
 	state := run.sink.Settle()
 	dispatch.LeaseOf(run).Keep(int64(cap(run.outcome.Body))) // frees the memory that the response does not need
+	feedback.HungUp = run.sink.HungUp()
 	run.turn.Release(*feedback)
 	crashpoint.Reach(crashpoint.Answered)
 	return state

@@ -2,8 +2,12 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -45,6 +49,19 @@ func (m *webMode) request(run *jobRun) {
 		out.NoRetry = true
 		*sig = pace.Signal{Status: sig.Status, OfUser: sig.OfUser, Failed: true, Isolated: true, Repeated: true} // slows nobody down
 	}
+	if sig.HungUp = run.sink.HungUp(); errors.Is(out.Err, hangup.ErrPassed) {
+		m.endAfterHangUp(run)
+	}
+}
+
+// endAfterHangUp cancels a request that has failed after its hang-up was passed on. A close without a response does not prove that the
+// work has stopped: nginx closes while PHP works on. The request then keeps its slot for its usual time, unless it is aborted.
+func (m *webMode) endAfterHangUp(run *jobRun) {
+	if out := &run.outcome; errors.Is(out.Err, hangup.ErrUnanswered) {
+		ctxtime.Sleep(run, run.turn.UsualTimeLeft())
+		out.Took = time.Since(out.StartedAt)
+	}
+	m.w.Abort(run.Job.ID, job.ReasonCancelled)
 }
 
 // decide sends a visitor's GET once more if its connection has broken, and no other backend has taken it. A server that stops for a

@@ -1,12 +1,14 @@
 package pool
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -114,7 +116,7 @@ func (l *lease) slowTenants(whole *pace.Signal, f *feedback, retryAfter pace.Ret
 // feedbackOf returns what an attempt says about its member, as far as that needs no lock.
 func (r *Registry) feedbackOf(l *lease, out *dispatch.Outcome, sig *pace.Signal) feedback {
 	responded := out.Status != 0 && !out.Silent
-	gaveUp := out.Class == job.Timeout || out.Canceled()
+	gaveUp := out.Class == job.Timeout || out.Canceled() && !errors.Is(out.Err, hangup.ErrPassed)
 	f := feedback{
 		verdict: verdictOf(*out, sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
 		hintTTL: r.cfg.HintTTL, broken: out.Class != "" && out.Class != job.Timeout, suspect: l.want.Suspect,

@@ -28,8 +28,8 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 	return to
 }
 
-// hangUpDuring aborts the attempt of a client that has gone, unless a backend has its request. Unlike a model server, a web service or a
-// database usually works on after its connection has closed, so freeing the slot would exceed the backend's limit.
+// hangUpDuring aborts the attempt of a client that has gone, unless a backend has its request. That backend only learns of the hang-up.
+// Unlike a model server, a web service or a database often works on regardless, so freeing the slot would exceed its limit.
 func (r *webRequest) hangUpDuring(attempt *sink.Attempt, ended <-chan struct{}) {
 	r.noteOverrun(time.Now())
 	r.abandon()

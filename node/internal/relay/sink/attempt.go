@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 )
 
 // State is what has been decided about an attempt. It changes at most once.
@@ -52,6 +53,8 @@ type Attempt struct {
 	WebSocket bool
 	// Transfer is also set before the exchange.
 	Transfer Transfer
+	// Client passes HangUp on to the backend of a web request.
+	Client hangup.Watch
 
 	body      *Spool
 	hints     chan<- http.Header
@@ -60,7 +63,7 @@ type Attempt struct {
 	// settled is set, under mu, when the exchange is over. Settled reads it without mu, which is held while committed runs.
 	settled atomic.Bool
 
-	atBackend, hungUp atomic.Bool // see HangUp
+	atBackend atomic.Bool // see HangUp
 
 	mu        sync.Mutex // guards what follows, so that exactly one state is chosen
 	rules     Rules

@@ -10,9 +10,9 @@ func (a *Attempt) SetAtBackend(at bool) {
 
 // HangUp records that the attempt's client has gone, and reports whether a backend has its request.
 func (a *Attempt) HangUp() (atBackend bool) {
-	a.hungUp.Store(true)
+	a.Client.HangUp()
 	return a.atBackend.Load()
 }
 
 // HungUp reports whether HangUp has been called. The attempt must then try no other backend. a may be nil.
-func (a *Attempt) HungUp() bool { return a != nil && a.hungUp.Load() }
+func (a *Attempt) HungUp() bool { return a != nil && a.Client.HungUp() }
