@@ -254,7 +254,7 @@ e2e-backends: ## Run routes over several API keys, models and prices, beside Lit
 e2e-services: ## Run MCP, Git, pip and REST clients directly, through one node and through three; takes AQUIFER_BIN and ONLY.
 	.ci/e2e-services $(AQUIFER_BIN:%=--aquifer %) $(if $(ONLY),--only $(ONLY))
 
-e2e-clone-storm: ## Time a page of Gitea under 30 clones or a crawler: directly, behind HAProxy and behind a node; takes AQUIFER_BIN and ARMS.
+e2e-clone-storm: ## Time a page of Gitea under 30 clones or a crawler, also for a first visitor: directly, behind HAProxy and behind a node; takes AQUIFER_BIN and ARMS.
 	.ci/e2e-services clone-storm $(AQUIFER_BIN:%=--aquifer %) $(if $(ARMS),--arms $(ARMS))
 
 e2e-interop: ## Run the MCP conformance suite, the MCP and A2A clients for Python and Schemathesis against the real binary.
