@@ -13,7 +13,7 @@ from arms import BACKEND, execute
 
 COMMITS = 40
 MODULES = 8
-LINES = 500
+LINES = 100
 VISITOR_TIMEOUT = 30
 BROWSER = {
     "User-Agent": "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
