@@ -28,7 +28,7 @@ func (s *Signal) Sample() (sample adaptive.Sample) {
 	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest && !s.HungUp:
 		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Tenant: s.Tenant}
 	}
-	if !s.HungUp && !s.TimedOut && !s.Unreachable {
+	if !s.HungUp && !s.TimedOut {
 		sample.Broke = s.Status == http.StatusBadGateway || s.Status == 0 && s.Failed
 		sample.Failed = sample.Broke || rejected || s.Status >= http.StatusInternalServerError
 		sample.RateLimited = rejected && s.Status < http.StatusInternalServerError

@@ -78,7 +78,6 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	}
 	now := time.Now()
 	t.markReleased(turn, now)
-	t.learnUsualTime(turn, &s, now)
 	t.q.counts.metrics.countHints(&s)
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}

@@ -35,6 +35,7 @@ type plainCall struct {
 	fairtree.Call[*Place]
 	url     kinds.URL
 	atLimit adaptive.Call
+	pass    uint64          // target.pass when the call was last offered
 	limit   *adaptive.Plain // set while the call is in flight under the limit of a single server
 }
 
@@ -98,10 +99,16 @@ func (t *target) leaveTree(p *Place) {
 	}
 }
 
-// offerPlain moves the next call from the tree to its window, if the target has room for it. It reports whether it did.
-func (t *target) offerPlain(now time.Time) bool {
+// offerPlain moves the next call from the tree to its window, if the target has room for it. It reports whether it did. due is the flow
+// that would otherwise be next, or nil.
+func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 	if t.inTree() == 0 {
 		return false
+	}
+	if due != nil { // delayed calls return to the tree first, or the new one might wait behind them for their API key
+		if l := due.Lane.firstInBranch(); l == nil || l.next().plain != nil {
+			return false
+		}
 	}
 	if p := t.plain.offered; p != nil && p.state == waiting && t.pace.Competes(p.tenantQueue.flow()) {
 		return false
@@ -118,18 +125,23 @@ func (t *target) offerPlain(now time.Time) bool {
 		t.arm(now, plainRecheck)
 		return false
 	}
-	t.plain.offered = c.Item
+	t.plain.offered, c.Item.plain.pass = c.Item, t.pass
 	c.Item.tenantQueue.inTree--
 	t.enterWindow(c.Item)
 	return true
 }
 
-// backendHasRoom reports whether the limits of the backends admit a call of p's kind. It also prepares p for them.
-func (t *target) backendHasRoom(p *Place, now time.Time) bool {
-	c := p.plain
-	kind := t.plain.kinds.Of(&c.url)
+// describe tells the backends' limits what is known about a call's kind.
+func (all *plainCalls) describe(c *plainCall) {
+	kind := all.kinds.Of(&c.url)
 	c.atLimit.Kind, c.atLimit.Cost = kind.ID, fairtree.Cost(kind)
 	c.atLimit.Usual, c.atLimit.Longest = kind.Usual()
+}
+
+// backendHasRoom reports whether the limits of the backends admit a call of p's kind.
+func (t *target) backendHasRoom(p *Place, now time.Time) bool {
+	c := p.plain
+	t.plain.describe(c)
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
 		return pools.HasRoom(p.placement())
 	}
@@ -140,6 +152,10 @@ func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 // hasTurn reports whether a job that heads its window may start, as far as the tree and the backends' limits are concerned.
 func (t *target) hasTurn(p *Place, now time.Time) bool {
 	if p.plain == nil {
+		return true
+	}
+	if p.state == waiting && p.plain.pass == t.pass { // offering a call only once in a pass makes schedule end
+		t.plain.describe(p.plain)
 		return true
 	}
 	offered := t.plain.offered
@@ -154,7 +170,10 @@ func (t *target) awaitTurn(f *pace.Flow[*tenantQueue], l *tenantQueue, now time.
 	l.remove(p)
 	t.enterTree(p)
 	if offered := t.plain.offered; offered != nil && offered.tenantQueue == l {
-		t.plain.offered = nil
+		if t.plain.offered = nil; offered.state == waiting { // it must not pass an older unsafe call
+			l.remove(offered)
+			t.enterTree(offered)
+		}
 	}
 	if l.flow() == f {
 		t.pace.Skip(now)
@@ -169,14 +188,11 @@ func (t *target) startPlain(p *Place, now time.Time) {
 			c.limit.Start(&c.atLimit, now)
 		}
 	}
-	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.Cost), now)
+	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.ExpectedWork()), now)
 }
 
 // plainCost returns what a call of the given duration costs its user. Calls are equal where the rate is scarcer than the slots.
 func (t *target) plainCost(p *Place, took time.Duration) time.Duration {
-	if p.plain.atLimit.Polls() {
-		took = 0
-	}
 	if t.settings.Metering.CostPerMinute > 0 {
 		took = max(took, time.Duration(cmp.Or(p.price.Cost, 1)*float64(time.Second)))
 	}
@@ -201,13 +217,15 @@ func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 	}
 	if result.Took == 0 { // no adaptive limit has measured it
 		result.Took = max(now.Sub(turn.slot.Started()), 1)
+		result.Work = result.Took
 	}
 	served := s.Status >= http.StatusContinue && s.Status < http.StatusBadRequest
-	all.tree.End(&c.Call, t.plainCost(turn.place, result.Took), served, !turn.abandoned, now)
+	all.tree.End(&c.Call, t.plainCost(turn.place, result.Work), served, !turn.abandoned, now)
 	if sample.Outcome != adaptive.Served {
 		return
 	}
-	if split := all.kinds.Learn(&c.url, kinds.Measurement(result)); split != nil {
+	measured := kinds.Measurement{Took: result.Took, Company: result.Company, Rebase: result.Rebase}
+	if split := all.kinds.Learn(&c.url, measured); split != nil {
 		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.url) })
 	}
 }

@@ -1,28 +1,19 @@
 package queue
 
-import (
-	"time"
+import "time"
 
-	"github.com/aquifer-fleet/aquifer/node/pace"
-)
-
-// UsualTimeLeft returns how much longer the target usually works on a request like this one. It is 0 if the request has already taken
-// longer, or if the target has never responded.
+// UsualTimeLeft returns how much longer the target usually works on a plain call of this kind. If none has succeeded yet, it returns as
+// long as the call has run.
 func (t *Turn) UsualTimeLeft() time.Duration {
+	c, took := t.place.plain, time.Since(t.slot.Started())
+	if c == nil {
+		return 0
+	}
 	target := t.place.tenantQueue.target
 	target.mu.Lock()
 	defer target.mu.Unlock()
-	return max(target.usualTime-time.Since(t.slot.Started()), 0)
-}
-
-// learnUsualTime adds a permit to the mean time of the target's responses. The first response sets it.
-func (t *target) learnUsualTime(turn *Turn, s *pace.Signal, now time.Time) {
-	const memory = 8 // responses
-	switch took := now.Sub(turn.slot.Started()); {
-	case s.Status == 0, turn.place.direct:
-	case t.usualTime == 0:
-		t.usualTime = took
-	default:
-		t.usualTime += (took - t.usualTime) / memory
+	if cost := target.plain.kinds.Of(&c.url).Cost(); cost > 0 {
+		return max(cost-took, 0)
 	}
+	return took
 }

@@ -22,6 +22,9 @@ type failures struct {
 
 	peak     int       // the most company that a success has lately had
 	peakAt   time.Time // when that was
+	high     int       // the most company of a call that has started within about a second
+	highAt   time.Time
+	risenAt  time.Time // when peak last rose
 	failedAt time.Time
 	rest     time.Duration
 }
@@ -36,7 +39,16 @@ func (f *failures) add(o outcome) {
 	f.count++
 }
 
+func (f *failures) started(c *Call, now time.Time) {
+	if c.total >= f.high || now.Sub(f.highAt) > time.Second {
+		f.high, f.highAt = c.total, now
+	}
+}
+
 func (f *failures) served(c *Call, now time.Time) {
+	if c.total > f.peak {
+		f.risenAt = now
+	}
 	if c.total >= f.peak || now.Sub(f.peakAt) > memory {
 		f.peak, f.peakAt = c.total, now
 	}
@@ -57,21 +69,29 @@ func (f *failures) crowded() (least int, ok bool) {
 	return least, failed >= minFailures && least*served > company
 }
 
-// failed lowers the ceiling if a failure shows that the backend was full. broke means that no application has responded.
-func (p *Plain) failed(c *Call, broke bool, now time.Time) {
-	f := &p.failures
-	if c.Usual == 0 || c.lane == polling || c.sent.Before(f.failedAt) { // calls that fail together count once
+// isRecord reports whether a failure had more company than any success. A server may answer quick calls until just before it crashes.
+func (f *failures) isRecord(company int, broke bool, now time.Time) bool {
+	const lately = 5 * time.Second
+	nearNewPeak := broke && company > f.peak-f.peak/8 && now.Sub(f.risenAt) < lately
+	return company > f.peak || nearNewPeak
+}
+
+// failed lowers the ceiling if a failure shows that the backend was full. A call that no application has answered shows a crash,
+// unless it has failed at once.
+func (p *Plain) failed(c *Call, s Sample, now time.Time) {
+	f, broke, refused := &p.failures, s.Broke && c.Result.Took > leastDelay, s.Broke && c.Result.Took <= leastDelay
+	if c.Usual == 0 || c.lane == polling || refused || c.sent.Before(f.failedAt) { // calls that fail together count once
 		return
 	}
 	company := c.total
-	if broke {
-		company = max(company, p.total())
+	if broke { // the call that has caused the crash may end later
+		company = max(company, f.high)
 	}
 	f.failedAt = now
 	f.add(outcome{company, true})
 	if least, ok := f.crowded(); ok {
 		company = least
-	} else if company <= f.peak || company == 0 {
+	} else if !f.isRecord(company, broke, now) {
 		return
 	}
 	if p.ceiling.state == open {

@@ -91,28 +91,34 @@ func (p *Plain) markLate(c *Call, now time.Time) bool {
 // blamed returns the limit that a late call speaks against, with its company there and the calls that have ended since it was sent. A
 // kind that made up most of its own company gets a limit of its own.
 func (p *Plain) blamed(c *Call) (_ *plainLimit, company, ends int) {
-	if c.lane != short && 3*c.kin > 2*c.company {
+	othersPass := 4*c.kin > c.company && p.roomAt.Sub(c.sent) > c.kind.usual
+	if c.lane != short && (3*c.kin > 2*c.company || othersPass) {
 		return &c.kind.limit, c.kin, c.kind.ends - c.kinEnds
 	}
 	return &p.limit, c.company, p.ends - c.ends
 }
 
-// lowerFor lowers a limit if the kind of a late call shows a queue. The margin keeps the backend busy.
+// lowerFor lowers a limit if the kind of a late call shows a queue.
 func (p *Plain) lowerFor(c *Call, limit *plainLimit, fits int, now time.Time) {
-	late := c.kind.late
-	if len(late) >= minLate && now.Sub(late[0]) >= minLateTime+p.lateAfter(c.kind) {
-		if limit.lower(fits+1+fits/8, fromCalls, restAfterQueue, now) {
-			limit.witness, limit.witnessUsual = c.kind, c.kind.usual
-		}
-		p.heldAt = now
+	late, lateAfter := c.kind.late, p.lateAfter(c.kind)
+	if len(late) < minLate || now.Sub(late[0]) < minLateTime+lateAfter {
+		return
+	}
+	rest := time.Duration(0)
+	if c.lane != short { // its own duration blurs the wait, so a margin keeps the backend busy
+		fits, rest = fits+1+fits/8, restAfterQueue
+	}
+	c.kind.seesQueue = true
+	if p.heldAt = now; limit.lower(fits, fromCalls, rest, now) {
+		limit.witness, limit.lateAfter = c.kind, lateAfter
 	}
 }
 
 // dropVoidEvidence reopens the limits that a kind has lowered, if it has since proved to be far slower by itself.
 func (p *Plain) dropVoidEvidence(k *kindState, now time.Time) {
 	for _, limit := range [...]*plainLimit{&k.limit, &p.limit} {
-		if limit.witness == k && k.usual > 3*limit.witnessUsual {
-			limit.reopen(limit.before, now)
+		if limit.witness == k && k.usual > 2*limit.lateAfter {
+			p.reopen(limit, now)
 		}
 	}
 }
@@ -123,6 +129,12 @@ func fitting(company, ends int, took, usual time.Duration) int {
 	return max(company+1-max(whileWaiting, 1), company/2)
 }
 
+// lingersAlike reports whether a very late call had no more company than those that were on time, as long polls have when events stop.
+func (k *kindState) lingersAlike(c *Call, blamed *plainLimit) bool {
+	unheld := blamed == &k.limit && k.limit.admits(k.kin()+1)
+	return unheld && c.Result.Took > pollTime && max(c.kin, k.kin()) <= k.promptKin+k.promptKin/4+1
+}
+
 // judge applies the evidence of a call that has succeeded.
 func (p *Plain) judge(c *Call, now time.Time) {
 	k, took := c.kind, c.Result.Took
@@ -130,21 +142,23 @@ func (p *Plain) judge(c *Call, now time.Time) {
 		p.onTime(c, now)
 		return
 	}
-	if !p.markLate(c, now) {
-		return
-	}
-	limit, company, ends := p.blamed(c)
-	sameCrowd := took > pollTime && c.kin <= k.promptKin+k.promptKin/4+1 && k.limit.state != rising // long polls without events
-	if sameCrowd && limit == &k.limit && k.kin() < limit.value-1 || sameCrowd && limit.value == 0 || k.refutes(load{company, took}) {
+	limit, _, _ := p.blamed(c)
+	if p.markLate(c, now) && (k.lingersAlike(c, limit) || k.refutes(load{c.Result.Company, took})) {
 		c.Result.Rebase, k.lateness = true, lateness{promptAt: now, promptKin: c.kin}
-		if limit.state != open {
-			limit.reopen(limit.before, now)
-		}
+		p.reopen(limit, now)
 		return
 	}
-	copy(k.fits[1:], k.fits[:])
-	k.fits[0] = fitting(company, ends, took, k.usual)
-	p.lowerFor(c, limit, slices.Max(k.fits[:]), now)
+	p.endedLate(c, now)
+}
+
+// endedLate lowers a limit to what the latest late calls of a kind show to fit.
+func (p *Plain) endedLate(c *Call, now time.Time) {
+	if k := c.kind; p.markLate(c, now) {
+		limit, company, ends := p.blamed(c)
+		copy(k.fits[1:], k.fits[:])
+		k.fits[0] = fitting(company, ends, c.Result.Took, k.usual)
+		p.lowerFor(c, limit, slices.Max(k.fits[:]), now)
+	}
 }
 
 func (p *Plain) onTime(c *Call, now time.Time) {
@@ -153,7 +167,13 @@ func (p *Plain) onTime(c *Call, now time.Time) {
 	if c.Usual > 0 && took < pollTime && c.sent.After(p.roomAt) {
 		p.roomAt = c.sent
 	}
-	if c.lane == short || c.Computes && took > c.Usual+c.Usual/4+leastDelay { // more of those must not even slow each other down
+	if c.lane == short { // like a ping, if its kind meets the bottleneck
+		if k.seesQueue && c.company >= p.limit.value && p.limit.by == fromCalls {
+			p.limit.raise(now)
+		}
+		return
+	}
+	if c.Computes && took > c.Usual+c.Usual/4+leastDelay { // more of those must not even slow each other down
 		return
 	}
 	k.limit.sawRoom(fromCalls, c.kin, c.sent, now)

@@ -45,10 +45,10 @@ type pings struct {
 	failing    bool // the latest was not answered
 	ineligible bool
 
-	open          bool // a Ping has no result yet
-	sent, dueAt   time.Time
-	pausedUntil   time.Time
-	company, ends int // at sent: the ordinary calls in flight, and Plain.ends
+	open                 bool // a Ping has no result yet
+	sent, dueAt          time.Time
+	pausedUntil          time.Time
+	company, total, ends int // at sent: the ordinary calls in flight, all but polls, and Plain.ends
 }
 
 // usable reports whether pings show the backend's load.
@@ -81,7 +81,8 @@ func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 
 // Sending records that the Delay of a Ping is over.
 func (p *Plain) Sending(now time.Time) {
-	p.pings.sent, p.pings.company, p.pings.ends = now, p.calls[ordinary], p.ends
+	g := &p.pings
+	g.sent, g.company, g.total, g.ends = now, p.calls[ordinary], p.total(), p.ends
 }
 
 // Pinged records the result of a Ping. The caller must then call NextPing.
@@ -127,10 +128,10 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		if g.company >= limit.value && (limit.state == open || limit.by == fromPings) {
 			limit.raise(now)
 		}
-	case took < PingTimeout && g.refutes(load{g.company, took}), g.company == 0 && g.lateInARow >= minLate:
+	case took < PingTimeout && g.refutes(load{g.total, took}), g.total == 0 && g.lateInARow >= minLate:
 		g.best, g.lateInARow, g.lateness = took, 0, lateness{} // the page has become slow by itself
-		if limit.state != open && limit.by == fromPings {
-			limit.reopen(limit.before, now)
+		if limit.by == fromPings {
+			p.reopen(limit, now)
 		}
 	default:
 		g.lateInARow++
@@ -138,7 +139,11 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 			return
 		}
 		fits := fitting(g.company, p.ends-g.ends, took, g.best)
-		if p.ends == g.ends { // it has shared a processor with the calls, or they are long
+		switch {
+		case p.ends > g.ends:
+		case p.shortEndedAt.After(g.sent): // it has waited only for short calls
+			return
+		default: // it has shared a processor with the calls, or they are long
 			fits = g.company * 4 / 5
 		}
 		if g.lateInARow == 1 { // calls that end together overstate the queue

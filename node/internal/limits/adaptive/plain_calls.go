@@ -1,6 +1,8 @@
 package adaptive
 
 import (
+	"cmp"
+	"math"
 	"time"
 )
 
@@ -51,16 +53,24 @@ type Call struct {
 
 // Result is what a backend's limit has learned about a call.
 type Result struct {
-	// Took is the duration, without a short call's wait in the backend.
-	Took time.Duration
+	// Took is the duration, and Work the part of it that the call is thought to have cost the backend.
+	Took, Work time.Duration
 	// Company is the number of other calls that may have delayed it.
 	Company int
 	// Rebase means that its kind has become slower by itself.
 	Rebase bool
 }
 
-// Polls reports whether the call has proved to cost the backend nothing.
-func (c *Call) Polls() bool { return c.lane == polling }
+// ExpectedWork returns what a call that has started is likely to cost the backend.
+func (c *Call) ExpectedWork() time.Duration {
+	if c.lane == polling {
+		return 0
+	}
+	return c.size()
+}
+
+// size returns the expected duration without a wait in the backend.
+func (c *Call) size() time.Duration { return min(c.Cost, cmp.Or(c.Usual, c.Cost)) }
 
 // kindState is what one backend has shown about a kind of call.
 type kindState struct {
@@ -71,6 +81,7 @@ type kindState struct {
 	usedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
+	seesQueue      bool // its late calls have shown one
 	lateness
 }
 
@@ -89,17 +100,18 @@ type Plain struct {
 
 	running []*Call
 	calls   [lanes]int
-	work    [lanes]time.Duration // the sum of the Cost of the calls in flight
+	work    [lanes]time.Duration // the sum of the sizes of the calls in flight
 	ends    int                  // of ordinary calls
 
 	pings    pings
 	failures failures
 
-	roomAt     time.Time // when the latest call or ping was sent that was on time
-	suspect    bool      // some kind was late at the latest review
-	reviewedAt time.Time
-	heldAt     time.Time // when evidence last lowered a limit or delayed a call
-	usedAt     time.Time
+	roomAt       time.Time // when the latest call or ping was sent that was on time
+	suspect      bool      // some kind was late at the latest review
+	reviewedAt   time.Time
+	shortEndedAt time.Time
+	heldAt       time.Time // when evidence last lowered a limit or delayed a call
+	usedAt       time.Time
 }
 
 func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
@@ -125,7 +137,7 @@ func (p *Plain) laneOf(c *Call, k *kindState) lane {
 		return polling
 	}
 	room := p.work[ordinary] / shortFactor
-	isShort := c.Usual > 0 && !c.Computes && c.Cost*time.Duration(p.calls[ordinary]) < room
+	isShort := c.Usual > 0 && !c.Computes && c.size()*time.Duration(p.calls[ordinary]) < room
 	if isShort && p.work[short] < room && p.calls[short] < maxShort {
 		return short
 	}
@@ -149,18 +161,22 @@ func (p *Plain) Admits(c *Call, now time.Time) bool {
 	default:
 		return true
 	}
-	patience := max(closedPatience, 2*c.Longest)
-	switch {
-	case full.state != open:
+	if full.state != open {
 		p.heldAt = now
-		if c.Computes && c.Usual == 0 {
-			patience = memory
-		}
-	case !p.suspect && !p.pings.usable():
-		patience = openPatience
 	}
-	full.hold(patience, now)
+	full.hold(p.patience(full, c, k), now)
 	return false
+}
+
+// patience returns how long a limit that holds a call waits for evidence before it rises without any.
+func (p *Plain) patience(full *plainLimit, c *Call, k *kindState) time.Duration {
+	switch {
+	case p.suspect, len(k.late) >= minLate && k.kin() > 0, c.Computes && c.Usual == 0:
+		return memory
+	case full.state == open && !p.pings.usable():
+		return openPatience
+	}
+	return max(closedPatience, 2*c.Longest)
 }
 
 // Start records that a call is sent. The caller must call Done exactly once, and should then call NextPing.
@@ -171,11 +187,12 @@ func (p *Plain) Start(c *Call, now time.Time) {
 	c.company, c.kin, c.total, c.ends, c.kinEnds = p.calls[ordinary], k.kin(), p.total(), p.ends, k.ends
 	p.running, p.usedAt = append(p.running, c), now
 	p.count(c, 1)
+	p.failures.started(c, now)
 }
 
 func (p *Plain) count(c *Call, n int) {
 	p.calls[c.lane] += n
-	p.work[c.lane] += time.Duration(n) * c.Cost
+	p.work[c.lane] += time.Duration(n) * c.size()
 	c.kind.calls[c.lane] += n
 }
 
@@ -189,20 +206,29 @@ func (p *Plain) Done(c *Call, s Sample, now time.Time) {
 	if until := now.Add(memory); s.RateLimited && until.After(p.pings.dueAt) { // pings would count against that limit
 		p.pings.dueAt, p.pings.pausedUntil, p.pings.failing = until, until, true
 	}
-	c.Result = Result{Took: now.Sub(c.sent), Company: max(c.company, c.kin)}
+	took := now.Sub(c.sent)
+	c.Result = Result{Took: took, Work: took, Company: max(c.total, c.kin)}
 	switch {
 	case s.Failed:
-		p.failed(c, s.Broke, now)
+		p.failed(c, s, now)
 	case s.Outcome == Served:
 		p.failures.served(c, now)
 		p.ceiling.sawRoom(fromFailures, c.total, c.sent, now)
 		p.judge(c, now)
+	case c.late: // its client has left, but it has waited at least that long
+		p.endedLate(c, now)
 	}
-	if c.lane == short {
-		c.Result.Took = min(c.Result.Took, p.lateAfter(c.kind))
-		return
-	}
-	if c.kind.ends++; c.lane == ordinary {
+	switch c.lane {
+	case short: // it has probably waited for a worker
+		p.shortEndedAt = now
+		if c.Result.Work = min(took, c.Usual); c.late && !c.Result.Rebase {
+			c.Result.Took, c.Result.Company = min(took, p.lateAfter(c.kind)), math.MaxInt32
+		}
+	case polling:
+		c.Result.Work = 0
+		c.kind.ends++
+	default:
+		c.kind.ends++
 		p.ends++
 	}
 }
@@ -245,16 +271,16 @@ func (p *Plain) review(now time.Time) {
 	}
 	p.reviewedAt = now
 	if p.limit.unused(now) {
-		p.limit.reopen(Initial+2*p.calls[ordinary], now)
+		p.limit = plainLimit{value: Initial + 2*p.calls[ordinary], neededAt: now}
 	}
 	if p.ceiling.unused(now) {
-		p.ceiling.reopen(0, now)
+		p.ceiling = plainLimit{}
 	}
 	p.findLateCalls(now)
 	p.suspect = p.pings.lateInARow > 0
 	for id, k := range p.kinds {
 		if k.limit.unused(now) {
-			k.limit.reopen(0, now)
+			k.limit = plainLimit{}
 		}
 		if k.calls == [lanes]int{} && now.Sub(k.usedAt) > memory {
 			delete(p.kinds, id)
@@ -263,6 +289,17 @@ func (p *Plain) review(now time.Time) {
 	}
 	if !p.suspect {
 		p.findPolls(now)
+	}
+}
+
+// reopen drops the evidence for a limit that has been lowered.
+func (p *Plain) reopen(l *plainLimit, now time.Time) {
+	switch {
+	case l.state == open:
+	case l == &p.limit:
+		*l = plainLimit{value: max(l.value, Initial), changedAt: now, neededAt: now}
+	default:
+		*l = plainLimit{}
 	}
 }
 

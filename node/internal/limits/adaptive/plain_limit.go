@@ -35,11 +35,10 @@ type plainLimit struct {
 	step  int
 	good  int // calls that have shown room since the latest change
 
-	// witness is the kind whose late calls have lowered the limit, or nil, and witnessUsual is their usual duration at that time.
-	witness      *kindState
-	witnessUsual time.Duration
+	// witness is the kind whose calls have lowered the limit by taking longer than lateAfter, or nil.
+	witness   *kindState
+	lateAfter time.Duration
 
-	before                         int // the value when the limit was last open
 	changedAt, restUntil, neededAt time.Time
 }
 
@@ -51,10 +50,7 @@ func (l *plainLimit) lower(to int, by source, rest time.Duration, now time.Time)
 	if to = max(to, 1); l.value > 0 && to > l.value {
 		return false
 	}
-	if l.state == open {
-		l.before = l.value
-	}
-	*l = plainLimit{value: to, state: resting, by: by, step: 1, before: l.before, changedAt: now, restUntil: now.Add(rest), neededAt: now}
+	*l = plainLimit{value: to, state: resting, by: by, step: 1, changedAt: now, restUntil: now.Add(rest), neededAt: now}
 	return true
 }
 
@@ -95,11 +91,6 @@ func (l *plainLimit) hold(patience time.Duration, now time.Time) {
 	if l.neededAt = now; now.Sub(l.changedAt) >= patience {
 		l.raise(now)
 	}
-}
-
-// reopen drops all evidence.
-func (l *plainLimit) reopen(value int, now time.Time) {
-	*l = plainLimit{value: value, changedAt: now, neededAt: now}
 }
 
 // unused reports whether the limit has not been needed lately.

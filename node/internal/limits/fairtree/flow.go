@@ -21,17 +21,20 @@ const (
 	shortFactor = 4
 	// priorityWeight is the weight of a priority relative to the next lower one.
 	priorityWeight = 9
+	// returningWeight favours the strangers who have had a response, so that they finish what they have begun, such as a purchase.
+	returningWeight = 4
 	// unknownCost is the expected cost of a kind without a sample.
 	unknownCost = 100 * time.Millisecond
 )
 
 // flow holds an account's calls of one kind and priority.
 type flow[T any] struct {
-	account *account[T]
-	kind    *kinds.Kind
-	rank    int
-	calls   list.List // of *Call[T], by arrival
-	usage   usage
+	account   *account[T]
+	kind      *kinds.Kind
+	rank      int
+	returning bool
+	calls     list.List // of *Call[T], by arrival
+	usage     usage
 
 	queue      *kindQueue[T] // nil while no call waits
 	index      int           // in queue
@@ -91,7 +94,11 @@ func (f *flow[T]) isShortBeside(other *flow[T]) bool {
 
 // finish returns the flow's usage after its next call, relative to its priority.
 func (f *flow[T]) finish(now float64) float64 {
-	return (f.usage.value(now) + Cost(f.kind).Seconds()) * math.Pow(priorityWeight, float64(f.rank))
+	finish := (f.usage.value(now) + Cost(f.kind).Seconds()) * math.Pow(priorityWeight, float64(f.rank))
+	if f.returning {
+		return finish / returningWeight
+	}
+	return finish
 }
 
 // Cost returns what a call of a kind is expected to cost.

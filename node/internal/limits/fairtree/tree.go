@@ -32,6 +32,7 @@ type Call[T any] struct {
 	user, own, payer *account[T]
 	flow             *flow[T]      // kept after the call has left it
 	inFlow, inChain  *list.Element // nil if absent
+	returning        bool          // it waits in a shared account, and its sender has had a response
 	charged          usage
 }
 
@@ -87,6 +88,7 @@ func (t *Tree[T]) identify(c *Call[T], now time.Time) (isNew bool) {
 	t.arrivals++
 	c.sequence = t.arrivals
 	c.own, c.payer = t.accountsOf(c, now)
+	c.returning = c.own != c.payer && !c.user.servedAt.IsZero()
 	return true
 }
 
@@ -127,9 +129,9 @@ func (t *Tree[T]) joinChain(c *Call[T]) bool {
 
 func (t *Tree[T]) joinFlow(c *Call[T]) {
 	a := c.payer
-	at := slices.IndexFunc(a.flows, func(f *flow[T]) bool { return f.kind == c.Kind && f.rank == c.Rank })
+	at := slices.IndexFunc(a.flows, func(f *flow[T]) bool { return f.kind == c.Kind && f.rank == c.Rank && f.returning == c.returning })
 	if at < 0 {
-		at, a.flows = len(a.flows), append(a.flows, &flow[T]{account: a, kind: c.Kind, rank: c.Rank})
+		at, a.flows = len(a.flows), append(a.flows, &flow[T]{account: a, kind: c.Kind, rank: c.Rank, returning: c.returning})
 	}
 	f := a.flows[at]
 	c.flow, c.inFlow = f, insertByArrival(&f.calls, c)
