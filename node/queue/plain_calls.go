@@ -224,7 +224,7 @@ func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 	if sample.Outcome != adaptive.Served {
 		return
 	}
-	measured := kinds.Measurement{Took: result.Took, Company: result.Company, Rebase: result.Rebase}
+	measured := kinds.Measurement{Took: result.Took, Company: result.Company, Waited: result.Waited, Rebase: result.Rebase}
 	if split := all.kinds.Learn(&c.url, measured); split != nil {
 		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.url) })
 	}

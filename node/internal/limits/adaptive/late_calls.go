@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
 // A call is late if it takes clearly longer than those of its kind that had the least company. One late call may just be a large one. If
@@ -20,6 +22,7 @@ const (
 
 // lateness is the evidence of one kind of call, or of pings.
 type lateness struct {
+	seesQueue bool        // it has been late enough to lower a limit
 	promptAt  time.Time   // when the latest call was sent that was on time
 	promptKin int         // that call's kin
 	late      []time.Time // when the first late calls since then were sent
@@ -29,9 +32,10 @@ type lateness struct {
 	refuting  int         // late calls in a row that were as slow as peak, with far less company
 }
 
+// load is the duration of a call or ping, with its company: the ordinary calls or those of its kind, and all calls.
 type load struct {
-	company int
-	took    time.Duration
+	company, total int
+	took           time.Duration
 }
 
 // suspect reports whether the calls of a kind may be waiting in the backend.
@@ -50,10 +54,11 @@ func (l *lateness) onTime(sent time.Time, kin int) {
 // refutes records a late call that has ended. It reports whether holding calls has not helped, so that they are slow by themselves.
 func (l *lateness) refutes(now load) bool {
 	const lessCompany, asSlow = 4, 0.75
+	farLess := now.company <= max(l.peak.company/lessCompany, 1) && now.total <= max(l.peak.total/lessCompany, 1)
 	switch {
 	case now.company >= l.peak.company:
-		l.peak, l.refuting = load{now.company, (now.took + max(l.peak.took, now.took)) / 2}, 0
-	case now.company <= max(l.peak.company/lessCompany, 1) && now.took.Seconds() >= asSlow*l.peak.took.Seconds():
+		l.peak, l.refuting = load{now.company, now.total, (now.took + max(l.peak.took, now.took)) / 2}, 0
+	case farLess && now.took.Seconds() >= asSlow*l.peak.took.Seconds():
 		l.refuting++
 	default:
 		l.refuting = 0
@@ -91,7 +96,7 @@ func (p *Plain) markLate(c *Call, now time.Time) bool {
 // blamed returns the limit that a late call speaks against, with its company there and the calls that have ended since it was sent. A
 // kind that made up most of its own company gets a limit of its own.
 func (p *Plain) blamed(c *Call) (_ *plainLimit, company, ends int) {
-	othersPass := 4*c.kin > c.company && p.roomAt.Sub(c.sent) > c.kind.usual
+	othersPass := 4*c.kin > c.company && p.passedAt.Sub(c.sent) > c.kind.usual
 	if c.lane != short && (3*c.kin > 2*c.company || othersPass) {
 		return &c.kind.limit, c.kin, c.kind.ends - c.kinEnds
 	}
@@ -143,7 +148,7 @@ func (p *Plain) judge(c *Call, now time.Time) {
 		return
 	}
 	limit, _, _ := p.blamed(c)
-	if p.markLate(c, now) && (k.lingersAlike(c, limit) || k.refutes(load{c.Result.Company, took})) {
+	if p.markLate(c, now) && (k.lingersAlike(c, limit) || k.refutes(load{max(c.company, c.kin), c.Result.Company, took})) {
 		c.Result.Rebase, k.lateness = true, lateness{promptAt: now, promptKin: c.kin}
 		p.reopen(limit, now)
 		return
@@ -161,14 +166,22 @@ func (p *Plain) endedLate(c *Call, now time.Time) {
 	}
 }
 
-func (p *Plain) onTime(c *Call, now time.Time) {
-	k, took := c.kind, c.Result.Took
-	k.onTime(c.sent, c.kin)
-	if c.Usual > 0 && took < pollTime && c.sent.After(p.roomAt) {
-		p.roomAt = c.sent
+// sawRoom records a call or ping that was on time. While others are late, it shows room only if it can meet their queue.
+func (p *Plain) sawRoom(source *lateness, sent time.Time) {
+	p.passedAt = ratemath.Later(p.passedAt, sent)
+	if !p.suspect || source.seesQueue {
+		p.roomAt = ratemath.Later(p.roomAt, sent)
 	}
-	if c.lane == short { // like a ping, if its kind meets the bottleneck
-		if k.seesQueue && c.company >= p.limit.value && p.limit.by == fromCalls {
+}
+
+func (p *Plain) onTime(c *Call, now time.Time) {
+	k, took, witness := c.kind, c.Result.Took, p.limit.witness
+	k.onTime(c.sent, c.kin)
+	if c.Usual > 0 && took < pollTime {
+		p.sawRoom(&k.lateness, c.sent)
+	}
+	if c.lane == short { // like a ping
+		if k == witness && c.company >= p.limit.value {
 			p.limit.raise(now)
 		}
 		return
@@ -177,7 +190,7 @@ func (p *Plain) onTime(c *Call, now time.Time) {
 		return
 	}
 	k.limit.sawRoom(fromCalls, c.kin, c.sent, now)
-	if c.lane == ordinary {
+	if c.lane == ordinary && (witness == nil || !witness.suspect(now)) {
 		p.limit.sawRoom(fromCalls, c.company, c.sent, now)
 	}
 }

@@ -122,13 +122,12 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		g.lateInARow = 0
 	case took <= 2*g.best+leastDelay+g.slack:
 		g.onTime(g.sent, g.company)
-		if g.lateInARow = 0; g.sent.After(p.roomAt) {
-			p.roomAt = g.sent
-		}
+		g.lateInARow = 0
+		p.sawRoom(&g.lateness, g.sent)
 		if g.company >= limit.value && (limit.state == open || limit.by == fromPings) {
 			limit.raise(now)
 		}
-	case took < PingTimeout && g.refutes(load{g.total, took}), g.total == 0 && g.lateInARow >= minLate:
+	case took < PingTimeout && g.refutes(load{g.company, g.total, took}), g.total == 0 && g.lateInARow >= minLate:
 		g.best, g.lateInARow, g.lateness = took, 0, lateness{} // the page has become slow by itself
 		if limit.by == fromPings {
 			p.reopen(limit, now)
@@ -150,6 +149,6 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 			fits = max(fits, min(g.promptKin+1, g.company))
 		}
 		limit.lower(fits, fromPings, 0, now)
-		p.heldAt = now
+		p.heldAt, g.seesQueue = now, true
 	}
 }

@@ -2,7 +2,6 @@ package adaptive
 
 import (
 	"cmp"
-	"math"
 	"time"
 )
 
@@ -57,6 +56,8 @@ type Result struct {
 	Took, Work time.Duration
 	// Company is the number of other calls that may have delayed it.
 	Company int
+	// Waited means that it has probably waited in the backend, so its duration is not a usual one.
+	Waited bool
 	// Rebase means that its kind has become slower by itself.
 	Rebase bool
 }
@@ -81,7 +82,6 @@ type kindState struct {
 	usedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
-	seesQueue      bool // its late calls have shown one
 	lateness
 }
 
@@ -106,7 +106,8 @@ type Plain struct {
 	pings    pings
 	failures failures
 
-	roomAt       time.Time // when the latest call or ping was sent that was on time
+	passedAt     time.Time // when the latest call or ping was sent that was on time
+	roomAt       time.Time // likewise for those that show room; see sawRoom
 	suspect      bool      // some kind was late at the latest review
 	reviewedAt   time.Time
 	shortEndedAt time.Time
@@ -218,12 +219,13 @@ func (p *Plain) Done(c *Call, s Sample, now time.Time) {
 	case c.late: // its client has left, but it has waited at least that long
 		p.endedLate(c, now)
 	}
+	if limited := p.limit.state != open || c.kind.limit.state != open; c.late && !c.Result.Rebase && c.Result.Company > 1 {
+		c.Result.Waited = limited || c.lane == short
+	}
 	switch c.lane {
 	case short: // it has probably waited for a worker
 		p.shortEndedAt = now
-		if c.Result.Work = min(took, c.Usual); c.late && !c.Result.Rebase {
-			c.Result.Took, c.Result.Company = min(took, p.lateAfter(c.kind)), math.MaxInt32
-		}
+		c.Result.Work = min(took, c.Usual)
 	case polling:
 		c.Result.Work = 0
 		c.kind.ends++
@@ -287,9 +289,7 @@ func (p *Plain) review(now time.Time) {
 		}
 		p.suspect = p.suspect || k.suspect(now)
 	}
-	if !p.suspect {
-		p.findPolls(now)
-	}
+	p.findPolls(now)
 }
 
 // reopen drops the evidence for a limit that has been lowered.

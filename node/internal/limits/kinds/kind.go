@@ -17,6 +17,8 @@ type Measurement struct {
 	Took time.Duration
 	// Company is the number of other requests that its backend had when it was sent.
 	Company int
+	// Waited means that it has probably waited in the backend. It then counts as having taken no longer than usual requests may.
+	Waited bool
 	// Rebase means that the kind has become slower by itself, so its earlier durations are no longer usual.
 	Rebase bool
 }
@@ -46,6 +48,7 @@ type history struct {
 type sample struct {
 	words   words
 	company int
+	waited  bool
 	took    time.Duration
 	log     float64 // logOf(took)
 }
@@ -70,7 +73,9 @@ func (h *history) add(s sample, rebase bool) {
 	if rebase || h.faster >= 2*maxQuiet { // the quiet samples may have waited behind the requests of other senders
 		h.quiet, h.faster = h.quiet[:0], 0
 	}
-	h.addQuiet(s)
+	if !s.waited {
+		h.addQuiet(s)
+	}
 }
 
 // restore adds a sample from before a split, unless it is there already.

@@ -60,7 +60,10 @@ func (t *Table) Learn(u *URL, m Measurement) (split *Kind) {
 	k := t.Of(u)
 	t.learned++
 	k.usedAt = t.learned
-	s := sample{words: u.words, took: m.Took, company: m.Company, log: logOf(m.Took)}
+	s := sample{words: u.words, took: m.Took, company: m.Company, waited: m.Waited, log: logOf(m.Took)}
+	if m.Waited && k.longest > 0 {
+		s.took = min(s.took, k.longest)
+	}
 	wasOutlier := k.outlier
 	k.outlier = math.Abs(s.log-logOf(k.cost)) > math.Ln2
 	k.add(s, m.Rebase)
