@@ -116,6 +116,7 @@ func (p *Plain) lowerFor(c *Call, limit *plainLimit, fits int, now time.Time) {
 	c.kind.seesQueue = true
 	if p.heldAt = now; limit.lower(fits, fromCalls, rest, now) {
 		limit.witness, limit.lateAfter = c.kind, lateAfter
+		p.doubtPolls(limit)
 	}
 }
 
@@ -135,8 +136,9 @@ func fitting(company, ends int, took, usual time.Duration) int {
 }
 
 // lingersAlike reports whether a very late call had no more company than those that were on time, as long polls have when events stop.
-func (k *kindState) lingersAlike(c *Call, blamed *plainLimit) bool {
-	unheld := blamed == &k.limit && k.limit.admits(k.kin()+1)
+func (p *Plain) lingersAlike(c *Call, blamed *plainLimit) bool {
+	k := c.kind
+	unheld := blamed == &k.limit && k.limit.admits(k.kin()+1) && p.limit.state == open
 	return unheld && c.Result.Took > pollTime && max(c.kin, k.kin()) <= k.promptKin+k.promptKin/4+1
 }
 
@@ -148,7 +150,7 @@ func (p *Plain) judge(c *Call, now time.Time) {
 		return
 	}
 	limit, _, _ := p.blamed(c)
-	if p.markLate(c, now) && (k.lingersAlike(c, limit) || k.refutes(load{max(c.company, c.kin), c.Result.Company, took})) {
+	if p.markLate(c, now) && (p.lingersAlike(c, limit) || k.refutes(load{max(c.company, c.kin), c.Result.Company, took})) {
 		c.Result.Rebase, k.lateness = true, lateness{promptAt: now, promptKin: c.kin}
 		p.reopen(limit, now)
 		return

@@ -148,7 +148,9 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		if g.lateInARow == 1 { // calls that end together overstate the queue
 			fits = max(fits, min(g.promptKin+1, g.company))
 		}
-		limit.lower(fits, fromPings, 0, now)
+		if limit.lower(fits, fromPings, 0, now) {
+			p.doubtPolls(limit)
+		}
 		p.heldAt, g.seesQueue = now, true
 	}
 }

@@ -9,8 +9,6 @@ const (
 	// A call is short if it costs less than 1/shortFactor of the ordinary calls in flight. The short calls in flight may amount to that
 	// part of their work, and to maxShort calls.
 	shortFactor, maxShort = 4, 128
-	// pollTime is the age at which a call is a long poll, if the backend has room meanwhile.
-	pollTime = 5 * time.Second
 	// firstComputing is the first limit of calls with Call.Computes.
 	firstComputing = 2
 	// Without evidence, an open limit doubles after openPatience, and any other takes a step after at least closedPatience.
@@ -300,24 +298,5 @@ func (p *Plain) reopen(l *plainLimit, now time.Time) {
 		*l = plainLimit{value: max(l.value, Initial), changedAt: now, neededAt: now}
 	default:
 		*l = plainLimit{}
-	}
-}
-
-// findPolls frees the slots of lingering calls that are not waiting in the backend. If a kind lingers even without company, any room
-// shows that, and as many of its calls need no slot from then on. Otherwise a later call of the kind must have been on time.
-func (p *Plain) findPolls(now time.Time) {
-	for _, c := range p.running {
-		k, old := c.kind, now.Sub(c.sent) > pollTime
-		lingers := k.usual > pollTime || k.usual == 0 && (old || k.calls[polling] > 0)
-		passed := lingers && p.roomAt.After(c.sent) && now.Sub(p.roomAt) < pollTime || old && k.promptAt.After(c.sent)
-		if c.Computes || c.lane == polling || !passed {
-			continue
-		}
-		p.count(c, -1)
-		c.lane = polling
-		p.count(c, 1)
-		if n := k.calls[polling]; lingers {
-			k.polls = max(k.polls, n+n/8+1)
-		}
 	}
 }

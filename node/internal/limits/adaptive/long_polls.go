@@ -1,0 +1,43 @@
+package adaptive
+
+import "time"
+
+// pollTime is the age at which a call is a long poll, if the backend has room meanwhile.
+const pollTime = 5 * time.Second
+
+// findPolls frees the slots of lingering calls that are not waiting in the backend. If a kind lingers even without company, any room
+// shows that, and as many of its calls need no slot from then on. Otherwise a later call of the kind must have been on time.
+func (p *Plain) findPolls(now time.Time) {
+	for _, c := range p.running {
+		k, old := c.kind, now.Sub(c.sent) > pollTime
+		lingers := k.usual > pollTime || k.usual == 0 && (old || k.calls[polling] > 0)
+		passed := lingers && p.roomAt.After(c.sent) && now.Sub(p.roomAt) < pollTime || old && k.promptAt.After(c.sent)
+		if c.Computes || c.lane == polling || !passed {
+			continue
+		}
+		p.move(c, polling)
+		if n := k.calls[polling]; lingers {
+			k.polls = max(k.polls, n+n/8+1)
+		}
+	}
+}
+
+// doubtPolls makes long polls ordinary calls again if the backend has no room even for those. It follows a decrease of a limit.
+func (p *Plain) doubtPolls(lowered *plainLimit) {
+	if lowered != &p.limit || lowered.value > 1 {
+		return
+	}
+	p.roomAt = time.Time{}
+	for _, c := range p.running {
+		if c.lane == polling {
+			c.kind.polls = 0
+			p.move(c, ordinary)
+		}
+	}
+}
+
+func (p *Plain) move(c *Call, to lane) {
+	p.count(c, -1)
+	c.lane = to
+	p.count(c, 1)
+}
