@@ -40,7 +40,8 @@ func (n *Node) addCluster(p *parts) error {
 	owners := n.newRouteOwners(p)
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
-		RouteOf: batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
+		PlainBasis: func(route string) adaptive.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
+		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), Dial: n.deps.Dial, MaxIdleConns: n.idleConns(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
@@ -126,8 +127,11 @@ func (p *parts) ownedTarget(route *routing.Route) string {
 	return ""
 }
 
-// plainBasis returns what limits the web requests of a route at this node.
+// plainBasis returns what limits the web requests of a route at this node. route is nil if a reload has removed it.
 func (p *parts) plainBasis(route *routing.Route) adaptive.Basis {
+	if route == nil {
+		return adaptive.OtherLimit
+	}
 	switch target := route.Target(); {
 	case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !p.policy.Unlimited(job.Lane{Target: target}.Host()):
 		return adaptive.OtherLimit

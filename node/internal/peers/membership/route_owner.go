@@ -29,7 +29,10 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	// The request that starts an MCP session has no ID yet, but accepts an event stream.
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	return !mayBeMCP && !c.cfg.Draining() && !cluster.Forwarded(r.Context()) && c.cfg.RouteOwners.PingsAlone(q.Route)
+	if mayBeMCP || c.cfg.Draining() || cluster.Forwarded(r.Context()) {
+		return false
+	}
+	return c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
 }
 
 // ClaimRoute records that this node has got work for a route.

@@ -59,10 +59,9 @@ type Config struct {
 type Table struct {
 	cfg Config
 
-	mu     sync.Mutex                // guards the fields below
-	claims map[string]claim          // by target
-	peers  map[string]*Report        // by ID; nil for a node of a release that places all calls by user
-	bases  map[string]adaptive.Basis // of this node's latest report
+	mu     sync.Mutex         // guards the fields below
+	claims map[string]claim   // by target
+	peers  map[string]*Report // by ID; nil for a node of a release that places all calls by user
 }
 
 type claim struct{ since, usedAt time.Time }
@@ -127,7 +126,6 @@ func (t *Table) Report() *Report {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.bases = r.Bases
 	for target, c := range t.claims {
 		r.Claims[target] = c.since.UnixMilli()
 	}
@@ -160,11 +158,11 @@ func (t *Table) Supported() bool {
 	return true
 }
 
-// PingsAlone reports whether only pings limit a route's plain calls, at every member that responds.
-func (t *Table) PingsAlone(route string) bool {
+// PingsAlone reports whether nothing has lately limited a route's plain calls, at any member that responds. own is this node's basis.
+func (t *Table) PingsAlone(route string, own adaptive.Basis) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	basis := basisIn(t.bases, route)
+	basis := own
 	for _, r := range t.peers {
 		if r == nil {
 			return false

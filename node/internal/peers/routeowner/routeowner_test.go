@@ -96,10 +96,9 @@ func TestPingsAloneNeedsEveryMember(t *testing.T) {
 		"a peer is older":       {adaptive.PingsAlone, &Report{}, false},
 		"a peer is unreachable": {adaptive.PingsAlone, &Report{Unreachable: true}, true},
 	} {
-		table := New(Config{Unavailable: func() bool { return false }, Bases: func() map[string]adaptive.Basis { return web(c.own) }})
-		table.Report()
+		table := New(Config{})
 		table.Observe("peer", c.peer)
-		if got := table.PingsAlone("web"); got != c.want {
+		if got := table.PingsAlone("web", c.own); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}
