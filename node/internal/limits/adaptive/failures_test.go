@@ -1,0 +1,92 @@
+package adaptive_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+)
+
+// failIf makes the calls fail at once for which the condition holds.
+func (s *site) failIf(failure adaptive.Sample, condition func(*page) bool) {
+	s.reject = func(p *page) adaptive.Sample {
+		if condition(p) {
+			return failure
+		}
+		return adaptive.Sample{}
+	}
+}
+
+func TestFailuresOfAFullBackendLowerTheCeiling(t *testing.T) {
+	for name, failure := range map[string]adaptive.Sample{"500": serverError, "503": unavailable} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(0, ms)
+			s.failIf(failure, func(*page) bool { return s.workers.busy >= 12 })
+			p := s.overload(page{cost: 300 * ms}, 60)
+			s.run(10 * second)
+			if s.expectFit(t, p, 12); p.failed*10 > p.served {
+				t.Errorf("%d calls have failed, and %d were served", p.failed, p.served)
+			}
+		})
+	}
+}
+
+func TestCrashesLowerTheCeiling(t *testing.T) {
+	withAndWithoutPings(t, 0, func(t *testing.T, s *site) {
+		crashes := 0
+		s.failIf(broken, func(*page) bool {
+			if len(s.flights) > 48 {
+				crashes++
+				s.restart(2*second, broken)
+			}
+			return len(s.flights) > 48
+		})
+		p := s.overload(page{cost: second}, 100)
+		if s.run(5 * minute); crashes > 4 || p.busy(5*minute) < 16 {
+			t.Errorf("%d crashes in five minutes, with %.1f calls at work", crashes, p.busy(5*minute))
+		}
+	})
+}
+
+func TestPageThatAlwaysFailsDoesNotLowerTheCeiling(t *testing.T) {
+	for _, workedFor := range []time.Duration{0} {
+		t.Run(fmt.Sprint("after ", workedFor), func(t *testing.T) {
+			s := newSite(0, ms)
+			good, bad := s.add(page{cost: 300 * ms, think: 300 * ms}, 40), s.add(page{cost: 300 * ms}, 10)
+			breaksAt := s.now.Add(workedFor)
+			s.failIf(serverError, func(p *page) bool { return p == bad && !s.now.Before(breaksAt) })
+			s.run(15 * second)
+			s.expectUnheld(t, good, minute)
+		})
+	}
+}
+
+func TestRandomErrorsDoNotLowerTheCeiling(t *testing.T) {
+	for _, share := range []float64{0.02} {
+		t.Run(fmt.Sprint(share), func(t *testing.T) {
+			s := newSite(0, ms)
+			s.failIf(serverError, func(*page) bool { return s.random.Float64() < share })
+			p := s.add(page{cost: 500 * ms, think: 500 * ms}, 40)
+			s.run(minute)
+			if s.run(2 * minute); p.served+p.failed < 40*120*95/100 {
+				t.Errorf("%d of %d calls were sent, and one waited %v", p.served+p.failed, 40*120, p.held)
+			}
+		})
+	}
+}
+
+func TestDeploymentDoesNotLowerTheCeilingForLong(t *testing.T) {
+	for name, failure := range map[string]adaptive.Sample{"502": broken, "503": unavailable} {
+		t.Run(name, func(t *testing.T) {
+			for _, uptime := range []time.Duration{3 * second, 30 * second, 63 * second} {
+				s := newSite(0, ms)
+				p := s.add(page{cost: 500 * ms, think: 500 * ms}, 40)
+				s.run(uptime)
+				s.restart(3*second, failure)
+				s.run(25 * second)
+				s.expectUnheld(t, p, 10*second)
+			}
+		})
+	}
+}

@@ -1,0 +1,71 @@
+package adaptive_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+)
+
+func TestCallsThatNeverEndPassUnlessPingsShowAQueue(t *testing.T) {
+	const late = 100 * ms
+	for name, c := range map[string]struct {
+		ping  adaptive.PingResult
+		after time.Duration
+	}{
+		"prompt":                  {adaptive.PingResult{Took: ms}, 200 * ms},
+		"the node lacks CPU time": {adaptive.PingResult{Took: late, Lag: late}, 7 * second},
+		"failing":                 {adaptive.PingResult{}, 5 * second},
+		"rate limit":              {adaptive.PingResult{RateLimited: true}, 6 * second},
+	} {
+		s := newSite(0, 0)
+		s.fixedPing.Took = ms
+		p := s.add(page{cost: 24 * time.Hour}, 1)
+		s.run(10 * ms)
+		s.fixedPing = c.ping
+		s.join(p, 199)
+		if s.run(c.after); s.peak < 200 {
+			t.Errorf("%s: %d calls are in flight", name, s.peak)
+		}
+	}
+}
+
+func TestSlowerProbedPageDoesNotThrottleOtherPages(t *testing.T) {
+	for _, took := range []time.Duration{80 * ms, 150 * ms} {
+		s := newSite(0, ms)
+		p := s.add(page{cost: second}, 20)
+		s.run(10 * second)
+		s.pingCost = took
+		s.run(minute)
+		s.expectUnheld(t, p, 10*second)
+	}
+}
+
+func TestPingsUseASmallShareOfTheBackend(t *testing.T) {
+	for _, cost := range []time.Duration{ms, 50 * ms, second} {
+		s := newSite(4, cost)
+		s.overload(page{cost: 300 * ms}, 60)
+		s.run(30 * second)
+		s.run(2 * minute)
+		if share := float64(s.pings) * cost.Seconds() / (4 * 120); s.pings == 0 || share > 0.04 {
+			t.Errorf("%d pings of %v have used %.1f %% of the workers' time", s.pings, cost, 100*share)
+		}
+	}
+}
+
+func TestLightLoadGetsFewPings(t *testing.T) {
+	s := newSite(4, ms)
+	s.add(page{cost: 100 * ms, think: second}, 2)
+	if s.run(5 * minute); s.pings == 0 || s.pings > 10 || s.Plain.Basis(s.now) != adaptive.PingsAlone {
+		t.Errorf("%d pings in five minutes, and the basis is %v", s.pings, s.Plain.Basis(s.now))
+	}
+}
+
+func TestPingsStopWhenOneMeetsARateLimit(t *testing.T) {
+	s := newSite(2, 0)
+	s.fixedPing.RateLimited = true
+	s.add(page{cost: second}, 20)
+	if s.run(10 * minute); s.pings != 1 {
+		t.Errorf("%d pings were sent", s.pings)
+	}
+}

@@ -1,0 +1,101 @@
+package fairtree_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+)
+
+func TestNewestCallStartsFirstOnlyWhileAFlowOverflows(t *testing.T) {
+	s := newServer(1)
+	c := s.named(1, kindOf(100*ms)).numberCalls()
+	s.every(33*ms, c)
+	s.run(5 * second)
+	s.run(10 * second)
+	if slices.Sort(c.waits); c.waits[len(c.waits)*9/10] > 100*ms {
+		t.Errorf("under overload, a tenth of the calls wait at least %v", c.waits[len(c.waits)*9/10])
+	}
+	c.stopped = true
+	s.run(15 * second)
+	if s.run(10 * second); !c.inOrder() {
+		t.Errorf("after the overload, the calls have waited %v", c.waits)
+	}
+}
+
+func TestBurstKeepsItsOrder(t *testing.T) {
+	s := newServer(2)
+	c := s.named(1, kindOf(100*ms)).numberCalls()
+	for i := range 200 {
+		s.after(time.Duration(i)*4*ms, func() { s.send(c, 1) })
+	}
+	if s.run(minute); !c.inOrder() {
+		t.Errorf("the calls have waited %v", c.waits)
+	}
+}
+
+func TestClientsThatWaitForTheirResponsesKeepTheirOrder(t *testing.T) {
+	for _, slots := range []int{1, 8} {
+		for _, cost := range []time.Duration{100 * ms, 3 * second} {
+			s := newServer(slots)
+			c := s.named(1, kindOf(cost)).numberCalls()
+			s.loop(200, c)
+			if s.run(minute); !c.inOrder() {
+				t.Errorf("%d slots, calls of %v: the order has changed", slots, cost)
+			}
+		}
+	}
+}
+
+func TestPatientClientIsServedWhileItsFlowOverflows(t *testing.T) {
+	for timeout, most := range map[time.Duration]time.Duration{3 * second: 4 * second, 0: 3 * minute} {
+		s, kind := newServer(1), kindOf(100*ms)
+		flood, patient := s.named(1, kind), s.named(1, kind)
+		flood.timeout = timeout
+		s.every(33*ms, flood)
+		s.run(3*second + 50*ms)
+		s.send(patient, 3)
+		if s.run(most); len(patient.started) != 3 {
+			t.Errorf("others hang up after %v: %d of 3 calls have started within %v", timeout, len(patient.started), most)
+		}
+	}
+}
+
+func TestUnsafeCallsOfOneUserKeepTheirOrder(t *testing.T) {
+	s, n := newServer(2), uint64(0)
+	all := []*kinds.Kind{kindOf(second), kindOf(10 * ms), kindOf(200 * ms)}
+	writer := s.stranger(1, nil)
+	writer.Unsafe = true
+	writer.vary = func(c *call) {
+		n++
+		cookie := fmt.Sprint("session=", n%7)
+		s.SetCookies([]string{cookie})
+		c.URL, c.Kind, c.Cookies = n, all[n%3], fairtree.Cookies("").Add(cookie)
+	}
+	s.every(50*ms, writer)
+	s.every(50*ms, s.stranger(1, all[2]))
+	if s.run(minute); !writer.inOrder() || len(writer.started) < 50 {
+		t.Errorf("%d unsafe calls have started; in order: %v", len(writer.started), writer.inOrder())
+	}
+}
+
+func TestCallThatIsAddedAgainReturnsToItsPosition(t *testing.T) {
+	for _, unsafe := range []bool{false, true} {
+		s := newServer(1)
+		c := s.named(1, kindOf(10*ms)).numberCalls()
+		c.Unsafe = unsafe
+		s.send(c, 5)
+		first, next := s.Take(anyKind, s.now), s.Take(anyKind, s.now)
+		s.Add(first, s.now)
+		s.Add(next, s.now)
+		if position := next.Position(10); position != 1 {
+			t.Errorf("unsafe %v: the second call has %d ahead of it", unsafe, position)
+		}
+		if s.run(second); !c.inOrder() || len(c.started) != 5 {
+			t.Errorf("unsafe %v: the calls have waited %v", unsafe, c.waits)
+		}
+	}
+}
