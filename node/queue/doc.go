@@ -19,7 +19,8 @@
 // or frees a slot, or on the target's single timer. Each permit runs in its own goroutine. A target has one more goroutine
 // while it reads queued jobs from disk.
 //
-// A web request waits like a job, but runs on the goroutine of its connection; see Guest.
+// A web request waits like a job, but runs on the goroutine of its connection; see Guest. Like the other plain calls of waiting clients,
+// it first waits for its turn in a fair tree; see plain_calls.go.
 //
 // A job whose client waits on an open connection may bypass the queue (Direct) if nothing is queued for its target. Such a job
 // is tracked and counted like any other and takes a concurrency slot, but its tenant's fair share is not charged. Any other job
@@ -41,7 +42,7 @@
 // job is in exactly one of four states:
 //
 //   - reserved: about to be stored or to rejoin its tenant queue (Reserve, Resume)
-//   - in the window of its tenant queue, or suspended beside it (SetSuspended, prompt_holds.go)
+//   - in the window of its tenant queue, suspended beside it (SetSuspended, prompt_holds.go), or in the tree of plain calls
 //   - running: it holds a permit
 //   - only on disk: after the window of its tenant queue, or scheduled for a retry after its Runner returned Waits
 //
