@@ -85,13 +85,13 @@ func (s *stage) runCallers(warmUp, measured time.Duration, users ...*callers) {
 	clients.Wait()
 }
 
-// wantPromptPages checks that a user's pages do not wait for another user's reports, which keep 0.7 of the server.
+// wantPromptPages checks that a user's pages wait only for the next free worker, and that another user's reports keep 0.9 of the server.
 func (s *stage) wantPromptPages(warmUp, measured time.Duration, headers ...string) {
 	s.t.Helper()
 	reports := &callers{path: "report", clients: 30, headers: headers}
 	pages := &callers{path: "page", clients: 1, pause: 500 * time.Millisecond, headers: headers}
 	s.runCallers(warmUp, measured, reports, pages)
-	if want := int(0.7 * 4 * measured.Seconds() / 3); pages.p90() > 100*time.Millisecond || len(reports.took) < want {
+	if want := int(0.9 * 4 * measured.Seconds() / 3); pages.p90() > 2500*time.Millisecond || len(reports.took) < want {
 		s.t.Errorf("the pages' p90 is %v, beside %d reports; want %d", pages.p90(), len(reports.took), want)
 	}
 }
@@ -109,7 +109,7 @@ func playWorkers(t *testing.T, settings string, scene func(*testing.T, *stage)) 
 	}
 }
 
-func TestTimeShareKeepsASlotForPages(t *testing.T) {
+func TestTimeShareGivesPagesTheNextSlot(t *testing.T) {
 	for _, settings := range []string{"max_concurrent: 4", "max_concurrent: 4, rps: 100, learn_limits: false"} {
 		playWorkers(t, settings, func(_ *testing.T, s *stage) { s.wantPromptPages(5*time.Second, 30*time.Second) })
 	}
@@ -139,7 +139,7 @@ func TestTimeShareIgnoresLongPolls(t *testing.T) {
 	})
 }
 
-func TestTimeShareKeepsASlotOfASessionsServer(t *testing.T) {
+func TestTimeShareAtASessionsServer(t *testing.T) {
 	const file = `routes: {api: {api: http, max_concurrent: 4, urls: ["http://a.test", "http://b.test"]}}`
 	playFile(t, file, func(t *testing.T, s *stage) {
 		defer serveHTTP(t, s.Fleet, "a.test", fourWorkers("a"))()

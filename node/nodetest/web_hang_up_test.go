@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // closesOnHangUp makes a backend behave like nginx. Its pages take queryTime, and it closes the connection of a report once that is
@@ -62,6 +63,7 @@ func TestWebHangUpReachesTheBackend(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(_ *testing.T, s *stage) { s.wantUsualTimeKept(s.target) }, func(c *node.Config) {
 				c.Routes = map[string]node.Route{"api": route}
+				c.Targets.Hosts = map[string]node.Target{"target.test": {RPS: 1000, MaxConcurrent: 1, Metering: pace.Metering{LearnLimits: true}}}
 			})
 		})
 	}
@@ -114,6 +116,7 @@ func TestWebFailureAfterAHangUpIsNotTheBackends(t *testing.T) {
 					}
 					return nodetest.Status(200)
 				})
+				s.startViaRequest("GET", "/via/api/page", "").want(t, 200, "") // sets the usual time
 				for range 6 {
 					report := s.startViaRequest("GET", "/via/api/report", "")
 					time.Sleep(patience)

@@ -6,20 +6,16 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 )
 
-// plainStep is one request of a simulated client. A long poll has wait and no work.
+// plainStep is one request of a simulated client.
 type plainStep struct {
-	work, wait float64 // seconds
-	subject    uint32
-	bytes      int64
+	work    float64 // seconds
+	subject uint32
 }
 
 // plainUser has clients that each repeat the steps, with a pause after each response.
 type plainUser struct {
-	fetches bool // its calls are those of git
 	clients int
 	steps   []plainStep
 	pause   float64
@@ -53,26 +49,17 @@ func (r *plainRequest) spec() plainStep { return r.user.steps[r.step] }
 type service struct {
 	target  *Target[*plainUser]
 	workers int
-	shares  bool // requests beyond the workers slow the others down, and do not queue
 	models  bool // the calls are not plain
 	users   []*plainUser
-	ping    plainStep // what a ping needs; the zero value forbids pings
 	random  *rand.Rand
 
 	now             float64
 	pausing, served []*plainRequest
-	peak            int // the most requests with work that the server has had
-
-	nextPing *adaptive.Ping
-	pingAt   float64
-	sentPing *plainRequest
-	pings    int
 }
 
 func newService(s Settings, workers int, seed uint64, users ...*plainUser) *service {
 	s.Metering.LearnLimits = true
 	v := &service{target: NewTarget[*plainUser](s), workers: workers, users: users, random: rand.New(rand.NewPCG(seed, 0))}
-	v.ping.work = 0.002
 	for i, u := range users {
 		u.id, u.flow.Lane = i, u
 		for range u.clients {
@@ -86,12 +73,11 @@ func (v *service) time() time.Time { return time.Unix(1, 0).Add(time.Duration(v.
 
 // run resets the results, and simulates the given number of seconds.
 func (v *service) run(seconds float64) {
-	v.peak = 0
 	for _, u := range v.users {
 		u.held, u.latencies = 0, nil
 	}
 	for end := v.now + seconds; v.now < end; {
-		next := min(v.arrive(), v.runPings(), v.dispatch(), v.runPings(), end-v.now)
+		next := min(v.arrive(), v.dispatch(), end-v.now)
 		v.eachServed(func(r *plainRequest, speed float64) { next = min(next, r.left/speed) })
 		next += 1e-6
 		v.eachServed(func(r *plainRequest, speed float64) {
@@ -128,14 +114,14 @@ func (v *service) dispatch() float64 {
 			return wait.For.Seconds()
 		}
 		u, r := f.Lane, f.Lane.queue[0]
-		price := &Price{User: strconv.Itoa(u.id), ClientWaits: true, Plain: !v.models, Subject: r.spec().subject + 1, Computes: u.fetches}
+		price := &Price{User: strconv.Itoa(u.id), ClientWaits: true, Plain: !v.models, Subject: r.spec().subject + 1}
 		slot, costWait, ok := v.target.StartMetered(price, len(u.queue) > 1, v.time())
 		if costWait > 0 {
 			return costWait.Seconds()
 		}
 		if ok {
 			v.target.DepartCost(slot, v.time())
-			r.slot, r.left = slot, (r.spec().work+r.spec().wait)*math.Exp(u.sigma*v.random.NormFloat64()-u.sigma*u.sigma/2)
+			r.slot, r.left = slot, r.spec().work*math.Exp(u.sigma*v.random.NormFloat64()-u.sigma*u.sigma/2)
 			u.queue, v.served = u.queue[1:], append(v.served, r)
 		}
 	}
@@ -143,24 +129,10 @@ func (v *service) dispatch() float64 {
 
 // eachServed visits the requests at the server, with the speed at which each progresses.
 func (v *service) eachServed(visit func(r *plainRequest, speed float64)) {
-	busy, calls, position := 0, 0, 0
-	for _, r := range v.served {
-		if r.spec().work > 0 {
-			busy++
-			calls += min(r.user.clients, 1)
-		}
-	}
-	v.peak = max(v.peak, calls)
-	for _, r := range v.served {
-		switch {
-		case r.spec().work == 0:
+	for position, r := range v.served {
+		if position < v.workers {
 			visit(r, 1)
-		case v.shares:
-			visit(r, min(float64(v.workers)/float64(busy), 1))
-		case position < v.workers:
-			position++
-			visit(r, 1)
-		default:
+		} else {
 			visit(r, 0)
 		}
 	}
@@ -171,10 +143,7 @@ func (v *service) finish(r *plainRequest) bool {
 		return false
 	}
 	u := r.user
-	if u.clients == 0 { // a ping
-		return true
-	}
-	sig := Signal{Status: 200, Served: Served{Complete: true, Bytes: r.spec().bytes}, Tenant: uint64(u.id)}
+	sig := Signal{Status: 200, Served: Served{Complete: true}, Tenant: uint64(u.id)}
 	v.target.Settle(r.slot, sig, v.time())
 	v.target.Done(r.slot, sig, v.time())
 	if r.step == len(u.steps)-1 {
@@ -182,36 +151,4 @@ func (v *service) finish(r *plainRequest) bool {
 	}
 	v.pausing = append(v.pausing, &plainRequest{user: u, step: (r.step + 1) % len(u.steps), arrival: v.now + u.pause + 0.001})
 	return true
-}
-
-// runPings carries out the pings of an adaptive limit, and returns when to call it again.
-func (v *service) runPings() float64 {
-	limit := v.target.Budget().PlainLimit()
-	if limit != nil && v.nextPing == nil {
-		if ping, due := limit.NextPing(v.time()); due {
-			v.nextPing, v.pingAt = &ping, v.now+ping.Delay.Seconds()
-		}
-	}
-	var result adaptive.PingResult
-	switch elapsed := v.now - v.pingAt; {
-	case v.nextPing == nil:
-		return math.Inf(1)
-	case elapsed < 0:
-		return -elapsed
-	case !v.nextPing.Send:
-	case v.ping == plainStep{}:
-		result.Ineligible = true
-	case v.sentPing == nil:
-		v.sentPing = &plainRequest{user: &plainUser{steps: []plainStep{v.ping}}, left: v.ping.work + v.ping.wait}
-		v.served = append(v.served, v.sentPing)
-		v.pings++
-		return 0
-	case v.sentPing.left > 0 && elapsed < adaptive.PingTimeout.Seconds():
-		return adaptive.PingTimeout.Seconds() - elapsed
-	default:
-		result.Took = time.Duration(elapsed * 1e9)
-	}
-	limit.Pinged(result, v.time())
-	v.nextPing, v.sentPing = nil, nil
-	return 0
 }

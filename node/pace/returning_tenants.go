@@ -6,13 +6,22 @@ import "time"
 // that has started together waits for many of them. After a restart, all users are such a team. Unlike a crawler's addresses, they come
 // back, so each tenant's second dispatch admits more newcomers.
 
-// admittedPerReturn is the number of newcomers that a second dispatch admits. It bounds what a crawler gains from each real user.
-const admittedPerReturn = 8
+const (
+	// admittedPerReturn is the number of newcomers that a second dispatch admits. It bounds what a crawler gains from each real user.
+	admittedPerReturn = 8
+	// maxOpeningTime separates a plain call that opens a short task, such as a clone or a page load, from one that is a task itself.
+	maxOpeningTime = 2 * time.Second
+)
 
-// suggestsTenantStays reports whether a dispatch is its tenant's second. That of a plain call is probably part of the same clone or page
-// load. Call it before countDispatch.
+// suggestsTenantStays reports whether a dispatch is its tenant's second, and not part of a short task. Call it before countDispatch.
 func (t *Target[T]) suggestsTenantStays(s Slot[T]) bool {
-	return s.flow.dispatches == 1 && !s.flow.Slotless && (s.charge == nil || s.charge.price.Subject == 0)
+	if s.flow.dispatches != 1 || s.flow.Slotless {
+		return false
+	}
+	if s.charge != nil && s.charge.price.Plain && t.slotsAreScarce() {
+		return time.Duration(t.firstLatency) >= maxOpeningTime
+	}
+	return true
 }
 
 // admitNewcomers makes ordinary flows of the oldest newcomers that compete with a dispatch.

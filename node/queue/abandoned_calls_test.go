@@ -67,6 +67,7 @@ func (s *site) serve(turn *Turn) Verdict {
 	defer s.load.add(1)()
 	c, _ := s.calls.Load(turn.Entry.ID)
 	time.Sleep(c.(*siteCall).work)
+	turn.Release(pace.Signal{Status: 200, Served: pace.Served{Complete: true}})
 	s.disk.remove(turn.Entry)
 	close(c.(*siteCall).done)
 	return Ended
@@ -74,8 +75,10 @@ func (s *site) serve(turn *Turn) Verdict {
 
 func (s *site) call(user string, work, timeout time.Duration) *siteCall {
 	n, kind := s.lastID.Add(1), s.kind
-	kind.Subject = uint32(n)
-	j := &job.Job{ID: id(int(n)), Request: job.Request{URL: "http://api/", UserID: user, Relayed: true, Call: &kind}}
+	if kind.Plain {
+		kind.Subject = uint32(n)
+	}
+	j := &job.Job{ID: id(int(n)), Request: job.Request{Method: "GET", URL: "http://api/", UserID: user, Relayed: true, Call: &kind}}
 	p, arrived := s.Reserve(j.Lane(), j.ID), time.Now()
 	c := &siteCall{s.disk.insert(j.Lane(), j.ID), work, make(chan struct{})}
 	s.calls.Store(j.ID, c)

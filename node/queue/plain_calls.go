@@ -33,7 +33,6 @@ type plainCalls struct {
 // plainCall is what the tree and the backend's limit know about a job.
 type plainCall struct {
 	fairtree.Call[*Place]
-	url     kinds.URL
 	atLimit adaptive.Call
 	pass    uint64          // target.pass when the call was last offered
 	limit   *adaptive.Plain // set while the call is in flight under the limit of a single server
@@ -45,14 +44,14 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	if r.Call == nil || r.Call.Subject == 0 || r.Call.Class == job.SlotlessClass {
 		return nil
 	}
-	c := &plainCall{url: r.Call.URL, atLimit: adaptive.Call{Computes: r.Call.Computes}}
-	if c.url.ID == 0 { // the job was read from the store
-		c.url = kinds.Parse(r.Method, r.URL, r.Call.Subject)
+	c := &plainCall{atLimit: adaptive.Call{URL: r.Call.URL, Computes: r.Call.Computes}}
+	if c.atLimit.URL.ID == 0 { // the job was read from the store
+		c.atLimit.URL = kinds.Parse(r.Method, r.URL, r.Call.Subject)
 	}
 	agent, _ := r.Header("User-Agent")
 	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions || r.Call.Computes
 	c.Call = fairtree.Call[*Place]{
-		Arrived: j.ID.Time(), URL: c.url.ID, User: job.TenantOf(r).Name().Owner, Cookies: r.Call.Cookies,
+		Arrived: j.ID.Time(), URL: c.atLimit.URL.ID, User: job.TenantOf(r).Name().Owner, Cookies: r.Call.Cookies,
 		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe,
 	}
 	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
@@ -85,7 +84,7 @@ func (t *target) inTree() int {
 }
 
 func (t *target) enterTree(p *Place) {
-	p.state, p.plain.Kind = ordering, t.plain.kinds.Of(&p.plain.url)
+	p.state, p.plain.Kind = ordering, t.plain.kinds.Of(&p.plain.atLimit.URL)
 	p.tenantQueue.inTree++
 	t.plain.tree.Add(&p.plain.Call, time.Now())
 }
@@ -131,19 +130,12 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 	return true
 }
 
-// describe tells the backends' limits what is known about a call's kind.
-func (all *plainCalls) describe(c *plainCall) {
-	kind := all.kinds.Of(&c.url)
-	c.atLimit.Kind, c.atLimit.Cost = kind.ID, fairtree.Cost(kind)
-	c.atLimit.Usual, c.atLimit.Longest = kind.Usual()
-}
-
 // backendHasRoom reports whether the limits of the backends admit a call of p's kind.
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
-	t.plain.describe(c)
+	c.atLimit.Describe(&t.plain.kinds)
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
-		return pools.HasRoom(p.placement())
+		return pools.HasRoom(p.placement()) || t.pace.HasExtraSlot(now)
 	}
 	limit := t.pace.Budget().PlainLimit()
 	return limit == nil || limit.Ineligible() && !t.settings.Adaptive || limit.Admits(&c.atLimit, now)
@@ -155,7 +147,7 @@ func (t *target) hasTurn(p *Place, now time.Time) bool {
 		return true
 	}
 	if p.state == waiting && p.plain.pass == t.pass { // offering a call only once in a pass makes schedule end
-		t.plain.describe(p.plain)
+		p.plain.atLimit.Describe(&t.plain.kinds)
 		return true
 	}
 	offered := t.plain.offered
@@ -224,9 +216,8 @@ func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 	if sample.Outcome != adaptive.Served {
 		return
 	}
-	measured := kinds.Measurement{Took: result.Took, Company: result.Company, Waited: result.Waited, Rebase: result.Rebase}
-	if split := all.kinds.Learn(&c.url, measured); split != nil {
-		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.url) })
+	if split := all.kinds.Learn(&c.atLimit.URL, result.Measurement); split != nil {
+		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.atLimit.URL) })
 	}
 }
 

@@ -36,10 +36,8 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 			member(resp)
 		}
 		seen.queueNeeds = t.Metered() && !run.Job.Request.Call.IsNavigation() && t.Learn(resp.StatusCode, resp.Header)
-		if call := run.Job.Request.Call; call != nil && call.Subject != 0 {
-			t.NoteCookies(resp.Header)
-		} else if measured {
-			seen.stream = meterBody(resp)
+		if measured {
+			seen.stream = run.measure(resp)
 		}
 		readsBody := seen.queueNeeds || readUsage && resp.StatusCode < http.StatusBadRequest
 		if readsBody && resp.Body != http.NoBody {

@@ -24,6 +24,15 @@ type bodyMeter struct {
 	events    int
 }
 
+// measure tells the queue what the head of a plain call's response shows, and is meterBody for any other call.
+func (r *jobRun) measure(resp *http.Response) *bodyMeter {
+	if call := r.Job.Request.Call; call != nil && call.Subject != 0 {
+		r.turn.NoteCookies(resp.Header)
+		return nil
+	}
+	return meterBody(resp)
+}
+
 // meterBody measures a stream. It returns nil for any other response.
 func meterBody(resp *http.Response) *bodyMeter {
 	m := &bodyMeter{ReadCloser: resp.Body}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
@@ -25,6 +26,7 @@ type slots struct {
 	hint      int
 	hintUntil time.Time
 	auto      adaptive.Limits // each node finds its own
+	kinds     kinds.Table     // of the plain calls under auto, whose durations differ between members
 	search    bool            // a static member has auto; declared is then its maximum
 	ping      *adaptive.Ping  // is due, and waits for startChecks
 }
@@ -109,7 +111,11 @@ func (m *member) hasRoomForPlain(call *adaptive.Call, c *conditions, breaker boo
 	if m.roomWithin(m.ownSlots(c.share), c, breaker) == 0 {
 		return false
 	}
-	return !m.adaptive(c.share) || m.slots.auto.Plain.Admits(call, c.now)
+	if !m.adaptive(c.share) {
+		return true
+	}
+	call.Describe(&m.slots.kinds)
+	return m.slots.auto.Plain.Admits(call, c.now)
 }
 
 // startAdaptive counts the request in its member's adaptive limit.
@@ -119,6 +125,7 @@ func (l *lease) startAdaptive(now time.Time) {
 		l.ticket = s.auto.Start(now)
 		return
 	}
+	call.Describe(&s.kinds)
 	s.auto.Plain.Start(call, now)
 	if ping, due := s.auto.Plain.NextPing(now); due {
 		s.ping = new(ping)
@@ -127,10 +134,13 @@ func (l *lease) startAdaptive(now time.Time) {
 }
 
 func (l *lease) endAdaptive(s adaptive.Sample, now time.Time) {
-	if call := l.atLimit(); call != nil {
-		l.member.slots.auto.Plain.Done(call, s, now)
-	} else {
-		l.member.slots.auto.Done(l.ticket, s, now)
+	slots, call := &l.member.slots, l.atLimit()
+	if call == nil {
+		slots.auto.Done(l.ticket, s, now)
+		return
+	}
+	if slots.auto.Plain.Done(call, s, now); s.Outcome == adaptive.Served {
+		slots.kinds.Learn(&call.URL, call.Result.Measurement)
 	}
 }
 

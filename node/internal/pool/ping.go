@@ -62,10 +62,12 @@ func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.L
 func (p *pinger) ping(ctx context.Context, send bool) (result adaptive.PingResult) {
 	base, path := p.registry.healthRequest(p.target)
 	p.check.address = cmp.Or(p.check.address, base)
-	result.Ineligible = send && path == "" && !p.isOwnServer(ctx)
+	if send && path == "" && !p.isOwnServer(ctx) {
+		return adaptive.PingResult{Ineligible: true}
+	}
 	lag := measureLag()
 	defer func() { result.Lag = lag() }()
-	if !send || result.Ineligible {
+	if !send {
 		ctxtime.Sleep(ctx, 2*lagTick)
 		return result
 	}

@@ -52,21 +52,26 @@ func (f *failures) served(c *Call, now time.Time) {
 	if c.total >= f.peak || now.Sub(f.peakAt) > memory {
 		f.peak, f.peakAt = c.total, now
 	}
+	c.kind.servedAt = now
 	f.add(outcome{company: c.total})
 }
 
-// crowded reports whether several calls have failed, and each had more company than the average success. It returns the least.
+// crowded reports whether several calls have failed, and each had more company than nearly all successes. It returns the least.
 func (f *failures) crowded() (least int, ok bool) {
-	var failed, served, company int
+	latest := f.latest[:min(f.count, len(f.latest))]
+	failed, asCrowded := 0, 0
 	least = math.MaxInt
-	for _, o := range f.latest[:min(f.count, len(f.latest))] {
+	for _, o := range latest {
 		if o.failed {
 			failed, least = failed+1, min(least, o.company)
-		} else {
-			served, company = served+1, company+o.company
 		}
 	}
-	return least, failed >= minFailures && least*served > company
+	for _, o := range latest {
+		if !o.failed && o.company >= least {
+			asCrowded++
+		}
+	}
+	return least, failed >= minFailures && 8*asCrowded < len(latest)-failed
 }
 
 // isRecord reports whether a failure had more company than any success. A server may answer quick calls until just before it crashes.
@@ -80,7 +85,8 @@ func (f *failures) isRecord(company int, broke bool, now time.Time) bool {
 // unless it has failed at once.
 func (p *Plain) failed(c *Call, s Sample, now time.Time) {
 	f, broke, refused := &p.failures, s.Broke && c.Result.Took > leastDelay, s.Broke && c.Result.Took <= leastDelay
-	if c.Usual == 0 || c.lane == polling || refused || c.sent.Before(f.failedAt) { // calls that fail together count once
+	kindWorks := c.Usual > 0 && (broke || now.Sub(c.kind.servedAt) < time.Second+2*c.Longest)
+	if !kindWorks || c.lane == polling || c.sent.Before(f.failedAt) { // calls that fail together count once
 		return
 	}
 	company := c.total
@@ -91,7 +97,7 @@ func (p *Plain) failed(c *Call, s Sample, now time.Time) {
 	f.add(outcome{company, true})
 	if least, ok := f.crowded(); ok {
 		company = least
-	} else if !f.isRecord(company, broke, now) {
+	} else if refused || !f.isRecord(company, broke, now) {
 		return
 	}
 	if p.ceiling.state == open {

@@ -19,7 +19,7 @@ func (s *site) failIf(failure adaptive.Sample, condition func(*page) bool) {
 }
 
 func TestFailuresOfAFullBackendLowerTheCeiling(t *testing.T) {
-	for name, failure := range map[string]adaptive.Sample{"500": serverError, "503": unavailable} {
+	for name, failure := range map[string]adaptive.Sample{"500": serverError, "503": unavailable, "502": broken} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(0, ms)
 			s.failIf(failure, func(*page) bool { return s.workers.busy >= 12 })
@@ -50,7 +50,7 @@ func TestCrashesLowerTheCeiling(t *testing.T) {
 }
 
 func TestPageThatAlwaysFailsDoesNotLowerTheCeiling(t *testing.T) {
-	for _, workedFor := range []time.Duration{0} {
+	for _, workedFor := range []time.Duration{0, 5 * second} {
 		t.Run(fmt.Sprint("after ", workedFor), func(t *testing.T) {
 			s := newSite(0, ms)
 			good, bad := s.add(page{cost: 300 * ms, think: 300 * ms}, 40), s.add(page{cost: 300 * ms}, 10)
@@ -63,7 +63,7 @@ func TestPageThatAlwaysFailsDoesNotLowerTheCeiling(t *testing.T) {
 }
 
 func TestRandomErrorsDoNotLowerTheCeiling(t *testing.T) {
-	for _, share := range []float64{0.02} {
+	for _, share := range []float64{0.02, 0.2} {
 		t.Run(fmt.Sprint(share), func(t *testing.T) {
 			s := newSite(0, ms)
 			s.failIf(serverError, func(*page) bool { return s.random.Float64() < share })

@@ -94,10 +94,10 @@ func (p *Plain) markLate(c *Call, now time.Time) bool {
 }
 
 // blamed returns the limit that a late call speaks against, with its company there and the calls that have ended since it was sent. A
-// kind that made up most of its own company gets a limit of its own.
+// kind that made up most of its own company gets a limit of its own, and so does one that other calls pass.
 func (p *Plain) blamed(c *Call) (_ *plainLimit, company, ends int) {
 	othersPass := 4*c.kin > c.company && p.passedAt.Sub(c.sent) > c.kind.usual
-	if c.lane != short && (3*c.kin > 2*c.company || othersPass) {
+	if c.lane != short && (3*c.kin > 2*c.company || othersPass || c.kind.limit.state != open) {
 		return &c.kind.limit, c.kin, c.kind.ends - c.kinEnds
 	}
 	return &p.limit, c.company, p.ends - c.ends
@@ -138,7 +138,7 @@ func fitting(company, ends int, took, usual time.Duration) int {
 // lingersAlike reports whether a very late call had no more company than those that were on time, as long polls have when events stop.
 func (p *Plain) lingersAlike(c *Call, blamed *plainLimit) bool {
 	k := c.kind
-	unheld := blamed == &k.limit && k.limit.admits(k.kin()+1) && p.limit.state == open
+	unheld := blamed == &k.limit && (k.limit.state == open || k.limit.admits(k.kin()+1)) && p.limit.state == open
 	return unheld && c.Result.Took > pollTime && max(c.kin, k.kin()) <= k.promptKin+k.promptKin/4+1
 }
 

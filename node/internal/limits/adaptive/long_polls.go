@@ -12,7 +12,7 @@ func (p *Plain) findPolls(now time.Time) {
 		k, old := c.kind, now.Sub(c.sent) > pollTime
 		lingers := k.usual > pollTime || k.usual == 0 && (old || k.calls[polling] > 0)
 		passed := lingers && p.roomAt.After(c.sent) && now.Sub(p.roomAt) < pollTime || old && k.promptAt.After(c.sent)
-		if c.Computes || c.lane == polling || !passed {
+		if c.Computes || c.lane == polling || !passed || k.limit.state != open || p.pings.lateInARow > 0 {
 			continue
 		}
 		p.move(c, polling)
@@ -22,14 +22,15 @@ func (p *Plain) findPolls(now time.Time) {
 	}
 }
 
-// doubtPolls makes long polls ordinary calls again if the backend has no room even for those. It follows a decrease of a limit.
+// doubtPolls follows a decrease of a limit. It makes long polls ordinary calls again if their own kind is late, or if the backend has room for
+// no more than one other call.
 func (p *Plain) doubtPolls(lowered *plainLimit) {
-	if lowered != &p.limit || lowered.value > 1 {
-		return
+	all := lowered == &p.limit && lowered.value == 1
+	if all {
+		p.roomAt = time.Time{}
 	}
-	p.roomAt = time.Time{}
 	for _, c := range p.running {
-		if c.lane == polling {
+		if c.lane == polling && (all || lowered == &c.kind.limit) {
 			c.kind.polls = 0
 			p.move(c, ordinary)
 		}

@@ -38,21 +38,27 @@ type PingResult struct {
 
 type pings struct {
 	lateness
-	best       time.Duration // the shortest
-	slack      time.Duration // how much the node's own delays may add to a duration
-	lateInARow int
-	answered   int
-	failing    bool // the latest was not answered
-	ineligible bool
+	best            time.Duration // the shortest
+	slack           time.Duration // how much the node's own delays may add to a duration
+	lateInARow      int
+	endsAtFirstLate int // Plain.ends when the first of those was sent
+	answered        int
+	failing         bool // the latest was not answered
+	ineligible      bool
 
 	open                 bool // a Ping has no result yet
-	sent, dueAt          time.Time
+	firstAt, sent, dueAt time.Time
 	pausedUntil          time.Time
 	company, total, ends int // at sent: the ordinary calls in flight, all but polls, and Plain.ends
 }
 
 // usable reports whether pings show the backend's load.
 func (g *pings) usable() bool { return g.best > 0 && g.best < slowPing && !g.failing }
+
+// awaitsFirst reports whether calls wait for the very first ping, which must not queue behind a burst of them.
+func (g *pings) awaitsFirst(now time.Time) bool {
+	return g.answered == 0 && !g.failing && now.Sub(g.firstAt) < slowPing
+}
 
 // Ineligible reports whether the backend has turned out to be one that must not get pings.
 func (p *Plain) Ineligible() bool { return p.pings.ineligible }
@@ -71,7 +77,9 @@ func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 		return Ping{}, false
 	}
 	const maxDelay = time.Second // the node's own delays are measured that often
-	g.open = true
+	if g.open = true; g.firstAt.IsZero() {
+		g.firstAt = now
+	}
 	ping := Ping{Delay: min(g.dueAt.Sub(now), maxDelay), Send: g.dueAt.Sub(now) <= maxDelay}
 	if loaded {
 		ping.Delay = max(ping.Delay, pingDelay)
@@ -105,13 +113,26 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 		g.dueAt = now.Add(max(least, pingShare*g.best/time.Duration(max(p.calls[ordinary], 1))))
 	case g.sent.Before(g.dueAt): // it was not sent
 	case r.RateLimited:
-		g.failing, g.lateInARow, g.dueAt, g.pausedUntil = true, 0, now.Add(rateLimitPause), now.Add(rateLimitPause)
+		g.pausedUntil = now.Add(rateLimitPause)
 	case r.Ineligible:
 		g.failing, g.ineligible, g.dueAt = true, true, now.Add(memory)
 	default:
 		g.failing, g.lateInARow, g.dueAt = true, 0, now.Add(time.Second)
 	}
+	if now.Before(g.pausedUntil) {
+		g.failing, g.lateInARow, g.dueAt = true, 0, g.pausedUntil
+	}
 	p.review(now)
+}
+
+// pingIsSlowByItself reports whether pings stay late with far less company, with none, or although no call ends to free a worker.
+func (p *Plain) pingIsSlowByItself(took time.Duration) bool {
+	const many = 50
+	g := &p.pings
+	if g.total == 0 && g.lateInARow >= minLate {
+		return true
+	}
+	return took < PingTimeout && (g.refutes(load{g.company, g.total, took}) || g.lateInARow >= many && p.ends == g.endsAtFirstLate)
 }
 
 // judgePing applies the evidence of a ping that was answered.
@@ -127,13 +148,15 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		if g.company >= limit.value && (limit.state == open || limit.by == fromPings) {
 			limit.raise(now)
 		}
-	case took < PingTimeout && g.refutes(load{g.company, g.total, took}), g.total == 0 && g.lateInARow >= minLate:
-		g.best, g.lateInARow, g.lateness = took, 0, lateness{} // the page has become slow by itself
+	case p.pingIsSlowByItself(took):
+		g.best, g.lateInARow, g.lateness = took, 0, lateness{}
 		if limit.by == fromPings {
 			p.reopen(limit, now)
 		}
 	default:
-		g.lateInARow++
+		if g.lateInARow++; g.lateInARow == 1 {
+			g.endsAtFirstLate = g.ends
+		}
 		if g.company <= 1 || limit.state == open && g.lateInARow == 1 { // one late ping may have met a pause of the backend
 			return
 		}

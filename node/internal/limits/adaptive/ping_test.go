@@ -7,16 +7,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 )
 
-func TestCallsThatNeverEndPassUnlessPingsShowAQueue(t *testing.T) {
+func TestCallsThatNeverEndAreHeldOnlyAtABusyBackend(t *testing.T) {
 	const late = 100 * ms
 	for name, c := range map[string]struct {
 		ping  adaptive.PingResult
 		after time.Duration
+		held  bool
 	}{
-		"prompt":                  {adaptive.PingResult{Took: ms}, 200 * ms},
-		"the node lacks CPU time": {adaptive.PingResult{Took: late, Lag: late}, 7 * second},
-		"failing":                 {adaptive.PingResult{}, 5 * second},
-		"rate limit":              {adaptive.PingResult{RateLimited: true}, 6 * second},
+		"prompt":                  {adaptive.PingResult{Took: ms}, 200 * ms, false},
+		"late":                    {adaptive.PingResult{Took: late}, 5 * second, true},
+		"no free worker":          {adaptive.PingResult{Took: adaptive.PingTimeout}, time.Hour, true},
+		"the node lacks CPU time": {adaptive.PingResult{Took: late, Lag: late}, 7 * second, false},
+		"the page has got slower": {adaptive.PingResult{Took: late}, 30 * second, false},
+		"failing":                 {adaptive.PingResult{}, 15 * second, false},
+		"rate limit":              {adaptive.PingResult{RateLimited: true}, 15 * second, false},
 	} {
 		s := newSite(0, 0)
 		s.fixedPing.Took = ms
@@ -24,7 +28,7 @@ func TestCallsThatNeverEndPassUnlessPingsShowAQueue(t *testing.T) {
 		s.run(10 * ms)
 		s.fixedPing = c.ping
 		s.join(p, 199)
-		if s.run(c.after); s.peak < 200 {
+		if s.run(c.after); c.held && s.peak > adaptive.Initial+1 || !c.held && s.peak < 200 {
 			t.Errorf("%s: %d calls are in flight", name, s.peak)
 		}
 	}
@@ -67,5 +71,22 @@ func TestPingsStopWhenOneMeetsARateLimit(t *testing.T) {
 	s.add(page{cost: second}, 20)
 	if s.run(10 * minute); s.pings != 1 {
 		t.Errorf("%d pings were sent", s.pings)
+	}
+}
+
+func TestPingsPauseAfterACallMeetsARateLimit(t *testing.T) {
+	s := newSite(2, ms)
+	s.overload(page{cost: 300 * ms}, 20)
+	s.run(10 * second)
+	s.reject = func(*page) adaptive.Sample {
+		s.reject = nil
+		return adaptive.Sample{Outcome: adaptive.Overloaded, Failed: true, RateLimited: true}
+	}
+	s.run(2 * second)
+	if s.run(55 * second); s.pings > 0 {
+		t.Errorf("%d pings were sent within a minute of a 429", s.pings)
+	}
+	if s.run(15 * second); s.pings == 0 {
+		t.Error("the pings have not resumed")
 	}
 }

@@ -3,6 +3,8 @@ package adaptive
 import (
 	"cmp"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 const (
@@ -11,6 +13,9 @@ const (
 	shortFactor, maxShort = 4, 128
 	// firstComputing is the first limit of calls with Call.Computes.
 	firstComputing = 2
+	// firstUnpinged is the first limit of a kind while pings show nothing. It rises with responses, so that a huge burst of slow calls stays
+	// in the queue until they have shown room. A backend that must not get pings is probably someone else's, and gets firstForeign.
+	firstUnpinged, firstForeign = 128, 32
 	// Without evidence, an open limit doubles after openPatience, and any other takes a step after at least closedPatience.
 	openPatience, closedPatience = 250 * time.Millisecond, 10 * time.Second
 )
@@ -25,8 +30,10 @@ const (
 	lanes
 )
 
-// Call is one plain call. The caller sets the first group of fields before Admits and Start.
+// Call is one plain call. The caller sets URL and Computes, and calls Describe before Admits and Start.
 type Call struct {
+	URL kinds.URL
+
 	Kind uint32
 	// Cost is the expected duration. Usual and Longest are the mean and the longest duration of the kind's calls that had the least
 	// company, or 0 if none has succeeded.
@@ -50,14 +57,16 @@ type Call struct {
 
 // Result is what a backend's limit has learned about a call.
 type Result struct {
-	// Took is the duration, and Work the part of it that the call is thought to have cost the backend.
-	Took, Work time.Duration
-	// Company is the number of other calls that may have delayed it.
-	Company int
-	// Waited means that it has probably waited in the backend, so its duration is not a usual one.
-	Waited bool
-	// Rebase means that its kind has become slower by itself.
-	Rebase bool
+	kinds.Measurement
+	// Work is the part of the duration that the call is thought to have cost the backend.
+	Work time.Duration
+}
+
+// Describe sets what a backend's table knows about the call.
+func (c *Call) Describe(t *kinds.Table) {
+	k := t.Of(&c.URL)
+	c.Kind, c.Cost = k.ID, k.Expected()
+	c.Usual, c.Longest = k.Usual()
 }
 
 // ExpectedWork returns what a call that has started is likely to cost the backend.
@@ -73,11 +82,11 @@ func (c *Call) size() time.Duration { return min(c.Cost, cmp.Or(c.Usual, c.Cost)
 
 // kindState is what one backend has shown about a kind of call.
 type kindState struct {
-	limit  plainLimit
-	calls  [lanes]int // in flight
-	ends   int        // of calls that were not short
-	polls  int        // how many may be in flight without a slot
-	usedAt time.Time
+	limit            plainLimit
+	calls            [lanes]int // in flight
+	ends             int        // of calls that were not short
+	polls            int        // how many may be in flight without a slot
+	usedAt, servedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
 	lateness
@@ -124,8 +133,18 @@ func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
 	}
 	k.usedAt, k.usual, k.longest = now, c.Usual, c.Longest
 	p.dropVoidEvidence(k, now)
-	if c.Computes && k.limit.value == 0 {
-		k.limit.lower(firstComputing, fromCalls, 0, now)
+	switch l := &k.limit; {
+	case l.state != open:
+	case c.Computes:
+		l.lower(firstComputing, fromCalls, 0, now)
+	case p.pings.usable(), p.pings.answered == 0 && !p.pings.failing:
+		l.value = 0
+	case l.value == 0:
+		first := firstUnpinged
+		if p.pings.ineligible {
+			first = firstForeign
+		}
+		*l = plainLimit{value: max(k.calls[ordinary], first), changedAt: now, neededAt: now}
 	}
 	return k
 }
@@ -149,9 +168,12 @@ func (p *Plain) total() int { return p.calls[ordinary] + p.calls[short] }
 func (p *Plain) Admits(c *Call, now time.Time) bool {
 	p.review(now)
 	k := p.kindOf(c, now)
+	if p.pings.awaitsFirst(now) {
+		return false
+	}
 	var full *plainLimit
 	switch lane := p.laneOf(c, k); {
-	case lane != short && !k.limit.admits(k.kin()):
+	case lane != short && k.limit.state != open && !k.limit.admits(k.kin()), lane == ordinary && !k.limit.admits(k.calls[ordinary]):
 		full = &k.limit
 	case lane != polling && !p.ceiling.admits(p.total()):
 		full = &p.ceiling
@@ -172,7 +194,7 @@ func (p *Plain) patience(full *plainLimit, c *Call, k *kindState) time.Duration 
 	switch {
 	case p.suspect, len(k.late) >= minLate && k.kin() > 0, c.Computes && c.Usual == 0:
 		return memory
-	case full.state == open && !p.pings.usable():
+	case full == &p.limit && full.state == open && !p.pings.usable():
 		return openPatience
 	}
 	return max(closedPatience, 2*c.Longest)
@@ -206,7 +228,7 @@ func (p *Plain) Done(c *Call, s Sample, now time.Time) {
 		p.pings.dueAt, p.pings.pausedUntil, p.pings.failing = until, until, true
 	}
 	took := now.Sub(c.sent)
-	c.Result = Result{Took: took, Work: took, Company: max(c.total, c.kin)}
+	c.Result = Result{kinds.Measurement{Took: took, Company: max(c.total, c.kin)}, took}
 	switch {
 	case s.Failed:
 		p.failed(c, s, now)
@@ -254,7 +276,7 @@ func (p *Plain) Slots() int {
 // bindingKind returns the kind that has a limit of its own and most of the ordinary calls, or nil.
 func (p *Plain) bindingKind() *kindState {
 	for _, k := range p.kinds {
-		if k.limit.value > 0 && 2*k.calls[ordinary] > p.calls[ordinary] {
+		if k.limit.state != open && 2*k.calls[ordinary] > p.calls[ordinary] {
 			return k
 		}
 	}
@@ -271,7 +293,7 @@ func (p *Plain) review(now time.Time) {
 	}
 	p.reviewedAt = now
 	if p.limit.unused(now) {
-		p.limit = plainLimit{value: Initial + 2*p.calls[ordinary], neededAt: now}
+		p.limit = plainLimit{value: Initial + 2*p.calls[ordinary], changedAt: now, neededAt: now}
 	}
 	if p.ceiling.unused(now) {
 		p.ceiling = plainLimit{}

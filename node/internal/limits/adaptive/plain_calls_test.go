@@ -88,7 +88,9 @@ func TestUnlimitedBackendIsNotThrottled(t *testing.T) {
 				s := newSite(0, 0)
 				s.fixedPing = ping
 				p := s.add(page{cost: cost}, 100)
-				s.run(2 * second)
+				if s.run(2 * second); ping.Ineligible { // only responses raise the limit of someone else's backend
+					s.run(3 * cost)
+				}
 				s.expectUnheld(t, p, 15*second)
 			})
 		}
@@ -104,7 +106,7 @@ func TestUnevenDurationsAreNotTakenForAQueue(t *testing.T) {
 }
 
 func TestSlowDependencyLimitsOnlyItsOwnKind(t *testing.T) {
-	for _, others := range []int{4} {
+	for _, others := range []int{4, 20, 80} {
 		t.Run(fmt.Sprint(others, " other clients"), func(t *testing.T) {
 			withAndWithoutPings(t, 0, func(t *testing.T, s *site) {
 				other := s.add(page{cost: 400 * ms, think: 400 * ms}, others)
@@ -139,12 +141,15 @@ func TestLongPollsPassAFullLimit(t *testing.T) {
 	})
 }
 
-func TestLongReportsAreLimitedToTheWorkers(t *testing.T) {
+func TestLongReportsAreNotTakenForPolls(t *testing.T) {
 	withAndWithoutPings(t, 4, func(t *testing.T, s *site) {
 		s.add(page{cost: 20 * ms, think: second}, 2)
 		reports := s.overload(page{cost: 8 * second}, 60)
 		s.run(3 * minute)
 		s.expectFit(t, reports, 4)
+		if reports.work < reports.took/2 {
+			t.Errorf("the reports have taken %v, of which %v count as work", reports.took, reports.work)
+		}
 	})
 }
 

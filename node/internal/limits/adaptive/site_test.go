@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
@@ -121,7 +120,7 @@ func (s *site) join(p *page, clients int) {
 
 func (s *site) describe(p *page) adaptive.Call {
 	kind := s.table.Of(&p.url)
-	c := adaptive.Call{Kind: kind.ID, Cost: fairtree.Cost(kind), Computes: p.computes}
+	c := adaptive.Call{Kind: kind.ID, Cost: kind.Expected(), Computes: p.computes}
 	c.Usual, c.Longest = kind.Usual()
 	return c
 }

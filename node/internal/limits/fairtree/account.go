@@ -11,7 +11,7 @@ const (
 	strangerTime = 5 * time.Second
 	// firstCalls is the number of a stranger's calls that wait in a shared account.
 	firstCalls = 5
-	// peoplePerUser bounds the accounts, and so the weight, that cookies can give one user.
+	// peoplePerUser bounds the accounts, and so the weight, that cookies add to those of one user.
 	peoplePerUser = 16
 )
 
@@ -39,8 +39,9 @@ type account[T any] struct {
 	flows   []*flow[T]
 	waiting int // flows with a call
 
-	calls    int // up to firstCalls+1
-	servedAt time.Time
+	asStranger [2]usage // what it has added to the usage of busyStrangers and firstCallers
+	calls      int      // up to firstCalls+1
+	servedAt   time.Time
 }
 
 // accountsOf returns the account of a call's sender, and the one in which the call waits.
@@ -84,6 +85,9 @@ func (t *Tree[T]) promote(a *account[T]) {
 	if a.group == known {
 		return
 	}
+	for _, g := range [...]int{firstCallers, busyStrangers} { // it takes its usage along
+		t.groups[g].usage.add(-a.asStranger[g-busyStrangers].value(t.clock.now), t.clock.now)
+	}
 	flows := slices.DeleteFunc(slices.Clone(a.flows), func(f *flow[T]) bool { return f.queue == nil })
 	for _, f := range flows {
 		t.deactivate(f)
@@ -100,6 +104,7 @@ func (a *account[T]) charge(seconds, now float64) {
 	a.key = a.usage.key()
 	for _, f := range a.flows {
 		if f.queue != nil {
+			f.key = a.key
 			heap.Fix(f.queue, f.index)
 		}
 	}
@@ -113,7 +118,7 @@ func (t *Tree[T]) activate(f *flow[T]) {
 		at, g.kinds = len(g.kinds), append(g.kinds, &kindQueue[T]{kind: f.kind})
 	}
 	t.activations++
-	f.queue, f.activation = g.kinds[at], t.activations
+	f.queue, f.key, f.activation = g.kinds[at], f.account.key, t.activations
 	heap.Push(f.queue, f)
 	if f.account.waiting++; f.account.waiting == 1 {
 		g.waiting++

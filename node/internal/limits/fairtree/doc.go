@@ -2,7 +2,7 @@
 // recent backend time, and within it that of the kind with the least.
 //
 //	target
-//	├── known users   an account for each; the cookies that the backend has set divide an address into at most 16
+//	├── known users   an account for each; the cookies that the backend has set give an address up to 16 more
 //	└── strangers     together they weigh as much as all known users who wait
 //	    ├── first calls   a few accounts that all strangers share, by what the request shows of its sender
 //	    └── busy          an account for each stranger who has sent more than a few calls
@@ -11,7 +11,7 @@
 // more than the strangers' share.
 //
 // An account has a flow for each kind and priority. A flow serves its oldest call first, but its newest while it overflows (flow.go). One
-// user's unsafe calls always keep their order.
+// user's unsafe calls of one priority always keep their order.
 //
 // The backend may have room for one kind and not for another, so each kind has a heap of its flows. Choosing a call takes logarithmic time
 // in the number of accounts, for each kind that waits.

@@ -15,7 +15,7 @@ func (t *Tree[T]) Check() error {
 		g, flows := &t.groups[i], map[*account[T]]int{}
 		for _, q := range g.kinds {
 			for at, f := range q.flows {
-				if f.index != at || f.account.group != i || f.calls.Len() == 0 {
+				if f.index != at || f.account.group != i || f.calls.Len() == 0 || q.Less(at, (at-1)/2) {
 					return fmt.Errorf("flow %d of group %d is misplaced", at, i)
 				}
 				flows[f.account]++

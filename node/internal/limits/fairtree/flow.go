@@ -23,8 +23,6 @@ const (
 	priorityWeight = 9
 	// returningWeight favours the strangers who have had a response, so that they finish what they have begun, such as a purchase.
 	returningWeight = 4
-	// unknownCost is the expected cost of a kind without a sample.
-	unknownCost = 100 * time.Millisecond
 )
 
 // flow holds an account's calls of one kind and priority.
@@ -38,6 +36,7 @@ type flow[T any] struct {
 
 	queue      *kindQueue[T] // nil while no call waits
 	index      int           // in queue
+	key        float64       // a copy of the account's, which changes one flow at a time
 	activation uint64        // breaks ties
 
 	arrived, answered rate // since the flow has been standing
@@ -77,36 +76,29 @@ func (f *flow[T]) next(now time.Time) *Call[T] {
 	return f.calls.Back().Value.(*Call[T])
 }
 
-// before reports whether a flow goes before another of its account. A lone short call goes first, and otherwise the least usage.
+// before reports whether a flow goes before another of its account: it has less usage, or a lone short call.
 func (f *flow[T]) before(other *flow[T], now float64) bool {
+	own, others := f.finish(now), other.finish(now)
 	switch {
-	case f.rank == other.rank && f.isShortBeside(other):
-		return true
-	case f.rank == other.rank && other.isShortBeside(f):
-		return false
+	case f.isShortBeside(other): // bounded, or two looping clients would starve the account's other kinds
+		others *= shortFactor
+	case other.isShortBeside(f):
+		own *= shortFactor
 	}
-	return f.finish(now) < other.finish(now)
+	return own < others
 }
 
 func (f *flow[T]) isShortBeside(other *flow[T]) bool {
-	return f.calls.Len() == 1 && shortFactor*Cost(f.kind) < Cost(other.kind)
+	return f.calls.Len() == 1 && f.rank == other.rank && shortFactor*f.kind.Expected() < other.kind.Expected()
 }
 
 // finish returns the flow's usage after its next call, relative to its priority.
 func (f *flow[T]) finish(now float64) float64 {
-	finish := (f.usage.value(now) + Cost(f.kind).Seconds()) * math.Pow(priorityWeight, float64(f.rank))
+	finish := (f.usage.value(now) + f.kind.Expected().Seconds()) * math.Pow(priorityWeight, float64(f.rank))
 	if f.returning {
 		return finish / returningWeight
 	}
 	return finish
-}
-
-// Cost returns what a call of a kind is expected to cost.
-func Cost(k *kinds.Kind) time.Duration {
-	if cost := k.Cost(); cost > 0 {
-		return cost
-	}
-	return unknownCost
 }
 
 // insertByArrival adds a call to a list. It searches from the nearer end, where the call nearly always belongs.
@@ -131,7 +123,7 @@ func (q *kindQueue[T]) Len() int           { return len(q.flows) }
 func (q *kindQueue[T]) Less(i, j int) bool { return q.flows[i].hasLessUsage(q.flows[j]) }
 
 func (f *flow[T]) hasLessUsage(other *flow[T]) bool {
-	a, b := f.account.key, other.account.key
+	a, b := f.key, other.key
 	return a < b || a == b && f.activation < other.activation
 }
 

@@ -133,7 +133,7 @@ func (s *server) run(d time.Duration) {
 }
 
 func (s *server) start(c *call) {
-	from, cost := c.Item, fairtree.Cost(c.Kind)
+	from, cost := c.Item, c.Kind.Expected()
 	delete(s.waiting, c)
 	s.free--
 	s.Start(c, cost, s.now)

@@ -58,6 +58,17 @@ func TestLoneShortCallPassesItsUsersBacklog(t *testing.T) {
 	}
 }
 
+func TestShortCallsOneAtATimeDoNotStarveTheirUsersOtherCalls(t *testing.T) {
+	s := newServer(1)
+	reports, page := s.named(1, kindOf(second)), s.named(1, kindOf(20*ms))
+	page.think = ms
+	s.loop(2, page)
+	s.loop(2, reports)
+	if s.run(minute); len(reports.started) < 10 {
+		t.Errorf("%d long calls have started, and %d short ones", len(reports.started), len(page.started))
+	}
+}
+
 func TestKindWithoutRoomDoesNotBlockOthers(t *testing.T) {
 	s := newServer(0)
 	blocked, other := s.named(1, kindOf(20*ms)), s.named(1, kindOf(second))
@@ -71,8 +82,10 @@ func TestKindWithoutRoomDoesNotBlockOthers(t *testing.T) {
 
 func TestStrangersTogetherGetNoMoreThanKnownUsers(t *testing.T) {
 	for name, invent := range map[string]func(s *server, c *call, n uint64){
-		"addresses": func(_ *server, c *call, n uint64) { c.User = userID(n) },
-		"cookies":   func(_ *server, c *call, n uint64) { c.Cookies = c.Cookies.Add(fmt.Sprint("id=", n)) },
+		"addresses":               func(_ *server, c *call, n uint64) { c.User = userID(n) },
+		"addresses, 8 calls each": func(_ *server, c *call, n uint64) { c.User = userID(100 + n/8) },
+		"addresses and priority":  func(_ *server, c *call, n uint64) { c.User, c.Rank = userID(n), int(n%3) },
+		"cookies":                 func(_ *server, c *call, n uint64) { c.Cookies = c.Cookies.Add(fmt.Sprint("id=", n)) },
 		"everything": func(s *server, c *call, n uint64) {
 			s.SetCookies([]string{fmt.Sprint("id=", n/3*3)})
 			c.User, c.Browser, c.URL, c.Cookies = userID(n), n%2 == 0, n%5/4*n, c.Cookies.Add(fmt.Sprint("id=", n))
@@ -104,16 +117,17 @@ func TestFirstVisitorPassesACrawlerOfAnotherKind(t *testing.T) {
 	}
 }
 
-func TestCollectedCookiesGainAtMostSixteenShares(t *testing.T) {
+func TestCollectedCookiesGainAtMostSixteenMoreShares(t *testing.T) {
 	s, kind := newServer(4), kindOf(50*ms)
 	for n := range 200 {
 		cookie := fmt.Sprint("session=", n)
 		s.SetCookies([]string{cookie + "; Path=/; HttpOnly"})
 		s.stranger(1, kind).Cookies = fairtree.Cookies("").Add("theme=dark; " + cookie)
 	}
+	s.stranger(1, kind) // without a cookie
 	other := s.stranger(2, kind)
 	s.loop(2, s.clients...)
 	s.run(20 * second)
 	s.run(minute)
-	expectRatio(t, 4*minute-other.used, other.used, 12, 16.5)
+	expectRatio(t, 4*minute-other.used, other.used, 12, 17.5)
 }

@@ -38,7 +38,7 @@ type Call[T any] struct {
 
 func (c *Call[T]) before(other *Call[T]) bool { return c.sequence < other.sequence }
 
-// MostAhead returns an upper bound on the calls of its flow or chain that start before a waiting call.
+// MostAhead bounds the calls of its flow or chain that are sure to start before a waiting call.
 func (c *Call[T]) MostAhead(now time.Time) int {
 	switch {
 	case c.inFlow == nil:
@@ -168,16 +168,9 @@ func (t *Tree[T]) Remove(c *Call[T]) {
 // Take removes and returns the call that starts next, of those for whose kind the target has room. It returns nil if there is none.
 // hasRoom gets one call of each kind that it must judge.
 func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
-	var best *flow[T]
-	var bestKey float64
-	for i := range t.groups {
-		f := t.groups[i].first(hasRoom)
-		if f == nil {
-			continue
-		}
-		if key := t.keyOf(f.account); best == nil || key < bestKey {
-			best, bestKey = f, key
-		}
+	best := t.groups[known].first(hasRoom)
+	if f := t.firstOfStrangers(hasRoom); f != nil && (best == nil || t.strangersKey() < best.key) {
+		best = f
 	}
 	if best == nil {
 		return nil
@@ -205,16 +198,22 @@ func (g *group[T]) first(hasRoom func(*Call[T]) bool) (best *flow[T]) {
 	return best
 }
 
-// keyOf returns the usage by which an account competes with those of other groups.
-func (t *Tree[T]) keyOf(a *account[T]) float64 {
-	if a.group == known {
-		return a.key
+func (t *Tree[T]) firstOfStrangers(hasRoom func(*Call[T]) bool) *flow[T] {
+	less, more := &t.groups[firstCallers], &t.groups[busyStrangers]
+	if more.usage.key() < less.usage.key() {
+		less, more = more, less
 	}
-	weight := float64(max(t.groups[known].waiting, 1))
-	if t.groups[busyStrangers].waiting > 0 && t.groups[firstCallers].waiting > 0 {
-		weight /= 2
+	if f := less.first(hasRoom); f != nil {
+		return f
 	}
-	return t.groups[a.group].usage.key() - math.Log(weight)
+	return more.first(hasRoom)
+}
+
+// strangersKey returns the usage by which all strangers compete with one known user.
+func (t *Tree[T]) strangersKey() float64 {
+	now := t.clock.now
+	sum := t.groups[firstCallers].usage.value(now) + t.groups[busyStrangers].usage.value(now)
+	return usage{sum / float64(max(t.groups[known].waiting, 1)), now}.key()
 }
 
 // Start charges a call that is not in the Tree with its expected cost. The caller must then call End.
@@ -241,7 +240,7 @@ func (t *Tree[T]) End(c *Call[T], cost time.Duration, served, answered bool, now
 	t.urls.put(c.URL, struct{}{})
 	if c.user.servedAt.IsZero() {
 		c.user.servedAt = now
-	} else if now.Sub(c.user.servedAt) >= strangerTime {
+	} else if c.own.waiting > 0 && now.Sub(c.user.servedAt) >= strangerTime {
 		t.promote(c.own)
 	}
 }
@@ -252,8 +251,9 @@ func (t *Tree[T]) charge(c *Call[T], seconds float64) {
 	if c.payer != c.own {
 		c.payer.charge(seconds, now)
 	}
-	if c.payer.group != known {
-		t.groups[c.payer.group].usage.add(seconds, now)
+	if g := c.payer.group; c.own.group != known {
+		t.groups[g].usage.add(seconds, now)
+		c.own.asStranger[g-busyStrangers].add(seconds, now)
 	}
 	if c.flow != nil {
 		c.flow.usage.add(seconds, now)

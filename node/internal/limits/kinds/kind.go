@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -17,7 +18,8 @@ type Measurement struct {
 	Took time.Duration
 	// Company is the number of other requests that its backend had when it was sent.
 	Company int
-	// Waited means that it has probably waited in the backend. It then counts as having taken no longer than usual requests may.
+	// Waited means that it has probably waited in the backend. It then raises neither the cost nor the usual duration, but may still
+	// show that its URL is of another kind.
 	Waited bool
 	// Rebase means that the kind has become slower by itself, so its earlier durations are no longer usual.
 	Rebase bool
@@ -55,6 +57,9 @@ type sample struct {
 
 // Cost returns the mean of the recent durations, or 0 if there are none.
 func (k *Kind) Cost() time.Duration { return k.cost }
+
+// Expected is Cost, with a guess for a kind without a sample.
+func (k *Kind) Expected() time.Duration { return cmp.Or(k.cost, 100*time.Millisecond) }
 
 // Usual returns the mean duration of the requests that had the least company, and so are the least likely to have waited in the backend.
 // longest is what such a request may take. Both are 0 without a sample.

@@ -112,19 +112,29 @@ func (k *Kind) tellingWord(candidates *words) (best uint16) {
 		if word == 0 {
 			break
 		}
-		var with, without moments
-		for i := range k.recent {
-			if s := &k.recent[i]; s.words.has(word) {
-				with.add(s.log)
-			} else {
-				without.add(s.log)
-			}
-		}
-		if score := separation(with, without); score > bestScore {
+		if score := separation(k.partition(word)); score > bestScore {
 			best, bestScore = word, score
 		}
 	}
 	return best
+}
+
+// partition sums the recent durations with and without a word.
+func (k *Kind) partition(word uint16) (with, without moments) {
+	for i := range k.recent {
+		if s := &k.recent[i]; s.words.has(word) {
+			with.add(s.log)
+		} else {
+			without.add(s.log)
+		}
+	}
+	return with, without
+}
+
+// costsAlike reports whether a word seems to make no difference to the duration.
+func (k *Kind) costsAlike(word uint16) bool {
+	with, without := k.partition(word)
+	return without.n > 0 && math.Abs(with.sum/with.n-without.sum/without.n) < math.Log(splitFactor)/2
 }
 
 type moments struct{ n, sum, squares float64 }
@@ -150,12 +160,20 @@ func (t *Table) split(k *Kind, word uint16) {
 	child.parent, child.word, child.usedAt = k, word, t.learned
 	k.children = append(k.children, child)
 	samples := slices.Concat(k.quiet, k.recent[k.next:], k.recent[:k.next])
+	quiet, alike := k.quiet, k.costsAlike(word)
 	k.history = history{}
 	for _, s := range samples {
 		if s.words.has(word) {
 			child.restore(s)
 		} else {
 			k.restore(s)
+		}
+	}
+	for _, part := range [...]*Kind{k, child} {
+		for i := 0; alike && i < len(quiet); i++ { // a part's own samples may all be from an overload
+			if !slices.Contains(part.quiet, quiet[i]) {
+				part.addQuiet(quiet[i])
+			}
 		}
 	}
 	if len(child.recent) > len(k.recent) {

@@ -174,6 +174,22 @@ func TestUsualDurationFollowsALastingChange(t *testing.T) {
 	}
 }
 
+func TestSplitKeepsTheUsualDuration(t *testing.T) {
+	s := newSite()
+	s.serve(8, route{"/*", 100 * ms})
+	for range 60 {
+		s.Learn(s.url("/*"), kinds.Measurement{Took: 2 * time.Second, Company: 40, Waited: true})
+	}
+	for range 100 {
+		u := s.url("/popular")
+		usual, _ := s.Of(u).Usual() // without it, the caller cannot see a wait
+		s.Learn(u, kinds.Measurement{Took: 2 * time.Second, Company: 40, Waited: usual > 0})
+	}
+	if usual, _ := s.Of(s.url("/popular")).Usual(); usual > 200*ms {
+		t.Errorf("the usual duration is %v", usual)
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	for _, target := range []string{"", "/", "?", "//.//?&&=", "/a/b/c/d/e/f/g.h?a=1&b=2&c=3&d=4&e=5", "http://a.test/b.c/d", "/\xff?%"} {
 		f.Add("GET", target, uint32(1<<31))
