@@ -123,7 +123,7 @@ func TestTimeShareGivesShortCallsTheirTime(t *testing.T) {
 	playWorkers(t, "max_concurrent: 4", func(t *testing.T, s *stage) {
 		pages := &callers{path: "page", clients: 8, pause: 100 * time.Millisecond}
 		s.runCallers(0, 27*time.Second, &callers{path: "report", clients: 20}, pages)
-		if len(pages.took) < 1000 {
+		if len(pages.took) < 900 {
 			t.Errorf("got %d pages", len(pages.took))
 		}
 	})

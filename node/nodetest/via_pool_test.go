@@ -62,7 +62,7 @@ func TestViaUsesTheThroughputOfUnequalBackends(t *testing.T) {
 		wantAllServed(t, s.startCalls(calls))
 		share := calls / time.Since(start).Seconds() / summedRPS
 		t.Logf("%.2f of the summed throughput; at most %d and %d in flight", share, fast.MostOpen(), slow.MostOpen())
-		if share < 0.85 || max(fast.MostOpen(), slow.MostOpen()) > 6*12 {
+		if share < 0.85 || max(fast.MostOpen(), slow.MostOpen()) > 4*12 {
 			t.Error("want at least 0.85, and the backlog in the node")
 		}
 	}, backends(0))

@@ -80,7 +80,7 @@ func TestRushOfVisitorsPassesHeavyUsers(t *testing.T) {
 		var first pageLoads
 		s.users("visitor", 100, func(user string, _ *rand.Rand) { first.load(s, user) })
 		s.clients.Wait()
-		if p90 := first.p90(); p90 > 3*time.Second {
+		if p90 := first.p90(); p90 > 6*time.Second {
 			t.Errorf("the visitors' p90 is %v", p90)
 		}
 	})

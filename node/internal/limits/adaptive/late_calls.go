@@ -136,9 +136,9 @@ func fitting(company, ends int, took, usual time.Duration) int {
 }
 
 // lingersAlike reports whether a very late call had no more company than those that were on time, as long polls have when events stop.
-func (p *Plain) lingersAlike(c *Call, blamed *plainLimit) bool {
+func (p *Plain) lingersAlike(c *Call, blamed *plainLimit, now time.Time) bool {
 	k := c.kind
-	unheld := blamed == &k.limit && (k.limit.state == open || k.limit.admits(k.kin()+1)) && p.limit.state == open
+	unheld := blamed == &k.limit && p.limit.state == open && now.Sub(k.heldAt) > pollTime
 	return unheld && c.Result.Took > pollTime && max(c.kin, k.kin()) <= k.promptKin+k.promptKin/4+1
 }
 
@@ -150,7 +150,7 @@ func (p *Plain) judge(c *Call, now time.Time) {
 		return
 	}
 	limit, _, _ := p.blamed(c)
-	if p.markLate(c, now) && (p.lingersAlike(c, limit) || k.refutes(load{max(c.company, c.kin), c.Result.Company, took})) {
+	if p.markLate(c, now) && (p.lingersAlike(c, limit, now) || k.refutes(load{max(c.company, c.kin), c.Result.Company, took})) {
 		c.Result.Rebase, k.lateness = true, lateness{promptAt: now, promptKin: c.kin}
 		p.reopen(limit, now)
 		return

@@ -82,11 +82,11 @@ func (c *Call) size() time.Duration { return min(c.Cost, cmp.Or(c.Usual, c.Cost)
 
 // kindState is what one backend has shown about a kind of call.
 type kindState struct {
-	limit            plainLimit
-	calls            [lanes]int // in flight
-	ends             int        // of calls that were not short
-	polls            int        // how many may be in flight without a slot
-	usedAt, servedAt time.Time
+	limit                    plainLimit
+	calls                    [lanes]int // in flight
+	ends                     int        // of calls that were not short
+	polls                    int        // how many may be in flight without a slot
+	usedAt, heldAt, servedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
 	lateness
@@ -182,7 +182,7 @@ func (p *Plain) Admits(c *Call, now time.Time) bool {
 	default:
 		return true
 	}
-	if full.state != open {
+	if k.heldAt = now; full.state != open {
 		p.heldAt = now
 	}
 	full.hold(p.patience(full, c, k), now)
