@@ -183,16 +183,29 @@ func (p *Plain) onTime(c *Call, now time.Time) {
 		p.sawRoom(&k.lateness, c.sent)
 	}
 	if c.lane == short { // like a ping
-		if k == witness && c.company >= p.limit.value {
+		if k == witness && c.company >= p.limit.value && !p.callsLate {
 			p.limit.raise(now)
 		}
 		return
 	}
-	if c.Computes && took > c.Usual+c.Usual/4+leastDelay { // more of those must not even slow each other down
+	if c.Computes && k.slowsItself(c, now) {
 		return
 	}
 	k.limit.sawRoom(fromCalls, c.kin, c.sent, now)
-	if c.lane == ordinary && (witness == nil || !witness.suspect(now)) {
+	if c.lane == ordinary && !p.callsLate {
 		p.limit.sawRoom(fromCalls, c.company, c.sent, now)
 	}
+}
+
+// slowsItself follows calls with Call.Computes, which share processors and memory. It reports whether they are slower on average than with the
+// least company, and lowers their limit by one after a round in which they clearly are.
+func (k *kindState) slowsItself(c *Call, now time.Time) bool {
+	const samples, slower, clearlySlower = 4, 0.15, 0.3
+	if c.Usual > 0 {
+		k.slowdown += (math.Log(c.Result.Took.Seconds()/(c.Usual+leastDelay).Seconds()) - k.slowdown) / samples
+	}
+	if l := &k.limit; k.slowdown > clearlySlower && l.value > firstComputing && c.sent.After(l.changedAt) {
+		l.lower(l.value-1, fromCalls, 4*c.Usual, now)
+	}
+	return k.slowdown > slower
 }

@@ -10,6 +10,8 @@ const (
 	PingTimeout = 2 * time.Second
 	// slowPing is the time without load from which pings are no evidence.
 	slowPing = 100 * time.Millisecond
+	// jitter is the delay of a ping at a backend with an idle worker and an idle processor.
+	jitter = 3 * time.Millisecond
 	// firstPings are sent even without load, because a backend's very first response may be slow.
 	firstPings = 3
 	// Pings may use 1/pingShare of the backend's capacity. They are at least pingDelay apart, which lets the calls that have just started
@@ -40,6 +42,7 @@ type pings struct {
 	lateness
 	best            time.Duration // the shortest
 	slack           time.Duration // how much the node's own delays may add to a duration
+	delayed         uint8         // a bit for each of the latest; see strained
 	lateInARow      int
 	endsAtFirstLate int // Plain.ends when the first of those was sent
 	answered        int
@@ -54,6 +57,9 @@ type pings struct {
 
 // usable reports whether pings show the backend's load.
 func (g *pings) usable() bool { return g.best > 0 && g.best < slowPing && !g.failing }
+
+// strained reports whether either of the latest two pings was delayed at all. A backend without an idle processor answers some pings promptly.
+func (g *pings) strained() bool { return g.delayed&0b11 != 0 }
 
 // awaitsFirst reports whether calls wait for the very first ping, which must not queue behind a burst of them.
 func (g *pings) awaitsFirst(now time.Time) bool {
@@ -145,7 +151,10 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		g.onTime(g.sent, g.company)
 		g.lateInARow = 0
 		p.sawRoom(&g.lateness, g.sent)
-		if g.company >= limit.value && (limit.state == open || limit.by == fromPings) {
+		if g.delayed <<= 1; took > 2*g.best+jitter+g.slack {
+			g.delayed |= 1
+		}
+		if g.company >= limit.value && !p.callsLate && (limit.state == open || limit.by == fromPings && !g.strained()) {
 			limit.raise(now)
 		}
 	case p.pingIsSlowByItself(took):
@@ -154,6 +163,7 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 			p.reopen(limit, now)
 		}
 	default:
+		g.delayed = g.delayed<<1 | 1
 		if g.lateInARow++; g.lateInARow == 1 {
 			g.endsAtFirstLate = g.ends
 		}

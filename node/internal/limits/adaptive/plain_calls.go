@@ -89,6 +89,7 @@ type kindState struct {
 	usedAt, heldAt, servedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
+	slowdown       float64 // see slowsItself; the logarithm of a factor
 	lateness
 }
 
@@ -115,7 +116,8 @@ type Plain struct {
 
 	passedAt     time.Time // when the latest call or ping was sent that was on time
 	roomAt       time.Time // likewise for those that show room; see sawRoom
-	suspect      bool      // some kind was late at the latest review
+	suspect      bool      // pings or some kind were late at the latest review
+	callsLate    bool      // so was a kind without a limit of its own, which keeps the limit from rising
 	reviewedAt   time.Time
 	shortEndedAt time.Time
 	heldAt       time.Time // when evidence last lowered a limit or delayed a call
@@ -299,7 +301,7 @@ func (p *Plain) review(now time.Time) {
 		p.ceiling = plainLimit{}
 	}
 	p.findLateCalls(now)
-	p.suspect = p.pings.lateInARow > 0
+	p.suspect, p.callsLate = p.pings.lateInARow > 0, false
 	for id, k := range p.kinds {
 		if k.limit.unused(now) {
 			k.limit = plainLimit{}
@@ -307,7 +309,9 @@ func (p *Plain) review(now time.Time) {
 		if k.calls == [lanes]int{} && now.Sub(k.usedAt) > memory {
 			delete(p.kinds, id)
 		}
-		p.suspect = p.suspect || k.suspect(now)
+		if k.suspect(now) {
+			p.suspect, p.callsLate = true, p.callsLate || k.limit.state == open
+		}
 	}
 	p.findPolls(now)
 }

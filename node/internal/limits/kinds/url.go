@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -62,6 +63,9 @@ func Parse(method, target string, subject uint32) URL {
 	u.words[len(found)] = uint16(subject >> 16)
 	return u
 }
+
+// GitFetch returns u as a request of the one kind that all Git fetches have. They compete for the same processors, whatever their repository.
+func GitFetch(u URL) URL { return URL{ID: u.ID, shape: shape{method: math.MaxUint8}} }
 
 func methodNumber(method string) uint8 {
 	switch method {

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"bytes"
 	"net/http"
 	"net/url"
 	"slices"
@@ -114,7 +115,8 @@ func IsHosted(baseURL string) bool {
 	return known
 }
 
-// isGitFetch reports whether a request is a step of a clone or a fetch. Each starts a process at the server.
-func isGitFetch(q *job.Request) bool {
-	return strings.HasSuffix(q.URL, "/git-upload-pack") || strings.HasSuffix(q.URL, "?service=git-upload-pack")
+// isGitFetch reports whether a request is the step of a clone or a fetch for which the server builds a pack. content is its body, or nil.
+func isGitFetch(q *job.Request, content []byte) bool {
+	const start = 64
+	return strings.HasSuffix(q.URL, "/git-upload-pack") && !bytes.Contains(content[:min(len(content), start)], []byte("command=ls-refs"))
 }

@@ -73,8 +73,11 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 
 // inspectPlain describes the plain call of a waiting client.
 func (r *Route) inspectPlain(c *job.Call, q *job.Request, content []byte) {
-	c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q)
+	c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q, content)
 	c.URL = kinds.Parse(q.Method, strings.TrimPrefix(q.URL, r.URL), c.Subject)
+	if c.Computes {
+		c.URL = kinds.GitFetch(c.URL)
+	}
 	for _, h := range q.Headers {
 		if isCookie(h) {
 			c.Cookies = c.Cookies.Add(h.Value)
