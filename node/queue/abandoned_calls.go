@@ -74,9 +74,9 @@ func (l *tenantQueue) outlasting(now time.Time) int {
 	return sort.Search(len(l.window), func(i int) bool { return l.window[i].waited(now) < limit })
 }
 
-// reorder decides which job starts next. A retry has waited before, so no newer call passes it.
+// reorder decides which job of the window starts next. A retry has waited before, so no newer call passes it there.
 func (l *tenantQueue) reorder(now time.Time) {
-	if all := l.target.plain; all != nil && l.promoted != nil && l.promoted == all.offered {
+	if p := l.promoted; p != nil && p.plain != nil && p.plain.pass == l.target.pass && p == l.target.plain.offered {
 		return
 	}
 	l.promoted = nil

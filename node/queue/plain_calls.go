@@ -62,7 +62,7 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 
 // setPlain attaches the result of newPlainCall to a priced job.
 func (t *target) setPlain(p *Place, c *plainCall) {
-	if c == nil || p.direct {
+	if c == nil || p.direct || p.state != reserved && p.state != waiting && p.state != suspended {
 		return
 	}
 	if t.plain == nil {
@@ -70,7 +70,10 @@ func (t *target) setPlain(p *Place, c *plainCall) {
 	}
 	weight := t.pace.Weight(p.price.User)
 	c.Item, c.Rank, c.Weight, c.Named = p, p.tenantQueue.rank(), cmp.Or(weight, 1), c.Named || weight > 0
-	if p.plain = c; p.placement() != nil {
+	if p.earlier != nil && c.Unsafe {
+		c.Follow(&p.earlier.Call)
+	}
+	if p.plain, p.earlier = c, nil; p.placement() != nil {
 		p.placement().AtLimit = &c.atLimit
 	}
 }
@@ -85,6 +88,9 @@ func (t *target) inTree() int {
 
 func (t *target) enterTree(p *Place) {
 	p.state, p.plain.Kind = ordering, t.plain.kinds.Of(&p.plain.atLimit.URL)
+	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
+		p.plain.Backend = pools.Binding(p.placement())
+	}
 	p.tenantQueue.inTree++
 	t.plain.tree.Add(&p.plain.Call, time.Now())
 }
@@ -95,6 +101,14 @@ func (t *target) leaveTree(p *Place) {
 	l := p.tenantQueue
 	if l.inTree--; l.firstInBranch() != nil { // they have waited for its turn
 		t.ready(l)
+	}
+}
+
+// letPass lets the later unsafe calls of its user pass a job that the tree has offered. They do so only if it waits for something that may not
+// apply to them, such as the pause of one URL.
+func (t *target) letPass(p *Place) {
+	if p.plain != nil {
+		t.plain.tree.LetPass(&p.plain.Call)
 	}
 }
 
@@ -134,8 +148,11 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
 	c.atLimit.Describe(&t.plain.kinds)
+	if t.pace.HasExtraSlot(p.tenantQueue.flow(), now) {
+		return true
+	}
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
-		return pools.HasRoom(p.placement()) || t.pace.HasExtraSlot(now)
+		return pools.HasRoom(p.placement())
 	}
 	limit := t.pace.Budget().PlainLimit()
 	return limit == nil || limit.Ineligible() && !t.settings.Adaptive || limit.Admits(&c.atLimit, now)
@@ -180,7 +197,7 @@ func (t *target) startPlain(p *Place, now time.Time) {
 			c.limit.Start(&c.atLimit, now)
 		}
 	}
-	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.ExpectedWork()), now)
+	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.ExpectedWork), now)
 }
 
 // plainCost returns what a call of the given duration costs its user. Calls are equal where the rate is scarcer than the slots.

@@ -146,6 +146,9 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 		t.hold(l, hold, now)
 	} else {
 		t.keepUserTurn(first, now)
+		if wait == 0 { // its API key or its backend delays it
+			t.letPass(first)
+		}
 	}
 	if wait > 0 {
 		t.arm(now, wait)

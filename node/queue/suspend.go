@@ -47,6 +47,7 @@ func (t *target) setAside(p *Place) {
 	l := p.tenantQueue
 	first := l.next() == p
 	l.remove(p)
+	t.letPass(p)
 	p.state = suspended
 	t.maybeRefill(l)
 	if first && t.metered.Load() {

@@ -44,6 +44,7 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 	case p.state == waiting:
 		first := l.next() == p
 		l.remove(p)
+		t.letPass(p)
 		p.takeSnapshot()
 		p.state = withdrawn
 		t.maybeRefill(l)

@@ -12,6 +12,8 @@ import (
 type PlainLimits interface {
 	// HasRoom reports whether a call of c's kind has no reason to wait for a slot. The queue's lock is held.
 	HasRoom(c *Call) bool
+	// Binding identifies the only backend that a call may use now, as on a sticky route, or is 0. The queue's lock is held.
+	Binding(c *Call) uint64
 	// Ping sends the pings of a server outside of any pool, for as long as one is due. The queue calls it without its lock.
 	Ping(ctx context.Context, target string, first adaptive.Ping, limit LockedLimit)
 }

@@ -94,6 +94,9 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 		return true
 	}
 	c, anyUp := e.conditions(share, time.Now()), false
+	if m := e.boundMember(call, c.now); m != nil && m.up(c.now) && !m.paused {
+		return m.hasRoomForPlain(call.AtLimit, &c, c.bounded)
+	}
 	first := cheapest(filter(e.members, isLocal))
 	for _, m := range first {
 		if !m.paused && m.hasRoomForPlain(call.AtLimit, &c, c.bounded) {
@@ -104,6 +107,33 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 		anyUp = anyUp || m.up(c.now) && !m.paused && (isLocal(m) || call.MayCross)
 	}
 	return !anyUp || len(first) < len(e.members) && len(e.options(choiceOf(call), false, &c).ready) > 0
+}
+
+// Binding implements placement.PlainLimits.
+func (r *Registry) Binding(call *placement.Call) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.pools[call.Pool]; e != nil {
+		if m := e.boundMember(call, time.Now()); m != nil {
+			return m.seed
+		}
+	}
+	return 0
+}
+
+// boundMember returns the local member to which a call's session or sticky user ties it, or nil.
+func (p *pool) boundMember(call *placement.Call, now time.Time) *member {
+	if !p.sticky && !call.NamesState() {
+		return nil
+	}
+	members := p.candidates(call, now)
+	if p.sticky {
+		members = stickyCandidates(members, choiceOf(call), now)
+	}
+	if len(members) != 1 || !isLocal(members[0]) {
+		return nil
+	}
+	return members[0]
 }
 
 // hasRoomForPlain is room for a plain call, to which the adaptive limit may give room by its kind.

@@ -167,6 +167,9 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		if g.lateInARow++; g.lateInARow == 1 {
 			g.endsAtFirstLate = g.ends
 		}
+		if p.ends == g.ends && p.shortEndedAt.Before(g.sent) && took < PingTimeout {
+			p.exposePolls(now)
+		}
 		if g.company <= 1 || limit.state == open && g.lateInARow == 1 { // one late ping may have met a pause of the backend
 			return
 		}

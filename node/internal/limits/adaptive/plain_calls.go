@@ -42,6 +42,8 @@ type Call struct {
 	// answers pings promptly until it runs out of memory.
 	Computes bool
 
+	// ExpectedWork is what the call is likely to cost the backend. Describe and Start set it.
+	ExpectedWork time.Duration
 	// Result is set when the call is done.
 	Result Result
 
@@ -67,14 +69,7 @@ func (c *Call) Describe(t *kinds.Table) {
 	k := t.Of(&c.URL)
 	c.Kind, c.Cost = k.ID, k.Expected()
 	c.Usual, c.Longest = k.Usual()
-}
-
-// ExpectedWork returns what a call that has started is likely to cost the backend.
-func (c *Call) ExpectedWork() time.Duration {
-	if c.lane == polling {
-		return 0
-	}
-	return c.size()
+	c.ExpectedWork = c.size()
 }
 
 // size returns the expected duration without a wait in the backend.
@@ -90,6 +85,7 @@ type kindState struct {
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
 	slowdown       float64 // see slowsItself; the logarithm of a factor
+	holdsWorker    bool    // so its calls are no long polls
 	lateness
 }
 
@@ -119,6 +115,8 @@ type Plain struct {
 	suspect      bool      // pings or some kind were late at the latest review
 	callsLate    bool      // so was a kind without a limit of its own, which keeps the limit from rising
 	reviewedAt   time.Time
+	endedPoll    *kindState // of the latest long poll
+	pollEndedAt  time.Time
 	shortEndedAt time.Time
 	heldAt       time.Time // when evidence last lowered a limit or delayed a call
 	usedAt       time.Time
@@ -153,7 +151,7 @@ func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
 
 // laneOf returns the lane of a call that starts now.
 func (p *Plain) laneOf(c *Call, k *kindState) lane {
-	if k.calls[polling] < k.polls && (k.usual == 0 || k.usual > pollTime) {
+	if k.calls[polling] < k.polls && (k.usual == 0 || k.usual > pollTime) && !k.holdsWorker {
 		return polling
 	}
 	room := p.work[ordinary] / shortFactor
@@ -211,11 +209,14 @@ func (p *Plain) Start(c *Call, now time.Time) {
 	p.running, p.usedAt = append(p.running, c), now
 	p.count(c, 1)
 	p.failures.started(c, now)
+	if c.lane == polling {
+		c.ExpectedWork = 0
+	}
 }
 
 func (p *Plain) count(c *Call, n int) {
 	p.calls[c.lane] += n
-	p.work[c.lane] += time.Duration(n) * c.size()
+	p.work[c.lane] += time.Duration(n) * min(c.size(), pollTime)
 	c.kind.calls[c.lane] += n
 }
 
@@ -249,7 +250,7 @@ func (p *Plain) Done(c *Call, s Sample, now time.Time) {
 		p.shortEndedAt = now
 		c.Result.Work = min(took, c.Usual)
 	case polling:
-		c.Result.Work = 0
+		c.Result.Work, p.endedPoll, p.pollEndedAt = 0, c.kind, now
 		c.kind.ends++
 	default:
 		c.kind.ends++

@@ -113,9 +113,9 @@ func (a *account[T]) charge(seconds, now float64) {
 // activate puts a flow into the heap of its kind.
 func (t *Tree[T]) activate(f *flow[T]) {
 	g := &t.groups[f.account.group]
-	at := slices.IndexFunc(g.kinds, func(q *kindQueue[T]) bool { return q.kind == f.kind })
+	at := slices.IndexFunc(g.kinds, func(q *kindQueue[T]) bool { return q.class == f.class })
 	if at < 0 {
-		at, g.kinds = len(g.kinds), append(g.kinds, &kindQueue[T]{kind: f.kind})
+		at, g.kinds = len(g.kinds), append(g.kinds, &kindQueue[T]{class: f.class})
 	}
 	t.activations++
 	f.queue, f.key, f.activation = g.kinds[at], f.account.key, t.activations

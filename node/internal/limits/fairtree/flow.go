@@ -21,14 +21,22 @@ const (
 	shortFactor = 4
 	// priorityWeight is the weight of a priority relative to the next lower one.
 	priorityWeight = 9
+	// maxIdleFlows bounds the flows that an account with a backlog keeps only for their usage.
+	maxIdleFlows = 32
 	// returningWeight favours the strangers who have had a response, so that they finish what they have begun, such as a purchase.
 	returningWeight = 4
 )
 
+// class is the calls for which a target has room or not.
+type class struct {
+	kind    *kinds.Kind
+	backend uint64
+}
+
 // flow holds an account's calls of one kind and priority.
 type flow[T any] struct {
-	account   *account[T]
-	kind      *kinds.Kind
+	account *account[T]
+	class
 	rank      int
 	returning bool
 	calls     list.List // of *Call[T], by arrival
@@ -115,7 +123,7 @@ func insertByArrival[T any](calls *list.List, c *Call[T]) *list.Element {
 
 // kindQueue is a min-heap of a group's flows of one kind, by the usage of their accounts. It implements heap.Interface.
 type kindQueue[T any] struct {
-	kind  *kinds.Kind
+	class
 	flows []*flow[T]
 }
 

@@ -88,7 +88,9 @@ func TestCallThatIsAddedAgainReturnsToItsPosition(t *testing.T) {
 		c := s.named(1, kindOf(10*ms)).numberCalls()
 		c.Unsafe = unsafe
 		s.send(c, 5)
-		first, next := s.Take(anyKind, s.now), s.Take(anyKind, s.now)
+		first := s.Take(anyKind, s.now)
+		s.LetPass(first)
+		next := s.Take(anyKind, s.now)
 		s.Add(first, s.now)
 		s.Add(next, s.now)
 		if position := next.Position(10); position != 1 {
@@ -97,5 +99,20 @@ func TestCallThatIsAddedAgainReturnsToItsPosition(t *testing.T) {
 		if s.run(second); !c.inOrder() || len(c.started) != 5 {
 			t.Errorf("unsafe %v: the calls have waited %v", unsafe, c.waits)
 		}
+	}
+}
+
+func TestUnsafeCallsWaitForTheOneThatWasTaken(t *testing.T) {
+	s := newServer(1)
+	c := s.named(1, kindOf(10*ms)).numberCalls()
+	c.Unsafe = true
+	s.send(c, 3)
+	first := s.Take(anyKind, s.now)
+	if s.Take(anyKind, s.now) != nil {
+		t.Fatal("a call has passed one that has not started")
+	}
+	s.Add(first, s.now)
+	if s.run(second); !c.inOrder() || len(c.started) != 3 {
+		t.Errorf("the calls have waited %v", c.waits)
 	}
 }

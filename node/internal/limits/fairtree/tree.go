@@ -18,6 +18,7 @@ type Call[T any] struct {
 	Item    T
 	Arrived time.Time
 	Kind    *kinds.Kind
+	Backend uint64 // identifies the only backend that may serve the call, or is 0
 	URL     uint64 // a hash
 
 	User    uint64  // a hash
@@ -33,8 +34,12 @@ type Call[T any] struct {
 	flow             *flow[T]      // kept after the call has left it
 	inFlow, inChain  *list.Element // nil if absent
 	returning        bool          // it waits in a shared account, and its sender has had a response
+	taken            bool          // it has left the Tree, but may still head its chain
 	charged          usage
 }
+
+// Follow gives the retry of an earlier call that call's position. Call it before Add or Start.
+func (c *Call[T]) Follow(earlier *Call[T]) { c.sequence = earlier.sequence }
 
 func (c *Call[T]) before(other *Call[T]) bool { return c.sequence < other.sequence }
 
@@ -61,7 +66,7 @@ func (c *Call[T]) Position(most int) (n int) {
 type Tree[T any] struct {
 	groups [groups]group[T]
 	shared [8]account[T]
-	// chains holds each user's unsafe calls by arrival. Only the first of a chain is in a flow.
+	// chains holds each user's unsafe calls by arrival. Only the first of a chain can be in a flow.
 	chains map[chainID]*list.List
 
 	accounts      recent[*account[T]]
@@ -82,11 +87,11 @@ func (t *Tree[T]) Len() int { return t.len }
 
 // identify finds the accounts of a call, and reports whether the call is new.
 func (t *Tree[T]) identify(c *Call[T], now time.Time) (isNew bool) {
-	if c.sequence != 0 {
+	if c.own != nil {
 		return false
 	}
 	t.arrivals++
-	c.sequence = t.arrivals
+	c.sequence = cmp.Or(c.sequence, t.arrivals)
 	c.own, c.payer = t.accountsOf(c, now)
 	c.returning = c.own != c.payer && !c.user.servedAt.IsZero()
 	return true
@@ -95,7 +100,7 @@ func (t *Tree[T]) identify(c *Call[T], now time.Time) (isNew bool) {
 // Add makes a call wait. A call that has been in the Tree before returns to its position.
 func (t *Tree[T]) Add(c *Call[T], now time.Time) {
 	isNew := t.identify(c, now)
-	t.len++
+	t.len, c.taken = t.len+1, false
 	if c.Unsafe && !t.joinChain(c) {
 		return
 	}
@@ -111,6 +116,9 @@ func (t *Tree[T]) Add(c *Call[T], now time.Time) {
 // joinChain reports whether the call is now the first of its chain.
 func (t *Tree[T]) joinChain(c *Call[T]) bool {
 	id := chainID{c.User, c.Rank}
+	if c.inChain != nil { // it was taken, and has kept its position
+		return c.inChain.Prev() == nil
+	}
 	if t.chains[id] == nil {
 		if t.chains == nil {
 			t.chains = make(map[chainID]*list.List)
@@ -121,17 +129,20 @@ func (t *Tree[T]) joinChain(c *Call[T]) bool {
 	if c.inChain.Prev() != nil {
 		return false
 	}
-	if second := c.inChain.Next(); second != nil {
+	if second := c.inChain.Next(); second != nil && second.Value.(*Call[T]).inFlow != nil {
 		t.leaveFlow(second.Value.(*Call[T]))
 	}
 	return true
 }
 
 func (t *Tree[T]) joinFlow(c *Call[T]) {
-	a := c.payer
-	at := slices.IndexFunc(a.flows, func(f *flow[T]) bool { return f.kind == c.Kind && f.rank == c.Rank && f.returning == c.returning })
+	a, class := c.payer, class{c.Kind, c.Backend}
+	if len(a.flows) >= maxIdleFlows+a.waiting {
+		a.flows = slices.DeleteFunc(a.flows, func(f *flow[T]) bool { return f.queue == nil })
+	}
+	at := slices.IndexFunc(a.flows, func(f *flow[T]) bool { return f.class == class && f.rank == c.Rank && f.returning == c.returning })
 	if at < 0 {
-		at, a.flows = len(a.flows), append(a.flows, &flow[T]{account: a, kind: c.Kind, rank: c.Rank, returning: c.returning})
+		at, a.flows = len(a.flows), append(a.flows, &flow[T]{account: a, class: class, rank: c.Rank, returning: c.returning})
 	}
 	f := a.flows[at]
 	c.flow, c.inFlow = f, insertByArrival(&f.calls, c)
@@ -149,24 +160,33 @@ func (t *Tree[T]) leaveFlow(c *Call[T]) {
 
 // Remove takes a waiting call out of the Tree.
 func (t *Tree[T]) Remove(c *Call[T]) {
-	t.len--
-	if c.inChain != nil {
-		id := chainID{c.User, c.Rank}
-		chain := t.chains[id]
-		chain.Remove(c.inChain)
-		if c.inChain = nil; chain.Len() == 0 {
-			delete(t.chains, id)
-		} else if c.inFlow != nil {
-			t.joinFlow(chain.Front().Value.(*Call[T]))
-		}
-	}
-	if c.inFlow != nil {
+	t.LetPass(c)
+	t.take(c)
+}
+
+func (t *Tree[T]) take(c *Call[T]) {
+	if t.len, c.taken = t.len-1, true; c.inFlow != nil {
 		t.leaveFlow(c)
 	}
 }
 
+// LetPass ends the wait of a user's later unsafe calls for one that Take has returned. Start does so too.
+func (t *Tree[T]) LetPass(c *Call[T]) {
+	if c.inChain == nil {
+		return
+	}
+	id := chainID{c.User, c.Rank}
+	chain := t.chains[id]
+	chain.Remove(c.inChain)
+	if c.inChain = nil; chain.Len() == 0 {
+		delete(t.chains, id)
+	} else if first := chain.Front().Value.(*Call[T]); first.inFlow == nil && !first.taken {
+		t.joinFlow(first)
+	}
+}
+
 // Take removes and returns the call that starts next, of those for whose kind the target has room. It returns nil if there is none.
-// hasRoom gets one call of each kind that it must judge.
+// hasRoom gets one call of each kind and backend that it must judge. The caller must then call Start, Add or LetPass.
 func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
 	best := t.groups[known].first(hasRoom)
 	if f := t.firstOfStrangers(hasRoom); f != nil && (best == nil || t.strangersKey() < best.key) {
@@ -184,7 +204,7 @@ func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
 	if best.passed++; c == best.oldest() {
 		best.passed = 0
 	}
-	t.Remove(c)
+	t.take(c)
 	return c
 }
 
@@ -219,6 +239,7 @@ func (t *Tree[T]) strangersKey() float64 {
 // Start charges a call that is not in the Tree with its expected cost. The caller must then call End.
 func (t *Tree[T]) Start(c *Call[T], cost time.Duration, now time.Time) {
 	t.identify(c, now)
+	t.LetPass(c)
 	t.clock.advance(now, t.groups[known].waiting+t.groups[busyStrangers].waiting+t.groups[firstCallers].waiting)
 	c.charged = usage{cost.Seconds(), t.clock.now}
 	t.charge(c, c.charged.sum)

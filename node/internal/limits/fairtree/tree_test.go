@@ -49,7 +49,7 @@ func (m *model) add(t *rapid.T) {
 
 // isBehind reports whether an unsafe call must wait for an older one.
 func (m *model) isBehind(c *call) bool {
-	return c.Unsafe && slices.ContainsFunc(m.waiting, func(o *call) bool {
+	return c.Unsafe && slices.ContainsFunc(slices.Concat(m.waiting, m.taken), func(o *call) bool {
 		return o.Unsafe && o.User == c.User && o.Rank == c.Rank && o.URL < c.URL
 	})
 }
@@ -114,6 +114,10 @@ func TestEveryCallLeavesExactlyOnce(t *testing.T) {
 			t.Repeat(actions)
 		}
 		for range len(m.waiting) + 1 {
+			for _, c := range m.taken {
+				m.tree.Start(c, 0, m.now)
+			}
+			m.taken = nil
 			m.take(t, 7)
 		}
 		actions[""](t)

@@ -1,0 +1,98 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+const orderedTime = 100 * time.Millisecond
+
+// playOrdered runs a scene with two backends on which each request takes orderedTime. paths returns what they have received.
+func playOrdered(t *testing.T, settings string, scene func(t *testing.T, s *stage, paths func() []string)) {
+	t.Helper()
+	file := fmt.Sprintf(`routes: {api: {api: http, urls: ["http://a.test", "http://b.test"], %s}}`, settings)
+	playFile(t, file, func(t *testing.T, s *stage) {
+		var mu sync.Mutex
+		var paths []string
+		backend := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/" {
+				mu.Lock()
+				paths = append(paths, r.URL.RequestURI())
+				mu.Unlock()
+				time.Sleep(orderedTime)
+			}
+		})
+		defer serveHTTP(t, s.Fleet, "a.test", backend)()
+		defer serveHTTP(t, s.Fleet, "b.test", backend)()
+		scene(t, s, func() []string {
+			mu.Lock()
+			defer mu.Unlock()
+			return slices.Clone(paths)
+		})
+	})
+}
+
+var oneAtATime = []string{"sticky: true, max_concurrent: 1", `max_concurrent: 4, users: {"*": {max_concurrent: 1}}`}
+
+func TestWebSavesKeepTheirOrder(t *testing.T) {
+	for _, settings := range oneAtATime {
+		playOrdered(t, settings, func(t *testing.T, s *stage, paths func() []string) {
+			var want []string
+			var saves sync.WaitGroup
+			for n := range 60 {
+				want = append(want, fmt.Sprintf("/%c/doc?save=%d", 'a'+n%7, n))
+				save := s.startViaRequest("PUT", "/via/api"+want[n], "text", "X-Aqueduct-User-ID", "ada")
+				saves.Go(func() { save.wait() })
+				time.Sleep(orderedTime / 3)
+			}
+			if saves.Wait(); !slices.Equal(paths(), want) {
+				t.Errorf("%s: the backends got %v", settings, paths())
+			}
+		})
+	}
+}
+
+func TestWebClientsOfOneUserTakeTurns(t *testing.T) {
+	for _, settings := range oneAtATime {
+		playOrdered(t, settings, func(t *testing.T, s *stage, _ func() []string) {
+			var clients sync.WaitGroup
+			for range 6 {
+				clients.Go(func() {
+					for range 10 {
+						if call := s.startViaRequest("GET", "/via/api/page", "", "X-Aqueduct-User-ID", "ada").wait(); call.took > 15*orderedTime {
+							t.Errorf("%s: a page took %v", settings, call.took)
+						}
+					}
+				})
+			}
+			clients.Wait()
+		})
+	}
+}
+
+func TestWebOverloadOfOneUserKeepsUsefulWork(t *testing.T) {
+	for _, settings := range oneAtATime {
+		playOrdered(t, settings, func(t *testing.T, s *stage, _ func() []string) {
+			var served atomic.Int64
+			var clients sync.WaitGroup
+			for range 600 { // 20 s at three times the capacity
+				call := s.startViaRequest("GET", "/via/api/page", "", "X-Aqueduct-User-ID", "ada")
+				patience := time.AfterFunc(2*time.Second, call.hangUp)
+				clients.Go(func() {
+					if call.wait(); patience.Stop() {
+						served.Add(1)
+					}
+				})
+				time.Sleep(orderedTime / 3)
+			}
+			if clients.Wait(); served.Load() < 170 {
+				t.Errorf("%s: %d of 200 responses reached a client", settings, served.Load())
+			}
+		})
+	}
+}
