@@ -143,7 +143,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}
-	resp, err := d.send(ctx, c, r) //nolint:bodyclose // ReadBody closes it
+	resp, err := d.send(ctx, c, r)
 	if err != nil {
 		return err
 	}

@@ -24,10 +24,10 @@ func (t *Target[T]) CountAbandoned(s Slot[T], n int32, now time.Time) {
 	}
 }
 
-// HasExtraSlot reports whether abandoned calls hold all slots, so that one more call of f may start.
-func (t *Target[T]) HasExtraSlot(f *Flow[T], now time.Time) bool {
+// HasExtraSlot reports whether abandoned calls hold all slots, so that one more may start.
+func (t *Target[T]) HasExtraSlot(now time.Time) bool {
 	wait, ok := t.extra.wait(t.budget.inFlight, now)
-	return ok && wait == 0 && !f.hasAbandoned()
+	return ok && wait == 0
 }
 
 // wait returns the time until the slot opens at a target that is full. ok is false if the target has no extra slot.

@@ -112,6 +112,13 @@ func (t *target) letPass(p *Place) {
 	}
 }
 
+// letOfferedPass is letPass for the latest offer, if that is in l's window.
+func (t *target) letOfferedPass(l *tenantQueue) {
+	if t.plain != nil && t.plain.offered != nil && t.plain.offered.tenantQueue == l && t.plain.offered.state == waiting {
+		t.letPass(t.plain.offered)
+	}
+}
+
 // offerPlain moves the next call from the tree to its window, if the target has room for it. It reports whether it did. due is the flow
 // that would otherwise be next, or nil.
 func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
@@ -139,8 +146,12 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 		return false
 	}
 	t.plain.offered, c.Item.plain.pass = c.Item, t.pass
-	c.Item.tenantQueue.inTree--
+	l := c.Item.tenantQueue
+	l.inTree--
 	t.enterWindow(c.Item)
+	if !t.pace.Competes(l.flow()) && t.users.blocked[l] == nil { // it has joined calls that wait for their API key
+		t.letPass(c.Item)
+	}
 	return true
 }
 
@@ -148,7 +159,7 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
 	c.atLimit.Describe(&t.plain.kinds)
-	if t.pace.HasExtraSlot(p.tenantQueue.flow(), now) {
+	if t.pace.HasExtraSlot(now) { // whoever sent p, because the answer applies to all users of its kind
 		return true
 	}
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
@@ -186,6 +197,9 @@ func (t *target) awaitTurn(f *pace.Flow[*tenantQueue], l *tenantQueue, now time.
 	}
 	if l.flow() == f {
 		t.pace.Skip(now)
+	}
+	if p.plain.AwaitsOlder() && l.firstInBranch() != nil { // that call may be in the window
+		t.ready(l)
 	}
 }
 

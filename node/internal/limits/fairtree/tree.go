@@ -43,10 +43,13 @@ func (c *Call[T]) Follow(earlier *Call[T]) { c.sequence = earlier.sequence }
 
 func (c *Call[T]) before(other *Call[T]) bool { return c.sequence < other.sequence }
 
+// AwaitsOlder reports whether a waiting call is unsafe, and cannot be taken before an older one of its user.
+func (c *Call[T]) AwaitsOlder() bool { return c.inFlow == nil }
+
 // MostAhead bounds the calls of its flow or chain that are sure to start before a waiting call.
 func (c *Call[T]) MostAhead(now time.Time) int {
 	switch {
-	case c.inFlow == nil:
+	case c.AwaitsOlder():
 		return math.MaxInt32
 	case c.flow.overflows(now):
 		return 0
