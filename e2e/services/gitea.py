@@ -46,7 +46,7 @@ core.compression = 0
 """)
     unprivileged = ["unshare", "--map-user=nobody"]  # the harness is root in its namespace, and Gitea must not be
     gitea = [*unprivileged, "gitea", f"--work-path={folder}", f"--config={folder}/app.ini"]
-    # Real clients have processors of their own. Here they would wait for Gitea's, and that wait would count as a page's.
+    # Real clients have processors of their own. Here they would wait for Gitea's, which would count as a page's time.
     async with servers.running(["nice", *gitea, "web"], f"{BACKEND}/api/healthz", HOME=str(folder)) as process:
         account = [f"--username={USER}", f"--password={PASSWORD}", "--email=ada@example.com"]
         await execute(*gitea, "admin", "user", "create", *account, "--must-change-password=false")
