@@ -87,7 +87,7 @@ func TestHangUpHalfClosesAUnixSocket(t *testing.T) {
 	socket, w := filepath.Join(t.TempDir(), "s"), new(hangup.Watch)
 	l, err := net.Listen("unix", socket)
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("this system has no Unix socket at that path: %v", err)
 	}
 	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		w.HangUp()

@@ -112,10 +112,15 @@ func (t *target) letPass(p *Place) {
 	}
 }
 
-// letOfferedPass is letPass for the latest offer, if that is in l's window.
-func (t *target) letOfferedPass(l *tenantQueue) {
-	if t.plain != nil && t.plain.offered != nil && t.plain.offered.tenantQueue == l && t.plain.offered.state == waiting {
-		t.letPass(t.plain.offered)
+// letWindowPass applies letPass to a window that waits for its API key or its backend. The latest offer may be behind its first job, and
+// would otherwise hold back the user's calls in other windows for as long.
+func (t *target) letWindowPass(l *tenantQueue) {
+	t.letPass(l.next())
+	if t.plain == nil {
+		return
+	}
+	if p := t.plain.offered; p != nil && p.tenantQueue == l && p.state == waiting {
+		t.letPass(p)
 	}
 }
 
@@ -159,7 +164,7 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
 	c.atLimit.Describe(&t.plain.kinds)
-	if t.pace.HasExtraSlot(now) { // whoever sent p, because the answer applies to all users of its kind
+	if t.pace.HasExtraSlot(now) { // whoever sent p, because the tree applies the result to all users of its kind
 		return true
 	}
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {

@@ -147,8 +147,7 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 	} else {
 		t.keepUserTurn(first, now)
 		if wait == 0 { // its API key or its backend delays it
-			t.letPass(first)
-			t.letOfferedPass(l)
+			t.letWindowPass(l)
 		}
 	}
 	if wait > 0 {
