@@ -59,9 +59,8 @@ func (t *Tree[T]) accountsOf(c *Call[T], now time.Time) (own, payer *account[T])
 	if own.group == known || user.calls > firstCalls || c.Rank != NormalRank {
 		return own, own
 	}
-	_, familiar := t.urls.get(c.URL)
-	shared := 0
-	for _, trait := range [...]bool{c.Browser, familiar, person != 0} {
+	shared := t.urls.level(c.URL)
+	for _, trait := range [...]bool{c.Browser, person != 0} {
 		if shared *= 2; trait {
 			shared++
 		}

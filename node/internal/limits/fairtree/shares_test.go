@@ -117,6 +117,25 @@ func TestFirstVisitorPassesACrawlerOfAnotherKind(t *testing.T) {
 	}
 }
 
+func TestFirstVisitorPassesACrawlerThatRepeatsItself(t *testing.T) {
+	const pages, crawledKinds = 500, 20
+	s, n := newServer(4), uint64(0)
+	newAddress := func(c *call) { n++; c.User = userID(n) }
+	for k := range uint64(crawledKinds) {
+		crawler, page := s.stranger(0, kindOf(200*ms)), k
+		crawler.vary = func(c *call) { newAddress(c); page += crawledKinds; c.URL = 1 + page%pages }
+		crawler.timeout = 8 * second
+		s.every(330*ms, crawler)
+	}
+	visitor := s.stranger(0, kindOf(500*ms))
+	visitor.vary = newAddress
+	s.every(second, visitor)
+	s.run(5 * minute)
+	if s.run(minute); len(visitor.waits) < 59 || slices.Max(visitor.waits) > second {
+		t.Errorf("the visitors have waited %v", visitor.waits)
+	}
+}
+
 func TestCollectedCookiesGainAtMostSixteenMoreShares(t *testing.T) {
 	s, kind := newServer(4), kindOf(50*ms)
 	for n := range 200 {

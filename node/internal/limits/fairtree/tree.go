@@ -68,12 +68,13 @@ func (c *Call[T]) Position(most int) (n int) {
 // Tree holds the waiting calls of a target, and what its users have had lately. The zero Tree is empty. It is not safe for concurrent use.
 type Tree[T any] struct {
 	groups [groups]group[T]
-	shared [8]account[T]
+	shared [4 * popularityLevels]account[T]
 	// chains holds each user's unsafe calls by arrival. Only the first of a chain can be in a flow.
 	chains map[chainID]*list.List
 
-	accounts      recent[*account[T]]
-	cookies, urls recent[struct{}] // that the backend has set, and has served
+	accounts recent[*account[T]]
+	cookies  recent[struct{}] // that the backend has set
+	urls     popularity
 
 	clock                 clock
 	len                   int
@@ -261,7 +262,7 @@ func (t *Tree[T]) End(c *Call[T], cost time.Duration, served, answered bool, now
 	if !served {
 		return
 	}
-	t.urls.put(c.URL, struct{}{})
+	t.urls.served(c.URL)
 	if c.user.servedAt.IsZero() {
 		c.user.servedAt = now
 	} else if c.own.waiting > 0 && now.Sub(c.user.servedAt) >= strangerTime {
