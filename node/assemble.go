@@ -73,6 +73,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addUsageReport,
 		n.addOwnerSharing,
 		n.addUserReport,
+		n.addTrafficReport,
 		func(p *parts) error { return n.addRevocations(ctx, p) },
 		func(p *parts) error { return n.addRegistry(p, port) },
 		n.addWebSockets,

@@ -22,7 +22,7 @@ const statusRows = 10
 // statusCommand shows what a node is doing.
 type statusCommand struct {
 	User nonEmpty `help:"Count only this tenant's calls to routes, which needs no admin token." placeholder:"NAME"`
-	JSON bool     `name:"json" help:"Print the node's health, totals, targets and routes as JSON."`
+	JSON bool     `name:"json" help:"Print the node's health, totals, targets, routes and traffic as JSON."`
 	nodeFlags
 }
 
@@ -32,6 +32,8 @@ type nodeStatus struct {
 	Stats   client.Stats    `json:"stats,omitzero"` // zero with a user token, as is Targets
 	Targets []client.Target `json:"targets,omitzero"`
 	Routes  []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
+	// Traffic covers the cluster. It is zero without an admin token, and with --user.
+	Traffic client.TrafficReport `json:"traffic,omitzero"`
 }
 
 func (c *statusCommand) Run(p *process, node *client.Client) error {
@@ -59,6 +61,11 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 	} else if err != nil {
 		return s, err
 	}
+	if c.User == "" {
+		if s.Traffic, err = readTraffic(ctx, node); err != nil {
+			return s, err
+		}
+	}
 	s.Routes, err = node.Routes(ctx, string(c.User))
 	switch {
 	case isForbidden(err):
@@ -74,6 +81,7 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 // format renders the status of the node at base as human-readable text.
 func (s nodeStatus) format(base string) string {
 	var b strings.Builder
+	printTraffic(&b, s.Traffic)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
 	}
@@ -203,8 +211,16 @@ func (*statusCommand) examples() string {
   watch aquifer status
   aquifer status --json | jq .stats.backlog
 
-The tables show the targets that have unfinished jobs or are paused, each route's calls by API key
-and model, and its backends. All figures are those of one node.
+The status opens with the state of each busy route in the whole cluster, and with what takes the time
+of its backends. That part needs an admin token if the node has tokens.
+
+  agent       the name that a program gives itself, or "browsers"
+  DEMAND      the share of the backend time that all requests would take, including the unsent ones
+  COST, WAIT  the mean time of a request at the backend, and in the queue
+  GAVE UP     clients that left after at least a second without a response
+
+The rest describes one node: the targets that have unfinished jobs or are paused, each route's calls
+by API key and model, and its backends.
 
   MODEL       the model, or the path of a call that names none
   FAILED      calls without a result, including those that the node rejected at a user's limit

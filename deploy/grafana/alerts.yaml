@@ -134,6 +134,16 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} takes {{ $value | humanizeDuration }} to respond, over five times as long as another backend."
           description: Check its machine. Exclude the routes whose backends serve different models from this rule.
+      - alert: AquiferClientsGivingUp
+        expr: >-
+          sum by (job, route) (rate(aquifer_route_gave_up_total[5m]))
+          / sum by (job, route) (rate(aquifer_route_requests_total[5m])) > 0.05
+          and sum by (job, route) (increase(aquifer_route_gave_up_total[5m])) >= 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the clients of the route {{ $labels.route }} give up."
+          description: Run aquifer status to see who they are, and which kinds of request take the backend's time.
       - alert: AquiferJobsFailing
         expr: >-
           sum by (job, target) (rate(aquifer_jobs_total{outcome="failed"}[5m]))

@@ -49,6 +49,7 @@ func TestPagesOfABusyNode(t *testing.T) {
 	p.inspect("empty", "#/", "No targets yet")
 	p.inspect("no-cluster", "#/cluster", "This node runs alone")
 	p.inspect("no-regions", "#/regions", "No regions are configured")
+	p.inspect("no-traffic", "#/traffic", "No requests")
 	p.inspect("no-pools", "#/pools", "No pools")
 	p.browseSessions()
 

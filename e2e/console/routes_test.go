@@ -47,6 +47,7 @@ func TestARouteShowsItsLearnedLimit(t *testing.T) {
 	p.see("large", "30 in", "12 out", "of 50")
 	p.inspect("compressed", "#/jobs/"+id, "forty-two", "The body is shown decompressed")
 
+	p.inspect("traffic", "#/traffic", "llm keeps up", "Top kinds of request", "large", "Go-http-client")
 	p.inspect("route-jobs", "#/jobs", "/v1/chat/completions", "200")
 
 	var calls sync.WaitGroup

@@ -35,6 +35,7 @@ type plainCall struct {
 	fairtree.Call[*Place]
 	atLimit adaptive.Call
 	pass    uint64          // target.pass when the call was last offered
+	work    time.Duration   // what the attempts that have ended have cost the backend
 	limit   *adaptive.Plain // set while the call is in flight under the limit of a single server
 }
 
@@ -70,8 +71,10 @@ func (t *target) setPlain(p *Place, c *plainCall) {
 	}
 	weight := t.pace.Weight(p.price.User)
 	c.Item, c.Rank, c.Weight, c.Named = p, p.tenantQueue.rank(), cmp.Or(weight, 1), c.Named || weight > 0
-	if p.earlier != nil && c.Unsafe {
-		c.Follow(&p.earlier.Call)
+	if p.earlier != nil {
+		if c.work = p.earlier.work; c.Unsafe {
+			c.Follow(&p.earlier.Call)
+		}
 	}
 	if p.plain, p.earlier = c, nil; p.placement() != nil {
 		p.placement().AtLimit = &c.atLimit
@@ -247,6 +250,7 @@ func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 		result.Took = max(now.Sub(turn.slot.Started()), 1)
 		result.Work = result.Took
 	}
+	c.work += result.Work
 	served := s.Status >= http.StatusContinue && s.Status < http.StatusBadRequest
 	all.tree.End(&c.Call, t.plainCost(turn.place, result.Work), served, !turn.abandoned, now)
 	if sample.Outcome != adaptive.Served {

@@ -36,6 +36,9 @@ func (m *member) backendView(visible map[job.Tenant]*stats.Row, share targets.Po
 		Models: m.modelNames(), PrivateModels: m.learnsModels() && m.discovery.private, Quotas: m.quotaViews(visible, now),
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), Calls: m.calls, PromptCache: m.cache.View(),
 	}
+	if m.adaptive(share) {
+		view.AutoReason = m.slots.auto.Explain()
+	}
 	untried := m.isLocalBackend() && !m.answered // heartbeats vouch for the other members
 	if untried && view.Health == stats.Healthy {
 		view.Health = stats.Unknown

@@ -104,6 +104,7 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 	own.Slots = max(own.Slots, 1)
 	for _, m := range p.members {
 		usable += m.room(&c, true)
+		total.Automatic = total.Automatic || m.adaptive(share)
 		total.ByKind = total.ByKind || m.adaptive(share) && m.slots.auto.OnlyPlain() && m.roomWithin(m.ownSlots(share), &c, true) > 0
 		if n := m.maxConcurrent(own); n != unlimited && !m.out() {
 			usual += n

@@ -39,10 +39,7 @@ type KeyStats struct {
 
 // Stats returns the state of the routes, sorted by name. It counts the calls of one user, or of all if user is "".
 func (s *Service) Stats(user string) []Stats {
-	waiting, inFlight := make(map[string][]stats.Call), s.callsInFlight()
-	for l := range s.waitlists.all {
-		l.addActive(waiting, inFlight)
-	}
+	waiting, inFlight := s.activeCalls()
 	table := s.Routes()
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
@@ -73,15 +70,18 @@ func (s *Service) Stats(user string) []Stats {
 	return all
 }
 
-// callsInFlight returns one call for each job whose request is in flight, by route.
-func (s *Service) callsInFlight() map[string][]stats.Call {
-	byRoute := make(map[string][]stats.Call)
+// activeCalls returns the calls that wait for an attempt, and one call for each request in flight, by route.
+func (s *Service) activeCalls() (waiting, inFlight map[string][]stats.Call) {
+	waiting, inFlight = make(map[string][]stats.Call), make(map[string][]stats.Call)
 	for _, o := range s.cfg.Clients.InFlight() {
 		if w, ok := o.(*waiter); ok {
-			byRoute[w.route.Name] = append(byRoute[w.route.Name], w.stats)
+			inFlight[w.route.Name] = append(inFlight[w.route.Name], w.stats)
 		}
 	}
-	return byRoute
+	for l := range s.waitlists.all {
+		l.addActive(waiting, inFlight)
+	}
+	return waiting, inFlight
 }
 
 // addActive adds the calls that wait for an attempt, and the web requests in flight, by route.

@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -36,6 +37,8 @@ type waiter struct {
 	prompt      *promptcache.Call // the queue owns what it points to; may be nil
 	list        *waitlist
 	stats       stats.Call
+	outcome     traffic.Request      // set when the wait is over
+	counts      bool                 // outcome is to be recorded
 	relay       *relay.Waiter        // nil for a web request
 	keptAlive   time.Time            // when the client last got an interim response; zero if it has not
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
@@ -86,7 +89,10 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	}
 	w.call, w.user, w.limitKey = q.Call, userlimit.KeyOf(q).User, q.LimitKey(q.Call.Resource)
 	account := w.limitKey
-	if q.Call.AtPort { // GET /routes has no row for each visitor
+	switch { // GET /routes has no row for each visitor, cookie or path
+	case q.Call.UserQuota:
+		account = job.Tenant{}
+	case q.Call.AtPort:
 		account = q.AccountKey(q.Call.Resource)
 	}
 	w.stats = s.recorders.of(route.Name).NewCall(q, account)

@@ -55,6 +55,7 @@ func (s *Service) ServeWeb(
 	r.countedIn = s.newWeb.Load()
 	r.countedIn.Add(1)
 	defer r.uncount()
+	defer func() { r.recordTraffic(ctx, r.guest) }()
 	s.metrics.waiting.Inc()
 	if err := r.withholding(q, r.enterQueue); err != nil {
 		return r.deliver(nil, err)

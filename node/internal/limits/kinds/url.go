@@ -34,6 +34,13 @@ type shape struct {
 // words lists the most general words first, and ends with zeros.
 type words [maxWords]uint16
 
+// The places of a word besides the positions of segments.
+const extensionPlace, parameterPlace = maxSegments, maxSegments + 1
+
+func wordOf(place uint8, text string) uint16 {
+	return max(uint16(xxhash.Sum64String(text))+uint16(place), 1) //nolint:gosec // a hash
+}
+
 func (w *words) has(word uint16) bool { return slices.Contains(w[:], word) }
 
 // Parse describes a request. target is its path and query. subject is a hash of what it addresses, such as the operation in its body.
@@ -42,9 +49,7 @@ func Parse(method, target string, subject uint32) URL {
 	path = strings.Trim(path, "/")
 	u := URL{ID: xxhash.Sum64String(target) | 1, shape: shape{method: methodNumber(method), hasQuery: query != ""}}
 	found := u.words[:0]
-	add := func(place uint8, text string) {
-		found = append(found, max(uint16(xxhash.Sum64String(text))+uint16(place), 1)) //nolint:gosec // a hash
-	}
+	add := func(place uint8, text string) { found = append(found, wordOf(place, text)) }
 	for segment, rest := "", path; rest != "" && u.shape.depth < maxDepth; u.shape.depth++ {
 		if segment, rest, _ = strings.Cut(rest, "/"); u.shape.depth < maxSegments {
 			add(u.shape.depth, segment)
@@ -52,13 +57,13 @@ func Parse(method, target string, subject uint32) URL {
 	}
 	if dot := strings.LastIndexByte(path, '.'); dot > strings.LastIndexByte(path, '/') {
 		u.shape.hasExtension = true
-		add(maxSegments, path[dot:])
+		add(extensionPlace, path[dot:])
 	}
 	for parameter, n := "", 0; query != "" && n < maxParameters; n++ {
 		parameter, query, _ = strings.Cut(query, "&")
 		name, _, _ := strings.Cut(parameter, "=")
-		add(maxSegments+1, name)
-		add(maxSegments+1, parameter)
+		add(parameterPlace, name)
+		add(parameterPlace, parameter)
 	}
 	u.words[len(found)] = uint16(subject >> 16)
 	return u

@@ -65,6 +65,9 @@ func (s *Service) view(host string, v queue.View) api.Target {
 		Backlog: v.Backlog, InFlight: v.InFlight, ActiveQueues: v.Lanes,
 		CostBudget: costBudgetView(v.Meter), LearnLimits: v.Meter.LearnLimits, DelayedKeys: v.Meter.DelayedKeys,
 	}
+	if slots := &t.MaxConcurrent; slots.Source == pace.SourceConfigured && s.policy.hasAutomaticLimit(host, slots.Effective) {
+		slots.Source = pace.SourceAuto
+	}
 	if v.Backlog > v.InFlight {
 		b := s.jobs.Forecast(v.Target).Bottleneck
 		t.Bottleneck, t.DrainMS = api.BottleneckOf(b), b.Drain.Milliseconds()

@@ -37,6 +37,8 @@ type PoolCapacity struct {
 	MaxConcurrent, Unavailable int
 	// ByKind is set if a member may have room for some kinds of plain call, even beyond MaxConcurrent.
 	ByKind bool
+	// Automatic is set if the node finds the limit of a member itself.
+	Automatic bool
 	// Listed is set if a route lists members.
 	Listed bool
 	// Paused is set if an operator has paused every member.
@@ -126,6 +128,20 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 		s.Parts.Loan.Unavailable = max(s.MaxConcurrent-(live.MaxConcurrent-live.Unavailable), 0)
 	}
 	return s
+}
+
+// hasAutomaticLimit reports whether host is a pool whose concurrency limit, which has the given value, comes from those that the node finds
+// for its members.
+func (p *Policy) hasAutomaticLimit(host string, limit float64) bool {
+	id, ok := job.PoolOfHost(host)
+	if !ok {
+		return false
+	}
+	overridden := p.override(host).MaxConcurrent
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	live, _ := p.poolCapacity(id, p.poolShare(id))
+	return live.Automatic && limit < float64(cmp.Or(overridden, p.targets.lookupPool(id).MaxConcurrent))
 }
 
 // poolHold returns the reason for which no member can take a request. It returns "" if a member can, or if host is not a pool.

@@ -11,7 +11,8 @@ import (
 // drainLimit is how long a client may take for the bytes that are left when the response has ended.
 const drainLimit = 5 * time.Minute
 
-var errSlowClient = errors.New("relay: the client is too slow")
+// ErrSlowClient ends the response of a reader that has fallen too far behind.
+var ErrSlowClient = errors.New("relay: the client is too slow")
 
 // Reader reads a Spool from its first byte. One goroutine at a time may call Next.
 type Reader struct {
@@ -63,7 +64,7 @@ func (r *Reader) tryNext() ([]byte, error) {
 	overdue := s.err != nil && min(time.Since(s.endedAt), time.Since(r.openedAt)) > drainLimit
 	switch {
 	case r.evicted, overdue && r.pauses == nil:
-		return nil, errSlowClient
+		return nil, ErrSlowClient
 	case n <= 0:
 		if r.readable == nil {
 			r.readable = make(chan struct{}, 1)

@@ -62,8 +62,17 @@ func (l Log) describe(r *http.Request, rest string) []slog.Attr {
 	}
 	return []slog.Attr{
 		slog.String("route", name), slog.String("method", clip(r.Method)), slog.String("path", "/"+path),
-		slog.String("client", proxies.ClientIP(r)),
+		slog.String("client", proxies.ClientIP(r)), slog.String("host", clip(r.Host)),
+		slog.String("user_agent", clip(r.UserAgent())), slog.String("referrer", clip(withoutQuery(r.Referer()))),
 	}
+}
+
+// withoutQuery cuts a URL where a secret is likely to begin.
+func withoutQuery(url string) string {
+	if end := strings.IndexAny(url, "?#;"); end >= 0 {
+		return url[:end]
+	}
+	return url
 }
 
 func clip(text string) string { return text[:min(len(text), maxField)] }

@@ -98,8 +98,12 @@ func storable(resource string) string {
 }
 
 // Labels returns a short hash of the API key and the account of an inspected request, and its model or else its path. key is ""
-// if the request has neither. Without an account, the default user ID has the same digits.
+// if the request has neither. Without an account, the default user ID has the same digits. A site's visitors without a
+// credential all have the path "/".
 func Labels(q *job.Request) (key, model string) {
+	if q.Call.UserQuota {
+		return "", "/"
+	}
 	acct, _ := account(q)
 	if secret := sigv4.Identity(apiKeyOf(q)) + acct; secret != "" {
 		sum := sha256.Sum256([]byte(secret))

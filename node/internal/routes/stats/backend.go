@@ -35,8 +35,9 @@ type Backend struct {
 	PrivateModels bool
 
 	InFlight      int
-	MaxConcurrent int   // 0 means no limit
-	Calls         int64 // the attempts that got a status below 400
+	MaxConcurrent int    // 0 means no limit
+	AutoReason    string // explains MaxConcurrent if the node finds it itself
+	Calls         int64  // the attempts that got a status below 400
 	PromptCache   promptcache.View
 }
 

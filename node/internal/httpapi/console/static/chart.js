@@ -1,4 +1,4 @@
-// Draws line charts of the samples as SVG.
+// Draws line and bar charts of the samples as SVG.
 
 import { card } from "./components.js";
 import { h } from "./dom.js";
@@ -33,12 +33,32 @@ export function chart(title, series, samples, format = compact) {
       h("path", { class: "area", d: `${line}V100H${points[0][0]}Z` }),
       h("path", points.length > 1 ? { class: "line", d: line } : { class: "line point", d: `${line}h0` }));
   };
+  return frame({ title, series, samples, format, top, span }, series.map(draw));
+}
+
+/** Returns a card with a bar for each sample, in which the series lie on top of each other. A sample covers widthMS from its time on. */
+export function stackedChart(title, series, samples, widthMS) {
+  const end = samples.at(-1).time + widthMS;
+  const span = Math.max(end - samples[0].time, minSpanMS);
+  const sumBelow = (sample, index) => series.slice(0, index).reduce((sum, { field }) => sum + sample[field], 0);
+  const top = axisMaximum(Math.max(...samples.map((sample) => sumBelow(sample, series.length))));
+  const draw = ({ name, field }, index) => h("g", { class: name }, samples.map((sample) => h("rect", {
+    x: (100 - (100 * (end - sample.time)) / span).toFixed(2),
+    y: (100 - (100 * sumBelow(sample, index + 1)) / top).toFixed(2),
+    width: ((90 * widthMS) / span).toFixed(2),
+    height: ((100 * sample[field]) / top).toFixed(2),
+  })));
+  return frame({ title, series, samples, format: compact, top, span, legendBelow: true }, series.map(draw));
+}
+
+/** Puts the marks of a chart between its axes. */
+function frame({ title, series, samples, format, top, span, legendBelow }, marks) {
   const latest = series.map(({ label, field }) => `${label} ${format(samples.at(-1)[field] ?? 0)}`).join(", ");
-  const legend = h("div", { class: "legend" }, series.map(({ name, label }) => h("span", { class: name }, label)));
+  const legend = h("div", { class: legendBelow ? "legend long" : "legend" }, series.map(({ name, label }) => h("span", { class: name }, label)));
   const axis = (name, labels) => h("div", { class: name, "aria-hidden": "true" }, labels.map((label) => h("span", {}, label)));
-  return card({ title, aside: legend }, h("figure", { class: "chart" },
+  return card({ title, [legendBelow ? "footer" : "aside"]: legend }, h("figure", { class: "chart" },
     axis("y-axis", [top, top / 2, 0].map(format)),
     h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${latest}` },
-      h("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), series.map(draw)),
+      h("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), marks),
     axis("x-axis", [age(span), age(span / 2), "now"])));
 }

@@ -8,15 +8,27 @@ import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { loadHistory, samples } from "../samples.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
+import { load as loadTraffic, overloadNotices } from "./traffic.js";
 
 export const title = "Overview";
 
 const maxGapMS = 10_000; // a hidden tab or a sleeping computer misses samples
 const ranges = [{ label: "5 min", minutes: "5" }, { label: "15 min", minutes: "15" }, { label: "1 h" }];
 
+const trafficMS = 5000;
+const traffic = { report: null, askedAt: 0 };
+
+/** Updates the report in the background, because it waits for all nodes of the cluster. */
+function refreshTraffic() {
+  if (Date.now() - traffic.askedAt < trafficMS) return;
+  traffic.askedAt = Date.now();
+  loadTraffic().then(({ report }) => { traffic.report = report; }, () => { traffic.report = null; });
+}
+
 export async function load(_, last) {
   const hasSamples = last && Date.now() - last.loadedAt < maxGapMS;
   const [list, health] = await Promise.all([get("targets", { top: 5 }), get("health"), hasSamples || loadHistory()]);
+  refreshTraffic();
   return { ...list, health, loadedAt: Date.now() };
 }
 
@@ -29,6 +41,7 @@ export function view({ targets, total, health }, { stats, parameters }) {
     heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · "),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
+    overloadNotices(traffic.report),
     replicationNotice(health.replication),
     tiles(
       ["Accepted", current(acceptedRate), `${count(stats.accepted)} since start`],

@@ -1,0 +1,95 @@
+// Package trafficwire defines the body of GET /traffic, for the node and its clients.
+package trafficwire
+
+// Report describes the routes that have had requests in the last five minutes, at all nodes of a cluster.
+type Report struct {
+	Routes       []Route  `json:"routes"`        // sorted by name
+	MissingNodes []string `json:"missing_nodes"` // the members that have not responded
+}
+
+// Route is the state of a route, and what has taken its backends' time.
+type Route struct {
+	Name string `json:"name"`
+	// Summary describes the last minute to a person. It may contain a client's text.
+	Summary string `json:"summary"`
+	// OverloadedSince is in Unix ms, or 0 while the route keeps up.
+	OverloadedSince int64 `json:"overloaded_since,omitzero"`
+	Waiting         int   `json:"waiting"`
+	InFlight        int   `json:"in_flight"`
+	Limit           Limit `json:"limit"`
+
+	LastMinute Counts `json:"last_minute"`
+	// Visits is the part of LastMinute that is pages in browsers, without the bots that name themselves.
+	Visits Counts `json:"visits"`
+
+	// Total and the rows cover five minutes. Kinds is sorted by backend time, and the clients by demand.
+	Total    Counts `json:"total"`
+	Kinds    []Row  `json:"kinds"`
+	Users    []Row  `json:"users"`
+	Agents   []Row  `json:"agents"`
+	Networks []Row  `json:"networks"`
+	// History has the intervals of ten seconds in which a request has ended, oldest first.
+	History []Interval `json:"history"`
+}
+
+// Limit is what delays a route's requests at its busiest node.
+type Limit struct {
+	// Name is max_concurrent, or the limit for which requests wait instead.
+	Name          string `json:"name"`
+	MaxConcurrent int    `json:"max_concurrent,omitzero"` // 0 means none
+	// Reason explains MaxConcurrent if the node has found it itself.
+	Reason string `json:"reason,omitzero"`
+}
+
+// Row counts the requests of one kind or client.
+type Row struct {
+	Name string `json:"name"`
+	Counts
+}
+
+// Interval counts the requests that have ended in ten seconds.
+type Interval struct {
+	Time int64 `json:"time"` // its start, in Unix ms
+	Counts
+	Visits Counts `json:"visits"`
+	// Kinds has the backend seconds of the top kinds.
+	Kinds map[string]float64 `json:"kinds"`
+}
+
+// Counts describes requests that have ended.
+type Counts struct {
+	Requests int64 `json:"requests"`
+	Sent     int64 `json:"sent"`     // that have reached a backend
+	GaveUp   int64 `json:"gave_up"`  // whose client has left after at least a second without a response
+	Rejected int64 `json:"rejected"` // by the node, at one of its limits
+	// Delayed and WaitSeconds cover the other requests: those that have waited at least a second, and the sum of all waits.
+	Delayed     int64   `json:"delayed"`
+	WaitSeconds float64 `json:"wait_seconds"`
+
+	BackendSeconds float64 `json:"backend_seconds"`
+	// UnsentSeconds estimates the backend time of the requests that gave up or were rejected before they were sent.
+	UnsentSeconds float64 `json:"unsent_seconds"`
+}
+
+// Add adds other to c.
+func (c *Counts) Add(other *Counts) {
+	c.Requests += other.Requests
+	c.Sent += other.Sent
+	c.GaveUp += other.GaveUp
+	c.Rejected += other.Rejected
+	c.Delayed += other.Delayed
+	c.WaitSeconds += other.WaitSeconds
+	c.BackendSeconds += other.BackendSeconds
+	c.UnsentSeconds += other.UnsentSeconds
+}
+
+// Demand returns the backend seconds that all requests would have taken.
+func (c *Counts) Demand() float64 { return c.BackendSeconds + c.UnsentSeconds }
+
+// MeanCost returns the backend seconds of a request that was sent.
+func (c *Counts) MeanCost() float64 { return c.BackendSeconds / float64(max(c.Sent, 1)) }
+
+// MeanWait returns the wait in seconds of a request that has neither given up nor been rejected.
+func (c *Counts) MeanWait() float64 {
+	return c.WaitSeconds / float64(max(c.Requests-c.GaveUp-c.Rejected, 1))
+}

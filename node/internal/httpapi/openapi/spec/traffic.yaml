@@ -1,0 +1,78 @@
+# What takes the time of the routes' backends.
+paths:
+  /traffic:
+    get:
+      operationId: getTraffic
+      tags: [proxy]
+      summary: Get the state of the cluster's busy routes, and the top kinds of request and clients of the last five minutes
+      security: [{bearerToken: [admin]}, {headerToken: [admin]}]
+      responses:
+        "200":
+          description: The routes that have had requests, sorted by name.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/TrafficReport"}
+        default: {$ref: "#/components/responses/Error"}
+components:
+  schemas:
+    TrafficReport:
+      type: object
+      required: [routes, missing_nodes]
+      properties:
+        routes: {type: array, items: {$ref: "#/components/schemas/RouteTraffic"}}
+        missing_nodes: {type: array, description: The members that have not responded., items: {type: string}}
+    RouteTraffic:
+      type: object
+      required: [name, summary, waiting, in_flight, limit, last_minute, visits, total, kinds, users, agents, networks, history]
+      properties:
+        name: {type: string}
+        summary: {type: string, description: "The state in a few sentences, for a person. It may contain a client's text."}
+        overloaded_since: {type: integer, format: int64, description: In Unix ms. Absent while the route keeps up.}
+        waiting: {type: integer, format: int64}
+        in_flight: {type: integer, format: int64}
+        limit: {$ref: "#/components/schemas/TrafficLimit"}
+        last_minute: {$ref: "#/components/schemas/TrafficCounts"}
+        visits: {$ref: "#/components/schemas/TrafficCounts"}
+        total: {$ref: "#/components/schemas/TrafficCounts"}
+        kinds: {type: array, description: "The top ten, by backend time.", items: {$ref: "#/components/schemas/TrafficRow"}}
+        users: {type: array, description: "The top ten, by demand.", items: {$ref: "#/components/schemas/TrafficRow"}}
+        agents: {type: array, description: "Likewise, by the name in `User-Agent`.", items: {$ref: "#/components/schemas/TrafficRow"}}
+        networks: {type: array, description: "Likewise, by /24 or /48.", items: {$ref: "#/components/schemas/TrafficRow"}}
+        history: {type: array, description: Oldest first., items: {$ref: "#/components/schemas/TrafficInterval"}}
+    TrafficLimit:
+      type: object
+      description: What delays the requests at the route's busiest node.
+      required: [name]
+      properties:
+        name: {type: string, description: "`max_concurrent`, or the limit for which requests wait instead."}
+        max_concurrent: {type: integer, format: int64}
+        reason: {type: string, description: Why the node has chosen that value. Absent if it is configured.}
+    TrafficCounts:
+      type: object
+      description: Requests that have ended. `total` covers five minutes, and `visits` the pages in browsers.
+      required: [requests, sent, gave_up, rejected, delayed, wait_seconds, backend_seconds, unsent_seconds]
+      properties:
+        requests: {type: integer, format: int64}
+        sent: {type: integer, format: int64, description: Those that have reached a backend.}
+        gave_up: {type: integer, format: int64, description: Those whose client has left after at least a second without a response.}
+        rejected: {type: integer, format: int64, description: Those that the node has rejected at one of its limits.}
+        delayed: {type: integer, format: int64, description: The other requests that have waited at least a second.}
+        wait_seconds: {type: number, format: double, description: The sum of the waits of those that have neither given up nor been rejected.}
+        backend_seconds: {type: number, format: double}
+        unsent_seconds: {type: number, format: double, description: The estimated backend time of those that were not sent.}
+    TrafficRow:
+      allOf:
+        - {$ref: "#/components/schemas/TrafficCounts"}
+        - type: object
+          required: [name]
+          properties:
+            name: {type: string}
+    TrafficInterval:
+      allOf:
+        - {$ref: "#/components/schemas/TrafficCounts"}
+        - type: object
+          required: [time, visits, kinds]
+          properties:
+            time: {type: integer, format: int64, description: "The start of its ten seconds, in Unix ms."}
+            visits: {$ref: "#/components/schemas/TrafficCounts"}
+            kinds: {type: object, description: The backend seconds of the top five kinds., additionalProperties: {type: number, format: double}}

@@ -1,0 +1,138 @@
+package routes
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/traffic"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+)
+
+// noteOutcome prepares the record of a request whose wait is over. Another node counts one that moves there.
+func (w *waiter) noteOutcome(ctx context.Context, q *job.Request, res Result, err error) {
+	w.counts = !res.Movable && !res.Replayed
+	w.outcome = traffic.Request{
+		Method: q.Method, Target: strings.TrimPrefix(q.URL, w.route.URL), Name: routing.ModelOf(q.Call),
+		User: q.UserID, Left: ctx.Err() != nil && res.Response == nil, Rejected: res.rejected(err),
+	}
+	w.outcome.UserAgent, _ = q.Header("User-Agent")
+	if q.Call.Navigation {
+		accept, _ := q.Header("Accept")
+		w.outcome.Page = q.Method != http.MethodHead && strings.HasPrefix(accept, "text/html")
+	}
+	if q.Call.Computes {
+		w.outcome.Name = "git fetch"
+	}
+	w.outcome.Wait = w.timingAt(time.Now()).Wait
+}
+
+// recordTraffic counts a request that has ended. guest is nil unless it is a web request that was queued.
+func (w *waiter) recordTraffic(ctx context.Context, guest *queue.Guest) {
+	if !w.counts {
+		return
+	}
+	s, q, name, now := w.service, &w.outcome, w.route.Name, time.Now()
+	atBackend := w.timingAt(now).AtBackend
+	if q.Sent = atBackend > 0; w.endStream == nil { // a standing stream takes no worker
+		q.Work = atBackend
+	}
+	if guest != nil {
+		if kind, work := guest.Cost(); kind != nil {
+			q.Kind, q.Work = kind, work
+		}
+	}
+	recorder := s.traffic.of(name)
+	kind, watch := recorder.Record(q, now)
+	if watch {
+		s.watchOverload(name, recorder)
+	}
+	if entry := accesslog.EntryOf(ctx); entry != nil {
+		entry.Kind = kind
+	}
+}
+
+// watchOverload logs when an overload of a route starts and ends.
+func (s *Service) watchOverload(name string, recorder *traffic.Recorder) {
+	time.AfterFunc(traffic.CheckInterval, func() {
+		if s.webStopped.Err() != nil {
+			return
+		}
+		change, again := recorder.Check(time.Now())
+		if change.Started || change.Ended {
+			s.logOverload(name, recorder, change)
+		}
+		if again {
+			s.watchOverload(name, recorder)
+		}
+	})
+}
+
+func (s *Service) logOverload(name string, recorder *traffic.Recorder, change traffic.Change) {
+	report := traffic.Merge([]trafficwire.Route{recorder.Report(time.Now())})[0]
+	kind, client := traffic.Causes(&report)
+	log := s.cfg.Logger.With("route", name, "top_kind", kind, "top_client", client)
+	if change.Ended {
+		log.Warn("overload ended", "seconds", math.Round(change.Duration.Seconds()), "gave_up", change.GaveUp)
+		return
+	}
+	minute := &report.LastMinute
+	log.Warn("overload started", "delayed", minute.Delayed, "gave_up", minute.GaveUp, "rejected", minute.Rejected)
+}
+
+// Traffic returns the reports of the routes that have had requests at this node lately, for traffic.Merge.
+func (s *Service) Traffic() (reports []trafficwire.Route) {
+	waiting, inFlight := s.activeCalls()
+	for name, route := range s.Routes() {
+		report := s.traffic.of(name).Report(time.Now())
+		report.Name, report.Waiting, report.InFlight = name, len(waiting[name]), len(inFlight[name])
+		if report.Total.Requests > 0 || report.Waiting+report.InFlight > 0 {
+			report.Limit = s.limitOf(route, report.Waiting > 0)
+			reports = append(reports, report)
+		}
+	}
+	return reports
+}
+
+// limitOf returns what delays the requests of a route.
+func (s *Service) limitOf(route *routing.Route, waiting bool) trafficwire.Limit {
+	view, _, _ := s.cfg.Queue.View(route.Target(), 0) // zero for an unused target
+	slots := view.Limits.MaxConcurrent
+	limit := trafficwire.Limit{Name: pace.LimitConcurrency, MaxConcurrent: int(slots.Value)}
+	switch slots.Source {
+	case pace.SourceConfigured:
+	case pace.SourceAuto:
+		limit.Reason = slots.Reason
+	default:
+		limit.Reason = "the backend has set it with " + slots.Source
+	}
+	if route.Pool != "" {
+		s.addPoolLimit(&limit, route.Pool)
+	}
+	if waiting {
+		b := s.cfg.Queue.Forecast(route.Target()).Bottleneck
+		limit.Name = cmp.Or(b.Reason.String(), b.Limit, limit.Name)
+	}
+	return limit
+}
+
+// addPoolLimit adds the reason for the automatic limit of a pool's busiest backend, unless the pool's own limit is lower.
+func (s *Service) addPoolLimit(limit *trafficwire.Limit, pool string) {
+	sum, most, reason := 0, -1, ""
+	for _, b := range s.cfg.Pools.Backends(pool, nil) {
+		if sum += b.MaxConcurrent; b.AutoReason != "" && b.InFlight > most {
+			most, reason = b.InFlight, b.AutoReason
+		}
+	}
+	if ownIsLower := 2*limit.MaxConcurrent < sum; reason != "" && !ownIsLower { // the two are read at different moments
+		limit.Reason = reason
+	}
+}

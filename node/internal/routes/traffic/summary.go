@@ -1,0 +1,92 @@
+package traffic
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+)
+
+// summary describes the state of a route in a few sentences.
+func summary(r *trafficwire.Route) string {
+	minute := &r.LastMinute
+	if r.OverloadedSince == 0 {
+		state := "keeps up"
+		if r.Waiting > 0 {
+			state = fmt.Sprintf("has %d waiting", r.Waiting)
+		}
+		return fmt.Sprintf("%s %s. %s", r.Name, state, describeRequests(minute))
+	}
+	load := fmt.Sprintf("%d requests wait", r.Waiting)
+	if factor := minute.Demand() / minute.BackendSeconds; minute.BackendSeconds > 0 && factor >= 1.1 {
+		load = fmt.Sprintf("the demand is %.1f times what the backend serves", factor)
+	}
+	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
+	if v := &r.Visits; v.Requests > 0 {
+		sentences = append(sentences, fmt.Sprintf("Of those, %d were pages in browsers: %s.", v.Requests, describeOutcomes(v)))
+	}
+	if kind, client := Causes(r); kind != "" {
+		sentences = append(sentences, fmt.Sprintf("The top kind of request is %s, and the top client %s.", kind, client))
+	}
+	return strings.Join(sentences, " ")
+}
+
+func describeLimit(l trafficwire.Limit) string {
+	switch {
+	case l.Name != "max_concurrent":
+		return fmt.Sprintf("Requests wait for the limit %q.", l.Name)
+	case l.MaxConcurrent == 0:
+		return "No limit delays them."
+	case l.Reason == "":
+		return fmt.Sprintf("The configured limit is %d requests at once.", l.MaxConcurrent)
+	}
+	return fmt.Sprintf("The automatic limit is %d requests at once (%s).", l.MaxConcurrent, l.Reason)
+}
+
+func describeRequests(c *trafficwire.Counts) string {
+	if c.Requests == 0 {
+		return "No request has ended in the last minute."
+	}
+	return fmt.Sprintf("The last minute had %d requests: %s.", c.Requests, describeOutcomes(c))
+}
+
+func describeOutcomes(c *trafficwire.Counts) string {
+	var parts []string
+	if c.GaveUp > 0 {
+		parts = append(parts, fmt.Sprintf("%d clients gave up", c.GaveUp))
+	}
+	if c.Rejected > 0 {
+		parts = append(parts, fmt.Sprintf("the node rejected %d", c.Rejected))
+	}
+	switch {
+	case len(parts) == 0:
+		return fmt.Sprintf("none gave up, and they waited %.2f s on average", c.MeanWait())
+	case c.GaveUp+c.Rejected < c.Requests:
+		parts = append(parts, fmt.Sprintf("and the others waited %.2f s on average", c.MeanWait()))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Causes describes the top kind and the top client of a merged report, with their shares. Both are empty without backend time.
+func Causes(r *trafficwire.Route) (kind, client string) {
+	if r.Total.BackendSeconds == 0 || len(r.Kinds) == 0 {
+		return "", ""
+	}
+	top := topClient(r)
+	return fmt.Sprintf("%s (%.0f%% of the backend time)", r.Kinds[0].Name, 100*r.Kinds[0].BackendSeconds/r.Total.BackendSeconds),
+		fmt.Sprintf("%s (%.0f%% of the demand)", top.Name, 100*top.Demand()/r.Total.Demand())
+}
+
+// topClient returns the top user, unless a network or a named program has clearly more demand.
+func topClient(r *trafficwire.Route) trafficwire.Row {
+	const clearlyMore = 1.25
+	top := trafficwire.Row{Name: "unknown"}
+	for _, rows := range [...][]trafficwire.Row{r.Users, r.Networks, r.Agents} {
+		for i := range rows {
+			if rows[i].Name != Browsers && rows[i].Demand() > clearlyMore*top.Demand() {
+				top = rows[i]
+			}
+		}
+	}
+	return top
+}

@@ -1,0 +1,51 @@
+package routes
+
+import "github.com/prometheus/client_golang/prometheus"
+
+// trafficCollector reads the totals of each route at scrape time. It exports no kind and no client.
+type trafficCollector struct {
+	service                                   *Service
+	gaveUp, wait, backend, unsent, overloaded *prometheus.Desc
+}
+
+func newTrafficCollector(s *Service) *trafficCollector {
+	describe := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, []string{"route"}, nil)
+	}
+	return &trafficCollector{
+		service: s,
+		gaveUp: describe("aquifer_route_gave_up_total",
+			"Requests to a route whose clients left after at least a second without a response."),
+		wait: describe("aquifer_route_wait_seconds_total",
+			"Time that a route's requests waited in the queue, without those that gave up or were rejected."),
+		backend: describe("aquifer_route_backend_seconds_total",
+			"Time that a route's requests took at its backends, without long polls and event streams."),
+		unsent: describe("aquifer_route_unsent_seconds_total",
+			"Estimated backend time of a route's requests that gave up or were rejected before they were sent."),
+		overloaded: describe("aquifer_route_overloaded",
+			"1 while many of a route's requests wait over a second, give up or are rejected, and else 0."),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *trafficCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range [...]*prometheus.Desc{c.gaveUp, c.wait, c.backend, c.unsent, c.overloaded} {
+		out <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *trafficCollector) Collect(out chan<- prometheus.Metric) {
+	for name := range c.service.Routes() {
+		totals, isOverloaded := c.service.traffic.of(name).Totals()
+		overloaded := 0.0
+		if isOverloaded {
+			overloaded = 1
+		}
+		out <- prometheus.MustNewConstMetric(c.gaveUp, prometheus.CounterValue, float64(totals.GaveUp), name)
+		out <- prometheus.MustNewConstMetric(c.wait, prometheus.CounterValue, totals.WaitSeconds, name)
+		out <- prometheus.MustNewConstMetric(c.backend, prometheus.CounterValue, totals.BackendSeconds, name)
+		out <- prometheus.MustNewConstMetric(c.unsent, prometheus.CounterValue, totals.UnsentSeconds, name)
+		out <- prometheus.MustNewConstMetric(c.overloaded, prometheus.GaugeValue, overloaded, name)
+	}
+}

@@ -1,0 +1,112 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// crawl sends three times the capacity of four slots for a second, from new addresses and with new cookies. It gives each request 4 s.
+func (s *stage) crawl(second int) {
+	for n := range 12 {
+		address := fmt.Sprintf("198.%d.%d.1", second, n)
+		c := s.callPort("GET", "/1s", "User-Agent", "ExampleBot/1.0", "X-Forwarded-For", address, "Cookie", "id="+address)
+		time.AfterFunc(4*time.Second, c.hangUp)
+		time.Sleep(time.Second / 12)
+	}
+}
+
+func linesWith(n *nodetest.Node, text string) (lines []string) {
+	for _, line := range n.Log() {
+		if strings.Contains(line, text) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+func TestEveryNodeReportsAnOverloadAndTheOwnerLogsIt(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		owner := r.enterBesideOwner()
+		var lines []string
+		collect := func() { lines = slices.Compact(append(lines, linesWith(owner, "top_client=")...)) } // the log keeps only its end
+		for second := range 20 {
+			r.crawl(second)
+			collect()
+		}
+		for _, n := range []*nodetest.Node{r.node, owner} {
+			report, err := n.Client().Traffic(t.Context())
+			if err != nil || len(report.Routes) != 1 || len(report.MissingNodes) > 0 {
+				t.Fatalf("got %+v, %v", report, err)
+			}
+			got := report.Routes[0]
+			for _, want := range []string{"is overloaded: the demand is 2.", "The configured limit is 4 requests", "clients gave up", "client ExampleBot (100%"} {
+				if !strings.Contains(got.Summary, want) {
+					t.Errorf("the summary lacks %q: %s", want, got.Summary)
+				}
+			}
+			if counted := int(got.Total.Requests) + got.Waiting + got.InFlight; counted < 235 || counted > 240 {
+				t.Errorf("%d of 240 requests are counted", counted)
+			}
+		}
+		if routes, err := owner.Client().Routes(t.Context(), ""); err != nil || len(routes[0].Keys) != 1 {
+			t.Errorf("the visitors must have one row: %+v, %v", routes, err)
+		}
+		time.Sleep(time.Minute)
+		collect()
+		if len(lines) != 2 || !strings.Contains(lines[0], "overload started") || !strings.Contains(lines[1], "overload ended") {
+			t.Errorf("the log has %q", lines)
+		}
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 4, TrustedProxies: "0.0.0.0/0"}))
+}
+
+func TestAutomaticLimitOfAPoolIsNotCalledConfigured(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://web.test]}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		s.callPort("GET", "/1s").want(t, 200, "done")
+		targets, err := s.node.Client().Targets(t.Context())
+		if err != nil || targets[0].MaxConcurrent.Source != "auto" {
+			t.Errorf("got %+v, %v", targets, err)
+		}
+		report, err := s.node.Client().Traffic(t.Context())
+		if err != nil || report.Routes[0].Limit.Reason == "" {
+			t.Errorf("got %+v, %v", report, err)
+		}
+	})
+}
+
+func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test, timeout: 5}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, "the start")
+			_ = http.NewResponseController(w).Flush()
+			if r.URL.Path == "/crash" {
+				time.Sleep(2 * time.Second)
+				panic(http.ErrAbortHandler)
+			}
+			if r.URL.Path != "/search" {
+				<-r.Context().Done()
+			}
+		})()
+		s.callPort("GET", "/search", "User-Agent", "curl/8", "Referer", "https://site.test/a?token=secret")
+		s.callPort("GET", "/crash")
+		s.callPort("GET", "/stall")
+		time.AfterFunc(2*time.Second, s.callPort("GET", "/leave").hangUp)
+		time.Sleep(10 * time.Minute)
+
+		wantAccessLine(t, s.node, "path=/search user_agent=curl/8 referrer=https://site.test/a host="+s.routePort())
+		wantAccessLine(t, s.node, "path=/crash status=200 broken_by=backend")
+		wantAccessLine(t, s.node, "path=/stall status=200 broken_by=timeout")
+		wantAccessLine(t, s.node, "path=/leave status=200 broken_by=client")
+		if lines := linesWith(s.node, "path=/search"); len(lines) != 1 || strings.Contains(lines[0], "broken_by") || !strings.Contains(lines[0], "kind=") {
+			t.Errorf("a whole response has %q", lines)
+		}
+	}, withAccessLog)
+}
