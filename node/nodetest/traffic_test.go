@@ -41,22 +41,25 @@ func TestEveryNodeReportsAnOverloadAndTheOwnerLogsIt(t *testing.T) {
 			r.crawl(second)
 			collect()
 		}
+		r.callPort("GET", "/0s", "User-Agent", "Mozilla/5.0", "Accept", "text/html,application/xhtml+xml").want(t, 200, "done")
 		for _, n := range []*nodetest.Node{r.node, owner} {
 			report, err := n.Client().Traffic(t.Context())
 			if err != nil || len(report.Routes) != 1 || len(report.MissingNodes) > 0 {
 				t.Fatalf("got %+v, %v", report, err)
 			}
 			got := report.Routes[0]
-			for _, want := range []string{"is overloaded: the demand is 2.", "The configured limit is 4 requests", "clients gave up", "client ExampleBot (100%"} {
+			for _, want := range []string{
+				"is overloaded: the demand is 2.", "The configured limit is 4", "clients gave up", "1 were pages in browsers", "client ExampleBot (100%",
+			} {
 				if !strings.Contains(got.Summary, want) {
 					t.Errorf("the summary lacks %q: %s", want, got.Summary)
 				}
 			}
-			if counted := int(got.Total.Requests) + got.Waiting + got.InFlight; counted < 235 || counted > 240 {
-				t.Errorf("%d of 240 requests are counted", counted)
+			if counted := int(got.Total.Requests) + got.Waiting + got.InFlight; counted < 235 || counted > 242 {
+				t.Errorf("%d of 242 requests are counted", counted)
 			}
 		}
-		if routes, err := owner.Client().Routes(t.Context(), ""); err != nil || len(routes[0].Keys) != 1 {
+		if routes, err := owner.Client().Routes(t.Context(), ""); err != nil || len(routes[0].Keys) != 2 { // enterBesideOwner has made a call
 			t.Errorf("the visitors must have one row: %+v, %v", routes, err)
 		}
 		time.Sleep(time.Minute)

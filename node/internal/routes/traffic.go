@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"net/http"
 	"strings"
 	"time"
 
@@ -17,22 +16,25 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// noteOutcome prepares the record of a request whose wait is over. Another node counts one that moves there.
-func (w *waiter) noteOutcome(ctx context.Context, q *job.Request, res Result, err error) {
-	w.counts = !res.Movable && !res.Replayed
-	w.outcome = traffic.Request{
-		Method: q.Method, Target: strings.TrimPrefix(q.URL, w.route.URL), Name: routing.ModelOf(q.Call),
-		User: q.UserID, Left: ctx.Err() != nil && res.Response == nil, Rejected: res.rejected(err),
-	}
-	w.outcome.UserAgent, _ = q.Header("User-Agent")
+// describeTraffic returns what is known of a request when it arrives.
+func describeTraffic(route *routing.Route, q *job.Request) traffic.Request {
+	described := traffic.Request{Method: q.Method, Target: strings.TrimPrefix(q.URL, route.URL), Name: routing.ModelOf(q.Call), User: q.UserID}
+	described.UserAgent, _ = q.Header("User-Agent")
 	if q.Call.Navigation {
 		accept, _ := q.Header("Accept")
-		w.outcome.Page = q.Method != http.MethodHead && strings.HasPrefix(accept, "text/html")
+		described.Page = strings.HasPrefix(accept, "text/html")
 	}
 	if q.Call.Computes {
-		w.outcome.Name = "git fetch"
+		described.Name = "git fetch"
 	}
-	w.outcome.Wait = w.timingAt(time.Now()).Wait
+	return described
+}
+
+// noteOutcome prepares the record of a request whose wait is over. Another node counts one that moves there.
+func (w *waiter) noteOutcome(ctx context.Context, res Result, err error) {
+	w.counts = !res.Movable && !res.Replayed
+	w.traffic.Wait = w.timingAt(time.Now()).Wait
+	w.traffic.Left, w.traffic.Rejected = ctx.Err() != nil && res.Response == nil, res.rejected(err)
 }
 
 // recordTraffic counts a request that has ended. guest is nil unless it is a web request that was queued.
@@ -40,7 +42,7 @@ func (w *waiter) recordTraffic(ctx context.Context, guest *queue.Guest) {
 	if !w.counts {
 		return
 	}
-	s, q, name, now := w.service, &w.outcome, w.route.Name, time.Now()
+	s, q, name, now := w.service, &w.traffic, w.route.Name, time.Now()
 	atBackend := w.timingAt(now).AtBackend
 	if q.Sent = atBackend > 0; w.endStream == nil { // a standing stream takes no worker
 		q.Work = atBackend

@@ -37,8 +37,8 @@ type waiter struct {
 	prompt      *promptcache.Call // the queue owns what it points to; may be nil
 	list        *waitlist
 	stats       stats.Call
-	outcome     traffic.Request      // set when the wait is over
-	counts      bool                 // outcome is to be recorded
+	traffic     traffic.Request
+	counts      bool                 // the wait is over, and traffic is to be recorded
 	relay       *relay.Waiter        // nil for a web request
 	keptAlive   time.Time            // when the client last got an interim response; zero if it has not
 	live        *events.Subscription // nil before the first poll, so that a job that starts at once publishes no events
@@ -96,6 +96,7 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 		account = q.AccountKey(q.Call.Resource)
 	}
 	w.stats = s.recorders.of(route.Name).NewCall(q, account)
+	w.traffic = describeTraffic(route, q)
 	w.list = s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	w.list.mu.Lock()
 	defer w.list.mu.Unlock()

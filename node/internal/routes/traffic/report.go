@@ -12,6 +12,9 @@ import (
 // A merged report has shownRows rows of each dimension, and a history of chartedKinds kinds.
 const shownRows, chartedKinds = 10, 5
 
+// minorShare is the share of the demand below which a merged report omits a user or a network, such as each address of a crawler.
+const minorShare = 0.01
+
 func backendSeconds(c *trafficwire.Counts) float64 { return c.BackendSeconds }
 
 func rowsOf(r *trafficwire.Route) [dimensions]*[]trafficwire.Row {
@@ -87,8 +90,11 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 		add(&merged[len(merged)-1], &reports[i])
 	}
 	for i := range merged {
-		trim(&merged[i], shownRows, chartedKinds)
-		merged[i].Summary = summary(&merged[i])
+		r := &merged[i]
+		trim(r, shownRows, chartedKinds)
+		r.Summary = summary(r)
+		isMinor := func(row trafficwire.Row) bool { return row.Demand() < minorShare*r.Total.Demand() }
+		r.Users, r.Networks = slices.DeleteFunc(r.Users, isMinor), slices.DeleteFunc(r.Networks, isMinor)
 	}
 	return merged
 }

@@ -77,11 +77,11 @@ func Causes(r *trafficwire.Route) (kind, client string) {
 		fmt.Sprintf("%s (%.0f%% of the demand)", top.Name, 100*top.Demand()/r.Total.Demand())
 }
 
-// topClient returns the top user, unless a network or a named program has clearly more demand.
+// topClient returns the top user, unless a named program or a network has clearly more demand.
 func topClient(r *trafficwire.Route) trafficwire.Row {
 	const clearlyMore = 1.25
 	top := trafficwire.Row{Name: "unknown"}
-	for _, rows := range [...][]trafficwire.Row{r.Users, r.Networks, r.Agents} {
+	for _, rows := range [...][]trafficwire.Row{r.Users, r.Agents, r.Networks} {
 		for i := range rows {
 			if rows[i].Name != Browsers && rows[i].Demand() > clearlyMore*top.Demand() {
 				top = rows[i]

@@ -35,19 +35,18 @@ export function view({ report }, { stats }) {
 /** Warns of each overloaded route, for another page. */
 export function overloadNotices(report) {
   return report?.routes.filter((r) => r.overloaded_since)
-    .map((r) => notice("bad", "Overload.", visible(r.summary), " ", link(href("traffic"), "Show the traffic")));
+    .map((r) => notice("bad", "Route", visible(r.summary), " ", link(href("traffic"), "Show the traffic")));
 }
 
 function route(r, now) {
   const clients = [["Agent", r.agents], ["Network", r.networks], ["User", r.users]]
     .flatMap(([sort, rows]) => rows.slice(0, shownClients).map((row) => ({ ...row, sort })));
   return h("div", { class: "route-traffic", "data-key": r.name },
-    notice(r.overloaded_since ? "bad" : "good", r.overloaded_since ? "Overload." : "No overload.", visible(r.summary)),
+    notice(r.overloaded_since ? "bad" : "good", "Route", visible(r.summary)),
     r.history.length > 0 && [
       charts(r, now),
-      h("div", { class: "columns" },
-        card({ title: "Top kinds of request" }, table(columns("Kind", r.total), r.kinds.slice(0, shownKinds), (row) => row.name)),
-        card({ title: "Top clients" }, table(columns("Client", r.total), clients, (row) => `${row.sort} ${row.name}`)))]);
+      card({ title: "Top clients" }, table(columns("Client", r.total), clients, (row) => `${row.sort} ${row.name}`)),
+      card({ title: "Top kinds of request" }, table(columns("Kind", r.total), r.kinds.slice(0, shownKinds), (row) => row.name))]);
 }
 
 const demand = (counts) => counts.backend_seconds + counts.unsent_seconds;
