@@ -1,5 +1,7 @@
 package egress
 
+import "net"
+
 // connEnds are the addresses of a connection.
 type connEnds struct{ local, remote string }
 
@@ -10,3 +12,6 @@ func (c *Client) Dialed(local, remote string) bool {
 	defer c.dialer.mu.Unlock()
 	return c.dialer.byEnds[connEnds{local, remote}] != nil
 }
+
+// NetConn returns the underlying connection, so that a caller of Dial can set socket options.
+func (c *conn) NetConn() net.Conn { return c.Conn }

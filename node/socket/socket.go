@@ -23,6 +23,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/unsent"
 )
 
 // Taken polls the socket with exponential backoff. The first interval suits a nearby client and the longest a stalled one.
@@ -43,18 +44,10 @@ type contextKey struct{}
 
 // Attach is an http.Server.ConnContext hook. It stores the connection in the context for Of.
 func Attach(ctx context.Context, c net.Conn) context.Context {
-	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok { // such as *tls.Conn
-		return Attach(ctx, wrapper.NetConn())
+	if raw := unsent.SocketOf(c); raw != nil {
+		return context.WithValue(ctx, contextKey{}, raw)
 	}
-	tcp, ok := c.(*net.TCPConn)
-	if !ok {
-		return ctx
-	}
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, contextKey{}, raw)
+	return ctx
 }
 
 // Of returns the socket of a request, or nil if Attach did not store one.
@@ -70,7 +63,7 @@ func Of(r *http.Request) *Socket {
 // then return as the client reads, instead of when half of a multi-megabyte buffer becomes free.
 func (s *Socket) BoundUnsent(bytes int) {
 	if s != nil {
-		boundUnsent(s.raw, bytes)
+		unsent.Bound(s.raw, bytes)
 	}
 }
 

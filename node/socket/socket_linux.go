@@ -24,13 +24,6 @@ func unackedBytes(raw syscall.RawConn) (left int, err error) {
 	return left, errors.Join(broken, err)
 }
 
-// boundUnsent sets TCP_NOTSENT_LOWAT. An error is ignored, because the socket then behaves as on other systems.
-func boundUnsent(raw syscall.RawConn, bytes int) {
-	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes)
-	})
-}
-
 // resetOnClose sets or clears SO_LINGER with a zero timeout, which makes closing the socket send a TCP reset.
 func resetOnClose(raw syscall.RawConn, on bool) {
 	var linger unix.Linger

@@ -9,6 +9,4 @@ import (
 
 func unackedBytes(syscall.RawConn) (left int, err error) { return 0, errors.ErrUnsupported }
 
-func boundUnsent(syscall.RawConn, int) {}
-
 func resetOnClose(syscall.RawConn, bool) {}

@@ -1,8 +1,9 @@
-// Package scheduler paces a process's connections to backends: first come, first served, under a ceiling, with slow start.
-// A backend that is at its advertised capacity does not hold up the others.
+// Package scheduler paces a process's connections to backends. Each backend has its own queue and its own slow start, so one that is
+// dead or full does not hold up the others. The backends take turns within the process's limits.
 package scheduler
 
 import (
+	"cmp"
 	"container/list"
 	"maps"
 	"math"
@@ -27,85 +28,103 @@ type Stats struct {
 const (
 	// announcePause is the shortest time between two rounds of position updates. Each round costs a message per waiter.
 	announcePause = 100 * time.Millisecond
-	// maxInterval keeps the interval of a tiny rate from overflowing.
-	maxInterval = time.Hour
 	// CapacityTTL is how long an advertised value applies unless the backend repeats it.
 	CapacityTTL = 5 * time.Minute
 
 	never = time.Duration(math.MaxInt64)
 )
 
-// capacity is what one backend has advertised. Each value applies until it expires.
-type capacity struct {
-	max                    int
-	rps                    float64
-	maxExpires, rpsExpires time.Time
-	lastGrant              time.Time
-}
-
 // Scheduler grants connection slots. It is safe for concurrent use and has no goroutine.
 type Scheduler struct {
 	limits Limits
 
-	mu         sync.Mutex // guards the fields below and the tickets
-	queue      list.List  // of *Ticket
-	active     int
-	ramp       float64
-	activeAt   map[string]int       // by backend
-	advertised map[string]*capacity // by backend
-	lastGrant  time.Time
-	lastRPS    float64 // the rate at lastGrant
-	stretch    float64 // the jitter factor of the interval after lastGrant
-	announced  time.Time
-	moved      bool // positions have changed since announced
-	timer      *time.Timer
+	mu              sync.Mutex          // guards the fields below, the backends and the tickets
+	backends        map[string]*backend // by host
+	turns           []*backend          // those with waiters, the next in turn first
+	active, waiting int
+	nextGrant       time.Time // the earliest that ConnectRPS allows
+	announced       time.Time
+	swept           time.Time
+	timer           *time.Timer
 }
 
 // Ticket is a place in the queue and then a slot, until Release.
 type Ticket struct {
 	// Granted is closed when the holder may connect.
 	Granted chan struct{}
-	// Position holds the latest position that the holder has not received, counted from 1.
+	// Position holds the latest position that the holder has not received, counted from 1 within its backend.
 	Position chan int
 
 	scheduler *Scheduler
-	backend   string
+	backend   *backend
 	waiting   *list.Element
 	active    bool
 	announced int
 }
 
-// New returns a scheduler at the start of its ramp.
+// New returns a scheduler whose backends are at the start of their ramps.
 func New(l Limits) *Scheduler {
 	l.SlowStartRPS = min(l.SlowStartRPS, l.ConnectRPS)
-	return &Scheduler{limits: l, ramp: l.SlowStartRPS, activeAt: map[string]int{}, advertised: map[string]*capacity{}}
+	return &Scheduler{limits: l, backends: map[string]*backend{}}
 }
 
-// TryJoin queues a new session. It returns nil if the queue is full.
-func (s *Scheduler) TryJoin(backend string) *Ticket {
+// backendAt returns the state of a backend, which is new if the backend has not been used for CapacityTTL.
+func (s *Scheduler) backendAt(host string) *backend {
+	now := time.Now()
+	if now.Sub(s.swept) >= CapacityTTL {
+		s.swept = now
+		maps.DeleteFunc(s.backends, func(_ string, b *backend) bool { return b.unused(now) })
+	}
+	b := s.backends[host]
+	if b == nil || b.unused(now) {
+		b = &backend{ramp: s.limits.SlowStartRPS}
+		s.backends[host] = b
+	}
+	b.usedAt = now
+	return b
+}
+
+// TryJoin queues a new session. It returns nil if MaxWaiting sessions wait, and the backend has at least an equal part of them.
+func (s *Scheduler) TryJoin(host string) *Ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.queue.Len() >= s.limits.MaxWaiting {
+	b := s.backendAt(host)
+	if s.waiting >= s.limits.MaxWaiting && b.queue.Len()*len(s.turns) >= s.limits.MaxWaiting {
 		return nil
 	}
-	return s.join(backend)
+	return s.join(b)
 }
 
 // Join queues a session that is already admitted, even if the queue is full.
-func (s *Scheduler) Join(backend string) *Ticket {
+func (s *Scheduler) Join(host string) *Ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.join(backend)
+	return s.join(s.backendAt(host))
 }
 
-func (s *Scheduler) join(backend string) *Ticket {
-	t := &Ticket{Granted: make(chan struct{}), Position: make(chan int, 1), scheduler: s, backend: backend}
-	t.waiting = s.queue.PushBack(t)
+func (s *Scheduler) join(b *backend) *Ticket {
+	t := &Ticket{Granted: make(chan struct{}), Position: make(chan int, 1), scheduler: s, backend: b}
+	if b.queue.Len() == 0 {
+		s.turns = append(s.turns, b)
+	}
+	t.waiting = b.queue.PushBack(t)
+	s.waiting++
 	s.advance()
 	if t.waiting != nil {
-		t.announce(s.queue.Len())
+		t.announce(b.queue.Len())
 	}
 	return t
+}
+
+// dequeue removes a waiting ticket from its queue.
+func (s *Scheduler) dequeue(t *Ticket) {
+	b := t.backend
+	b.queue.Remove(t.waiting)
+	t.waiting, b.moved = nil, b.queue.Len() > 0
+	s.waiting--
+	if b.queue.Len() == 0 {
+		s.turns = slices.DeleteFunc(s.turns, func(other *backend) bool { return other == b })
+	}
 }
 
 // Release gives up the place or the slot. Further calls do nothing, nor does a call on nil.
@@ -116,16 +135,13 @@ func (t *Ticket) Release() {
 	s := t.scheduler
 	s.update(func() {
 		if t.waiting != nil {
-			s.queue.Remove(t.waiting)
-			s.moved = true
+			s.dequeue(t)
 		}
 		if t.active {
 			s.active--
-			if s.activeAt[t.backend]--; s.activeAt[t.backend] == 0 {
-				delete(s.activeAt, t.backend)
-			}
+			t.backend.active--
 		}
-		t.waiting, t.active = nil, false
+		t.active, t.backend.usedAt = false, time.Now()
 	})
 }
 
@@ -141,48 +157,55 @@ func (t *Ticket) announce(position int) {
 	t.Position <- position
 }
 
-// Succeeded doubles the ramp after a successful handshake.
-func (s *Scheduler) Succeeded() { s.update(func() { s.ramp = min(2*s.ramp, s.limits.ConnectRPS) }) }
+// Succeeded doubles a backend's ramp after a successful handshake.
+func (s *Scheduler) Succeeded(host string) {
+	s.update(func() {
+		b := s.backendAt(host)
+		b.ramp = min(2*b.ramp, s.limits.ConnectRPS)
+	})
+}
 
-// Failed resets the ramp after a failed handshake.
-func (s *Scheduler) Failed() { s.update(func() { s.ramp = s.limits.SlowStartRPS }) }
+// Failed resets a backend's ramp after a failed handshake.
+func (s *Scheduler) Failed(host string) {
+	s.update(func() { s.backendAt(host).ramp = s.limits.SlowStartRPS })
+}
 
 // Advertise applies a backend's capacity for CapacityTTL, capped at the configured limits. A value that is not positive changes
 // nothing.
-func (s *Scheduler) Advertise(backend string, maxConnections int, connectRPS float64) {
+func (s *Scheduler) Advertise(host string, maxConnections int, connectRPS float64) {
 	if maxConnections <= 0 && !(connectRPS > 0) {
 		return
 	}
 	s.update(func() {
-		c := s.advertised[backend]
-		if c == nil {
-			c = &capacity{lastGrant: s.lastGrant}
-			s.advertised[backend] = c
-		}
-		expires := time.Now().Add(CapacityTTL)
+		b, expires := s.backendAt(host), time.Now().Add(CapacityTTL)
 		if maxConnections > 0 {
-			c.max, c.maxExpires = maxConnections, expires
+			b.max, b.maxExpires = maxConnections, expires
 		}
 		if connectRPS > 0 {
-			c.rps, c.rpsExpires = connectRPS, expires
+			b.rps, b.rpsExpires = connectRPS, expires
 		}
 	})
 }
 
-// Stats returns the current state. The effective limits are those of the most restrictive backend.
+// Stats returns the current state. The ramp and the effective limits are those of the most restrictive backend.
 func (s *Scheduler) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stats := Stats{Active: s.active, Waiting: s.queue.Len(), EffectiveMax: s.limits.MaxActive, RampRPS: s.ramp, EffectiveRPS: s.ramp}
+	stats := Stats{Active: s.active, Waiting: s.waiting, EffectiveMax: s.limits.MaxActive, EffectiveRPS: s.limits.ConnectRPS}
 	now := time.Now()
-	for _, c := range s.advertised {
-		if now.Before(c.maxExpires) {
-			stats.EffectiveMax = min(stats.EffectiveMax, c.max)
+	for _, b := range s.backends {
+		if !b.unused(now) {
+			stats.RampRPS = min(cmp.Or(stats.RampRPS, b.ramp), b.ramp)
 		}
-		if now.Before(c.rpsExpires) {
-			stats.EffectiveRPS = min(stats.EffectiveRPS, c.rps)
+		if now.Before(b.maxExpires) {
+			stats.EffectiveMax = min(stats.EffectiveMax, b.max)
+		}
+		if now.Before(b.rpsExpires) {
+			stats.EffectiveRPS = min(stats.EffectiveRPS, b.rps)
 		}
 	}
+	stats.RampRPS = cmp.Or(stats.RampRPS, s.limits.SlowStartRPS)
+	stats.EffectiveRPS = min(stats.EffectiveRPS, stats.RampRPS)
 	return stats
 }
 
@@ -193,79 +216,56 @@ func (s *Scheduler) update(change func()) {
 	s.advance()
 }
 
-// interval is the time between two grants at a rate, with the current jitter.
-func (s *Scheduler) interval(rps float64) time.Duration {
-	return time.Duration(min(s.stretch/rps, maxInterval.Seconds()) * float64(time.Second))
-}
-
-// readyAt returns the earliest time at which a backend's advertised capacity allows a grant, if no slot is released.
-func (s *Scheduler) readyAt(backend string) (at time.Time) {
-	c := s.advertised[backend]
-	if c == nil {
-		return at
-	}
-	if c.rps > 0 {
-		at = slices.MinFunc([]time.Time{c.lastGrant.Add(s.interval(c.rps)), c.rpsExpires}, time.Time.Compare)
-	}
-	if s.activeAt[backend] >= c.max && c.maxExpires.After(at) {
-		return c.maxExpires
-	}
-	return at
-}
-
-// next returns the first ticket that may be granted now, or else how long it takes until there may be one.
-// A lower ramp applies at once, and a higher one from the next grant on.
-func (s *Scheduler) next(now time.Time) (_ *Ticket, wait time.Duration) {
+// next returns the first backend that may get a grant now, or else how long it takes until there may be one.
+func (s *Scheduler) next(now time.Time) (_ *backend, wait time.Duration) {
 	wait = never
-	if s.queue.Len() == 0 || s.active >= s.limits.MaxActive {
+	if s.waiting == 0 || s.active >= s.limits.MaxActive {
 		return nil, wait
 	}
-	if at := s.lastGrant.Add(s.interval(min(s.lastRPS, s.ramp))); !s.lastGrant.IsZero() && now.Before(at) {
-		return nil, at.Sub(now)
+	if now.Before(s.nextGrant) {
+		return nil, s.nextGrant.Sub(now)
 	}
-	for e := s.queue.Front(); e != nil; e = e.Next() {
-		t := e.Value.(*Ticket)
-		at := s.readyAt(t.backend)
+	for _, b := range s.turns {
+		at := b.readyAt()
 		if !now.Before(at) {
-			return t, 0
+			return b, 0
 		}
 		wait = min(wait, at.Sub(now))
 	}
 	return nil, wait
 }
 
-func (s *Scheduler) grant(t *Ticket, now time.Time) {
-	s.queue.Remove(t.waiting)
-	t.waiting, t.active = nil, true
+// grant gives a slot to a backend's first waiter, and ends that backend's turn.
+func (s *Scheduler) grant(b *backend, now time.Time) {
+	s.turns = append(slices.DeleteFunc(s.turns, func(other *backend) bool { return other == b }), b)
+	t := b.queue.Front().Value.(*Ticket)
+	s.dequeue(t)
+	t.active = true
 	close(t.Granted)
 	s.active++
-	s.activeAt[t.backend]++
-	s.lastGrant, s.lastRPS, s.stretch, s.moved = now, s.ramp, 1+rand.Float64()/10, true
-	if c := s.advertised[t.backend]; c != nil {
-		c.lastGrant = now
-	}
-	maps.DeleteFunc(s.advertised, func(_ string, c *capacity) bool { return now.After(c.maxExpires) && now.After(c.rpsExpires) })
+	b.active++
+	b.lastGrant, b.lastRPS, b.stretch = now, b.ramp, 1+rand.Float64()/10
+	s.nextGrant = now.Add(b.interval(s.limits.ConnectRPS))
 }
 
 // advance grants and announces what is due, and sets the timer for what is not.
 func (s *Scheduler) advance() {
 	now := time.Now()
-	t, wait := s.next(now)
-	for ; t != nil; t, wait = s.next(now) {
-		s.grant(t, now)
+	b, wait := s.next(now)
+	for ; b != nil; b, wait = s.next(now) {
+		s.grant(b, now)
 	}
-	s.moved = s.moved && s.queue.Len() > 0
-	if s.moved && now.Sub(s.announced) >= announcePause {
-		for e, position := s.queue.Front(), 1; e != nil; e, position = e.Next(), position+1 {
-			e.Value.(*Ticket).announce(position)
+	pause := s.announced.Add(announcePause).Sub(now)
+	for _, b := range s.turns {
+		if b.moved && pause > 0 {
+			wait = min(wait, pause)
+		} else if b.moved {
+			b.announce()
+			s.announced = now
 		}
-		s.announced, s.moved = now, false
 	}
 	if s.timer != nil {
 		s.timer.Stop()
-	}
-	if s.moved {
-		wait = min(wait, announcePause-now.Sub(s.announced))
 	}
 	if wait != never {
 		s.timer = time.AfterFunc(wait, func() { s.update(func() {}) })

@@ -22,9 +22,9 @@ func TestRampDoublesFromTheNextGrantAndResetsAtOnce(t *testing.T) {
 		s := New(Limits{MaxActive: 100, MaxWaiting: 1, ConnectRPS: 5, SlowStartRPS: 1})
 		for _, ms := range []time.Duration{0, 1000, 500, 250, 200, 200} {
 			expectGap(t, s, ms*time.Millisecond)
-			s.Succeeded()
+			s.Succeeded("a")
 		}
-		s.Failed()
+		s.Failed("a")
 		expectGap(t, s, time.Second)
 	})
 }
@@ -89,6 +89,42 @@ func TestSlotsGoToWaitersInOrder(t *testing.T) {
 		<-first.Granted
 		if got := <-third.Position; got != 1 || s.Stats().Active != 1 {
 			t.Fatalf("the third waiter moved to %d with %+v", got, s.Stats())
+		}
+	})
+}
+
+func TestBackendsTakeTurnsWithinTheTotalRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Limits{MaxActive: 1000, MaxWaiting: 100, ConnectRPS: 2, SlowStartRPS: 1})
+		for range 50 {
+			for _, dead := range []string{"b", "c", "d"} {
+				s.TryJoin(dead)
+			}
+		}
+		start, healthy := time.Now(), s.TryJoin("a")
+		if healthy == nil || s.TryJoin("b") != nil {
+			t.Fatal("a full queue must admit only the backends that have less than an equal part of it")
+		}
+		if got := <-healthy.Position; got != 1 {
+			t.Errorf("the first waiter of a backend has position %d", got)
+		}
+		<-healthy.Granted
+		if took, active := time.Since(start), s.Stats().Active; took < 2*time.Second || active != 5 {
+			t.Errorf("the grant was number %d, after %v", active, took)
+		}
+	})
+}
+
+func TestUnusedBackendIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(Limits{MaxActive: 10, MaxWaiting: 10, ConnectRPS: 100, SlowStartRPS: 1})
+		s.Join("gone").Release()
+		<-s.Join("a").Granted
+		s.Succeeded("a")
+		time.Sleep(2 * CapacityTTL)
+		s.Succeeded("a")
+		if got := s.Stats().RampRPS; got != 4 || len(s.backends) != 1 {
+			t.Errorf("the ramp is at %v with %d backends", got, len(s.backends))
 		}
 	})
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
+// stableTime is how long a connection must last to reset the backoff.
+const stableTime = 5 * time.Second
+
 // Start begins to connect. The ticket is nil if the session follows another. The other methods in this file run in the goroutine
 // that dials, and take the monitor themselves.
 func (b *backend) Start(ticket *scheduler.Ticket) {
@@ -38,7 +41,7 @@ func (b *backend) connect(ticket *scheduler.Ticket, failures int) {
 		}
 		conn, resp, err := b.dial()
 		if err == nil {
-			b.attach(conn, resp, ticket)
+			b.attach(conn, resp, ticket, failures)
 			return
 		}
 		ticket.Release()
@@ -126,9 +129,10 @@ func (b *backend) giveUp(reason protocol.Reason, status int, detail string) {
 
 // attach starts to use a connection. It is read in a new goroutine, so that an idle session does not keep the stack that dialing
 // has grown.
-func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket) {
-	generation := b.generation.Add(1)
-	conn.Monitor(func() {}, conn.Abort) // the reader handles the end of the connection
+func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket, failures int) {
+	generation, attached := b.generation.Add(1), time.Now()
+	// The reader handles the end of the connection. A stalled write is left to the pings, because a busy backend may pause its reading.
+	conn.Monitor(func() {}, func() {})
 	b.mon.Lock()
 	defer b.mon.Unlock()
 	var subprotocol string
@@ -148,14 +152,17 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 	b.mon.Spawn(func() {
 		err := b.read(conn, generation)
 		ticket.Release()
-		b.detach(err)
+		if time.Since(attached) >= stableTime {
+			failures = 0
+		}
+		b.detach(err, failures+1)
 	})
 	b.recorder.Claim()
 	b.mon.Broadcast()
 }
 
 // detach records the last messages of a connection that has ended with err. Then it ends the session or reconnects.
-func (b *backend) detach(err error) {
+func (b *backend) detach(err error, failures int) {
 	b.mon.Lock()
 	b.conn = nil
 	b.dialing = true
@@ -174,6 +181,6 @@ func (b *backend) detach(err error) {
 	if errors.Is(err, errBadMessage) {
 		reason = protocol.ReasonBackendProtocol
 	}
-	ticket := b.backOff(reason, reconnectDelay(1, b.ReconnectMax, 0, rand.Float64()))
-	b.connect(ticket, 1)
+	ticket := b.backOff(reason, reconnectDelay(failures, b.ReconnectMax, 0, rand.Float64()))
+	b.connect(ticket, failures)
 }

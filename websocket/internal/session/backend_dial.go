@@ -56,13 +56,13 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		b.Scheduler.Advertise(b.target.Host, connections, rps)
 	}
 	if err == nil {
-		b.Scheduler.Succeeded()
+		b.Scheduler.Succeeded(b.target.Host)
 		b.Metrics.dials.WithLabelValues("connected").Inc()
 		return conn, r, nil
 	}
 	if b.life.Connecting.Err() == nil {
 		if !r.refused() {
-			b.Scheduler.Failed() // One client's bad credentials must not slow down the others.
+			b.Scheduler.Failed(b.target.Host) // One client's bad credentials must not slow down the others.
 		}
 		b.Metrics.dials.WithLabelValues("failed").Inc()
 		b.Warn("websocket backend handshake failed", "backend", b.target.Host, "error", err)

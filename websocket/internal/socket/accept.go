@@ -17,15 +17,15 @@ const bufferBytes = 512
 
 // Accept upgrades a request from any origin. On an error the caller writes the response.
 func Accept(w http.ResponseWriter, r *http.Request, o Options) (*Conn, error) {
-	u := &upgrader{ResponseWriter: w}
+	u, c := &upgrader{ResponseWriter: w}, newConn(o)
 	ws, err := websocket.Accept(u, r, &websocket.AcceptOptions{
-		Subprotocols: []string{protocol.Subprotocol}, InsecureSkipVerify: true,
+		Subprotocols: []string{protocol.Subprotocol}, InsecureSkipVerify: true, OnPingReceived: c.onPing,
 		CompressionMode: websocket.CompressionNoContextTakeover, // keeps no state for an idle connection
 	})
 	if err != nil {
 		return nil, err
 	}
-	return newConn(ws, u.stream, o), nil
+	return c.attach(ws, u.stream), nil
 }
 
 // upgrader captures the connection that the library takes over, and drops the library's plain-text error responses.
@@ -47,11 +47,11 @@ func (u *upgrader) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	u.stream = &stream{Conn: conn, raw: conn}
+	raw := conn
 	if secure, ok := conn.(*tls.Conn); ok {
-		u.stream.raw = secure.NetConn()
+		raw = secure.NetConn()
 	}
 	early, _ := rw.Peek(rw.Reader.Buffered()) // cannot fail
-	u.stream.early = bytes.Clone(early)
+	u.stream = newStream(conn, raw, bytes.Clone(early))
 	return u.stream, bufio.NewReadWriter(bufio.NewReaderSize(u.stream, bufferBytes), bufio.NewWriterSize(u.stream, bufferBytes)), nil
 }

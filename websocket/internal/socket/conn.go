@@ -17,8 +17,13 @@ import (
 )
 
 const (
-	// WriteTimeout is how long the write of one message may take before the peer counts as stalled.
-	WriteTimeout = 10 * time.Second
+	// writeStallTime is how long a write may make no progress before the peer counts as stalled. A slow peer's library and kernel
+	// take data in steps of several hundred KB.
+	writeStallTime = 30 * time.Second
+	// readStallTime is the same for the read of a large message whose memory others need.
+	readStallTime = 10 * time.Second
+	// progressBytes is the least traffic by which a peer counts as slow rather than stalled.
+	progressBytes = 16 << 10
 	// maxMissedPongs is how many pings in a row may go unanswered.
 	maxMissedPongs = 2
 	// quietMessages is how many messages a connection may receive between two pings and still count as quiet.
@@ -54,6 +59,11 @@ type Conn struct {
 	memory   *budget.Pool
 	lease    budget.Lease  // of the message that is being read
 	closed   chan struct{} // closed by Abort
+	masks    bool          // this end is the client
+	writer   chan struct{} // a one-slot semaphore that keeps pongs out of a message
+
+	pongMu sync.Mutex
+	pongs  []byte // frames that wait for writer
 
 	// Set by Monitor.
 	onDead        func()
@@ -62,21 +72,39 @@ type Conn struct {
 	missed          atomic.Int32 // pings without a pong since the peer was last heard
 	received        atomic.Int64 // messages since the last ping
 	paused, aborted atomic.Bool
+	inMessage       atomic.Bool // Write is running
+	traffic         int64       // stream.traffic at the last keepAlive, which owns it
 }
 
-func newConn(ws *websocket.Conn, s *stream, o Options) *Conn {
-	ws.SetReadLimit(o.MaxMessageBytes)
+// newConn returns a Conn for a handshake. The caller must call attach after it.
+func newConn(o Options) *Conn {
 	return &Conn{
-		ws: ws, stream: s, interval: o.PingInterval, maxBytes: o.MaxMessageBytes, memory: o.Memory, lease: o.Memory.Lease(), closed: make(chan struct{}),
+		interval: o.PingInterval, maxBytes: o.MaxMessageBytes, memory: o.Memory, lease: o.Memory.Lease(),
+		closed: make(chan struct{}), writer: make(chan struct{}, 1),
 	}
 }
 
+func (c *Conn) attach(ws *websocket.Conn, s *stream) *Conn {
+	ws.SetReadLimit(c.maxBytes)
+	c.ws, c.stream = ws, s
+	return c
+}
+
 // Monitor starts the pings and must precede any write. onDead is called after the connection was aborted because the peer
-// stopped answering them. onStall is called when a write exceeds WriteTimeout; the write continues.
+// stopped answering them. onStall is called when a write makes no progress for writeStallTime; the write continues.
 func (c *Conn) Monitor(onDead, onStall func()) {
 	c.onDead = onDead
-	c.stall = time.AfterFunc(WriteTimeout, onStall)
+	c.stall = time.AfterFunc(writeStallTime, func() {
+		if c.inMessage.Load() {
+			onStall()
+		}
+	})
 	c.stall.Stop()
+	c.stream.onProgress = func() {
+		if c.inMessage.Load() {
+			c.stall.Reset(writeStallTime)
+		}
+	}
 	c.pinger = time.AfterFunc(time.Hour, c.keepAlive)
 	c.pinger.Reset(c.interval) // only now can keepAlive see the timer
 }
@@ -84,7 +112,7 @@ func (c *Conn) Monitor(onDead, onStall func()) {
 func (c *Conn) keepAlive() {
 	next := time.Now().Add(c.interval)
 	c.received.Store(0)
-	err := c.Ping()
+	err := c.checkAlive()
 	excused := errors.Is(err, context.DeadlineExceeded) && c.paused.Load()
 	switch {
 	case c.aborted.Load():
@@ -94,6 +122,17 @@ func (c *Conn) keepAlive() {
 		c.Abort()
 		c.onDead()
 	}
+}
+
+// checkAlive pings the peer, unless its traffic shows that it is alive. A ping or its pong would wait behind that traffic. The kernel
+// takes only a bounded amount for a peer that has vanished.
+func (c *Conn) checkAlive() error {
+	before := c.traffic
+	if c.traffic = c.stream.traffic.Load(); c.traffic-before < progressBytes {
+		return c.Ping()
+	}
+	c.missed.Store(0)
+	return nil
 }
 
 // Ping returns nil once the peer has received everything written before.
@@ -127,8 +166,14 @@ func (c *Conn) SendMore(e *protocol.Envelope) error {
 
 // Write writes one message. After an error the peer has not received all of it.
 func (c *Conn) Write(kind websocket.MessageType, data []byte) error {
-	c.stall.Reset(WriteTimeout)
-	defer c.stall.Stop()
+	c.stall.Reset(writeStallTime)
+	c.inMessage.Store(true)
+	c.writer <- struct{}{}
+	defer func() {
+		<-c.writer
+		c.inMessage.Store(false)
+		c.stall.Stop()
+	}()
 	return c.ws.Write(context.Background(), kind, data)
 }
 

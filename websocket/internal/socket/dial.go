@@ -5,9 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -50,13 +48,14 @@ type Dialer struct {
 // Dial opens a connection and follows no redirect. It returns the server's response, if there was one, also with an error.
 // The response of a rejected handshake holds the first KiB of its body and need not be closed.
 func (d Dialer) Dial(ctx context.Context, url string, header http.Header) (*Conn, *http.Response, error) {
-	h := &handshake{Dialer: d}
+	h, c := &handshake{Dialer: d}, newConn(d.Options)
+	c.masks = true
 	client := &http.Client{Transport: h, CheckRedirect: noRedirect} //nolint:forbidigo // the caller's DialContext is the egress guard
 	offered := d.Subprotocols
 	if !d.Raw {
 		offered = append([]string{protocol.Subprotocol}, offered...)
 	}
-	ws, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: client, HTTPHeader: header, Subprotocols: offered})
+	ws, resp, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: client, HTTPHeader: header, Subprotocols: offered, OnPingReceived: c.onPing})
 	if h.stream != nil && !d.Raw && resp.Header.Get("Sec-WebSocket-Protocol") != protocol.Subprotocol {
 		if ws != nil {
 			_ = ws.CloseNow()
@@ -69,7 +68,7 @@ func (d Dialer) Dial(ctx context.Context, url string, header http.Header) (*Conn
 	if err != nil {
 		return nil, resp, err
 	}
-	return newConn(ws, h.stream, d.Options), resp, nil
+	return c.attach(ws, h.stream), resp, nil
 }
 
 func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -113,7 +112,7 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 		_ = raw.Close()
 		return resp, nil
 	}
-	h.stream = &stream{Conn: conn, raw: raw, early: early}
+	h.stream = newStream(conn, raw, early)
 	resp.Body = h.stream
 	return resp, nil
 }
@@ -144,19 +143,4 @@ func exchange(conn net.Conn, r *http.Request) (_ *http.Response, early []byte, _
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10)) // the status and the header count even if the body is cut off
 	resp.Body = io.NopCloser(bytes.NewReader(body))
 	return resp, nil, nil
-}
-
-// SendClose starts the closing handshake of a dialled connection while no write is in progress. Read goes on returning the
-// messages that the server sent before it saw the close frame. The library's Close would discard them, so the frame
-// (RFC 6455, section 5.5.1) is written here.
-func (c *Conn) SendClose(code websocket.StatusCode, reason string) error {
-	payload := append(binary.BigEndian.AppendUint16(nil, uint16(code)), reason...)
-	var mask [4]byte
-	_, _ = rand.Read(mask[:]) // never fails
-	const finalClose, masked = 0x88, 0x80
-	frame := append([]byte{finalClose, masked | byte(len(payload))}, mask[:]...)
-	for i, b := range payload {
-		frame = append(frame, b^mask[i%len(mask)])
-	}
-	return c.stream.writeLast(frame)
 }

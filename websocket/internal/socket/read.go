@@ -74,27 +74,37 @@ func (c *Conn) readRest(r io.Reader, data []byte) (_ []byte, err error) {
 		if !granted {
 			return nil, net.ErrClosed
 		}
-		stop := c.abortIfSlow()
-		data, complete, err = fill(r, append(make([]byte, 0, size), data...))
-		stop()
+		data, complete, err = c.fillSteadily(r, append(make([]byte, 0, size), data...))
 	}
 	c.lease.Set(int64(cap(data)))
 	return data, err
 }
 
-// abortIfSlow aborts the connection if it is still reading after WriteTimeout while other messages need its memory.
+// fillSteadily is fill for a peer that must keep making progress.
+func (c *Conn) fillSteadily(r io.Reader, data []byte) (_ []byte, complete bool, err error) {
+	for err == nil && !complete && len(data) < cap(data) {
+		var step []byte
+		stop := c.abortIfSlow()
+		step, complete, err = fill(r, data[:len(data):min(len(data)+progressBytes, cap(data))])
+		stop()
+		data = data[:len(step)]
+	}
+	return data, complete, err
+}
+
+// abortIfSlow aborts the connection if it is still reading after readStallTime while other messages need its memory.
 func (c *Conn) abortIfSlow() (stop func()) {
 	var mu sync.Mutex // guards timer, which is nil after stop
 	var timer *time.Timer
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(WriteTimeout, func() {
+	timer = time.AfterFunc(readStallTime, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if timer != nil && c.memory.Contended() {
 			_ = c.stream.Close() // the read fails, and the owner calls Abort
 		} else if timer != nil {
-			timer.Reset(WriteTimeout)
+			timer.Reset(readStallTime)
 		}
 	})
 	return func() {

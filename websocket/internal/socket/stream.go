@@ -3,13 +3,20 @@ package socket
 import (
 	"bytes"
 	"net"
+	"slices"
 	"sync/atomic"
+
+	"github.com/aquifer-fleet/aquifer/internal/unsent"
 )
 
-// maxHeldBytes bounds the frames that wait for the next write.
-const maxHeldBytes = 32 << 10
+const (
+	// maxHeldBytes bounds the frames that wait for the next write.
+	maxHeldBytes = 32 << 10
+	// maxUnsentBytes bounds the unsent data in the kernel.
+	maxUnsentBytes = 32 << 10
+)
 
-// stream is the transport under a connection. The library serializes its reads and its writes.
+// stream is the transport under a connection. The library serializes its reads.
 type stream struct {
 	net.Conn
 	// raw is Conn without TLS. Closing it never waits for the peer.
@@ -21,11 +28,27 @@ type stream struct {
 	held   *bytes.Buffer
 	// closeSent is set by writeLast. Nothing may follow a close frame, so later writes are dropped.
 	closeSent atomic.Bool
+
+	// writing is a one-slot semaphore that serializes writes and guards held.
+	writing chan struct{}
+	// onProgress, if not nil, is called when the kernel has taken a chunk.
+	onProgress func()
+	// traffic counts the bytes that have passed in both directions.
+	traffic atomic.Int64
+}
+
+func newStream(conn, raw net.Conn, early []byte) *stream {
+	if socket := unsent.SocketOf(raw); socket != nil {
+		unsent.Bound(socket, maxUnsentBytes)
+	}
+	return &stream{Conn: conn, raw: raw, early: early, writing: make(chan struct{}, 1)}
 }
 
 func (s *stream) Read(p []byte) (int, error) {
 	if len(s.early) == 0 {
-		return s.Conn.Read(p)
+		n, err := s.Conn.Read(p)
+		s.traffic.Add(int64(n))
+		return n, err
 	}
 	n := copy(p, s.early)
 	s.early = s.early[n:]
@@ -33,6 +56,8 @@ func (s *stream) Read(p []byte) (int, error) {
 }
 
 func (s *stream) Write(p []byte) (int, error) {
+	s.writing <- struct{}{}
+	defer func() { <-s.writing }()
 	if s.closeSent.Load() {
 		return len(p), nil
 	}
@@ -41,7 +66,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	corked := s.corked.Load() && len(p) > 0 && p[0]&controlBit == 0
 	if s.held == nil {
 		if !corked {
-			return s.Conn.Write(p)
+			return s.send(p)
 		}
 		s.held = buffers.Get().(*bytes.Buffer)
 	}
@@ -52,10 +77,25 @@ func (s *stream) Write(p []byte) (int, error) {
 	held := s.held
 	s.held = nil
 	defer recycle(held)
-	if _, err := s.Conn.Write(held.Bytes()); err != nil {
+	if _, err := s.send(held.Bytes()); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// send writes p in chunks, and reports the progress.
+func (s *stream) send(p []byte) (sent int, err error) {
+	for chunk := range slices.Chunk(p, progressBytes) {
+		n, err := s.Conn.Write(chunk)
+		if sent += n; err != nil {
+			return sent, err
+		}
+		s.traffic.Add(int64(n))
+		if s.onProgress != nil {
+			s.onProgress()
+		}
+	}
+	return sent, nil
 }
 
 // writeLast writes a close frame past the library.
