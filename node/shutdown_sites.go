@@ -26,8 +26,8 @@ func (n *Node) hasSites() bool {
 	return false
 }
 
-// serveSitesAlone serves web requests until the node's older work has ended, or work does. It then closes the sites, and waits for the
-// newer requests until deadline. It returns early if a peer can take the requests.
+// serveSitesAlone serves web requests until the node's older work has ended, or work does. It then closes the sites, ends the long
+// polls, and waits for the other newer requests until deadline. It returns early if a peer can take the requests.
 func (d *callDrain) serveSitesAlone(work context.Context, deadline time.Time) {
 	defer d.service.StopWeb()
 	alone, cancel := context.WithCancel(work)
@@ -44,6 +44,7 @@ func (d *callDrain) serveSitesAlone(work context.Context, deadline time.Time) {
 	last, cancelLast := context.WithDeadline(d.parts.superseded, deadline)
 	defer cancelLast()
 	d.closeSites(last)
+	d.service.EndLongPolls()
 	pollUntil(last, func() bool { return d.requests.Active() <= d.requests.Early() })
 }
 

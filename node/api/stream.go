@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -28,6 +29,12 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 	observe, err := observeParam(r)
 	if err != nil {
 		return h.fail(w, r, err)
+	}
+	if user := auth.User(r.Context()); user != "" && h.Via != nil {
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		defer h.Via.OnRevoked(user, time.Now(), cancel)()
+		r = r.WithContext(ctx)
 	}
 	live := h.Hub.Subscribe(id) // subscribe before reading the job, so that no event is missed
 	defer live.Close()

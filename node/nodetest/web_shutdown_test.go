@@ -127,3 +127,73 @@ func TestAcceptedConnectionIsServedAfterItsPortHasClosed(t *testing.T) {
 		s.node.Left(start)
 	}, smallSite)
 }
+
+// slowSite has long polls and uploads of 12 s, downloads that begin after 2 s and end after 12 s, and sleepByPath.
+func slowSite(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case strings.HasPrefix(r.URL.Path, "/poll/"):
+		r.URL.Path = "/12s"
+	case r.URL.Path == "/download":
+		time.Sleep(2 * time.Second)
+		fmt.Fprint(w, strings.Repeat("x", 4<<20))
+		r.URL.Path = "/10s"
+	}
+	sleepByPath(w, r)
+}
+
+// keepCalling has a client repeat a request until one fails, and returns the last. Each %d in the path becomes a cursor.
+func (s *stage) keepCalling(method, path string, headers ...string) <-chan *viaCall {
+	last := make(chan *viaCall, 1)
+	go func() {
+		var served *viaCall
+		for i := 0; ; i++ {
+			c := s.callPort(method, strings.ReplaceAll(path, "%d", fmt.Sprint(i)), headers...).wait()
+			if c.status != 0 || !strings.Contains(c.err.Error(), "refused") {
+				served = c
+			}
+			if c.err != nil || c.status != http.StatusOK {
+				last <- served
+				return
+			}
+		}
+	}()
+	return last
+}
+
+func TestLongPollsDoNotKeepThePortClosed(t *testing.T) {
+	for _, slots := range []int{0, 7} {
+		play(t, func(t *testing.T, s *stage) {
+			defer serveHTTP(t, s.Fleet, "web.test", slowSite)()
+			var polls []<-chan *viaCall
+			for range 3 {
+				polls = append(polls, s.keepCalling("GET", "/poll/%d?wait=12"))
+				time.Sleep(3 * time.Second)
+			}
+			if refused, stopped := s.stopUnderLoad(); stopped-refused > time.Second {
+				t.Errorf("the port closed after %v, and the node stopped after %v", refused, stopped)
+			}
+			for _, last := range polls {
+				if c := <-last; c.status != http.StatusOK && (c.status != http.StatusServiceUnavailable || c.header.Get("Retry-After") == "") {
+					t.Errorf("a poll got %d %v, error %v", c.status, c.header, c.err)
+				}
+			}
+		}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: slots}))
+	}
+}
+
+func TestOnlyLongPollsEndEarly(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", slowSite)()
+		poll := s.keepCalling("GET", "/poll/%d")
+		others := []<-chan *viaCall{
+			s.keepCalling("POST", "/poll/%d"), s.keepCalling("GET", "/download"),
+			s.keepCalling("GET", "/poll/%d", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "document", "Accept", "text/html"),
+		}
+		time.Sleep(11 * time.Second)
+		s.node.Stop()
+		(<-poll).want(t, http.StatusServiceUnavailable, "draining")
+		for _, last := range others {
+			(<-last).want(t, http.StatusOK, "done")
+		}
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 10}))
+}

@@ -45,13 +45,14 @@ type List struct {
 	store   store.KeyValues // may be nil
 	changed chan struct{}
 
-	mu    sync.RWMutex // guards users
-	users records
+	mu      sync.RWMutex // guards the fields below
+	users   records
+	streams map[*stream]struct{}
 }
 
 // Open reads the List in s, which may be nil.
 func Open(ctx context.Context, s store.KeyValues) (*List, error) {
-	l := &List{store: s, changed: make(chan struct{}, 1), users: records{}}
+	l := &List{store: s, changed: make(chan struct{}, 1), users: records{}, streams: map[*stream]struct{}{}}
 	if s == nil {
 		return l, nil
 	}
@@ -79,6 +80,7 @@ func (l *List) SetUsers(current map[string]bool, now time.Time) {
 	for user, userToken := range current {
 		l.users[user] = record{UserToken: userToken}
 	}
+	l.endStreams()
 	chans.Notify(l.changed)
 }
 
@@ -103,8 +105,10 @@ func (l *List) revokedSince(user string, at int64) (record, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	r := l.users[user]
-	return r, r.RevokedAt != 0 && r.RevokedAt >= at
+	return r, r.covers(at)
 }
+
+func (r record) covers(at int64) bool { return r.RevokedAt != 0 && r.RevokedAt >= at }
 
 // Run stores and shares the List until ctx ends. It calls cancelCalls for each revocation until that succeeds. peers may be nil.
 func (l *List) Run(ctx context.Context, peers exchange.Peers, cancelCalls func(ctx context.Context, user string) error) {
@@ -173,6 +177,7 @@ func (l *List) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				chans.Notify(l.changed)
 			}
 		}
+		l.endStreams()
 		return records{}, nil
 	})
 }

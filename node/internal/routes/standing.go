@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 )
@@ -74,7 +75,8 @@ func (w *waiter) admitStanding(resp *relay.Response, user string) (*relay.Respon
 		}
 		return nil, err
 	}
-	w.endStream = release
+	stop := w.service.OnRevoked(user, w.arrived, func() { _ = resp.Standing.Close() })
+	w.endStream = func() { stop(); release() }
 	w.countSocket(1)
 	return resp, nil
 }
@@ -90,4 +92,9 @@ func (w *waiter) closeStanding() {
 // OnCloseSockets calls f when the node closes its sockets, unless stop is called first.
 func (s *Service) OnCloseSockets(f func()) (stop func() bool) {
 	return context.AfterFunc(s.sockets.closing, f)
+}
+
+// OnRevoked is revocation.List.OnRevoked.
+func (s *Service) OnRevoked(user string, requested time.Time, end func()) (stop func()) {
+	return s.cfg.Revocations.OnRevoked(user, requested, end)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -21,6 +22,9 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 	to, ended := r.attempt.Sink(), make(chan struct{})
 	to.WebSocket, to.Transfer = r.client.WebSocket, r.client.Transfer
 	stop := context.AfterFunc(r.ctx, func() { r.hangUpDuring(to, ended) })
+	if r.service.isDraining() {
+		go r.watchPoll(to, ended)
+	}
 	r.unwatch = func() {
 		stop()
 		close(ended)
@@ -65,9 +69,14 @@ func (r *webRequest) endAttempt(answer *worker.Answer) (*relay.Response, error) 
 	}
 	r.attempt = nil
 	r.unwatch()
+	began := r.began
 	r.Ended(*answer)
 	if resp := attempt.End(answer); resp != nil {
+		r.notePoll(began)
 		return resp, nil
+	}
+	if r.endsAsPoll() {
+		return nil, fault.New(fault.Draining, "the node is draining")
 	}
 	return nil, r.progress.failure
 }

@@ -1,0 +1,75 @@
+package routes
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+)
+
+// pollTime is how long a response must take to begin for its request to count as a long poll.
+const pollTime = 5 * time.Second
+
+// longPolls lets a stopping node end the long polls that would keep it running behind closed ports.
+//
+// The node first waits for its older requests. If a script's GET then gets its whole response only after pollTime, later GETs of that
+// endpoint are long polls. The learned cost of a URL cannot show that, because a download takes just as long.
+type longPolls struct {
+	endpoints sync.Map // a set of the results of pollEndpoint
+	ending    context.Context
+	end       context.CancelFunc
+}
+
+// EndLongPolls rejects the long polls that have begun during the shutdown and wait for a response, now and from now on.
+func (s *Service) EndLongPolls() { s.polls.end() }
+
+// pollEndpoint returns the request's route and path, without the segments that may be IDs or cursors. It returns "" unless the node is
+// draining and the request may be a long poll.
+func (r *webRequest) pollEndpoint() string {
+	q := r.request
+	if !r.service.isDraining() || q.Method != http.MethodGet || q.Call.Navigation || r.client.WebSocket {
+		return ""
+	}
+	u, err := url.Parse(q.URL)
+	if err != nil {
+		return ""
+	}
+	segments := strings.Split(u.Path, "/")
+	for i, segment := range segments {
+		if strings.ContainsAny(segment, "0123456789") {
+			segments[i] = "0"
+		}
+	}
+	return r.route.Name + " " + strings.Join(segments, "/")
+}
+
+// notePoll learns from an attempt that has got a whole response.
+func (r *webRequest) notePoll(began time.Time) {
+	if endpoint := r.pollEndpoint(); endpoint != "" && time.Since(began) >= pollTime {
+		r.service.polls.endpoints.Store(endpoint, nil)
+	}
+}
+
+// endsAsPoll reports whether EndLongPolls applies to the request.
+func (r *webRequest) endsAsPoll() bool {
+	if r.service.polls.ending.Err() == nil {
+		return false
+	}
+	_, found := r.service.polls.endpoints.Load(r.pollEndpoint())
+	return found
+}
+
+// watchPoll aborts the attempt of a long poll after EndLongPolls, unless its response has begun.
+func (r *webRequest) watchPoll(attempt *sink.Attempt, ended <-chan struct{}) {
+	select {
+	case <-ended:
+	case <-r.service.polls.ending.Done():
+		if r.endsAsPoll() && !attempt.IsStreaming() {
+			r.abort()
+		}
+	}
+}
