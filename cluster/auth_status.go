@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// errAuthUnchecked is why a node with settled membership owns nothing before its first check that peers accept its signature.
-var errAuthUnchecked = errors.New("this node has not yet checked that its peers accept its signature")
+// ErrAuthUnchecked is why a node with settled membership owns nothing before its first check that peers accept its signature.
+var ErrAuthUnchecked = errors.New("this node has not yet checked that its peers accept its signature")
 
 // authStatus records whether the peers' acceptance of this node's signature allows it to own tenants. The zero value allows
 // ownership and disables the check. It is safe for concurrent use.
@@ -127,7 +127,7 @@ func (l *authMonitor) breakTie(ctx context.Context, v pollResult) error {
 // shouldYield reports whether the node with ID self, which owns nothing because of authErr, should let a peer become ready first.
 // It yields to a rejecting peer with a lower ID, and to a peer that timed out, because that peer may have rejected it earlier.
 func (v pollResult) shouldYield(self string, authErr error) bool {
-	return v.timedOut && !errors.Is(authErr, errAuthUnchecked) ||
+	return v.timedOut && !errors.Is(authErr, ErrAuthUnchecked) ||
 		slices.ContainsFunc(v.rejectedBy, func(m Member) bool { return m.State == Active && m.ID < self })
 }
 

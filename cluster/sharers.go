@@ -20,6 +20,7 @@ import (
 type Sharers struct {
 	SharersConfig
 	known     atomic.Int64
+	counted   int       // known, unless that is assumed; owned by Run
 	settledAt time.Time // when the view settled, until there is a count; owned by Run
 }
 
@@ -29,6 +30,8 @@ type SharersConfig struct {
 	Owners *Owners
 	// Learning is how long the other nodes may take to discover a new node.
 	Learning time.Duration
+	// Assumed returns the number to use while the node has no count of its own, or 0. It may be nil.
+	Assumed func() int
 	// Registerer registers the metrics; nil disables them.
 	Registerer prometheus.Registerer
 }
@@ -69,7 +72,7 @@ func (s *Sharers) Run(ctx context.Context, changed func(n int)) error {
 // count recomputes the count and reports whether it changed.
 func (s *Sharers) count(now time.Time) (changed bool) {
 	f := s.Owners.candidates.get()
-	n, before := f.sharers(now), s.Known()
+	n, before := f.sharers(now), s.counted
 	reliable := f.roster.Unsettled == nil && s.Owners.candidates.view.Roster().Stale.IsZero()
 	switch {
 	case before > 0 && !reliable:
@@ -84,8 +87,10 @@ func (s *Sharers) count(now time.Time) (changed bool) {
 			n = 0
 		}
 	}
-	s.known.Store(int64(n))
-	return n != before
+	if s.counted = n; n == 0 && s.Assumed != nil {
+		n = s.Assumed()
+	}
+	return s.known.Swap(int64(n)) != int64(n)
 }
 
 // sharers returns the number of members that may be running.

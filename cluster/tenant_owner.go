@@ -74,7 +74,7 @@ func NewOwners(c OwnersConfig) *Owners {
 		placement: c.Placement, candidates: candidateTracker{view: c.View, grace: c.PruneTTL}, pruned: newPrunedSet(c.PruneTTL),
 	}
 	if o.auth.enabled = c.Sealed; c.Sealed {
-		o.auth.set(errAuthUnchecked)
+		o.auth.set(ErrAuthUnchecked)
 	}
 	return o
 }

@@ -65,7 +65,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addDiskWatch,
 		n.addBackendsNeeded,
 		n.addRegions,
-		n.addCluster,
+		func(p *parts) error { return n.addCluster(ctx, p) },
 		(*parts).traceForwards,
 		n.addHandoff,
 		func(p *parts) error { return p.addOrderPeers(ctx) },

@@ -28,7 +28,7 @@ import (
 )
 
 // addCluster registers the node's cluster membership, if it is enabled.
-func (n *Node) addCluster(p *parts) error {
+func (n *Node) addCluster(ctx context.Context, p *parts) error {
 	c := n.cfg.Cluster
 	if !c.Enabled {
 		return nil
@@ -37,11 +37,11 @@ func (n *Node) addCluster(p *parts) error {
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	owners := n.newRouteOwners(p)
+	owners, lastNodes := n.newRouteOwners(p), n.addClusterSize(ctx, p)
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
 		PlainBasis: func(route string) adaptive.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
-		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
+		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), Dial: n.deps.Dial, MaxIdleConns: n.idleConns(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
@@ -64,7 +64,7 @@ func (n *Node) addCluster(p *parts) error {
 		routes:    p.cluster.Routes(),
 		wrap:      p.cluster.Authenticate,
 		health:    func(h *api.Health) { h.Cluster = n.clusterStatus(p) },
-		ready:     p.cluster.Ready,
+		ready:     p.cluster.ReadyForSites,
 		run: func(ctx context.Context) error {
 			defer p.membership.Done()
 			return p.cluster.Run(ctx, p.targets.SetNodes)
@@ -92,6 +92,7 @@ func (n *Node) newRouteOwners(p *parts) *routeowner.Table {
 		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
 		SelfID:      n.cfg.Cluster.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
+		Learning:    p.policy.AwaitsShare,
 		HasOrphans:  func() bool { return n.via.Load().HasOrphans() },
 		HasWork:     func(target string) bool { return p.jobs.Load(job.Lane{Target: target}).TargetBacklog > 0 },
 	})

@@ -151,7 +151,7 @@ type feature struct {
 	measure func(*load.Readings)
 	// ping adds the feature's fields to a ping to the control plane.
 	ping func(*registry.Report)
-	// ready returns an error while GET /ready must fail. It must not use the disk.
+	// ready returns an error while GET /ready must fail, also for sites. It must not use the disk.
 	ready func() error
 	// usage returns the bytes that the feature uses on disk and in memory outside the Go heap. They count toward admission limits.
 	usage func() (disk, memory int64)

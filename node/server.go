@@ -174,7 +174,10 @@ func (p *parts) ready() error {
 	if storeFull(p.local) || p.gate.DiskIsFull() {
 		return fault.New(fault.Unavailable, "the disk is full")
 	}
-	return p.readyForSites()
+	if err := p.readyForSites(); err != nil || p.cluster == nil {
+		return err
+	}
+	return p.cluster.Ready()
 }
 
 // readyForSites backs GET /ready?for=sites.

@@ -28,10 +28,12 @@ type statusCommand struct {
 
 // nodeStatus holds the responses that the status is made of.
 type nodeStatus struct {
-	Health  client.Health   `json:"health"`
-	Stats   client.Stats    `json:"stats,omitzero"` // zero with a user token, as is Targets
-	Targets []client.Target `json:"targets,omitzero"`
-	Routes  []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
+	Health client.Health `json:"health"`
+	// NotReady is why GET /ready fails, or empty.
+	NotReady string          `json:"not_ready,omitzero"`
+	Stats    client.Stats    `json:"stats,omitzero"` // zero with a user token, as is Targets
+	Targets  []client.Target `json:"targets,omitzero"`
+	Routes   []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 }
 
 func (c *statusCommand) Run(p *process, node *client.Client) error {
@@ -49,6 +51,12 @@ func (c *statusCommand) Run(p *process, node *client.Client) error {
 func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io.Writer) (s nodeStatus, err error) {
 	if s.Health, err = node.Health(ctx); err != nil {
 		return s, err
+	}
+	if err := node.Ready(ctx); err != nil {
+		s.NotReady = err.Error()
+		if rejected, ok := errors.AsType[*client.Error](err); ok {
+			s.NotReady = rejected.Fault.Detail
+		}
 	}
 	s.Stats, err = node.Stats(ctx)
 	if err == nil {
@@ -78,11 +86,15 @@ func (s nodeStatus) format(base string) string {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
 	}
 	stats, used := s.Stats, s.Health.Admission
+	state := printable(s.Health.Status)
+	if state == "ok" && s.NotReady != "" {
+		state = "not ready (" + printable(s.NotReady) + ")"
+	}
 	if stats.Time == 0 { // a user token cannot read the totals
-		row("node", "%s", printable(s.Health.Status))
+		row("node", "%s", state)
 		row("console", "%s/console/", base)
 	} else {
-		row("node", "%s, up %s", printable(s.Health.Status), (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
+		row("node", "%s, up %s", state, (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
 		row("console", "%s/console/", base)
 		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
 		row("failures", "%s", formatFailures(stats))

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -64,5 +67,28 @@ llm    -         /\x1b[2J  0        0          1      0       0     0       -   
 func TestPoolWithoutRateLimitShowsNoRate(t *testing.T) {
 	if rate, source := formatLimit(client.Target{RPS: client.Limit{Effective: 1e9, Source: "configured"}}); rate != "-" || source != "-" {
 		t.Errorf("got %q, limited by %q", rate, source)
+	}
+}
+
+func TestStatusIsNotOKWhileTheNodeIsNotReady(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch r.URL.Path {
+		case "/health":
+			io.WriteString(w, `{"status":"ok"}`)
+		case "/ready":
+			http.Error(w, `{"error":"the disk is full"}`, http.StatusServiceUnavailable)
+		default:
+			http.Error(w, `{"error":"a user token"}`, http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	node, err := client.New(server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := new(statusCommand).read(t.Context(), node, io.Discard)
+	if got := s.format(server.URL); err != nil || !strings.HasPrefix(got, "node      not ready (the disk is full)\n") {
+		t.Errorf("got %q, error %v", got, err)
 	}
 }

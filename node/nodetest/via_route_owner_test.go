@@ -220,3 +220,26 @@ func TestRegionServesHopsThroughEitherNode(t *testing.T) {
 		})
 	}
 }
+
+func TestNewNodeLeavesTheRouteUntilItKnowsItsShare(t *testing.T) {
+	runCluster(t, "gossip", 2, func(t *testing.T, r *testCluster) {
+		time.Sleep(10 * time.Second)
+		first := r.enterBesideOwner() // without a claim, the ranking gives it the route again
+		first.Stop()
+		first.Start()
+		for first.Gauge("aquifer_cluster_sharers") == 0 {
+			if first.Client().Ready(t.Context()) == nil && first.Gauge("aquifer_cluster_sharers") == 0 {
+				t.Fatal("the node is ready without a share")
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		r.Until(time.Second, "the node is ready", func() bool { return first.Client().Ready(t.Context()) == nil })
+
+		first.Stop()
+		first.Start()
+		time.Sleep(4 * time.Second)
+		if by := servedBy(t, r.startSpread(4)); by != r.node.Name || first.Gauge("aquifer_cluster_sharers") != 0 {
+			t.Errorf("%s served the route while %s was learning its share", by, first.Name)
+		}
+	}, pooledRoute)
+}

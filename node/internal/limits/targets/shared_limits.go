@@ -33,6 +33,15 @@ func (s *Service) SetNodes(nodes int) {
 	s.reconfigure(nil)
 }
 
+// AwaitsShare reports whether the node has shared limits, but has not learned the size of its cluster yet.
+func (p *Policy) AwaitsShare() bool {
+	p.mu.RLock()
+	unknown, pools := p.nodes == 0, p.pools
+	anyShared := unknown && len(p.sharedSlots()) > 0
+	p.mu.RUnlock()
+	return anyShared || unknown && pools != nil && !pools.Empty()
+}
+
 // shared returns the cluster-wide limits of a target and the number of nodes, or nil if its limits are per node.
 func (p *Policy) shared(host string) *api.Shared {
 	p.mu.RLock()

@@ -18,7 +18,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
@@ -61,6 +60,8 @@ type Config struct {
 	RouteOf func(*job.Job) string
 	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.
 	Draining, Full func() bool
+	// LastNodes is the result of Nodes in the previous process, or 0.
+	LastNodes int
 	// MemoryLimit is that of the node in bytes, or 0 if it has none.
 	MemoryLimit int64
 	// Dial and MaxIdleConns configure the connections to peers.
@@ -101,7 +102,9 @@ func New(cfg Config) (*Cluster, error) {
 	c.owners = cluster.NewOwners(cluster.OwnersConfig{
 		View: c.source.view, Placement: placement{c}, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
 	})
-	c.sharers = cluster.NewSharers(cluster.SharersConfig{Owners: c.owners, Learning: c.source.propagation, Registerer: cfg.Registerer})
+	c.sharers = cluster.NewSharers(cluster.SharersConfig{
+		Owners: c.owners, Learning: c.source.propagation, Assumed: c.assumedNodes, Registerer: cfg.Registerer,
+	})
 	maxWaiting, maxWaitingBytes := waitingLimits(cfg.MemoryLimit)
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{
 		MaxWaiting: maxWaiting, MaxWaitingBytes: maxWaitingBytes,
@@ -153,14 +156,6 @@ func (c *Cluster) AnnounceDraining(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	_ = c.source.view.Announce(ctx, cluster.Draining) // a member that misses this gets a rejection and tries the next owner
-}
-
-// Ready returns an error until the node has a usable member list and its peers accept its signature.
-func (c *Cluster) Ready() error {
-	if err := c.owners.Unsettled(); err != nil {
-		return fault.New(fault.Unavailable, "the node does not know its cluster yet: %v", err)
-	}
-	return nil
 }
 
 // Status returns the cluster entry of GET /health.

@@ -26,6 +26,9 @@ func (c *Cluster) routeKey(route string) string {
 
 // SendsItself reports whether this node sends a client's plain call to the backend, in place of the route's owner.
 func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
+	if !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
+		return true
+	}
 	// The request that starts an MCP session has no ID yet, but accepts an event stream.
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")

@@ -24,8 +24,10 @@ const claimTTL = 5 * time.Minute
 
 // Report is a node's state, as it sends it to its peers.
 type Report struct {
-	// Unavailable means that the node is draining, or has no memory or disk space for more calls.
+	// Unavailable means that the node is draining, has no memory or disk space for more calls, or leaves them to a peer while it is Learning.
 	Unavailable bool `json:"unavailable,omitempty"`
+	// Learning means that the node does not know its share of the limits yet, and so can send almost nothing.
+	Learning bool `json:"learning,omitempty"`
 	// Draining means that the node is shutting down, and may still run calls.
 	Draining bool `json:"draining,omitempty"`
 	// Orphans means that the node keeps calls for their clients' retries.
@@ -43,8 +45,10 @@ type Report struct {
 // Config configures a Table.
 type Config struct {
 	SelfID string
-	// Unavailable returns this node's Report.Unavailable.
+	// Unavailable reports whether this node is draining or full.
 	Unavailable func() bool
+	// Learning returns this node's Report.Learning. It may be nil.
+	Learning func() bool
 	// Loads returns this node's Report.Loads. It is nil without regions.
 	Loads func() hop.Loads
 	// Bases returns this node's Report.Bases. It may be nil.
@@ -62,6 +66,7 @@ type Table struct {
 	mu     sync.Mutex         // guards the fields below
 	claims map[string]claim   // by target
 	peers  map[string]*Report // by ID; nil for a node of a release that places all calls by user
+	joined bool               // Joining has found no peer to wait for
 }
 
 type claim struct{ since, usedAt time.Time }
@@ -116,7 +121,7 @@ func (t *Table) release(target string) {
 
 // Report returns this node's report.
 func (t *Table) Report() *Report {
-	r := &Report{Unavailable: t.cfg.Unavailable(), Claims: make(map[string]int64)}
+	r := &Report{Unavailable: t.unavailable(), Learning: t.learning(), Claims: make(map[string]int64)}
 	r.Orphans = t.cfg.HasOrphans != nil && t.cfg.HasOrphans()
 	if t.cfg.Loads != nil {
 		r.Loads = t.cfg.Loads()
@@ -226,7 +231,7 @@ func (t *Table) Loads(id string) hop.Loads {
 
 // Choose returns the owner of a target among the ranked members, or false if none is available.
 func (t *Table) Choose(target string, ranked []cluster.Member) (owner cluster.Member, ok bool) {
-	selfAvailable := !t.cfg.Unavailable()
+	selfAvailable := !t.unavailable()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var oldest int64 // the start of the owner's claim, or 0

@@ -103,3 +103,30 @@ func TestPingsAloneNeedsEveryMember(t *testing.T) {
 		}
 	}
 }
+
+func TestLearningNodeYieldsOnlyToAPeerWithAShare(t *testing.T) {
+	for name, c := range map[string]struct {
+		peer                 *Report
+		unavailable, joining bool
+	}{
+		"the peer has its share":  {&Report{}, true, true},
+		"the peer is not probed":  {nil, false, true},
+		"the peer is learning":    {&Report{Learning: true}, false, false},
+		"the peer is unavailable": {&Report{Unavailable: true}, false, false},
+	} {
+		learning := true
+		table := New(Config{SelfID: "self", Unavailable: func() bool { return false }, Learning: func() bool { return learning }})
+		table.Observe("peer", c.peer)
+		_, chosen := table.Choose(gpu, []cluster.Member{{ID: "self"}})
+		if r := table.Report(); !r.Learning || r.Unavailable != c.unavailable || chosen == c.unavailable {
+			t.Errorf("%s: the node reports %+v, and chooses itself: %v", name, r, chosen)
+		}
+		table.Joining([]string{"peer"})
+		if table.Observe("peer", &Report{}); table.Joining([]string{"peer"}) != c.joining {
+			t.Errorf("%s: joining is not %v", name, c.joining)
+		}
+		if learning = false; table.Report().Unavailable || table.Joining([]string{"peer"}) {
+			t.Errorf("%s: the node yields although it has its share", name)
+		}
+	}
+}
