@@ -87,8 +87,9 @@ func TestWebSocketSlowClientIsNotCut(t *testing.T) {
 
 func TestWebSocketSlowPlainBackendKeepsItsConnection(t *testing.T) {
 	runWS(t, nil, func(t *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s wsStage) {
-		received := make(chan int, 10)
+		received := make(chan int, 1)
 		s.respond(nil, func(w http.ResponseWriter, r *http.Request) {
+			s.refuse(nil) // any further connection
 			conn, _ := ws.Accept(w, r, nil)
 			time.AfterFunc(3*time.Minute, func() { conn.CloseNow() })
 			time.Sleep(35 * time.Second) // it is busy
