@@ -5,6 +5,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 )
 
 // errorBody is the JSON body of an error response that this package generates.
@@ -33,7 +34,10 @@ func writeRetryLater(w http.ResponseWriter, status int, body any) int {
 func (t *forwarding) retryLater(status int, body errorBody) int {
 	if t.call.Transparent {
 		detail := sdkerror.Detail{Message: body.Error, MaybeExecuted: status == http.StatusGatewayTimeout}
-		t.w.Header().Set("Retry-After", "1")
+		unsafeWeb := sends.FromContext(t.r.Context()) != nil && !isSafeMethod(t.r.Method)
+		if !detail.MaybeExecuted || !unsafeWeb { // nothing would recognize its repeat
+			t.w.Header().Set("Retry-After", "1")
+		}
 		return sdkerror.Write(t.w, t.r, status, detail)
 	}
 	return writeRetryLater(t.w, status, body)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
@@ -24,8 +26,8 @@ type forwarding struct {
 	redirected bool
 	// refreshed is true once the cached owner has been invalidated for this request.
 	refreshed bool
-	// resent is true once the request has left a member that may have read it.
-	resent bool
+	// ownSends counts the sends of a request whose context has no count.
+	ownSends sends.Count
 	// older is the ID of a member that may have the item but lacks the route of Call.Feature.
 	older string
 	// unserved is true if the owner cannot take a transparent request, so this node must serve the request.
@@ -144,6 +146,8 @@ func (t *forwarding) send(m Member, hop Hop) (*peerResponse, error) {
 	if !t.call.Transparent {
 		return t.f.send(t.r.WithContext(ctx), m, t.call, hop)
 	}
+	ctx, stopCounting := sends.FromContext(ctx).Forward(ctx, t.call.Header)
+	defer stopCounting()
 	// The timeout of such a request is too long to detect a hung member.
 	ctx, cancel := context.WithCancelCause(ctx) // otherwise it ends with the client's request
 	waiting := t.f.relays.add(m, cancel)
@@ -202,8 +206,8 @@ func (t *forwarding) failed(m Member, err error) int {
 		if errors.Is(err, errHung) {
 			t.f.prune(t.r.Context(), m, t.call.Key, err)
 		}
-		if t.mayResendAfter(err) {
-			t.resent, t.tried = true, append(t.tried, m.ID)
+		if t.resendsAfter(err) {
+			t.tried = append(t.tried, m.ID)
 			return 0
 		}
 		return t.retryLater(http.StatusGatewayTimeout, errorBody{
@@ -212,10 +216,16 @@ func (t *forwarding) failed(m Member, err error) int {
 	}
 }
 
-// mayResendAfter reports whether a request that a hung or dead member may have read can go to another. A route's GET or HEAD can, once.
-func (t *forwarding) mayResendAfter(err error) bool {
+// resendsAfter counts a request that a hung or dead member may have read, and reports whether it can go to another. A route's GET or
+// HEAD can, unless it has been repeated already.
+func (t *forwarding) resendsAfter(err error) bool {
 	memberFailed := errors.Is(err, errHung) || errors.Is(err, errConnClosed)
-	return memberFailed && isSafeMethod(t.r.Method) && !t.call.hasKey() && !t.resent
+	if !memberFailed || !isSafeMethod(t.r.Method) || t.call.hasKey() {
+		return false
+	}
+	count := cmp.Or(sends.FromContext(t.r.Context()), &t.ownSends)
+	count.Lose()
+	return !count.Spent()
 }
 
 // pruneIfDead probes a member after a failure that a proxy in front of a dead node would cause. The failed request may have been

@@ -71,7 +71,7 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 		err = &statusError{http.StatusForbidden, "the route has isolate_users in region " + h.Region + ", but not in the region of the call"}
 		return h.viaError(w, r, err)
 	}
-	if status := h.forwardHop(w, r, route, s.Request); status != 0 {
+	if status := h.forwardHop(w, withSends(r, transfer), route, s.Request); status != 0 {
 		return status
 	}
 	links := h.Via.RewriteLinks(w, hop.LinkBase(r), route, s.Request.URL)

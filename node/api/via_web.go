@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
@@ -52,7 +53,20 @@ func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routin
 func (h *handler) forwardWeb(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer) int {
 	w, r, end := h.watchStanding(w, r, t)
 	defer end()
-	return h.ViaOwner(w, r, q, route.MaxWait)
+	return h.ViaOwner(w, withSends(r, t), q, route.MaxWait)
+}
+
+// countSends returns the count of a web request's sends, which may have begun at another node.
+func countSends(w http.ResponseWriter, r *http.Request) *sends.Count {
+	if _, fromNode := cluster.HopOf(r); fromNode {
+		return sends.Continue(w, r.Header)
+	}
+	return new(sends.Count)
+}
+
+// withSends returns the request to forward to its owner.
+func withSends(r *http.Request, t sink.Transfer) *http.Request {
+	return r.WithContext(sends.NewContext(r.Context(), t.Sends))
 }
 
 // moveUpload reads an upload that a draining node will not send, and forwards it like any other call, because git and browsers do not

@@ -57,6 +57,8 @@ type Call struct {
 	Address netip.Addr
 	Server  *egress.Server
 	Host    string
+	// Once is that of egress.Request.
+	Once bool
 	// Headers are the client's headers. Their names are sent as the client spelled them.
 	Headers []job.Header
 	// Extra are the node's headers. They replace any in Headers with the same name, ignoring case.
@@ -130,7 +132,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 // exchange sends the request and reads the response into o. It sets the status and header even if reading the body fails.
 func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	r := egress.Request{Method: c.Method, URL: c.URL, Header: fields{c.Headers, c.Extra, c.Verbatim}.each, Body: c.Body, BodyReader: c.BodyReader}
-	r.Address, r.Server, r.Host = c.Address, c.Server, c.Host
+	r.Address, r.Server, r.Host, r.Once = c.Address, c.Server, c.Host, c.Once
 	r.WebSocket = c.Sink != nil && c.Sink.WebSocket
 	var t *transfer
 	switch how := c.transfer(); {
@@ -139,7 +141,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 	case how != sink.Transfer{}:
 		ctx, t = startTransfer(ctx, how, c.Timeout, &r)
 		defer t.end()
-		r.HangUp, r.Cancel = c.hangUp(), t
+		r.HangUp, r.Cancel, r.Sends = c.hangUp(), t, how.Sends
 	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}

@@ -67,7 +67,10 @@ func (a *attempt) send() (*http.Response, error) {
 	return a.roundTrip(via)
 }
 
-func (a *attempt) repeatable() bool { return isSafeMethod(a.request.Method) && a.request.Upload == nil }
+func (a *attempt) repeatable() bool {
+	r := &a.request
+	return isSafeMethod(r.Method) && r.Upload == nil && !r.Once && !r.Sends.Last()
+}
 
 // allowResend reports whether a request that was already written may be sent again, and records the resend. Only a safe
 // method is resent, and only once, so a target that closes every connection receives the request at most twice.
@@ -76,6 +79,7 @@ func (a *attempt) allowResend() bool {
 		return false
 	}
 	a.sentEarlier, a.resent = true, true
+	a.request.Sends.Lose()
 	return true
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 )
@@ -42,6 +43,10 @@ type Request struct {
 	BodyReader *io.SectionReader
 	// Upload, if not nil, is sent in place of Body. Such a request is not resent once it was written, and must follow no redirect.
 	Upload Upload
+	// Once keeps a request that was written from being resent, even if its method is safe.
+	Once bool
+	// Sends, if not nil, counts such a resend, and forbids it if the request has been repeated elsewhere.
+	Sends *sends.Count
 	// Deadline limits the whole exchange, including reading the response body. The zero value means no deadline.
 	Deadline time.Time
 	// WebSocket makes the request a WebSocket handshake over HTTP/1.1. Header must yield the Sec-WebSocket-* fields. The body of

@@ -11,7 +11,6 @@ import (
 
 func TestViaMovesACallToAnotherRegionAfterA503(t *testing.T) {
 	for name, unavailable := range map[string]nodetest.Reply{
-		"bare":             nodetest.Status(http.StatusServiceUnavailable),
 		"with Retry-After": nodetest.Status(http.StatusServiceUnavailable).With("Retry-After", "5"),
 		"loading a model":  nodetest.Status(http.StatusServiceUnavailable).Body(loadingModel),
 	} {
@@ -32,11 +31,21 @@ func TestViaMovesACallToAnotherRegionAfterA503(t *testing.T) {
 	}
 }
 
+func TestAsyncCallMovesToAnotherRegionAfterABare503(t *testing.T) {
+	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
+		s.answer("ord", nodetest.Status(http.StatusServiceUnavailable))
+		s.startVia("Prefer", "respond-async").want(t, http.StatusAccepted, "")
+		time.Sleep(200 * time.Millisecond) // before its first retry
+		s.wantExecuted("ord 1, iad 1, ams 0")
+	})
+}
+
 func TestViaMovesOnAfterA503FromARouteWithOneURL(t *testing.T) {
 	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
 		s.gpus["ord"].Stop()
-		s.answer("iad", nodetest.Status(http.StatusServiceUnavailable))
-		s.startVia().wantFrom(t, "ams")
+		s.gpus["iad"].Reply(nodetest.Status(http.StatusServiceUnavailable))
+		s.gpus["ams"].Reply(nodetest.Text("ams"))
+		s.startViaRequest(http.MethodGet, "/via/api/page", "").wantFrom(t, "ams")
 	}, func(c *node.Config) {
 		if c.Regions.Self == "iad" {
 			c.Routes["api"] = node.Route{URL: "http://gpu-iad.test"}
@@ -46,6 +55,7 @@ func TestViaMovesOnAfterA503FromARouteWithOneURL(t *testing.T) {
 
 func TestViaRelaysA503ThatMayFollowAnExecution(t *testing.T) {
 	for name, reply := range map[string]nodetest.Reply{
+		"bare":         nodetest.Status(http.StatusServiceUnavailable),
 		"late":         nodetest.Status(http.StatusServiceUnavailable).Late(2 * time.Second),
 		"not to retry": nodetest.Status(http.StatusServiceUnavailable).With("X-Aqueduct-No-Retry", "true"),
 	} {
@@ -62,11 +72,15 @@ func TestViaRelaysA503ThatMayFollowAnExecution(t *testing.T) {
 func TestViaRelaysThe503OfAFleetThatIsDown(t *testing.T) {
 	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
 		for region := range s.gpus {
-			s.answer(region, nodetest.Status(http.StatusServiceUnavailable).Body("unavailable"))
+			s.gpus[region].Reply(nodetest.Status(http.StatusServiceUnavailable).Body("unavailable"))
 		}
-		if c := s.startVia().want(t, http.StatusServiceUnavailable, "unavailable"); c.took > 3*time.Second {
+		if c := s.startViaRequest(http.MethodGet, "/via/api/page", "").want(t, http.StatusServiceUnavailable, "unavailable"); c.took > 3*time.Second {
 			t.Errorf("the error took %v", c.took)
 		}
-		s.wantExecuted("ord 2, iad 1, ams 1")
+		for region, want := range map[string]int{"ord": 2, "iad": 1, "ams": 1} {
+			if got := countRequests("/page", s.gpus[region]); got != want {
+				t.Errorf("%s got the request %d times, want %d", region, got, want)
+			}
+		}
 	})
 }

@@ -53,7 +53,9 @@ func TestOnlyASafeRequestLeavesAnOwnerThatHangs(t *testing.T) {
 		r.cut(owner, true)
 		defer r.cut(owner, false)
 		page.wantServedWithin(t, 30*time.Second)
-		form.want(t, 504, "may have accepted")
+		if wait := form.want(t, 504, "may have accepted").header.Get("Retry-After"); wait != "" {
+			t.Errorf("the 504 invites a retry after %s s", wait)
+		}
 		if n := countRequests("/form", r.target); n != 1 {
 			t.Errorf("the form was sent %d times", n)
 		}

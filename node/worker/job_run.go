@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
@@ -40,13 +41,14 @@ type runState struct {
 	open        job.Attempt // the start of the latest request; written under runningJobs.mu, for OpenAttempt
 
 	// The latest request and what came of it.
-	call       dispatch.Call
-	outcome    dispatch.Outcome
-	signal     pace.Signal
-	usage      pace.Usage
-	request    calls.Request
-	stalled    bool // the pool has ended the request, because its member had stalled
-	failedOver bool // the attempt has moved to another member
+	call    dispatch.Call
+	outcome dispatch.Outcome
+	signal  pace.Signal
+	usage   pace.Usage
+	request calls.Request
+	stalled bool // the pool has ended the request, because its member had stalled
+
+	attemptSends sends.Count // see sends
 }
 
 // reason returns the reason for the cancellation, or "" if the job has not been cancelled.
@@ -55,6 +57,14 @@ func (r *jobRun) reason() string {
 		return *reason
 	}
 	return ""
+}
+
+// sends returns the count of a web request, which covers all its attempts and nodes. Any other call has one for each attempt.
+func (r *jobRun) sends() *sends.Count {
+	if r.sink != nil && r.sink.Transfer.Sends != nil {
+		return r.sink.Transfer.Sends
+	}
+	return &r.attemptSends
 }
 
 // repeats reports whether the request repeats one that failed at the same backend. A pool's retry may go to another member.

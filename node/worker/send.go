@@ -47,6 +47,9 @@ func (w *Worker) request(run *jobRun) {
 	run.sink.SetAtBackend(!toRegion)
 	run.mode.request(run)
 	run.sink.SetAtBackend(false)
+	if run.stalled || run.brokeAfterSend() {
+		run.sends().Lose()
+	}
 	reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted
 	if reached && !toRegion {
 		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)

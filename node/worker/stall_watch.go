@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -24,6 +25,7 @@ type stallWatcher interface {
 type stallWatch struct {
 	watcher stallWatcher
 	sink    *sink.Attempt // nil if no client waits
+	sends   *sends.Count
 	cancel  context.CancelFunc
 
 	mu           sync.Mutex
@@ -43,7 +45,7 @@ func (r *jobRun) watchForStall(ctx context.Context) (context.Context, *stallWatc
 	if !watched {
 		return ctx, nil
 	}
-	w := &stallWatch{watcher: watcher, sink: r.sink}
+	w := &stallWatch{watcher: watcher, sink: r.sink, sends: r.sends()}
 	ctx, w.cancel = context.WithCancel(ctx)
 	var move func()
 	if mayMove {
@@ -57,7 +59,7 @@ func (r *jobRun) watchForStall(ctx context.Context) (context.Context, *stallWatc
 func (w *stallWatch) move() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ended {
+	if w.ended || w.sends.Last() {
 		return
 	}
 	if w.sink == nil || w.sink.Abandon() {

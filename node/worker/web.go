@@ -8,7 +8,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -67,16 +66,10 @@ func (m *webMode) endAfterHangUp(run *jobRun) {
 // decide sends a visitor's GET once more if its connection has broken, and no other backend has taken it. A server that stops for a
 // deployment resets the connections that it has not accepted yet.
 func (m *webMode) decide(run *jobRun, state sink.State) decision {
-	if run.Job.Request.Call.AtPort && run.brokeUnderSafeRequest() && run.mayResend() {
+	if run.Job.Request.Call.AtPort && run.mayResend() && !run.sink.HungUp() {
 		return m.w.Policy.held(run.Snapshot, run.outcome, pace.RetryAfter{})
 	}
 	return m.relayedMode.decide(run, state)
-}
-
-// mayResend reports whether the client still waits for a request that has broken only once. The request may be what stops the backends.
-func (r *jobRun) mayResend() bool {
-	resent := r.failedOver || placement.HistoryOf(&r.State).Suspect
-	return !resent && !r.sink.HungUp()
 }
 
 // report does nothing, because RunWeb returns the outcome.

@@ -30,14 +30,24 @@ type exchange struct {
 	endpointServed bool
 	// othersLeft is set if the call's retry may go to another member.
 	othersLeft bool
-	stays      bool // the call waits for the member that has rejected it, because that member has its prompt
+	// resendsElsewhere is set if a web request's second send has a better chance at another member.
+	resendsElsewhere bool
+	stays            bool // the call waits for the member that has rejected it, because that member has its prompt
+}
+
+// hasEqual reports whether another of the candidates is as near and as cheap as the lease's member, and may take its call.
+func (l *lease) hasEqual(candidates []*member, now time.Time) bool {
+	return slices.ContainsFunc(candidates, func(m *member) bool {
+		untried := m != l.member && !slices.Contains(l.want.Tried, m.id)
+		return untried && isLocal(m) && m.backend.SpillAfter == l.member.backend.SpillAfter && m.up(now)
+	})
 }
 
 // Prepare adapts a route's call to the member, and has the member observe the response.
 func (l *lease) Prepare(c *dispatch.Call) {
 	l.url, l.clientHeaders = c.URL, c.Headers
 	l.renameModel(c)
-	c.Observe, c.HoldErrors = l.Observe, true
+	c.Observe, c.HoldErrors, c.Once = l.Observe, true, l.resendsElsewhere
 	if l.crossing != nil {
 		l.prepareHop(c)
 	} else {

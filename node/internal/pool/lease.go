@@ -79,6 +79,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 		}
 		l.chooseWatch(o.candidates)
 		l.trackUnanswered()
+		l.resendsElsewhere = want.Call.Web && !p.sticky && l.hasEqual(o.candidates, c.now)
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
 		l.sglang = m.server.sglang && l.cacheUse != nil

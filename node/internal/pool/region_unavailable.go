@@ -13,13 +13,13 @@ import (
 const promptRejection = time.Second
 
 // leavesAfter503 reports whether a call moves on after a 503 that states no reason. It does only in a fleet, as a request to /proxy
-// does, and only in its first attempt, because a call that causes the 503 would otherwise keep every backend unhealthy. The caller holds
-// Registry.mu.
+// does, and only in its first attempt, because a call that causes the 503 would otherwise keep every backend unhealthy. Such a 503
+// does not prove that the call has not run. The caller holds Registry.mu.
 func (l *lease) leavesAfter503(out dispatch.Outcome, now time.Time) bool {
 	call := l.want.Call
 	is503 := out.Status == http.StatusServiceUnavailable && out.Class == ""
 	statesReason := out.Throttled || out.NoRetry
-	if !is503 || statesReason {
+	if !is503 || statesReason || !call.Repeatable {
 		return false
 	}
 	rejectedAtOnce := call.Attempts == 0 && out.Took < promptRejection

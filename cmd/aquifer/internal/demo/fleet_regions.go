@@ -73,6 +73,7 @@ const regionHeader = "X-Demo-Region"
 func (r *region) unlessFailed(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if r.failed.Load() {
+			w.Header().Set("Retry-After", "1") // shows that the call has not run
 			http.Error(w, "simulated outage", http.StatusServiceUnavailable)
 			return
 		}

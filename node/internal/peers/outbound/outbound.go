@@ -11,6 +11,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
@@ -38,6 +39,7 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	return t.Client.WithoutRedirects().Do(r.Context(), egress.Request{
 		Method: r.Method, URL: r.URL.String(), Body: body, Header: fields(header), WebSocket: webSocket,
+		Once: r.Header[sends.Header] != nil, // the forwarder resends it, with the new count
 	})
 }
 

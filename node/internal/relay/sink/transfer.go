@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 )
 
@@ -19,6 +20,8 @@ type Transfer struct {
 	HangUpCancels bool
 	// Upload, if not nil, is the request's body.
 	Upload *upload.Body
+	// Sends is nil unless the call is a web request.
+	Sends *sends.Count
 }
 
 // Stands reports whether a response is a standing stream.

@@ -87,7 +87,9 @@ func (c *Client) exchange(ctx context.Context, call *Call, r egress.Request) (*h
 		return nil, &egress.Error{Cause: egress.Unsendable, Err: err}
 	}
 	l := newLifetime(ctx, r.Deadline)
-	resp, sent, err := c.Send(req.WithContext(l.ctx), call.To, bodyHash)
+	ctx, stop := r.Sends.Forward(l.ctx, req.Header)
+	resp, sent, err := c.Send(req.WithContext(ctx), call.To, bodyHash)
+	stop()
 	if err != nil {
 		defer l.end()
 		return nil, l.failure(call.To.Region, sent, err)
@@ -103,6 +105,11 @@ func (c *Client) exchange(ctx context.Context, call *Call, r egress.Request) (*h
 		resp.Body = &body{resp.Body, l, call.To.Region}
 	}
 	return resp, nil
+}
+
+// isReplayed reports whether net/http resends a request of this method after a broken connection.
+func isReplayed(method string) bool {
+	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions || method == http.MethodTrace
 }
 
 // newRequest returns the unsigned request of a hop, and the hash of its body.
@@ -125,6 +132,9 @@ func newRequest(call *Call, r *egress.Request) (_ *http.Request, bodyHash [sha25
 		req.Body, req.ContentLength = open(), content.Size()
 		req.GetBody = func() (io.ReadCloser, error) { return open(), nil }
 		_, err = io.Copy(hash, open())
+	}
+	if r.Sends != nil && isReplayed(r.Method) { // net/http does not resend a body that it cannot open again, even an empty one
+		req.Body, req.GetBody = open(), nil
 	}
 	for name, value := range r.Header {
 		req.Header.Add(name, value)
