@@ -113,7 +113,7 @@ func (n *Node) addPolicy(ctx context.Context, p *parts) (err error) {
 // addEgress builds the guarded client for targets, webhook receivers and the control plane.
 func (n *Node) addEgress(p *parts) (err error) {
 	p.egress, err = egress.New(egress.Config{
-		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial, Proxy: n.cfg.OutboundProxy.selector(),
+		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial, LookupIP: n.followIP, Proxy: n.cfg.OutboundProxy.selector(),
 		FollowRedirects: n.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: n.cfg.jobRules().AllowsHost,
 		Context: p.deliveries, MaxIdleConns: n.idleConns(), Registerer: n.deps.Registry,
 	})

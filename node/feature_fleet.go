@@ -20,7 +20,7 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 		return err
 	}
 	// Other nodes are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	peers, err := egress.New(egress.Config{Dial: n.deps.Dial})
+	peers, err := egress.New(egress.Config{Dial: n.deps.Dial, LookupIP: n.followIP})
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (n *Node) addRegions(p *parts) error {
 		return err
 	}
 	// Other regions are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	peers, err := egress.New(egress.Config{Dial: n.deps.Dial})
+	peers, err := egress.New(egress.Config{Dial: n.deps.Dial, LookupIP: n.followIP})
 	if err != nil {
 		return err
 	}

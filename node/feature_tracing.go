@@ -27,7 +27,7 @@ func (n *Node) addTracing(p *parts) error {
 		return nil
 	}
 	// A collector is usually at a private address, which AQUIFER_EGRESS may forbid to jobs.
-	collector, err := egress.New(egress.Config{Dial: n.deps.Dial, Allow: n.cfg.EgressAllow})
+	collector, err := egress.New(egress.Config{Dial: n.deps.Dial, LookupIP: n.followIP, Allow: n.cfg.EgressAllow})
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ type Deps struct {
 	// Dial opens the node's outgoing HTTP and WebSocket connections. The egress guard checks each address first.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// LookupIP returns the IPv4 and IPv6 addresses of a route's dns+ backend. A *net.DNSError with IsNotFound means that it has none.
+	// The node also uses it to notice that a name has moved, unless only Dial is set.
 	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 	// Gossip opens the ports of the gossip provider.
 	Gossip gossip.Network
@@ -110,6 +111,8 @@ var errRegistryNeedsPort = errors.New("node: AQUIFER_REGISTRY_URL cannot be used
 type Node struct {
 	cfg  Config
 	deps Deps
+	// followIP is egress.Config.LookupIP for all clients of the node.
+	followIP func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	started  atomic.Bool
 	draining atomic.Bool
@@ -142,6 +145,9 @@ func New(cfg Config, deps Deps) (*Node, error) {
 	}
 	deps.NoListener = deps.NoListener || cfg.stdioOnly()
 	n := &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}
+	if deps.Dial == nil || deps.LookupIP != nil { // a Dial alone may resolve names in its own way
+		n.followIP = n.deps.LookupIP
+	}
 	n.conns = n.newConnLimiter()
 	n.ports.Listen, n.ports.Logger = n.listenForRoute, n.deps.Logger
 	return n, nil

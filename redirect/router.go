@@ -107,20 +107,13 @@ func New(c Config) (*Router, error) {
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext
 	}
-	transport := &http.Transport{ //nolint:forbidigo // a node passes its guarded dialer as Config.Dial
-		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-			defer cancel()
-			return c.Dial(ctx, network, address)
-		},
-		DisableCompression: true, IdleConnTimeout: idleTimeout, MaxIdleConnsPerHost: maxIdleConns, TLSHandshakeTimeout: probeTimeout,
-	}
+	transport := newRegionTransport(&c)
 	var wrapped http.RoundTripper = transport
 	if c.WrapTransport != nil {
 		wrapped = c.WrapTransport(transport)
 	}
 	return &Router{
-		cfg: c, transport: wrapped, closeIdle: transport.CloseIdleConnections, metrics: newMetrics(c.Registerer), probed: make(chan struct{}),
+		cfg: c, transport: wrapped, closeIdle: transport.closeIdle, metrics: newMetrics(c.Registerer), probed: make(chan struct{}),
 	}, nil
 }
 

@@ -22,6 +22,7 @@ type attempt struct {
 	deadline        time.Time // the earlier of the request's and the context's deadline; zero for none
 
 	transport     *http.Transport // nil when the request uses connPool
+	transportHost string          // selects transport: the URL's host, or the proxy whose connections all hosts share
 	connRequested bool            // the request was valid, and the attempt has asked for a connection
 	conn          *conn           // nil until the request has a connection
 	tls           *tls.Conn       // wraps a transport's conn; nil for plain HTTP and for connPool
@@ -63,7 +64,10 @@ func (a *attempt) send() (*http.Response, error) {
 			return resp, err
 		}
 	}
-	a.transport = a.client.transports.forHost(a.url.Host)
+	if a.transportHost = a.url.Host; via.forward {
+		a.transportHost = via.proxy.Host
+	}
+	a.transport = a.client.transports.forHost(a.transportHost)
 	return a.roundTrip(via)
 }
 
@@ -182,6 +186,6 @@ func (a *attempt) evictIfDead(cause Cause) {
 	if a.pooled != nil {
 		a.client.pool.evictHost(a.pooled.to)
 	} else {
-		a.client.transports.evictHost(a.url.Host, a.transport)
+		a.client.transports.evictHost(a.transportHost, a.transport)
 	}
 }

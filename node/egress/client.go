@@ -25,6 +25,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -51,6 +52,9 @@ type Config struct {
 	Proxy func(destination *url.URL) *url.URL
 	// Resolver resolves names for the system dialer. If nil, the default resolver is used.
 	Resolver *net.Resolver
+	// LookupIP, if not nil, returns the addresses to which a dial resolves a name. The client then looks up the names in use every few
+	// seconds, and sends no further requests to addresses that have left.
+	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 	// TLS configures TLS connections. If nil, the system's root certificates are used.
 	TLS *tls.Config
 	// DialTimeout limits the time to connect, including the DNS lookup. It applies again to the TLS handshake. 0 means 10 s.

@@ -15,6 +15,7 @@ type conn struct {
 	net.Conn
 	dialer  *dialer
 	created time.Time
+	name    *name // nil unless the dialer follows the name of its peer
 	// nonBlocking is set while the owner of a persistConn probes it. Read then reports a timeout instead of waiting.
 	nonBlocking *socket
 	batcher     writeBatcher // in use from the first HTTP/2 stream on
@@ -26,6 +27,8 @@ type conn struct {
 	usesSharedCtx atomic.Bool  // close the connection when Config.Context ends
 	streams       atomic.Int64 // HTTP/2 streams started so far
 	openStreams   atomic.Int64 // HTTP/2 streams that are open
+	retired       atomic.Bool  // its address has left DNS
+	onRetire      atomic.Pointer[func()]
 }
 
 // Read counts the bytes received and records read errors.

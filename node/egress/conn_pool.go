@@ -245,7 +245,7 @@ func (p *connPool) sweep() {
 		h.idle = slices.DeleteFunc(h.idle, func(pc *persistConn) bool {
 			idle, stale := pc.sinceLastRead(), pc.stale()
 			h.keepAlive.observe(idle, !stale, now)
-			old := stale || idle >= idleConnTimeout
+			old := stale || idle >= idleConnTimeout || pc.retired.Load()
 			if old {
 				toClose = append(toClose, pc)
 			}

@@ -20,11 +20,12 @@ import (
 
 // dialer opens connections that the guard allows, and tracks them.
 //
-// mu guards conns, byEnds and closed, so that close also catches a connection whose dial is still in progress.
+// mu guards conns, byEnds, names and closed, so that close also catches a connection whose dial is still in progress.
 type dialer struct {
 	guard      *Guard
 	customDial func(ctx context.Context, network, address string) (net.Conn, error) // nil: use system
 	proxy      func(*url.URL) *url.URL                                              // nil: no proxy
+	lookup     func(ctx context.Context, host string) ([]netip.Addr, error)         // nil: do not follow DNS
 	system     net.Dialer
 	timeout    time.Duration // for one dial, including the DNS lookup
 	metrics    *metrics
@@ -42,6 +43,7 @@ type dialer struct {
 	mu     sync.Mutex
 	conns  map[*conn]connEnds
 	byEnds map[connEnds]*conn
+	names  map[string]*name
 	closed bool
 }
 
@@ -50,6 +52,8 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 		guard:      guard,
 		customDial: cfg.Dial,
 		proxy:      cfg.Proxy,
+		lookup:     cfg.LookupIP,
+		names:      make(map[string]*name),
 		timeout:    cfg.DialTimeout,
 		metrics:    m,
 		conns:      make(map[*conn]connEnds),
@@ -73,7 +77,7 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 
 // dial connects to address, which is host:port. A failed dial returns a *BlockedError or an error of package net.
 func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop) (*conn, error) {
-	c, err := d.connect(ctx, network, address, via)
+	c, host, err := d.connect(ctx, network, address, via)
 	if err != nil && d.ctx.Err() != nil {
 		err = net.ErrClosed // the dial failed because the client was closed
 	}
@@ -89,20 +93,22 @@ func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop
 		return nil, err
 	}
 	d.metrics.dials.WithLabelValues(dialOK).Inc()
-	return d.track(c)
+	return d.track(c, host)
 }
 
-func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop) (c net.Conn, err error) {
+// connect returns a connection and the host at its other end, which may be a proxy or a pinned address.
+func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop) (c net.Conn, peer string, err error) {
 	if p, _ := ctx.Value(pinKey{}).(pin); p.server != nil && p.server.Socket != "" {
-		return d.connectSocket(ctx, p.server.Socket)
+		c, err = d.connectSocket(ctx, p.server.Socket)
+		return c, "", err
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	to, exempt, err := d.resolve(ctx, host)
 	if err != nil && !via.forward { // otherwise the address is the proxy's
-		return nil, err
+		return nil, "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -112,20 +118,21 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 	address = net.JoinHostPort(to, port)
 	for {
 		if via.proxy != nil {
+			to = via.proxy.Hostname()
 			c, err = d.connectProxy(ctx, via, address)
 		} else {
-			c, err = d.open(ctx, network, address, exempt)
+			c, err = d.openNamed(ctx, network, address, exempt)
 			if err == nil {
 				err = checkFencedConn(ctx, address, c)
 			}
 		}
 		reason := dialerr.Shortage(err)
 		if reason == nil {
-			return c, err
+			return c, to, err
 		}
 		d.shortage.Store(&shortage{at: time.Now(), err: reason})
 		if !ctxtime.Sleep(ctx, exhaustedPause) {
-			return nil, errors.Join(ctx.Err(), err)
+			return nil, "", errors.Join(ctx.Err(), err)
 		}
 	}
 }
@@ -215,7 +222,7 @@ func (d *dialer) connectCustom(ctx context.Context, network, address string, exe
 }
 
 // track wraps nc and adds it to the set of connections that close closes.
-func (d *dialer) track(nc net.Conn) (*conn, error) {
+func (d *dialer) track(nc net.Conn, host string) (*conn, error) {
 	c := &conn{Conn: nc, dialer: d, created: time.Now()}
 	c.batcher.changed.L = &c.batcher.mu
 	ends := connEnds{fmt.Sprint(nc.LocalAddr()), fmt.Sprint(nc.RemoteAddr())} // those of Config.Dial may be nil
@@ -225,6 +232,7 @@ func (d *dialer) track(nc net.Conn) (*conn, error) {
 		return nil, errors.Join(net.ErrClosed, nc.Close())
 	}
 	d.conns[c], d.byEnds[ends] = ends, c
+	d.follow(c, host)
 	d.metrics.connections.Inc()
 	return c, nil
 }
@@ -237,6 +245,9 @@ func (d *dialer) untrack(c *conn) {
 			delete(d.byEnds, ends)
 		}
 		delete(d.conns, c)
+		if c.name != nil {
+			delete(c.name.conns, c)
+		}
 		d.metrics.connections.Dec()
 	}
 }
@@ -249,6 +260,9 @@ func (d *dialer) close() {
 	}
 	d.mu.Lock()
 	d.closed = true
+	for _, n := range d.names {
+		n.timer.Stop()
+	}
 	d.mu.Unlock()
 	d.closeMatching(func(*conn) bool { return true })
 }

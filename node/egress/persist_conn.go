@@ -87,12 +87,12 @@ func (pc *persistConn) markIdle(pool *connPool) {
 }
 
 // activate prepares an idle connection for an exchange with the given deadline. It returns false if the connection is known
-// to be stale. A connection with a socket is checked later, when the request is written.
+// to be stale, or is retired. A connection with a socket is checked later, when the request is written.
 func (pc *persistConn) activate(deadline time.Time) bool {
 	if pc.socket == nil && !pc.watcher.stop(pc.conn) {
 		return false
 	}
-	return pc.SetDeadline(deadline) == nil
+	return !pc.retired.Load() && pc.SetDeadline(deadline) == nil
 }
 
 // healthy reports whether the connection shows no sign of being stale.

@@ -35,7 +35,7 @@ func (d *dialer) proxyFor(host string, schemes ...string) proxyHop {
 
 // connectProxy connects to address through a proxy. The guard does not check the proxy's address, which the operator has chosen.
 func (d *dialer) connectProxy(ctx context.Context, via proxyHop, address string) (net.Conn, error) {
-	c, err := d.open(ctx, "tcp", net.JoinHostPort(via.proxy.Hostname(), cmp.Or(via.proxy.Port(), "80")), true)
+	c, err := d.openNamed(ctx, "tcp", net.JoinHostPort(via.proxy.Hostname(), cmp.Or(via.proxy.Port(), "80")), true)
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach the proxy: %w", err)
 	}

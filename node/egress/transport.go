@@ -89,6 +89,10 @@ func (t *tripContext) gotConn(info httptrace.GotConnInfo) {
 	}
 	if c, ok := under.(*conn); ok {
 		a.setConn(c, info.Reused)
+		if c.name != nil && c.onRetire.Load() == nil && !a.request.WebSocket {
+			selector, host, used := a.client.transports, a.transportHost, a.transport
+			c.OnRetire(func() { selector.avoid(host, used) })
+		}
 		if a.isHTTP2() {
 			a.openStream(c)
 		}

@@ -11,7 +11,7 @@ import (
 // transportSelector picks the http.Transport for a host. Normally all hosts share one transport. When a connection goes
 // silent, the next request must avoid that connection and the others to the same host, which are probably dead too. The host
 // then gets a temporary fallback transport, which resolves the name again and opens new connections. Requests in flight are
-// not disturbed, because the host may only be slow.
+// not disturbed, because the host may only be slow. A host also gets a fallback when a connection is retired.
 //
 // mu guards fallbacks and nextExpiry, so that attempts that fail together create only one fallback.
 type transportSelector struct {
@@ -28,6 +28,7 @@ type transportSelector struct {
 type fallback struct {
 	transport *http.Transport
 	since     time.Time
+	until     time.Time
 }
 
 const (
@@ -63,16 +64,37 @@ func (r *transportSelector) evictHost(host string, used *http.Transport) {
 	r.mu.Lock()
 	expired := r.expire(now)
 	if d, ok := r.fallbacks[host]; r.current(host) == used && (!ok || now.Sub(d.since) >= evictionInterval) {
-		if ok {
-			expired = append(expired, d.transport)
-		}
-		r.fallbacks[host] = fallback{transport: r.build(), since: now}
-		r.fallbackCount.Store(int64(len(r.fallbacks)))
-		r.nextExpiry = cmp.Or(r.nextExpiry, now.Add(fallbackTTL))
+		expired = append(expired, r.replace(host, now)...)
 		r.metrics.evictions.Inc()
 	}
 	r.mu.Unlock()
 	closeIdle(expired)
+}
+
+// avoid keeps host from a transport that has a retired connection to it, for fallbackTTL from now.
+func (r *transportSelector) avoid(host string, used *http.Transport) {
+	now := time.Now()
+	var replaced []*http.Transport
+	r.mu.Lock()
+	if r.current(host) == used {
+		replaced = r.replace(host, now)
+	} else if d, ok := r.fallbacks[host]; ok {
+		d.until = now.Add(fallbackTTL)
+		r.fallbacks[host] = d
+	}
+	r.mu.Unlock()
+	closeIdle(replaced)
+}
+
+// replace gives host a new fallback, and returns the transport of any earlier one. The caller must hold r.mu.
+func (r *transportSelector) replace(host string, now time.Time) (replaced []*http.Transport) {
+	if d, ok := r.fallbacks[host]; ok {
+		replaced = append(replaced, d.transport)
+	}
+	r.fallbacks[host] = fallback{transport: r.build(), since: now, until: now.Add(fallbackTTL)}
+	r.fallbackCount.Store(int64(len(r.fallbacks)))
+	r.nextExpiry = cmp.Or(r.nextExpiry, now.Add(fallbackTTL))
+	return replaced
 }
 
 // current returns the transport that host uses now. The caller must hold r.mu.
@@ -90,7 +112,7 @@ func (r *transportSelector) expire(now time.Time) (expired []*http.Transport) {
 	}
 	r.nextExpiry = time.Time{}
 	for host, d := range r.fallbacks {
-		end := d.since.Add(fallbackTTL)
+		end := d.until
 		if !now.Before(end) {
 			expired = append(expired, d.transport)
 			delete(r.fallbacks, host)

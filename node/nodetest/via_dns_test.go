@@ -116,3 +116,30 @@ func TestEgressGuardChecksEachAddressOfAName(t *testing.T) {
 		}, func(c *node.Config) { c.Egress, c.EgressAllow = "public", strings.Fields(allow) })
 	}
 }
+
+func TestRouteFollowsANameWhoseOldServerStaysUp(t *testing.T) {
+	for _, route := range []node.Route{{URL: "http://shop.test"}, {URLs: "http://shop.test"}} {
+		play(t, func(t *testing.T, s *stage) {
+			moved := s.Target("moved.test")
+			moved.Reply(nodetest.Text("new"))
+			s.Net.Publish("shop.test", s.target.Machine)
+			s.callPort("GET", "/").want(t, 200, "")
+			s.Net.Publish("shop.test", moved.Machine)
+			for range 40 {
+				s.callPort("GET", "/").want(t, 200, "")
+				time.Sleep(500 * time.Millisecond)
+			}
+			s.callPort("GET", "/").want(t, 200, "new")
+		}, ownPort(route))
+	}
+}
+
+func TestHopsFollowTheNameOfARegion(t *testing.T) {
+	playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
+		s.gpus["ord"].Stop()
+		s.startVia().wantFrom(t, "iad")
+		s.Net.Publish("iad.test", s.nodes["ams"].Machine)
+		time.Sleep(20 * time.Second) // the probes keep the connections in use
+		s.startVia().wantFrom(t, "ams")
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -65,6 +66,7 @@ type Config struct {
 	MemoryLimit int64
 	// Dial and MaxIdleConns configure the connections to peers.
 	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
+	LookupIP     func(ctx context.Context, host string) ([]netip.Addr, error) // that of egress.Config
 	MaxIdleConns int
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
@@ -95,7 +97,8 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	// Peers get their own client, because they are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	if c.peers, err = egress.New(egress.Config{Dial: cfg.Dial, DialTimeout: dialTimeout, MaxIdleConns: cfg.MaxIdleConns}); err != nil {
+	c.peers, err = egress.New(egress.Config{Dial: cfg.Dial, LookupIP: cfg.LookupIP, DialTimeout: dialTimeout, MaxIdleConns: cfg.MaxIdleConns})
+	if err != nil {
 		return nil, err
 	}
 	c.owners = cluster.NewOwners(cluster.OwnersConfig{

@@ -1,0 +1,140 @@
+package egress
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// This file follows DNS. A connection that is kept alive would otherwise stay at an address for as long as its server does. The dialer
+// therefore looks up the names in use again, and retires the connections to addresses that have left. A retired connection finishes
+// its requests and gets no more. The next dial resolves the name and passes the guard like any other.
+
+const (
+	// lookupInterval is the time between two lookups of a name. The resolver does not report a record's TTL.
+	lookupInterval = 5 * time.Second
+	// retireAfter is how many lookups in a row must lack a connection's address. Some names return another part of a large set each time.
+	retireAfter = 3
+)
+
+// name is a host name in use. dialer.mu guards its fields.
+type name struct {
+	host      string
+	conns     map[*conn]int // how many lookups in a row have lacked the connection's address
+	addresses []netip.Addr  // of the latest successful lookup, or else of the first connection
+	failing   bool          // the resolver has failed at the latest lookup
+	dialedAt  time.Time
+	timer     *time.Timer
+}
+
+// follow starts to watch a connection to the host name that the dialer has resolved for it. The caller holds d.mu.
+func (d *dialer) follow(c *conn, host string) {
+	_, notIP := netip.ParseAddr(host)
+	if d.lookup == nil || notIP == nil || !c.remoteIP().IsValid() {
+		return
+	}
+	n := d.names[host]
+	if n == nil {
+		n = &name{host: host, conns: make(map[*conn]int), addresses: []netip.Addr{c.remoteIP()}}
+		n.timer = time.AfterFunc(lookupInterval, func() { d.refresh(n) })
+		d.names[host] = n
+	}
+	c.name, n.conns[c], n.dialedAt = n, 0, c.created
+}
+
+// refresh looks a name up, and retires connections. A failed lookup retires none.
+func (d *dialer) refresh(n *name) {
+	start := time.Now()
+	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+	found, err := d.lookup(ctx, n.host)
+	cancel()
+	d.mu.Lock()
+	var gone []*conn
+	if n.failing = resolverFailed(err); err == nil && len(found) > 0 {
+		gone = n.update(found)
+	}
+	if unused := len(n.conns) == 0 && start.Sub(n.dialedAt) >= idleConnTimeout; unused || d.closed {
+		delete(d.names, n.host)
+	} else {
+		n.timer.Reset(lookupInterval - time.Since(start))
+	}
+	d.mu.Unlock()
+	for _, c := range gone {
+		c.retire()
+	}
+}
+
+// update records the result of a lookup, and returns the connections whose addresses have left.
+func (n *name) update(found []netip.Addr) (gone []*conn) {
+	n.addresses = found
+	for c := range n.conns {
+		remote := c.remoteIP()
+		listed := slices.ContainsFunc(found, func(ip netip.Addr) bool { return ip.WithZone("").Unmap() == remote })
+		if n.conns[c]++; listed && !c.retired.Load() {
+			n.conns[c] = 0
+		}
+		if n.conns[c] >= retireAfter {
+			gone = append(gone, c)
+		}
+	}
+	return gone
+}
+
+// resolverFailed reports whether a lookup has failed for another reason than that its name does not exist.
+func resolverFailed(err error) bool {
+	dns, ok := errors.AsType[*net.DNSError](err)
+	return ok && !dns.IsNotFound
+}
+
+// openNamed is open for a host:port. While the resolver fails, it connects to the last known addresses of the host.
+func (d *dialer) openNamed(ctx context.Context, network, address string, exempt bool) (c net.Conn, err error) {
+	host, port, _ := net.SplitHostPort(address)
+	known, failing := d.lastAddresses(host)
+	if !failing {
+		if c, err = d.open(ctx, network, address, exempt); !resolverFailed(err) {
+			return c, err
+		}
+	}
+	for _, ip := range known {
+		if err := d.guard.check(host, ip); err != nil && !exempt {
+			return nil, err
+		}
+	}
+	for _, ip := range known {
+		if ctx.Err() != nil && err != nil {
+			break
+		}
+		if c, err = d.open(ctx, network, net.JoinHostPort(ip.Unmap().String(), port), exempt); err == nil {
+			break
+		}
+	}
+	return c, err
+}
+
+func (d *dialer) lastAddresses(host string) (known []netip.Addr, failing bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if n := d.names[host]; n != nil {
+		return n.addresses, n.failing
+	}
+	return nil, false
+}
+
+// remoteIP returns the peer's address, which is invalid for a Unix socket or a pipe.
+func (c *conn) remoteIP() netip.Addr {
+	tcp, _ := c.RemoteAddr().(*net.TCPAddr)
+	return tcp.AddrPort().Addr().WithZone("").Unmap()
+}
+
+// OnRetire has f called after each lookup for as long as the connection is open and retired. f must keep further requests from it.
+func (c *conn) OnRetire(f func()) { c.onRetire.Store(&f) }
+
+func (c *conn) retire() {
+	c.retired.Store(true)
+	if f := c.onRetire.Load(); f != nil {
+		(*f)()
+	}
+}
