@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 )
 
 // forwarding holds the failover state of one request that is being forwarded. The request's goroutine owns it.
@@ -57,6 +57,14 @@ func (t *forwarding) toOwner(m Member) int {
 	if named := resp.rejection(http.StatusServiceUnavailable, misplacedHeader); named != "" {
 		resp.discard()
 		return t.redirect(m, named)
+	}
+	if t.call.Reserved != nil && resp.StatusCode != http.StatusTooManyRequests {
+		if t.unserved = true; resp.StatusCode == http.StatusOK {
+			t.call.Reserved(resp.close)
+		} else {
+			resp.discard()
+		}
+		return 0
 	}
 	if t.lacksRoute(resp) {
 		resp.discard()
@@ -220,7 +228,8 @@ func (t *forwarding) failed(m Member, err error) int {
 // HEAD can, unless it has been repeated already.
 func (t *forwarding) resendsAfter(err error) bool {
 	memberFailed := errors.Is(err, errHung) || errors.Is(err, errConnClosed)
-	if !memberFailed || !isSafeMethod(t.r.Method) || t.call.hasKey() {
+	repeatable := isSafeMethod(t.r.Method) && !t.call.hasKey() || t.call.Reserved != nil
+	if !memberFailed || !repeatable {
 		return false
 	}
 	count := cmp.Or(sends.FromContext(t.r.Context()), &t.ownSends)

@@ -105,6 +105,9 @@ type Call struct {
 	// Decline passes the request on even if this node is its owner. ToOwner then returns 0 only if no other member accepts it.
 	// On a draining node, such a request may use all of the waiting limits.
 	Decline bool
+	// Reserved, if not nil, marks a request that only reserves something at the owner, and so may be repeated. ToOwner relays a 429,
+	// and returns 0 after any other response. After a 200 it calls Reserved, and the reservation lasts until release is called.
+	Reserved func(release func())
 }
 
 // hasKey reports whether the owner recognizes a repeat of the request.

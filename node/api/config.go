@@ -102,6 +102,9 @@ type Config struct {
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.
 	Via      *routes.Service
 	ViaOwner func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int
+	// ViaSlot is ViaOwner for the stand-in of an upload. Unless it returns a status, the caller sends the upload and then calls release.
+	// It may be nil, and requires SendsItself.
+	ViaSlot func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) (release func(), status int)
 	// SendsItself reports whether a web request needs no owner. It may be nil.
 	SendsItself func(r *http.Request, q *job.Request) bool
 	// ViaHolder is ViaOwner for a repeated request, which goes to the member that has its job. Without an idempotency key, it

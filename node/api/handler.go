@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/alarm"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
@@ -102,7 +103,10 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		all = append(all, named, h.missingRoute(), stats)
 	}
 	if h.Via != nil && h.Regions != nil {
-		all = append(all, h.hopRoute())
+		all = append(all, h.relayRoute(hop.Prefix, h.viaHop))
+	}
+	if h.ViaSlot != nil {
+		all = append(all, h.slotRoute())
 	}
 	if h.Clients != nil {
 		response := h.aboutJob("GET /jobs/{id}/response", lookup.response)

@@ -21,9 +21,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-// hopRoute returns the route for the calls of other regions.
-func (h *handler) hopRoute() mux.Route {
-	rt := h.declare(hop.Prefix, mux.Peer, h.viaHop)
+// relayRoute returns a route on which another node passes on a client's request to a named route.
+func (h *handler) relayRoute(pattern string, serve endpoint) mux.Route {
+	rt := h.declare(pattern, mux.Peer, serve)
 	rt.BackendAuth, rt.RawPath, rt.SDKErrors, rt.Browser = true, true, true, mux.Relay
 	return rt
 }

@@ -2,51 +2,56 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // serveWeb serves a web request at its route's owner, or at the next owner if this node starts to drain meanwhile.
 func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer) int {
-	clustered := h.ViaOwner != nil
-	mayForward := clustered && t.Upload == nil // peers sign whole bodies, so an upload stays at this node
+	if t.Upload != nil {
+		return h.serveUpload(w, r, route, q, t)
+	}
 	sendsItself := h.SendsItself != nil && h.SendsItself(r, q)
-	if mayForward && !sendsItself {
+	if h.ViaOwner != nil && !sendsItself {
 		if status := h.forwardWeb(w, r, route, q, t); status != 0 {
 			return status
 		}
 	}
+	got, status, err := h.runWeb(w, r, route, q, t)
+	switch {
+	case err == nil:
+		return status
+	case !fault.Is(err, fault.Draining):
+		setJobID(w.Header(), got.ID)
+		return h.viaError(w, r, err)
+	case got.Movable:
+		return cmp.Or(got.Move(func() int { return h.forwardWeb(w, r, route, q, t) }), statusDraining)
+	}
+	return statusDraining
+}
+
+// runWeb runs a web request on this node. The client has got a response with status, unless there is an error.
+func (h *handler) runWeb(
+	w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer,
+) (got routes.Result, status int, err error) {
 	client := routes.ClientOf(w, r)
-	client.Transfer, client.MayMove = t, mayForward && !cluster.Forwarded(r.Context())
-	status := statusClientClosed
-	got, err := h.Via.ServeWeb(r.Context(), route, client, q, func(got routes.Result) bool {
+	client.Transfer, client.MayMove = t, h.ViaOwner != nil && t.Upload == nil && !cluster.Forwarded(r.Context())
+	status = statusClientClosed
+	got, err = h.Via.ServeWeb(r.Context(), route, client, q, func(got routes.Result) bool {
 		setJobID(w.Header(), got.ID)
 		status = got.Response.Status
 		w, r, end := h.watchStanding(w, r, sink.Transfer{MayStand: got.Response.Standing != nil})
 		defer end()
 		return writeResponse(w, r, got.Response)
 	})
-	switch {
-	case err == nil:
-		return status
-	case !fault.Is(err, fault.Draining):
-		setJobID(w.Header(), got.ID)
-		return h.viaError(w, r, cmp.Or(uploadFault(t.Upload.Finish()), err))
-	case got.Movable:
-		return cmp.Or(got.Move(func() int { return h.forwardWeb(w, r, route, q, t) }), statusDraining)
-	case clustered && t.Upload != nil:
-		return cmp.Or(h.moveUpload(w, r, route, q, t.Upload), statusDraining)
-	}
-	return statusDraining
+	return got, status, err
 }
 
 // forwardWeb is ViaOwner for a web request.
@@ -67,20 +72,4 @@ func countSends(w http.ResponseWriter, r *http.Request) *sends.Count {
 // withSends returns the request to forward to its owner.
 func withSends(r *http.Request, t sink.Transfer) *http.Request {
 	return r.WithContext(sends.NewContext(r.Context(), t.Sends))
-}
-
-// moveUpload reads an upload that a draining node will not send, and forwards it like any other call, because git and browsers do not
-// retry a 503. It returns 0 if the body is too large for that, or no peer accepts it.
-func (h *handler) moveUpload(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, body *upload.Body) int {
-	if body.Spent() {
-		return 0
-	}
-	whole := *r
-	whole.Body = body.Open()
-	defer context.AfterFunc(r.Context(), func() { _ = whole.Body.Close() })() // the read of a broken body waits for that
-	var err error
-	if q.Body, err = h.readViaBody(w, &whole, route); err != nil {
-		return 0
-	}
-	return h.ViaOwner(w, r, q, route.MaxWait)
 }

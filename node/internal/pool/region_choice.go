@@ -23,6 +23,19 @@ func (p *pool) hasRegions() bool {
 	return slices.ContainsFunc(p.members, func(m *member) bool { return !isLocal(m) })
 }
 
+// Up reports whether a local member of a pool takes calls, and whether another region does.
+func (r *Registry) Up(pool string) (local, region bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.pools[pool]; e != nil {
+		for _, m := range e.members {
+			up := !m.health.down() && !m.paused
+			local, region = local || up && isLocal(m), region || up && !isLocal(m)
+		}
+	}
+	return local, region
+}
+
 // reachable returns the members that a call may use: the local ones, and the regions that are up and have not just declined such a call.
 // No member substitutes its model for that of a call from another region, because that region may have the right model.
 func (p *pool) reachable(call *placement.Call, now time.Time) []*member {

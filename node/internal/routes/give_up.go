@@ -12,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call gives up only between attempts, and for one of seven reasons:
+// A call gives up only between attempts, and for one of eight reasons:
 //
 //   - The node is draining (check).
 //   - The user has reached tokens_per_day (check).
@@ -23,6 +23,7 @@ import (
 //   - The target has rejected every call with its API key and model for seconds (stalled, and limits/quota/stall.go).
 //   - The target keeps rejecting this call while it accepts others (hopeless).
 //   - The call has come from another region, and its attempt has failed or its backends are paused (returnsToSender).
+//   - The call is an upload that must be read whole to go to another region (Service.FailsOver).
 //
 // The client then gets the outcome of the last attempt, or a 429 if there was none.
 
@@ -84,7 +85,7 @@ func (w *waiter) check(
 		err = exhausted
 	case !w.client.SignatureExpiry.IsZero() && now.After(w.client.SignatureExpiry):
 		err = notSent(ReasonSignatureExpired, 0, fmt.Sprintf("route %q cannot send the request before its signature expires", w.route.Name))
-	case w.returnsToSender(&o, held):
+	case w.returnsToSender(&o, held), w.service.FailsOver(w.route, w.client.Transfer.Upload, o.failure != nil):
 		resp, err = w.giveUp(&o, 0, now)
 	case held && now.Before(o.startBy): // no estimate is possible before the target is back
 		return nil, min(pollInterval, o.startBy.Sub(now)), nil

@@ -81,7 +81,7 @@ func (r *webRequest) enterQueue() error {
 		return err
 	}
 	r.guest, r.found = place.Enter(cfg.Web.Records.Enqueue(r.id, r.lane)), load.QueueBacklog-1
-	if cfg.Cluster != nil {
+	if cfg.Cluster != nil && !r.usesOwnersSlot() {
 		cfg.Cluster.ClaimRoute(r.route.Name)
 	}
 	return nil

@@ -63,6 +63,11 @@ func (c *Cluster) RouteOwner(route string) (id string, local bool) {
 // PeerLoads returns what a member reports to other regions.
 func (c *Cluster) PeerLoads(id string) hop.Loads { return c.cfg.RouteOwners.Loads(id) }
 
+// Unreachable reports whether the latest probe of a member has failed.
+func (c *Cluster) Unreachable(id string) bool {
+	return c.cfg.RouteOwners.StateOf(id) == cluster.Offline
+}
+
 // OwnedTargets returns the targets whose calls this node schedules and has lately had.
 func (c *Cluster) OwnedTargets() []string {
 	return c.cfg.RouteOwners.Owned(func(target string) bool {

@@ -18,6 +18,19 @@ func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Reques
 	if !c.fitsPeers(q) {
 		return 0
 	}
+	return c.forwarder.ToOwner(w, r, c.ownerCall(r, q, wait))
+}
+
+// ViaSlot is ViaOwner for the stand-in of an upload. Unless it returns a status, the caller sends the upload and then calls release.
+func (c *Cluster) ViaSlot(w http.ResponseWriter, r *http.Request, q *job.Request, wait time.Duration) (release func(), status int) {
+	release = func() {}
+	call := c.ownerCall(r, q, wait)
+	call.Reserved = func(end func()) { release = end }
+	status = c.forwarder.ToOwner(w, r, call)
+	return release, status
+}
+
+func (c *Cluster) ownerCall(r *http.Request, q *job.Request, wait time.Duration) cluster.Call {
 	call := viaCall(r, q, wait)
 	call.Key = cmp.Or(c.routeKey(q.Route), routingKey(q.Key()))
 	call.AnyMember = c.cfg.OwnedTarget(q.Route) != ""       // also while placed by user, because the nodes do not switch at one moment
@@ -26,7 +39,7 @@ func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Reques
 		// A forwarded call may repeat one that still runs here. If it does not, the intake rejects it.
 		call.Decline = !cluster.Forwarded(r.Context())
 	}
-	return c.forwarder.ToOwner(w, r, call)
+	return call
 }
 
 // ViaMember forwards a request to a named route to the member with the given ID. It returns 0 if that member does not accept it.

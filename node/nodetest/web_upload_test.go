@@ -1,0 +1,140 @@
+package nodetest_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// uploadBytes is above the size from which a body streams.
+const uploadBytes = 1<<20 + 1
+
+func (s *stage) upload(body io.Reader) *viaCall {
+	return s.startCallTo(http.MethodPost, "http://"+s.routePort()+"/upload", body)
+}
+
+func largeBody() io.Reader { return bytes.NewReader(make([]byte, uploadBytes)) }
+
+func TestUploadFailsOverToAnotherRegion(t *testing.T) {
+	for _, names := range [][]string{{"ord", "iad"}, {"ord-1", "ord-2", "iad-1", "iad-2"}} {
+		playRegionalSite(t, names, 2, func(t *testing.T, s *sitesFleet) {
+			s.enterBesideOwner()
+			if by := s.upload(largeBody()).want(t, 200, "").servedBy(); by != "" {
+				t.Errorf("%s has served an upload while the local backends were up", by)
+			}
+			for _, b := range s.backends["ord"] {
+				b.Stop()
+			}
+			unknownLength := io.MultiReader(largeBody())
+			for _, body := range []io.Reader{largeBody(), largeBody(), unknownLength} { // the first finds the backends down
+				if c := s.upload(body).want(t, 200, ""); c.servedBy() != "iad" || c.took > 3*time.Second {
+					t.Errorf("%v: %q has served an upload in %v", names, c.servedBy(), c.took)
+				}
+			}
+			received := 0
+			for _, b := range s.backends["iad"] {
+				for _, r := range b.Requests() {
+					received += len(r.Body)
+				}
+			}
+			if received != 3*uploadBytes {
+				t.Errorf("%v: the other region got %d bytes, want %d", names, received, 3*uploadBytes)
+			}
+		})
+	}
+}
+
+func TestUploadToAnotherRegionMayBeSlowButNotHuge(t *testing.T) {
+	playRegionalSite(t, []string{"ord", "iad"}, 1, func(t *testing.T, s *sitesFleet) {
+		s.backends["ord"][0].Stop()
+		s.upload(io.MultiReader(largeBody(), pauseFor(35*time.Second), largeBody(), pauseFor(35*time.Second))).want(t, 200, "")
+		huge := make([]byte, 33<<20)
+		s.upload(bytes.NewReader(huge)).want(t, 502, "connect_refused")
+		s.upload(io.MultiReader(bytes.NewReader(huge))).want(t, 502, "too large for another region")
+	})
+}
+
+func TestUploadThatABackendHasSeenStaysInItsRegion(t *testing.T) {
+	playRegionalSite(t, []string{"ord", "iad"}, 1, func(t *testing.T, s *sitesFleet) {
+		s.backends["ord"][0].Reply(nodetest.Reset())
+		s.upload(largeBody()).want(t, 502, "maybe_executed")
+		if n := countRequests("/upload", s.backends["iad"]...); n != 0 {
+			t.Errorf("the other region got the upload %d times", n)
+		}
+	})
+}
+
+// playUploads runs a test on three nodes whose route has one url. Its backend takes 5 s.
+func playUploads(t *testing.T, limits string, scene func(t *testing.T, r *testCluster, owner *nodetest.Node)) {
+	t.Helper()
+	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
+		time.Sleep(5 * time.Second) // until the nodes have counted each other
+		owner := r.enterBesideOwner()
+		r.target.Reply(nodetest.Status(200).Late(5 * time.Second))
+		scene(t, r, owner)
+	}, siteInFile(t, "url: http://target.test, "+limits))
+}
+
+func TestUploadsOfAllNodesShareTheSlotsOfOneURL(t *testing.T) {
+	for _, slots := range []int{1, 3, 4} {
+		playUploads(t, fmt.Sprint("max_concurrent: ", slots), func(t *testing.T, r *testCluster, _ *nodetest.Node) {
+			var calls []*viaCall
+			for _, r.node = range r.nodes {
+				calls = append(calls, r.upload(largeBody()), r.upload(largeBody()), r.upload(largeBody()), r.callPort("GET", "/"))
+			}
+			rounds := time.Duration(len(calls) / slots)
+			for _, c := range calls {
+				if c.want(t, 200, ""); c.took > rounds*5*time.Second+time.Second {
+					t.Errorf("with %d slots, a request took %v", slots, c.took)
+				}
+			}
+			if most := r.target.MostOpen(); most != slots {
+				t.Errorf("the backend had %d requests at once, want %d", most, slots)
+			}
+		})
+	}
+}
+
+func TestUploadWaitsForItsOwnersSlotUntilMaxWait(t *testing.T) {
+	playUploads(t, "max_concurrent: 1, max_wait: 2s", func(t *testing.T, r *testCluster, _ *nodetest.Node) {
+		page := r.callPort("GET", "/")
+		time.Sleep(time.Second)
+		r.upload(largeBody()).want(t, 429, "max_wait")
+		page.want(t, 200, "")
+	})
+}
+
+func TestUploadsOutliveTheOwnerOfTheirSlots(t *testing.T) {
+	for _, end := range []func(*nodetest.Node){
+		func(n *nodetest.Node) { n.Stop() },
+		func(n *nodetest.Node) { n.Kill(nodetest.ProcessDeath) },
+		func(n *nodetest.Node) { n.Kill(nodetest.PowerCut) },
+	} {
+		playUploads(t, "max_concurrent: 1", func(t *testing.T, r *testCluster, owner *nodetest.Node) {
+			running, waiting := r.upload(largeBody()), r.upload(largeBody())
+			time.Sleep(time.Second)
+			end(owner)
+			running.want(t, 200, "")
+			waiting.want(t, 200, "")
+			if n := countRequests("/upload", r.target); n != 2 {
+				t.Errorf("the backend got %d uploads, want 2", n)
+			}
+		})
+	}
+}
+
+func TestOwnerFreesTheSlotOfASilentNode(t *testing.T) {
+	playUploads(t, "max_concurrent: 1", func(t *testing.T, r *testCluster, owner *nodetest.Node) {
+		lost := r.upload(largeBody())
+		defer lost.hangUp()
+		time.Sleep(time.Second)
+		r.node.Kill(nodetest.PowerCut)
+		r.node = owner
+		r.callPort("GET", "/").wantServedWithin(t, 20*time.Second)
+	})
+}
