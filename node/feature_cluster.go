@@ -43,7 +43,8 @@ func (n *Node) addCluster(p *parts) error {
 		PlainBasis: func(route string) adaptive.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
 		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(),
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
-		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), Dial: n.deps.Dial, LookupIP: n.followIP, MaxIdleConns: n.idleConns(),
+		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), MaxIdleConns: n.idleConns(),
+		Dial: n.deps.Dial, LookupIP: n.followIP,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		NonHolders: func(key job.Key) func(string) bool { return p.keys.NonHolders(key) }, // p.keys is set below
 	}
