@@ -72,7 +72,7 @@ func (h *handler) reserveSlot(w http.ResponseWriter, r *http.Request, route *rou
 	}
 	standIn := r.Clone(r.Context())
 	standIn.URL.Path, standIn.URL.RawPath = slotPrefix+r.URL.Path, slotPrefix+r.URL.EscapedPath()
-	standIn.Header.Set("X-Aqueduct-User-Id", q.UserID)
+	standIn.Header.Set("X-Aqueduct-User-ID", q.UserID)
 	return h.ViaSlot(w, standIn, q, route.MaxWait)
 }
 
