@@ -21,9 +21,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-// hopRoute returns the route for the calls of other regions.
-func (h *handler) hopRoute() mux.Route {
-	rt := h.declare(hop.Prefix, mux.Peer, h.viaHop)
+// relayRoute returns a route on which another node passes on a client's request to a named route.
+func (h *handler) relayRoute(pattern string, serve endpoint) mux.Route {
+	rt := h.declare(pattern, mux.Peer, serve)
 	rt.BackendAuth, rt.RawPath, rt.SDKErrors, rt.Browser = true, true, true, mux.Relay
 	return rt
 }
@@ -71,7 +71,7 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 		err = &statusError{http.StatusForbidden, "the route has isolate_users in region " + h.Region + ", but not in the region of the call"}
 		return h.viaError(w, r, err)
 	}
-	if status := h.forwardHop(w, r, route, s.Request); status != 0 {
+	if status := h.forwardHop(w, withSends(r, transfer), route, s.Request); status != 0 {
 		return status
 	}
 	links := h.Via.RewriteLinks(w, hop.LinkBase(r), route, s.Request.URL)
