@@ -45,5 +45,7 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 
 // copyHeader copies a member's response headers, except those that are meant for this node.
 func copyHeader(to, from http.Header) {
-	httpcopy.Header(to, from, func(name string) bool { return name == misplacedHeader || name == refusedHeader })
+	httpcopy.Header(to, from, isRoutingHeader)
 }
+
+func isRoutingHeader(name string) bool { return name == misplacedHeader || name == refusedHeader }

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
 )
 
 const (
-	// bodyTimeout bounds the time from a request's headers to the end of its body. Per-read timers
+	// bodyTimeout bounds the time from a request's headers to the end of its body, except for a slowBody. Per-read timers
 	// would let a client trickle for hours.
 	bodyTimeout = time.Minute
 	// initialBufferBytes fits most requests without growing.
@@ -68,8 +69,12 @@ func (h *handler) readParsed(w http.ResponseWriter, r *http.Request, b *[]byte, 
 func (h *handler) readRawBody(w http.ResponseWriter, r *http.Request, b *[]byte, limit int64) error {
 	// The error is ignored: a transport without deadlines, such as an in-process one, has no slow clients.
 	rc := http.NewResponseController(w)
-	_ = rc.SetReadDeadline(time.Now().Add(bodyTimeout))
-	src := r.Body
+	deadline := time.Now().Add(bodyTimeout)
+	_ = rc.SetReadDeadline(deadline)
+	src, atPort := r.Body, forwarded.AtPort(r.Context())
+	if atPort {
+		src = newSlowBody(r, rc, deadline)
+	}
 	if limit > 0 {
 		if r.ContentLength > limit {
 			return tooLarge(limit, r.ContentLength)
@@ -78,6 +83,9 @@ func (h *handler) readRawBody(w http.ResponseWriter, r *http.Request, b *[]byte,
 	}
 	if err := h.readAll(src, b); err != nil {
 		// Keep the deadline, because the server discards the rest of the body before it closes the connection.
+		if atPort && errors.Is(err, os.ErrDeadlineExceeded) {
+			return fault.Wrap(fault.Invalid, err, "the body must keep arriving, without a pause of a minute, and be whole within an hour")
+		}
 		return h.bodyFault(err)
 	}
 	_ = rc.SetReadDeadline(time.Time{})

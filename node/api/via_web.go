@@ -5,8 +5,10 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -42,6 +44,7 @@ func (h *handler) runWeb(
 	w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer,
 ) (got routes.Result, status int, err error) {
 	client := routes.ClientOf(w, r)
+	t.Interim, t.Private = httpcopy.NewInterim(w, relay.IsNodeState), route.Proxies.PrivateConn(r)
 	client.Transfer, client.MayMove = t, h.ViaOwner != nil && t.Upload == nil && !cluster.Forwarded(r.Context())
 	status = statusClientClosed
 	got, err = h.Via.ServeWeb(r.Context(), route, client, q, func(got routes.Result) bool {

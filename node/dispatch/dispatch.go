@@ -120,7 +120,7 @@ func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	s.Unreachable = o.unreachable()
 	o.NoRetry = s.NoRetry
 	o.Throttled = s.Throttled && o.Class == ""
-	if c.transfer().Upload.Spent() && o.Retryable() { // the body cannot be sent again
+	if how := c.transfer(); o.Retryable() && (how.Upload.Spent() || how.Interim.Began()) { // the request cannot be sent again
 		o.NoRetry = true
 	}
 	notListening := s.Unreachable && o.Class != job.TLS
@@ -142,6 +142,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		ctx, t = startTransfer(ctx, how, c.Timeout, &r)
 		defer t.end()
 		r.HangUp, r.Cancel, r.Sends = c.hangUp(), t, how.Sends
+		r.Interim, r.Private, r.KeepSpelling = how.Interim, how.Private, how.Web
 	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}

@@ -73,7 +73,7 @@ func (a *attempt) send() (*http.Response, error) {
 
 func (a *attempt) repeatable() bool {
 	r := &a.request
-	return isSafeMethod(r.Method) && r.Upload == nil && !r.Once && !r.Sends.Last()
+	return isSafeMethod(r.Method) && r.Upload == nil && !r.Once && !r.Sends.Last() && !r.Interim.Began()
 }
 
 // allowResend reports whether a request that was already written may be sent again, and records the resend. Only a safe

@@ -64,6 +64,9 @@ func (p *connPool) get(a *attempt, to endpoint) (_ *persistConn, reused bool, er
 		if err := a.abortErr(); err != nil {
 			return nil, false, err
 		}
+		if pc := a.request.Private.take(a, to); pc != nil {
+			return pc, true, nil
+		}
 		g := grant{conn: p.take(to, a.repeatable()), idle: true}
 		if g.conn == nil {
 			g = p.open(a, to)

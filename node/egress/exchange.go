@@ -13,6 +13,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
 )
 
@@ -68,7 +69,7 @@ func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 		return nil, err
 	}
 	a.setConn(pc.conn, reused)
-	a.pooled, pc.responseBegun = pc, false
+	a.pooled, pc.responseBegun, pc.authenticated = pc, false, pc.authenticated || enc.authenticates
 	e := &exchange{attempt: a, pool: pool, conn: pc, in: pool.readers.Get().(*bufio.Reader), trace: httptrace.ContextClientTrace(a.Context)}
 	if e.trace != nil && e.trace.GotConn != nil {
 		e.trace.GotConn(httptrace.GotConnInfo{Conn: pc.conn, Reused: reused})
@@ -130,14 +131,14 @@ func (e *exchange) awaitEarlyResponse(writeErr error) bool {
 	return e.conn.SetReadDeadline(end) == nil
 }
 
-// receive reads the status line and header of the final response. It passes 1xx responses to the trace.
+// receive reads the status line and header of the final response. It passes 1xx responses on.
 func (e *exchange) receive() (*http.Response, error) {
 	var req *http.Request // nil parses the response as for GET
 	if e.attempt.request.Method == http.MethodHead {
 		req = &http.Request{Method: http.MethodHead}
 	}
 	for e.conn.headerBudget = e.pool.maxHeaderBytes; ; {
-		resp, err := readResponse(e.in, req)
+		resp, err := e.readResponse(req)
 		switch {
 		case err != nil && e.conn.headerBudget <= 0:
 			return nil, fmt.Errorf("%w of %d bytes", errHeaderTooLarge, e.pool.maxHeaderBytes)
@@ -155,7 +156,24 @@ func (e *exchange) receive() (*http.Response, error) {
 				return nil, err
 			}
 		}
+		_ = e.attempt.request.Interim.Pass(resp.StatusCode, textproto.MIMEHeader(resp.Header)) // never fails
 	}
+}
+
+func (e *exchange) readResponse(req *http.Request) (*http.Response, error) {
+	if !e.attempt.request.KeepSpelling {
+		return readResponse(e.in, req)
+	}
+	head, err := peekHead(e.in)
+	if err != nil {
+		return nil, err
+	}
+	spellings := httpcopy.Spellings(head)
+	resp, err := readResponse(e.in, req)
+	if err == nil && spellings != "" {
+		resp.Header[httpcopy.SpellingHeader] = []string{spellings}
+	}
+	return resp, err
 }
 
 // Read reads the response body. At EOF it releases the connection.
@@ -193,11 +211,14 @@ func (e *exchange) finish(complete bool) {
 	notCanceled := e.unwatchCancel()
 	keep := complete && e.reusable && notCanceled && e.in.Buffered() == 0 && e.uploadSucceeded()
 	e.pool.readers.Put(e.in)
-	if keep {
+	switch {
+	case keep && e.conn.authenticated:
+		e.attempt.request.Private.put(e.pool, e.conn)
+		return
+	case keep:
 		e.pool.put(e.conn)
 		return
-	}
-	if complete && e.upload == nil {
+	case complete && e.upload == nil:
 		e.conn.shutdown()
 		return
 	}

@@ -15,6 +15,7 @@ type persistConn struct {
 	stream        io.ReadWriter // carries the HTTP messages: secure if there is one, otherwise conn
 	to            endpoint
 	responseBegun bool  // part of the current response has arrived; TLS alerts and session tickets do not count
+	authenticated bool  // it belongs to one client; see PrivateConn
 	headerBudget  int64 // bytes that may still be read for the response header
 
 	closeFunc func()       // closes the connection

@@ -47,6 +47,12 @@ type Request struct {
 	Once bool
 	// Sends, if not nil, counts such a resend, and forbids it if the request has been repeated elsewhere.
 	Sends *sends.Count
+	// Private, if not nil, keeps a connection that the request authenticates with NTLM or Negotiate. Otherwise that is closed.
+	Private *PrivateConn
+	// Interim gets the interim responses. It may be nil.
+	Interim *httpcopy.Interim
+	// KeepSpelling adds httpcopy.SpellingHeader to an HTTP/1.1 response, where that is possible.
+	KeepSpelling bool
 	// Deadline limits the whole exchange, including reading the response body. The zero value means no deadline.
 	Deadline time.Time
 	// WebSocket makes the request a WebSocket handshake over HTTP/1.1. Header must yield the Sec-WebSocket-* fields. The body of

@@ -11,6 +11,8 @@ import (
 
 // requestEncoder serializes a request for HTTP/1.1.
 type requestEncoder struct {
+	authenticates bool // a field may log the connection in
+
 	bytes []byte
 	err   error                         // why the request cannot be sent
 	field func(name, value string) bool // the add method, bound once to avoid an allocation per request
@@ -57,7 +59,7 @@ func (enc *requestEncoder) write(r *Request, u *url.URL) error {
 	b = append(b, uri...)
 	b = append(b, " HTTP/1.1\r\nHost: "...)
 	b = append(b, cmp.Or(r.Host, u.Host)...)
-	enc.bytes, enc.err = append(b, "\r\n"...), nil
+	enc.bytes, enc.err, enc.authenticates = append(b, "\r\n"...), nil, false
 	if r.Header != nil {
 		r.Header(enc.field)
 	}
@@ -81,6 +83,7 @@ func (enc *requestEncoder) add(name, value string) bool {
 	if enc.err = checkField(name, value); enc.err != nil {
 		return false
 	}
+	enc.authenticates = enc.authenticates || authenticatesConn(name, value)
 	b := append(enc.bytes, name...)
 	b = append(b, ": "...)
 	b = append(b, textproto.TrimString(value)...)

@@ -29,6 +29,21 @@ func readResponse(in *bufio.Reader, req *http.Request) (*http.Response, error) {
 	return http.ReadResponse(in, req)
 }
 
+// peekHead waits for the header of the next response, and returns as much of it as fits into the buffer. A part of the body may follow.
+func peekHead(in *bufio.Reader) ([]byte, error) {
+	for {
+		head, _ := in.Peek(in.Buffered())
+		if len(head) == in.Size() || bytes.Contains(head, []byte("\n\r\n")) || bytes.Contains(head, []byte("\n\n")) {
+			return head, nil
+		}
+		if _, err := in.Peek(len(head) + 1); err == io.EOF {
+			return nil, io.ErrUnexpectedEOF
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
 // parseSimpleHeader parses the common kind of response several times faster than net/http, with the same result. The header
 // must be fully buffered, have a Content-Length, repeat no field and contain no field that needs special handling. For any
 // other response it consumes nothing and returns nil.

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -116,7 +117,7 @@ func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 	defer a.request.HangUp.End()
 	t := &tripContext{Context: ctx, attempt: a, via: via}
 	t.trace.GotConn = t.gotConn
-	traced := httptrace.WithClientTrace(t, &t.trace)
+	traced := a.request.Interim.Trace(httptrace.WithClientTrace(t, &t.trace))
 	for {
 		a.connRequested = false
 		a.clearConn()
@@ -148,6 +149,9 @@ func (a *attempt) httpRequest(ctx context.Context, header http.Header) *http.Req
 	r := http.Request{
 		Method: a.request.Method, URL: a.url, Host: cmp.Or(a.request.Host, a.url.Host), Header: header,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody,
+	}
+	for name, values := range header {
+		r.Close = r.Close || slices.ContainsFunc(values, func(value string) bool { return authenticatesConn(name, value) })
 	}
 	if u := a.request.Upload; u != nil {
 		r.Body, r.ContentLength = u.Open(), u.Size()

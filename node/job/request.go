@@ -108,6 +108,9 @@ type Call struct {
 	// URL and Cookies are set with Subject. They are hashes that outlast Withhold.
 	URL     kinds.URL        `cbor:"-"`
 	Cookies fairtree.Cookies `cbor:"-"`
+	// Sticky is set for a web request to a route with sticky. StickyCookie is the value of the cookie that names its backend, or "".
+	Sticky       bool   `cbor:"-"`
+	StickyCookie string `cbor:"-"`
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
 	SSESession uint64 `cbor:"-"`
 

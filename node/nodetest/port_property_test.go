@@ -2,16 +2,21 @@ package nodetest_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
 )
@@ -65,14 +70,56 @@ func (g randomHTTP) request(address string) *http.Request {
 	if len(body) > 0 && g.IntN(2) == 0 {
 		r.ContentLength = -1
 	}
+	if len(body) >= 64<<10 && g.IntN(4) == 0 {
+		r.Body = io.NopCloser(&slowReader{r.Body, len(body) / 4})
+	}
 	return r
+}
+
+// slowReader pauses for half a minute before each part of a body.
+type slowReader struct {
+	io.Reader
+	part int
+}
+
+func (r *slowReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p[:min(len(p), r.part)])
+	time.Sleep(time.Duration(n) * 30 * time.Second / time.Duration(r.part))
+	return n, err
+}
+
+// spelledNames have another canonical form.
+var spelledNames = []string{"x-amz-meta-sha256", "ETag", "set-cookie", "x-accel-redirect", "fly-replay", "X-XSS-Protection"}
+
+// spellingConn reports the spelledNames that it reads.
+type spellingConn struct {
+	net.Conn
+	found chan<- string
+}
+
+func (c spellingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	for _, name := range spelledNames {
+		if bytes.Contains(p[:n], []byte("\n"+name+":")) {
+			c.found <- name + "\n"
+		}
+	}
+	return n, err
 }
 
 // respond sends no status that signals overload, because the node would retry the call.
 func (g randomHTTP) respond(w http.ResponseWriter) {
+	if g.IntN(5) == 0 {
+		w.Header().Set("Location", "/uploads/1")
+		w.WriteHeader(http.StatusEarlyHints + g.IntN(2))
+		clear(w.Header())
+	}
 	maps.Copy(w.Header(), g.header("Set-Cookie: a=1; Path=/|Set-Cookie: b=2; Secure|Location: /login?next=/|Location: ../up|"+
 		"Location: http://service.example:3000/x|Location: //other.test/|Link: </page/2>; rel=next|Access-Control-Allow-Origin: *|"+
 		"Content-Security-Policy: default-src 'self'|Www-Authenticate: Basic|Etag: W/1|X-Content-Type-Options: nosniff|Vary: Origin"))
+	if name := spelledNames[g.IntN(len(spelledNames))]; w.Header().Get(name) == "" {
+		w.Header()[name] = []string{"1"}
+	}
 	w.Header().Set("Date", "Sat, 01 Jan 2000 00:00:00 GMT")
 	status, _ := strconv.Atoi(g.oneOf("200|200|200|201|204|206|301|304|307|400|401|403|404|405|409|413|422|500|502"))
 	body := g.body()
@@ -104,11 +151,22 @@ func (s *stage) compareWithDirect(backend string, firstSeed uint64) {
 		seen <- describeMessage(r.Method+" "+r.Host+r.RequestURI, r.Header, r.Body, "X-Forwarded-", "Content-Length")
 		randomHTTP{rand.New(rand.NewPCG(seed, 2))}.respond(w)
 	})()
-	transport := s.Transport("caller.test")
+	spellings := make(chan string, 100)
+	transport := s.Transport("caller.test").(*http.Transport)
+	dial := transport.DialContext
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		c, err := dial(ctx, network, address)
+		return spellingConn{c, spellings}, err
+	}
 	exchange := func(seed uint64, address string) string {
 		r := randomHTTP{rand.New(rand.NewPCG(seed, 1))}.request(address)
 		r.Header.Set("X-Seed", fmt.Sprint(seed))
-		resp, err := transport.RoundTrip(r)
+		text := ""
+		trace := &httptrace.ClientTrace{Got1xxResponse: func(status int, h textproto.MIMEHeader) error {
+			text += fmt.Sprintln(status, h)
+			return nil
+		}}
+		resp, err := transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 		if err != nil {
 			return err.Error()
 		}
@@ -117,7 +175,10 @@ func (s *stage) compareWithDirect(backend string, firstSeed uint64) {
 		if r.Method != http.MethodHead {
 			changed = append(changed, "Content-Length")
 		}
-		text := describeMessage(resp.Status, resp.Header, resp.Body, changed...)
+		text += describeMessage(resp.Status, resp.Header, resp.Body, changed...)
+		for len(spellings) > 0 {
+			text += <-spellings
+		}
 		for len(seen) > 0 {
 			text += <-seen
 		}

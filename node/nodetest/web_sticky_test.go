@@ -2,6 +2,8 @@ package nodetest_test
 
 import (
 	"fmt"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -83,4 +85,50 @@ func TestOverlappingCallsOfAStickyUserReturnTogetherAfterACrash(t *testing.T) {
 			c.want(t, 200, "first")
 		}
 	}, siteInFile(t, twoCopies+", sticky: true"))
+}
+
+// serveSessions starts a copy that sets a cookie at /login, and responds with its name and the request's cookies.
+func (s *stage) serveSessions(name string) (stop func()) {
+	return serveHTTP(s.t, s.Fleet, name+".test", func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/login":
+			w.Header().Set("Set-Cookie", "session=1")
+		case "/crash":
+			panic(http.ErrAbortHandler)
+		}
+		fmt.Fprint(w, name, " ", r.Header.Get("Cookie"))
+	})
+}
+
+func TestStickyCookieKeepsSessionsWhenACopyJoinsOrAPageCrashes(t *testing.T) {
+	const twoSites = "sticky: true, urls: [http://a.test, http://b.test"
+	play(t, func(t *testing.T, s *stage) {
+		stopA := s.serveSessions("a")
+		defer s.serveSessions("b")()
+		defer s.serveSessions("c")()
+		type visitor struct{ name, cookie, copy string }
+		var visitors []visitor
+		for i := range 12 {
+			name := fmt.Sprint("user-", i)
+			c := s.visitAs(name, "/login").wait()
+			ours, _, _ := strings.Cut(c.header.Values("Set-Cookie")[1], ";")
+			visitors = append(visitors, visitor{name, "session=1; " + ours, c.body[:1]})
+		}
+		s.node = s.Node("another", siteInFile(t, twoSites+", http://c.test]"))
+		visit := func(v visitor, path string) *viaCall {
+			return s.callPort("GET", path, "X-Aqueduct-User-Id", v.name, "Cookie", v.cookie).wait()
+		}
+		for _, v := range visitors {
+			if c := visit(v, "/"); c.body != v.copy+" session=1" || c.header["Set-Cookie"] != nil {
+				t.Errorf("%+v got %q and %v", v, c.body, c.header)
+			}
+			visit(v, "/crash").want(t, 502, "")
+		}
+		stopA()
+		for _, v := range visitors {
+			if c := visit(v, "/"); c.status != 200 || v.copy == "b" && c.body[0] != 'b' {
+				t.Errorf("without the copy a, %+v got %d %q", v, c.status, c.body)
+			}
+		}
+	}, siteInFile(t, twoSites+"]"))
 }

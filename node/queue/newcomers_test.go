@@ -71,16 +71,16 @@ func TestRushOfVisitorsPassesHeavyUsers(t *testing.T) {
 	withSite(t, 10_000, func(t *testing.T, s *site) {
 		s.browse()
 		s.users("heavy", 20, func(user string, _ *rand.Rand) {
-			for range 15 {
+			for range 25 {
 				<-s.call(user, callTime, time.Hour).done
 				time.Sleep(time.Millisecond)
 			}
 		})
-		time.Sleep(12 * time.Second)
+		time.Sleep(30 * time.Second) // they are no strangers by then
 		var first pageLoads
 		s.users("visitor", 100, func(user string, _ *rand.Rand) { first.load(s, user) })
 		s.clients.Wait()
-		if p90 := first.p90(); p90 > 6*time.Second {
+		if p90 := first.p90(); p90 > 3*time.Second {
 			t.Errorf("the visitors' p90 is %v", p90)
 		}
 	})

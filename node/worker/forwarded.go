@@ -31,6 +31,20 @@ func (w *Worker) addressBackend(ctx context.Context, c *dispatch.Call, q *job.Re
 	}
 }
 
+// siteObserver is a Pools whose health requests can use the host and the scheme of a site's own requests.
+type siteObserver interface {
+	NoteServed(target, host, scheme string)
+}
+
+// noteServed follows a request that addressBackend has given its client's host.
+func (w *Worker) noteServed(run *jobRun) {
+	c, status := &run.call, run.outcome.Status
+	served := status >= http.StatusOK && status < http.StatusBadRequest
+	if sites, ok := w.Pools.(siteObserver); ok && served && c.Host != "" {
+		sites.NoteServed(run.turn.Entry.Lane.Target, c.Host, forwarded.SchemeIn(c.Extra))
+	}
+}
+
 // hostLocator is a Pools that knows whether the host of a backend's URL has only private addresses.
 type hostLocator interface {
 	IsPrivate(ctx context.Context, url string) bool

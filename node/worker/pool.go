@@ -61,7 +61,7 @@ type exchange interface {
 	Refused() bool
 	// Misleads reports, after Pools.Report, whether the client should get the previous member's refusal in place of this one.
 	Misleads() bool
-	// Stays reports, after Pools.Report, whether a call that the member has turned away waits for it, to keep its cached prompt.
+	// Stays reports, after Pools.Report, whether a call that the member has turned away waits for it, to keep its session or cached prompt.
 	Stays() bool
 	// CacheObserver returns nil unless the call has a prompt.
 	CacheObserver() placement.CacheObserver

@@ -55,6 +55,7 @@ func (w *Worker) request(run *jobRun) {
 		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)
 	}
 	w.recordRequest(run)
+	w.noteServed(run)
 	run.signal.RetryAfter = run.signal.RetryAfter.UpTo(w.Policy.RetryAfterMax)
 }
 

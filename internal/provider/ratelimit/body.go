@@ -22,7 +22,13 @@ const (
 
 // mayHideError is a cheap test that spares most successful responses the parser.
 func mayHideError(status int, h http.Header, body []byte) bool {
-	return status == http.StatusOK && len(body) <= maxHiddenError && bytes.Contains(decode(h, body), []byte(`"error`))
+	return status == http.StatusOK && len(body) <= maxHiddenError && !isFile(h) && bytes.Contains(decode(h, body), []byte(`"error`))
+}
+
+// isFile reports whether a response has the headers of stored content, which may quote any rejection. Some frameworks add a weak ETag to
+// every response.
+func isFile(h http.Header) bool {
+	return h["Last-Modified"] != nil || h["Accept-Ranges"] != nil || h["Content-Disposition"] != nil || strings.HasPrefix(h.Get("Etag"), `"`)
 }
 
 // decode returns as much of the start of a body's content as can be decoded.

@@ -141,6 +141,9 @@ var providerForms = []form{
 	{"Slack/header", 429, "Retry-After: 30", `{"ok":false,"error":"ratelimited"}`, "throttled 30s"},
 	{"Slack/body", 429, "", `{"retry_after":2,"ok":false,"error":"rate_limited"}`, "throttled 2s"},
 	{"Slack/status 200", 200, "", `{"ok":false,"error":"ratelimited"}`, "throttled"},
+	{"Slack/weak ETag", 200, `ETag: W/"1"`, `{"ok":false,"error":"ratelimited"}`, "throttled"},
+	{"file/ETag", 200, `ETag: "1"`, `{"ok":false,"error":"ratelimited"}`, "success"},
+	{"file/date", 200, "Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT", `{"errors":[{"type":"RATE_LIMITED"}]}`, "success"},
 	{"Slack/other error", 200, "", `{"ok":false,"error":"channel_not_found"}`, "success"},
 
 	{"Stripe/rate", 429, "Stripe-Rate-Limited-Reason: global-rate", errorCode("rate_limit"), "throttled"},

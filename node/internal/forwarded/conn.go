@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
 // Conn holds what the requests of one connection to a route's port have in common, so that they need not compute it. It is safe
@@ -20,6 +22,7 @@ type Conn struct {
 	checkOwn sync.Once
 	own      bool
 	latest   atomic.Pointer[sender]
+	private  egress.PrivateConn
 }
 
 // sender describes a connection's requests for one Host. It is immutable.

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
 // NoProxies is the list that trusts no address.
@@ -70,6 +72,16 @@ func (p Proxies) ClientIP(r *http.Request) string {
 	return addr.String()
 }
 
+// PrivateConn returns where to keep the backend connection on which a request logs in. It returns nil unless the request's own connection
+// carries only one client's requests, which is not so for a proxy, another node or HTTP/2.
+func (p Proxies) PrivateConn(r *http.Request) *egress.PrivateConn {
+	c := ConnOf(r.Context())
+	if c == nil || r.ProtoMajor != 1 || ByProxy(r.Header) || p.configured && p.Trusts(c, r) {
+		return nil
+	}
+	return &c.private
+}
+
 // lastUntrusted follows X-Forwarded-For back from a trusted proxy. A visitor can forge all entries before its own.
 func (p Proxies) lastUntrusted(hop netip.Addr, lines []string) netip.Addr {
 	for _, line := range slices.Backward(lines) {
@@ -90,13 +102,16 @@ func (p Proxies) lastUntrusted(hop netip.Addr, lines []string) netip.Addr {
 }
 
 // CorrectOrigin replaces the host and the scheme that an untrusted sender states. It does nothing by default, because an unlisted
-// gateway may depend on them. It removes neither header, because the check for loopback clients recognizes a proxy by them.
+// gateway may depend on them. It removes neither X-Forwarded-Host nor X-Forwarded-Proto, because
+// the check for loopback clients recognizes a proxy by them.
 func (p Proxies) CorrectOrigin(c *Conn, r *http.Request) {
 	if !p.configured || p.Trusts(c, r) {
 		return
 	}
 	replace(r.Header, "X-Forwarded-Host", r.Host)
 	replace(r.Header, "X-Forwarded-Proto", schemeOf(r))
+	delete(r.Header, "X-Forwarded-Ssl")
+	delete(r.Header, "X-Forwarded-Protocol")
 }
 
 func replace(h http.Header, name, value string) {

@@ -53,6 +53,8 @@ type Call struct {
 	Web   bool   // job.Request.Web
 	// AtPort and Navigation are those of job.Call.
 	AtPort, Navigation bool
+	// StickyRoute is the call's route if job.Call.Sticky is set. StickyCookie is that of job.Call.
+	StickyRoute, StickyCookie string
 	// Slotless is set for job.SlotlessClass.
 	Slotless bool
 	Subject  uint32 // job.Call.Subject
@@ -138,6 +140,9 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
 		c.Slotless, c.Subject = r.Call.Class == job.SlotlessClass, r.Call.Subject
 		c.AtPort, c.Navigation = r.Call.AtPort, r.Call.Navigation
+		if c.StickyCookie = r.Call.StickyCookie; r.Call.Sticky {
+			c.StickyRoute = r.Route
+		}
 		if r.Call.InputTokens > 0 && llm.RunsModel(r.Method, r.URL, func() bool { return model != "" }) {
 			c.Size = r.Call.InputTokens + r.Call.MaxOutputTokens
 		}

@@ -23,19 +23,21 @@ const MaxCheckBytes = 16 << 20
 // check is a request of the node's own to a static member: the fetch of its model list, or a probe. It holds a copy of what it needs,
 // because it runs without the lock.
 type check struct {
-	pool     string
-	member   *member
-	address  string
-	backend  routing.Backend
-	listPath string
-	call     *sampleCall // may be nil
-	answered bool        // a request of the check has got a response
+	pool, target string
+	member       *member
+	address      string
+	backend      routing.Backend
+	listPath     string
+	call         *sampleCall // may be nil
+	answered     bool        // a request of the check has got a response
 	// hop sends the request if the member is a region, which adds its own API key.
 	hop func(context.Context, egress.Request) (*http.Response, error)
 }
 
 func newCheck(pool string, m *member, call *sampleCall) *check {
-	return &check{pool: pool, member: m, address: m.address, backend: m.backend, listPath: m.discovery.path, call: call}
+	return &check{
+		pool: pool, target: job.PoolTarget(pool), member: m, address: m.address, backend: m.backend, listPath: m.discovery.path, call: call,
+	}
 }
 
 // sampleCall is what a check borrows from a client's call. It is kept only in memory, and only until the check has succeeded.
@@ -78,7 +80,7 @@ func (r *Registry) send(ctx context.Context, c *check, request dispatch.Call) (d
 	if c.call != nil {
 		request.URL, request.Headers = job.JoinURL(request.URL, "?"+c.call.query), c.call.headers
 	}
-	request.Extra = []job.Header{{Name: "Anthropic-Version", Value: "2023-06-01"}} // Anthropic requires it, and others ignore it
+	request.Extra = append(request.Extra, job.Header{Name: "Anthropic-Version", Value: "2023-06-01"}) // Anthropic requires it, and others ignore it
 	if request.Method == http.MethodPost {
 		request.Extra = append(request.Extra, job.Header{Name: "Content-Type", Value: "application/json"})
 	}

@@ -78,6 +78,7 @@ func (l *lease) Observe(resp *http.Response) {
 	})
 	name := []string{l.member.id}
 	resp.Header[routing.BackendHeader], resp.Header[routing.BackendHeaderAlias] = name, name
+	l.addStickyCookie(resp)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		return
 	}

@@ -37,6 +37,7 @@ type member struct {
 	answered      bool   // it has responded to a request of this node
 	stopped       bool   // it has refused the connection of its latest call
 	seed          uint64 // hash of id
+	tag           string // its name in a sticky cookie
 	// backend is the route's entry for a static member, and zero for any other.
 	backend routing.Backend
 	account issuers.Account
@@ -142,6 +143,7 @@ type feedback struct {
 	overQuota     bool          // a rejection that the reported limits of one API key and model explain
 	down          bool          // the member counts as down, so no subject or user is to blame
 	silentForUser bool          // the member sent no output during the call, which its user may have caused
+	keepsUsers    bool          // see lease.keepsUsers
 	scope         scope
 }
 
@@ -184,7 +186,7 @@ func (m *member) observe(f feedback, now time.Time) (evict bool) {
 	m.slots.observe(f, now)
 	mayCoolDown := !f.lastResort && !f.overQuota
 	switch {
-	case f.scope != allCalls, m.checks.failed:
+	case f.scope != allCalls, m.checks.failed, f.keepsUsers:
 	case f.verdict == success:
 		if m.static && m.health.down() { // no heartbeat has raised the score meanwhile
 			m.reputation = newReputation()

@@ -21,13 +21,13 @@ const lagTick = 5 * time.Millisecond
 
 // Ping implements placement.PlainLimits.
 func (r *Registry) Ping(ctx context.Context, target string, first adaptive.Ping, limit placement.LockedLimit) {
-	p := pinger{registry: r, check: &check{}, target: target}
+	p := pinger{registry: r, check: &check{target: target}}
 	p.run(ctx, first, limit)
 }
 
 // pingMember is Ping for a member of a pool.
 func (r *Registry) pingMember(ctx context.Context, c *check, first adaptive.Ping) {
-	p := pinger{registry: r, check: c, target: job.PoolTarget(c.pool)}
+	p := pinger{registry: r, check: c}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.run(ctx, first, func(use func(*adaptive.Plain, time.Time)) {
@@ -44,7 +44,6 @@ func (r *Registry) pingMember(ctx context.Context, c *check, first adaptive.Ping
 type pinger struct {
 	registry *Registry
 	check    *check
-	target   string
 }
 
 func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.LockedLimit) {
@@ -60,7 +59,7 @@ func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.L
 
 // ping measures the node's own delays even if it sends nothing.
 func (p *pinger) ping(ctx context.Context, send bool) (result adaptive.PingResult) {
-	base, path := p.registry.healthRequest(p.target)
+	base, path := p.registry.healthRequest(p.check.target)
 	p.check.address = cmp.Or(p.check.address, base)
 	if send && path == "" && !p.isOwnServer(ctx) {
 		return adaptive.PingResult{Ineligible: true}
@@ -106,7 +105,7 @@ func (r *Registry) sendHealthRequest(ctx context.Context, c check, path string, 
 	if path != "" {
 		c.address, request.Method, request.URL = job.TargetOf(c.address), http.MethodGet, path
 	}
-	return r.send(ctx, &c, request)
+	return r.sendAsSite(ctx, &c, request)
 }
 
 // isOwnServer reports whether the backend has no API key and only private addresses.

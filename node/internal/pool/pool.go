@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/stall"
+	"github.com/aquifer-fleet/aquifer/node/internal/stickycookie"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.
@@ -59,6 +60,7 @@ func (p *pool) find(id string) *member {
 func (p *pool) add(m *member) {
 	sum := sha256.Sum256([]byte(m.id))
 	m.seed = binary.BigEndian.Uint64(sum[:])
+	m.tag = stickycookie.Tag(m.seed)
 	m.account = issuers.AccountOf(m.id, "") // until configure, for a static member
 	i, _ := p.index(m.id)
 	p.members = slices.Insert(p.members, i, m)

@@ -67,6 +67,7 @@ type Registry struct {
 
 	dns   dnsNames
 	fleet fleet
+	sites sync.Map // *site by target
 
 	mu     sync.Mutex                // guards the fields below, and everything in the pools
 	pools  map[string]*entry         // has no empty pool

@@ -71,6 +71,7 @@ func (l *lease) judge(f feedback, refusal modelapi.Refusal, out *dispatch.Outcom
 		}
 	}
 	l.allowMaintenancePage(&f, now)
+	f.keepsUsers = l.keepsUsers(&f, out)
 	f.lastResort = f.verdict == pressure && sig.Throttled && l.lastResort(now)
 	switch {
 	case f.down:
@@ -96,7 +97,7 @@ func (l *lease) record(f *feedback, out *dispatch.Outcome, now time.Time) (evict
 
 // waitsForMember reports whether a call stays with a member that is only busy, to keep its session or its cached prompt.
 func (l *lease) waitsForMember(f *feedback, now time.Time) bool {
-	if f.verdict != pressure || l.member.health.down() {
+	if f.verdict != pressure && !f.keepsUsers || l.member.health.down() {
 		return false
 	}
 	return l.pool.sticky || l.staysForCache(f.retryAfter, now)

@@ -41,7 +41,7 @@ func (l *lease) recordForUser(f *feedback, now time.Time) {
 		l.suspectUser(hangCooldown+probeTimeout, true, now)
 	case f.silentForUser:
 		l.suspectUser(hangCooldown, true, now)
-	case f.down, f.scope == oneSubject, l.want.Call == nil:
+	case f.down, f.keepsUsers, f.scope == oneSubject, l.want.Call == nil:
 	case f.verdict == success:
 		l.member.users.Served(l.want.Call.User)
 	case !l.mayBeUsersFault(f):

@@ -120,13 +120,18 @@ func (r *streamReader) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
+// IsNodeState reports whether a header describes the node that sends it, so that a target's must not be passed on.
+func IsNodeState(name string) bool {
+	return name == "X-Aqueduct-Node-State" || name == "X-Aquifer-Node-State"
+}
+
 // Write sends and flushes the response to r through out, which writes to w. The node's own headers win over the target's. Write
 // aborts the connection after an error. For a WebSocket, it returns when the socket has ended.
 func (resp *Response) Write(w http.ResponseWriter, r *http.Request, out *httpcopy.Writer) (err error) {
 	header := w.Header()
 	httpcopy.Header(header, resp.Header, func(name string) bool {
 		_, ours := header[name]
-		return ours || name == "X-Aqueduct-Node-State" || name == "X-Aquifer-Node-State"
+		return ours || IsNodeState(name)
 	})
 	switch {
 	case resp.Socket != nil:

@@ -3,7 +3,6 @@ package routes
 import (
 	"net/http"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -102,6 +101,5 @@ func statedTimeout(h http.Header) time.Duration {
 // isDirect reports whether a request from Node's fetch has passed no proxy and no other node. Both drop its Connection header.
 func isDirect(r *http.Request) bool {
 	keptAlive := r.Proto == "HTTP/1.1" && r.Header.Get("Connection") == "keep-alive"
-	return keptAlive &&
-		!slices.ContainsFunc([]string{"Via", "Forwarded", "X-Forwarded-For", "X-Real-Ip"}, func(name string) bool { return r.Header[name] != nil })
+	return keptAlive && !forwarded.ByProxy(r.Header)
 }

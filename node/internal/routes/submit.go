@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/stickycookie"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -23,7 +24,12 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 		content, release = s.decoding.Content(q.Body, encoding)
 		defer release()
 	}
+	var sticky string
+	if route.Sticky {
+		sticky, q.Headers = stickycookie.Cut(q.Headers, route.Name)
+	}
 	q.Call = route.Inspect(q, content, client.Session, tenantHints)
+	q.Call.Sticky, q.Call.StickyCookie = route.Sticky && q.Web, sticky
 	if e := client.hop; e != nil {
 		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
 	}

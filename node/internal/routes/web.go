@@ -165,6 +165,7 @@ func (r *webRequest) deliver(resp *relay.Response, err error) (Result, error) {
 	if resp != nil {
 		defer resp.Close()
 	}
+	r.client.Transfer.Interim.Stop()
 	res := Result{Receipt: intake.Receipt{ID: r.id}, Response: resp, waiter: r.waiter}
 	if r.ctx.Err() != nil {
 		res.Response, err = nil, r.ctx.Err()

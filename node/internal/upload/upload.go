@@ -7,12 +7,15 @@ package upload
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
 const (
@@ -21,6 +24,8 @@ const (
 	// discardTimeout bounds the time for reading the rest of a body that nobody wants.
 	discardTimeout = 30 * time.Second
 	bufferBytes    = 32 << 10
+	// A body that has waited for queuedTime keeps its end back for hangUpTime, in which the server notices a close that follows the body.
+	queuedTime, hangUpTime = 250 * time.Millisecond, 20 * time.Millisecond
 )
 
 // ErrSpent is the error of a second attempt to send a body.
@@ -33,6 +38,7 @@ type Body struct {
 	Failed func()
 
 	request *http.Request
+	arrived time.Time
 	conn    *http.ResponseController
 	start   []byte        // what the handler has already read
 	copied  chan struct{} // closed when the goroutine has ended
@@ -46,7 +52,7 @@ type Body struct {
 
 // New returns the body of r, which begins with start. The handler must call Finish.
 func New(w http.ResponseWriter, r *http.Request, start []byte) *Body {
-	b := &Body{request: r, conn: http.NewResponseController(w), start: start, copied: make(chan struct{})}
+	b := &Body{request: r, arrived: time.Now(), conn: http.NewResponseController(w), start: start, copied: make(chan struct{})}
 	if r.ProtoMajor == 1 {
 		_ = b.conn.EnableFullDuplex()         // the backend may respond while it reads; fails only without a connection
 		w.Header().Set("Connection", "close") // an unread rest must not pass for the next request
@@ -119,6 +125,7 @@ func (r *reader) Close() error {
 
 func (b *Body) copyTo(pipe *io.PipeWriter) {
 	defer close(b.copied)
+	queued := time.Since(b.arrived) >= queuedTime
 	from, buf := io.MultiReader(bytes.NewReader(b.start), b.request.Body), make([]byte, bufferBytes)
 	for {
 		_ = b.conn.SetReadDeadline(time.Now().Add(idleTimeout)) // fails only without a connection
@@ -128,6 +135,11 @@ func (b *Body) copyTo(pipe *io.PipeWriter) {
 			return
 		}
 		_ = b.conn.SetReadDeadline(time.Time{}) // a slow backend is not the client's fault
+		// The close of a client that has left the queue lies behind its unread body. The backend must not get all of such a request.
+		if err == io.EOF && queued && !ctxtime.Sleep(b.request.Context(), hangUpTime) {
+			b.fail(context.Canceled)
+			return
+		}
 		b.whole.Store(err == io.EOF)
 		_, unwanted := pipe.Write(buf[:n])
 		if err == io.EOF {

@@ -59,6 +59,8 @@ type conn struct {
 	net.Conn
 	limiter *Limiter
 	queued  atomic.Int64 // how long it waited to be accepted, in ns; 0 from its first request on
+	// ofProxy is set by KeepIdle. awaitsIdle is then set from the end of a response until the server sets its idle timeout.
+	ofProxy, awaitsIdle atomic.Bool
 
 	// limiter.mu guards the following fields.
 	prev, next *conn // nil unless the connection is idle; container/list would allocate for each request
@@ -78,6 +80,14 @@ func connOf(c net.Conn) *conn {
 func (c *conn) Close() error {
 	defer c.limiter.release(c)
 	return c.Conn.Close()
+}
+
+// SetReadDeadline extends the idle timeout of a proxy's connection. A server has only one value for all its connections.
+func (c *conn) SetReadDeadline(t time.Time) error {
+	if c.awaitsIdle.Load() && c.awaitsIdle.Swap(false) && !t.IsZero() {
+		t = time.Now().Add(proxyIdleTimeout)
+	}
+	return c.Conn.SetReadDeadline(t)
 }
 
 // CloseWrite ends the sending direction, if the connection can do that.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
@@ -25,6 +26,7 @@ func (l *Limiter) Watch(s *http.Server) {
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if counted := connOf(c); counted != nil {
 			l.setIdle(counted, state == http.StateNew || state == http.StateIdle) // both last until the headers are complete
+			counted.awaitsIdle.Store(state == http.StateIdle && counted.ofProxy.Load())
 		}
 		connState(c, state)
 	}
@@ -47,6 +49,17 @@ func (l *Limiter) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	next.ServeHTTP(w, r)
 	if r.ProtoMajor == 1 && r.ContentLength != 0 {
 		l.setIdle(c, true) // the server now reads what is left of the body, without a deadline
+	}
+}
+
+// proxyIdleTimeout is above the 600 s for which Google's load balancer reuses a connection.
+const proxyIdleTimeout = 620 * time.Second
+
+// KeepIdle keeps the HTTP/1 connection of a proxy's request open for longer, while there are enough descriptors. A request that meets its
+// close would fail.
+func KeepIdle(r *http.Request) {
+	if c, _ := r.Context().Value(connKey{}).(*conn); c != nil && r.ProtoMajor == 1 {
+		c.ofProxy.Store(true)
 	}
 }
 

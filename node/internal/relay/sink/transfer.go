@@ -3,8 +3,10 @@ package sink
 import (
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/sends"
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/upload"
 )
 
@@ -22,9 +24,20 @@ type Transfer struct {
 	Upload *upload.Body
 	// Sends is nil unless the call is a web request.
 	Sends *sends.Count
+	// Interim is nil unless the call is a web request, and Private unless that comes straight from its client.
+	Interim *httpcopy.Interim
+	Private *egress.PrivateConn
 }
 
 // Stands reports whether a response is a standing stream.
 func (t Transfer) Stands(status int, h http.Header) bool {
 	return t.MayStand && status == http.StatusOK && llm.FormatOf(h) == llm.SSE
+}
+
+// Interim returns Transfer.Interim. a may be nil.
+func (a *Attempt) Interim() *httpcopy.Interim {
+	if a == nil {
+		return nil
+	}
+	return a.Transfer.Interim
 }

@@ -87,7 +87,7 @@ func (c *Client) exchange(ctx context.Context, call *Call, r egress.Request) (*h
 		return nil, &egress.Error{Cause: egress.Unsendable, Err: err}
 	}
 	l := newLifetime(ctx, r.Deadline)
-	ctx, stop := r.Sends.Forward(l.ctx, req.Header)
+	ctx, stop := r.Sends.Forward(r.Interim.Trace(l.ctx), req.Header)
 	resp, sent, err := c.Send(req.WithContext(ctx), call.To, bodyHash)
 	stop()
 	if err != nil {

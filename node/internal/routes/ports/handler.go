@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
@@ -68,6 +69,9 @@ func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, address stri
 	if proxy, found := unlisted.Observe(route.Proxies, conn, r); found {
 		h.Ports.Logger.Warn("one address forwards for many clients, which therefore count as one user; "+
 			"if it is your proxy, add it to trusted_proxies (--trusted-proxies)", "route", name, "address", proxy.String())
+	}
+	if forwarded.ByProxy(r.Header) && route.Proxies.Trusts(conn, r) {
+		connlimit.KeepIdle(r)
 	}
 	moveUnderRoute(r, route, conn)
 	if route.HasKeys {

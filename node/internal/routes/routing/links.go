@@ -41,6 +41,8 @@ type LinkWriter struct {
 	http.ResponseWriter
 	// HideBackend keeps addresses out of BackendHeader.
 	HideBackend bool
+	// ToClient is set if the response goes to the client itself, and not to another node.
+	ToClient bool
 
 	r       *http.Request
 	pools   Pools
@@ -59,19 +61,38 @@ func (w *LinkWriter) WriteHeader(status int) {
 		name := []string{w.route.opaqueName(header[BackendHeader][0])}
 		header[BackendHeader], header[BackendHeaderAlias] = name, name
 	}
-	if status >= http.StatusOK && !w.proxied { // the headers of an interim response stay in the map, and must not be rewritten twice
-		header := w.Header()
-		for name, values := range header {
-			for i, value := range values {
-				if rewritten := w.rewrite(name, value); rewritten != value {
-					header[name] = slices.Clone(header[name]) // the job's result shares the slice
-					header[name][i] = rewritten
-				}
-			}
-		}
+	passedOn := status >= http.StatusEarlyHints // the headers of the node's own interim response stay in the map for the final one
+	if passedOn && !w.proxied {
+		w.rewriteHeader()
+	}
+	switch {
+	case status >= http.StatusOK && !w.proxied:
 		w.body = w.rewriterFor(status)
+	case passedOn && status < http.StatusOK && w.ToClient && !acceptsInterim(w.r):
+		return
+	}
+	if w.ToClient && status != http.StatusProcessing {
+		httpcopy.Respell(w.Header(), w.r)
 	}
 	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *LinkWriter) rewriteHeader() {
+	header := w.Header()
+	for name, values := range header {
+		for i, value := range values {
+			if rewritten := w.rewrite(name, value); rewritten != value {
+				header[name] = slices.Clone(header[name]) // the job's result shares the slice
+				header[name][i] = rewritten
+			}
+		}
+	}
+}
+
+// acceptsInterim reports whether a client can take an interim response. nginx takes one for the final response. It speaks only HTTP/1 to
+// its backends, and is among the proxies that do not name themselves in Via.
+func acceptsInterim(r *http.Request) bool {
+	return r.ProtoMajor > 1 || r.ProtoAtLeast(1, 1) && (!forwarded.ByProxy(r.Header) || r.Header["Via"] != nil)
 }
 
 // Write implements http.ResponseWriter.

@@ -1,0 +1,147 @@
+package pool
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
+
+// Many sites serve only their own host name, or redirect all that is not HTTPS. If a backend refuses or redirects a health request, the node
+// therefore tries the host and the scheme of a request that the site has served. It keeps them for all backends while they do better.
+
+const (
+	// originRetry is how long an origin that has done no better is not tried again.
+	originRetry = 10 * time.Minute
+	// refusalsToWarn is how many health requests in a row must miss their page before the node warns.
+	refusalsToWarn = 5
+)
+
+// origin is how a client addresses a site. The zero origin is the backend's own address.
+type origin struct{ host, scheme string }
+
+// site is what the health requests to one target have in common.
+type site struct {
+	served atomic.Pointer[origin] // of the latest request that was served
+
+	mu             sync.Mutex // guards the fields below
+	adopted, tried origin
+	triedAt        time.Time
+	refusals       int // in a row; it stays at refusalsToWarn
+}
+
+func (r *Registry) siteOf(target string) *site {
+	s, ok := r.sites.Load(target)
+	if !ok {
+		s, _ = r.sites.LoadOrStore(target, new(site))
+	}
+	return s.(*site)
+}
+
+// NoteServed records that a target has served a request with its client's host and scheme.
+func (r *Registry) NoteServed(target, host, scheme string) {
+	s := r.siteOf(target)
+	if latest := s.served.Load(); latest == nil || *latest != (origin{host, scheme}) {
+		s.served.Store(&origin{strings.Clone(host), strings.Clone(scheme)})
+	}
+}
+
+// reach is how far a health request has got.
+type reach int
+
+const (
+	refusedOrigin reach = iota // a 400 or a 421, or a close without a response
+	missedPage                 // another 3xx or 4xx
+	unexplained                // no origin would change the result
+	reachedPage
+)
+
+func reachOf(out *dispatch.Outcome) reach {
+	switch status := out.Status; {
+	case status == http.StatusBadRequest, status == http.StatusMisdirectedRequest,
+		status == 0 && (out.Class == job.ConnClosed || out.Class == job.ConnReset):
+		return refusedOrigin
+	case status == 0, status == http.StatusTooManyRequests:
+		return unexplained
+	case status >= http.StatusMultipleChoices && status < http.StatusInternalServerError:
+		return missedPage
+	}
+	return reachedPage
+}
+
+// sendAsSite sends a health request, and a second one if another origin may get further.
+func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Call) (dispatch.Outcome, pace.Signal) {
+	s := r.siteOf(c.target)
+	s.mu.Lock()
+	current := s.adopted
+	s.mu.Unlock()
+	keepsOwnHost := !strings.HasPrefix(c.address, "http://") || c.backend.APIKey != "" || c.hop != nil
+	if keepsOwnHost {
+		current = origin{}
+	}
+	out, sig := r.send(ctx, c, current.applyTo(request))
+	if reached := reachOf(&out); reached < unexplained && !keepsOwnHost {
+		if other, ok := s.alternative(current, time.Now()); ok {
+			retried, retriedSig := r.send(ctx, c, other.applyTo(request))
+			if further := reachOf(&retried); further > reached && further != unexplained {
+				out, sig = retried, retriedSig
+				s.adopt(other)
+			}
+		}
+	}
+	if request.URL != "" && out.Status != 0 && s.countRefusal(reachOf(&out) < unexplained) {
+		r.cfg.Logger.Warn("health_path gets a redirect or a client error, which counts as healthy; check its spelling and its access rules",
+			"target", c.target, "status", out.Status)
+	}
+	return out, sig
+}
+
+func (o origin) applyTo(request dispatch.Call) dispatch.Call {
+	if o != (origin{}) {
+		request.Host = o.host
+		request.Extra = []job.Header{{Name: "X-Forwarded-Host", Value: o.host}, {Name: "X-Forwarded-Proto", Value: o.scheme}}
+	}
+	return request
+}
+
+// alternative returns the origin to try after the current one has been refused: the latest that was served, or else the backend's own.
+func (s *site) alternative(current origin, now time.Time) (other origin, ok bool) {
+	if served := s.served.Load(); served != nil && *served != current {
+		other = *served
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if other == current || other == s.tried && now.Sub(s.triedAt) < originRetry {
+		return other, false
+	}
+	s.tried, s.triedAt = other, now
+	return other, true
+}
+
+// adopt also keeps the backend's own address from being tried at once, because the site has just refused or replaced it.
+func (s *site) adopt(o origin) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.adopted, s.tried = o, origin{}
+}
+
+// countRefusal reports whether the node must warn now, which it does only once.
+func (s *site) countRefusal(refused bool) (warn bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.refusals == refusalsToWarn:
+		return false
+	case refused:
+		s.refusals++
+	default:
+		s.refusals = 0
+	}
+	return s.refusals == refusalsToWarn
+}

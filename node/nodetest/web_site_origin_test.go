@@ -1,0 +1,82 @@
+package nodetest_test
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// strictSite serves only HTTPS requests for its own name, as Django does with ALLOWED_HOSTS and SECURE_SSL_REDIRECT.
+type strictSite struct {
+	name     string
+	closes   bool // it responds to another host as nginx does with 444
+	refused  atomic.Int32
+	draining atomic.Bool
+}
+
+func (b *strictSite) serve(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case r.Host != "shop.example":
+		if b.refused.Add(1); b.closes {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusBadRequest)
+	case r.Header.Get("X-Forwarded-Proto") != "https":
+		w.WriteHeader(http.StatusMovedPermanently)
+	case r.URL.Path == "/healthz" && b.draining.Load():
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case r.URL.Path != "/" && r.URL.Path != "/healthz":
+		w.WriteHeader(http.StatusNotFound)
+	default:
+		fmt.Fprint(w, b.name)
+	}
+}
+
+// visitShop loads a page each second, and returns how many each backend has served.
+func (s *stage) visitShop(seconds int) map[string]int {
+	c, pages := s.dialPort(), map[string]int{}
+	defer c.Close()
+	for range seconds {
+		fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: shop.example\r\nX-Forwarded-Ssl: on\r\n\r\n")
+		pages[c.next()]++
+		time.Sleep(time.Second)
+	}
+	return pages
+}
+
+func TestHealthChecksAdoptTheHostAndSchemeOfTheSite(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		playFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *stage) {
+			a, b := &strictSite{name: "a", closes: closes}, &strictSite{name: "b", closes: closes}
+			defer serveHTTP(t, s.Fleet, "a.test", a.serve)()
+			defer serveHTTP(t, s.Fleet, "b.test", b.serve)()
+			s.visitShop(5)
+			before := a.refused.Load() + b.refused.Load()
+			if pages := s.visitShop(40); pages["200 a"] == 0 || pages["200 a"]+pages["200 b"] != 40 || a.refused.Load()+b.refused.Load() != before {
+				t.Errorf("got %v, and %d more checks were refused", pages, a.refused.Load()+b.refused.Load()-before)
+			}
+			s.wantBackendsUp(2)
+			a.draining.Store(true)
+			s.visitShop(7)
+			if pages := s.visitShop(10); pages["200 b"] != 10 {
+				t.Errorf("while a drains, got %v", pages)
+			}
+		})
+	}
+}
+
+func TestMisspelledHealthPathCausesOneWarning(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test], health_path: /helthz}}`, func(t *testing.T, s *stage) {
+		a := &strictSite{name: "a"}
+		defer serveHTTP(t, s.Fleet, "a.test", a.serve)()
+		s.visitShop(2)
+		time.Sleep(5 * time.Second)
+		before := a.refused.Load()
+		time.Sleep(time.Minute)
+		if lines := linesWith(s.node, "health_path gets"); len(lines) != 1 || a.refused.Load() != before {
+			t.Errorf("the log has %q, and %d more checks were refused", lines, a.refused.Load()-before)
+		}
+	})
+}
