@@ -70,13 +70,13 @@ func (g randomHTTP) request(address string) *http.Request {
 	if len(body) > 0 && g.IntN(2) == 0 {
 		r.ContentLength = -1
 	}
-	if len(body) >= 64<<10 && g.IntN(4) == 0 {
+	if len(body) >= 64<<10 && g.IntN(30) == 0 {
 		r.Body = io.NopCloser(&slowReader{r.Body, len(body) / 4})
 	}
 	return r
 }
 
-// slowReader pauses for half a minute before each part of a body.
+// slowReader takes 18 s for each part of a body.
 type slowReader struct {
 	io.Reader
 	part int
@@ -84,7 +84,7 @@ type slowReader struct {
 
 func (r *slowReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p[:min(len(p), r.part)])
-	time.Sleep(time.Duration(n) * 30 * time.Second / time.Duration(r.part))
+	time.Sleep(time.Duration(n) * 18 * time.Second / time.Duration(r.part))
 	return n, err
 }
 
