@@ -23,7 +23,6 @@ const (
 	contextTime = 85 * time.Nanosecond  // for each token of context that a step reads to generate output
 
 	prefillChunk = 8192 // the most prompt tokens in a step
-	maxBatch     = 256  // the most calls in a step
 
 	tokensPerEvent = 16 // after the first token; an event for each would cost more CPU time than the balancer under test
 )
@@ -31,6 +30,7 @@ const (
 // EngineOptions configure an Engine.
 type EngineOptions struct {
 	CacheTokens  int     // 0 means 400,000
+	Slots        int     // the most calls in a step; 0 means 256
 	Speed        float64 // simulated seconds in a real one; 0 means 1
 	APIKey       string  // if set, the paths under /v1 require it
 	CachedTokens bool    // the usage reports cached tokens
@@ -68,7 +68,7 @@ type sequence struct {
 
 // NewEngine returns an idle Engine with an empty cache.
 func NewEngine(o EngineOptions) *Engine {
-	o.CacheTokens, o.Speed = cmp.Or(o.CacheTokens, 400_000), cmp.Or(o.Speed, 1)
+	o.CacheTokens, o.Slots, o.Speed = cmp.Or(o.CacheTokens, 400_000), cmp.Or(o.Slots, 256), cmp.Or(o.Speed, 1)
 	return &Engine{options: o, seed: maphash.MakeSeed(), cache: prefixCache{
 		capacity: o.CacheTokens / BlockTokens, users: map[uint64]int{}, unpinned: map[uint64]*list.Element{},
 	}}
@@ -146,7 +146,7 @@ func (e *Engine) startStep() time.Duration {
 
 // admitNext moves the oldest waiting call into the batch, and reports whether there was one that fits.
 func (e *Engine) admitNext() bool {
-	if len(e.waiting) == 0 || len(e.running) == maxBatch {
+	if len(e.waiting) == 0 || len(e.running) == e.options.Slots {
 		return false
 	}
 	s := e.waiting[0]
