@@ -209,6 +209,11 @@ bench-sites: ## Play generated sites directly and through a node, and list the h
 	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
 		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
 
+bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
+	go test -c -vet=off -o bin/sites.test ./node/internal/sites
+	GOGC=400 bin/sites.test -test.run '^TestBenchModels$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) \
+		$(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
+
 bench-dynamo: build ## Run agents on NVIDIA Dynamo's simulated servers, beside smg and Dynamo's router; downloads a tokenizer, needs Linux.
 	.ci/bench-dynamo --cache 160000 --peer node-no-usage,smg-tuned,dynamo-router
 	.ci/bench-dynamo --cache 960000 --peer node-on-router,dynamo-router

@@ -98,5 +98,18 @@ func (b *Budget) RaiseAdaptive(least int) {
 	}
 }
 
+// ServerLimit returns the adaptive limit of model calls, or nil if there is none. The caller may pass it the target's reports.
+func (b *Budget) ServerLimit() *adaptive.Limit {
+	if !b.settings.Adaptive {
+		return nil
+	}
+	return &b.adaptive.Limit
+}
+
+// Rising reports whether the concurrency limit may yet rise far. An ETA may then be far too long.
+func (b *Budget) Rising() bool {
+	return b.settings.Rising || b.settings.Adaptive && b.adaptive.Rising() && b.adaptive.Slots() < b.settings.MaxConcurrent
+}
+
 // Adaptive reports whether the target's concurrency limit learns from the dispatch.
 func (s Slot[T]) Adaptive() bool { return s.trial != nil }

@@ -31,6 +31,7 @@
 //   - The exception is the first dispatch of a new tenant (Introduce). Newcomers share one queue, which weighs as much as two
 //     flows, and at most as all waiting regulars. No stream of one-time tenants can therefore starve a flow. A tenant that comes back
 //     may turn up to eight newcomers into ordinary flows, so a stream of such tenants does lengthen the rounds.
+//     A new tenant's second job waits until the newcomers that waited at its first have had theirs.
 //   - While flows wait for slots, a plain call (Price.Plain) costs the time for which it holds one.
 //   - Sibling flows (JoinShare) together get the share of one flow, and one can give its dispatch to another (Lend).
 //   - A flow halves its own rate, down to MinRPS, when an attempt signals overload or most of its jobs fail. Attempts that were

@@ -50,7 +50,7 @@ const minLatencySamples = 16
 func (t *Target[T]) LeastWait(f *Flow[T], p *Price, ahead int, now time.Time) time.Duration {
 	s, turns := &t.budget.settings, float64(max(ahead, 0))
 	wait := ratemath.Add(max(f.throttle.until.Sub(now), 0), ratemath.Seconds(turns/s.RPS))
-	if t.done >= minLatencySamples {
+	if t.done >= minLatencySamples && !s.Rising {
 		wait = max(wait, ratemath.Seconds(float64(ahead/s.MaxConcurrent)*time.Duration(t.latency).Seconds()/2))
 	}
 	if t.metering().Enabled() {
@@ -80,8 +80,12 @@ func (t *Target[T]) drainTime(turns float64, now time.Time) Wait {
 // otherDispatches estimates how many dispatches of other flows precede a job that has ahead jobs before it in f. It assumes
 // that no other flow runs out of work.
 func (t *Target[T]) otherDispatches(f *Flow[T], ahead int) float64 {
-	flows := t.share.otherFlows(f)
-	return float64(flows*max(ahead, 0)+t.share.newcomers.ahead(f, t.share.cutoff)) + t.flowsAhead(f)
+	s := &t.share
+	newcomers, others := s.newcomers.ahead(f, s.cutoff), t.flowsAhead(f)
+	if f.newcomer != nil {
+		others = min(others, maxNewcomerPasses) + s.newcomers.interleaved(newcomers, s.waiting)
+	}
+	return float64(s.otherFlows(f)*max(ahead, 0)+newcomers) + others
 }
 
 // otherFlows returns how many flows compete with f.

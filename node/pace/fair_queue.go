@@ -66,6 +66,9 @@ func (s *Share[T]) push(f *Flow[T]) {
 
 // Next returns the flow to serve next, or nil if no flow has work.
 func (s *Share[T]) Next() *Flow[T] {
+	for f := s.newcomers.release(); f != nil; f = s.newcomers.release() {
+		s.push(f)
+	}
 	if len(s.waiting) == 0 {
 		return s.newcomers.next(nil, s.cutoff)
 	}
@@ -100,10 +103,14 @@ func (s *Share[T]) Serve(cost, weight float64, more bool) {
 // serveNewcomer is Serve for a newcomer, which then waits like any other flow.
 func (s *Share[T]) serveNewcomer(f *Flow[T], cost float64, more bool) {
 	s.pop(f)
+	defers := s.newcomers.defers(f)
 	s.now = max(s.now, s.newcomers.finish)
 	f.newcomer, f.finish = nil, max(f.finish, s.now)
 	s.Charge(f, cost, f.weight())
-	if more {
+	if more && defers {
+		f.waiting = true
+		s.newcomers.postpone(f)
+	} else if more {
 		s.push(f)
 	}
 	s.newcomers.serve(cost, s.now)
@@ -153,7 +160,7 @@ func (s *Share[T]) Now() float64 {
 func (s *Share[T]) drained() bool { return s.Len() == 0 && len(s.held) == 0 && !s.contended }
 
 // Len returns the number of flows with work.
-func (s *Share[T]) Len() int { return len(s.waiting) + len(s.newcomers.flows) }
+func (s *Share[T]) Len() int { return len(s.waiting) + s.newcomers.len() }
 
 func (s *Share[T]) up(i int) {
 	moved := s.waiting[i]

@@ -114,24 +114,27 @@ func (t *Target[T]) holdForKey(f *Flow[T], wait time.Duration, now time.Time) {
 		t.meter.busyKeys++
 	}
 	if k.head != f {
-		t.park(f)
+		t.park(f, false)
 		return
 	}
 	f.delayed = true
 	t.timers.schedule(f, now.Add(wait))
 }
 
-// park adds a flow that has work, but is not in the Target's fair queue, to the queue of its key.
-func (t *Target[T]) park(f *Flow[T]) {
+// park adds a flow that has work, but is not in the Target's fair queue, to the queue of its key. deferred is the result of
+// newcomerQueue.defers before a dispatch.
+func (t *Target[T]) park(f *Flow[T], deferred bool) {
 	t.share.removeIdle(f)
 	t.timers.remove(f)
 	m, k := f.meter, f.meter.key
 	m.parked, m.finish = true, max(m.finish, k.virtual)
-	if f.newcomer != nil {
+	switch {
+	case f.newcomer != nil:
 		k.newcomers.push(f, k.virtual)
-	} else {
-		k.parks++
-		heap.Push(&k.parked, shareEntry[T]{m.finish, k.parks, f})
+	case deferred && len(k.newcomers.flows) > 0:
+		k.newcomers.postpone(f)
+	default:
+		k.push(f)
 	}
 	t.meter.parked++
 	if m.client {
@@ -140,10 +143,16 @@ func (t *Target[T]) park(f *Flow[T]) {
 	}
 }
 
+func (k *apiKey[T]) push(f *Flow[T]) {
+	k.parks++
+	f.meter.finish = max(f.meter.finish, k.virtual)
+	heap.Push(&k.parked, shareEntry[T]{f.meter.finish, k.parks, f})
+}
+
 // unpark returns a parked flow to the Target's fair queue.
 func (t *Target[T]) unpark(f *Flow[T]) {
 	k := f.meter.key
-	if f.newcomer != nil {
+	if f.newcomer != nil || f.deferred {
 		k.newcomers.remove(f)
 	} else {
 		heap.Remove(&k.parked, slices.IndexFunc(k.parked, func(e shareEntry[T]) bool { return e.flow == f }))
@@ -184,6 +193,9 @@ func (t *Target[T]) leaveKey(f *Flow[T]) {
 		return
 	}
 	k := f.meter.key
+	for released := k.newcomers.release(); released != nil; released = k.newcomers.release() {
+		k.push(released)
+	}
 	k.head = k.newcomers.next(k.parked, t.share.cutoff)
 	if k.head == nil {
 		k.parked = nil

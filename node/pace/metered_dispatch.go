@@ -110,11 +110,12 @@ func (t *Target[T]) StartMetered(p *Price, more bool, now time.Time) (s Slot[T],
 	c := t.charge(p, k, k.head == f, maxCostDebt, now)
 	f.Weight = t.meter.weights[p.User]
 	k.serve(f, c)
-	contended := more && len(k.parked)+len(k.newcomers.flows) > 0 && k.head == f
+	contended := more && len(k.parked)+k.newcomers.len() > 0 && k.head == f
+	deferred := k.newcomers.defers(f)
 	s = t.start(Slot[T]{cost: c.cost, charge: c}, more, more && !contended, now)
 	if contended {
 		f.Waits.Record(k.reason, now)
-		t.park(f)
+		t.park(f, deferred)
 	}
 	t.leaveKey(f)
 	return s, 0, true

@@ -36,10 +36,41 @@ func (f *Flow[T]) arrival() time.Time {
 // after which a call must have arrived to be served newest first.
 type newcomerQueue[T any] struct {
 	flows      []*Flow[T] // by arrival
-	finish     float64    // like Flow.finish
-	backlogged bool       // a flow was left waiting at the latest dispatch
-	passes     int        // dispatches of other flows for which the queue has waited since
+	deferred   []deferredFlow[T]
+	finish     float64 // like Flow.finish
+	backlogged bool    // a flow was left waiting at the latest dispatch
+	passes     int     // dispatches of other flows for which the queue has waited since
 }
+
+// deferredFlow has had its first dispatch, and has more jobs. It joins the other flows once the newcomers that were waiting at that
+// dispatch have had theirs. Otherwise the last of many newcomers would wait for all jobs of those before it.
+type deferredFlow[T any] struct {
+	flow  *Flow[T]
+	until time.Time // the arrival of the last of those newcomers
+}
+
+// defers reports whether the jobs that remain after a flow's next dispatch must wait for the newcomers. A waiting client's calls never do.
+func (q *newcomerQueue[T]) defers(f *Flow[T]) bool {
+	return f.newcomer != nil && !f.newcomer.clientWaits && len(q.flows) > 0
+}
+
+func (q *newcomerQueue[T]) postpone(f *Flow[T]) {
+	f.deferred = true
+	q.deferred = append(q.deferred, deferredFlow[T]{f, q.flows[len(q.flows)-1].newcomer.arrived})
+}
+
+// release removes and returns a deferred flow whose wait is over, or returns nil.
+func (q *newcomerQueue[T]) release() *Flow[T] {
+	if len(q.deferred) == 0 || len(q.flows) > 0 && !q.flows[0].newcomer.arrived.After(q.deferred[0].until) {
+		return nil
+	}
+	f := q.deferred[0].flow
+	f.deferred, q.deferred[0], q.deferred = false, deferredFlow[T]{}, q.deferred[1:]
+	return f
+}
+
+// len returns the number of newcomers and deferred flows.
+func (q *newcomerQueue[T]) len() int { return len(q.flows) + len(q.deferred) }
 
 // arrivedBefore counts the flows that have arrived before the given time.
 func (q *newcomerQueue[T]) arrivedBefore(t time.Time) int {
@@ -54,6 +85,10 @@ func (q *newcomerQueue[T]) push(f *Flow[T], virtual float64) {
 }
 
 func (q *newcomerQueue[T]) remove(f *Flow[T]) {
+	if f.deferred {
+		f.deferred, q.deferred = false, slices.DeleteFunc(q.deferred, func(d deferredFlow[T]) bool { return d.flow == f })
+		return
+	}
 	at := q.arrivedBefore(f.newcomer.arrived)
 	if at == 0 { // in constant time
 		q.flows[0], q.flows = nil, q.flows[1:]
@@ -128,6 +163,8 @@ func countRegulars[T any](entries []shareEntry[T]) (n float64) {
 // ahead estimates how many newcomers start before the next dispatch of f.
 func (q *newcomerQueue[T]) ahead(f *Flow[T], cutoff time.Time) int {
 	switch n := f.newcomer; {
+	case f.deferred:
+		return q.len() - 1
 	case n == nil:
 		return min(len(q.flows), newcomerWeight)
 	case n.mayGiveUp(cutoff): // it starts soon, or else once it has outlasted the others
@@ -137,7 +174,18 @@ func (q *newcomerQueue[T]) ahead(f *Flow[T], cutoff time.Time) int {
 	}
 }
 
+// interleaved estimates how many dispatches the other flows get while the given number of newcomers start.
+func (q *newcomerQueue[T]) interleaved(newcomers int, others []shareEntry[T]) float64 {
+	perNewcomer := func(flows, regulars float64) float64 { return flows / max(2*regulars-flows, newcomerWeight) }
+	flows, regulars, early := float64(len(others)), countRegulars(others), newcomers
+	if len(q.deferred) > 0 {
+		early = min(q.arrivedBefore(q.deferred[0].until)+1, newcomers)
+	}
+	released := float64(len(q.deferred))
+	return float64(early)*perNewcomer(flows, regulars) + float64(newcomers-early)*perNewcomer(flows+released, regulars+released)
+}
+
 // rivals returns the number of flows that the queue counts as in an estimate for f. It includes f if f waits there.
 func (q *newcomerQueue[T]) rivals(f *Flow[T], cutoff time.Time) int {
-	return min(len(q.flows), max(q.ahead(f, cutoff)+1, newcomerWeight))
+	return min(len(q.flows), max(q.ahead(f, cutoff)+1, newcomerWeight)) + len(q.deferred)
 }

@@ -109,7 +109,7 @@ func TestEveryWaitIsBoundedUnderAnyStreamOfNewcomers(t *testing.T) {
 		bursts := rapid.SliceOfN(rapid.IntRange(0, 4), 1, 20).Draw(t, "bursts")
 		jobs := rapid.IntRange(1, 2).Draw(t, "jobs")
 		const round = 80 // dispatches, however many newcomers wait
-		position := map[*sender]int{}
+		position, behind := map[*sender]int{}, map[*sender]int{}
 		for i := range 300 {
 			for range bursts[i%len(bursts)] {
 				s := l.enter(jobs)
@@ -118,9 +118,14 @@ func TestEveryWaitIsBoundedUnderAnyStreamOfNewcomers(t *testing.T) {
 			l.run(1)
 			waiting = slices.DeleteFunc(waiting, func(s *sender) bool { return s.jobs == 0 })
 			for _, s := range waiting {
+				if _, known := behind[s]; s.served > 0 && !known {
+					behind[s] = len(waiting)
+				}
 				bound := round
 				if s.served == 0 {
 					bound += (jobs + 1) * position[s]
+				} else if s.served == 1 && l.kind == "jobs" { // its second job waits for the newcomers behind its first
+					bound += (jobs + 1) * behind[s]
 				}
 				if l.started-s.since > bound {
 					t.Fatalf("tenant %s has waited for more than %d dispatches after %d of its own", s.price.User, bound, s.served)
@@ -173,6 +178,52 @@ func TestManyNewTenantsWithBacklogsStartInLinearTime(t *testing.T) {
 			t.Error("the last tenant has not started")
 		}
 	})
+}
+
+func TestNewTenantsFirstJobWaitsForOneRoundAsEstimated(t *testing.T) {
+	const tenants = 500
+	for _, c := range []struct{ jobs, arrivesAfter, together, longest int }{
+		{1, 10, 1, tenants}, {3, 10, 1, tenants}, {3, 250, 1, tenants}, {100, 10, 1, tenants}, {100, 250, 1, tenants},
+		{3, 700, 100, tenants}, {100, 250, 100, tenants},
+		{100, 10, 100, tenants + 2*100}, // the 500 are regulars by then, and get every second dispatch
+	} {
+		l := newLobby("jobs", 4, 20*time.Millisecond)
+		for range tenants {
+			l.enter(c.jobs)
+		}
+		l.run(c.arrivesAfter)
+		before := l.started
+		var last *sender
+		for range c.together {
+			last = l.enter(c.jobs)
+		}
+		estimate := l.target.otherDispatches(&last.flow, 0)
+		for last.served == 0 {
+			l.run(1)
+		}
+		if waited := float64(last.since - before); waited > float64(c.longest) || estimate < 0.9*waited || estimate > 1.1*waited {
+			t.Errorf("%+v: it waited for %.0f dispatches, and the estimate was %.0f", c, waited, estimate)
+		}
+	}
+}
+
+func TestJobsOfOneAPIKeyLetEveryNewcomerStartFirst(t *testing.T) {
+	l := newLobby("pooled calls", 4, 20*time.Millisecond)
+	var tenants []*sender
+	for range 200 {
+		s := l.enter(3)
+		s.flow.newcomer.clientWaits, s.price.ClientWaits = false, false
+		tenants = append(tenants, s)
+	}
+	for tenants[199].served == 0 {
+		l.run(1)
+	}
+	if l.started > 220 {
+		t.Errorf("the last tenant has waited for %d dispatches", l.started)
+	}
+	if l.run(600); l.started != 600 {
+		t.Errorf("%d of 600 jobs have started", l.started)
+	}
 }
 
 func TestNewcomerDoesNotPayForAnEarlierOne(t *testing.T) {

@@ -22,6 +22,8 @@ type Settings struct {
 	AdaptiveBackground bool
 	// AdaptivePlain is like Adaptive, but counts only plain calls, and only at a target that the node may probe.
 	AdaptivePlain bool
+	// Rising means that MaxConcurrent is the sum of adaptive limits that may yet rise far.
+	Rising bool
 	// SlowStart makes a new or idle target, and each new flow, begin at SlowStartRPS. The target's Slow-Start header overrides it.
 	SlowStart bool
 	// Fairness selects the quantity that is divided equally among the target's flows.

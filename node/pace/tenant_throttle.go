@@ -23,6 +23,7 @@ type Flow[T any] struct {
 
 	held       bool    // the flow is in Share.held
 	waiting    bool    // the flow is in Share.waiting or Share.newcomers
+	deferred   bool    // the flow is in newcomerQueue.deferred
 	delayed    bool    // the flow has work but is throttled, so it is in Target.timers
 	dispatches uint8   // of the tenant, up to regularAfter
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent

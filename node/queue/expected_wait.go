@@ -9,6 +9,7 @@ import (
 // ExpectedWait estimates the time until a waiting job starts. ahead is the Load.LaneBacklog that the job found, which
 // includes the jobs in flight. Unlike Standing, ExpectedWait reads nothing from the store and has no largest position.
 // It returns 0 for a job that has a permit, because the wait that this permit causes is for the next job.
+// While an adaptive limit is still rising, it returns only the least wait.
 func (q *Queue) ExpectedWait(lane job.Lane, id job.ID, ahead int) time.Duration {
 	return q.waitOf(lane, id, func(t *target, l *tenantQueue) time.Duration {
 		f := l.flow()
@@ -19,6 +20,9 @@ func (q *Queue) ExpectedWait(lane job.Lane, id job.ID, ahead int) time.Duration 
 		}
 		n = l.aheadInOrder(id, n, time.Now())
 		first, considered := l.otherPriorities(max(n, 0))
+		if t.pace.Budget().Rising() {
+			return t.pace.LeastWait(f, l.likelyPrice(id), n+first, time.Now())
+		}
 		others := t.backlog - own - considered - t.pace.Budget().InFlight()
 		return t.pace.PricedETA(f, l.likelyPrice(id), n+first, others, time.Now()).For
 	})

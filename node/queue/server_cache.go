@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -33,8 +35,9 @@ type cacheUse struct {
 	target *target
 	use    *promptcache.Use
 	result promptcache.Result
-	// reportRun is set if the attempt should ask the server about its cache.
-	reportRun *run
+	run    *run
+	// The attempt should ask the server about its cache, or its load.
+	asksForCache, asksForLoad bool
 }
 
 // useCache records that a job starts. It returns nil unless the target follows the job's prompt.
@@ -43,23 +46,49 @@ func (t *target) useCache(r *run, p *Place) *cacheUse {
 		return nil
 	}
 	if t.cache == nil {
-		t.cache = new(serverCache)
+		t.cache = &serverCache{backend: promptcache.Backend{MayBeProvider: routing.IsHosted(t.name)}}
 	}
 	c, now := t.cache, time.Now()
-	u := &cacheUse{target: t, use: c.scheduler.Start(p.prompt, &c.backend, now)}
-	if t.q.cfg.Pools != nil && c.backend.ReportDue(now) {
-		u.reportRun = r
-	}
+	limit := t.pace.Budget().ServerLimit()
+	u := &cacheUse{target: t, run: r, use: c.scheduler.Start(p.prompt, &c.backend, now)}
+	u.asksForCache = t.q.cfg.Pools != nil && c.backend.ReportDue(now)
+	u.asksForLoad = limit != nil && !c.backend.MayBeProvider && limit.ReportsDue(now)
 	return u
 }
 
 // Sending implements placement.CredentialObserver.
 func (u *cacheUse) Sending(headers []job.Header) {
-	if r := u.reportRun; r != nil {
-		u.reportRun = nil
-		kept := slices.Clone(headers)
-		u.target.q.working.Go(func() { u.target.readCache(r.reads, kept) })
+	if !u.asksForCache && !u.asksForLoad {
+		return
 	}
+	t, kept := u.target, slices.Clone(headers)
+	if u.asksForCache {
+		t.q.working.Go(func() { t.readCache(u.run.reads, kept) })
+	}
+	if u.asksForLoad {
+		t.q.working.Go(func() { t.readLoad(u.run.reads, kept) })
+	}
+	u.asksForCache, u.asksForLoad = false, false
+}
+
+// readLoad passes the server's load to its adaptive limit, for as long as the limit needs it.
+func (t *target) readLoad(ctx context.Context, headers []job.Header) {
+	reporter, ok := t.q.cfg.Pools.(placement.LoadReporter)
+	t.mu.Lock()
+	limit := t.pace.Budget().ServerLimit()
+	ok = ok && limit != nil && limit.StartReports(time.Now())
+	t.mu.Unlock()
+	if !ok {
+		return
+	}
+	reporter.ReportLoad(ctx, t.name, headers, func(load modelapi.Load) time.Duration {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		now := time.Now()
+		next := limit.Report(load, now)
+		t.schedule(now)
+		return next
+	})
 }
 
 // readCache asks the server for the size of its cache.

@@ -37,6 +37,15 @@ type Pools interface {
 	ReadCache(ctx context.Context, url string, headers []job.Header) modelapi.Cache
 }
 
+// A LoadReporter is a Pools that can read the load of a server outside of any pool.
+type LoadReporter interface {
+	// ReportLoad blocks until report has returned 0. It uses the credentials in a call's headers.
+	ReportLoad(ctx context.Context, url string, headers []job.Header, report LoadReport)
+}
+
+// LoadReport calls adaptive.Limit.Report under the limit's lock.
+type LoadReport func(modelapi.Load) (next time.Duration)
+
 // A Reservation holds a slot of a backend, and a part of its quota.
 type Reservation interface {
 	// Cancel frees both. It must be called without the queue's lock.

@@ -107,6 +107,7 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 		total.ByKind = total.ByKind || m.adaptive(share) && m.slots.auto.OnlyPlain() && m.roomWithin(m.ownSlots(share), &c, true) > 0
 		if n := m.maxConcurrent(own); n != unlimited && !m.out() {
 			usual += n
+			total.Rising = total.Rising || n < m.ownSlots(own) && m.slots.auto.Rising()
 		}
 	}
 	total.MaxConcurrent = max(usable, usual, 1)

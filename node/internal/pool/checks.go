@@ -139,6 +139,9 @@ func (r *Registry) startChecks(ctx context.Context, wg *sync.WaitGroup) {
 				c := newCheck(id, m, nil)
 				wg.Go(func() { r.pingMember(ctx, c, *ping) })
 			}
+			if read := r.dueLoadReports(id, m, now); read != nil {
+				wg.Go(func() { read(ctx) })
+			}
 			run := r.dueCheck(id, &e.pool, m, now)
 			if run == nil {
 				continue

@@ -21,6 +21,7 @@ type exchange struct {
 	account       issuers.Account // likewise
 	ollama        bool            // the call names a model, and the member is an Ollama server
 	sglang        bool            // the call has a prompt, and the member is an SGLang server
+	asksForLoad   bool            // reports on the member's load are due
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
@@ -36,6 +37,9 @@ type exchange struct {
 // Prepare adapts a route's call to the member, and has the member observe the response.
 func (l *lease) Prepare(c *dispatch.Call) {
 	l.url, l.clientHeaders = c.URL, c.Headers
+	if l.asksForLoad {
+		l.requestLoadReports()
+	}
 	l.renameModel(c)
 	c.Observe, c.HoldErrors = l.Observe, true
 	if l.crossing != nil {

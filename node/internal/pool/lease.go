@@ -82,6 +82,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 		l.substitution = p.substitutionError(m, want.Call)
 		l.cacheUse = p.prompts.Start(want.Call.Prompt, &m.cache, c.now)
 		l.sglang = m.server.sglang && l.cacheUse != nil
+		l.asksForLoad = l.cacheUse != nil && l.adaptive && !m.mayBeProvider() && m.slots.auto.ReportsDue(c.now)
 	}
 	return l
 }

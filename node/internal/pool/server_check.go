@@ -19,6 +19,7 @@ type serverState struct {
 	sglang     bool
 	// cacheCall is set while a report on the cache is due. SGLang gives that only with its API key, which may be the client's.
 	cacheCall *sampleCall
+	loadCall  *sampleCall // likewise for reports on the load
 	// neededUntil is set once a call names state. Such calls wait for the list until then.
 	neededUntil time.Time
 	// A member whose models are configured has its list fetched only for this. askAt is when that is due, unless answered is set.
@@ -40,6 +41,7 @@ func (m *member) identify(list []modelapi.Model) {
 func (m *member) setSearch() {
 	unlimitedServer := m.server.identified && m.lacksLimit()
 	m.slots.search = m.backend.Adaptive || unlimitedServer
+	m.cache.MayBeProvider = m.mayBeProvider()
 }
 
 // lacksLimit reports whether only the member's API key keeps it from having an adaptive limit.
@@ -102,7 +104,7 @@ func (r *Registry) dueServerCheck(id string, p *pool, m *member, now time.Time) 
 		c := newCheck(id, m, s.cacheCall)
 		s.cacheCall = nil
 		return func(ctx context.Context) {
-			report := r.readCache(ctx, c)
+			report := askServer(ctx, r, c, modelapi.ReadCache)
 			r.finish(c, func(m *member, _ time.Time) { m.cache.SetReport(report) })
 		}
 	}
@@ -119,15 +121,16 @@ func (r *Registry) identify(ctx context.Context, c *check) {
 
 // ReadCache implements placement.Pools.
 func (r *Registry) ReadCache(ctx context.Context, url string, headers []job.Header) modelapi.Cache {
-	return r.readCache(ctx, &check{address: url, call: newSampleCall("", headers)})
+	return askServer(ctx, r, &check{address: url, call: newSampleCall("", headers)}, modelapi.ReadCache)
 }
 
-func (r *Registry) readCache(ctx context.Context, of *check) modelapi.Cache {
+// askServer calls read with a function that fetches an inference server's own endpoints.
+func askServer[T any](ctx context.Context, r *Registry, of *check, read func(get func(path string) []byte) T) T {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	c := *of
 	c.address = modelapi.ServerRoot(c.address)
-	return modelapi.ReadCache(func(path string) []byte {
+	return read(func(path string) []byte {
 		out, _ := r.send(ctx, &c, dispatch.Call{Method: http.MethodGet, URL: path})
 		if out.Status != http.StatusOK {
 			return nil

@@ -15,6 +15,8 @@ const maxModels = 16
 type Backend struct {
 	// Exclusive is set for llama.cpp, where a prompt belongs to one slot. No other call can use it while its call is in flight.
 	Exclusive bool
+	// MayBeProvider is set unless the backend is known to be a server of one's own. A provider's streams say nothing about its quota.
+	MayBeProvider bool
 
 	models map[string]*model // by cacheOf
 	report report
@@ -43,6 +45,7 @@ type model struct {
 	hitTime  samples // of each output token of a whole response that should have hit
 	// tokenRatio converts estimated tokens to the server's.
 	tokenRatio average
+	growth     average // the tokens that a turn adds to its conversation
 	usedAt     time.Time
 	waiting    waitingTokens
 }

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// usableShare is the part of a cache that new prompts may fill. The conversations in it need the rest to grow.
-	usableShare = 0.85
+	// A new prompt must leave the conversations in a cache room for reservedTurns turns, but no more than maxReserve of the cache.
+	reservedTurns, maxReserve = 4, 0.15
 	// residentShare is the part of a cache in which a prompt is surely whole. The index knows neither the outputs nor the exact size.
 	residentShare = 0.95
 	// An idle prompt is protected for pauseFactor times the mean pause between two turns, which covers 95 % of exponential pauses.
@@ -83,10 +83,10 @@ func (s *Scheduler) markEvictions(c *Call, candidates []Candidate, now time.Time
 		if !k.Server || k.model == nil || k.model.size == 0 {
 			continue
 		}
-		protected, ofUser := k.model.protected(c, since)
+		protected, ofUser, prompts := k.model.protected(c, since)
 		size, own = size+k.model.size, own+ofUser
 		busy := protected > 0 && k.Backend.inFlight.Len() > 0 // an idle server has nothing better to do
-		full := float64(protected+k.missing) > usableShare*float64(k.model.size)
+		full := float64(protected+k.missing) > k.model.usable(prompts+1)
 		k.evicts = busy && full && !k.resident(c)
 	}
 	// A user with well under an equal share of the caches does not wait for the others' prompts. With a full share, the many users of
@@ -99,6 +99,13 @@ func (s *Scheduler) markEvictions(c *Call, candidates []Candidate, now time.Time
 			candidates[i].evicts = false
 		}
 	}
+}
+
+// usable returns the tokens that the prompts of a number of conversations may fill, if they are to stay cached while they grow.
+func (m *model) usable(conversations int) float64 {
+	size := float64(m.size)
+	reserve := min(reservedTurns*float64(conversations)*m.growth.or(size), maxReserve*size)
+	return min(size-reserve, residentShare*size)
 }
 
 // resident reports whether the cache has so much of a prompt that its call needs no admission. When conversations outgrow a cache, the
@@ -114,17 +121,17 @@ func (k *Candidate) resident(c *Call) bool {
 	return float64(end) <= residentShare*float64(k.model.size)
 }
 
-// protected returns the tokens that a call must not evict, and the part of them that belongs to its user.
-func (m *model) protected(c *Call, since time.Time) (all, ofUser int) {
+// protected returns the tokens that a call must not evict, the part of them that belongs to its user, and the number of their prompts.
+func (m *model) protected(c *Call, since time.Time) (all, ofUser, prompts int) {
 	for e := range m.active(since) {
 		if e.rank < c.rank() {
 			continue
 		}
 		tokens := e.tokens() + llm.BlockTokens // with its output
-		all += tokens
+		all, prompts = all+tokens, prompts+1
 		if e.user == c.User {
 			ofUser += tokens
 		}
 	}
-	return all, ofUser
+	return all, ofUser, prompts
 }

@@ -5,13 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-)
-
-const (
-	// minBatch is the number of concurrent calls that shows continuous batching. llama.cpp and Ollama have up to four slots by default.
-	minBatch = 5
-	// minSpare is the least number of calls beyond the running ones that keeps a batching server busy.
-	minSpare = 3
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 )
 
 // Use is a call at a backend, from Scheduler.Start to Done. The methods of a nil Use do nothing.
@@ -47,7 +41,7 @@ func (s *Scheduler) Start(c *Call, b *Backend, now time.Time) *Use {
 		call: c, scheduler: s, backend: b, model: m, startedAt: now,
 		tokens: p.Tokens, missing: found.missing(p), unseen: max(p.Tokens-found.seen*llm.BlockTokens, 0), cachedBlocks: found.cached,
 		continues: found.continues(p), interactive: c.ClientWaits && c.Long(), ahead: b.backlog,
-		mayQueue: b.mostRunning < minBatch && b.inFlight.Len() >= max(b.mostRunning, 1),
+		mayQueue: b.mostRunning < adaptive.MinBatch && b.inFlight.Len() >= max(b.mostRunning, 1),
 	}
 	u.test = m.testOf(found, u.continues, now)
 	s.turns.observe(c, found)
@@ -57,6 +51,7 @@ func (s *Scheduler) Start(c *Call, b *Backend, now time.Time) *Use {
 	if len(p.Blocks) > 0 {
 		u.entry = &entry{blocks: p.Blocks, messages: p.Messages, user: c.User, rank: c.rank()}
 		if u.continues {
+			m.growth.add(float64(max(len(p.Blocks)-len(found.last.blocks), 0) * llm.BlockTokens))
 			u.entry.waited = found.last.waitedWith(c.HeldFor(now) + c.rejectedFor)
 		}
 		m.start(u.entry)
@@ -85,13 +80,14 @@ func (u *Use) FirstToken(now time.Time) (leastLimit int) {
 }
 
 // limitFor returns the least concurrency limit of a backend that has shown that it runs n calls at once, or 0 to leave the limit to
-// its search. That search compares throughputs, and with long prompts hits and misses change those more than the limit does.
+// its search. That search takes rounds of responses, and with long prompts hits and misses change its throughputs more than the limit does.
 func (u *Use) limitFor(n int) int {
-	u.backend.mostRunning = max(u.backend.mostRunning, n)
-	if u.backend.mostRunning < minBatch || !u.interactive {
+	b := u.backend
+	b.mostRunning = max(b.mostRunning, n)
+	if b.mostRunning < adaptive.MinBatch || b.MayBeProvider && !u.interactive {
 		return 0
 	}
-	return max(n, minBatch) + max(minSpare, n/4)
+	return adaptive.WithSpare(max(n, adaptive.MinBatch))
 }
 
 // overtaken returns the number of earlier calls to the same model that are still in flight. A server starts calls in the order of

@@ -66,24 +66,41 @@ func TestLearnsTheSizeFromCalls(t *testing.T) {
 	}
 }
 
+func TestCacheReservesWhatConversationsGrow(t *testing.T) {
+	for growth, want := range map[int]float64{0: 380_000, 256: 380_000, 1280: 364_160, 5120: 340_000} {
+		f := newFleet(1)
+		b := f.candidates[0].Backend
+		b.SetReport(modelapi.Cache{Tokens: 400_000})
+		for turn := range 3 {
+			f.start(chat(1, 51_200+turn*growth, 1+turn), 0).Done(Result{Served: true}, f.now)
+			if usable := b.models[""].usable(7); turn == 0 && usable != 340_000 || turn > 0 && usable != want {
+				t.Errorf("after %d turns that add %d tokens, %.0f are usable", turn, growth, usable)
+			}
+		}
+	}
+}
+
 func TestLeastLimit(t *testing.T) {
 	for _, c := range []struct {
-		name                 string
-		calls, tokens, least int
+		name                                   string
+		provider                               bool
+		calls, tokens, byStreams, byOvertaking int
 	}{
-		{"a server with a few slots", 4, 10_000, 0},
-		{"short prompts", 20, 100, 0},
-		{"a batching server", 20, 10_000, 25},
+		{"a server with a few slots", false, 4, 10_000, 0, 0},
+		{"short prompts", false, 20, 100, 25, 0},
+		{"short prompts at a provider", true, 20, 100, 0, 0},
+		{"a batching server", true, 20, 10_000, 25, 25},
 	} {
 		streams, documents := newFleet(1), newFleet(1)
+		streams.candidates[0].Backend.MayBeProvider = c.provider
 		var least int
 		var last *Use
 		for i := range c.calls {
 			least = streams.start(chat(i, c.tokens, 1), 0).FirstToken(epoch)
 			last = documents.start(chat(i, c.tokens, 1), 0)
 		}
-		if overtaking := last.Done(Result{Served: true}, epoch); least != c.least || overtaking != c.least {
-			t.Errorf("%s: %d with streams and %d without, want %d", c.name, least, overtaking, c.least)
+		if overtaking := last.Done(Result{Served: true}, epoch); least != c.byStreams || overtaking != c.byOvertaking {
+			t.Errorf("%s: %d with streams and %d without, want %d and %d", c.name, least, overtaking, c.byStreams, c.byOvertaking)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func generateWorkload(seed uint64) *workload {
 	w := &workload{server: drawModelServer(r)}
 	demand := r.logUniform(1, 8)
 	if r.chance(0.5) {
-		demand = r.logUniform(0.1, 0.8)
+		demand = 0.3 + 0.7*r.Float64()
 	}
 	heavy := drawHeavyGroup(r, w.server, min(max(int(demand*float64(w.server.slots)), 1), 500))
 	w.groups = append(w.groups, heavy)

@@ -48,6 +48,8 @@ func (s *runningServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer s.count(-1)
 		r.URL.Path = strings.Replace(r.URL.Path, "/embeddings", "/completions", 1) // both take one step
 		s.engine.ServeHTTP(w, r)
+	case s.product == llamaCpp && r.URL.Path == "/props":
+		fmt.Fprintf(w, `{"total_slots":%d}`, s.slots)
 	case s.product == vllm:
 		s.engine.ServeHTTP(w, r)
 	default:

@@ -5,12 +5,14 @@ import (
 	"strconv"
 )
 
-// finding is the latest evidence for the base: a comparison, a rejection or the calls that have run at once.
+// finding is the latest evidence for the base: a comparison, a rejection, a report or the calls that have run at once.
 type finding struct {
 	low, high  point
 	tokens     bool // throughput is in tokens and not in responses
 	rejectedAt int  // the concurrency at which the backend signalled overload, or 0
 	raised     bool // the base comes from RaiseTo
+
+	running, waiting int // as the backend has reported
 }
 
 // point is the result of one measurement.
@@ -54,7 +56,11 @@ func (f finding) String() string {
 	case f.rejectedAt > 0:
 		return fmt.Sprintf("the backend was overloaded with %d in flight", f.rejectedAt)
 	case f.raised:
-		return "the backend has run nearly that many calls at once, some with long prompts"
+		return "the backend has run nearly that many calls at once"
+	case f.waiting > 0:
+		return fmt.Sprintf("the backend reported %d calls running and %d waiting", f.running, f.waiting)
+	case f.running > 0:
+		return fmt.Sprintf("the backend reported that it can run %d calls at once", f.running)
 	case f.low.throughput == 0:
 		return "no comparison yet, which needs more requests than the limit allows"
 	case f.tokens:

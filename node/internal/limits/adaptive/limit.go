@@ -57,6 +57,8 @@ type Limit struct {
 	probed bool
 	// upProbes is the number of higher limits to probe before the next lower one.
 	upProbes int
+	// settled is set if the latest evidence speaks against a higher limit.
+	settled bool
 
 	inFlight   int
 	background int // the part of inFlight from StartBackground
@@ -74,6 +76,7 @@ type Limit struct {
 	tenants   tenants
 	last      finding
 	startup   startup
+	reports   reports
 }
 
 // Value returns the limit.
@@ -201,7 +204,7 @@ func (l *Limit) overloaded(inFlight int) {
 		}
 	default:
 		l.base, l.probe, l.last = inFlight-1, 0, finding{rejectedAt: inFlight}
-		l.plan = plan{careful: true, rest: restAfterRejection * (l.base + minResponses)}
+		l.plan, l.settled = plan{careful: true, rest: restWhenFull * (l.base + minResponses)}, true
 		l.restart()
 	}
 }
@@ -211,13 +214,20 @@ func (l *Limit) restart() { l.current = window{warmUp: max(l.inFlight, l.Value()
 
 // RaiseTo lifts the limit to a concurrency that the backend is known to have room for, and has the search go on upward from there.
 // It reports whether the limit was lower. It does nothing for a backend that rejects requests beyond its capacity.
-func (l *Limit) RaiseTo(least int) bool {
+func (l *Limit) RaiseTo(least int) bool { return l.raiseTo(least, finding{raised: true}) }
+
+func (l *Limit) raiseTo(least int, evidence finding) bool {
 	if least <= l.Value() || l.last.rejectedAt > 0 {
 		return false
 	}
-	l.base, l.probe, l.plan, l.probed = max(least, l.base), 0, plan{careful: true}, true
-	l.last = finding{raised: true}
+	l.moveTo(max(least, l.base), evidence)
+	l.settled = false
+	return true
+}
+
+// moveTo sets the base on other evidence than a probe.
+func (l *Limit) moveTo(base int, evidence finding) {
+	l.base, l.probe, l.plan, l.probed, l.last = min(base, highest), 0, plan{careful: true}, true, evidence
 	l.delays.accept()
 	l.restart()
-	return true
 }

@@ -19,6 +19,9 @@ func (l *Limits) Slots() int {
 // Shared returns the number of requests that may be in flight, as far as Limit is concerned. A plain call also needs Plain.Admits.
 func (l *Limits) Shared() int { return l.Value() + l.Plain.InFlight() }
 
+// Rising reports whether the limit of model calls may yet rise far, so that a wait estimated from it may be far too long.
+func (l *Limits) Rising() bool { return !l.settled && !l.OnlyPlain() }
+
 // OnlyPlain reports whether the backend has lately had only plain calls.
 func (l *Limits) OnlyPlain() bool { return l.inFlight == 0 && l.Plain.usedAt.After(l.updated) }
 

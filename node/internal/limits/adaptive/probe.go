@@ -15,8 +15,8 @@ const (
 	restFactor = 3
 	// maxUpProbes is how many higher limits are probed for each lower one, if the lower one lost throughput in proportion.
 	maxUpProbes = 4
-	// restAfterRejection is the number of rounds without a probe after the backend has rejected a request.
-	restAfterRejection = 16
+	// restWhenFull is the number of rounds without a probe after the backend has rejected a request, or has reported a queue.
+	restWhenFull = 16
 )
 
 // plan is the next probe. The zero plan doubles the limit as soon as the base is measured.
@@ -53,14 +53,15 @@ func (l *Limit) considerProbe() {
 		return
 	}
 	queue := w.apparentQueue(l.delays.leastFirstByte)
-	if !l.probed && queue > clearQueue && base > 1 {
-		l.plan.shortcut = true
-		l.startProbe(below(base, 1/max(1-queue, 1/(fastStep*fastStep))))
+	least := max(l.reports.slots, 1)
+	if !l.probed && queue > clearQueue && base > least {
+		l.plan.shortcut = true // it at most halves the limit, because the time for a prompt looks like a queue too
+		l.startProbe(max(below(base, min(1/(1-min(queue, 1)), fastStep)), least))
 		return
 	}
 	p.careful = p.careful && w.noise() < heavyVariation // a small step would take too long to measure
-	p.down = p.down || w.queuedShare(l.delays.leastFirstByte) > longQueue
-	if next := p.limit(base); w.precise(precision*fullGain(base, next)/math.Sqrt2, base) {
+	p.down = base > least && (p.down || w.queuedShare(l.delays.leastFirstByte) > longQueue)
+	if next := max(p.limit(base), min(least, base)); w.precise(precision*fullGain(base, next)/math.Sqrt2, base) {
 		l.startProbe(next)
 	}
 }
@@ -114,6 +115,7 @@ func (l *Limit) endShortcut(c comparison) {
 
 // keepProbe makes the probed limit the base. Its measurement goes on.
 func (l *Limit) keepProbe(next plan) {
+	l.settled = l.probe < l.baseValue()
 	l.base, l.probe, l.plan, l.upProbes = l.probe, 0, next, 0
 	l.delays.accept()
 }
@@ -121,6 +123,7 @@ func (l *Limit) keepProbe(next plan) {
 // dropProbe returns to the base and plans the next probe.
 func (l *Limit) dropProbe() {
 	down, rest := l.probe < l.baseValue(), restFactor*(l.current.responses+l.probe)
+	l.settled = l.settled || !down
 	switch small := (plan{down: down, careful: true}); {
 	case !l.plan.careful && !down && l.base == 0: // the initial limit may be far too high
 		l.plan = plan{down: true, falling: true}

@@ -37,6 +37,8 @@ type PoolCapacity struct {
 	MaxConcurrent, Unavailable int
 	// ByKind is set if a member may have room for some kinds of plain call, even beyond MaxConcurrent.
 	ByKind bool
+	// Rising is set if a member's adaptive limit may yet rise far.
+	Rising bool
 	// Listed is set if a route lists members.
 	Listed bool
 	// Paused is set if an operator has paused every member.
@@ -122,6 +124,7 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 		s.Parts.Loan.Usable = s.Own().MaxConcurrent
 	}
 	if live.MaxConcurrent > 0 {
+		s.Rising = live.Rising && live.MaxConcurrent < s.Own().MaxConcurrent
 		s.MaxConcurrent, s.Parts.MaxConcurrent = min(s.Own().MaxConcurrent, live.MaxConcurrent), 1
 		s.Parts.Loan.Unavailable = max(s.MaxConcurrent-(live.MaxConcurrent-live.Unavailable), 0)
 	}

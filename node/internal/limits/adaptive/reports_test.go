@@ -1,0 +1,99 @@
+package adaptive_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+)
+
+func counts(running, waiting int) modelapi.Load {
+	return modelapi.Load{Counted: true, Running: running, Waiting: waiting}
+}
+
+func TestReportsSetLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		load   func(inFlight int) modelapi.Load
+		want   int
+		rising bool
+	}{
+		"256 slots":                {func(n int) modelapi.Load { return counts(min(n, 256), max(n-256, 0)) }, 320, false},
+		"one slot":                 {func(n int) modelapi.Load { return counts(1, n-1) }, 2, false},
+		"stated slots":             {func(n int) modelapi.Load { return modelapi.Load{Counted: true, Running: 3, Waiting: n - 3, Slots: 4} }, 4, false},
+		"stated slots, no counts":  {func(int) modelapi.Load { return modelapi.Load{Slots: 16} }, 16, true},
+		"another client's queue":   {func(int) modelapi.Load { return counts(32, 1000) }, 40, false},
+		"counts that stand still":  {func(int) modelapi.Load { return counts(8, 0) }, 16, true},
+		"one of several replicas":  {func(int) modelapi.Load { return counts(1, 1) }, adaptive.Initial, true},
+		"a server without reports": {func(int) modelapi.Load { return modelapi.Load{} }, adaptive.Initial, true},
+	} {
+		var l adaptive.Limits
+		now, inFlight := time.Unix(1, 0), 0
+		for range 12 {
+			for ; inFlight < l.Value(); inFlight++ {
+				l.Start(now)
+			}
+			l.Report(c.load(inFlight), now)
+		}
+		if l.Value() != c.want || l.Rising() != c.rising {
+			t.Errorf("%s: the limit is %d, rising %t: %s", name, l.Value(), l.Rising(), l.Explain())
+		}
+	}
+}
+
+func TestReportsAreReadOnlyWhileLimitIsInUse(t *testing.T) {
+	l, now := new(adaptive.Limit), time.Unix(1, 0)
+	var last adaptive.Ticket
+	for range adaptive.Initial/2 + 1 {
+		if l.StartReports(now) {
+			t.Fatal("reports have started with half of the limit unused")
+		}
+		last = l.Start(now)
+	}
+	if !l.StartReports(now) || l.StartReports(now) {
+		t.Fatal("want exactly one reader")
+	}
+	if l.Report(modelapi.Load{}, now) != 0 || l.StartReports(now) || !l.StartReports(now.Add(time.Second)) {
+		t.Fatal("a server without counts must be asked again, but only later")
+	}
+	var next time.Duration
+	for range 10 {
+		next = l.Report(counts(5, 0), now)
+	}
+	l.Done(last, adaptive.Sample{}, now)
+	if unused := l.Report(counts(4, 0), now); next != 500*time.Millisecond || unused != 0 {
+		t.Errorf("the next report is due after %v under a steady load, and after %v without it", next, unused)
+	}
+}
+
+func TestReportsDoNotOverruleRejection(t *testing.T) {
+	l, now := new(adaptive.Limit), time.Unix(1, 0)
+	for range adaptive.Initial - 1 {
+		l.Start(now)
+	}
+	l.Done(l.Start(now), adaptive.Sample{Outcome: adaptive.Overloaded}, now)
+	for _, load := range []modelapi.Load{counts(7, 0), counts(6, 1)} {
+		if l.Report(load, now); l.Value() != adaptive.Initial-1 {
+			t.Errorf("the limit is %d after %+v", l.Value(), load)
+		}
+	}
+}
+
+// A single request has the full throughput, whatever number of slots the server states.
+func TestSearchKeepsStatedSlotsAndAtMostHalvesLimit(t *testing.T) {
+	for _, slots := range []int{0, 4} {
+		l := new(adaptive.Limit)
+		b := newBackend(model{capacity: 1, heavy: true, tokens: true}, 1, l)
+		l.Report(modelapi.Load{Slots: slots}, b.time())
+		lowest := l.Value()
+		for range 2000 {
+			if b.run(1); 2*l.Value() < lowest {
+				t.Fatalf("the limit has fallen from %d to %d", lowest, l.Value())
+			}
+			lowest = min(lowest, l.Value())
+		}
+		if lowest != max(slots, 1) {
+			t.Errorf("with %d stated slots, the lowest limit was %d", slots, lowest)
+		}
+	}
+}
