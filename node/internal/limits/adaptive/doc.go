@@ -11,7 +11,7 @@
 // requests need about two rounds of responses, and heavy-tailed ones without token counts need some hundreds of responses.
 //
 // A small server gives few responses, so the first probe takes a shortcut. If the responses look as if they had waited in a queue, it
-// removes that queue, by up to half of the limit at a time.
+// removes that queue in one step. If the server has several slots, that step at most halves the limit.
 //
 // Probes are slow, so direct evidence overrules them: the requests that a server is seen to run at once (RaiseTo), and its own counts of
 // running and waiting requests (reports.go).

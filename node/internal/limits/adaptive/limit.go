@@ -74,6 +74,7 @@ type Limit struct {
 	tokens    float64 // moving average, for the responses that report none
 	delays    delays
 	tenants   tenants
+	order     responseOrder
 	last      finding
 	startup   startup
 	reports   reports
@@ -99,6 +100,7 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 	switch s.Outcome {
 	case Served:
 		l.rejections.served(t.inFlight)
+		l.order.served(t.started)
 		if l.tenants.served(s.Tenant); t.quiet {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
@@ -107,6 +109,7 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 			l.servedInStartup(r, t.background)
 		} else {
 			l.served(r)
+			l.boundShortcut()
 		}
 	case Overloaded:
 		// Requests that start together arrive in any order, so those that started later count too.

@@ -159,6 +159,16 @@ func TestSmallServerIsFoundWithinFewResponses(t *testing.T) {
 	}
 }
 
+func TestShortcutAtMostHalvesLimitOfSeveralSlots(t *testing.T) {
+	for seed := range uint64(50) {
+		l := new(adaptive.Limit)
+		b := newBackend(model{capacity: 4, heavy: true, tokens: true, batching: true}, seed, l)
+		if b.run(20); l.Value() < adaptive.Initial/2 {
+			t.Errorf("seed %d: the limit is %d", seed, l.Value())
+		}
+	}
+}
+
 func TestRejectionOfOvertakenRequestKeepsCapacity(t *testing.T) {
 	const capacity = 5
 	l, now := new(adaptive.Limit), time.Unix(1, 0)

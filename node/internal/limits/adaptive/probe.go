@@ -1,6 +1,9 @@
 package adaptive
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 const (
 	// step is the factor between the base and a probe, and fastStep that factor while the base is moving.
@@ -46,6 +49,30 @@ func below(limit int, factor float64) int {
 	return min(max(int(math.Round(float64(limit)/factor)), 1), limit-1)
 }
 
+// responseOrder shows whether a backend runs several requests at once. With one slot, it responds in the order of their arrival.
+type responseOrder struct {
+	latestStart time.Time // of the requests that were served
+	overtaken   bool
+}
+
+func (o *responseOrder) served(started time.Time) {
+	const jitter = 100 * time.Millisecond // requests that start together arrive in any order
+	if o.latestStart.Sub(started) > jitter {
+		o.overtaken = true
+	} else if started.After(o.latestStart) {
+		o.latestStart = started
+	}
+}
+
+// boundShortcut lets a shortcut at most halve the limit of a backend with several slots. The time for prompts looks like a queue too, so
+// a longer one would leave most of them idle.
+func (l *Limit) boundShortcut() {
+	if half := below(l.baseValue(), fastStep); l.plan.shortcut && l.order.overtaken && l.probe > 0 && l.probe < half {
+		l.probe = half
+		l.restart()
+	}
+}
+
 // considerProbe starts the next probe once the base is measured.
 func (l *Limit) considerProbe() {
 	base, w, p := l.baseValue(), &l.current, l.plan
@@ -55,8 +82,8 @@ func (l *Limit) considerProbe() {
 	queue := w.apparentQueue(l.delays.leastFirstByte)
 	least := max(l.reports.slots, 1)
 	if !l.probed && queue > clearQueue && base > least {
-		l.plan.shortcut = true // it at most halves the limit, because the time for a prompt looks like a queue too
-		l.startProbe(max(below(base, min(1/(1-min(queue, 1)), fastStep)), least))
+		l.plan.shortcut = true
+		l.startProbe(max(below(base, 1/max(1-queue, 1/(fastStep*fastStep))), least))
 		return
 	}
 	p.careful = p.careful && w.noise() < heavyVariation // a small step would take too long to measure

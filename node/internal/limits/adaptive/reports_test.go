@@ -79,17 +79,15 @@ func TestReportsDoNotOverruleRejection(t *testing.T) {
 	}
 }
 
-// A single request has the full throughput, whatever number of slots the server states.
-func TestSearchKeepsStatedSlotsAndAtMostHalvesLimit(t *testing.T) {
+// A single request has the full throughput, so nothing else keeps the search from a limit of one.
+func TestSearchKeepsStatedSlots(t *testing.T) {
 	for _, slots := range []int{0, 4} {
 		l := new(adaptive.Limit)
 		b := newBackend(model{capacity: 1, heavy: true, tokens: true}, 1, l)
 		l.Report(modelapi.Load{Slots: slots}, b.time())
 		lowest := l.Value()
 		for range 2000 {
-			if b.run(1); 2*l.Value() < lowest {
-				t.Fatalf("the limit has fallen from %d to %d", lowest, l.Value())
-			}
+			b.run(1)
 			lowest = min(lowest, l.Value())
 		}
 		if lowest != max(slots, 1) {
