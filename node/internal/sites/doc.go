@@ -22,4 +22,14 @@
 //
 // A seed fixes the site and its timetable, but not the order of simultaneous events, so a borderline harm comes and goes. Judge a
 // change on seeds that it was not tuned to. Virtual time cannot show a lack of CPU time.
+//
+// # Model servers
+//
+// The files named model_* do the same for an inference server with 1 to 256 slots, with metrics or without:
+//
+//	make bench-models SEEDS=1-100
+//
+// An eval, a class or a team of agents meets a node that has just started, beside chats and embeddings, which are light. The server
+// has room if it has a slot for every direct call and its cache fits all prompts. A group is harmed by any further failed call, or by
+// a p90 above 1.25 times the direct one plus 2 s. Without room, the heavy group is harmed only by a tenth fewer tokens a second.
 package sites

@@ -35,8 +35,11 @@ type reports struct {
 	reading         bool // between StartReports and the last Report
 	retryAt         time.Time
 	retry, interval time.Duration
-	running         int // in the latest report
 	slots           int // of the server, or 0 if they are unknown
+
+	// peak is the most requests that the server has lately run. Fewer may run for a while, as long as others wait for a long prompt.
+	peak   int
+	peakAt time.Time
 }
 
 // wantsReports reports whether half of the limit is in use. That includes the queue which a doubling may have caused.
@@ -69,12 +72,15 @@ func (l *Limit) Report(load modelapi.Load, now time.Time) (next time.Duration) {
 		r.reading, r.retryAt = false, now.Add(r.retry)
 		return 0
 	}
-	growing := load.Running > r.running+r.running/8
+	growing := load.Running > r.peak+r.peak/8
+	if load.Running >= r.peak || now.Sub(r.peakAt) > memory {
+		r.peak, r.peakAt = load.Running, now
+	}
 	l.applyCounts(load, growing)
 	if growing || l.Value() > before+before/8 {
 		r.interval = 0
 	}
-	r.running, r.retry, r.interval = load.Running, 0, backoff.Next(r.interval, ReportInterval, maxReportInterval)
+	r.retry, r.interval = 0, backoff.Next(r.interval, ReportInterval, maxReportInterval)
 	if r.reading = l.wantsReports() || l.Value() > before; !r.reading { // the requests that a higher limit admits have yet to start
 		return 0
 	}
@@ -83,7 +89,7 @@ func (l *Limit) Report(load modelapi.Load, now time.Time) (next time.Duration) {
 
 // applyCounts doubles a limit whose requests all run, and removes the server's queue if they do not.
 func (l *Limit) applyCounts(load modelapi.Load, growing bool) {
-	limit, evidence := WithSpare(load.Running), finding{running: load.Running, waiting: load.Waiting}
+	limit := WithSpare(l.reports.peak)
 	switch {
 	case l.reports.slots > 0:
 		limit = l.reports.slots
@@ -93,9 +99,9 @@ func (l *Limit) applyCounts(load modelapi.Load, growing bool) {
 	// Counts that omit many requests are old, or those of one replica behind another balancer. They can only show room.
 	complete := load.Running > 0 && 4*(load.Running+load.Waiting) >= 3*l.inFlight
 	if load.Waiting == 0 || !complete || l.last.rejectedAt > 0 {
-		l.raiseTo(limit, evidence)
+		l.raiseTo(limit, finding{running: max(l.reports.peak, l.reports.slots)})
 		return
 	}
-	l.moveTo(limit, evidence)
+	l.moveTo(limit, finding{running: load.Running, waiting: load.Waiting})
 	l.plan.rest, l.settled = restWhenFull*(limit+minResponses), !growing
 }

@@ -66,6 +66,22 @@ func TestReportsAreReadOnlyWhileLimitIsInUse(t *testing.T) {
 	}
 }
 
+func TestQueueLowersLimitOnlyToWhatHasLatelyRun(t *testing.T) {
+	l, start := new(adaptive.Limit), time.Unix(1, 0)
+	for range 20 {
+		l.Start(start)
+	}
+	l.Report(counts(20, 0), start)
+	for _, step := range []struct {
+		after time.Duration
+		want  int
+	}{{time.Second, 25}, {2 * time.Minute, 3}} {
+		if l.Report(counts(2, 18), start.Add(step.after)); l.Value() != step.want {
+			t.Errorf("after %v the limit is %d, want %d", step.after, l.Value(), step.want)
+		}
+	}
+}
+
 func TestReportsDoNotOverruleRejection(t *testing.T) {
 	l, now := new(adaptive.Limit), time.Unix(1, 0)
 	for range adaptive.Initial - 1 {
