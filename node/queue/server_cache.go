@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -46,7 +46,8 @@ func (t *target) useCache(r *run, p *Place) *cacheUse {
 		return nil
 	}
 	if t.cache == nil {
-		t.cache = &serverCache{backend: promptcache.Backend{MayBeProvider: routing.IsHosted(t.name)}}
+		t.cache = new(serverCache)
+		_, t.cache.backend.MayBeProvider = catalog.AtHost(job.Lane{Target: t.name}.Host())
 	}
 	c, now := t.cache, time.Now()
 	limit := t.pace.Budget().ServerLimit()
