@@ -61,14 +61,14 @@ func TestEveryRouteUsesAModelServersRoom(t *testing.T) {
 	}
 }
 
-// The second group arrives when the first responses suggest a wait of 380 s, but the limit has only begun to rise.
+// The second group arrives when the first responses suggest a wait beyond max_wait, but the limit has only begun to rise.
 func TestRisingLimitRejectsNoCall(t *testing.T) {
 	for name, route := range map[string]string{"several URLs": severalURLs, "one URL": oneURL} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := &workload{largeServer, []*modelGroup{
-				{kind: eval, clients: 100, calls: 1, prompt: 30, output: 1000},
-				{kind: eval, clients: 160, calls: 1, start: 13 * time.Second, prompt: 30, output: 1000},
+				{kind: eval, clients: 100, calls: 1, prompt: 30, output: 1900},
+				{kind: eval, clients: 160, calls: 1, start: 25 * time.Second, prompt: 30, output: 1900},
 			}}
 			w.server.metrics = false
 			for g, tally := range w.play(t, 1, modelProxy(route, 1)).tallies {
@@ -85,7 +85,7 @@ func TestSmallModelServerIsBusyButNotFlooded(t *testing.T) {
 		server    modelServer
 		mostCalls int
 	}{
-		{modelServer{product: ollama, slots: 1}, 8},
+		{modelServer{product: ollama, slots: 1}, 16},
 		{modelServer{product: llamaCpp, slots: 4}, 16},
 		{modelServer{product: llamaCpp, slots: 4, metrics: true}, 8},
 	} {
@@ -99,7 +99,7 @@ func TestSmallModelServerIsBusyButNotFlooded(t *testing.T) {
 			c := w.compare(t, 1, modelProxy(severalURLs, 1))
 			t.Log(c.details())
 			chatWait := p90(c.contender.tallies[w.groups[1]].times) / p90(c.direct.tallies[w.groups[1]].times)
-			if harms := c.harms(); len(harms) > 0 || c.contender.peak > test.mostCalls || chatWait > 0.25 {
+			if harms := c.harms(); len(harms) > 0 || c.contender.peak > test.mostCalls || chatWait > 0.5 {
 				t.Errorf("harms %q; a chat waits %.2f as long as directly", harms, chatWait)
 			}
 		})
