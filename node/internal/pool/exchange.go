@@ -21,6 +21,7 @@ type exchange struct {
 	account       issuers.Account // likewise
 	ollama        bool            // the call names a model, and the member is an Ollama server
 	sglang        bool            // the call has a prompt, and the member is an SGLang server
+	asksForLoad   bool            // reports on the member's load are due
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
@@ -46,6 +47,9 @@ func (l *lease) hasEqual(candidates []*member, now time.Time) bool {
 // Prepare adapts a route's call to the member, and has the member observe the response.
 func (l *lease) Prepare(c *dispatch.Call) {
 	l.url, l.clientHeaders = c.URL, c.Headers
+	if l.asksForLoad {
+		l.requestLoadReports()
+	}
 	l.renameModel(c)
 	c.Observe, c.HoldErrors, c.Once = l.Observe, true, l.resendsElsewhere
 	if l.crossing != nil {

@@ -57,6 +57,8 @@ type Limit struct {
 	probed bool
 	// upProbes is the number of higher limits to probe before the next lower one.
 	upProbes int
+	// settled is set if the latest evidence speaks against a higher limit.
+	settled bool
 
 	inFlight   int
 	background int // the part of inFlight from StartBackground
@@ -72,8 +74,10 @@ type Limit struct {
 	tokens    float64 // moving average, for the responses that report none
 	delays    delays
 	tenants   tenants
+	order     responseOrder
 	last      finding
 	startup   startup
+	reports   reports
 }
 
 // Value returns the limit.
@@ -96,6 +100,7 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 	switch s.Outcome {
 	case Served:
 		l.rejections.served(t.inFlight)
+		l.order.served(t.started)
 		if l.tenants.served(s.Tenant); t.quiet {
 			l.delays.noteUnqueued(s.FirstByte)
 		}
@@ -104,6 +109,7 @@ func (l *Limit) Done(t Ticket, s Sample, now time.Time) {
 			l.servedInStartup(r, t.background)
 		} else {
 			l.served(r)
+			l.boundShortcut()
 		}
 	case Overloaded:
 		// Requests that start together arrive in any order, so those that started later count too.
@@ -201,7 +207,7 @@ func (l *Limit) overloaded(inFlight int) {
 		}
 	default:
 		l.base, l.probe, l.last = inFlight-1, 0, finding{rejectedAt: inFlight}
-		l.plan = plan{careful: true, rest: restAfterRejection * (l.base + minResponses)}
+		l.plan, l.settled = plan{careful: true, rest: restWhenFull * (l.base + minResponses)}, true
 		l.restart()
 	}
 }
@@ -211,13 +217,20 @@ func (l *Limit) restart() { l.current = window{warmUp: max(l.inFlight, l.Value()
 
 // RaiseTo lifts the limit to a concurrency that the backend is known to have room for, and has the search go on upward from there.
 // It reports whether the limit was lower. It does nothing for a backend that rejects requests beyond its capacity.
-func (l *Limit) RaiseTo(least int) bool {
+func (l *Limit) RaiseTo(least int) bool { return l.raiseTo(least, finding{raised: true}) }
+
+func (l *Limit) raiseTo(least int, evidence finding) bool {
 	if least <= l.Value() || l.last.rejectedAt > 0 {
 		return false
 	}
-	l.base, l.probe, l.plan, l.probed = max(least, l.base), 0, plan{careful: true}, true
-	l.last = finding{raised: true}
+	l.moveTo(max(least, l.base), evidence)
+	l.settled = false
+	return true
+}
+
+// moveTo sets the base on other evidence than a probe.
+func (l *Limit) moveTo(base int, evidence finding) {
+	l.base, l.probe, l.plan, l.probed, l.last = min(base, highest), 0, plan{careful: true}, true, evidence
 	l.delays.accept()
 	l.restart()
-	return true
 }

@@ -1,6 +1,9 @@
 package adaptive
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 const (
 	// step is the factor between the base and a probe, and fastStep that factor while the base is moving.
@@ -15,8 +18,8 @@ const (
 	restFactor = 3
 	// maxUpProbes is how many higher limits are probed for each lower one, if the lower one lost throughput in proportion.
 	maxUpProbes = 4
-	// restAfterRejection is the number of rounds without a probe after the backend has rejected a request.
-	restAfterRejection = 16
+	// restWhenFull is the number of rounds without a probe after the backend has rejected a request, or has reported a queue.
+	restWhenFull = 16
 )
 
 // plan is the next probe. The zero plan doubles the limit as soon as the base is measured.
@@ -46,6 +49,30 @@ func below(limit int, factor float64) int {
 	return min(max(int(math.Round(float64(limit)/factor)), 1), limit-1)
 }
 
+// responseOrder shows whether a backend runs several requests at once. With one slot, it responds in the order of their arrival.
+type responseOrder struct {
+	latestStart time.Time // of the requests that were served
+	overtaken   bool
+}
+
+func (o *responseOrder) served(started time.Time) {
+	const jitter = 100 * time.Millisecond // requests that start together arrive in any order
+	if o.latestStart.Sub(started) > jitter {
+		o.overtaken = true
+	} else if started.After(o.latestStart) {
+		o.latestStart = started
+	}
+}
+
+// boundShortcut lets a shortcut at most halve the limit of a backend with several slots. The time for prompts looks like a queue too, so
+// a longer one would leave most of them idle.
+func (l *Limit) boundShortcut() {
+	if half := below(l.baseValue(), fastStep); l.plan.shortcut && l.order.overtaken && l.probe > 0 && l.probe < half {
+		l.probe = half
+		l.restart()
+	}
+}
+
 // considerProbe starts the next probe once the base is measured.
 func (l *Limit) considerProbe() {
 	base, w, p := l.baseValue(), &l.current, l.plan
@@ -53,14 +80,15 @@ func (l *Limit) considerProbe() {
 		return
 	}
 	queue := w.apparentQueue(l.delays.leastFirstByte)
-	if !l.probed && queue > clearQueue && base > 1 {
+	least := max(l.reports.slots, 1)
+	if !l.probed && queue > clearQueue && base > least {
 		l.plan.shortcut = true
-		l.startProbe(below(base, 1/max(1-queue, 1/(fastStep*fastStep))))
+		l.startProbe(max(below(base, 1/max(1-queue, 1/(fastStep*fastStep))), least))
 		return
 	}
 	p.careful = p.careful && w.noise() < heavyVariation // a small step would take too long to measure
-	p.down = p.down || w.queuedShare(l.delays.leastFirstByte) > longQueue
-	if next := p.limit(base); w.precise(precision*fullGain(base, next)/math.Sqrt2, base) {
+	p.down = base > least && (p.down || w.queuedShare(l.delays.leastFirstByte) > longQueue)
+	if next := max(p.limit(base), min(least, base)); w.precise(precision*fullGain(base, next)/math.Sqrt2, base) {
 		l.startProbe(next)
 	}
 }
@@ -114,6 +142,7 @@ func (l *Limit) endShortcut(c comparison) {
 
 // keepProbe makes the probed limit the base. Its measurement goes on.
 func (l *Limit) keepProbe(next plan) {
+	l.settled = l.probe < l.baseValue()
 	l.base, l.probe, l.plan, l.upProbes = l.probe, 0, next, 0
 	l.delays.accept()
 }
@@ -121,6 +150,7 @@ func (l *Limit) keepProbe(next plan) {
 // dropProbe returns to the base and plans the next probe.
 func (l *Limit) dropProbe() {
 	down, rest := l.probe < l.baseValue(), restFactor*(l.current.responses+l.probe)
+	l.settled = l.settled || !down
 	switch small := (plan{down: down, careful: true}); {
 	case !l.plan.careful && !down && l.base == 0: // the initial limit may be far too high
 		l.plan = plan{down: true, falling: true}
