@@ -39,7 +39,7 @@ func (c *trafficCollector) Collect(out chan<- prometheus.Metric) {
 	for name := range c.service.Routes() {
 		totals, isOverloaded := c.service.traffic.of(name).Totals()
 		overloaded := 0.0
-		if isOverloaded {
+		if isOverloaded && !c.service.isDraining() {
 			overloaded = 1
 		}
 		out <- prometheus.MustNewConstMetric(c.gaveUp, prometheus.CounterValue, float64(totals.GaveUp), name)
