@@ -128,10 +128,13 @@ func TestAcceptedConnectionIsServedAfterItsPortHasClosed(t *testing.T) {
 	}, smallSite)
 }
 
-// slowSite has long polls and uploads of 12 s, downloads that begin after 2 s and end after 12 s, and sleepByPath.
+// slowSite has long polls, reports, exports and uploads of 12 s, downloads that begin after 2 s and end after 12 s, and sleepByPath.
 func slowSite(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case strings.HasPrefix(r.URL.Path, "/poll/"):
+	case strings.HasPrefix(r.URL.Path, "/poll/"), r.URL.Path == "/report":
+		r.URL.Path = "/12s"
+	case r.URL.Path == "/export":
+		w.Header().Set("Content-Disposition", "attachment; filename=orders.csv")
 		r.URL.Path = "/12s"
 	case r.URL.Path == "/download":
 		time.Sleep(2 * time.Second)
@@ -141,13 +144,17 @@ func slowSite(w http.ResponseWriter, r *http.Request) {
 	sleepByPath(w, r)
 }
 
-// keepCalling has a client repeat a request until one fails, and returns the last. Each %d in the path becomes a cursor.
+// keepCalling has a client repeat a request until one fails, and returns the last. Each %d in the path or a header becomes a cursor.
 func (s *stage) keepCalling(method, path string, headers ...string) <-chan *viaCall {
 	last := make(chan *viaCall, 1)
 	go func() {
 		var served *viaCall
 		for i := 0; ; i++ {
-			c := s.callPort(method, strings.ReplaceAll(path, "%d", fmt.Sprint(i)), headers...).wait()
+			var filled []string
+			for _, text := range append([]string{path}, headers...) {
+				filled = append(filled, strings.ReplaceAll(text, "%d", fmt.Sprint(i)))
+			}
+			c := s.callPort(method, filled[0], filled[1:]...).wait()
 			if c.status != 0 || !strings.Contains(c.err.Error(), "refused") {
 				served = c
 			}
@@ -187,6 +194,7 @@ func TestOnlyLongPollsEndEarly(t *testing.T) {
 		poll := s.keepCalling("GET", "/poll/%d")
 		others := []<-chan *viaCall{
 			s.keepCalling("POST", "/poll/%d"), s.keepCalling("GET", "/download"),
+			s.keepCalling("GET", "/export"), s.keepCalling("GET", "/report", "Authorization", "Bearer user-%d"),
 			s.keepCalling("GET", "/poll/%d", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "document", "Accept", "text/html"),
 		}
 		time.Sleep(11 * time.Second)

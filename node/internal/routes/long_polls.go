@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 )
 
@@ -16,13 +17,17 @@ const pollTime = 5 * time.Second
 
 // longPolls lets a stopping node end the long polls that would keep it running behind closed ports.
 //
-// The node first waits for its older requests. If a script's GET then gets its whole response only after pollTime, later GETs of that
-// endpoint are long polls. The learned cost of a URL cannot show that, because a download takes just as long.
+// The node first waits for its older requests. If a script's GET then gets its whole response only after pollTime, and the same user
+// asks again, later GETs of that endpoint are long polls. The learned cost of a URL cannot show that, because a report takes just as long.
 type longPolls struct {
+	waited    sync.Map // a set of slowRequest
 	endpoints sync.Map // a set of the results of pollEndpoint
 	ending    context.Context
 	end       context.CancelFunc
 }
+
+// slowRequest is a user and an endpoint that has been slow for that user.
+type slowRequest struct{ user, endpoint string }
 
 // EndLongPolls rejects the long polls that have begun during the shutdown and wait for a response, now and from now on.
 func (s *Service) EndLongPolls() { s.polls.end() }
@@ -48,9 +53,13 @@ func (r *webRequest) pollEndpoint() string {
 }
 
 // notePoll learns from an attempt that has got a whole response.
-func (r *webRequest) notePoll(began time.Time) {
-	if endpoint := r.pollEndpoint(); endpoint != "" && time.Since(began) >= pollTime {
-		r.service.polls.endpoints.Store(endpoint, nil)
+func (r *webRequest) notePoll(began time.Time, resp *relay.Response) {
+	endpoint := r.pollEndpoint()
+	if endpoint == "" || time.Since(began) < pollTime {
+		return
+	}
+	if isDownload := strings.HasPrefix(resp.Header.Get("Content-Disposition"), "attachment"); !isDownload {
+		r.service.polls.waited.Store(slowRequest{r.request.UserID, endpoint}, nil)
 	}
 }
 
@@ -65,6 +74,10 @@ func (r *webRequest) endsAsPoll() bool {
 
 // watchPoll aborts the attempt of a long poll after EndLongPolls, unless its response has begun.
 func (r *webRequest) watchPoll(attempt *sink.Attempt, ended <-chan struct{}) {
+	endpoint := r.pollEndpoint()
+	if _, asksAgain := r.service.polls.waited.Load(slowRequest{r.request.UserID, endpoint}); asksAgain {
+		r.service.polls.endpoints.Store(endpoint, nil)
+	}
 	select {
 	case <-ended:
 	case <-r.service.polls.ending.Done():

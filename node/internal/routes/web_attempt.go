@@ -72,7 +72,7 @@ func (r *webRequest) endAttempt(answer *worker.Answer) (*relay.Response, error) 
 	began := r.began
 	r.Ended(*answer)
 	if resp := attempt.End(answer); resp != nil {
-		r.notePoll(began)
+		r.notePoll(began, resp)
 		return resp, nil
 	}
 	if r.endsAsPoll() {
