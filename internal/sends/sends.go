@@ -25,13 +25,16 @@ type Count struct {
 	sender http.ResponseWriter // nil unless another node awaits the report of a loss
 }
 
-// Continue returns the count of a request that another node has sent with the headers h. w responds to that node.
-func Continue(w http.ResponseWriter, h http.Header) *Count {
+// Continue returns the count of a request that another node has sent. w responds to that node.
+func Continue(w http.ResponseWriter, r *http.Request) *Count {
 	c := new(Count)
-	switch h.Get(Header) {
+	switch r.Header.Get(Header) {
 	case "":
 	case "0":
-		c.sender = w
+		// nginx takes a 102 for the response, and after a HEAD it passes on nothing more. Unlike a node, it asks to close the connection.
+		if r.Method != http.MethodHead || !r.Close {
+			c.sender = w
+		}
 	default:
 		c.lost.Store(1)
 	}

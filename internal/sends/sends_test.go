@@ -19,7 +19,7 @@ func TestCountCrossesNodesInBothDirections(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				count := Continue(w, r.Header)
+				count := Continue(w, r)
 				for range c.lostThere {
 					count.Lose()
 				}
@@ -49,7 +49,19 @@ func TestCountCrossesNodesInBothDirections(t *testing.T) {
 
 func TestOlderNodeGetsNoReport(t *testing.T) {
 	w := httptest.NewRecorder()
-	if Continue(w, http.Header{}).Lose(); w.Code != http.StatusOK {
+	if Continue(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", http.NoBody)).Lose(); w.Code != http.StatusOK {
 		t.Errorf("got a %d", w.Code)
+	}
+}
+
+func TestHeadThroughAProxyGetsNoReport(t *testing.T) {
+	for proxied, want := range map[bool]int{false: http.StatusProcessing, true: http.StatusOK} {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodHead, "/", http.NoBody)
+		r.Header.Set(Header, "0")
+		r.Close = proxied
+		count := Continue(w, r)
+		if count.Lose(); w.Code != want || !count.Last() {
+			t.Errorf("proxied: %v; got a %d, and the next send is the last: %v", proxied, w.Code, count.Last())
+		}
 	}
 }

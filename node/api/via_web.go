@@ -64,7 +64,7 @@ func (h *handler) forwardWeb(w http.ResponseWriter, r *http.Request, route *rout
 // countSends returns the count of a web request's sends, which may have begun at another node.
 func countSends(w http.ResponseWriter, r *http.Request) *sends.Count {
 	if _, fromNode := cluster.HopOf(r); fromNode {
-		return sends.Continue(w, r.Header)
+		return sends.Continue(w, r)
 	}
 	return new(sends.Count)
 }
