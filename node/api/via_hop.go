@@ -7,7 +7,6 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
@@ -15,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -96,7 +94,7 @@ func (h *handler) runHop(w http.ResponseWriter, r *http.Request, route *routing.
 		return writeViaResponse(w, r, got)
 	}
 	status := statusClientClosed
-	client.Transfer.Interim = httpcopy.NewInterim(w, relay.IsNodeState)
+	client.Transfer.Interim = interimTo(w, r)
 	got, err := h.Via.ServeWeb(r.Context(), route, client, s.Request, func(got routes.Result) bool {
 		h.markHop(w.Header(), route, !got.NotExecuted(nil))
 		status = got.Response.Status

@@ -142,7 +142,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		ctx, t = startTransfer(ctx, how, c.Timeout, &r)
 		defer t.end()
 		r.HangUp, r.Cancel, r.Sends = c.hangUp(), t, how.Sends
-		r.Interim, r.Private, r.KeepSpelling = how.Interim, how.Private, how.Web
+		r.Interim, r.Private, r.KeepSpelling = how.Interim, how.Private, how.Interim != nil
 	case c.Timeout > 0:
 		r.Deadline = o.StartedAt.Add(c.Timeout)
 	}

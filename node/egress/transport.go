@@ -125,6 +125,9 @@ func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 		switch {
 		case err == nil && a.request.WebSocket && switchesToWebSocket(resp):
 			cancel() // the transport has given up the connection
+			if a.request.KeepSpelling {
+				resp.Header[httpcopy.SpellingHeader] = []string{handshakeSpellings}
+			}
 			return resp, nil
 		case err == nil && resp.StatusCode < http.StatusOK:
 			err = errors.Join(errStatus, resp.Body.Close())
@@ -139,6 +142,9 @@ func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 		}
 	}
 }
+
+// handshakeSpellings are those of RFC 6455, which some small clients require. The transport does not report the backend's own.
+const handshakeSpellings = "Sec-WebSocket-Accept,Sec-WebSocket-Protocol,Sec-WebSocket-Extensions"
 
 func switchesToWebSocket(resp *http.Response) bool {
 	_, writable := resp.Body.(io.Writer)

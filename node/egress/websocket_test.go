@@ -7,7 +7,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
 // upgradeOrProto echoes the bytes after a WebSocket handshake. It responds to any other request with its protocol.
@@ -61,4 +64,20 @@ func TestWebSocketIsTunnelledThroughTheProxy(t *testing.T) {
 	t.Cleanup(target.Close)
 	proxy := &url.URL{Scheme: "http", Host: testProxy(t, target.Listener.Addr()), User: url.UserPassword("ada", "pw")}
 	wantWebSocket(t, client(t, Config{Proxy: func(*url.URL) *url.URL { return proxy }}), "http://backend.test/socket")
+}
+
+func TestWebSocketHandshakeHasTheStandardSpelling(t *testing.T) {
+	target := httptest.NewServer(http.HandlerFunc(upgradeOrProto))
+	t.Cleanup(target.Close)
+	resp, err := client(t, Config{}).Do(t.Context(), Request{Method: "GET", URL: target.URL, WebSocket: true, KeepSpelling: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	resp.Header.Set("Sec-WebSocket-Accept", "x")
+	httpcopy.Respell(resp.Header, &http.Request{ProtoMajor: 1})
+	var head strings.Builder
+	if err := resp.Header.Write(&head); err != nil || head.String() != "Connection: Upgrade\r\nSec-WebSocket-Accept: x\r\nUpgrade: websocket\r\n" {
+		t.Errorf("got %q, %v", &head, err)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -37,12 +38,15 @@ type Body struct {
 	// failure does not count against the backend. Set it before Open.
 	Failed func()
 
+	client  http.ResponseWriter
 	request *http.Request
 	arrived time.Time
 	conn    *http.ResponseController
 	start   []byte        // what the handler has already read
 	copied  chan struct{} // closed when the goroutine has ended
 	whole   atomic.Bool   // the goroutine has read the last byte
+
+	awaitsContinue atomic.Bool
 
 	mu       sync.Mutex     // guards the fields below, and those of every reader
 	pipe     *io.PipeReader // nil until the first read
@@ -52,7 +56,8 @@ type Body struct {
 
 // New returns the body of r, which begins with start. The handler must call Finish.
 func New(w http.ResponseWriter, r *http.Request, start []byte) *Body {
-	b := &Body{request: r, arrived: time.Now(), conn: http.NewResponseController(w), start: start, copied: make(chan struct{})}
+	b := &Body{client: w, request: r, arrived: time.Now(), conn: http.NewResponseController(w), start: start, copied: make(chan struct{})}
+	b.awaitsContinue.Store(start == nil && r.ProtoAtLeast(1, 1) && r.Header.Get("Expect") != "")
 	if r.ProtoMajor == 1 {
 		_ = b.conn.EnableFullDuplex()         // the backend may respond while it reads; fails only without a connection
 		w.Header().Set("Connection", "close") // an unread rest must not pass for the next request
@@ -77,7 +82,19 @@ func (b *Body) Spent() bool {
 func (b *Body) Incomplete() bool { return b != nil && !b.whole.Load() }
 
 // Open returns the reader of one attempt. Closing it interrupts a read, and leaves an unread body to the next attempt.
-func (b *Body) Open() io.ReadCloser { return &reader{body: b} }
+//
+// Open sends the 100 Continue that a client awaits. The server would send it at the first read, on another goroutine, and could mix it
+// with an interim response of the backend.
+func (b *Body) Open() io.ReadCloser {
+	if b.awaitsContinue.Swap(false) {
+		h := b.client.Header()
+		final := maps.Clone(h)
+		clear(h)
+		b.client.WriteHeader(http.StatusContinue)
+		maps.Copy(h, final)
+	}
+	return &reader{body: b}
+}
 
 type reader struct {
 	body   *Body
@@ -180,7 +197,6 @@ func (b *Body) Finish() error {
 	pipe, again, err := b.pipe, b.finished, b.err
 	b.finished = true
 	b.mu.Unlock()
-	awaitsContinue := b.start == nil && b.request.Header.Get("Expect") != ""
 	switch {
 	case again:
 	case pipe != nil:
@@ -189,7 +205,7 @@ func (b *Body) Finish() error {
 			_ = b.request.Body.Close() // interrupts the goroutine's read
 		}
 		<-b.copied
-	case !awaitsContinue:
+	case !b.awaitsContinue.Load():
 		b.discard()
 	}
 	return err

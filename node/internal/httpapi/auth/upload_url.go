@@ -54,11 +54,16 @@ func (w uploadSigner) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter. It signs only a URL on the request's own route.
 func (w uploadSigner) WriteHeader(status int) {
-	link := w.Header().Get(uploadURLHeader)
-	u, err := url.Parse(link)
-	if err == nil && status == http.StatusOK && u.Query().Has("upload_id") && routeName(u) == routeName(w.request.URL) {
-		hash := sha256.Sum256([]byte(tokenOf(w.request.Header, true)))
-		w.Header().Set(uploadURLHeader, link+signatureParameter+signatureOf(u, hash, time.Now().Add(signatureTTL).Unix()))
+	header := w.Header()
+	for name, links := range header {
+		if len(links) == 0 || !strings.EqualFold(name, uploadURLHeader) { // a web request's response has the backend's spelling by now
+			continue
+		}
+		u, err := url.Parse(links[0])
+		if err == nil && status == http.StatusOK && u.Query().Has("upload_id") && routeName(u) == routeName(w.request.URL) {
+			hash := sha256.Sum256([]byte(tokenOf(w.request.Header, true)))
+			header[name] = []string{links[0] + signatureParameter + signatureOf(u, hash, time.Now().Add(signatureTTL).Unix())}
+		}
 	}
 	w.ResponseWriter.WriteHeader(status)
 }

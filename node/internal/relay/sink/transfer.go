@@ -24,7 +24,8 @@ type Transfer struct {
 	Upload *upload.Body
 	// Sends is nil unless the call is a web request.
 	Sends *sends.Count
-	// Interim is nil unless the call is a web request, and Private unless that comes straight from its client.
+	// Interim is nil unless the call is a web request whose receiver takes interim responses and the spelling of headers. Private is nil
+	// unless the request comes straight from its client.
 	Interim *httpcopy.Interim
 	Private *egress.PrivateConn
 }
