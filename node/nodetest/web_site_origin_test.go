@@ -52,7 +52,8 @@ func TestHealthChecksAdoptTheHostAndSchemeOfTheSite(t *testing.T) {
 			a, b := &strictSite{name: "a", closes: closes}, &strictSite{name: "b", closes: closes}
 			defer serveHTTP(t, s.Fleet, "a.test", a.serve)()
 			defer serveHTTP(t, s.Fleet, "b.test", b.serve)()
-			s.visitShop(5)
+			time.Sleep(5 * time.Second)
+			s.visitShop(1)
 			before := a.refused.Load() + b.refused.Load()
 			if pages := s.visitShop(40); pages["200 a"] == 0 || pages["200 a"]+pages["200 b"] != 40 || a.refused.Load()+b.refused.Load() != before {
 				t.Errorf("got %v, and %d more checks were refused", pages, a.refused.Load()+b.refused.Load()-before)

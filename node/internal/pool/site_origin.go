@@ -33,6 +33,7 @@ type site struct {
 	mu             sync.Mutex // guards the fields below
 	adopted, tried origin
 	triedAt        time.Time
+	ownRefused     bool // before any request was served
 	refusals       int // in a row; it stays at refusalsToWarn
 }
 
@@ -78,16 +79,14 @@ func reachOf(out *dispatch.Outcome) reach {
 // sendAsSite sends a health request, and a second one if another origin may get further.
 func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Call) (dispatch.Outcome, pace.Signal) {
 	s := r.siteOf(c.target)
-	s.mu.Lock()
-	current := s.adopted
-	s.mu.Unlock()
+	current := s.current()
 	keepsOwnHost := !strings.HasPrefix(c.address, "http://") || c.backend.APIKey != "" || c.hop != nil
 	if keepsOwnHost {
 		current = origin{}
 	}
 	out, sig := r.send(ctx, c, current.applyTo(request))
 	if reached := reachOf(&out); reached < unexplained && !keepsOwnHost {
-		if other, ok := s.alternative(current, time.Now()); ok {
+		if other, ok := s.alternative(current, reached, time.Now()); ok {
 			retried, retriedSig := r.send(ctx, c, other.applyTo(request))
 			if further := reachOf(&retried); further > reached && further != unexplained {
 				out, sig = retried, retriedSig
@@ -110,25 +109,43 @@ func (o origin) applyTo(request dispatch.Call) dispatch.Call {
 	return request
 }
 
-// alternative returns the origin to try after the current one has been refused: the latest that was served, or else the backend's own.
-func (s *site) alternative(current origin, now time.Time) (other origin, ok bool) {
-	if served := s.served.Load(); served != nil && *served != current {
-		other = *served
-	}
+// current returns the origin of the next request. A site that has refused the backend's own address does not get that again once another is
+// known, because each refusal may cost its operator a mail.
+func (s *site) current() origin {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if other == current || other == s.tried && now.Sub(s.triedAt) < originRetry {
+	if served := s.served.Load(); s.ownRefused && served != nil {
+		s.adopted, s.ownRefused = *served, false
+	}
+	return s.adopted
+}
+
+// alternative returns the origin to try after a request has not reached its page: the latest that was served, or else the backend's own
+// address if the current origin was refused.
+func (s *site) alternative(current origin, reached reach, now time.Time) (other origin, ok bool) {
+	served := s.served.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case served == nil:
+		s.ownRefused = reached == refusedOrigin
+		return other, false
+	case *served != current:
+		other = *served
+	case reached != refusedOrigin:
+		return other, false
+	}
+	if other == s.tried && now.Sub(s.triedAt) < originRetry {
 		return other, false
 	}
 	s.tried, s.triedAt = other, now
 	return other, true
 }
 
-// adopt also keeps the backend's own address from being tried at once, because the site has just refused or replaced it.
 func (s *site) adopt(o origin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.adopted, s.tried = o, origin{}
+	s.adopted, s.triedAt = o, time.Time{}
 }
 
 // countRefusal reports whether the node must warn now, which it does only once.
