@@ -85,6 +85,25 @@ func TestAutomaticLimitOfAPoolIsNotCalledConfigured(t *testing.T) {
 	})
 }
 
+func TestPlainCallsUnderViaHaveKinds(t *testing.T) {
+	playFile(t, `routes: {one: {url: http://web.test}, pool: {urls: [http://web.test]}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) })()
+		for range 20 {
+			s.send("GET", "/via/one/search", nil, nil)
+			s.send("GET", "/via/pool/search", nil, nil)
+		}
+		report, err := s.node.Client().Traffic(t.Context())
+		if err != nil || len(report.Routes) != 2 {
+			t.Fatalf("got %+v, %v", report, err)
+		}
+		for _, route := range report.Routes {
+			if got := route.Kinds[0].Name; got != "GET /search" {
+				t.Errorf("the top kind of %s is %q", route.Name, got)
+			}
+		}
+	})
+}
+
 func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
 	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test, timeout: 5}}`, func(t *testing.T, s *stage) {
 		defer serveHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {

@@ -81,6 +81,20 @@ func (t *target) setPlain(p *Place, c *plainCall) {
 	}
 }
 
+// KindOf returns the kind of a plain call to a target, or nil if the target has had no such call.
+func (q *Queue) KindOf(name string, u *kinds.URL) *kinds.Kind {
+	t := q.find(name)
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.plain == nil {
+		return nil
+	}
+	return t.plain.kinds.Of(u)
+}
+
 // inTree returns the number of calls that wait in the tree.
 func (t *target) inTree() int {
 	if t.plain == nil {

@@ -51,6 +51,8 @@ func (w *waiter) recordTraffic(ctx context.Context, guest *queue.Guest) {
 		if kind, work := guest.Cost(); kind != nil {
 			q.Kind, q.Work = kind, work
 		}
+	} else if w.call.URL.ID != 0 { // a plain call under /via/, or a web request that was rejected at once
+		q.Kind = s.cfg.Queue.KindOf(w.route.Target(), &w.call.URL)
 	}
 	recorder := s.traffic.of(name)
 	kind, watch := recorder.Record(q, now)

@@ -28,7 +28,7 @@ const (
 
 // Request is a request that has ended.
 type Request struct {
-	// Kind is the scheduler's kind of a web request, or nil. Method and Target are the arguments of kinds.Parse.
+	// Kind is the scheduler's kind of a plain call, or nil. Method and Target are the arguments of kinds.Parse.
 	Kind           *kinds.Kind
 	Method, Target string
 	// Name replaces the label of Kind, as for a model call.

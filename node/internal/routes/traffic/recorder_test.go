@@ -75,6 +75,22 @@ func TestSummaryNamesTheCrawlerItsPagesAndTheEffectOnVisitors(t *testing.T) {
 	}
 }
 
+func TestSummaryShowsAQueueInsideTheBackend(t *testing.T) {
+	s := newSite()
+	for n := range 20 {
+		s.record(Request{Target: "/", User: address(n), UserAgent: browser, Page: true, Work: 7 * time.Second, Left: n%2 == 0})
+	}
+	s.Check(s.now)
+	report := s.report()
+	report.InFlight = 35
+	got := Merge([]trafficwire.Route{report})[0].Summary
+	for _, want := range []string{"overloaded: 35 requests are at the backend, and none waits", "The backend took another 7.0 s for such a page."} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the summary lacks %q: %s", want, got)
+		}
+	}
+}
+
 func TestMergeSumsTheNodes(t *testing.T) {
 	a, b := newSite(), newSite()
 	a.crawl(60)

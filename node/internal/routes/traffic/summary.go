@@ -18,12 +18,18 @@ func summary(r *trafficwire.Route) string {
 		return fmt.Sprintf("%s %s. %s", r.Name, state, describeRequests(minute))
 	}
 	load := fmt.Sprintf("%d requests wait", r.Waiting)
+	if r.Waiting == 0 {
+		load = fmt.Sprintf("%d requests are at the backend, and none waits at the node", r.InFlight)
+	}
 	if factor := minute.Demand() / minute.BackendSeconds; minute.BackendSeconds > 0 && factor >= 1.1 {
 		load = fmt.Sprintf("the demand is %.1f times what the backend serves", factor)
 	}
 	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
 	if v := &r.Visits; v.Requests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Of those, %d were pages in browsers: %s.", v.Requests, describeOutcomes(v)))
+		if cost := v.MeanCost(); cost >= longWait.Seconds() { // a short wait alone would suggest that visitors fare well
+			sentences = append(sentences, fmt.Sprintf("The backend took another %.1f s for such a page.", cost))
+		}
 	}
 	if kind, client := Causes(r); kind != "" {
 		sentences = append(sentences, fmt.Sprintf("The top kind of request is %s, and the top client %s.", kind, client))
