@@ -47,9 +47,20 @@ func (r *Registry) dueLoadReports(id string, m *member, now time.Time) func(cont
 	}
 }
 
-// ReportLoad implements placement.LoadReporter.
+// ReportLoad implements placement.LoadReporter. As for a member, an HTTPS URL is a provider unless its model list shows a server.
 func (r *Registry) ReportLoad(ctx context.Context, url string, headers []job.Header, report placement.LoadReport) {
-	r.reportLoad(ctx, &check{address: url, call: newSampleCall("", headers)}, report)
+	c := &check{address: url, call: newSampleCall("", headers)}
+	if !strings.HasPrefix(url, "http://") && !askServer(ctx, r, c, listsServer) {
+		report(modelapi.Load{})
+		return
+	}
+	r.reportLoad(ctx, c, report)
+}
+
+// listsServer reports whether a model list is that of an inference server. get is as for modelapi.ReadLoad.
+func listsServer(get func(path string) []byte) bool {
+	list, _, _ := modelapi.ParseList(get("/v1/models"))
+	return modelapi.FromServer(list)
 }
 
 func (r *Registry) reportLoad(ctx context.Context, c *check, report placement.LoadReport) {
