@@ -49,7 +49,7 @@ func TestEveryNodeReportsAnOverloadAndTheOwnerLogsIt(t *testing.T) {
 			}
 			got := report.Routes[0]
 			for _, want := range []string{
-				"is overloaded: the demand is 2.", "The configured limit is 4", "clients gave up", "1 were pages in browsers", "client ExampleBot (100%",
+				"is overloaded: the demand is 2.", "The configured limit is 4", "clients gave up", "asked for 1 page:", "client ExampleBot (100%",
 			} {
 				if !strings.Contains(got.Summary, want) {
 					t.Errorf("the summary lacks %q: %s", want, got.Summary)
@@ -117,7 +117,7 @@ func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
 				<-r.Context().Done()
 			}
 		})()
-		s.callPort("GET", "/search", "User-Agent", "curl/8", "Referer", "https://site.test/a?token=secret")
+		s.callPort("GET", "/search", "User-Agent", "curl/8", "Referer", "https://ada:secret@site.test/a?token=secret")
 		s.callPort("GET", "/crash")
 		s.callPort("GET", "/stall")
 		time.AfterFunc(2*time.Second, s.callPort("GET", "/leave").hangUp)

@@ -246,9 +246,8 @@ func (p *Plain) Done(c *Call, s Sample, now time.Time) {
 		c.Result.Waited = limited || c.lane == short
 	}
 	switch c.lane {
-	case short: // it has probably waited for a worker
+	case short:
 		p.shortEndedAt = now
-		c.Result.Work = min(took, c.Usual)
 	case polling:
 		c.Result.Work, p.endedPoll, p.pollEndedAt = 0, c.kind, now
 		c.kind.ends++

@@ -39,9 +39,8 @@ type account[T any] struct {
 	flows   []*flow[T]
 	waiting int // flows with a call
 
-	asStranger [2]usage // what it has added to the usage of busyStrangers and firstCallers
-	calls      int      // up to firstCalls+1
-	servedAt   time.Time
+	calls    int // up to firstCalls+1
+	servedAt time.Time
 }
 
 // accountsOf returns the account of a call's sender, and the one in which the call waits.
@@ -59,11 +58,9 @@ func (t *Tree[T]) accountsOf(c *Call[T], now time.Time) (own, payer *account[T])
 	if own.group == known || user.calls > firstCalls || c.Rank != NormalRank {
 		return own, own
 	}
-	shared := t.urls.level(c.URL)
-	for _, trait := range [...]bool{c.Browser, person != 0} {
-		if shared *= 2; trait {
-			shared++
-		}
+	shared := 2 * t.urls.level(c.URL)
+	if c.Browser {
+		shared++
 	}
 	t.shared[shared].group = firstCallers
 	return own, &t.shared[shared]
@@ -83,9 +80,6 @@ func (t *Tree[T]) account(id uint64) *account[T] {
 func (t *Tree[T]) promote(a *account[T]) {
 	if a.group == known {
 		return
-	}
-	for _, g := range [...]int{firstCallers, busyStrangers} { // it takes its usage along
-		t.groups[g].usage.add(-a.asStranger[g-busyStrangers].value(t.clock.now), t.clock.now)
 	}
 	flows := slices.DeleteFunc(slices.Clone(a.flows), func(f *flow[T]) bool { return f.queue == nil })
 	for _, f := range flows {

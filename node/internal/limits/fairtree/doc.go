@@ -4,7 +4,7 @@
 //	target
 //	├── known users   an account for each; the cookies that the backend has set give an address up to 16 more
 //	└── strangers     together they weigh as much as all known users who wait
-//	    ├── first calls   a few accounts that all strangers share, by what the request shows of its sender, and by the popularity of its URL
+//	    ├── first calls   a few accounts that all strangers share, by the popularity of the URL, and by whether a browser asks
 //	    └── busy          an account for each stranger who has sent more than a few calls
 //
 // A user is a stranger until some seconds after the first response. New addresses, cookies, credentials and user agents therefore gain no

@@ -68,7 +68,7 @@ func (c *Call[T]) Position(most int) (n int) {
 // Tree holds the waiting calls of a target, and what its users have had lately. The zero Tree is empty. It is not safe for concurrent use.
 type Tree[T any] struct {
 	groups [groups]group[T]
-	shared [4 * popularityLevels]account[T]
+	shared [2 * popularityLevels]account[T]
 	// chains holds each user's unsafe calls by arrival. Only the first of a chain can be in a flow.
 	chains map[chainID]*list.List
 
@@ -278,7 +278,6 @@ func (t *Tree[T]) charge(c *Call[T], seconds float64) {
 	}
 	if g := c.payer.group; c.own.group != known {
 		t.groups[g].usage.add(seconds, now)
-		c.own.asStranger[g-busyStrangers].add(seconds, now)
 	}
 	if c.flow != nil {
 		c.flow.usage.add(seconds, now)

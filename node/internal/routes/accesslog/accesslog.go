@@ -63,14 +63,19 @@ func (l Log) describe(r *http.Request, rest string) []slog.Attr {
 	return []slog.Attr{
 		slog.String("route", name), slog.String("method", clip(r.Method)), slog.String("path", "/"+path),
 		slog.String("client", proxies.ClientIP(r)), slog.String("host", clip(r.Host)),
-		slog.String("user_agent", clip(r.UserAgent())), slog.String("referrer", clip(withoutQuery(r.Referer()))),
+		slog.String("user_agent", clip(r.UserAgent())), slog.String("referrer", clip(withoutSecrets(r.Referer()))),
 	}
 }
 
-// withoutQuery cuts a URL where a secret is likely to begin.
-func withoutQuery(url string) string {
+// withoutSecrets removes the parts of a URL that are likely to hold one: the user information and the query.
+func withoutSecrets(url string) string {
 	if end := strings.IndexAny(url, "?#;"); end >= 0 {
-		return url[:end]
+		url = url[:end]
+	}
+	scheme, rest, _ := strings.Cut(url, "://")
+	host, _, _ := strings.Cut(rest, "/")
+	if at := strings.LastIndexByte(host, '@'); at >= 0 {
+		return scheme + "://" + rest[at+1:]
 	}
 	return url
 }

@@ -66,9 +66,9 @@ func TestSummaryNamesTheCrawlerItsPagesAndTheEffectOnVisitors(t *testing.T) {
 	s.Check(s.now)
 	got := Merge([]trafficwire.Route{s.report()})[0].Summary
 	const want = "forge is overloaded: the demand is 3.0 times what the backend serves. " +
-		"The automatic limit is 4 requests at once (requests get slower with more in flight). " +
+		"The automatic limit is 4 at once (requests get slower with more in flight). " +
 		"The last minute had 1860 requests: 1200 clients gave up, and the others waited 0.03 s on average. " +
-		"Of those, 60 were pages in browsers: none gave up, and they waited 0.30 s on average. " +
+		"Browsers asked for 60 pages: none gave up, and they waited 0.30 s on average. " +
 		"The top kind of request is GET /*/*/blame/* (100% of the backend time), and the top client ExampleBot (100% of the demand)."
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

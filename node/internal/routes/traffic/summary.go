@@ -26,7 +26,7 @@ func summary(r *trafficwire.Route) string {
 	}
 	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
 	if v := &r.Visits; v.Requests > 0 {
-		sentences = append(sentences, fmt.Sprintf("Of those, %d were pages in browsers: %s.", v.Requests, describeOutcomes(v)))
+		sentences = append(sentences, fmt.Sprintf("Browsers asked for %s: %s.", plural(v.Requests, "page"), describeOutcomes(v)))
 		if cost := v.MeanCost(); cost >= longWait.Seconds() { // a short wait alone would suggest that visitors fare well
 			sentences = append(sentences, fmt.Sprintf("The backend took another %.1f s for such a page.", cost))
 		}
@@ -44,22 +44,22 @@ func describeLimit(l trafficwire.Limit) string {
 	case l.MaxConcurrent == 0:
 		return "No limit delays them."
 	case l.Reason == "":
-		return fmt.Sprintf("The configured limit is %d requests at once.", l.MaxConcurrent)
+		return fmt.Sprintf("The configured limit is %d at once.", l.MaxConcurrent)
 	}
-	return fmt.Sprintf("The automatic limit is %d requests at once (%s).", l.MaxConcurrent, l.Reason)
+	return fmt.Sprintf("The automatic limit is %d at once (%s).", l.MaxConcurrent, l.Reason)
 }
 
 func describeRequests(c *trafficwire.Counts) string {
 	if c.Requests == 0 {
 		return "No request has ended in the last minute."
 	}
-	return fmt.Sprintf("The last minute had %d requests: %s.", c.Requests, describeOutcomes(c))
+	return fmt.Sprintf("The last minute had %s: %s.", plural(c.Requests, "request"), describeOutcomes(c))
 }
 
 func describeOutcomes(c *trafficwire.Counts) string {
 	var parts []string
 	if c.GaveUp > 0 {
-		parts = append(parts, fmt.Sprintf("%d clients gave up", c.GaveUp))
+		parts = append(parts, plural(c.GaveUp, "client")+" gave up")
 	}
 	if c.Rejected > 0 {
 		parts = append(parts, fmt.Sprintf("the node rejected %d", c.Rejected))
@@ -71,6 +71,13 @@ func describeOutcomes(c *trafficwire.Counts) string {
 		parts = append(parts, fmt.Sprintf("and the others waited %.2f s on average", c.MeanWait()))
 	}
 	return strings.Join(parts, ", ")
+}
+
+func plural(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // Causes describes the top kind and the top client of a merged report, with their shares. Both are empty without backend time.
