@@ -39,7 +39,7 @@ var layers = [][]string{
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
 	{"node/internal/placement", "node/internal/promptcache", "node/internal/refusals", "node/internal/stall", "node/internal/oldnodes",
 		"node/internal/limits/userlimit", "node/internal/progress", "node/internal/isolation/mark", "node/internal/forwarded",
-		"node/internal/residency", "node/internal/upload"},
+		"node/internal/residency", "node/internal/upload", "node/internal/stickycookie"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
 		"node/internal/usage", "node/internal/revocation", "node/internal/webrecords"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay/sink"},

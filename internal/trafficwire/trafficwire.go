@@ -22,7 +22,7 @@ type Route struct {
 	// Visits is the part of LastMinute that is pages in browsers, without the bots that name themselves.
 	Visits Counts `json:"visits"`
 
-	// Total and the rows cover five minutes. Kinds is sorted by backend time, and the clients by demand.
+	// Total and the rows cover five minutes. The rows are sorted by demand.
 	Total    Counts `json:"total"`
 	Kinds    []Row  `json:"kinds"`
 	Users    []Row  `json:"users"`

@@ -128,6 +128,10 @@ func TestChatServerThatQueuesGetsAuto(t *testing.T) {
 	var generated atomic.Int64
 	slots := sync.OnceValue(func() chan struct{} { return make(chan struct{}, 4) }) // made inside the bubble
 	r := mustSimulate(t, plan, func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodGet { // the node asks for metrics
+			http.NotFound(w, req)
+			return
+		}
 		var chat struct {
 			Model     string `json:"model"`
 			MaxTokens int    `json:"max_tokens"`

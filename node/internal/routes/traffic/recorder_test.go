@@ -69,7 +69,7 @@ func TestSummaryNamesTheCrawlerItsPagesAndTheEffectOnVisitors(t *testing.T) {
 		"The automatic limit is 4 at once (requests get slower with more in flight). " +
 		"The last minute had 1860 requests: 1200 clients gave up, and the others waited 0.03 s on average. " +
 		"Browsers asked for 60 pages: none gave up, and they waited 0.30 s on average. " +
-		"The top kind of request is GET /*/*/blame/* (100% of the backend time), and the top client ExampleBot (100% of the demand)."
+		"The top kind of request is GET /*/*/blame/* (100% of the demand), and the top client ExampleBot (100% of the demand)."
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -15,8 +15,6 @@ const shownRows, chartedKinds = 10, 5
 // minorShare is the share of the demand below which a merged report omits a user or a network, such as each address of a crawler.
 const minorShare = 0.01
 
-func backendSeconds(c *trafficwire.Counts) float64 { return c.BackendSeconds }
-
 func rowsOf(r *trafficwire.Route) [dimensions]*[]trafficwire.Row {
 	return [...]*[]trafficwire.Row{byKind: &r.Kinds, byUser: &r.Users, byAgent: &r.Agents, byNetwork: &r.Networks}
 }
@@ -62,12 +60,8 @@ func (in *interval) wire() trafficwire.Interval {
 
 // trim leaves the top rows of each dimension, and the top kinds in the history.
 func trim(r *trafficwire.Route, rows, kinds int) {
-	for dimension, list := range rowsOf(r) {
-		weight := (*trafficwire.Counts).Demand
-		if dimension == byKind {
-			weight = backendSeconds
-		}
-		*list = append([]trafficwire.Row{}, topRows(*list, rows, weight)...)
+	for _, list := range rowsOf(r) {
+		*list = append([]trafficwire.Row{}, topRows(*list, rows)...)
 	}
 	charted := r.Kinds[:min(len(r.Kinds), kinds)]
 	for i := range r.History {

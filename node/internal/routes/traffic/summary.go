@@ -85,9 +85,10 @@ func Causes(r *trafficwire.Route) (kind, client string) {
 	if r.Total.BackendSeconds == 0 || len(r.Kinds) == 0 {
 		return "", ""
 	}
-	top := topClient(r)
-	return fmt.Sprintf("%s (%.0f%% of the backend time)", r.Kinds[0].Name, 100*r.Kinds[0].BackendSeconds/r.Total.BackendSeconds),
-		fmt.Sprintf("%s (%.0f%% of the demand)", top.Name, 100*top.Demand()/r.Total.Demand())
+	describe := func(row trafficwire.Row) string {
+		return fmt.Sprintf("%s (%.0f%% of the demand)", row.Name, 100*row.Demand()/r.Total.Demand())
+	}
+	return describe(r.Kinds[0]), describe(topClient(r))
 }
 
 // topClient returns the top user, unless a named program or a network has clearly more demand.

@@ -60,11 +60,12 @@ func (t *topTable) top(n int) []trafficwire.Row {
 	for name, counts := range t.rows {
 		rows = append(rows, trafficwire.Row{Name: strings.ToValidUTF8(name, "?"), Counts: *counts})
 	}
-	return slices.Clone(topRows(rows, n, (*trafficwire.Counts).Demand))
+	return slices.Clone(topRows(rows, n))
 }
 
-// topRows sums the rows that have the same name, and returns the n with the most weight, in that order. It reuses the memory of rows.
-func topRows(rows []trafficwire.Row, n int, weight func(*trafficwire.Counts) float64) []trafficwire.Row {
+// topRows sums the rows that have the same name, and returns the n with the most demand, in that order. Backend time would say
+// less, because the scheduler evens it out. topRows reuses the memory of rows.
+func topRows(rows []trafficwire.Row, n int) []trafficwire.Row {
 	sums, index := rows[:0], make(map[string]int, len(rows))
 	for _, row := range rows {
 		if at, seen := index[row.Name]; seen {
@@ -74,7 +75,7 @@ func topRows(rows []trafficwire.Row, n int, weight func(*trafficwire.Counts) flo
 		index[row.Name], sums = len(sums), append(sums, row)
 	}
 	slices.SortFunc(sums, func(a, b trafficwire.Row) int {
-		return cmp.Or(cmp.Compare(weight(&b.Counts), weight(&a.Counts)), cmp.Compare(b.Requests, a.Requests), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Demand(), a.Demand()), cmp.Compare(b.Requests, a.Requests), cmp.Compare(a.Name, b.Name))
 	})
 	return sums[:min(len(sums), n)]
 }

@@ -34,7 +34,7 @@ components:
         last_minute: {$ref: "#/components/schemas/TrafficCounts"}
         visits: {$ref: "#/components/schemas/TrafficCounts"}
         total: {$ref: "#/components/schemas/TrafficCounts"}
-        kinds: {type: array, description: "The top ten, by backend time.", items: {$ref: "#/components/schemas/TrafficRow"}}
+        kinds: {type: array, description: "The top ten by demand.", items: {$ref: "#/components/schemas/TrafficRow"}}
         users: {type: array, description: "The top ten by demand, of those with at least 1 %.", items: {$ref: "#/components/schemas/TrafficRow"}}
         agents: {type: array, description: "The top ten by demand, by the name in `User-Agent`.", items: {$ref: "#/components/schemas/TrafficRow"}}
         networks: {type: array, description: "Like `users`, by /24 or /48.", items: {$ref: "#/components/schemas/TrafficRow"}}
