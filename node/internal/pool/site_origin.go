@@ -34,7 +34,7 @@ type site struct {
 	adopted, tried origin
 	triedAt        time.Time
 	ownRefused     bool // before any request was served
-	refusals       int // in a row; it stays at refusalsToWarn
+	refusals       int  // in a row; it stays at refusalsToWarn
 }
 
 func (r *Registry) siteOf(target string) *site {
