@@ -30,8 +30,8 @@ type SharersConfig struct {
 	Owners *Owners
 	// Learning is how long the other nodes may take to discover a new node.
 	Learning time.Duration
-	// Assumed returns the number to use while the node has no count of its own, or 0. It may be nil.
-	Assumed func() int
+	// Assumed has the number to use while the node has no count of its own, or 0. It may be nil.
+	Assumed interface{ AssumedNodes() int }
 	// Registerer registers the metrics; nil disables them.
 	Registerer prometheus.Registerer
 }
@@ -88,7 +88,7 @@ func (s *Sharers) count(now time.Time) (changed bool) {
 		}
 	}
 	if s.counted = n; n == 0 && s.Assumed != nil {
-		n = s.Assumed()
+		n = s.Assumed.AssumedNodes()
 	}
 	return s.known.Swap(int64(n)) != int64(n)
 }

@@ -106,7 +106,7 @@ func New(cfg Config) (*Cluster, error) {
 		View: c.source.view, Placement: placement{c}, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
 	})
 	c.sharers = cluster.NewSharers(cluster.SharersConfig{
-		Owners: c.owners, Learning: c.source.propagation, Assumed: c.assumedNodes, Registerer: cfg.Registerer,
+		Owners: c.owners, Learning: c.source.propagation, Assumed: c, Registerer: cfg.Registerer,
 	})
 	maxWaiting, maxWaitingBytes := waitingLimits(cfg.MemoryLimit)
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{

@@ -50,8 +50,8 @@ func (c *Cluster) lacksValkey() bool {
 // outageFailures is how many failed calls, about 5 s of heartbeats, tell a Valkey outage from a slow start of the node.
 const outageFailures = 10
 
-// assumedNodes lets a node that has restarted during a Valkey outage keep its share, until it has counted the members again.
-func (c *Cluster) assumedNodes() int {
+// AssumedNodes lets a node that has restarted during a Valkey outage keep its share, until it has counted the members again.
+func (c *Cluster) AssumedNodes() int {
 	if c.source.failures != nil && (c.lacksValkey() || c.source.failures() >= outageFailures) {
 		return c.cfg.LastNodes
 	}
