@@ -181,7 +181,7 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
 	c.atLimit.Describe(&t.plain.kinds)
-	if t.pace.HasExtraSlot(now) { // whoever sent p, because the tree applies the result to all users of its kind
+	if t.pace.HasExtraSlot(now) { // for any user, because the tree applies the result to all users of this kind
 		return true
 	}
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
