@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/tempdir"
 )
 
 // signalDebounce is the time after the first signal during which further signals are ignored. timeout(1) and supervisors signal both a
@@ -43,20 +45,20 @@ func (p *process) signalContext() (ctx context.Context, stop func() os.Signal) {
 
 // inTempDir calls run with a new directory and a context that a signal cancels. It removes the directory even after a second signal.
 func (p *process) inTempDir(prefix string, run func(ctx context.Context, dir string) error) (err error) {
-	dir, err := os.MkdirTemp("", prefix)
+	dir, err := tempdir.New(os.TempDir(), prefix)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, dir.Remove()) }()
 	ctx, stop := untilSignal(context.Background(), signalHandlers{
 		hangup: func() {},
 		first:  func(os.Signal) { fmt.Fprintln(p.stderr, "\nStopping.") },
 		exit: func(code int) {
-			_ = os.RemoveAll(dir) // best effort: the process is about to exit
+			_ = dir.Remove() // best effort: the process is about to exit
 			p.exit(code)
 		},
 	})
-	err = run(ctx, dir)
+	err = run(ctx, dir.Path)
 	if sig := stop(); sig != nil && errors.Is(err, context.Canceled) {
 		return &exitError{code: signalExitCode(sig)}
 	}
