@@ -102,7 +102,7 @@ type RegionsConfig struct {
 	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/operate/regions.md."`
 	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated list of the regions. Repeat a name to list several of its nodes."`
 	FlyRegions          []string `env:"AQUIFER_FLY_REGIONS" unit:"regions" doc:"fly-dns and fly-machines: comma-separated regions to use. Empty means all regions of the app."`
-	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency probes, with any provider."`
+	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency checks, with any provider."`
 	MaxHops             int      `env:"AQUIFER_REDIRECT_MAX_HOPS" envDefault:"3" unit:"regions" min:"1" max:"16" doc:"How many other regions one request may try."`
 	GateCooldownSeconds int      `env:"AQUIFER_REDIRECT_GATE_COOLDOWN_SECONDS" envDefault:"500" unit:"s" min:"0" max:"86400" doc:"How long a target's requests are not redirected after no region could serve one; 0 turns this cooldown off."`
 	RetryAfterSeconds   int      `env:"AQUIFER_REDIRECT_EXHAUSTED_RETRY_AFTER_SECONDS" envDefault:"900" unit:"s" min:"1" max:"86400" doc:"Retry-After of the 429 response that is sent when no region can serve a request."`

@@ -117,7 +117,7 @@ func (*sinkCommand) examples() string {
 
 The sink responds to every request with 200. It first prints the request as a line of JSON on standard
 output: the arrival time, method and path, and the job ID, attempt number, delivery ID and node ID from
-the request's headers. The exception is a node's L8 probe, which gets 404 and is not printed.
+the request's headers. The exception is a node's L8 discovery, which gets 404 and is not printed.
 
 It is also a WebSocket backend at every path. It logs each command in the same way, sends an ack, and
 after --delay returns the payload in an event. Without the subprotocol aqueduct.v1, it echoes each message:
