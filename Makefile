@@ -9,9 +9,12 @@ SHELL := bash
 BUILD_FLAGS := -gcflags=all=-dwarf=false -ldflags=-w
 export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
 export CGO_ENABLED ?= 0
+# Fewer garbage collections save the compiler and the linter CPU time. This is not exported, because the tests' nodes would inherit it.
+LAZY_GC := GOGC=400 GOMEMLIMIT=4GiB
 
-GOLANGCI_LINT_VERSION := v2.15.0
-GOLANGCI_LINT := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
+GOLANGCI_LINT_VERSION := 2.12.2
+GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
+GOLANGCI_LINT := $(GOLANGCI_LINT_DIR)/bin/golangci-lint
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 GOTESTSUM_VERSION := v1.13.0
@@ -35,13 +38,13 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools quick test test-root test-others race lint compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the commands into ./bin.
-	go build -o bin/ ./cmd/...
+	$(LAZY_GC) go build -o bin/ ./cmd/...
 
 # The site's search needs this shim when it is opened from a disk. Without a copy, each page would load it from a CDN.
 SEARCH_SHIM_VERSION := 1.0.4
@@ -80,6 +83,7 @@ deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/chromium
 	.ci/python
 	.ci/e2e-deps
+	.ci/client-typescript deps
 
 tools: $(GOLANGCI_LINT) $(APIDIFF) $(GOTESTSUM)
 
@@ -89,7 +93,7 @@ GO_TEST = $(CURDIR)/$(GOTESTSUM) --format pkgname-and-test-fails --format-hide-e
 	-- -vet=off -p $(PACKAGES) -timeout $(PATIENCE)
 
 $(GOTESTSUM):
-	GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
+	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 	mv .tools/gotestsum $@
 
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
@@ -102,15 +106,32 @@ ifdef RUN
 	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./node/nodetest ./node ./cmd/aquifer
 endif
 
-test: deps build ## Install what the tests need and run them all: the root module, e2e/ and the Python and TypeScript clients.
+# These packages of e2e/ import OpenAI's SDK for Go, which takes three minutes of CPU time to compile.
+E2E_WITHOUT_SDK = $(filter-out %/e2e/openai %/e2e/sdk,$(shell go -C e2e list ./...))
+LONG_TESTS = ^($(shell grep '^Test' .ci/long-tests | paste -sd '|' -))$$
+# make test-all overrides these.
+ROOT_TEST_FLAGS = -short -skip '$(LONG_TESTS)'
+E2E_PACKAGES = $(E2E_WITHOUT_SDK)
+
+# The tests and the linter then find their packages in the build cache, and can run at the same time without compiling them twice.
+# A compiler for each core, each with one thread, wastes the least CPU time.
+compile:
+	$(LAZY_GC) GOMAXPROCS=1 go list -p $(CORES) -export -test ./... >/dev/null
+	$(LAZY_GC) GOMAXPROCS=1 go -C e2e list -p $(CORES) -export -test $(E2E_PACKAGES) >/dev/null
+	$(MAKE) build
+
+test: deps compile ## Install what the tests need, and test the root module, e2e/ and the clients, without the long scenarios.
 	$(MAKE) --jobs 2 test-root test-others
+
+test-all: ## Run make test with the long scenarios, and with all others at their full size.
+	$(MAKE) test ROOT_TEST_FLAGS= E2E_PACKAGES=./...
 
 # The slowest packages start first, so that none of them runs alone at the end.
 test-root: $(GOTESTSUM)
-	$(GO_TEST) -parallel $(PACKAGES) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./...
+	$(GO_TEST) -parallel $(PACKAGES) $(ROOT_TEST_FLAGS) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...
 
 test-others: $(GOTESTSUM)
-	cd e2e && $(GO_TEST) ./...
+	cd e2e && $(GO_TEST) $(E2E_PACKAGES)
 	AQUIFER_BIN=bin/aquifer .ci/client-python test
 	AQUIFER_BIN=bin/aquifer .ci/client-typescript test
 
@@ -137,30 +158,37 @@ else
 endif
 	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
 
-lint: $(GOLANGCI_LINT) ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips e2e/jetstream.
-	.ci/lint-go $(GOLANGCI_LINT)
-	$(if $(SHORT),,cd e2e/jetstream && go mod tidy -diff && $(CURDIR)/$(GOLANGCI_LINT) run --allow-serial-runners)
+lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips the Go code that needs large libraries of its own.
+
+lint-go: $(GOLANGCI_LINT)
+	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),$(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
+ifndef SHORT
+	GOFLAGS="$$GOFLAGS -tags=crashpoints" $(GOLANGCI_LINT) run --allow-serial-runners ./cmd/aquifer
+	cd e2e/jetstream && go mod tidy -diff && $(CURDIR)/$(GOLANGCI_LINT) run --allow-serial-runners
+endif
+
+lint-others:
 	.ci/lint-e2e
 	.ci/client-python lint
 	.ci/client-typescript lint
 
 $(GOLANGCI_LINT):
-	GOBIN=$(CURDIR)/.tools go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_LINT_VERSION)
-	mv .tools/golangci-lint $@
+	$(LAZY_GC) .ci/golangci-lint $(GOLANGCI_LINT_DIR) $(GOLANGCI_LINT_VERSION)
 
 compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release.
-	for commit in $(if $(SHORT),,$(EARLIER)) $(RELEASED); do .ci/compat $(APIDIFF) $$commit; done
+	for commit in $(if $(SHORT),,$(EARLIER)) $(RELEASED); do $(LAZY_GC) .ci/compat $(APIDIFF) $$commit; done
 
 $(APIDIFF):
-	GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
+	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
 	mv .tools/apidiff $@
 
 # The steps share ports and ./bin, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: release-correctness, then release-measurement.
 	$(MAKE) -j1 release-correctness release-measurement
 
-release-correctness: ## Check that nothing is lost, repeated or broken: races, fuzzing, real clients, kills, chaos and installation.
-	$(MAKE) -j1 lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
+release-correctness: ## Check that nothing is lost, repeated or broken: all tests, races, fuzzing, real clients, kills, chaos and installation.
+	$(MAKE) -j1 e2e-sdk SHORT=1
+	$(MAKE) -j1 test-all lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
 		e2e e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
@@ -190,6 +218,7 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 3 --jobs 20000)
 	bin/aquifer-bench pace $(if $(LONG),,--quick)
 	bin/aquifer-bench proxy $(BENCH_SHORT)
+	$(BENCH_ROUTE) --web --sizes 1
 	$(BENCH_ROUTE) --sizes 100,1000
 	$(BENCH_ROUTE) --streams $(if $(LONG),2000,200)
 	$(BENCH_ROUTE) --http2 --sizes 1

@@ -13,7 +13,7 @@ permissions:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     # .ci/run installs Debian's packages as root. An init process reaps the nodes that tests detach.
     container:
       image: golang:1.26-bookworm
@@ -27,6 +27,18 @@ jobs:
       - uses: actions/setup-node@v6 # Debian 12's is too old for the SDKs
         with:
           node-version: 22
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/golangci-lint
+            /go/pkg/mod
+            .tools
+            e2e/node_modules
+            clients/typescript/node_modules
+          # Each commit saves its builds, and the next starts from the latest. New dependencies start afresh, which bounds the size.
+          key: checks-${{ hashFiles('go.sum', 'e2e/go.sum') }}-${{ github.sha }}
+          restore-keys: checks-${{ hashFiles('go.sum', 'e2e/go.sum') }}-
       - run: .ci/run
 
   python:

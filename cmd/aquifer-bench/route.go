@@ -12,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 )
 
-// routeCmd measures OpenAI chat calls through a named route against other proxies.
+// routeCmd measures OpenAI chat calls or web requests through a named route against other proxies.
 type routeCmd struct {
 	nodeOptions
 	Peer     []string      `help:"The other proxies: go (the standard library's), haproxy, vllm-router, litellm or portkey." enum:"go,haproxy,vllm-router,litellm,portkey" default:"go"`
@@ -23,6 +23,7 @@ type routeCmd struct {
 	Streams  int           `help:"Measure this many concurrent event streams instead of calls."`
 	Events   int           `help:"Events a second in each stream." default:"50"`
 	HTTP2    bool          `name:"http2" help:"The target serves TLS and HTTP/2."`
+	Web      bool          `help:"Load pages of those sizes at a route's own port, as behind aquifer proxy, instead of making chat calls."`
 	Scale    bool          `help:"Measure the node alone, with 200 and 2,000 streams and with 1,000 and 10,000 API keys."`
 	Duration time.Duration `help:"How long each proxy is measured in a round, after a warm-up." default:"5s"`
 	Rounds   int           `help:"Rounds; in each one every proxy is measured once." default:"5"`
@@ -48,12 +49,15 @@ func (c *routeCmd) Validate() error {
 	if c.Scale && (c.Streams > 0 || c.Keys > 1 || c.Only == "peer") {
 		return errors.New("--scale cannot be combined with --streams, --keys or --only peer")
 	}
+	if c.Web && (c.Streams > 0 || c.Keys > 1 || c.HTTP2 || c.Scale) {
+		return errors.New("--web cannot be combined with --streams, --keys, --http2 or --scale")
+	}
 	for i, peer := range c.Peer {
 		if slices.Contains(c.Peer[:i], peer) {
 			return fmt.Errorf("--peer names %s twice", peer)
 		}
-		if _, isGateway := gateways[peer]; isGateway && (c.Streams > 0 || c.Keys > 1 || c.HTTP2) {
-			return fmt.Errorf("--peer %s cannot be combined with --streams, --keys or --http2", peer)
+		if _, isGateway := gateways[peer]; isGateway && (c.Streams > 0 || c.Keys > 1 || c.HTTP2 || c.Web) {
+			return fmt.Errorf("--peer %s cannot be combined with --streams, --keys, --http2 or --web", peer)
 		}
 	}
 	for _, size := range c.Sizes {
@@ -72,16 +76,20 @@ const (
 
 // routeWorkload is a closed loop of calls, or a number of streams.
 type routeWorkload struct {
-	BodyKB  int `json:"body_kb"`
-	Keys    int `json:"keys"`
-	Streams int `json:"streams,omitzero"`
-	Events  int `json:"events_per_second,omitzero"` // of each stream
+	BodyKB  int  `json:"body_kb"`
+	Keys    int  `json:"keys"`
+	Streams int  `json:"streams,omitzero"`
+	Events  int  `json:"events_per_second,omitzero"` // of each stream
+	Web     bool `json:"web,omitzero"`               // BodyKB is the size of a page
 }
 
 func (w routeWorkload) String() string {
 	name := fmt.Sprintf("%d KB", w.BodyKB)
 	if w.Streams > 0 {
 		name = fmt.Sprintf("%d streams at %d/s", w.Streams, w.Events)
+	}
+	if w.Web {
+		name += " page"
 	}
 	if w.Keys > 1 {
 		name += fmt.Sprintf(", %d keys", w.Keys)
@@ -102,7 +110,7 @@ func (c *routeCmd) workloads() (list []routeWorkload) {
 		return []routeWorkload{{BodyKB: 1, Keys: c.Keys, Streams: c.Streams, Events: c.Events}}
 	}
 	for _, size := range c.Sizes {
-		list = append(list, routeWorkload{BodyKB: size, Keys: c.Keys})
+		list = append(list, routeWorkload{BodyKB: size, Keys: c.Keys, Web: c.Web})
 	}
 	return list
 }

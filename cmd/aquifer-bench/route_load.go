@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -31,6 +32,7 @@ type routeLoad struct {
 	routeWorkload
 	clients   int // of calls
 	duration  time.Duration
+	site      string // host:port of the route's own port, if it has one
 	path      string
 	headers   []string // further lines of each request
 	reencoded bool     // the proxy encodes the bodies again
@@ -103,6 +105,9 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 }
 
 func (l *routeLoad) newCaller(addr, body string) *chatCaller {
+	if l.Web {
+		return newPageCaller(cmp.Or(l.site, addr), l.BodyKB*1000)
+	}
 	c := &chatCaller{conn: conn{addr: addr}, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
 	c.want = chatCompletion(l.BodyKB*1000, l.outputTokens())
 	if l.reencoded {

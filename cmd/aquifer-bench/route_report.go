@@ -100,6 +100,8 @@ func peerChecks(list []routeSummary) (checks []check) {
 		var peer, figure string
 		var goal float64
 		switch {
+		case s.Web:
+			continue
 		case s.Streams > 0:
 			peer, figure, goal = haproxy, "events per CPU second to HAProxy's", 0.5
 		case s.BodyKB == 1:

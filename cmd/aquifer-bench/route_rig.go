@@ -28,6 +28,8 @@ func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, wh
 		return s, err
 	}
 	switch {
+	case who == contenderNode && w.Web:
+		l.site, err = r.startSite(ctx)
 	case who == contenderNode:
 		l.path = routePath
 		r.proxy, err = servers.startNode(ctx, nodeName, r.nodeSetup())
@@ -51,10 +53,10 @@ func (c *routeCmd) measure(ctx context.Context, servers rig, w routeWorkload, wh
 			return s, err
 		}
 	}
-	switch who {
-	case contenderDirect:
+	switch {
+	case who == contenderDirect:
 		s = routeSample{rate: s.rate, latency: s.latency} // the resource use is the target's
-	case contenderNode:
+	case who == contenderNode && !w.Web:
 		err = awaitTokens(ctx, r.proxy, l.outputTokens())
 	}
 	return s, err
@@ -64,6 +66,7 @@ func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (e
 	args := []string{
 		fmt.Sprint("--body=", l.BodyKB*1000), fmt.Sprint("--streams=", l.Streams),
 		fmt.Sprint("--events=", l.Events), fmt.Sprint("--tokens=", l.outputTokens()), fmt.Sprint("--reencoded=", l.reencoded),
+		fmt.Sprint("--web=", l.Web),
 	}
 	if http2 {
 		r.certificate = filepath.Join(r.servers.Dir, "certificate.pem")
@@ -92,6 +95,17 @@ func (r *routeRig) nodeSetup() nodeSetup {
 		targets: fmt.Sprintf("routes: {openai: {url: \"%s://%s\"}}\n", scheme, r.upstream),
 		env:     map[string]string{"SSL_CERT_FILE": r.certificate, "AQUIFER_MAX_PENDING_PER_UPSTREAM": ""}, // default admission control
 	}
+}
+
+// startSite starts a node with the route of aquifer proxy, and returns the address of that route's port.
+func (r *routeRig) startSite(ctx context.Context) (addr string, err error) {
+	if addr, err = port.Take(); err != nil {
+		return "", err
+	}
+	setup := r.nodeSetup()
+	setup.targets = fmt.Sprintf("routes: {site: {urls: [\"http://%s\"], listen: %q}}\n", r.upstream, addr)
+	r.proxy, err = r.servers.startNode(ctx, nodeName, setup)
+	return addr, err
 }
 
 func (r *routeRig) startPeer(ctx context.Context, peer string, clients int) (err error) {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// routeTargetCmd is a mock of OpenAI's chat completions.
+// routeTargetCmd is a mock of OpenAI's chat completions, or of a site.
 type routeTargetCmd struct {
 	Listen      string `required:"" help:"host:port for HTTP/1.1."`
 	ListenHTTP2 string `name:"listen-http2" help:"host:port for TLS and HTTP/2."`
@@ -25,6 +25,7 @@ type routeTargetCmd struct {
 	Streams     int    `help:"Respond with streams, which start when this many are open."`
 	Events      int    `help:"Events a second in each stream."`
 	Reencoded   bool   `help:"Accept a body of up to twice the size, or a tenth less, because the proxy encodes it again."`
+	Web         bool   `help:"Serve a page of --body bytes instead."`
 
 	opened chan chatStream
 }
@@ -62,6 +63,9 @@ func (c *routeTargetCmd) Run(ctx context.Context) error {
 
 // response returns the header and the body of a response. A stream has no body yet.
 func (c *routeTargetCmd) response() (http.Header, []byte) {
+	if c.Web {
+		return page(c.Body)
+	}
 	if c.Streams > 0 {
 		return chatHeader("text/event-stream; charset=utf-8"), nil
 	}
@@ -98,6 +102,8 @@ func (c *routeTargetCmd) serveConn(nc net.Conn, response []byte) {
 		switch {
 		case is(m.path(), "/ready"), is(m.path(), "/health"): // vllm-router checks the second
 			_, _ = io.WriteString(nc, okResponse)
+		case c.Web && is(m.path(), pagePath):
+			_, _ = nc.Write(response)
 		case !is(m.path(), chatPath) || !c.accepts(len(m.body)):
 			_, _ = io.WriteString(nc, "HTTP/1.1 400 Wrong path or body length\r\nContent-Length: 0\r\n\r\n")
 		default:

@@ -1,4 +1,4 @@
-//go:build compose
+//go:build compose || lint
 
 package main
 
