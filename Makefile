@@ -10,7 +10,7 @@ BUILD_FLAGS := -gcflags=all=-dwarf=false -ldflags=-w
 export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
 export CGO_ENABLED ?= 0
 # Fewer garbage collections save the compiler and the linter CPU time. This is not exported, because the tests' nodes would inherit it.
-LAZY_GC := GOGC=400 GOMEMLIMIT=4GiB
+LAZY_GC := GOGC=200
 
 GOLANGCI_LINT_VERSION := 2.12.2
 GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
@@ -80,7 +80,6 @@ image-files:
 
 deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/valkey
-	.ci/chromium
 	.ci/python
 	.ci/e2e-deps
 	.ci/client-typescript deps
@@ -109,8 +108,8 @@ endif
 # These packages of e2e/ import OpenAI's SDK for Go, which takes three minutes of CPU time to compile.
 E2E_WITHOUT_SDK = $(filter-out %/e2e/openai %/e2e/sdk,$(shell go -C e2e list ./...))
 LONG_TESTS = ^($(shell grep '^Test' .ci/long-tests | paste -sd '|' -))$$
-# make test-all overrides these.
-ROOT_TEST_FLAGS = -short -skip '$(LONG_TESTS)'
+# make test-all overrides these. Tests in virtual time need a sixth less CPU time on one thread.
+TEST_FLAGS = -short -cpu 1 -skip '$(LONG_TESTS)'
 E2E_PACKAGES = $(E2E_WITHOUT_SDK)
 
 # The tests and the linter then find their packages in the build cache, and can run at the same time without compiling them twice.
@@ -123,15 +122,16 @@ compile:
 test: deps compile ## Install what the tests need, and test the root module, e2e/ and the clients, without the long scenarios.
 	$(MAKE) --jobs 2 test-root test-others
 
-test-all: ## Run make test with the long scenarios, and with all others at their full size.
-	$(MAKE) test ROOT_TEST_FLAGS= E2E_PACKAGES=./...
+test-all: ## Run make test with the long scenarios and those in a browser, and with all others at their full size.
+	.ci/chromium
+	$(MAKE) test TEST_FLAGS= E2E_PACKAGES=./...
 
 # The slowest packages start first, so that none of them runs alone at the end.
 test-root: $(GOTESTSUM)
-	$(GO_TEST) -parallel $(PACKAGES) $(ROOT_TEST_FLAGS) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...
+	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...
 
 test-others: $(GOTESTSUM)
-	cd e2e && $(GO_TEST) $(E2E_PACKAGES)
+	cd e2e && $(GO_TEST) $(TEST_FLAGS) $(E2E_PACKAGES)
 	AQUIFER_BIN=bin/aquifer .ci/client-python test
 	AQUIFER_BIN=bin/aquifer .ci/client-typescript test
 
@@ -158,10 +158,11 @@ else
 endif
 	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
 
-lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips the Go code that needs large libraries of its own.
+lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips staticcheck, and the Go code that needs large libraries of its own.
 
+# staticcheck takes more than half of the time, because it analyzes every function of every dependency.
 lint-go: $(GOLANGCI_LINT)
-	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),$(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
+	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),--disable staticcheck $(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
 ifndef SHORT
 	GOFLAGS="$$GOFLAGS -tags=crashpoints" $(GOLANGCI_LINT) run --allow-serial-runners ./cmd/aquifer
 	cd e2e/jetstream && go mod tidy -diff && $(CURDIR)/$(GOLANGCI_LINT) run --allow-serial-runners

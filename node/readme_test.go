@@ -218,9 +218,12 @@ func keysOf(s reflect.Type) (keys []string) {
 
 // The reference mentions every JSON key and every header of the API.
 func TestReferenceIsComplete(t *testing.T) {
-	var reference string
+	mentioned := map[string]bool{} // the names in quotes or backticks, or before a colon
+	mention := regexp.MustCompile("([\\w-]+)[`\":]")
 	for _, page := range manual() {
-		reference += readPage(t, page)
+		for _, m := range mention.FindAllStringSubmatch(readPage(t, page), -1) {
+			mentioned[m[1]] = true
+		}
 	}
 	names := map[string]string{} // maps each name to the source file that uses it
 	for _, pattern := range []string{"api/*.go", "webhook/*.go", "dispatch/*.go", "job/decode.go", "job/text.go"} {
@@ -249,7 +252,7 @@ func TestReferenceIsComplete(t *testing.T) {
 		}
 	}
 	for name, path := range names {
-		if !regexp.MustCompile("[`\" ]"+name+"[`\":]").MatchString(reference) && !strings.Contains(reference, "\n"+name+":") {
+		if !mentioned[name] {
 			t.Errorf("%s of %s is not described", name, path)
 		}
 	}

@@ -22,7 +22,7 @@ type commands struct {
 	Soak     soakCmd     `cmd:"" help:"Run a long test with restarts, and check that resource use does not grow."`
 	Pace     paceCmd     `cmd:"" help:"Measure the accuracy of rate limits and the fairness between tenants."`
 	Proxy    proxyCmd    `cmd:"" help:"Measure POST /proxy against a reverse proxy that stores nothing."`
-	Route    routeCmd    `cmd:"" help:"Measure chat calls and streams through a named route against other proxies."`
+	Route    routeCmd    `cmd:"" help:"Measure chat calls, streams and pages through a named route against other proxies."`
 	Overload overloadCmd `cmd:"" help:"Measure useful work and a light user's wait as the load on a simulated service rises."`
 	Cache    cacheCmd    `cmd:"" help:"Measure balancers in front of simulated inference servers that cache prompts."`
 	WS       wsCmd       `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`

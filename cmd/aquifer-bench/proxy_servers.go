@@ -49,7 +49,7 @@ func (c *reverseProxyCmd) Run(ctx context.Context) error {
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.Transport = &http.Transport{MaxIdleConnsPerHost: 1024}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		// The server would close the request's body at the first event. That can precede the transport's last read, and cut the stream.
 		_ = http.NewResponseController(w).EnableFullDuplex() // the server's own writer supports it
 		proxy.ServeHTTP(w, r)

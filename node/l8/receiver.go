@@ -31,8 +31,8 @@ type Config struct {
 // Receiver responds to handshakes and verifies deliveries. It is safe for concurrent use.
 type Receiver struct {
 	cfg        Config
-	nonces     replayCache
-	deliveries replayCache
+	nonces     l8crypto.ReplayCache
+	deliveries l8crypto.ReplayCache
 }
 
 // NewReceiver returns a receiver, or an error if a key in c is invalid.
@@ -49,9 +49,9 @@ func NewReceiver(c Config) (*Receiver, error) {
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 128<<20)
 	return &Receiver{
 		cfg:    c,
-		nonces: replayCache{ttl: Tolerance, capacity: 100_000},
+		nonces: l8crypto.ReplayCache{TTL: Tolerance, Capacity: 100_000},
 		// A delivery whose timestamp is ahead of the clock stays fresh for twice the tolerance.
-		deliveries: replayCache{ttl: 2*Tolerance + time.Second, capacity: 1_000_000},
+		deliveries: l8crypto.ReplayCache{TTL: 2*Tolerance + time.Second, Capacity: 1_000_000},
 	}, nil
 }
 
@@ -79,7 +79,7 @@ func (r *Receiver) Respond(c Challenge) (ChallengeResponse, error) {
 	if err := c.check(now); err != nil {
 		return ChallengeResponse{}, err
 	}
-	if !r.nonces.add(c.Nonce, now) {
+	if !r.nonces.Add(c.Nonce, now) {
 		return ChallengeResponse{}, fmt.Errorf("nonce %.100q was already used", c.Nonce)
 	}
 	return ChallengeResponse{

@@ -47,7 +47,7 @@ func (r *Receiver) Verify(ctx context.Context, header http.Header, body []byte) 
 	if err != nil {
 		return nil, rejected("%v", err)
 	}
-	if !r.deliveries.add(id, now) {
+	if !r.deliveries.Add(id, now) {
 		return nil, rejected("delivery %.100q was already received", id)
 	}
 	return payload, nil

@@ -184,7 +184,7 @@ func (s *stage) compareWithDirect(backend string, firstSeed uint64) {
 		}
 		return text
 	}
-	for seed := firstSeed; seed < firstSeed+300; seed++ {
+	for seed := firstSeed; seed < firstSeed+uint64(unlessShort(300, 60)); seed++ {
 		r := randomHTTP{rand.New(rand.NewPCG(seed, 1))}.request(backend)
 		if size, _ := io.Copy(io.Discard, r.Body); size > 1<<20 && strings.HasPrefix(backend, "gpu-") {
 			continue // an upload stays in its region

@@ -1,4 +1,4 @@
-package l8
+package l8crypto
 
 import (
 	"crypto/sha256"
@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// replayCache remembers values for a fixed time. When the cache is full, it drops the oldest value, so that a flood of requests
+// ReplayCache remembers values for a fixed time. When the cache is full, it drops the oldest value, so that a flood of requests
 // can neither exhaust memory nor lock senders out.
-type replayCache struct {
-	ttl      time.Duration
-	capacity int
+type ReplayCache struct {
+	TTL      time.Duration
+	Capacity int
 
 	mu    sync.Mutex // guards the fields below
 	seen  map[digest]struct{}
@@ -24,8 +24,8 @@ type replayEntry struct {
 	expires int64 // Unix ms
 }
 
-// add records value and reports whether it is new.
-func (c *replayCache) add(value string, now time.Time) bool {
+// Add records value and reports whether it is new.
+func (c *ReplayCache) Add(value string, now time.Time) bool {
 	sum := sha256.Sum256([]byte(value))
 	d := digest(sum[:])
 	c.mu.Lock()
@@ -36,18 +36,18 @@ func (c *replayCache) add(value string, now time.Time) bool {
 	if _, ok := c.seen[d]; ok {
 		return false
 	}
-	if len(c.queue) == c.capacity {
+	if len(c.queue) == c.Capacity {
 		c.dropOldest()
 	}
 	if c.seen == nil {
 		c.seen = make(map[digest]struct{})
 	}
 	c.seen[d] = struct{}{}
-	c.queue = append(c.queue, replayEntry{d, now.Add(c.ttl).UnixMilli()})
+	c.queue = append(c.queue, replayEntry{d, now.Add(c.TTL).UnixMilli()})
 	return true
 }
 
-func (c *replayCache) dropOldest() {
+func (c *ReplayCache) dropOldest() {
 	delete(c.seen, c.queue[0].value)
 	c.queue = c.queue[1:]
 }

@@ -1,4 +1,4 @@
-package l8
+package l8crypto
 
 import (
 	"testing"
@@ -6,12 +6,12 @@ import (
 )
 
 func TestFullReplayCacheDropsTheOldestValue(t *testing.T) {
-	c, now := replayCache{ttl: time.Minute, capacity: 2}, time.Unix(0, 0)
+	c, now := ReplayCache{TTL: time.Minute, Capacity: 2}, time.Unix(0, 0)
 	for i, step := range []struct {
 		value string
 		isNew bool
 	}{{"a", true}, {"b", true}, {"a", false}, {"c", true}, {"b", false}, {"a", true}} {
-		if c.add(step.value, now) != step.isNew || len(c.seen) > 2 {
+		if c.Add(step.value, now) != step.isNew || len(c.seen) > 2 {
 			t.Errorf("step %d: the cache has %d values", i, len(c.seen))
 		}
 	}
