@@ -8,6 +8,9 @@ const pollTime = 5 * time.Second
 // findPolls frees the slots of lingering calls that are not waiting in the backend. If a kind lingers even without company, any room
 // shows that, and as many of its calls need no slot from then on. Otherwise a later call of the kind must have been on time.
 func (p *Plain) findPolls(now time.Time) {
+	if p.pings.lacksProcessor() { // calls that share a processor linger too, and some pings pass them promptly
+		return
+	}
 	for _, c := range p.running {
 		k, old := c.kind, now.Sub(c.sent) > pollTime
 		lingers := k.usual > pollTime || k.usual == 0 && (old || k.calls[polling] > 0)

@@ -43,6 +43,7 @@ type pings struct {
 	best            time.Duration // the shortest
 	slack           time.Duration // how much the node's own delays may add to a duration
 	delayed         uint8         // a bit for each of the latest; see strained
+	unexplained     uint8         // likewise for those that were delayed although no call ended meanwhile; see lacksProcessor
 	lateInARow      int
 	endsAtFirstLate int // Plain.ends when the first of those was sent
 	answered        int
@@ -60,6 +61,9 @@ func (g *pings) usable() bool { return g.best > 0 && g.best < slowPing && !g.fai
 
 // strained reports whether either of the latest two pings was delayed at all. A backend without an idle processor answers some pings promptly.
 func (g *pings) strained() bool { return g.delayed&0b11 != 0 }
+
+// lacksProcessor reports whether one of the latest four pings has shared a processor with the calls. A wait for a worker ends with a call.
+func (g *pings) lacksProcessor() bool { return g.usable() && g.unexplained&0b1111 != 0 }
 
 // awaitsFirst reports whether calls wait for the very first ping, which must not queue behind a burst of them.
 func (g *pings) awaitsFirst(now time.Time) bool {
@@ -144,6 +148,10 @@ func (p *Plain) pingIsSlowByItself(took time.Duration) bool {
 // judgePing applies the evidence of a ping that was answered.
 func (p *Plain) judgePing(took time.Duration, now time.Time) {
 	g, limit := &p.pings, &p.limit
+	delayed, noneEnded := took > 2*g.best+jitter+g.slack, p.ends == g.ends && p.shortEndedAt.Before(g.sent)
+	if g.unexplained <<= 1; delayed && noneEnded {
+		g.unexplained |= 1
+	}
 	switch {
 	case !g.usable():
 		g.lateInARow = 0
@@ -151,10 +159,11 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		g.onTime(g.sent, g.company)
 		g.lateInARow = 0
 		p.sawRoom(&g.lateness, g.sent)
-		if g.delayed <<= 1; took > 2*g.best+jitter+g.slack {
+		if g.delayed <<= 1; delayed {
 			g.delayed |= 1
 		}
-		if g.company >= limit.value && !p.callsLate && (limit.state == open || limit.by == fromPings && !g.strained()) {
+		showsRoom := limit.state == open && !(delayed && noneEnded) || limit.by == fromPings && !g.strained()
+		if g.company >= limit.value && !p.callsLate && showsRoom {
 			limit.raise(now)
 		}
 	case p.pingIsSlowByItself(took):
@@ -167,7 +176,7 @@ func (p *Plain) judgePing(took time.Duration, now time.Time) {
 		if g.lateInARow++; g.lateInARow == 1 {
 			g.endsAtFirstLate = g.ends
 		}
-		if p.ends == g.ends && p.shortEndedAt.Before(g.sent) && took < PingTimeout {
+		if noneEnded && took < PingTimeout {
 			p.exposePolls(now)
 		}
 		if g.company <= 1 || limit.state == open && g.lateInARow == 1 { // one late ping may have met a pause of the backend
