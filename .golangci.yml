@@ -120,9 +120,6 @@ linters:
       # The types of system call fields differ between platforms.
       - path: _(unix|linux|darwin|other)\.go$
         linters: [unconvert]
-      # The linter does not know this option of the JSON library.
-      - linters: [staticcheck]
-        text: unknown `embed` tag option
       # Enum values are documented as "Name: when it applies".
       - linters: [revive]
         text: should be of the form

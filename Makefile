@@ -12,7 +12,8 @@ export CGO_ENABLED ?= 0
 # Fewer garbage collections save the compiler and the linter CPU time. This is not exported, because the tests' nodes would inherit it.
 LAZY_GC := GOGC=200
 
-GOLANGCI_LINT_VERSION := 2.12.2
+# SHORT=1 lints with the newest version that conda-forge has, which needs no compiling.
+GOLANGCI_LINT_VERSION := $(if $(SHORT),2.12.2,2.15.0)
 GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 GOLANGCI_LINT := $(GOLANGCI_LINT_DIR)/bin/golangci-lint
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
@@ -153,6 +154,7 @@ race: $(GOTESTSUM) ## Run the tests with the race detector (needs a C compiler);
 ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)
 else
+	.ci/chromium
 	$(RACE) $(if $(LONG),,-short) ./node/nodetest ./... # the slowest package starts first
 	cd e2e && $(RACE) ./console
 endif
@@ -161,8 +163,11 @@ endif
 lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips staticcheck, and the Go code that needs large libraries of its own.
 
 # staticcheck takes more than half of the time, because it analyzes every function of every dependency.
+# nolintlint would report the directives that only the newer version needs.
+SHORT_LINT := --disable staticcheck,nolintlint
+
 lint-go: $(GOLANGCI_LINT)
-	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),--disable staticcheck $(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
+	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),$(SHORT_LINT) $(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
 ifndef SHORT
 	GOFLAGS="$$GOFLAGS -tags=crashpoints" $(GOLANGCI_LINT) run --allow-serial-runners ./cmd/aquifer
 	cd e2e/jetstream && go mod tidy -diff && $(CURDIR)/$(GOLANGCI_LINT) run --allow-serial-runners

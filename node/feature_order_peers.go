@@ -35,7 +35,7 @@ func (p *parts) addOrderPeers(ctx context.Context) error {
 func (p *parts) retireOrderKeys(deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
-	for range p.order.Store.AllOrdered(ctx) { // an error counts like a job
+	for range p.order.Store.AllOrdered(ctx) { //nolint:errcheck // an error counts like a job
 		return nil
 	}
 	p.keys.Retire(ctx)

@@ -123,7 +123,7 @@ func startChromium(t *testing.T, url string) {
 	// With a pipe as the output, Wait also waits for the helper processes, which write to the data directory.
 	cmd.Stderr, cmd.WaitDelay = io.Discard, patience
 	if err := cmd.Start(); err != nil {
-		t.Fatalf("chromium (make deps installs it): %v", err)
+		t.Fatalf("chromium (make test-all installs it): %v", err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() })
 }

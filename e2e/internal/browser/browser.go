@@ -18,7 +18,7 @@ func Open(t *testing.T, url string) context.Context {
 	}
 	path, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Fatal("no chromium: make deps installs it")
+		t.Fatal("no chromium: make test-all installs it")
 	}
 	browser, stopBrowser := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path), chromedp.WSURLReadTimeout(time.Minute), chromedp.WindowSize(1200, 900),

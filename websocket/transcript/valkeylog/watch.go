@@ -164,7 +164,7 @@ func (sh *shard) serve(ctx context.Context) {
 	for sh.sync(ctx, conn) == nil {
 		select {
 		case <-sh.pending:
-		case <-lost: // every cause leads to a new connection
+		case <-lost: //nolint:errcheck // every cause leads to a new connection
 			return
 		case <-ctx.Done():
 			return

@@ -16,7 +16,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 )
 
-const lockName = "lock"
+const (
+	lockName       = "temporary-node.lock"
+	generatedRoute = "routes:\n    proxy:\n        urls:\n"
+)
 
 // Dir is a temporary directory that is in use.
 type Dir struct {
@@ -93,10 +96,20 @@ func isAbandoned(dir string) bool {
 		f, err := filelock.Open(lock, filelock.TryLock)
 		return err == nil && f.Close() == nil
 	}
-	// Up to v0.7.0, the only lock was that of the store.
+	// Up to v0.7.0, the only lock was that of the store. A stopped permanent node has a free one too.
 	store := filepath.Join(dir, "store")
 	lock := filepath.Join(store, "LOCK")
-	return isOwn(store, fs.ModeDir) && isOwn(lock, 0) && isStoreLockFree(lock)
+	return hasGeneratedRoute(dir) && isOwn(store, fs.ModeDir) && isOwn(lock, 0) && isStoreLockFree(lock)
+}
+
+// hasGeneratedRoute reports whether the directory has the YAML file that aquifer proxy writes.
+func hasGeneratedRoute(dir string) bool {
+	path := filepath.Join(dir, "aquifer.yaml")
+	if !isOwn(path, 0) {
+		return false
+	}
+	text, _ := os.ReadFile(path)
+	return strings.HasPrefix(string(text), generatedRoute)
 }
 
 // isStoreLockFree tests for the POSIX record lock that Pebble takes.

@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 }
 
 func lockOnlyTheStore(dir string) *os.File {
+	os.WriteFile(filepath.Join(dir, "aquifer.yaml"), []byte(generatedRoute), 0o600)
 	os.Mkdir(filepath.Join(dir, "store"), 0o700)
 	f, _ := os.Create(filepath.Join(dir, "store", "LOCK"))
 	if err := syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK}); err != nil {
@@ -105,18 +106,21 @@ func TestOtherFilesStay(t *testing.T) {
 	in := func(path string) string { return filepath.Join(parent, prefix+path) }
 	kept := map[string]string{
 		"a directory without a lock":     create(in("1/data")),
-		"a name that a user chose":       create(in("data/store/LOCK")),
+		"a name that a user chose":       create(in("data/" + lockName)),
+		"a permanent node's store":       create(in("8088/store/LOCK")),
 		"another command's directory":    create(filepath.Join(parent, "2", lockName)),
 		"a link to a directory":          link(elsewhere, in("3")),
-		"a link in place of the lock":    link(create(filepath.Join(elsewhere, lockName)), in("4/lock")),
+		"a link in place of the lock":    link(create(filepath.Join(elsewhere, lockName)), in("4/"+lockName)),
 		"a link in place of the store":   link(elsewhere, in("5/store")),
 		"a file that the links point to": create(filepath.Join(elsewhere, "LOCK")),
 	}
+	must(t, os.WriteFile(in("5/aquifer.yaml"), []byte(generatedRoute), 0o600))
+	create(in("8088/aquifer.yaml"))
 	if os.Geteuid() == 0 { // only root can give a file away
-		kept["another user's directory"] = create(in("6/lock"))
+		kept["another user's directory"] = create(in("6/" + lockName))
 		must(t, os.Chown(in("6"), 1, 1))
 	}
-	abandoned := create(in("7/lock"))
+	abandoned := create(in("7/" + lockName))
 	link(elsewhere, in("7/link"))
 
 	startAndStop(t, parent)
