@@ -32,7 +32,7 @@ var layers = [][]string{
 	{"cluster", "registry", "websocket", "internal/valkeyscript/slottest"},
 	{"redirect"},
 	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
-		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery",
+		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery", "node/internal/l8/replay",
 		"node/internal/fence", "node/internal/hangup", "node/internal/issuers", "node/internal/waitreason", "node/internal/peers/exchange",
 		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath",
 		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/callclass"},

@@ -131,9 +131,9 @@ func conversationOf(n int) int { return n/1000*100 + n%100 }
 
 // callInTurn makes the calls that next yields, one at a time. Call n goes to node n%2.
 func (b builds) callInTurn(ctx context.Context, body string, want []byte, next func() (n int, ok bool)) error {
-	var callers [2]chatCaller
+	var callers [2]routeCaller
 	for i, node := range b {
-		callers[i] = chatCaller{conn: conn{addr: node.Addr}, request: newChatRequest(node.Addr, routePath, body), want: want}
+		callers[i] = routeCaller{conn: conn{addr: node.Addr}, request: newChatRequest(node.Addr, routePath, body), want: want}
 	}
 	defer callers[0].close()
 	defer callers[1].close()

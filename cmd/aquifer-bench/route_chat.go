@@ -51,15 +51,15 @@ func newChatRequest(host, path, body string, headers ...string) chatRequest {
 
 func (r chatRequest) setKey(n int) { putDigits(r.key, int64(n)) }
 
-// chatCaller makes chat calls on one connection.
-type chatCaller struct {
+// routeCaller repeats one request on one connection, and checks each response.
+type routeCaller struct {
 	conn
 	request   chatRequest
 	want      []byte // the response's body
 	reencoded bool   // the body need only contain want
 }
 
-func (c *chatCaller) call(ctx context.Context) error {
+func (c *routeCaller) call(ctx context.Context) error {
 	got, err := c.exchange(ctx, c.request.bytes)
 	if err != nil {
 		return err

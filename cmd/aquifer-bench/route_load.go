@@ -104,11 +104,11 @@ func (l *routeLoad) run(ctx context.Context, proxy *dispatcher) (s routeSample, 
 	return s, err
 }
 
-func (l *routeLoad) newCaller(addr, body string) *chatCaller {
+func (l *routeLoad) newCaller(addr, body string) *routeCaller {
 	if l.Web {
 		return newPageCaller(cmp.Or(l.site, addr), l.BodyKB*1000)
 	}
-	c := &chatCaller{conn: conn{addr: addr}, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
+	c := &routeCaller{conn: conn{addr: addr}, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
 	c.want = chatCompletion(l.BodyKB*1000, l.outputTokens())
 	if l.reencoded {
 		c.want = []byte(completionText())
@@ -186,7 +186,7 @@ func (l *routeLoad) count() int {
 func (l *routeLoad) nextKey() int { return int(l.started.Add(1)) % l.Keys }
 
 // call makes one call after the other until the run stops.
-func (l *routeLoad) call(ctx context.Context, c *chatCaller) error {
+func (l *routeLoad) call(ctx context.Context, c *routeCaller) error {
 	for first := true; !l.stop.Load(); first = false {
 		c.request.setKey(l.nextKey())
 		sent := l.clock.now()
@@ -202,7 +202,7 @@ func (l *routeLoad) call(ctx context.Context, c *chatCaller) error {
 }
 
 // stream reads one stream to its end.
-func (l *routeLoad) stream(ctx context.Context, c *chatCaller) error {
+func (l *routeLoad) stream(ctx context.Context, c *routeCaller) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}

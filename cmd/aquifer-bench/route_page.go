@@ -19,7 +19,7 @@ func page(size int) (http.Header, []byte) {
 }
 
 // newPageCaller returns a caller that loads a page of the given size in place of a chat completion.
-func newPageCaller(addr string, size int) *chatCaller {
+func newPageCaller(addr string, size int) *routeCaller {
 	_, want := page(size)
-	return &chatCaller{conn: conn{addr: addr}, request: chatRequest{bytes: fmt.Appendf(nil, pageRequest, addr)}, want: want}
+	return &routeCaller{conn: conn{addr: addr}, request: chatRequest{bytes: fmt.Appendf(nil, pageRequest, addr)}, want: want}
 }

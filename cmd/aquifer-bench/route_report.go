@@ -100,7 +100,7 @@ func peerChecks(list []routeSummary) (checks []check) {
 		var peer, figure string
 		var goal float64
 		switch {
-		case s.Web:
+		case s.Web: // the goals are for chat calls
 			continue
 		case s.Streams > 0:
 			peer, figure, goal = haproxy, "events per CPU second to HAProxy's", 0.5

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/l8/replay"
 )
 
 // Config configures a Receiver.
@@ -31,8 +32,8 @@ type Config struct {
 // Receiver responds to handshakes and verifies deliveries. It is safe for concurrent use.
 type Receiver struct {
 	cfg        Config
-	nonces     l8crypto.ReplayCache
-	deliveries l8crypto.ReplayCache
+	nonces     replay.Cache
+	deliveries replay.Cache
 }
 
 // NewReceiver returns a receiver, or an error if a key in c is invalid.
@@ -49,9 +50,9 @@ func NewReceiver(c Config) (*Receiver, error) {
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, 128<<20)
 	return &Receiver{
 		cfg:    c,
-		nonces: l8crypto.ReplayCache{TTL: Tolerance, Capacity: 100_000},
+		nonces: replay.Cache{TTL: Tolerance, Capacity: 100_000},
 		// A delivery whose timestamp is ahead of the clock stays fresh for twice the tolerance.
-		deliveries: l8crypto.ReplayCache{TTL: 2*Tolerance + time.Second, Capacity: 1_000_000},
+		deliveries: replay.Cache{TTL: 2*Tolerance + time.Second, Capacity: 1_000_000},
 	}, nil
 }
 

@@ -16,10 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 )
 
-const (
-	lockName       = "temporary-node.lock"
-	generatedRoute = "routes:\n    proxy:\n        urls:\n"
-)
+const lockName = "temporary-node.lock"
 
 // Dir is a temporary directory that is in use.
 type Dir struct {
@@ -96,29 +93,5 @@ func isAbandoned(dir string) bool {
 		f, err := filelock.Open(lock, filelock.TryLock)
 		return err == nil && f.Close() == nil
 	}
-	// Up to v0.7.0, the only lock was that of the store. A stopped permanent node has a free one too.
-	store := filepath.Join(dir, "store")
-	lock := filepath.Join(store, "LOCK")
-	return hasGeneratedRoute(dir) && isOwn(store, fs.ModeDir) && isOwn(lock, 0) && isStoreLockFree(lock)
-}
-
-// hasGeneratedRoute reports whether the directory has the YAML file that aquifer proxy writes.
-func hasGeneratedRoute(dir string) bool {
-	path := filepath.Join(dir, "aquifer.yaml")
-	if !isOwn(path, 0) {
-		return false
-	}
-	text, _ := os.ReadFile(path)
-	return strings.HasPrefix(string(text), generatedRoute)
-}
-
-// isStoreLockFree tests for the POSIX record lock that Pebble takes.
-func isStoreLockFree(path string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	holder := syscall.Flock_t{Type: syscall.F_WRLCK}
-	return syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &holder) == nil && holder.Type == syscall.F_UNLCK
+	return isAbandonedOldProxy(dir)
 }

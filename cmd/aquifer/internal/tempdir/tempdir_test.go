@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 }
 
 func lockOnlyTheStore(dir string) *os.File {
-	os.WriteFile(filepath.Join(dir, "aquifer.yaml"), []byte(generatedRoute), 0o600)
+	os.WriteFile(filepath.Join(dir, "aquifer.yaml"), []byte(oldProxyYAML), 0o600)
 	os.Mkdir(filepath.Join(dir, "store"), 0o700)
 	f, _ := os.Create(filepath.Join(dir, "store", "LOCK"))
 	if err := syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK}); err != nil {
@@ -114,7 +114,7 @@ func TestOtherFilesStay(t *testing.T) {
 		"a link in place of the store":   link(elsewhere, in("5/store")),
 		"a file that the links point to": create(filepath.Join(elsewhere, "LOCK")),
 	}
-	must(t, os.WriteFile(in("5/aquifer.yaml"), []byte(generatedRoute), 0o600))
+	must(t, os.WriteFile(in("5/aquifer.yaml"), []byte(oldProxyYAML), 0o600))
 	create(in("8088/aquifer.yaml"))
 	if os.Geteuid() == 0 { // only root can give a file away
 		kept["another user's directory"] = create(in("6/" + lockName))

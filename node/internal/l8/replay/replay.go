@@ -1,4 +1,7 @@
-package l8crypto
+// Package replay detects the nonces and deliveries that an L8 receiver has already seen.
+//
+// It is no part of package l8, because a test inside that package makes Go compile the whole node a second time.
+package replay
 
 import (
 	"crypto/sha256"
@@ -6,26 +9,26 @@ import (
 	"time"
 )
 
-// ReplayCache remembers values for a fixed time. When the cache is full, it drops the oldest value, so that a flood of requests
+// Cache remembers values for a fixed time. When the cache is full, it drops the oldest value, so that a flood of requests
 // can neither exhaust memory nor lock senders out.
-type ReplayCache struct {
+type Cache struct {
 	TTL      time.Duration
 	Capacity int
 
 	mu    sync.Mutex // guards the fields below
 	seen  map[digest]struct{}
-	queue []replayEntry // oldest first
+	queue []entry // oldest first
 }
 
 type digest [16]byte
 
-type replayEntry struct {
+type entry struct {
 	value   digest
 	expires int64 // Unix ms
 }
 
 // Add records value and reports whether it is new.
-func (c *ReplayCache) Add(value string, now time.Time) bool {
+func (c *Cache) Add(value string, now time.Time) bool {
 	sum := sha256.Sum256([]byte(value))
 	d := digest(sum[:])
 	c.mu.Lock()
@@ -43,11 +46,11 @@ func (c *ReplayCache) Add(value string, now time.Time) bool {
 		c.seen = make(map[digest]struct{})
 	}
 	c.seen[d] = struct{}{}
-	c.queue = append(c.queue, replayEntry{d, now.Add(c.TTL).UnixMilli()})
+	c.queue = append(c.queue, entry{d, now.Add(c.TTL).UnixMilli()})
 	return true
 }
 
-func (c *ReplayCache) dropOldest() {
+func (c *Cache) dropOldest() {
 	delete(c.seen, c.queue[0].value)
 	c.queue = c.queue[1:]
 }

@@ -1,12 +1,12 @@
-package l8crypto
+package replay
 
 import (
 	"testing"
 	"time"
 )
 
-func TestFullReplayCacheDropsTheOldestValue(t *testing.T) {
-	c, now := ReplayCache{TTL: time.Minute, Capacity: 2}, time.Unix(0, 0)
+func TestFullCacheDropsTheOldestValue(t *testing.T) {
+	c, now := Cache{TTL: time.Minute, Capacity: 2}, time.Unix(0, 0)
 	for i, step := range []struct {
 		value string
 		isNew bool
