@@ -23,7 +23,7 @@ var errRefused = errors.New("valkey does not accept a copy of this size")
 // refusals spares Valkey and the other jobs from large copies that would fail again.
 type refusals struct {
 	mu    sync.Mutex // guards the fields below
-	size  int        // of the smallest copy that has failed since one of its size succeeded; 0 if none has
+	size  int        // of the copy that failed last; 0 if one of its size has succeeded since
 	delay time.Duration
 	until time.Time
 	jobs  map[job.ID]struct{} // the jobs that were refused during the present delay
@@ -46,8 +46,8 @@ func (r *Replicator) sendLarge(ctx context.Context, w *writer, x write) (outcome
 	}
 	pinging, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	_ = r.largeLink.Connect(pinging) // replaces a connection that the server has closed since the last copy
-	outcomes, confirmed, err = r.sendOn(ctx, r.largeLink, w, []write{x})
+	_ = w.largeLink.Connect(pinging) // replaces a connection that the server has closed since the last copy
+	outcomes, confirmed, err = r.sendOn(ctx, w.largeLink, w, []write{x})
 	if err == nil {
 		r.refusals.accepted(x)
 		return outcomes, confirmed, nil
@@ -79,14 +79,12 @@ func (f *refusals) waits(id job.ID) bool {
 	return refused && time.Now().Before(f.until)
 }
 
-// refused starts a delay, which is twice the previous one, or else first.
+// refused starts a delay, which is twice the previous one, or else first. It does not hold back smaller copies, because
+// an earlier failure of that size may have had another cause.
 func (f *refusals) refused(x write, first time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.size == 0 || x.size() < f.size {
-		f.size = x.size()
-	}
-	f.delay = backoff.Next(f.delay, first, maxRefusalDelay)
+	f.size, f.delay = x.size(), backoff.Next(f.delay, first, maxRefusalDelay)
 	f.until, f.jobs = time.Now().Add(f.delay), map[job.ID]struct{}{x.id: {}}
 }
 

@@ -83,15 +83,14 @@ type Node struct {
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.
 type Replicator struct {
-	cfg  Config
-	node Node
-	// largeLink carries the large copies, and link all other calls.
-	link, largeLink *link.Link
-	scripts         scripts
-	codec           codec
-	prefix          string   // of all keys
-	keys            []string // that each script declares
-	token           string   // identifies this process
+	cfg     Config
+	node    Node
+	link    *link.Link // carries all calls but the large copies
+	scripts scripts
+	codec   codec
+	prefix  string   // of all keys
+	keys    []string // that each script declares
+	token   string   // identifies this process
 
 	lease       lease
 	inserter    inserter
@@ -129,7 +128,11 @@ func New(c Config) (*Replicator, error) {
 	if r.link, err = link.New(link.Config{Target: c.Target, Timeout: callTimeout, Logger: c.Logger}); err != nil {
 		return nil, err
 	}
-	if r.largeLink, err = link.New(link.Config{Target: c.Target, Timeout: callTimeout, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	quiet := link.Config{Target: c.Target, Timeout: callTimeout, Logger: slog.New(slog.DiscardHandler)}
+	if r.inserter.largeLink, err = link.New(quiet); err != nil {
+		return nil, err
+	}
+	if r.updater.largeLink, err = link.New(quiet); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -207,5 +210,6 @@ func (r *Replicator) Close() {
 	r.stop()
 	r.running.Wait()
 	r.link.Close()
-	r.largeLink.Close()
+	r.inserter.largeLink.Close()
+	r.updater.largeLink.Close()
 }

@@ -25,6 +25,8 @@ type writer struct {
 	sent int64 // the counter of the last batch; owned by the sender
 	// confirmed is the counter of the last batch that Valkey has confirmed.
 	confirmed atomic.Int64
+	// largeLink carries the large copies. If writers shared it, one's refused copy would also fail the other's.
+	largeLink *link.Link
 }
 
 // send applies a batch and returns the outcome of each write. confirmed is false if too few of Valkey's replicas have the batch.
