@@ -9,8 +9,10 @@ SHELL := bash
 BUILD_FLAGS := -gcflags=all=-dwarf=false -ldflags=-w
 export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
 export CGO_ENABLED ?= 0
-# Fewer garbage collections save the compiler and the linter CPU time. This is not exported, because the tests' nodes would inherit it.
-LAZY_GC := GOGC=200
+# Fewer garbage collections save the compiler CPU time. This is not exported, because the tests' nodes would inherit it.
+LAZY_GC := GOGC=400
+# The linter's heap is much larger than a compiler's.
+LINT_GC := GOGC=200
 
 # SHORT=1 lints with the newest version that conda-forge has, which needs no compiling.
 GOLANGCI_LINT_VERSION := $(if $(SHORT),2.12.2,2.15.0)
@@ -167,7 +169,7 @@ lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, 
 SHORT_LINT := --disable staticcheck,nolintlint
 
 lint-go: $(GOLANGCI_LINT)
-	$(LAZY_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),$(SHORT_LINT) $(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
+	$(LINT_GC) .ci/lint-go $(GOLANGCI_LINT) $(if $(SHORT),$(SHORT_LINT) $(E2E_WITHOUT_SDK:github.com/aquifer-fleet/aquifer/%=./%),./e2e/...)
 ifndef SHORT
 	GOFLAGS="$$GOFLAGS -tags=crashpoints" $(GOLANGCI_LINT) run --allow-serial-runners ./cmd/aquifer
 	cd e2e/jetstream && go mod tidy -diff && $(CURDIR)/$(GOLANGCI_LINT) run --allow-serial-runners
