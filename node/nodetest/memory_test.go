@@ -1,8 +1,10 @@
 package nodetest_test
 
 import (
+	"flag"
 	"net/http"
-	"runtime/debug"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -75,10 +77,19 @@ func TestStopWhileAResponseWaitsForMemory(t *testing.T) {
 	}, narrow)
 }
 
-// tight sets a memory limit that fits one 13 MB payload at a time. It first frees the heap that other tests have left.
-func tight(c *node.Config) {
-	debug.FreeOSMemory()
-	c.MemoryLimitMB, c.MaxResponseBytes = 400, 16<<20
+// playTight is play with a memory limit that fits one 13 MB payload at a time. The limit counts all memory of the process, also
+// what earlier tests have left. So the test runs in a process of its own.
+func playTight(t *testing.T, scene func(t *testing.T, s *stage), edit ...func(*node.Config)) {
+	t.Helper()
+	only := "^" + t.Name() + "$"
+	if flag.Lookup("test.run").Value.String() == only {
+		play(t, scene, append(edit, func(c *node.Config) { c.MemoryLimitMB, c.MaxResponseBytes = 400, 16<<20 })...)
+		return
+	}
+	out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run", only, "-test.cpu", "1", "-test.v").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+		t.Errorf("in its own process: %v\n%s", err, out)
+	}
 }
 
 // A webhook whose payload exceeds the free memory budget waits until another delivery releases it.
@@ -86,7 +97,7 @@ func TestLargeDeliveriesWaitForMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("results of 13 MB are slow under the race detector")
 	}
-	play(t, func(t *testing.T, s *stage) {
+	playTight(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Text(strings.Repeat("y", 13<<20)))
 		s.receiver.Reply(nodetest.Status(http.StatusServiceUnavailable), nodetest.Status(http.StatusOK).Late(time.Second))
 		var ids []string
@@ -98,7 +109,7 @@ func TestLargeDeliveriesWaitForMemory(t *testing.T) {
 				t.Errorf("job went %s", story(j))
 			}
 		}
-	}, takes(100, 3), tight)
+	}, takes(100, 3))
 }
 
 // Webhooks that have waited long for memory are paced again instead of leaving in a burst.
@@ -106,7 +117,7 @@ func TestLargeDeliveriesStayPaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("results of 13 MB are slow under the race detector")
 	}
-	play(t, func(t *testing.T, s *stage) {
+	playTight(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Text(strings.Repeat("y", 13<<20)))
 		s.receiver.Reply(nodetest.Status(http.StatusOK).Late(12*time.Second), nodetest.Status(http.StatusOK))
 		var ids []string
@@ -124,12 +135,12 @@ func TestLargeDeliveriesStayPaced(t *testing.T) {
 				t.Errorf("deliveries %d and %d left in %v", i-1, i, d)
 			}
 		}
-	}, takes(100, 4), func(c *node.Config) { c.Webhooks.Default.RPS = 0.25 }, tight)
+	}, takes(100, 4), func(c *node.Config) { c.Webhooks.Default.RPS = 0.25 })
 }
 
 // A hanging receiver does not use up the memory budget of other receivers.
 func TestLargeDeliveriesBesideAReceiverThatHangs(t *testing.T) {
-	play(t, func(t *testing.T, s *stage) {
+	playTight(t, func(t *testing.T, s *stage) {
 		s.target.Reply(nodetest.Text(strings.Repeat("y", 1<<20)))
 		hangs := s.Receiver("hangs.test")
 		hangs.Reply(nodetest.Status(http.StatusOK).Late(time.Minute), nodetest.Status(http.StatusOK))
@@ -144,5 +155,5 @@ func TestLargeDeliveriesBesideAReceiverThatHangs(t *testing.T) {
 		if took := time.Since(from); took > 10*time.Second {
 			t.Errorf("deliveries to another receiver took %v", took)
 		}
-	}, takes(100, 3), tight)
+	}, takes(100, 3))
 }
