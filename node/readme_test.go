@@ -219,7 +219,7 @@ func keysOf(s reflect.Type) (keys []string) {
 // The reference mentions every JSON key and every header of the API.
 func TestReferenceIsComplete(t *testing.T) {
 	mentioned := map[string]bool{} // the names in quotes or backticks, or before a colon
-	mention := regexp.MustCompile("([\\w-]+)[`\":]")
+	mention := regexp.MustCompile("[`\" \n]([\\w-]+)[`\":]")
 	for _, page := range manual() {
 		for _, m := range mention.FindAllStringSubmatch(readPage(t, page), -1) {
 			mentioned[m[1]] = true

@@ -79,8 +79,8 @@ func (f *refusals) waits(id job.ID) bool {
 	return refused && time.Now().Before(f.until)
 }
 
-// refused starts a delay, which is twice the previous one, or else first. It does not hold back smaller copies, because
-// an earlier failure of that size may have had another cause.
+// refused starts a delay, which is twice the previous one, or else first. The size of an earlier refusal is forgotten:
+// that copy may have failed by chance, and would otherwise wait for as long as a larger one keeps failing.
 func (f *refusals) refused(x write, first time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

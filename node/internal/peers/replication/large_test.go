@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 )
 
+// copyOfSize returns a write that needs no encoded job, because Valkey applies its size limit before the script runs.
 func copyOfSize(size int) write { return write{op: opCheck, payload: make([]byte, size)} }
 
 func TestRefusedCopyDoesNotFailTheOtherWritersCopy(t *testing.T) {
