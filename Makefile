@@ -241,10 +241,10 @@ bench-overload: build ## Overload a simulated service directly, behind HAProxy a
 	.ci/haproxy
 	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
 
-bench-sites: ## Play generated sites directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3, DISGUISE=1, CONTENDER=fifo and VERBOSE=1.
+bench-sites: ## Play generated sites directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3, DISGUISE=1, CONTENDER=fifo, ONLY=Puma and VERBOSE=1.
 	go test -c -vet=off -o bin/sites.test ./node/internal/sites
 	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
-		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
+		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) -only="$(ONLY)" | grep --line-buffered -vx PASS
 
 bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
 	go test -c -vet=off -o bin/sites.test ./node/internal/sites

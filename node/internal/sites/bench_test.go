@@ -17,6 +17,7 @@ import (
 type benchOptions struct {
 	first, last        uint64 // seeds
 	contender          contender
+	only               string
 	disguised, verbose bool
 }
 
@@ -25,6 +26,7 @@ func parseBenchOptions(args []string) (o benchOptions, err error) {
 	seeds := flags.String("seeds", "1-100", "a seed, or a range of seeds")
 	name := flags.String("contender", "aquifer", "aquifer, fifo or direct")
 	nodes := flags.Int("nodes", 1, "the size of aquifer's cluster")
+	flags.StringVar(&o.only, "only", "", "play only the sites whose description has this text")
 	flags.BoolVar(&o.disguised, "disguise", false, "crawlers pose as many users")
 	flags.BoolVar(&o.verbose, "verbose", false, "print each site and the figures of its groups")
 	if err := flags.Parse(args); err != nil {
@@ -87,7 +89,10 @@ func (o benchOptions) compareAll(t *testing.T) iter.Seq2[uint64, comparison] {
 		go func() {
 			for seed := range seeds {
 				var c comparison
-				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { c = scenario{seed, o.disguised}.compare(t, o.contender) })
+				sc := scenario{seed, drawTraits(seed), o.disguised}
+				if strings.Contains(generate(seed, sc.traits).String(), o.only) {
+					t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { c = sc.compare(t, o.contender) })
+				}
 				results[seed] <- c
 			}
 		}()
@@ -109,7 +114,7 @@ func (o benchOptions) report(w io.Writer, seed uint64, c comparison) {
 		fmt.Fprintln(w, "disguise:", drawTactic(seed))
 	}
 	if harms := c.harms(); len(harms) > 0 {
-		fmt.Fprintf(w, "seed %d demand %.1f: %s\n", seed, c.demand(), strings.Join(harms, ", "))
+		fmt.Fprintf(w, "seed %d demand %.1f: %s [%s]\n", seed, c.demand(), strings.Join(harms, ", "), strings.Join(c.traitNames(), ", "))
 	}
 }
 

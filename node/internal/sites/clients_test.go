@@ -3,11 +3,11 @@ package sites
 import (
 	"context"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +33,7 @@ type traffic struct {
 
 	ctx       context.Context // ends the requests that the CDN keeps open
 	from, to  time.Time       // the measured period
+	restartAt time.Time       // zero if the service is not restarted
 	addresses atomic.Int64
 	running   sync.WaitGroup
 
@@ -66,7 +67,12 @@ func (t *traffic) playGroup(g *group, r random) {
 	for i := range shared {
 		shared[i] = t.addresses.Add(1)
 	}
+	turn := 0
 	nextUser := func() *user {
+		if g.is(crawlers) && t.crawlerAddresses > 0 {
+			turn++
+			return t.newUser(g, shared[turn%len(shared)])
+		}
 		if g.addresses == 0 && !g.is(office) {
 			return t.newUser(g, t.addresses.Add(1))
 		}
@@ -93,12 +99,16 @@ type user struct {
 	*group
 	transport    *http.Transport
 	forwardedFor string
+	session      string // of MCP
 	cookie       atomic.Pointer[string]
 }
 
 // newUser returns a user at the address with the given number.
 func (t *traffic) newUser(g *group, address int64) *user {
-	u := &user{group: g}
+	u := &user{group: g, session: fmt.Sprintf("%016x", rand.Uint64())}
+	if g.is(sdks) { // the calls from an address are those of one program
+		u.session = fmt.Sprintf("%016x", address)
+	}
 	machine := t.cdnMachine
 	if t.cdn {
 		u.forwardedFor = fmt.Sprintf("198.18.%d.%d", byte(address>>8), byte(address))
@@ -115,14 +125,37 @@ func (t *traffic) visit(u *user, r random, tasks int) {
 		own := r.fork()
 		if !u.is(scripts, polls) {
 			t.running.Go(func() { t.runTask(u, own) })
-		} else if !t.runTask(u, own) {
-			time.Sleep(2 * time.Second)
+		} else if began := time.Now(); !t.runTask(u, own) {
+			time.Sleep(u.backoff(time.Since(began)))
 		}
 		time.Sleep(seconds(u.pause * (0.5 + r.Float64())))
 	}
 }
 
+// backoff returns how long a script or a poll waits after a failure.
+func (g *group) backoff(took time.Duration) time.Duration {
+	if g.impatient && took >= seconds(g.patience) {
+		return 0
+	}
+	return 2 * time.Second
+}
+
+// drawTask returns a task's first request. It depends only on r, so the same tasks get a 502 with every contender.
+func (t *traffic) drawTask(g *group, r random) call {
+	c := t.drawTemplate(g, r).drawCall(r, t.placeholders)
+	if g.is(viewers) {
+		c.playback = drawPlayback(r)
+	}
+	if t.failureRate > 0 && r.chance(t.failureRate) {
+		c.failure = r.Uint64()
+	}
+	return c
+}
+
 func (t *traffic) drawTemplate(g *group, r random) *template {
+	if g.is(viewers) {
+		return &template{"GET " + filmPath + "NAME.mp4", t.asset.resource, t.asset.cost, t.asset.spread}
+	}
 	chosen := &template{"GET /events?since=NUMBER", noResource, pollTime, 0.4} // polls have an empty mix
 	left := r.Float64()
 	for i, share := range g.mix {
@@ -136,9 +169,9 @@ func (t *traffic) drawTemplate(g *group, r random) *template {
 
 // runTask reports whether the task has succeeded.
 func (t *traffic) runTask(u *user, r random) bool {
-	c := t.drawTemplate(u.group, r).drawCall(r, t.placeholders)
+	c := t.drawTask(u.group, r)
 	began, patience := time.Now(), seconds(u.patience)
-	ok := t.send(u, c, began.Add(patience))
+	ok := t.send(u, c, began.Add(patience+c.playback.duration()))
 	for try := 1; !ok && u.is(sdks) && try < sdkTries; try++ {
 		time.Sleep(seconds(float64(try) * (0.25 + r.Float64()/2)))
 		ok = t.send(u, c, time.Now().Add(patience))
@@ -146,18 +179,24 @@ func (t *traffic) runTask(u *user, r random) bool {
 	if ok && u.isPeople() {
 		ok = t.loadAssets(u, r, began.Add(patience))
 	}
-	took, idle := time.Since(began), seconds(c.cost)
+	took, idle := time.Since(began)-c.playback.duration(), seconds(c.cost)
 	if !ok {
 		took = max(took, patience)
 	} else if u.is(polls) { // only their delay counts
 		took, idle = took-idle, 0
 	}
-	if began.After(t.from) && began.Before(t.to.Add(-personPatience)) {
+	if t.isMeasured(began, seconds(c.cost)+c.playback.duration()) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.tallies[u.group].add(ok, took, idle)
 	}
 	return ok
+}
+
+// isMeasured omits the tasks that a restart would fail even on an idle service. They would hide a slow recovery in the p90.
+func (t *traffic) isMeasured(began time.Time, length time.Duration) bool {
+	meetsRestart := began.Before(t.restartAt.Add(restartTime)) && began.Add(length).After(t.restartAt)
+	return !meetsRestart && began.After(t.from) && began.Before(t.to.Add(-personPatience))
 }
 
 func (t *traffic) loadAssets(u *user, r random, deadline time.Time) bool {
@@ -197,13 +236,32 @@ func (t *traffic) send(u *user, c call, deadline time.Time) bool {
 	}
 }
 
-func (t *traffic) roundTrip(ctx context.Context, u *user, c call) bool {
-	request, err := http.NewRequestWithContext(ctx, c.method, t.urls[rand.N(len(t.urls))]+c.path, http.NoBody)
+func (t *traffic) newRequest(ctx context.Context, u *user, c call) *http.Request {
+	request, err := http.NewRequestWithContext(ctx, c.method, t.urls[rand.N(len(t.urls))]+c.path, strings.NewReader(c.body))
 	if err != nil {
 		panic(err)
 	}
-	request.Header.Set(workHeader, fmt.Sprint(int(c.resource), c.cost))
+	request.Header.Set(workHeader, fmt.Sprint(int(c.resource), c.cost, c.failure))
+	// Direct clients would otherwise pin all workers, and no contender could do worse.
+	request.Close = t.server.pinsWorkers() && request.Host == serviceAddress
 	u.identify(request.Header)
+	if t.namedBot && u.is(crawlers) {
+		request.Header.Set("User-Agent", "Mozilla/5.0 (compatible; ExampleBot/1.2; +https://bot.example/about)")
+	}
+	if c.body != "" {
+		request.Header.Set("Content-Type", "application/json")
+		request.Header.Set("Accept", "application/json")
+	}
+	if c.body != "" && t.api == mcp {
+		request.Header.Set("Accept", "application/json, text/event-stream")
+		request.Header.Set("Mcp-Protocol-Version", "2025-06-18")
+		request.Header.Set("Mcp-Session-Id", u.session)
+	}
+	return request
+}
+
+func (t *traffic) roundTrip(ctx context.Context, u *user, c call) bool {
+	request := t.newRequest(ctx, u, c)
 	disguised := t.disguise != nil && u.is(crawlers)
 	if disguised {
 		t.disguise.apply(request.Header)
@@ -219,8 +277,7 @@ func (t *traffic) roundTrip(ctx context.Context, u *user, c call) bool {
 	case cookie != "" && u.cookies:
 		u.cookie.Store(&cookie)
 	}
-	_, err = io.Copy(io.Discard, response.Body)
-	return err == nil && response.StatusCode == http.StatusOK
+	return c.playback.read(response.Body) == nil && response.StatusCode == http.StatusOK
 }
 
 func (u *user) identify(h http.Header) {

@@ -35,10 +35,10 @@ func fifo(t *testing.T, f *nodetest.Fleet, s *site) []string {
 // aquifer returns a contender with one node or a cluster. The nodes have the route of aquifer proxy, with no limit.
 func aquifer(size int) contender {
 	return func(t *testing.T, f *nodetest.Fleet, s *site) (urls []string) {
-		routes := loadRoutes(t, s)
+		cfg := loadConfig(t, s)
 		var nodes []*nodetest.Node
 		for i := range size {
-			n := f.NewNode(fmt.Sprint("node-", i), func(c *node.Config) { c.Routes = routes })
+			n := f.NewNode(fmt.Sprint("node-", i), func(c *node.Config) { c.Routes, c.Targets = cfg.Routes, cfg.Targets })
 			nodes = append(nodes, n)
 			urls = append(urls, n.URL()+":8088")
 		}
@@ -51,9 +51,12 @@ func aquifer(size int) contender {
 	}
 }
 
-// loadRoutes reads the route from a file, so that it gets the same defaults as an operator's.
-func loadRoutes(t *testing.T, s *site) map[string]node.Route {
+// loadConfig reads the route from a file, so that it gets the same defaults as an operator's.
+func loadConfig(t *testing.T, s *site) node.Config {
 	route := `urls: ["http://` + serviceAddress + `:80"], listen: ":8088"`
+	if s.singleURL {
+		route = `url: "http://` + serviceAddress + `:80", listen: ":8088"`
+	}
 	if s.cdn {
 		route += ", trusted_proxies: [" + cdnAddress + "]"
 	}
@@ -65,7 +68,7 @@ func loadRoutes(t *testing.T, s *site) map[string]node.Route {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Routes
+	return cfg
 }
 
 // startCluster returns once every node is ready and lists all members.

@@ -12,6 +12,18 @@
 // A task is a page with its assets, a call with its retries, or one request. A group is light if all demand would fit, with a fifth
 // to spare, if no user got more than one of this group wants.
 //
+// A seed also draws traits, which the line of a harmed site names:
+//
+//   - A kept-alive connection pins its worker, as in Apache's prefork module and in Puma. Direct clients keep no connection to such a site.
+//   - The server is one event loop. Renders block it, and slower calls only wait for a database or another service.
+//   - The server closes the connection at a hang-up, but goes on working. Scripts may give up early, and ask again.
+//   - The API is GraphQL or MCP, whose calls are POSTs to one URL.
+//   - Viewers read films slowly, and pause. Only their delay counts.
+//   - Up to 2 % of the tasks get one 502, the same tasks in both plays.
+//   - The server is killed once, and is back after 3 s. The tasks of that time do not count.
+//   - Crawlers take turns among their addresses, or name themselves as a bot.
+//   - The route has url instead of urls.
+//
 // To play many seeds, run
 //
 //	make bench-sites SEEDS=1-100
@@ -19,6 +31,7 @@
 // Its last line has two means over the overloaded sites: goodput, and prompt, the share of light groups' tasks that succeed within
 // 1 s plus twice their time on an idle service. NODES=3 plays a cluster, and CONTENDER=fifo a first-in-first-out queue that knows
 // the number of workers. DISGUISE=1 makes crawlers pose as many users. VERBOSE=1 prints each site with the figures of its groups.
+// ONLY=Puma plays only the sites whose description has that text.
 //
 // A seed fixes the site and its timetable, but not the order of simultaneous events, so a borderline harm comes and goes. Judge a
 // change on seeds that it was not tuned to. Virtual time cannot show a lack of CPU time.

@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -20,6 +21,7 @@ const (
 	siteStream = iota + 1
 	timetableStream
 	disguiseStream
+	traitStream
 )
 
 type random struct{ *rand.Rand }
@@ -33,16 +35,20 @@ func (r random) logUniform(from, to float64) float64 { return from * math.Pow(to
 func oneOf[T any](r random, choices ...T) T          { return choices[r.IntN(len(choices))] }
 
 // generate chooses the demand and the workers, and then draws sites until one can have that demand.
-func generate(seed uint64) *site {
+func generate(seed uint64, t traits) *site {
 	r := newRandom(seed, siteStream)
 	demand := r.logUniform(1, 10)
 	if r.chance(1.0 / 3) {
 		demand = 0.3 + 0.7*r.Float64()
 	}
+	t.impatientScripts = t.impatientScripts && demand > 1 // their failures would be noise at a site with room
 	workers := oneOf(r, 2, 3, 4, 4, 6, 8, 8, 12, 16, 32)
 	for try := 1; ; try++ {
 		s := drawService(r, workers)
+		s.traits = t
+		s.adaptService()
 		s.drawTemplates(r)
+		s.adaptTemplates(r)
 		if s.drawGroups(r, demand) {
 			return s
 		}
@@ -104,21 +110,36 @@ func (s *site) drawTemplates(r random) {
 // drawGroups adds some everyday groups, and one or two that grow until the site has the demand. It reports whether that worked.
 func (s *site) drawGroups(r random, demand float64) bool {
 	for _, kind := range []clientKind{regulars, visitors, office, scripts, sdks, polls} {
+		if kind == polls && s.server.pinsWorkers() { // each would hold a worker
+			continue
+		}
 		if kind == regulars || kind == visitors && r.chance(0.7) || r.chance(0.25) {
 			s.addGroup(r, kind)
 		}
+	}
+	if s.downloads {
+		s.addGroup(r, viewers)
 	}
 	if s.demand() > 0.7*min(demand, 1) {
 		return false
 	}
 	choices := []clientKind{crawlers, crawlers, crawlers, scripts, scripts, sdks, sdks, visitors, visitors, regulars}
+	if s.api != "" {
+		choices = []clientKind{scripts, sdks, sdks, office, regulars}
+	}
 	kinds := []clientKind{oneOf(r, choices...), oneOf(r, choices...)}
+	if s.impatientScripts {
+		kinds[0] = scripts
+	}
 	var surges []*group
 	for _, kind := range slices.Compact(kinds[:r.count(1, 2)]) {
 		g := s.addGroup(r, kind)
 		g.surge = true
 		g.size /= 8
 		surges = append(surges, g)
+	}
+	if s.impatientScripts && !s.makeImpatient(r, surges[0]) {
+		return false
 	}
 	for s.demand() < demand && s.requestRate(demand) < maxRequestRate {
 		oneOf(r, surges...).size *= 1.02
@@ -147,16 +168,20 @@ func (s *site) addGroup(r random, kind clientKind) *group {
 			size: 1, pause: 1, addresses: oneOf(r, 0, 0, 0, 1, 20, 200), patience: r.logUniform(5, 30), visits: r.count(1, 5),
 			browser: r.chance(0.5),
 		}
+		g.addresses = cmp.Or(s.crawlerAddresses, g.addresses)
 		costBias = 0.3
+	case viewers:
+		g = group{size: r.logUniform(0.6, 1), patience: personPatience.Seconds(), visits: 1, browser: true}
 	case polls:
 		g = group{size: r.logUniform(10, 60), patience: 60}
 	}
 	g.kind = kind
+	g.browser = g.browser && s.api != mcp
 	g.mix = make([]float64, len(s.templates))
 	if g.isPeople() {
 		g.patience = personPatience.Seconds()
 	}
-	if kind != polls {
+	if !g.is(polls, viewers) {
 		g.drawMix(r, s.templates, costBias)
 	}
 	s.groups = append(s.groups, &g)
@@ -185,6 +210,9 @@ type call struct {
 	method, path string
 	resource     resource
 	cost         float64
+	body         string
+	failure      uint64 // unless it is 0, the first request with this number gets a 502
+	playback     playback
 }
 
 func placeholders() *regexp.Regexp { return regexp.MustCompile(`OWNER|REPO|NAME|TITLE|HASH|NUMBER`) }
@@ -205,7 +233,8 @@ func (t *template) drawCall(r random, placeholders *regexp.Regexp) call {
 		return r.word(300)
 	})
 	factor := math.Exp(t.spread*r.NormFloat64() - t.spread*t.spread/2)
-	return call{method, path, t.resource, t.cost * min(factor, 3.5)}
+	path, body, _ := strings.Cut(path, " ")
+	return call{method: method, path: path, body: body, resource: t.resource, cost: t.cost * min(factor, 3.5)}
 }
 
 // word returns a word from a vocabulary of the given size, in which a few are common and most are rare.

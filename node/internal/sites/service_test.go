@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,7 +20,7 @@ import (
 const (
 	serviceAddress = "10.0.0.1" // private, so that the node probes it
 	restartTime    = 3 * time.Second
-	workHeader     = "Work" // a request's resource and cost
+	workHeader     = "Work" // a request's resource, cost and failure
 )
 
 // service simulates a site's application, and the nginx in front of it.
@@ -28,14 +30,16 @@ type service struct {
 	machine    *nodetest.Machine
 	process    atomic.Pointer[process]
 	crashCount atomic.Int64
+	failed     sync.Map // the numbers of the failures that have happened
 }
 
 // process is the application from one crash to the next.
 type process struct {
-	alive context.Context
-	crash func()
-	slots [noResource]chan struct{}
-	open  atomic.Int64
+	alive   context.Context
+	crash   func()
+	restart func() // as abrupt as a crash, but not counted
+	slots   [noResource]chan struct{}
+	open    atomic.Int64
 }
 
 // startService starts a service that ends with the test.
@@ -43,7 +47,7 @@ func startService(t *testing.T, f *nodetest.Fleet, s *site) *service {
 	v := &service{site: s, t: t, machine: f.Net.MachineAt("service.test", serviceAddress)}
 	v.startProcess()
 	if s.nginx {
-		serve(t, v.machine, &http.Server{Handler: v})
+		serve(t, v.machine, v.newServer())
 	}
 	return v
 }
@@ -54,12 +58,15 @@ func (s *service) startProcess() {
 	for r := range p.slots {
 		p.slots[r] = make(chan struct{}, s.capacity[r])
 	}
-	server := &http.Server{Handler: s} // stays unused behind nginx
-	p.crash = sync.OnceFunc(func() {
-		s.crashCount.Add(1)
+	server := s.newServer() // stays unused behind nginx
+	p.restart = sync.OnceFunc(func() {
 		server.Close() // first, so that no request gets a response
 		kill()
 		time.AfterFunc(restartTime, s.startProcess)
+	})
+	p.crash = sync.OnceFunc(func() {
+		s.crashCount.Add(1)
+		p.restart()
 	})
 	s.process.Store(p)
 	if !s.nginx {
@@ -67,20 +74,30 @@ func (s *service) startProcess() {
 	}
 }
 
-func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *service) respond(w http.ResponseWriter, r *http.Request, p *process) {
+	io.Copy(io.Discard, r.Body)                                             // the server notices a hang-up only after the body
 	c := call{resource: s.templates[0].resource, cost: s.templates[0].cost} // a probe of / costs as much as the home page
 	status := http.StatusOK
-	if _, err := fmt.Sscan(r.Header.Get(workHeader), &c.resource, &c.cost); err != nil && r.URL.Path != "/" {
+	if _, err := fmt.Sscan(r.Header.Get(workHeader), &c.resource, &c.cost, &c.failure); err != nil && r.URL.Path != "/" {
 		c = call{resource: worker, cost: minimumCost}
 		status = http.StatusNotFound
 	}
 	if c.resource == noResource {
 		time.Sleep(seconds(c.cost))
 	} else {
-		status = cmp.Or(s.work(r.Context(), c), status)
+		status = cmp.Or(s.work(r.Context(), p, c), status)
+	}
+	if c.failure != 0 {
+		if _, repeated := s.failed.LoadOrStore(c.failure, true); !repeated {
+			status = http.StatusBadGateway
+		}
 	}
 	if r.Header.Get("Cookie") == "" {
 		w.Header().Set("Set-Cookie", randomCookie())
+	}
+	if status == http.StatusOK && strings.HasPrefix(r.URL.Path, filmPath) {
+		sendFilm(w)
+		return
 	}
 	w.WriteHeader(status)
 	fmt.Fprint(w, "ok")
@@ -89,8 +106,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func randomCookie() string { return fmt.Sprintf("session=%016x", rand.Uint64()) }
 
 // work runs a call in the application. It returns the status of a failure, or 0.
-func (s *service) work(request context.Context, c call) int {
-	p := s.process.Load()
+func (s *service) work(request context.Context, p *process, c call) int {
 	defer p.open.Add(-1)
 	if p.open.Add(1) > int64(s.maxOpen) {
 		switch s.overflow {
@@ -110,6 +126,10 @@ func (s *service) work(request context.Context, c call) int {
 	switch {
 	case c.resource == worker:
 		p.use(ctx, worker, c.cost)
+	case s.server == eventLoop: // a render also delays the response
+		p.use(ctx, worker, minimumCost/2)
+		p.use(ctx, c.resource, c.cost)
+		p.use(ctx, worker, minimumCost/2)
 	case s.async:
 		p.use(ctx, worker, minimumCost)
 		p.use(ctx, c.resource, c.cost)

@@ -52,6 +52,7 @@ const (
 
 // site is a service with its clients. Playing it does not change it.
 type site struct {
+	traits
 	capacity      [noResource]int
 	async         bool // a request frees its worker while it waits for the database or the dependency
 	nginx         bool // serves the assets, and outlives a crash
@@ -68,10 +69,20 @@ type site struct {
 
 // template is a family of URLs with log-normal costs.
 type template struct {
-	pattern  string
+	pattern  string // a method, a path and perhaps a body
 	resource resource
 	cost     float64 // the mean
 	spread   float64 // the standard deviation of the logarithm
+}
+
+// meanWait returns how long a client of the group waits on an idle service, until it has a response or gives up.
+func (t *template) meanWait(g *group) float64 {
+	if !g.impatient {
+		return t.cost
+	}
+	normalCDF := func(x float64) float64 { return math.Erfc(-x/math.Sqrt2) / 2 }
+	z := math.Log(g.patience/t.cost)/t.spread + t.spread/2
+	return t.cost*normalCDF(z-t.spread) + g.patience*normalCDF(-z)
 }
 
 type clientKind string
@@ -84,17 +95,19 @@ const (
 	sdks     clientKind = "sdks"
 	polls    clientKind = "polls"
 	crawlers clientKind = "crawlers"
+	viewers  clientKind = "viewers" // of films
 )
 
 // group is the clients of one kind.
 type group struct {
 	kind      clientKind
 	surge     bool      // the group arrives after the others
-	size      float64   // tasks a second for visitors, SDKs and crawlers; otherwise members
+	size      float64   // tasks a second for visitors, viewers, SDKs and crawlers; otherwise members
 	addresses int       // 0 gives each user a new one
 	visits    int       // tasks of each visitor or crawler
 	pause     float64   // between a user's tasks
 	patience  float64   // for each try
+	impatient bool      // often gives up even on an idle service
 	browser   bool      // sends a browser's headers
 	cookies   bool      // keeps the service's cookie
 	mix       []float64 // the share of each template
@@ -117,7 +130,7 @@ func (g *group) users() float64 {
 	switch {
 	case g.is(crawlers), g.is(office) && !g.cookies:
 		return 1
-	case g.is(visitors):
+	case g.is(visitors, viewers):
 		return g.size / float64(g.visits) * personPatience.Seconds() // those who are present at once
 	case g.addresses > 0:
 		return float64(g.addresses)
@@ -148,7 +161,7 @@ func (s *site) taskRate(g *group) float64 {
 	case scripts:
 		round := g.pause
 		for i, t := range s.templates {
-			round += g.mix[i] * t.cost
+			round += g.mix[i] * t.meanWait(g)
 		}
 		return float64(g.members()) / round
 	}
@@ -158,6 +171,9 @@ func (s *site) taskRate(g *group) float64 {
 func (s *site) demandOf(g *group) (u usage) {
 	for i, t := range s.templates {
 		u.add(s.usageOf(t.resource, t.cost), g.mix[i]*s.taskRate(g))
+	}
+	if g.is(viewers) {
+		u.add(s.usageOf(s.asset.resource, s.asset.cost), s.taskRate(g))
 	}
 	if g.isPeople() {
 		u.add(s.usageOf(s.asset.resource, s.asset.cost), float64(s.assetsPerPage)*s.taskRate(g))
@@ -189,7 +205,7 @@ func (s *site) requestRate(demand float64) (rate float64) {
 	return rate
 }
 
-// isLight reports whether a fair order could serve the group in full. Crawlers are never light.
+// isLight reports whether a fair order could serve the group in full. Crawlers and impatient scripts are never light.
 func (s *site) isLight(g *group) bool {
 	var sum usage
 	own := s.demandOf(g)
@@ -198,7 +214,7 @@ func (s *site) isLight(g *group) bool {
 			sum[r] += min(demand, own[r]/g.users()*other.users())
 		}
 	}
-	return !g.is(crawlers) && sum.busiest() < ampleBelow
+	return !g.is(crawlers) && !g.impatient && sum.busiest() < ampleBelow
 }
 
 func (s *site) String() string {
@@ -217,6 +233,7 @@ func (s *site) String() string {
 	addIf(s.overflow != queues, "%s beyond %d", s.overflow, s.maxOpen)
 	addIf(s.stopsAtHangUp, "stops at a hang-up")
 	addIf(s.cdn, "CDN")
+	parts = append(parts, s.traitNames()...)
 	parts = append(parts, fmt.Sprintf("%d URLs, %d assets, demand %.1f", len(s.templates), s.assetsPerPage, s.demand()))
 	for _, g := range s.groups {
 		demand := s.demandOf(g)

@@ -27,18 +27,19 @@ func TestSitesAreNotHarmed(t *testing.T) {
 
 func TestSeedKeepsItsSite(t *testing.T) {
 	const want = "8 workers, database 4, async, home 0.006 s, stops at a hang-up, 9 URLs, 0 assets, demand 2.0, regulars 0.07, visitors 0.01, office 0.04, more_visitors 0.05, more_sdks 1.84"
-	if got := generate(21).String(); got != want {
+	if got := generate(21, traits{}).String(); got != want {
 		t.Errorf("seed 21 has the site %q, want %q", got, want)
 	}
 }
 
 type scenario struct {
 	seed      uint64
+	traits    traits
 	disguised bool
 }
 
 func (sc scenario) compare(t *testing.T, with contender) comparison {
-	s := generate(sc.seed)
+	s := generate(sc.seed, sc.traits)
 	return comparison{site: s, direct: sc.play(t, s, direct), contender: sc.play(t, s, with)}
 }
 
@@ -51,6 +52,10 @@ func (sc scenario) play(t *testing.T, s *site, start contender) (r result) {
 		}
 		if sc.disguised {
 			clients.disguise = &disguise{tactic: drawTactic(sc.seed)}
+		}
+		if s.restartAfter > 0 {
+			clients.restartAt = time.Now().Add(s.restartAfter)
+			time.AfterFunc(s.restartAfter, func() { service.process.Load().restart() })
 		}
 		clients.play(t.Context(), newRandom(sc.seed, timetableStream))
 		r = result{
