@@ -41,7 +41,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -200,7 +200,7 @@ release-correctness: ## Check that nothing is lost, repeated or broken: all test
 		e2e e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
-	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-clone-storm e2e-cluster
+	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-servers e2e-clone-storm e2e-cluster
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -300,6 +300,9 @@ e2e-backends: ## Run routes over several API keys, models and prices, beside Lit
 
 e2e-services: ## Run MCP, Git, pip and REST clients directly, through one node and through three; takes AQUIFER_BIN and ONLY.
 	.ci/e2e-services $(AQUIFER_BIN:%=--aquifer %) $(if $(ONLY),--only $(ONLY))
+
+e2e-servers: $(if $(OLD),,$(RELEASED_NODE)) ## Load Apache, Puma, Node.js and other real servers directly, through the last release and through this build; takes AQUIFER_BIN, OLD, ONLY and ARMS.
+	.ci/e2e-servers $(AQUIFER_BIN:%=--aquifer %) --old $(or $(OLD),$(RELEASED_NODE)) $(if $(ONLY),--only $(ONLY)) $(if $(ARMS),--arms $(ARMS))
 
 e2e-clone-storm: ## Time a page of Gitea under 30 clones or a crawler, also for a first visitor: directly, behind HAProxy and behind a node; takes AQUIFER_BIN and ARMS.
 	.ci/e2e-services clone-storm $(AQUIFER_BIN:%=--aquifer %) $(if $(ARMS),--arms $(ARMS))
