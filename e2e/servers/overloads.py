@@ -56,7 +56,8 @@ async def sign_in(page: str) -> Request:
 
 
 async def apache_bench(url: str, _: Program) -> Outcome:
-    output = await execute("ab", "-c", "50", "-t", str(MEASURED), f"{url}/page")
+    """Sends a fixed number of requests, because under a time limit ab ignores those that are stuck."""
+    output = await execute("ab", "-c", "50", "-n", "1000", "-s", "120", f"{url}/page")
     figures = dict(re.findall(r"^([\w -]+): +([\d.]+)", output, re.MULTILINE))
     return Outcome(
         useful_work=float(figures["Requests per second"]) * PAGE_SECONDS / AB_WORKERS,

@@ -54,7 +54,7 @@ async def visit(url: str, user: int, patience: float, headers: Mapping[str, str]
 async def arrivals(rate: int, seconds: int, request: Request) -> list[float]:
     """Starts requests at random times, which are the same in each arm. It returns their durations in that order."""
     draw = random.Random(rate)
-    offsets = sorted(second + draw.random() for second in range(seconds) for _ in range(rate))
+    offsets = sorted(draw.uniform(0, seconds) for _ in range(rate * seconds))
     start = time.monotonic()
     requests = []
     async with asyncio.TaskGroup() as tasks:

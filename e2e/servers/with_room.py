@@ -55,6 +55,8 @@ async def restart(url: str, server: Program) -> Outcome:
 
 
 async def event_loop(url: str, _: Program) -> Outcome:
+    for path in ["/api", "/render"] * 3:  # a quiet start, in which the node measures the idle server
+        await send(url + path, 0, BROWSER)
     calls, renders = await asyncio.gather(
         arrivals(30, 20, lambda i: visit(f"{url}/api", i % 50, PATIENCE, BROWSER | {"Accept": "*/*"})),
         arrivals(7, 20, lambda i: visit(f"{url}/render", i % 50, PATIENCE)),
@@ -85,7 +87,7 @@ async def mcp_tools(url: str, _: Program) -> Outcome:
         report.expect(f"the result is in {response.text!r}", '"done"' in response.text, True)
 
     await call(other, "lookup")
-    async with loops(30, lambda _: timed(call(agent, "research"), 60)) as slow:
+    async with loops(30, lambda _: timed(call(agent, "research"), 15)) as slow:
         await asyncio.sleep(1)
         times = await arrivals(1, 20, lambda _: timed(call(other, "lookup"), PATIENCE))
     return Outcome(times, other_failures=slow.count(math.inf))
@@ -118,12 +120,12 @@ async def watch(film: str, user: int, pauses: list[float], to_end: bool) -> floa
 
 async def slow_readers(url: str, _: Program) -> Outcome:
     film = await publish_film(url)
-    return Outcome(await arrivals(20, 1, lambda user: watch(film, user, [0.1] * 100, to_end=False)))
+    return Outcome(await arrivals(4, 5, lambda user: watch(film, user, [0.1] * 150, to_end=False)))
 
 
 async def paused_readers(url: str, _: Program) -> Outcome:
     film = await publish_film(url)
-    return Outcome(await arrivals(12, 1, lambda user: watch(film, user, [14], to_end=True)))
+    return Outcome(await arrivals(1, 12, lambda user: watch(film, user, [14], to_end=True)))
 
 
 async def git(user: int, patience: float, *args: str) -> float:
@@ -140,6 +142,7 @@ async def page_beside_clones(url: str, _: Program) -> Outcome:
     await delay_clones(3)
     async with loops(20, lambda _: clone(url, 0)) as clones:
         times = await arrivals(2, WARM_UP + 20, lambda _: visit(f"{url}/page", 1, PATIENCE))
+    report.expect("a clone has ended", bool(clones), True)
     return Outcome(times[2 * WARM_UP :], other_failures=clones.count(math.inf))
 
 
