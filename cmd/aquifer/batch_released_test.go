@@ -15,6 +15,7 @@ func TestBatchContinuesTheFilesOfV040(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV050(t *testing.T) { checkReleasedBatchFiles(t, "v0.5.0") }
 func TestBatchContinuesTheFilesOfV060(t *testing.T) { checkReleasedBatchFiles(t, "v0.6.0") }
 func TestBatchContinuesTheFilesOfV070(t *testing.T) { checkReleasedBatchFiles(t, "v0.7.0") }
+func TestBatchContinuesTheFilesOfV080(t *testing.T) { checkReleasedBatchFiles(t, "v0.8.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
 	archive, err := zip.OpenReader("../../node/nodetest/testdata/released/" + release + "/command.zip")

@@ -23,6 +23,7 @@ func TestFileOfV040IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.
 func TestFileOfV050IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.5.0.responses") }
 func TestFileOfV060IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.6.0.responses") }
 func TestFileOfV070IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.7.0.responses") }
+func TestFileOfV080IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.8.0.responses") }
 
 // The scripts under node/nodetest/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {

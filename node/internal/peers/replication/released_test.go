@@ -24,6 +24,7 @@ const (
 	fixturesV050     = "testdata/v0.5.0/"
 	fixturesV060     = "testdata/v0.6.0/"
 	fixturesV070     = "testdata/v0.7.0/"
+	fixturesV080     = "testdata/v0.8.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -41,8 +42,13 @@ func TestCopiesOfV070AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV070, "first", "second", "third")
 }
 
+func TestCopiesOfV080AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV080, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
+func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
 
 func checkReleasedUsers(t *testing.T, fixtures string) {
 	w := worldWithCopies(t, fixtures)
@@ -96,6 +102,10 @@ func TestBackupsOfV060RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV070RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV070, "first", "second", "third")
+}
+
+func TestBackupsOfV080RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV080, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
