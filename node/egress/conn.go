@@ -87,6 +87,8 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
+func (c *conn) lastReadAt() time.Time { return c.created.Add(time.Duration(c.lastRead.Load())) }
+
 // sinceLastRead returns how long the connection has received nothing.
 func (c *conn) sinceLastRead() time.Duration {
 	return time.Since(c.created) - time.Duration(c.lastRead.Load())

@@ -38,11 +38,12 @@ type hostConns struct {
 	evictedAt   time.Time      // when evictHost last closed them
 	http2UsedAt time.Time      // time of the last request, if the host chose HTTP/2; otherwise zero
 	keepAlive   keepAlive
+	pinning     pinning
 }
 
 // unused reports whether the pool may forget the host.
 func (h *hostConns) unused(now time.Time) bool {
-	empty := len(h.idle) == 0 && len(h.waiters) == 0
+	empty := len(h.idle) == 0 && len(h.waiters) == 0 && h.pinning.expired(now)
 	return empty && !h.keepAlive.closes(now) && now.Sub(h.evictedAt) >= evictionInterval && now.Sub(h.http2UsedAt) >= idleConnTimeout
 }
 
@@ -161,7 +162,7 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 		h.waiters = slices.Delete(h.waiters, 0, 1)
 		return nil
 	}
-	if len(h.idle) == maxIdleConnsPerHost {
+	if len(h.idle) == maxIdleConnsPerHost || h.pinning.release(pc.lastReadAt()) {
 		return pc
 	}
 	if p.idleCount >= p.maxIdle {

@@ -78,6 +78,9 @@ func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 	e.watchCancel()
 	e.hangUp, enc.user = a.request.HangUp, e
 	e.hangUp.Begin(e)
+	if !reused && !to.secure && a.isWeb() {
+		pool.watchStarvation(pc)
+	}
 	resp, err := e.run(enc)
 	if err != nil {
 		e.finish(false)
@@ -93,11 +96,11 @@ const earlyResponseWait = time.Second
 func (e *exchange) run(enc *requestEncoder) (*http.Response, error) {
 	writeErr := e.send(enc)
 	if writeErr != nil && !e.awaitEarlyResponse(writeErr) {
-		e.hangUp.End()
+		e.endWait(nil)
 		return nil, writeErr
 	}
 	resp, err := e.receive()
-	e.hangUp.End()
+	e.endWait(resp)
 	if err != nil {
 		return nil, cmp.Or(writeErr, err)
 	}
@@ -109,6 +112,12 @@ func (e *exchange) run(enc *requestEncoder) (*http.Response, error) {
 	}
 	resp.Body = e
 	return resp, nil
+}
+
+// endWait records that the response has begun, or with nil that the request has failed.
+func (e *exchange) endWait(resp *http.Response) {
+	e.hangUp.End()
+	e.pool.observePinning(e.attempt, resp)
 }
 
 // closesUnannounced reports whether the server will close the connection after a response that announces keep-alive. llama.cpp does

@@ -17,6 +17,7 @@ type persistConn struct {
 	responseBegun bool  // part of the current response has arrived; TLS alerts and session tickets do not count
 	authenticated bool  // it belongs to one client; see PrivateConn
 	headerBudget  int64 // bytes that may still be read for the response header
+	starvation    starvationWatch
 
 	closeFunc func()       // closes the connection
 	socket    *socket      // nil if the connection has no file descriptor

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The defaults of Apache 2.4 and Puma 6: how long a worker waits for its connection's next request, and how many it serves in a row.
+// The defaults of Apache 2.4 and Puma 5: how long a worker waits for its connection's next request, and how many it serves in a row.
 const (
 	preforkPinTime, preforkRequests = 5 * time.Second, 100
 	pumaPinTime, pumaRequests       = 200 * time.Millisecond, 10
