@@ -132,3 +132,18 @@ func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
 		}
 	}, withAccessLog)
 }
+
+func TestEveryNodeReportsAnOperationAsAKind(t *testing.T) {
+	runCluster(t, "static", 2, func(t *testing.T, r *testCluster) {
+		defer serveHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		owner := r.enterBesideOwner()
+		r.startViaRequest("POST", "/via/api/3s", `{"query":"query Cart { cart }"}`).wait()
+		time.Sleep(time.Second)
+		for _, n := range []*nodetest.Node{r.node, owner} {
+			report, err := n.Client().Traffic(t.Context())
+			if err != nil || len(report.Routes) != 1 || report.Routes[0].Kinds[0].Name != "graphql Cart" {
+				t.Errorf("got %+v, %v", report, err)
+			}
+		}
+	}, ownPort(node.Route{URLs: "http://web.test"}))
+}

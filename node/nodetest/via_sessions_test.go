@@ -131,7 +131,7 @@ func (s *stage) wantOnlyAnswerToPass(session string) {
 			s.t.Errorf("the answer waited for %v", c.took)
 		}
 	}
-	request := s.sendInSession(session, rpcPing)
+	request := s.sendInSession(session, `{"jsonrpc":"2.0","id":4,"method":"tools/call"}`) // instant, but of the same kind
 	time.Sleep(time.Second)
 	request.hangUp()
 	if request.wait().status == http.StatusOK {

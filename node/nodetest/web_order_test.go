@@ -12,7 +12,7 @@ import (
 
 const orderedTime = 100 * time.Millisecond
 
-// playOrdered runs a scene with two backends on which each request takes orderedTime. paths returns what they have received.
+// playOrdered runs a scene with two backends on which each request but /slow takes orderedTime. paths returns what they have received.
 func playOrdered(t *testing.T, settings string, scene func(t *testing.T, s *stage, paths func() []string)) {
 	t.Helper()
 	file := fmt.Sprintf(`routes: {api: {api: http, urls: ["http://a.test", "http://b.test"], %s}}`, settings)
@@ -25,6 +25,9 @@ func playOrdered(t *testing.T, settings string, scene func(t *testing.T, s *stag
 				paths = append(paths, r.URL.RequestURI())
 				mu.Unlock()
 				time.Sleep(orderedTime)
+			}
+			if r.URL.Path == "/slow" {
+				time.Sleep(30 * orderedTime)
 			}
 		})
 		defer serveHTTP(t, s.Fleet, "a.test", backend)()
@@ -39,16 +42,20 @@ func playOrdered(t *testing.T, settings string, scene func(t *testing.T, s *stag
 
 var oneAtATime = []string{"sticky: true, max_concurrent: 1", `max_concurrent: 4, users: {"*": {max_concurrent: 1}}`}
 
+// The saves wait for over a second, and arrive faster than they end.
 func TestWebSavesKeepTheirOrder(t *testing.T) {
 	for _, settings := range oneAtATime {
 		playOrdered(t, settings, func(t *testing.T, s *stage, paths func() []string) {
-			var want []string
+			want := []string{"/slow"}
 			var saves sync.WaitGroup
-			for n := range 60 {
-				want = append(want, fmt.Sprintf("/%c/doc?save=%d", 'a'+n%7, n))
-				save := s.startViaRequest("PUT", "/via/api"+want[n], "text", "X-Aqueduct-User-ID", "ada")
+			first := s.startViaRequest("PUT", "/via/api/slow", "text", "X-Aqueduct-User-ID", "ada")
+			saves.Go(func() { first.wait() })
+			time.Sleep(orderedTime)
+			for n := range 8 {
+				want = append(want, fmt.Sprintf("/%c/doc?save=%d", 'a'+n%2, n))
+				save := s.startViaRequest("PUT", "/via/api"+want[n+1], "text", "X-Aqueduct-User-ID", "ada")
 				saves.Go(func() { save.wait() })
-				time.Sleep(orderedTime / 3)
+				time.Sleep(3 * orderedTime)
 			}
 			if saves.Wait(); !slices.Equal(paths(), want) {
 				t.Errorf("%s: the backends got %v", settings, paths())
@@ -76,12 +83,18 @@ func TestWebClientsOfOneUserTakeTurns(t *testing.T) {
 }
 
 func TestWebOverloadOfOneUserKeepsUsefulWork(t *testing.T) {
+	for _, method := range []string{"GET", "POST"} {
+		t.Run(method, func(t *testing.T) { expectUsefulWork(t, method) })
+	}
+}
+
+func expectUsefulWork(t *testing.T, method string) {
 	for _, settings := range oneAtATime {
 		playOrdered(t, settings, func(t *testing.T, s *stage, _ func() []string) {
 			var served atomic.Int64
 			var clients sync.WaitGroup
 			for range 600 { // 20 s at three times the capacity
-				call := s.startViaRequest("GET", "/via/api/page", "", "X-Aqueduct-User-ID", "ada")
+				call := s.startViaRequest(method, "/via/api/page", "", "X-Aqueduct-User-ID", "ada")
 				patience := time.AfterFunc(2*time.Second, call.hangUp)
 				clients.Go(func() {
 					if call.wait(); patience.Stop() {
@@ -95,4 +108,20 @@ func TestWebOverloadOfOneUserKeepsUsefulWork(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWebToolPassesItsUsersOtherTools(t *testing.T) {
+	playOrdered(t, "max_concurrent: 1", func(t *testing.T, s *stage, _ func() []string) {
+		const body = `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q}}`
+		var searches sync.WaitGroup
+		for range 30 {
+			call := s.startViaRequest("POST", "/via/api/mcp", fmt.Sprintf(body, "search"))
+			searches.Go(func() { call.wait() })
+		}
+		time.Sleep(orderedTime / 2)
+		if call := s.startViaRequest("POST", "/via/api/mcp", fmt.Sprintf(body, "add")).wait(); call.took > 5*orderedTime {
+			t.Errorf("the other tool took %v", call.took)
+		}
+		searches.Wait()
+	})
 }

@@ -53,7 +53,7 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions || r.Call.Computes
 	c.Call = fairtree.Call[*Place]{
 		Arrived: j.ID.Time(), URL: c.atLimit.URL.ID, User: job.TenantOf(r).Name().Owner, Cookies: r.Call.Cookies,
-		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe,
+		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe && !r.Call.URL.Operation.Unordered,
 	}
 	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
 		c.User, c.Named = xxhash.Sum64String(r.UserID), true
@@ -121,7 +121,7 @@ func (t *target) leaveTree(p *Place) {
 	}
 }
 
-// letPass lets the later unsafe calls of its user pass a job that the tree has offered. They do so only if it waits for something that may not
+// letPass lets the later unsafe calls of its sender pass a job that the tree has offered. They do so only if it waits for something that may not
 // apply to them, such as the pause of one URL.
 func (t *target) letPass(p *Place) {
 	if p.plain != nil {
@@ -281,6 +281,6 @@ func (t *Turn) NoteCookies(h http.Header) {
 		target := t.place.tenantQueue.target
 		target.mu.Lock()
 		defer target.mu.Unlock()
-		target.plain.tree.SetCookies(cookies)
+		target.plain.tree.SetCookies(t.place.plain.Cookies, cookies)
 	}
 }

@@ -51,7 +51,7 @@ func (t *Tree[T]) accountsOf(c *Call[T], now time.Time) (own, payer *account[T])
 		own = t.account(c.User + 1 + person%peoplePerUser)
 	}
 	user.calls = min(user.calls+1, firstCalls+1)
-	c.user = user
+	c.user, c.person = user, c.User+person
 	if c.Named || !user.servedAt.IsZero() && now.Sub(user.servedAt) >= strangerTime {
 		t.promote(own)
 	}

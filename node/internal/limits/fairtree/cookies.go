@@ -1,6 +1,7 @@
 package fairtree
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/maphash"
 	"strings"
@@ -8,6 +9,9 @@ import (
 
 // maxCookies bounds the cookies of one request or response that count.
 const maxCookies = 32
+
+// nameBits is the part of a cookie's hash that depends only on its name.
+const nameBits = 0xffff << 48
 
 // cookieSeed keys the hashes, so that they reveal nothing and nobody can choose them.
 var cookieSeed = maphash.MakeSeed()
@@ -27,25 +31,35 @@ func (c Cookies) Add(header string) Cookies {
 	return Cookies(hashes)
 }
 
-func hashCookie(nameAndValue string) uint64 {
-	return maphash.String(cookieSeed, strings.TrimSpace(nameAndValue))
+func (c Cookies) first() uint64 { return binary.LittleEndian.Uint64([]byte(c[:8])) }
+
+func hashCookie(cookie string) uint64 {
+	cookie = strings.TrimSpace(cookie)
+	name, _, _ := strings.Cut(cookie, "=")
+	return maphash.String(cookieSeed, name)&nameBits | maphash.String(cookieSeed, cookie)&^nameBits
 }
 
-// SetCookies records the Set-Cookie headers of a response.
-func (t *Tree[T]) SetCookies(headers []string) {
+// SetCookies records the Set-Cookie headers of a response. sent is the cookies of its request. A new value stands for the same person as
+// the one that it replaces, because Rails and others renew a session's cookie with every response.
+func (t *Tree[T]) SetCookies(sent Cookies, headers []string) {
 	for _, header := range headers[:min(len(headers), maxCookies)] {
 		cookie, _, _ := strings.Cut(header, ";")
-		t.cookies.put(hashCookie(cookie), struct{}{})
+		hash := hashCookie(cookie)
+		original, set := t.cookies.get(hash)
+		for c := sent; !set && len(c) > 0; c = c[8:] {
+			if c.first()&nameBits == hash&nameBits {
+				original, set = t.cookies.get(c.first())
+			}
+		}
+		t.cookies.put(hash, cmp.Or(original, hash))
 	}
 }
 
 // person combines the cookies that the backend has set. It returns 0 if there are none.
 func (t *Tree[T]) person(c Cookies) (sum uint64) {
 	for ; len(c) > 0; c = c[8:] {
-		hash := binary.LittleEndian.Uint64([]byte(c[:8]))
-		if _, set := t.cookies.get(hash); set {
-			sum += hash
-		}
+		original, _ := t.cookies.get(c.first())
+		sum += original
 	}
 	return sum
 }

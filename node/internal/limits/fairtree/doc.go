@@ -11,7 +11,7 @@
 // more than the strangers' share.
 //
 // An account has a flow for each kind and priority. A flow serves its oldest call first, but its newest while it overflows (flow.go). One
-// user's unsafe calls of one priority keep their order.
+// person's few waiting writes keep their order (chain.go).
 //
 // The backend may have room for one kind and not for another, so each kind has a heap of its flows. Choosing a call takes logarithmic time
 // in the number of accounts, for each kind that waits.

@@ -9,7 +9,9 @@ func (t *Tree[T]) Check() error {
 		if chain.Len() == 0 {
 			return fmt.Errorf("one of %d chains is empty", len(t.chains))
 		}
-		calls += chain.Len() - 1
+		if chain.Front().Value.(*Call[T]).Unsafe {
+			calls += chain.Len() - 1
+		}
 	}
 	for i := range t.groups {
 		g, flows := &t.groups[i], map[*account[T]]int{}
@@ -23,6 +25,9 @@ func (t *Tree[T]) Check() error {
 			}
 		}
 		for a, n := range flows {
+			if len(a.flows) > 2*maxIdleFlows+n {
+				return fmt.Errorf("an account keeps %d flows", len(a.flows))
+			}
 			if a.waiting != n {
 				return fmt.Errorf("an account counts %d of its %d flows", a.waiting, n)
 			}

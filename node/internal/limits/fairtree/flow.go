@@ -84,22 +84,6 @@ func (f *flow[T]) next(now time.Time) *Call[T] {
 	return f.calls.Back().Value.(*Call[T])
 }
 
-// before reports whether a flow goes before another of its account: it has less usage, or a lone short call.
-func (f *flow[T]) before(other *flow[T], now float64) bool {
-	own, others := f.finish(now), other.finish(now)
-	switch {
-	case f.isShortBeside(other): // bounded, or two looping clients would starve the account's other kinds
-		others *= shortFactor
-	case other.isShortBeside(f):
-		own *= shortFactor
-	}
-	return own < others
-}
-
-func (f *flow[T]) isShortBeside(other *flow[T]) bool {
-	return f.calls.Len() == 1 && f.rank == other.rank && shortFactor*f.kind.Expected() < other.kind.Expected()
-}
-
 // finish returns the flow's usage after its next call, relative to its priority.
 func (f *flow[T]) finish(now float64) float64 {
 	finish := (f.usage.value(now) + f.kind.Expected().Seconds()) * math.Pow(priorityWeight, float64(f.rank))

@@ -1,12 +1,10 @@
 package fairtree_test
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
@@ -64,24 +62,6 @@ func TestPatientClientIsServedWhileItsFlowOverflows(t *testing.T) {
 	}
 }
 
-func TestUnsafeCallsOfOneUserKeepTheirOrder(t *testing.T) {
-	s, n := newServer(2), uint64(0)
-	all := []*kinds.Kind{kindOf(second), kindOf(10 * ms), kindOf(200 * ms)}
-	writer := s.stranger(1, nil)
-	writer.Unsafe = true
-	writer.vary = func(c *call) {
-		n++
-		cookie := fmt.Sprint("session=", n%7)
-		s.SetCookies([]string{cookie})
-		c.URL, c.Kind, c.Cookies = n, all[n%3], fairtree.Cookies("").Add(cookie)
-	}
-	s.every(50*ms, writer)
-	s.every(50*ms, s.stranger(1, all[2]))
-	if s.run(minute); !writer.inOrder() || len(writer.started) < 50 {
-		t.Errorf("%d unsafe calls have started; in order: %v", len(writer.started), writer.inOrder())
-	}
-}
-
 func TestCallThatIsAddedAgainReturnsToItsPosition(t *testing.T) {
 	for _, unsafe := range []bool{false, true} {
 		s := newServer(1)
@@ -102,17 +82,53 @@ func TestCallThatIsAddedAgainReturnsToItsPosition(t *testing.T) {
 	}
 }
 
-func TestUnsafeCallsWaitForTheOneThatWasTaken(t *testing.T) {
-	s := newServer(1)
-	c := s.named(1, kindOf(10*ms)).numberCalls()
-	c.Unsafe = true
-	s.send(c, 3)
-	first := s.Take(anyKind, s.now)
-	if s.Take(anyKind, s.now) != nil {
-		t.Fatal("a call has passed one that has not started")
+func TestUsersWithoutUsageStartByArrival(t *testing.T) {
+	s, kind := newServer(0), kindOf(second)
+	for user := range uint64(10) {
+		s.send(s.named(user, kind), 1)
 	}
-	s.Add(first, s.now)
-	if s.run(second); !c.inOrder() || len(c.started) != 3 {
-		t.Errorf("the calls have waited %v", c.waits)
+	for _, c := range s.clients {
+		s.expectNext(t, c)
+	}
+}
+
+func TestWaitingCallsFollowASplitOfTheirKind(t *testing.T) {
+	s, kind := newServer(0), kindOf(second)
+	report, page := s.named(1, kind), s.named(1, kind)
+	s.loop(1, report, page)
+	page.Kind = kindOf(ms)
+	s.Refile(kind, func(c *call) *kinds.Kind { return c.Item.Kind })
+	s.expectNext(t, page)
+}
+
+func TestCallThatIsAddedAgainIsNoNewArrival(t *testing.T) {
+	s := newServer(0)
+	s.send(s.named(1, kindOf(second)).numberCalls(), 3)
+	s.run(2 * second)
+	for range 10 {
+		c := s.Take(anyKind, s.now)
+		if c.URL != 1 {
+			t.Fatalf("call %d is next", c.URL)
+		}
+		s.Add(c, s.now)
+	}
+}
+
+func TestResponsesThatReachNobodyDoNotHideAnOverflow(t *testing.T) {
+	s := newServer(0)
+	c := s.named(1, kindOf(second))
+	s.send(c, 10)
+	s.run(2 * second)
+	for range 5 {
+		s.send(c, 1)
+		abandoned := s.Take(anyKind, s.now)
+		s.Start(abandoned, second, s.now)
+		s.End(abandoned, second, true, false, s.now)
+	}
+	s.send(c, 1)
+	for waiting := range s.waiting {
+		if !waiting.AwaitsOlder() && waiting.MostAhead(s.now) != 0 {
+			t.Fatal("the flow still starts its oldest call first")
+		}
 	}
 }

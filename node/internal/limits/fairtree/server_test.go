@@ -3,6 +3,7 @@ package fairtree_test
 import (
 	"slices"
 	"sort"
+	"testing"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
@@ -155,4 +156,24 @@ func (c *client) numberCalls() *client {
 
 func (c *client) inOrder() bool {
 	return len(c.started) > 0 && slices.IsSortedFunc(c.started, func(a, b *call) int { return int(a.URL) - int(b.URL) })
+}
+
+// expectNext takes the next call, which must be the given client's.
+func (s *server) expectNext(t *testing.T, want *client) {
+	t.Helper()
+	c := s.Take(anyKind, s.now)
+	if c == nil {
+		t.Fatal("no call may start")
+	}
+	if c.Item != want {
+		t.Errorf("client %d is next, want %d", slices.Index(s.clients, c.Item), slices.Index(s.clients, want))
+	}
+}
+
+// changeAddresses makes the clients send each call as a new user.
+func changeAddresses(clients ...*client) {
+	n := uint64(1e6)
+	for _, c := range clients {
+		c.vary = func(next *call) { n++; next.User = userID(n) }
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 func expectRatio(t *testing.T, a, b time.Duration, least, most float64) {
@@ -48,7 +49,7 @@ func TestPrioritiesDivideOnlyTheirUsersTime(t *testing.T) {
 	expectRatio(t, high.used+normal.used, other.used, 0.9, 1.1)
 }
 
-func TestLoneShortCallPassesItsUsersBacklog(t *testing.T) {
+func TestShortCallPassesItsUsersBacklog(t *testing.T) {
 	s := newServer(1)
 	reports, page := s.named(1, kindOf(second)), s.named(1, kindOf(20*ms))
 	s.loop(20, reports)
@@ -80,67 +81,11 @@ func TestKindWithoutRoomDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-func TestStrangersTogetherGetNoMoreThanKnownUsers(t *testing.T) {
-	for name, invent := range map[string]func(s *server, c *call, n uint64){
-		"addresses":               func(_ *server, c *call, n uint64) { c.User = userID(n) },
-		"addresses, 8 calls each": func(_ *server, c *call, n uint64) { c.User = userID(100 + n/8) },
-		"addresses and priority":  func(_ *server, c *call, n uint64) { c.User, c.Rank = userID(n), int(n%3) },
-		"cookies":                 func(_ *server, c *call, n uint64) { c.Cookies = c.Cookies.Add(fmt.Sprint("id=", n)) },
-		"everything": func(s *server, c *call, n uint64) {
-			s.SetCookies([]string{fmt.Sprint("id=", n/3*3)})
-			c.User, c.Browser, c.URL, c.Cookies = userID(n), n%2 == 0, n%5/4*n, c.Cookies.Add(fmt.Sprint("id=", n))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s, kind, n := newServer(4), kindOf(100*ms), uint64(1000)
-			a, b, crawler := s.stranger(1, kind), s.stranger(2, kind), s.stranger(3, kind)
-			crawler.vary = func(c *call) { n++; invent(s, c, n) }
-			s.loop(10, a, b)
-			s.run(10 * second)
-			s.loop(40, crawler)
-			s.run(10 * second)
-			s.run(minute)
-			expectRatio(t, crawler.used, a.used+b.used, 0.3, 1.1)
-		})
-	}
-}
-
-func TestFirstVisitorPassesACrawlerOfAnotherKind(t *testing.T) {
-	s, n := newServer(4), uint64(0)
-	crawler, visitor := s.stranger(0, kindOf(200*ms)), s.stranger(0, kindOf(100*ms))
-	crawler.vary = func(c *call) { n++; c.User = userID(n) }
-	visitor.vary = crawler.vary
-	s.every(15*ms, crawler)
-	s.every(second, visitor)
-	if s.run(30 * second); len(visitor.waits) < 30 || slices.Max(visitor.waits) > 400*ms {
-		t.Errorf("the visitors have waited %v", visitor.waits)
-	}
-}
-
-func TestFirstVisitorPassesACrawlerThatRepeatsItself(t *testing.T) {
-	const pages, crawledKinds = 500, 20
-	s, n := newServer(4), uint64(0)
-	newAddress := func(c *call) { n++; c.User = userID(n) }
-	for k := range uint64(crawledKinds) {
-		crawler, page := s.stranger(0, kindOf(200*ms)), k
-		crawler.vary = func(c *call) { newAddress(c); page += crawledKinds; c.URL = 1 + page%pages }
-		crawler.timeout = 8 * second
-		s.every(330*ms, crawler)
-	}
-	visitor := s.stranger(0, kindOf(500*ms))
-	visitor.vary = newAddress
-	s.every(second, visitor)
-	s.run(5 * minute)
-	if s.run(minute); len(visitor.waits) < 59 || slices.Max(visitor.waits) > second {
-		t.Errorf("the visitors have waited %v", visitor.waits)
-	}
-}
-
 func TestCollectedCookiesGainAtMostSixteenMoreShares(t *testing.T) {
 	s, kind := newServer(4), kindOf(50*ms)
 	for n := range 200 {
 		cookie := fmt.Sprint("session=", n)
-		s.SetCookies([]string{cookie + "; Path=/; HttpOnly"})
+		s.SetCookies("", []string{cookie + "; Path=/; HttpOnly"})
 		s.stranger(1, kind).Cookies = fairtree.Cookies("").Add("theme=dark; " + cookie)
 	}
 	s.stranger(1, kind) // without a cookie
@@ -149,4 +94,110 @@ func TestCollectedCookiesGainAtMostSixteenMoreShares(t *testing.T) {
 	s.run(20 * second)
 	s.run(minute)
 	expectRatio(t, 4*minute-other.used, other.used, 12, 17.5)
+}
+
+func TestShortCallsPassWithAFifthOfTheTime(t *testing.T) {
+	const equalShare = 1.0 / 20
+	for name, tt := range map[string]struct {
+		change func(long, short *client)
+		share  float64
+	}{
+		"short":          {func(_, _ *client) {}, 0.2},
+		"not short":      {func(_, short *client) { short.Kind = kindOf(300 * ms) }, equalShare},
+		"unknown cost":   {func(_, short *client) { short.Kind = new(kinds.Kind) }, equalShare},
+		"lower priority": {func(_, short *client) { short.Rank = 2 }, equalShare},
+		"named users":    {func(long, _ *client) { long.Named = true }, equalShare},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, kind := newServer(4), kindOf(second)
+			short := s.stranger(100, kindOf(100*ms))
+			for user := range uint64(19) {
+				long := s.stranger(user, kind)
+				tt.change(long, short)
+				s.loop(2, long)
+			}
+			s.run(10 * minute) // earns no credit for later
+			s.loop(10, short)
+			s.run(minute)
+			s.run(2 * minute)
+			expectRatio(t, short.used, 8*minute, 0.8*tt.share, 1.2*tt.share)
+		})
+	}
+}
+
+func TestWeightsHoldForCallsThatOutlastTheFadingOfUsage(t *testing.T) {
+	s, kind := newServer(1), kindOf(minute)
+	heavy, light := s.named(1, kind), s.named(2, kind)
+	heavy.Weight = 3
+	s.loop(2, heavy, light)
+	s.run(200 * minute)
+	expectRatio(t, heavy.used, light.used, 2.7, 3.3)
+}
+
+func TestEarlierUsageFades(t *testing.T) {
+	s, kind := newServer(1), kindOf(100*ms)
+	early, late := s.named(1, kind), s.named(2, kind)
+	s.loop(2, early)
+	s.run(5 * minute)
+	s.loop(2, late)
+	s.run(10 * second)
+	s.run(minute)
+	expectRatio(t, early.used, late.used, 0.9, 1.1)
+}
+
+func TestCallCostsWhatItTookOnceItHasEnded(t *testing.T) {
+	s, kind := newServer(0), kindOf(second)
+	ada, bob := s.named(1, kind), s.named(2, kind)
+	running := new(ada.call)
+	s.Start(running, 2*second, s.now)
+	s.Start(new(bob.call), second, s.now)
+	s.send(ada, 2)
+	s.send(bob, 2)
+	s.expectNext(t, bob)
+	s.End(running, ms, true, true, s.now)
+	s.expectNext(t, ada)
+}
+
+func TestRefundOfAnOldChargeLeavesLaterUsage(t *testing.T) {
+	s, kind := newServer(0), kindOf(second)
+	ada, bob := s.named(1, kind), s.named(2, kind)
+	poll := new(ada.call)
+	s.Start(poll, minute, s.now)
+	s.run(minute)
+	s.Start(new(ada.call), 2*second, s.now)
+	s.Start(new(bob.call), second, s.now)
+	s.End(poll, 0, true, true, s.now)
+	s.send(ada, 1)
+	s.send(bob, 1)
+	s.expectNext(t, bob)
+}
+
+func TestCookiesDoNotDivideANamedUser(t *testing.T) {
+	s, kind := newServer(1), kindOf(100*ms)
+	s.SetCookies("", []string{"session=1"})
+	s.named(1, kind).Cookies = fairtree.Cookies("").Add("session=1")
+	s.named(1, kind)
+	other := s.named(2, kind)
+	s.loop(2, s.clients...)
+	s.run(minute)
+	expectRatio(t, other.used, minute, 0.45, 0.55)
+}
+
+func TestBackendWithoutRoomDoesNotBlockOthers(t *testing.T) {
+	s, kind := newServer(0), kindOf(second)
+	blocked, other := s.named(1, kind), s.named(1, kind)
+	other.Backend = 1
+	s.loop(1, blocked, other)
+	if s.Take(func(c *call) bool { return c.Backend == 1 }, s.now) == nil {
+		t.Error("no call may start")
+	}
+}
+
+func TestUsageOfAKindCountsOnlyWithinABacklog(t *testing.T) {
+	s := newServer(1)
+	pages, report := s.named(1, kindOf(100*ms)), s.named(1, kindOf(second))
+	s.send(pages, 30)
+	s.run(4 * second)
+	s.loop(1, report, pages)
+	s.expectNext(t, pages)
 }

@@ -27,9 +27,10 @@ type Call[T any] struct {
 	Cookies Cookies
 	Browser bool
 	Rank    int  // of its priority; 0 is the highest
-	Unsafe  bool // it may change something
+	Unsafe  bool // it keeps its order among its sender's writes; the Tree clears it in a backlog
 
 	sequence         uint64 // 0 until the Tree has seen the call
+	person           uint64 // a hash of the user and the cookies that the backend has set
 	user, own, payer *account[T]
 	flow             *flow[T]      // kept after the call has left it
 	inFlow, inChain  *list.Element // nil if absent
@@ -43,7 +44,7 @@ func (c *Call[T]) Follow(earlier *Call[T]) { c.sequence = earlier.sequence }
 
 func (c *Call[T]) before(other *Call[T]) bool { return c.sequence < other.sequence }
 
-// AwaitsOlder reports whether a waiting call is unsafe, and cannot be taken before an older one of its user.
+// AwaitsOlder reports whether a waiting call is unsafe, and cannot be taken before an older one of its sender.
 func (c *Call[T]) AwaitsOlder() bool { return c.inFlow == nil }
 
 // MostAhead bounds the calls of its flow or chain that are sure to start before a waiting call.
@@ -59,7 +60,7 @@ func (c *Call[T]) MostAhead(now time.Time) int {
 
 // Position counts the older calls in the flow or the chain of a waiting call, up to the given number.
 func (c *Call[T]) Position(most int) (n int) {
-	for e := cmp.Or(c.inChain, c.inFlow).Prev(); e != nil && n < most; e = e.Prev() {
+	for e := cmp.Or(c.inFlow, c.inChain).Prev(); e != nil && n < most; e = e.Prev() {
 		n++
 	}
 	return n
@@ -69,21 +70,16 @@ func (c *Call[T]) Position(most int) (n int) {
 type Tree[T any] struct {
 	groups [groups]group[T]
 	shared [2 * popularityLevels]account[T]
-	// chains holds each user's unsafe calls by arrival. Only the first of a chain can be in a flow.
 	chains map[chainID]*list.List
 
 	accounts recent[*account[T]]
-	cookies  recent[struct{}] // that the backend has set
+	cookies  recent[uint64] // those that the backend has set, each with the hash of its original value
 	urls     popularity
 
 	clock                 clock
+	shortCredit           time.Duration // see shortBefore
 	len                   int
 	arrivals, activations uint64
-}
-
-type chainID struct {
-	user uint64
-	rank int
 }
 
 // Len returns the number of waiting calls.
@@ -105,7 +101,7 @@ func (t *Tree[T]) identify(c *Call[T], now time.Time) (isNew bool) {
 func (t *Tree[T]) Add(c *Call[T], now time.Time) {
 	isNew := t.identify(c, now)
 	t.len, c.taken = t.len+1, false
-	if c.Unsafe && !t.joinChain(c) {
+	if c.Unsafe && !t.joinChain(c, now) {
 		return
 	}
 	t.joinFlow(c)
@@ -115,28 +111,6 @@ func (t *Tree[T]) Add(c *Call[T], now time.Time) {
 	case isNew:
 		f.arrived.add(now)
 	}
-}
-
-// joinChain reports whether the call is now the first of its chain.
-func (t *Tree[T]) joinChain(c *Call[T]) bool {
-	id := chainID{c.User, c.Rank}
-	if c.inChain != nil { // it was taken, and has kept its position
-		return c.inChain.Prev() == nil
-	}
-	if t.chains[id] == nil {
-		if t.chains == nil {
-			t.chains = make(map[chainID]*list.List)
-		}
-		t.chains[id] = list.New()
-	}
-	c.inChain = insertByArrival(t.chains[id], c)
-	if c.inChain.Prev() != nil {
-		return false
-	}
-	if second := c.inChain.Next(); second != nil && second.Value.(*Call[T]).inFlow != nil {
-		t.leaveFlow(second.Value.(*Call[T]))
-	}
-	return true
 }
 
 func (t *Tree[T]) joinFlow(c *Call[T]) {
@@ -174,24 +148,24 @@ func (t *Tree[T]) take(c *Call[T]) {
 	}
 }
 
-// LetPass ends the wait of a user's later unsafe calls for one that Take has returned. Start does so too.
-func (t *Tree[T]) LetPass(c *Call[T]) {
-	if c.inChain == nil {
-		return
-	}
-	id := chainID{c.User, c.Rank}
-	chain := t.chains[id]
-	chain.Remove(c.inChain)
-	if c.inChain = nil; chain.Len() == 0 {
-		delete(t.chains, id)
-	} else if first := chain.Front().Value.(*Call[T]); first.inFlow == nil && !first.taken {
-		t.joinFlow(first)
-	}
-}
-
 // Take removes and returns the call that starts next, of those for whose kind the target has room. It returns nil if there is none.
 // hasRoom gets one call of each kind and backend that it must judge. The caller must then call Start, Add or LetPass.
 func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
+	best := t.fairest(hasRoom)
+	if best == nil {
+		return nil
+	}
+	best = cmp.Or(t.shortBefore(best, hasRoom), best)
+	c := best.next(now)
+	if best.passed++; c == best.oldest() {
+		best.passed = 0
+	}
+	t.take(c)
+	return c
+}
+
+// fairest returns the flow whose turn it is by usage, or nil.
+func (t *Tree[T]) fairest(hasRoom func(*Call[T]) bool) *flow[T] {
 	best := t.groups[known].first(hasRoom)
 	if f := t.firstOfStrangers(hasRoom); f != nil && (best == nil || t.strangersKey() < best.key) {
 		best = f
@@ -200,16 +174,29 @@ func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
 		return nil
 	}
 	for _, f := range best.account.flows {
-		if f.queue != nil && f != best && f.before(best, t.clock.now) && hasRoom(f.oldest()) {
+		if f.queue != nil && f != best && f.finish(t.clock.now) < best.finish(t.clock.now) && hasRoom(f.oldest()) {
 			best = f
 		}
 	}
-	c := best.next(now)
-	if best.passed++; c == best.oldest() {
-		best.passed = 0
+	return best
+}
+
+// shortBefore returns a flow whose short call passes the flow that is due, or nil. A crawler that reuses its addresses looks like many
+// light users, so usage alone would put all its expensive calls before the pages of anyone who is more active. Each call that starts in
+// its turn therefore lets 1/shortFactor of its cost pass. The shares of named users stay exact.
+func (t *Tree[T]) shortBefore(due *flow[T], hasRoom func(*Call[T]) bool) *flow[T] {
+	most := due.kind.Cost() / shortFactor
+	isShort := func(c *Call[T]) bool {
+		return 0 < c.Kind.Cost() && c.Kind.Cost() < most && c.Rank <= due.rank && hasRoom(c)
 	}
-	t.take(c)
-	return c
+	if t.shortCredit > 0 && !due.oldest().Named {
+		if f := t.fairest(isShort); f != nil {
+			t.shortCredit -= f.kind.Cost()
+			return f
+		}
+	}
+	t.shortCredit = min(t.shortCredit, 0) + most
+	return nil
 }
 
 // first returns a flow of the account with the least usage, or nil.
@@ -276,9 +263,7 @@ func (t *Tree[T]) charge(c *Call[T], seconds float64) {
 	if c.payer != c.own {
 		c.payer.charge(seconds, now)
 	}
-	if g := c.payer.group; c.own.group != known {
-		t.groups[g].usage.add(seconds, now)
-	}
+	t.groups[c.payer.group].usage.add(seconds, now)
 	if c.flow != nil {
 		c.flow.usage.add(seconds, now)
 	}

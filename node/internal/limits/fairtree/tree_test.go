@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,7 +51,7 @@ func (m *model) add(t *rapid.T) {
 // isBehind reports whether an unsafe call must wait for an older one.
 func (m *model) isBehind(c *call) bool {
 	return c.Unsafe && slices.ContainsFunc(slices.Concat(m.waiting, m.taken), func(o *call) bool {
-		return o.Unsafe && o.User == c.User && o.Rank == c.Rank && o.URL < c.URL
+		return o.Unsafe && o.User == c.User && o.Cookies == c.Cookies && o.Rank == c.Rank && o.URL < c.URL
 	})
 }
 
@@ -108,7 +109,7 @@ func (m *model) actions() map[string]func(*rapid.T) {
 func TestEveryCallLeavesExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{now: time.Unix(1e9, 0), kinds: []*kinds.Kind{kindOf(10 * ms), kindOf(second), new(kinds.Kind)}}
-		m.tree.SetCookies([]string{"a=1", "b=2"})
+		m.tree.SetCookies("", []string{"a=1", "b=2"})
 		actions := m.actions()
 		for range 4 { // a stranger needs many steps to become known
 			t.Repeat(actions)
@@ -129,7 +130,7 @@ func TestMemoryIsBoundedWhateverStrangersInvent(t *testing.T) {
 	heapAfter := func(calls int) int64 {
 		for range calls {
 			n++
-			s.SetCookies([]string{fmt.Sprint("id=", n)})
+			s.SetCookies("", []string{fmt.Sprint("id=", n)})
 			s.Add(&call{Arrived: s.now, Kind: kind, URL: n, User: userID(n), Weight: 1, Rank: int(n % 3), Unsafe: n%2 == 0}, s.now)
 			if s.Len() > 10 {
 				c := s.Take(anyKind, s.now)
@@ -165,5 +166,24 @@ func BenchmarkTake(b *testing.B) {
 				s.Add(c, s.now)
 			}
 		})
+	}
+}
+
+func TestOnlyTheFirstCookiesOfARequestCount(t *testing.T) {
+	many := fairtree.Cookies("").Add(strings.Repeat("a=1;", 100))
+	if many.Add("b=2") != many {
+		t.Error("the cookies have no bound")
+	}
+}
+
+func TestBacklogKeepsFewFlowsOfFormerKinds(t *testing.T) {
+	s := newServer(0)
+	s.send(s.named(1, kindOf(second)), 1)
+	for range 100 {
+		s.send(s.named(1, kindOf(ms)), 1)
+		s.Take(anyKind, s.now)
+	}
+	if err := s.Check(); err != nil {
+		t.Error(err)
 	}
 }

@@ -30,6 +30,8 @@ type Kind struct {
 	ID uint32
 	history
 
+	operation string // the Operation.Name of all its requests, or ""
+
 	parent   *Kind
 	word     uint16 // which the URLs of parent need to be of this kind
 	children []*Kind

@@ -5,9 +5,13 @@ import "strings"
 // methodNames is indexed by methodNumber.
 var methodNames = [...]string{"OTHER", "GET", "HEAD/OPTIONS", "POST", "PUT/PATCH/DELETE"}
 
-// Pattern describes the kind's requests to a person, as in "GET /*/*/blame/*/**". A Kind keeps no text, so it needs the arguments of Parse for
+// Pattern describes the kind's requests to a person, as in "GET /*/*/blame/*/**". A Kind keeps no URL, so it needs the arguments of Parse for
 // one of them. The pattern has only words that all requests of the kind share, and that show permits. Pattern needs no lock, and k may be nil.
+// The pattern of an operation is its name.
 func (k *Kind) Pattern(method, target string, show func(word string) bool) string {
+	if k != nil && k.operation != "" {
+		return k.operation
+	}
 	u := Parse(method, target, 0)
 	path, query, _ := strings.Cut(target, "?")
 	path = strings.Trim(path, "/")

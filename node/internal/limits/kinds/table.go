@@ -4,10 +4,14 @@
 // as "blame" in the third segment or "action=history", gets a kind of its own once its requests are clearly slower or faster than the
 // others of their kind. So does a segment that many of them have. Numbers, hashes and invented names create no kinds.
 //
+// A named operation, such as an MCP tool, is a kind from its first request on, because its URL says nothing about its cost.
+//
 // The package has no clock, goroutine or lock.
 package kinds
 
 import (
+	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -16,6 +20,8 @@ import (
 const (
 	// maxSplits bounds the kinds that words have created. The least recently used one makes room.
 	maxSplits = 128
+	// maxOperations bounds the kinds of operations. One makes room if it has had none of the last staleSamples samples.
+	maxOperations, staleSamples = 128, 1024
 	// A word splits a kind if the durations with and without it differ by splitFactor, and by splitScore standard errors.
 	splitFactor, splitScore = 2.5, 4
 	// A segment splits a kind if minCommon of its recent requests have it, and at least one in commonShare.
@@ -26,22 +32,16 @@ const (
 
 // Table holds the kinds of one site. The zero Table is ready for use. It is not safe for concurrent use.
 type Table struct {
-	shapes  map[shape]*Kind
-	splits  []*Kind
-	learned uint64 // samples so far
-	lastID  uint32
+	shapes     map[shape]*Kind
+	operations map[string]*Kind
+	splits     []*Kind
+	learned    uint64 // samples so far
+	lastID     uint32
 }
 
 // Of returns the kind of a request. It may change with each call of Learn.
 func (t *Table) Of(u *URL) *Kind {
-	k := t.shapes[u.shape]
-	if k == nil {
-		if t.shapes == nil {
-			t.shapes = make(map[shape]*Kind)
-		}
-		k = t.newKind()
-		t.shapes[u.shape] = k
-	}
+	k := t.rootOf(u)
 	for i := 0; i < len(k.children); i++ {
 		if child := k.children[i]; u.words.has(child.word) {
 			k, i = child, -1
@@ -50,16 +50,37 @@ func (t *Table) Of(u *URL) *Kind {
 	return k
 }
 
+// rootOf returns the kind of a request's operation if there is room for it, and otherwise that of its shape.
+func (t *Table) rootOf(u *URL) *Kind {
+	if t.shapes == nil {
+		t.shapes, t.operations = make(map[shape]*Kind), make(map[string]*Kind)
+	}
+	name := u.Operation.Name
+	k := t.operations[name]
+	if k == nil && name != "" && len(t.operations) < maxOperations {
+		k = t.newKind()
+		k.operation, t.operations[name] = name, k
+	}
+	if k = cmp.Or(k, t.shapes[u.shape]); k == nil {
+		k = t.newKind()
+		t.shapes[u.shape] = k
+	}
+	return k
+}
+
 func (t *Table) newKind() *Kind {
 	t.lastID++
-	return &Kind{ID: t.lastID}
+	return &Kind{ID: t.lastID, usedAt: t.learned}
 }
 
 // Learn records a successful request. If that splits its kind, Learn returns that kind, which has lost some of its URLs.
 func (t *Table) Learn(u *URL, m Measurement) (split *Kind) {
 	k := t.Of(u)
 	t.learned++
-	k.usedAt = t.learned
+	k.usedAt, t.rootOf(u).usedAt = t.learned, t.learned
+	if k.operation != u.Operation.Name { // there was no room for it
+		maps.DeleteFunc(t.operations, func(_ string, other *Kind) bool { return t.learned-other.usedAt > staleSamples })
+	}
 	s := sample{words: u.words, took: m.Took, company: m.Company, waited: m.Waited, log: logOf(m.Took)}
 	if m.Waited && k.longest > 0 {
 		s.took = min(s.took, k.longest)
@@ -85,7 +106,7 @@ func logOf(d time.Duration) float64 { return math.Log((d + 10*time.Millisecond).
 // there is none.
 func (k *Kind) commonSegment(u *URL) uint16 {
 	for at, word := range u.words[:min(u.shape.depth, maxSegments)] {
-		if k.requires(word) {
+		if k.requires(word) || k.operation != "" { // each operation would spend splits on the same path
 			continue
 		}
 		n := 0
@@ -157,7 +178,7 @@ func separation(a, b moments) float64 {
 // split moves the URLs with a word to a new kind. Both kinds keep their own samples, and the one with more keeps the ID.
 func (t *Table) split(k *Kind, word uint16) {
 	child := t.newKind()
-	child.parent, child.word, child.usedAt = k, word, t.learned
+	child.parent, child.word, child.operation = k, word, k.operation
 	k.children = append(k.children, child)
 	samples := slices.Concat(k.quiet, k.recent[k.next:], k.recent[:k.next])
 	quiet, alike := k.quiet, k.costsAlike(word)

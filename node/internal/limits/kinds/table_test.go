@@ -208,3 +208,44 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func operation(name string) *kinds.URL {
+	u := kinds.Parse("POST", "/mcp", 0)
+	u.Operation.Name = name
+	return &u
+}
+
+func TestOperationIsAKindBeforeAnyResponseAndStaysOne(t *testing.T) {
+	var table kinds.Table
+	quick := table.Of(operation("tool add"))
+	if quick == table.Of(operation("tool search")) {
+		t.Error("two tools are one kind")
+	}
+	for range 20 {
+		if table.Learn(operation("tool add"), kinds.Measurement{Took: ms}) != nil {
+			t.Error("the path has split the kind")
+		}
+	}
+	if got := quick.Pattern("POST", "/mcp", func(string) bool { return false }); got != "tool add" {
+		t.Errorf("the pattern is %q", got)
+	}
+}
+
+func TestInventedOperationsAreBoundedAndMakeRoom(t *testing.T) {
+	var table kinds.Table
+	early, late := operation("tool early"), operation("tool late")
+	kept, seen := table.Of(early), map[*kinds.Kind]bool{}
+	for n := range 1000 {
+		seen[table.Of(operation(fmt.Sprint("tool ", n)))] = true
+	}
+	if len(seen) > 128 {
+		t.Errorf("there are %d kinds", len(seen))
+	}
+	for range 600 {
+		table.Learn(early, kinds.Measurement{Took: ms})
+		table.Learn(late, kinds.Measurement{Took: ms})
+	}
+	if table.Of(early) != kept || table.Of(late) == table.Of(operation("")) {
+		t.Error("a tool that is in use has no kind of its own")
+	}
+}

@@ -18,11 +18,19 @@ const (
 // maxDepth is the number of segments beyond which URLs have the same shape.
 const maxDepth = 6
 
-// URL holds the hashes by which a request's kind is found. It keeps no text.
+// URL holds the hashes by which a request's kind is found. It keeps no text of the path or the query.
 type URL struct {
 	ID    uint64 // of the whole URL; never 0
 	shape shape
 	words words
+
+	Operation Operation // set by the caller of Parse
+}
+
+// Operation is what the body of a JSON-RPC or GraphQL request asks for.
+type Operation struct {
+	Name      string // such as "tool search"; may be empty
+	Unordered bool   // it may pass its sender's earlier requests, although it is a POST
 }
 
 // shape is what all URLs of a kind have in common. There are only a few hundred shapes.

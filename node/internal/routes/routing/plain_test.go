@@ -70,7 +70,9 @@ func TestSubjectIsThePathAndTheDestination(t *testing.T) {
 		{`POST /mcp {"params":{"name":"a"}}`, `POST /mcp {"params":{"name":"b"}}`, false},
 	} {
 		a, b := requestFrom(tt.a), requestFrom(tt.b)
-		if got := subjectOf(a, a.Body) == subjectOf(b, b.Body); got != tt.alike {
+		first, _ := subjectOf(a, a.Body)
+		second, _ := subjectOf(b, b.Body)
+		if got := first == second; got != tt.alike {
 			t.Errorf("%s and %s: alike is %v", tt.a, tt.b, got)
 		}
 	}

@@ -73,8 +73,10 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 
 // inspectPlain describes the plain call of a waiting client.
 func (r *Route) inspectPlain(c *job.Call, q *job.Request, content []byte) {
-	c.Subject, c.Computes = subjectOf(q, content), isGitFetch(q, content)
-	c.URL = kinds.Parse(q.Method, strings.TrimPrefix(q.URL, r.URL), c.Subject)
+	subject, operation := subjectOf(q, content)
+	c.Subject, c.Computes = subject, isGitFetch(q, content)
+	c.URL = kinds.Parse(q.Method, strings.TrimPrefix(q.URL, r.URL), subject)
+	c.URL.Operation = operation
 	if c.Computes {
 		c.URL = kinds.GitFetch(c.URL)
 	}
