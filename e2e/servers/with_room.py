@@ -33,7 +33,10 @@ async def one_502(url: str, _: Program) -> Outcome:
 
 
 async def restart(url: str, server: Program) -> Outcome:
-    """Kills the server under load, and times the requests that begin once it is back."""
+    """Times the requests that begin once a killed server is back.
+
+    The kill follows a rise in traffic, which makes it look most like a crash from overload.
+    """
     back = False
     times = []
 
@@ -44,8 +47,9 @@ async def restart(url: str, server: Program) -> Outcome:
             times.append(took)
         return took
 
-    load = asyncio.create_task(arrivals(16, 22, search))
-    await asyncio.sleep(4)
+    await arrivals(4, 3, search)
+    load = asyncio.create_task(arrivals(16, 20, search))
+    await asyncio.sleep(1)
     server.kill()
     async with servers.started(server):
         back = True
