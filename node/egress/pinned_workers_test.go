@@ -117,3 +117,15 @@ func TestModelCallStartsNoTrial(t *testing.T) {
 		}
 	})
 }
+
+// Puma accepts a new connection now and then, so the waits grow gradually.
+func TestOvertakenConnectionDoesNotExcuseALongerWait(t *testing.T) {
+	withWorkerHost(t, 100, "", func(h workerHost, c *Client) {
+		go h.get(c, 3*pageTime, new(hangup.Watch))
+		go h.get(c, 6*pageTime, new(hangup.Watch))
+		synctest.Wait()
+		if dials := h.browse(c, 20*pageTime, pageTime); dials < 10 {
+			h.t.Errorf("%d connections for 20 requests, want reuse to end", dials)
+		}
+	})
+}
