@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -40,7 +40,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 	owners, lastNodes := n.newRouteOwners(p), n.addClusterSize(ctx, p)
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
-		PlainBasis: func(route string) adaptive.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
+		PlainBasis: func(route string) congestion.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
 		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), MaxIdleConns: n.idleConns(),
@@ -90,7 +90,7 @@ func (n *Node) newRouteOwners(p *parts) *routeowner.Table {
 	}
 	return routeowner.New(routeowner.Config{
 		Loads:       loads,
-		Bases:       func() map[string]adaptive.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
+		Bases:       func() map[string]congestion.Basis { return convertValues(n.via.Load().Routes(), p.plainBasis) },
 		SelfID:      n.cfg.Cluster.SelfID,
 		Unavailable: func() bool { return n.draining.Load() || p.full() },
 		Learning:    p.policy.AwaitsShare,
@@ -130,13 +130,13 @@ func (p *parts) ownedTarget(route *routing.Route) string {
 }
 
 // plainBasis returns what limits the web requests of a route at this node. route is nil if a reload has removed it.
-func (p *parts) plainBasis(route *routing.Route) adaptive.Basis {
+func (p *parts) plainBasis(route *routing.Route) congestion.Basis {
 	if route == nil {
-		return adaptive.OtherLimit
+		return congestion.OtherLimit
 	}
 	switch target := route.Target(); {
 	case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !p.policy.Unlimited(job.Lane{Target: target}.Host()):
-		return adaptive.OtherLimit
+		return congestion.OtherLimit
 	case route.Pool != "":
 		return p.pools.Basis(route.Pool)
 	default:

@@ -35,6 +35,7 @@ var layers = [][]string{
 		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery", "node/internal/l8/replay",
 		"node/internal/fence", "node/internal/hangup", "node/internal/issuers", "node/internal/waitreason", "node/internal/peers/exchange",
 		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath",
+		"node/internal/limits/congestion", "node/internal/limits/abandoned",
 		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/callclass"},
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
 	{"node/internal/placement", "node/internal/promptcache", "node/internal/refusals", "node/internal/stall", "node/internal/oldnodes",

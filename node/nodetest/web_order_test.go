@@ -51,11 +51,11 @@ func TestWebSavesKeepTheirOrder(t *testing.T) {
 			first := s.startViaRequest("PUT", "/via/api/slow", "text", "X-Aqueduct-User-ID", "ada")
 			saves.Go(func() { first.wait() })
 			time.Sleep(orderedTime)
-			for n := range 8 {
-				want = append(want, fmt.Sprintf("/%c/doc?save=%d", 'a'+n%2, n))
+			for n := range 60 {
+				want = append(want, fmt.Sprintf("/%c/doc?save=%d", 'a'+n%7, n))
 				save := s.startViaRequest("PUT", "/via/api"+want[n+1], "text", "X-Aqueduct-User-ID", "ada")
 				saves.Go(func() { save.wait() })
-				time.Sleep(3 * orderedTime)
+				time.Sleep(orderedTime / 3)
 			}
 			if saves.Wait(); !slices.Equal(paths(), want) {
 				t.Errorf("%s: the backends got %v", settings, paths())

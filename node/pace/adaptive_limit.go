@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 )
 
@@ -28,7 +29,7 @@ func (s *Signal) Sample() (sample adaptive.Sample) {
 	case s.Served.Complete && s.Status >= http.StatusOK && s.Status < http.StatusBadRequest && !s.HungUp:
 		return adaptive.Sample{Outcome: adaptive.Served, Tokens: s.Served.Tokens, FirstByte: s.Served.FirstByte, Tenant: s.Tenant}
 	}
-	if !s.HungUp && !s.TimedOut {
+	if sample.HungUp = s.HungUp; !s.HungUp && !s.TimedOut {
 		sample.Broke = s.Status == http.StatusBadGateway || s.Status == 0 && s.Failed
 		sample.Failed = sample.Broke || rejected || s.Status >= http.StatusInternalServerError
 		sample.RateLimited = rejected && s.Status < http.StatusInternalServerError
@@ -70,7 +71,7 @@ func (t *trial) end(sig *Signal, now time.Time) {
 
 // PlainLimit returns the adaptive limit of plain calls, or nil if there is none. The caller must apply it to the jobs with a
 // Price.Subject, and send its pings.
-func (b *Budget) PlainLimit() *adaptive.Plain {
+func (b *Budget) PlainLimit() *congestion.Plain {
 	if b.settings.Adaptive || b.settings.AdaptivePlain {
 		return &b.adaptive.Plain
 	}
@@ -78,10 +79,10 @@ func (b *Budget) PlainLimit() *adaptive.Plain {
 }
 
 // PlainBasis returns what the node has learned about the limits of the target's plain calls.
-func (b *Budget) PlainBasis(now time.Time) adaptive.Basis {
+func (b *Budget) PlainBasis(now time.Time) congestion.Basis {
 	hinted := b.learned.concurrency.value > 0 || b.Rate() < b.settings.RPS
 	if hinted || b.reportsQuota || b.PlainLimit() == nil {
-		return adaptive.OtherLimit
+		return congestion.OtherLimit
 	}
 	return b.adaptive.Plain.Basis(now)
 }

@@ -60,9 +60,12 @@ func (b *Budget) Wait(now time.Time) (wait time.Duration, ok bool) {
 	return b.starts.Wait(b.usableRate(), now), true
 }
 
+// FreeSlots returns the number of dispatches that the concurrency limit has room for. It ignores PlainLimit.
+func (b *Budget) FreeSlots() int { return b.usableSlots() - b.inFlight }
+
 // Room returns the number of dispatches that may start now.
 func (b *Budget) Room(now time.Time) int {
-	return max(0, min(b.usableSlots()-b.inFlight, b.starts.Available(b.usableRate(), now)))
+	return max(0, min(b.FreeSlots(), b.starts.Available(b.usableRate(), now)))
 }
 
 // Take records the start of a dispatch that Wait allowed, or of a direct attempt. Any number of direct attempts delays the next

@@ -36,6 +36,9 @@ func (q *Queue) Abandon(lane job.Lane, id job.ID, arrived time.Time) {
 		slot, waitEnd = turn.slot, turn.slot.Started()
 		if !turn.abandoned {
 			turn.abandoned = true
+			if p.plain != nil {
+				p.plain.atLimit.Abandon()
+			}
 			t.pace.CountAbandoned(slot, +1, now)
 		}
 	} else if p.state == running { // its attempt has ended

@@ -3,7 +3,7 @@ package queue
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 )
 
@@ -20,7 +20,7 @@ func (t *target) startPings(r *run) {
 		return
 	}
 	t.q.working.Go(func() {
-		pools.Ping(r.reads, t.name, first, func(use func(*adaptive.Plain, time.Time)) {
+		pools.Ping(r.reads, t.name, first, func(use func(*congestion.Plain, time.Time)) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			now := time.Now()
@@ -31,10 +31,10 @@ func (t *target) startPings(r *run) {
 }
 
 // PlainBasis returns the pace.Budget.PlainBasis of a target.
-func (q *Queue) PlainBasis(name string) adaptive.Basis {
+func (q *Queue) PlainBasis(name string) congestion.Basis {
 	t := q.find(name)
 	if t == nil {
-		return adaptive.Untried
+		return congestion.Untried
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,7 +8,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/internal/useragent"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/abandoned"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
@@ -23,20 +25,28 @@ import (
 // plainRecheck is how often the backends are asked again for room, because their limits also rise as time passes.
 const plainRecheck = 50 * time.Millisecond
 
+// A bot that names itself is one user, whatever its addresses. All names share botAccounts users, so invented ones gain little.
+const botAccounts = 8
+
 // plainCalls is what a target has for plain calls.
 type plainCalls struct {
-	tree    fairtree.Tree[*Place]
-	kinds   kinds.Table
-	offered *Place // the call whose turn it is; may have left its window since
+	tree      fairtree.Tree[*Place]
+	kinds     kinds.Table
+	kept      keptSlot
+	abandoned abandoned.Work
+	servedAt  time.Time // of the latest success that reached its client
+	offered   *Place    // the call whose turn it is; may have left its window since
 }
 
 // plainCall is what the tree and the backend's limit know about a job.
 type plainCall struct {
 	fairtree.Call[*Place]
-	atLimit adaptive.Call
-	pass    uint64          // target.pass when the call was last offered
-	work    time.Duration   // what the attempts that have ended have cost the backend
-	limit   *adaptive.Plain // set while the call is in flight under the limit of a single server
+	atLimit congestion.Call
+	pass    uint64            // target.pass when the call was last offered
+	work    time.Duration     // what the attempts that have ended have cost the backend
+	limit   *congestion.Plain // set while the call is in flight under the limit of a single server
+	hangUp  *abandoned.Call   // nil unless its client has left while a backend had it
+	short   bool              // see keptSlot
 }
 
 // newPlainCall returns nil unless the job is the plain call of a waiting client, and needs a slot.
@@ -45,7 +55,7 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	if r.Call == nil || r.Call.Subject == 0 || r.Call.Class == job.SlotlessClass {
 		return nil
 	}
-	c := &plainCall{atLimit: adaptive.Call{URL: r.Call.URL, Computes: r.Call.Computes}}
+	c := &plainCall{atLimit: congestion.Call{URL: r.Call.URL, Computes: r.Call.Computes}}
 	if c.atLimit.URL.ID == 0 { // the job was read from the store
 		c.atLimit.URL = kinds.Parse(r.Method, r.URL, r.Call.Subject)
 	}
@@ -57,6 +67,8 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	}
 	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
 		c.User, c.Named = xxhash.Sum64String(r.UserID), true
+	} else if name := useragent.Bot(agent); name != "" && isSafe && strings.HasPrefix(r.UserID, "ip-") {
+		c.User, c.Cookies, c.Browser = xxhash.Sum64String(name)%botAccounts, "", false
 	}
 	return c
 }
@@ -181,13 +193,20 @@ func (t *target) offerPlain(due *pace.Flow[*tenantQueue], now time.Time) bool {
 func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	c := p.plain
 	c.atLimit.Describe(&t.plain.kinds)
-	if t.pace.HasExtraSlot(now) { // for any user, because the tree applies the result to all users of this kind
+	wasted := t.plain.abandoned.LeastCost(c.atLimit.Kind, now)
+	// The extra slot is for any user here, because the tree applies the result to all users of this kind.
+	if t.pace.HasExtraSlot(now) && wasted == 0 {
 		return true
 	}
+	budget, kept := t.pace.Budget(), t.plain.kept.from(max(c.atLimit.Cost, wasted), now)
+	if free := budget.FreeSlots(); free <= 0 || kept.IsNext(free, free+budget.InFlight()) {
+		return false
+	}
 	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
+		p.placement().Kept = kept
 		return pools.HasRoom(p.placement())
 	}
-	limit := t.pace.Budget().PlainLimit()
+	limit := budget.PlainLimit()
 	return limit == nil || limit.Ineligible() && !t.settings.Adaptive || limit.Admits(&c.atLimit, now)
 }
 
@@ -233,6 +252,7 @@ func (t *target) startPlain(p *Place, now time.Time) {
 			c.limit.Start(&c.atLimit, now)
 		}
 	}
+	t.plain.kept.start(c, now)
 	t.plain.tree.Start(&c.Call, t.plainCost(p, c.atLimit.ExpectedWork), now)
 }
 
@@ -247,30 +267,32 @@ func (t *target) plainCost(p *Place, took time.Duration) time.Duration {
 // endPlain learns from a call whose permit has ended. s is nil if it was not sent.
 func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 	c, all := turn.place.plain, t.plain
-	var sample adaptive.Sample
+	outcome, result := congestion.Unknown, &c.atLimit.Result
+	defer func() { c.limit, c.hangUp, *result = nil, nil, congestion.Result{} }()
 	if s != nil {
-		sample = s.Sample()
+		outcome = s.Sample().Plain()
 	}
 	if c.limit != nil {
-		c.limit.Done(&c.atLimit, sample, now)
-	}
-	result := c.atLimit.Result
-	c.limit, c.atLimit.Result = nil, adaptive.Result{}
-	if s == nil {
-		all.tree.End(&c.Call, 0, false, false, now)
-		return
+		c.limit.Done(&c.atLimit, outcome, now)
 	}
 	if result.Took == 0 { // no adaptive limit has measured it
 		result.Took = max(now.Sub(turn.slot.Started()), 1)
 		result.Work = result.Took
 	}
+	all.kept.end(c, now)
+	all.abandoned.End(c.hangUp, now)
+	if s == nil {
+		all.tree.End(&c.Call, 0, false, false, now)
+		return
+	}
 	c.work += result.Work
 	served := s.Status >= http.StatusContinue && s.Status < http.StatusBadRequest
 	all.tree.End(&c.Call, t.plainCost(turn.place, result.Work), served, !turn.abandoned, now)
-	if sample.Outcome != adaptive.Served {
-		return
+	if served && !turn.abandoned {
+		all.servedAt = now
+		all.abandoned.Served(all.kinds.Of(&c.atLimit.URL).ID)
 	}
-	if split := all.kinds.Learn(&c.atLimit.URL, result.Measurement); split != nil {
+	if split := c.atLimit.Teach(&all.kinds, outcome); split != nil {
 		all.tree.Refile(split, func(c *fairtree.Call[*Place]) *kinds.Kind { return all.kinds.Of(&c.Item.plain.atLimit.URL) })
 	}
 }

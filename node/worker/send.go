@@ -20,6 +20,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 	if c := &run.call; run.sink != nil {
 		defer run.sink.Settle() // also after a panic
 		run.sink.Number = run.State.Tried
+		run.sink.RecordWaits(run.turn.Reader())
 		c.Sink, c.KeepBytes, c.KeepWhole = run.sink, int64(w.Policy.ResultMaxBytes), run.Job.HasWebhook()
 	}
 	feedback := &run.signal
@@ -30,7 +31,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 	}
 	state := run.sink.Settle()
 	dispatch.LeaseOf(run).Keep(int64(cap(run.outcome.Body))) // frees the memory that the response does not need
-	feedback.HungUp = run.sink.HungUp()
+	feedback.HungUp = run.sink.Interrupted()
 	run.turn.Release(*feedback)
 	crashpoint.Reach(crashpoint.Answered)
 	return state

@@ -48,7 +48,7 @@ func (m *webMode) request(run *jobRun) {
 		out.NoRetry = true
 		*sig = pace.Signal{Status: sig.Status, OfUser: sig.OfUser, Failed: true, Isolated: true, Repeated: true} // slows nobody down
 	}
-	if sig.HungUp = run.sink.HungUp(); errors.Is(out.Err, hangup.ErrPassed) {
+	if sig.HungUp = run.sink.Interrupted(); errors.Is(out.Err, hangup.ErrPassed) {
 		m.endAfterHangUp(run)
 	}
 }
@@ -57,7 +57,9 @@ func (m *webMode) request(run *jobRun) {
 // work has stopped: nginx closes while PHP works on. The request then keeps its slot for its usual time, unless it is aborted.
 func (m *webMode) endAfterHangUp(run *jobRun) {
 	if out := &run.outcome; errors.Is(out.Err, hangup.ErrUnanswered) {
-		ctxtime.Sleep(run, run.turn.UsualTimeLeft())
+		for left := run.turn.UsualTimeLeft(); left > 0 && ctxtime.Sleep(run, left); {
+			left = run.turn.UsualTimeLeft()
+		}
 		out.Took = time.Since(out.StartedAt)
 	}
 	m.w.Abort(run.Job.ID, job.ReasonCancelled)

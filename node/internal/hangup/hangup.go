@@ -24,7 +24,7 @@ type Exchange interface {
 // Watch calls an Exchange if the client has gone, the request is sent and the response has not begun. It is safe for concurrent use.
 // The zero value is ready for use, and a nil Watch never sees a hang-up.
 type Watch struct {
-	hungUp, passed atomic.Bool // written under mu
+	hungUp, withheld, passed atomic.Bool // written under mu
 
 	mu       sync.Mutex
 	exchange Exchange // nil unless a response is awaited
@@ -33,6 +33,12 @@ type Watch struct {
 
 // HangUp records that the client has gone.
 func (w *Watch) HangUp() { w.update(func() { w.hungUp.Store(true) }) }
+
+// Withhold sets whether a hang-up is kept from the backend.
+func (w *Watch) Withhold(withheld bool) { w.update(func() { w.withheld.Store(withheld) }) }
+
+// Withheld returns the latest argument of Withhold.
+func (w *Watch) Withheld() bool { return w.withheld.Load() }
 
 // Begin starts watching e, before its request is written.
 func (w *Watch) Begin(e Exchange) { w.update(func() { w.exchange, w.sent = e, false }) }
@@ -46,8 +52,8 @@ func (w *Watch) End() { w.Begin(nil) }
 // HungUp reports whether the client has gone.
 func (w *Watch) HungUp() bool { return w != nil && w.hungUp.Load() }
 
-// Passed reports whether the hang-up was passed on.
-func (w *Watch) Passed() bool { return w != nil && w.passed.Load() }
+// Passed reports whether the hang-up was passed on, or would have been without Withhold. The request must then not be sent again.
+func (w *Watch) Passed() bool { return w != nil && (w.passed.Load() || w.withheld.Load()) }
 
 func (w *Watch) update(change func()) {
 	if w == nil {
@@ -56,7 +62,7 @@ func (w *Watch) update(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change()
-	if w.sent && w.hungUp.Load() && !w.passed.Swap(true) {
+	if w.sent && w.hungUp.Load() && !w.withheld.Load() && !w.passed.Swap(true) {
 		w.exchange.PassHangUp()
 	}
 }

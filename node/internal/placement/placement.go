@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
@@ -68,7 +68,9 @@ type Call struct {
 	Slotless bool
 	Subject  uint32 // job.Call.Subject
 	// AtLimit is nil unless the call is a waiting client's plain call that needs a slot.
-	AtLimit *adaptive.Call
+	AtLimit *congestion.Call
+	// Kept is set before PlainLimits.HasRoom.
+	Kept KeptSlot
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
 	// Size is the refusals.Call.Size of a call that asks a model for output, and 0 for any other.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
@@ -25,10 +26,10 @@ type slots struct {
 	// hint is the member's X-Aqueduct-Max-Concurrent, for all nodes together, or 0. Successes raise it after hintUntil.
 	hint      int
 	hintUntil time.Time
-	auto      adaptive.Limits // each node finds its own
-	kinds     kinds.Table     // of the plain calls under auto, whose durations differ between members
-	search    bool            // a static member has auto; declared is then its maximum
-	ping      *adaptive.Ping  // is due, and waits for startChecks
+	auto      adaptive.Limits  // each node finds its own
+	kinds     kinds.Table      // of the plain calls under auto, whose durations differ between members
+	search    bool             // a static member has auto; declared is then its maximum
+	ping      *congestion.Ping // is due, and waits for startChecks
 }
 
 // total returns the limit for all nodes together, or 0 if there is none.
@@ -95,7 +96,8 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 	}
 	c, anyUp := e.conditions(share, time.Now()), false
 	if m := e.boundMember(call, c.now); m != nil && m.up(c.now) && !m.paused {
-		return m.hasRoomForPlain(call.AtLimit, &c, c.bounded)
+		slots := m.ownSlots(share)
+		return !call.Kept.IsNext(slots-m.slots.inFlight, slots) && m.hasRoomForPlain(call.AtLimit, &c, c.bounded)
 	}
 	first := cheapest(filter(e.members, isLocal))
 	for _, m := range first {
@@ -137,7 +139,7 @@ func (p *pool) boundMember(call *placement.Call, now time.Time) *member {
 }
 
 // hasRoomForPlain is room for a plain call, to which the adaptive limit may give room by its kind.
-func (m *member) hasRoomForPlain(call *adaptive.Call, c *conditions, breaker bool) bool {
+func (m *member) hasRoomForPlain(call *congestion.Call, c *conditions, breaker bool) bool {
 	if m.roomWithin(m.ownSlots(c.share), c, breaker) == 0 {
 		return false
 	}
@@ -169,13 +171,12 @@ func (l *lease) endAdaptive(s adaptive.Sample, now time.Time) {
 		slots.auto.Done(l.ticket, s, now)
 		return
 	}
-	if slots.auto.Plain.Done(call, s, now); s.Outcome == adaptive.Served {
-		slots.kinds.Learn(&call.URL, call.Result.Measurement)
-	}
+	slots.auto.Plain.Done(call, s.Plain(), now)
+	call.Teach(&slots.kinds, s.Plain())
 }
 
 // atLimit returns nil unless the request is a waiting client's plain call.
-func (l *lease) atLimit() *adaptive.Call {
+func (l *lease) atLimit() *congestion.Call {
 	if l.want.Call == nil {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -20,17 +20,17 @@ import (
 const lagTick = 5 * time.Millisecond
 
 // Ping implements placement.PlainLimits.
-func (r *Registry) Ping(ctx context.Context, target string, first adaptive.Ping, limit placement.LockedLimit) {
+func (r *Registry) Ping(ctx context.Context, target string, first congestion.Ping, limit placement.LockedLimit) {
 	p := pinger{registry: r, check: &check{target: target}}
 	p.run(ctx, first, limit)
 }
 
 // pingMember is Ping for a member of a pool.
-func (r *Registry) pingMember(ctx context.Context, c *check, first adaptive.Ping) {
+func (r *Registry) pingMember(ctx context.Context, c *check, first congestion.Ping) {
 	p := pinger{registry: r, check: c}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p.run(ctx, first, func(use func(*adaptive.Plain, time.Time)) {
+	p.run(ctx, first, func(use func(*congestion.Plain, time.Time)) {
 		r.update(c.pool, func(pool *pool, now time.Time) {
 			use(&c.member.slots.auto.Plain, now)
 			if p.check = newCheck(c.pool, c.member, nil); pool.find(c.member.id) != c.member {
@@ -46,11 +46,11 @@ type pinger struct {
 	check    *check
 }
 
-func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.LockedLimit) {
+func (p *pinger) run(ctx context.Context, next congestion.Ping, locked placement.LockedLimit) {
 	for due := true; due && ctxtime.Sleep(ctx, next.Delay); {
-		locked(func(limit *adaptive.Plain, now time.Time) { limit.Sending(now) })
+		locked(func(limit *congestion.Plain, now time.Time) { limit.Sending(now) })
 		result := p.ping(ctx, next.Send)
-		locked(func(limit *adaptive.Plain, now time.Time) {
+		locked(func(limit *congestion.Plain, now time.Time) {
 			limit.Pinged(result, now)
 			next, due = limit.NextPing(now)
 		})
@@ -58,11 +58,11 @@ func (p *pinger) run(ctx context.Context, next adaptive.Ping, locked placement.L
 }
 
 // ping measures the node's own delays even if it sends nothing.
-func (p *pinger) ping(ctx context.Context, send bool) (result adaptive.PingResult) {
+func (p *pinger) ping(ctx context.Context, send bool) (result congestion.PingResult) {
 	base, path := p.registry.healthRequest(p.check.target)
 	p.check.address = cmp.Or(p.check.address, base)
 	if send && path == "" && !p.isOwnServer(ctx) {
-		return adaptive.PingResult{Ineligible: true}
+		return congestion.PingResult{Ineligible: true}
 	}
 	lag := measureLag()
 	defer func() { result.Lag = lag() }()
@@ -70,15 +70,15 @@ func (p *pinger) ping(ctx context.Context, send bool) (result adaptive.PingResul
 		ctxtime.Sleep(ctx, 2*lagTick)
 		return result
 	}
-	out, sig := p.registry.sendHealthRequest(ctx, *p.check, path, adaptive.PingTimeout)
+	out, sig := p.registry.sendHealthRequest(ctx, *p.check, path, congestion.PingTimeout)
 	switch {
 	case out.Class == job.Timeout:
 	case out.Class != "", out.Status >= http.StatusInternalServerError:
 		return result
 	case sig.Throttled, slices.ContainsFunc(ratelimit.Quotas(out.Header, time.Now()), isScarce):
-		return adaptive.PingResult{RateLimited: true}
+		return congestion.PingResult{RateLimited: true}
 	}
-	return adaptive.PingResult{Took: max(out.Took, 1)}
+	return congestion.PingResult{Took: max(out.Took, 1)}
 }
 
 // isScarce reports whether pings might use up a quota that real calls need.
@@ -135,19 +135,19 @@ func measureLag() (stop func() time.Duration) {
 }
 
 // Basis returns what limits the plain calls to a pool's members.
-func (r *Registry) Basis(id string) (basis adaptive.Basis) {
+func (r *Registry) Basis(id string) (basis congestion.Basis) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e, now := r.pools[id], time.Now()
 	if e == nil {
-		return adaptive.OtherLimit
+		return congestion.OtherLimit
 	}
 	for _, m := range e.members {
 		b := &m.backend
 		onlyAuto := b.Adaptive && b.RPM == 0 && b.SpillAfter == 0 && m.slots.total() == 0
 		learned := m.limit > 0 || now.Before(m.pausedUntil) || now.Sub(m.quotas.reportedAt) < quotaIdle
 		if !onlyAuto || learned {
-			return adaptive.OtherLimit
+			return congestion.OtherLimit
 		}
 		basis = max(basis, m.slots.auto.Plain.Basis(now))
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -14,8 +13,7 @@ import (
 func (w *waiter) CutPaused(paused time.Duration, timesOut bool) bool {
 	why := "its attempt times out"
 	if !timesOut {
-		limitRises := w.call.IsPlain() && w.service.cfg.PlainBasis(w.route) == adaptive.PingsAlone
-		if limitRises || !w.service.slotIsNeeded(w.lane.Target) {
+		if !w.slotIsNeeded() {
 			return false
 		}
 		why = "other calls wait for its slot"
@@ -28,11 +26,10 @@ func (w *waiter) CutPaused(paused time.Duration, timesOut bool) bool {
 	return true
 }
 
-// slotIsNeeded reports whether jobs wait for the concurrency limit of a target, of its backends or of a user.
-func (s *Service) slotIsNeeded(target string) bool {
-	b := s.cfg.Queue.Forecast(target).Bottleneck
-	if b.Reason != waitreason.None {
-		return b.Reason == waitreason.Concurrency || b.Reason == waitreason.UserConcurrency
-	}
-	return b.Limit == pace.LimitConcurrency
+// slotIsNeeded reports whether jobs wait for a concurrency limit that counts the call: that of a target, of its backends or of a user.
+func (w *waiter) slotIsNeeded() bool {
+	q := w.service.cfg.Queue
+	b := q.Forecast(w.lane.Target).Bottleneck
+	targetIsFull := b.Reason == waitreason.Concurrency || b.Reason == waitreason.None && b.Limit == pace.LimitConcurrency
+	return b.Reason == waitreason.UserConcurrency || targetIsFull && !q.Exempt(w.lane, w.id)
 }

@@ -19,7 +19,7 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 	tenantHints := s.cfg.Queue.HintsPerTenant(q.Target()) // also makes the target known to the queue
 	encoding, _ := q.Header("Content-Encoding")
 	var content []byte
-	if encoding == "" || needsContent(route, q) {
+	if encoding == "" || needsContent(route, q) || routing.IsUploadPack(q) { // Git compresses a body of over 1 KB
 		var release func()
 		content, release = s.decoding.Content(q.Body, encoding)
 		defer release()

@@ -36,6 +36,7 @@ type webRequest struct {
 	cancelled <-chan struct{}
 	countedIn *atomic.Int64 // for WatchWeb; nil after uncount
 
+	permit    *queue.Turn       // of the latest attempt
 	attempt   *relay.WebAttempt // nil between attempts
 	unwatch   func()            // ends the attempt's watch for a hang-up
 	streaming sync.WaitGroup    // the goroutine that writes a stream
@@ -98,6 +99,7 @@ func (r *webRequest) run() (*relay.Response, error) {
 			r.leaveQueue()
 			return resp, err
 		}
+		r.permit = permit
 		answer, verdict := r.service.cfg.Web.Run(permit, r)
 		r.guest.Done(permit, verdict)
 		resp, err = r.endAttempt(&answer)

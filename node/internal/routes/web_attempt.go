@@ -2,13 +2,16 @@ package routes
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/abandoned"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
@@ -19,9 +22,9 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 	}
 	r.Began()
 	r.attempt = r.service.cfg.Clients.NewWebAttempt(r)
-	to, ended := r.attempt.Sink(), make(chan struct{})
+	to, permit, ended := r.attempt.Sink(), r.permit, make(chan struct{})
 	to.WebSocket, to.Transfer = r.client.WebSocket, r.client.Transfer
-	stop := context.AfterFunc(r.ctx, func() { r.hangUpDuring(to, ended) })
+	stop := context.AfterFunc(r.ctx, func() { r.hangUpDuring(to, permit, ended) })
 	if r.service.isDraining() {
 		go r.watchPoll(to, ended)
 	}
@@ -34,10 +37,14 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 
 // hangUpDuring aborts the attempt of a client that has gone, unless a backend has its request. That backend only learns of the hang-up.
 // Unlike a model server, a web service or a database often works on regardless, so freeing the slot would exceed its limit.
-func (r *webRequest) hangUpDuring(attempt *sink.Attempt, ended <-chan struct{}) {
+func (r *webRequest) hangUpDuring(attempt *sink.Attempt, permit *queue.Turn, ended <-chan struct{}) {
 	r.noteOverrun(time.Now())
 	r.abandon()
 	backendStops := attempt.Transfer.HangUpCancels && !attempt.IsStreaming() || attempt.Transfer.Upload.Incomplete()
+	if !backendStops && !attempt.IsStreaming() && permit.HangUp(!r.asksForStream()) {
+		attempt.Client.Withhold(true)
+		defer time.AfterFunc(abandoned.MaxTime, func() { attempt.Client.Withhold(false) }).Stop()
+	}
 	if attempt.HangUp() && !backendStops {
 		select {
 		case <-ended:
@@ -46,6 +53,12 @@ func (r *webRequest) hangUpDuring(attempt *sink.Attempt, ended <-chan struct{}) 
 		}
 	}
 	r.abort()
+}
+
+// asksForStream reports whether the client accepts an event stream, as all of MCP's do.
+func (r *webRequest) asksForStream() bool {
+	accept, _ := r.request.Header("Accept")
+	return strings.Contains(accept, "text/event-stream")
 }
 
 func (r *webRequest) abort() { r.service.cfg.Web.Worker.Abort(r.id, job.ReasonCancelled) }

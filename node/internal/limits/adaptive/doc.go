@@ -18,7 +18,7 @@
 //
 // Background requests, such as the lines of a batch, start at a limit of one and rise from there (background.go).
 //
-// Plain calls have a limit of their own, Plain, which follows from their durations and failures (plain_calls.go).
+// Plain calls have a limit of their own, in package congestion. Limits holds both for one backend.
 //
 // Throughput alone cannot show a queue that other clients of the backend share, because more concurrency then wins a larger part
 // of the backend. The time to the first byte of a stream shows it. The longer streams wait, the more a higher value must gain.

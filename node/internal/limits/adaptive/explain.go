@@ -35,21 +35,6 @@ func (l *Limits) Explain() string {
 	return l.Limit.Explain()
 }
 
-// Explain returns the reason for the current value, for operators.
-func (p *Plain) Explain() string {
-	switch {
-	case p.ceiling.value > 0 && (p.limit.state == open || p.ceiling.value <= p.limit.value):
-		return "the backend fails requests with more in flight"
-	case p.bindingKind() != nil:
-		return "the busiest kind of request gets slower with more in flight"
-	case p.limit.state != open && p.limit.by == fromPings:
-		return "the backend answers probes late with more in flight"
-	case p.limit.state != open:
-		return "requests get slower with more in flight"
-	}
-	return "the backend has not been slower under load, so the limit rises with the demand"
-}
-
 func (f finding) String() string {
 	unit := "responses/s"
 	switch {

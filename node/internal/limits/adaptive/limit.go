@@ -34,8 +34,8 @@ type Sample struct {
 	// Tenant identifies the sender of the request.
 	Tenant uint64
 	// Failed marks a 5xx, a 429 or a broken connection. Broke is also set if no application has responded. RateLimited marks the 429.
-	// Only plain calls need them.
-	Failed, Broke, RateLimited bool
+	// HungUp means that the backend has got the client's hang-up. Only plain calls need them.
+	Failed, Broke, RateLimited, HungUp bool
 }
 
 // Ticket identifies a request between Start and Done.

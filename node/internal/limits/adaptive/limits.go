@@ -1,11 +1,11 @@
 package adaptive
 
-import "time"
+import "github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 
 // Limits holds the two limits of one backend: that of model calls and jobs, and that of plain calls. The zero Limits is ready for use.
 type Limits struct {
 	Limit
-	Plain Plain
+	Plain congestion.Plain
 }
 
 // Slots returns the number of requests that may be in flight, for estimates and for operators.
@@ -23,28 +23,21 @@ func (l *Limits) Shared() int { return l.Value() + l.Plain.InFlight() }
 func (l *Limits) Rising() bool { return !l.settled && !l.OnlyPlain() }
 
 // OnlyPlain reports whether the backend has lately had only plain calls.
-func (l *Limits) OnlyPlain() bool { return l.inFlight == 0 && l.Plain.usedAt.After(l.updated) }
+func (l *Limits) OnlyPlain() bool { return l.inFlight == 0 && l.Plain.UsedAt().After(l.updated) }
 
-// Basis is what limits the plain calls to a target. That of several backends or nodes is the highest of theirs. Peers exchange the numbers.
-type Basis uint8
-
-const (
-	// Untried means that no limit is known, and no ping has been answered yet.
-	Untried Basis = iota
-	// PingsAlone means that no evidence has lately limited the calls, so the nodes need not coordinate.
-	PingsAlone
-	// OtherLimit means any other limit, configured or learned.
-	OtherLimit
-)
-
-// Basis returns what the limit rests on.
-func (p *Plain) Basis(now time.Time) Basis {
-	g := &p.pings
+// Plain returns the outcome of a plain call.
+func (s Sample) Plain() congestion.Outcome {
 	switch {
-	case g.ineligible, now.Before(g.pausedUntil), !p.heldAt.IsZero() && now.Sub(p.heldAt) < memory:
-		return OtherLimit
-	case g.best > 0:
-		return PingsAlone
+	case s.Outcome == Served:
+		return congestion.Served
+	case s.Broke:
+		return congestion.Broke
+	case s.RateLimited:
+		return congestion.RateLimited
+	case s.Failed:
+		return congestion.Failed
+	case s.HungUp:
+		return congestion.Abandoned
 	}
-	return Untried
+	return congestion.Unknown
 }

@@ -21,6 +21,8 @@ const (
 	MinBatch = 5
 	// minSpare is the least number of requests beyond the running ones that keeps a batching server busy.
 	minSpare = 3
+	// peakMemory is how long the most running requests count as the server's capacity.
+	peakMemory = time.Minute
 )
 
 // WithSpare returns the limit for a server that runs n requests. The spare ones keep it busy, and show whether it can run more.
@@ -73,7 +75,7 @@ func (l *Limit) Report(load modelapi.Load, now time.Time) (next time.Duration) {
 		return 0
 	}
 	growing := load.Running > r.peak+r.peak/8
-	if load.Running >= r.peak || now.Sub(r.peakAt) > memory {
+	if load.Running >= r.peak || now.Sub(r.peakAt) > peakMemory {
 		r.peak, r.peakAt = load.Running, now
 	}
 	l.applyCounts(load, growing)

@@ -45,13 +45,14 @@ type account[T any] struct {
 
 // accountsOf returns the account of a call's sender, and the one in which the call waits.
 func (t *Tree[T]) accountsOf(c *Call[T], now time.Time) (own, payer *account[T]) {
-	user, person := t.account(c.User), t.person(c.Cookies)
+	user := t.account(c.User)
+	person, lasting := t.person(c.Cookies)
 	own = user
 	if person != 0 && !c.Named {
 		own = t.account(c.User + 1 + person%peoplePerUser)
 	}
 	user.calls = min(user.calls+1, firstCalls+1)
-	c.user, c.person = user, c.User+person
+	c.user, c.person = user, c.User+lasting
 	if c.Named || !user.servedAt.IsZero() && now.Sub(user.servedAt) >= strangerTime {
 		t.promote(own)
 	}

@@ -6,11 +6,11 @@ import (
 )
 
 // A chain lists one person's waiting writes of one priority by arrival. Only the first is in a flow, so an older save cannot overwrite a
-// newer one. More than fewWrites that have stood for standingTime are a program's backlog, where that order would start each call just
-// before its timeout. All calls of such a chain are in their flows and no longer Unsafe, until the chain is empty.
+// newer one. In a program's backlog, that order would start each call just before its timeout. A chain is such a backlog once a client
+// gives up with over fewWrites waiting, or once manyWrites have stood for standingTime, because a proxy may hide the hang-ups. All its calls
+// are then in their flows and no longer Unsafe, until the chain is empty.
 
-// fewWrites is above the six connections that a browser opens to a host.
-const fewWrites = 8
+const fewWrites, manyWrites = 8, 64
 
 type chainID struct {
 	person uint64
@@ -33,18 +33,22 @@ func (t *Tree[T]) joinChain(c *Call[T], now time.Time) bool {
 		return true
 	}
 	first := chain.Front().Value.(*Call[T])
-	if first.Unsafe && chain.Len() >= fewWrites && now.Sub(first.Arrived) > standingTime {
-		for e := chain.Front(); e != nil; e = e.Next() {
-			waiting := e.Value.(*Call[T])
-			waiting.Unsafe = false
-			t.release(waiting)
-		}
+	if chain.Len() >= manyWrites && now.Sub(first.Arrived) > standingTime {
+		t.dropOrder(chain)
 	}
 	c.inChain, c.Unsafe = insertByArrival(chain, c), first.Unsafe
 	if c.Unsafe && c.before(first) && first.inFlow != nil {
 		t.leaveFlow(first)
 	}
 	return !c.Unsafe || c.before(first)
+}
+
+func (t *Tree[T]) dropOrder(chain *list.List) {
+	for e := chain.Front(); e != nil && e.Value.(*Call[T]).Unsafe; e = e.Next() {
+		waiting := e.Value.(*Call[T])
+		waiting.Unsafe = false
+		t.release(waiting)
+	}
 }
 
 // release puts a call into its flow if it waits only in its chain.

@@ -20,9 +20,9 @@ func TestWritesKeepTheirOrderUnlessTheyAreAStandingBacklog(t *testing.T) {
 		stood  time.Duration
 		passes bool
 	}{
-		"few":     {7, minute, false},
-		"burst":   {50, 500 * ms, false},
-		"backlog": {8, 2 * second, true},
+		"autosaves": {40, minute, false},
+		"burst":     {100, 500 * ms, false},
+		"backlog":   {64, 2 * second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(0)
@@ -62,6 +62,7 @@ func TestWriteWaitsOnlyForThoseOfItsPersonAndPriority(t *testing.T) {
 		"another person":   {"lang=en; session=bob", fairtree.NormalRank, true},
 		"another priority": {"lang=en; session=ada", 0, true},
 		"renewed cookie":   {"lang=en; session=renewed", fairtree.NormalRank, false},
+		"added cookie":     {"lang=en; session=ada; flash=1", fairtree.NormalRank, false},
 		"invented cookie":  {"lang=en; session=ada; id=1", fairtree.NormalRank, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,7 +71,7 @@ func TestWriteWaitsOnlyForThoseOfItsPersonAndPriority(t *testing.T) {
 			next.Cookies = next.Cookies.Add("lang=en; session=ada")
 			quick.Cookies, quick.Rank = quick.Cookies.Add(tt.cookie), tt.rank
 			s.SetCookies("", []string{"lang=en", "session=ada", "session=bob"})
-			s.SetCookies(next.Cookies, []string{"session=renewed; Path=/"})
+			s.SetCookies(next.Cookies, []string{"session=renewed; Path=/", "flash=1"})
 			s.send(next, 1)
 			if s.send(quick, 1); tt.passes {
 				next = quick

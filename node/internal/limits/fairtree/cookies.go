@@ -42,24 +42,33 @@ func hashCookie(cookie string) uint64 {
 // SetCookies records the Set-Cookie headers of a response. sent is the cookies of its request. A new value stands for the same person as
 // the one that it replaces, because Rails and others renew a session's cookie with every response.
 func (t *Tree[T]) SetCookies(sent Cookies, headers []string) {
+	person, _ := t.person(sent)
 	for _, header := range headers[:min(len(headers), maxCookies)] {
 		cookie, _, _ := strings.Cut(header, ";")
 		hash := hashCookie(cookie)
-		original, set := t.cookies.get(hash)
+		known, set := t.cookies.get(hash)
 		for c := sent; !set && len(c) > 0; c = c[8:] {
 			if c.first()&nameBits == hash&nameBits {
-				original, set = t.cookies.get(c.first())
+				known, set = t.cookies.get(c.first())
 			}
 		}
-		t.cookies.put(hash, cmp.Or(original, hash))
+		t.cookies.put(hash, cmp.Or(known, setCookie{original: hash, added: person != 0}))
 	}
 }
 
-// person combines the cookies that the backend has set. It returns 0 if there are none.
-func (t *Tree[T]) person(c Cookies) (sum uint64) {
+// setCookie is a cookie that the backend has set.
+type setCookie struct {
+	original uint64 // the hash of its first value
+	added    bool   // its client had other cookies already, as with a flash message
+}
+
+// person combines the cookies that the backend has set: all, and those that the client has had from the start. Each is 0 if there are none.
+func (t *Tree[T]) person(c Cookies) (all, lasting uint64) {
 	for ; len(c) > 0; c = c[8:] {
-		original, _ := t.cookies.get(c.first())
-		sum += original
+		cookie, _ := t.cookies.get(c.first())
+		if all += cookie.original; !cookie.added {
+			lasting += cookie.original
+		}
 	}
-	return sum
+	return all, lasting
 }

@@ -66,7 +66,10 @@ func (r *rate) add(now time.Time) { r.count, r.at = r.value(now)+1, now }
 
 func (f *flow[T]) oldest() *Call[T] { return f.calls.Front().Value.(*Call[T]) }
 
-func (f *flow[T]) standing(now time.Time) bool { return now.Sub(f.oldest().Arrived) > standingTime }
+// standing reports whether calls wait for long, or for so long that clients give up. No call of an impatient script reaches standingTime.
+func (f *flow[T]) standing(now time.Time) bool {
+	return now.Sub(f.oldest().Arrived) > standingTime || f.patience.Limit(now) > 0
+}
 
 func (f *flow[T]) overflows(now time.Time) bool {
 	const margin = 1.05

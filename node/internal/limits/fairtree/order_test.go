@@ -132,3 +132,14 @@ func TestResponsesThatReachNobodyDoNotHideAnOverflow(t *testing.T) {
 		}
 	}
 }
+
+func TestNewestCallStartsFirstForClientsThatLeaveWithinASecond(t *testing.T) {
+	s := newServer(1)
+	c := s.named(1, kindOf(100*ms))
+	c.timeout = 800 * ms
+	s.every(33*ms, c)
+	s.run(5 * second)
+	if s.run(5 * second); slices.Max(c.waits) > 100*ms {
+		t.Errorf("the calls have waited %v", c.waits)
+	}
+}

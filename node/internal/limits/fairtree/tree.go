@@ -73,7 +73,7 @@ type Tree[T any] struct {
 	chains map[chainID]*list.List
 
 	accounts recent[*account[T]]
-	cookies  recent[uint64] // those that the backend has set, each with the hash of its original value
+	cookies  recent[setCookie]
 	urls     popularity
 
 	clock                 clock
@@ -271,6 +271,9 @@ func (t *Tree[T]) charge(c *Call[T], seconds float64) {
 
 // GaveUp records that the client of a call has left after a long wait.
 func (t *Tree[T]) GaveUp(c *Call[T], now time.Time) {
+	if chain := t.chains[chainID{c.person, c.Rank}]; c.Unsafe && chain != nil && chain.Len() > fewWrites {
+		t.dropOrder(chain)
+	}
 	if c.flow != nil {
 		c.flow.patience.Record(now.Sub(c.Arrived), now)
 	}

@@ -67,6 +67,27 @@ func (k *Kind) Expected() time.Duration { return cmp.Or(k.cost, 100*time.Millise
 // longest is what such a request may take. Both are 0 without a sample.
 func (k *Kind) Usual() (mean, longest time.Duration) { return k.usual, k.longest }
 
+// Outlasting returns the duration that suffices for most of the recent requests that took longer than d. It returns 0 if those are only outliers.
+func (k *Kind) Outlasting(d time.Duration) time.Duration {
+	const maxOutliers = 2
+	var longer []time.Duration
+	shorter := 0
+	for i := range k.recent {
+		switch s := &k.recent[i]; {
+		case s.waited:
+		case s.took > d:
+			longer = append(longer, s.took)
+		default:
+			shorter++
+		}
+	}
+	if len(longer) <= min(shorter, maxOutliers) {
+		return 0
+	}
+	slices.Sort(longer)
+	return longer[len(longer)*3/4]
+}
+
 func (h *history) add(s sample, rebase bool) {
 	if len(h.recent) < maxRecent {
 		h.recent = append(h.recent, s)

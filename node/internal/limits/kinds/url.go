@@ -77,8 +77,11 @@ func Parse(method, target string, subject uint32) URL {
 	return u
 }
 
-// GitFetch returns u as a request of the one kind that all Git fetches have. They compete for the same processors, whatever their repository.
-func GitFetch(u URL) URL { return URL{ID: u.ID, shape: shape{method: math.MaxUint8}} }
+// GitFetch returns u as a request of one of two kinds: clones, or the fetches that update one and are mostly small. The requests of each
+// compete for the same processors, whatever their repository.
+func GitFetch(u URL, updates bool) URL {
+	return URL{ID: u.ID, shape: shape{method: math.MaxUint8, hasQuery: updates}}
+}
 
 func methodNumber(method string) uint8 {
 	switch method {

@@ -20,7 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -56,7 +56,7 @@ type Config struct {
 	// OwnedTarget returns the target of a route whose calls need one scheduler, and "" for any other name.
 	OwnedTarget func(route string) string
 	// PlainBasis returns what limits a route's plain calls at this node.
-	PlainBasis func(route string) adaptive.Basis
+	PlainBasis func(route string) congestion.Basis
 	// RouteOf returns the name of the route that a stored job belongs to, or "".
 	RouteOf func(*job.Job) string
 	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 )
 
@@ -39,7 +39,7 @@ type Report struct {
 	// Loads is what the node reports to other regions. Its peers pass that on for the routes that it owns.
 	Loads hop.Loads `json:"loads,omitempty"`
 	// Bases holds what limits the plain calls of each route. A route without an entry needs its owner, as all do at an older node.
-	Bases map[string]adaptive.Basis `json:"bases,omitempty"`
+	Bases map[string]congestion.Basis `json:"bases,omitempty"`
 }
 
 // Config configures a Table.
@@ -52,7 +52,7 @@ type Config struct {
 	// Loads returns this node's Report.Loads. It is nil without regions.
 	Loads func() hop.Loads
 	// Bases returns this node's Report.Bases. It may be nil.
-	Bases func() map[string]adaptive.Basis
+	Bases func() map[string]congestion.Basis
 	// HasOrphans returns this node's Report.Orphans. It may be nil.
 	HasOrphans func() bool
 	// HasWork reports whether this node has unfinished jobs for a target.
@@ -164,7 +164,7 @@ func (t *Table) Supported() bool {
 }
 
 // PingsAlone reports whether nothing has lately limited a route's plain calls, at any member that responds. own is this node's basis.
-func (t *Table) PingsAlone(route string, own adaptive.Basis) bool {
+func (t *Table) PingsAlone(route string, own congestion.Basis) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	basis := own
@@ -176,14 +176,14 @@ func (t *Table) PingsAlone(route string, own adaptive.Basis) bool {
 			basis = max(basis, basisIn(r.Bases, route))
 		}
 	}
-	return basis == adaptive.PingsAlone
+	return basis == congestion.PingsAlone
 }
 
-func basisIn(bases map[string]adaptive.Basis, route string) adaptive.Basis {
+func basisIn(bases map[string]congestion.Basis, route string) congestion.Basis {
 	if basis, ok := bases[route]; ok {
 		return basis
 	}
-	return adaptive.OtherLimit
+	return congestion.OtherLimit
 }
 
 // AnyAvailable reports whether one of the given peers can take calls.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 )
 
 const gpu = "pool://gpu"
@@ -84,17 +84,17 @@ func TestSupportNeedsEveryPeerThatResponds(t *testing.T) {
 }
 
 func TestPingsAloneNeedsEveryMember(t *testing.T) {
-	web := func(b adaptive.Basis) map[string]adaptive.Basis { return map[string]adaptive.Basis{"web": b} }
+	web := func(b congestion.Basis) map[string]congestion.Basis { return map[string]congestion.Basis{"web": b} }
 	for name, c := range map[string]struct {
-		own  adaptive.Basis
+		own  congestion.Basis
 		peer *Report
 		want bool
 	}{
-		"a peer has pinged":     {adaptive.Untried, &Report{Bases: web(adaptive.PingsAlone)}, true},
-		"nobody has pinged":     {adaptive.Untried, &Report{Bases: web(adaptive.Untried)}, false},
-		"a peer has a limit":    {adaptive.PingsAlone, &Report{Bases: web(adaptive.OtherLimit)}, false},
-		"a peer is older":       {adaptive.PingsAlone, &Report{}, false},
-		"a peer is unreachable": {adaptive.PingsAlone, &Report{Unreachable: true}, true},
+		"a peer has pinged":     {congestion.Untried, &Report{Bases: web(congestion.PingsAlone)}, true},
+		"nobody has pinged":     {congestion.Untried, &Report{Bases: web(congestion.Untried)}, false},
+		"a peer has a limit":    {congestion.PingsAlone, &Report{Bases: web(congestion.OtherLimit)}, false},
+		"a peer is older":       {congestion.PingsAlone, &Report{}, false},
+		"a peer is unreachable": {congestion.PingsAlone, &Report{Unreachable: true}, true},
 	} {
 		table := New(Config{})
 		table.Observe("peer", c.peer)

@@ -16,3 +16,6 @@ func (a *Attempt) HangUp() (atBackend bool) {
 
 // HungUp reports whether HangUp has been called. The attempt must then try no other backend. a may be nil.
 func (a *Attempt) HungUp() bool { return a != nil && a.Client.HungUp() }
+
+// Interrupted reports whether the client has gone, and the hang-up is not being withheld from the backend. a may be nil.
+func (a *Attempt) Interrupted() bool { return a.HungUp() && !a.Client.Withheld() }

@@ -1,6 +1,10 @@
 package sink
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+)
 
 // pauseGrace is how long a reader may take nothing from a full spool before its PausePolicy decides.
 const pauseGrace = 10 * time.Second
@@ -41,4 +45,11 @@ func (s *Spool) pausedReaders(now time.Time) (paused []*Reader) {
 		}
 	}
 	return paused
+}
+
+// RecordWaits makes the attempt report its waits for the clients to r. It must precede the exchange.
+func (a *Attempt) RecordWaits(r *congestion.Reader) {
+	if a.body != nil {
+		a.body.waits = r
+	}
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 )
 
 const (
@@ -35,8 +37,9 @@ type Budget interface {
 type Spool struct {
 	readAhead int64
 	budget    Budget
-	disk      *Disk         // nil without Keep
-	waited    time.Duration // how long the writer, who owns this field, has waited for readers
+	disk      *Disk              // nil without Keep
+	waited    time.Duration      // how long the writer, who owns this field, has waited for readers
+	waits     *congestion.Reader // may be nil
 
 	mu       sync.Mutex // guards what follows, and the marked fields of the readers
 	readers  []*Reader
@@ -92,6 +95,7 @@ func (s *Spool) start(p []byte) {
 
 func (s *Spool) write(ctx context.Context, p []byte, deadline time.Time) error {
 	s.spill(len(p))
+	defer func() { s.waits.Record(false, s.waited) }()
 	for stalled := false; ; {
 		if ok, err := s.tryWrite(p, stalled || s.waited >= slowAfter); ok || err != nil {
 			return err
@@ -100,6 +104,7 @@ func (s *Spool) write(ctx context.Context, p []byte, deadline time.Time) error {
 			return context.DeadlineExceeded
 		}
 		start := time.Now()
+		s.waits.Record(true, s.waited)
 		select {
 		case <-s.writable:
 		case <-time.After(stallAfter): // also retries the budget

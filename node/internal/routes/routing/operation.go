@@ -8,7 +8,7 @@ import (
 )
 
 // graphQLStart matches the start of a GraphQL document inside a JSON string. Its group is the name of the first operation.
-var graphQLStart = regexp.MustCompile(`^(?: |\\[nrt])*(?:[{#]|fragment |(?:query|mutation)\b *(\w*)(?: |\\[nrt])*[({@])`)
+var graphQLStart = regexp.MustCompile(`^(?: |\\[nrt]|#[^\\]*\\[nr])*(?:\{|fragment |(?:query|mutation)\b *(\w*)(?: |\\[nrt])*[({@])`)
 
 // rpcMembers holds the strings of a JSON body that describe a request of JSON-RPC or GraphQL. They keep their escapes.
 type rpcMembers struct {
@@ -32,7 +32,7 @@ func (m *rpcMembers) set(name, value []byte) {
 
 // operation returns the zero Operation for a body of neither protocol.
 func (m *rpcMembers) operation() kinds.Operation {
-	if string(m.method) == "tools/call" { // the version may follow arguments that were cut off
+	if string(m.method) == "tools/call" || string(m.method) == `tools\/call` { // the version may follow arguments that were cut off
 		return kinds.Operation{Name: operationName("tool", m.tool), Unordered: true}
 	}
 	if m.version != nil {

@@ -24,6 +24,9 @@ func TestOperationOfABody(t *testing.T) {
 		{`{"operationName":"Persisted"}`, "graphql Persisted", false},
 		{`{"query":"UPDATE carts SET items = '{}'"}`, "", false},
 		{`{"query":"mutation rates in mice"}`, "", false},
+		{`{"query":"#golang"}`, "", false},
+		{`{"query":"# the cart\n query Cart { cart }"}`, "graphql Cart", true},
+		{`{"method":"tools\/call","params":{"name":"add"}}`, "tool add", true},
 		{`{"method":"card"}`, "", false},
 	} {
 		if _, got := subjectOf(requestFrom("POST /"), []byte(tt.body)); got.Name != tt.name || got.Unordered != tt.unordered {

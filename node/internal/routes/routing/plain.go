@@ -118,5 +118,8 @@ func IsHosted(baseURL string) bool {
 // isGitFetch reports whether a request is the step of a clone or a fetch for which the server builds a pack. content is its body, or nil.
 func isGitFetch(q *job.Request, content []byte) bool {
 	const start = 64
-	return strings.HasSuffix(q.URL, "/git-upload-pack") && !bytes.Contains(content[:min(len(content), start)], []byte("command=ls-refs"))
+	return IsUploadPack(q) && !bytes.Contains(content[:min(len(content), start)], []byte("command=ls-refs"))
 }
+
+// IsUploadPack reports whether a request is for the endpoint from which Git fetches.
+func IsUploadPack(q *job.Request) bool { return strings.HasSuffix(q.URL, "/git-upload-pack") }

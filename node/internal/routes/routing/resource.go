@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
@@ -78,7 +79,7 @@ func (r *Route) inspectPlain(c *job.Call, q *job.Request, content []byte) {
 	c.URL = kinds.Parse(q.Method, strings.TrimPrefix(q.URL, r.URL), subject)
 	c.URL.Operation = operation
 	if c.Computes {
-		c.URL = kinds.GitFetch(c.URL)
+		c.URL = kinds.GitFetch(c.URL, bytes.Contains(content, []byte("have ")))
 	}
 	for _, h := range q.Headers {
 		if isCookie(h) {

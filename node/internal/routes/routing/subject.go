@@ -2,6 +2,7 @@ package routing
 
 import (
 	"bytes"
+	"net/http"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
@@ -39,6 +40,9 @@ func subjectOf(q *job.Request, content []byte) (uint32, kinds.Operation) {
 				rpc.set(name, value)
 			}
 		})
+		if q.Method != http.MethodPost {
+			return sum | 1, kinds.Operation{}
+		}
 		return sum | 1, rpc.operation()
 	}
 	for field := range bytes.SplitSeq(content, []byte("&")) {

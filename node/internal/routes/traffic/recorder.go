@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/useragent"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
@@ -62,7 +63,7 @@ type Recorder struct {
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
 func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
-	agent, counts := agentOf(q.UserAgent), q.counts()
+	agent, counts := useragent.Name(q.UserAgent), q.counts()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	label := r.labels.of(q)
@@ -76,7 +77,7 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 	current := r.intervalAt(now)
 	current.all.Add(&counts)
 	r.lifetime.Add(&counts)
-	if q.Page && agent == Browsers {
+	if q.Page && agent == useragent.Browsers {
 		current.visits.Add(&counts)
 	}
 	for dimension, name := range [dimensions]string{label.text, q.User, agent, networkOf(q.User)} {

@@ -175,18 +175,7 @@ func TestLabelsShowNoSecret(t *testing.T) {
 	}
 }
 
-func TestAgentsAndNetworks(t *testing.T) {
-	for userAgent, want := range map[string]string{
-		browser: Browsers, bot: "ExampleBot", "": "no user agent", "git/2.50.0": "git", "example-agent/1.1 (+https://bot.example/)": "example-agent",
-		"Mozilla/5.0 (compatible; MSIE 10.0; Windows NT 6.1)":                             Browsers,
-		"Mozilla/5.0 (Linux; Android 11; CUBOT X50) Chrome/120.0 Mobile Safari/537.36":    Browsers,
-		"Mozilla/5.0 (Macintosh) Safari/605.1.15 (Examplebot/0.1; +https://bot.example/)": "Examplebot",
-		"Mozilla/5.0 (Linux) Safari/537.36 (compatible; Examplespider; bot@example.com)":  "Examplespider",
-	} {
-		if got := agentOf(userAgent); got != want {
-			t.Errorf("%s: got %s, want %s", userAgent, got, want)
-		}
-	}
+func TestNetworks(t *testing.T) {
 	s := newSite()
 	for _, user := range []string{"ip-192.0.2.7", "ip-192.0.2.8", "ip-2001:db8:1:2::", "ip-2001:db8:1:3::", "ip-unknown", "ada"} {
 		s.record(Request{Target: "/", User: user, Work: time.Second})

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/useragent"
 )
 
 // summary describes the state of a route in a few sentences.
@@ -97,7 +98,7 @@ func topClient(r *trafficwire.Route) trafficwire.Row {
 	top := trafficwire.Row{Name: "unknown"}
 	for _, rows := range [...][]trafficwire.Row{r.Users, r.Agents, r.Networks} {
 		for i := range rows {
-			if rows[i].Name != Browsers && rows[i].Demand() > clearlyMore*top.Demand() {
+			if rows[i].Name != useragent.Browsers && rows[i].Demand() > clearlyMore*top.Demand() {
 				top = rows[i]
 			}
 		}

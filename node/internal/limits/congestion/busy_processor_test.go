@@ -1,4 +1,4 @@
-package adaptive
+package congestion
 
 import (
 	"testing"

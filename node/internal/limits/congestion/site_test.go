@@ -1,4 +1,4 @@
-package adaptive_test
+package congestion_test
 
 import (
 	"math"
@@ -7,17 +7,16 @@ import (
 	"sort"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 const ms = time.Millisecond
 
-var (
-	served      = adaptive.Sample{Outcome: adaptive.Served}
-	serverError = adaptive.Sample{Failed: true}
-	unavailable = adaptive.Sample{Outcome: adaptive.Overloaded, Failed: true}
-	broken      = adaptive.Sample{Failed: true, Broke: true} // a reset or a 502
+const (
+	served      = congestion.Served
+	serverError = congestion.Failed
+	broken      = congestion.Broke // a reset or a 502
 )
 
 // workers serves its requests first in, first out. A size of 0 means no limit.
@@ -33,6 +32,9 @@ type page struct {
 	think    time.Duration // between a client's response and its next request
 	workers  *workers      // nil means those of the site
 	computes bool
+	async    bool          // after its own workers, it needs one of the site's for a moment
+	patience time.Duration // after which the client of a running call asks again; 0 means never
+	download time.Duration // for which a response waits for its reader
 
 	url               kinds.URL
 	waiting           []time.Time
@@ -48,8 +50,9 @@ type tally struct {
 }
 
 type flight struct {
-	adaptive.Call
+	*congestion.Call
 	page *page
+	gone bool
 }
 
 type event struct {
@@ -59,15 +62,15 @@ type event struct {
 
 // site is a simulated backend behind a Plain.
 type site struct {
-	adaptive.Limits
+	Plain   congestion.Plain
 	workers workers
 	// pingCost is how long a ping needs a worker. If it is 0, each ping has the result fixedPing.
 	pingCost  time.Duration
-	fixedPing adaptive.PingResult
+	fixedPing congestion.PingResult
 	// lag delays each response at the node.
 	lag time.Duration
 	// reject returns the failure with which a new call ends at once, if any.
-	reject func(*page) adaptive.Sample
+	reject func(*page) congestion.Outcome
 
 	now         time.Time
 	events      []event // the next one is last
@@ -118,10 +121,9 @@ func (s *site) join(p *page, clients int) {
 	}
 }
 
-func (s *site) describe(p *page) adaptive.Call {
-	kind := s.table.Of(&p.url)
-	c := adaptive.Call{Kind: kind.ID, Cost: kind.Expected(), Computes: p.computes}
-	c.Usual, c.Longest = kind.Usual()
+func (s *site) describe(p *page) *congestion.Call {
+	c := &congestion.Call{URL: p.url, Computes: p.computes}
+	c.Describe(&s.table)
 	return c
 }
 
@@ -134,7 +136,7 @@ func (s *site) admit() {
 				continue
 			}
 			p.held = max(p.held, s.now.Sub(p.waiting[0]))
-			if c := s.describe(p); (next == nil || p.inFlight < next.inFlight) && s.Plain.Admits(&c, s.now) {
+			if c := s.describe(p); (next == nil || p.inFlight < next.inFlight) && s.Plain.Admits(c, s.now) {
 				next = p
 			}
 		}
@@ -146,14 +148,14 @@ func (s *site) admit() {
 }
 
 func (s *site) send(p *page) {
-	f := &flight{s.describe(p), p}
-	s.Plain.Start(&f.Call, s.now)
+	f := &flight{Call: s.describe(p), page: p}
+	s.Plain.Start(f.Call, s.now)
 	s.flights, p.waiting = append(s.flights, f), p.waiting[1:]
 	p.inFlight++
 	s.peak = max(s.peak, len(s.flights))
 	s.ping()
 	if s.reject != nil {
-		if failure := s.reject(p); failure.Failed {
+		if failure := s.reject(p); failure != congestion.Unknown {
 			s.after(2*ms, func() { s.end(f, failure) })
 			return
 		}
@@ -166,7 +168,43 @@ func (s *site) send(p *page) {
 	if p.spread > 0 {
 		factor *= math.Exp(p.spread * s.random.NormFloat64())
 	}
-	s.work(w, time.Duration(float64(p.cost)*factor), func() { s.end(f, served) })
+	s.work(w, time.Duration(float64(p.cost)*factor), func() { s.respond(f) })
+	if p.patience > 0 {
+		s.after(p.patience, func() { s.hangUp(f) })
+	}
+}
+
+func (s *site) respond(f *flight) {
+	switch p := f.page; {
+	case p.async:
+		s.work(&s.workers, ms, func() { s.end(f, served) })
+	case p.download > 0:
+		f.Reader.Record(true, 0)
+		s.after(p.download, func() {
+			f.Reader.Record(false, p.download)
+			s.end(f, served)
+		})
+	default:
+		s.end(f, served)
+	}
+}
+
+func (s *site) hangUp(f *flight) {
+	if f.gone = slices.Contains(s.flights, f); f.gone {
+		f.Abandon()
+		f.page.failed++
+		s.join(f.page, 1)
+	}
+}
+
+// arrive sends calls at random times, whatever the responses.
+func (s *site) arrive(p *page, perSecond float64) *page {
+	s.after(time.Duration(s.random.ExpFloat64()/perSecond*float64(time.Second)), func() {
+		p.waiting = append(p.waiting, s.now)
+		p.leaving++
+		s.arrive(p, perSecond)
+	})
+	return p
 }
 
 func (s *site) work(w *workers, cost time.Duration, done func()) {
@@ -185,22 +223,27 @@ func (s *site) work(w *workers, cost time.Duration, done func()) {
 	})
 }
 
-func (s *site) end(f *flight, sample adaptive.Sample) {
+func (s *site) end(f *flight, outcome congestion.Outcome) {
 	p, at := f.page, slices.Index(s.flights, f)
 	if at < 0 { // it has been reset
 		return
 	}
 	s.flights = slices.Delete(s.flights, at, at+1)
 	p.inFlight--
-	s.Plain.Done(&f.Call, sample, s.now)
+	if f.gone {
+		s.Plain.Done(f.Call, congestion.Abandoned, s.now)
+		f.Teach(&s.table, congestion.Abandoned)
+		return
+	}
+	s.Plain.Done(f.Call, outcome, s.now)
 	pause := p.think
-	if r := f.Result; sample.Failed {
+	if r := f.Result; outcome != served {
 		p.failed++
 		pause = max(pause, p.cost)
 	} else {
 		p.served, p.took, p.work = p.served+1, p.took+r.Took, p.work+r.Work
-		s.table.Learn(&p.url, kinds.Measurement{Took: r.Took, Company: r.Company, Waited: r.Waited, Rebase: r.Rebase})
 	}
+	f.Teach(&s.table, outcome)
 	if p.leaving > 0 {
 		p.leaving--
 		return
@@ -209,9 +252,9 @@ func (s *site) end(f *flight, sample adaptive.Sample) {
 }
 
 // restart resets the calls in flight. New ones then fail at once for the given time.
-func (s *site) restart(down time.Duration, failure adaptive.Sample) {
+func (s *site) restart(down time.Duration, failure congestion.Outcome) {
 	reject, pingCost := s.reject, s.pingCost
-	s.reject, s.pingCost, s.workers.queue = func(*page) adaptive.Sample { return failure }, 0, nil
+	s.reject, s.pingCost, s.workers.queue = func(*page) congestion.Outcome { return failure }, 0, nil
 	s.after(down, func() { s.reject, s.pingCost = reject, pingCost })
 	for _, f := range s.flights {
 		s.after(0, func() { s.end(f, broken) })
@@ -226,7 +269,7 @@ func (s *site) ping() {
 	s.after(max(ping.Delay, 0), func() {
 		s.Plain.Sending(s.now)
 		sent, open := s.now, true
-		finish := func(r adaptive.PingResult) {
+		finish := func(r congestion.PingResult) {
 			if open {
 				open, r.Lag = false, max(r.Lag, s.lag)
 				s.Plain.Pinged(r, s.now)
@@ -235,13 +278,14 @@ func (s *site) ping() {
 		}
 		switch {
 		case !ping.Send:
-			s.after(10*ms, func() { finish(adaptive.PingResult{}) })
+			s.after(10*ms, func() { finish(congestion.PingResult{}) })
 			return
 		case s.pingCost == 0:
-			s.after(max(s.fixedPing.Took, ms), func() { finish(s.fixedPing) })
+			result := s.fixedPing
+			s.after(max(result.Took, ms), func() { finish(result) })
 		default:
-			s.after(adaptive.PingTimeout, func() { finish(adaptive.PingResult{Took: adaptive.PingTimeout}) })
-			s.work(&s.workers, s.pingCost, func() { finish(adaptive.PingResult{Took: s.now.Sub(sent)}) })
+			s.after(congestion.PingTimeout, func() { finish(congestion.PingResult{Took: congestion.PingTimeout}) })
+			s.work(&s.workers, s.pingCost, func() { finish(congestion.PingResult{Took: s.now.Sub(sent)}) })
 		}
 		s.pings++
 	})

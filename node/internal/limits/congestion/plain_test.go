@@ -1,11 +1,12 @@
-package adaptive_test
+package congestion_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 const (
@@ -80,7 +81,7 @@ func TestPlainLimitFollowsABackendThatGrowsOrShrinks(t *testing.T) {
 }
 
 func TestUnlimitedBackendIsNotThrottled(t *testing.T) {
-	for name, ping := range map[string]adaptive.PingResult{
+	for name, ping := range map[string]congestion.PingResult{
 		"prompt pings": {Took: ms}, "slow pings": {Took: 1200 * ms}, "failing pings": {}, "no pings": {Ineligible: true},
 	} {
 		for _, cost := range []time.Duration{300 * ms, 3 * second} {
@@ -129,30 +130,6 @@ func TestShortCallsPassAFullLimit(t *testing.T) {
 	})
 }
 
-func TestLongPollsPassAFullLimit(t *testing.T) {
-	withAndWithoutPings(t, 4, func(t *testing.T, s *site) {
-		polls := s.add(page{cost: 25 * second, workers: new(workers)}, 50)
-		p := s.overload(page{cost: 300 * ms}, 60)
-		s.run(minute)
-		s.expectFit(t, p, 4)
-		if s.expectUnheld(t, polls, minute); polls.work > polls.took/10 {
-			t.Errorf("the polls have taken %v, of which %v count as work", polls.took, polls.work)
-		}
-	})
-}
-
-func TestLongReportsAreNotTakenForPolls(t *testing.T) {
-	withAndWithoutPings(t, 4, func(t *testing.T, s *site) {
-		s.add(page{cost: 20 * ms, think: second}, 2)
-		reports := s.overload(page{cost: 8 * second}, 60)
-		s.run(3 * minute)
-		s.expectFit(t, reports, 4)
-		if reports.work < reports.took/2 {
-			t.Errorf("the reports have taken %v, of which %v count as work", reports.took, reports.work)
-		}
-	})
-}
-
 func TestBackendThatBecomesSlowerAtAnyConcurrencyGetsItsLimitBack(t *testing.T) {
 	withAndWithoutPings(t, 0, func(t *testing.T, s *site) {
 		p := s.overload(page{cost: 200 * ms}, 40)
@@ -176,16 +153,16 @@ func TestLimitsAreForgottenAfterAMinuteWithoutUse(t *testing.T) {
 	withAndWithoutPings(t, 2, func(t *testing.T, s *site) {
 		p := s.overload(page{cost: 300 * ms}, 30)
 		s.run(30 * second)
-		if basis := s.Plain.Basis(s.now); basis != adaptive.OtherLimit {
+		if basis := s.Plain.Basis(s.now); basis != congestion.OtherLimit {
 			t.Errorf("the basis under overload is %v", basis)
 		}
 		p.leaving = 30
 		s.run(10*second + minute)
-		if basis := s.Plain.Basis(s.now); basis == adaptive.OtherLimit {
+		if basis := s.Plain.Basis(s.now); basis == congestion.OtherLimit {
 			t.Error("the limit still rests on evidence")
 		}
-		s.join(p, adaptive.Initial)
-		if s.run(ms); s.peak < adaptive.Initial {
+		s.join(p, congestion.Initial)
+		if s.run(ms); s.peak < congestion.Initial {
 			t.Errorf("%d calls of a new burst have started", s.peak)
 		}
 	})
@@ -199,13 +176,29 @@ func TestBurstOfClonesIsHeldAlthoughPingsArePrompt(t *testing.T) {
 	}
 }
 
-func TestModelCallsKeepTheirLimitBesidePlainCalls(t *testing.T) {
-	s, models := newSite(0, ms), 0
-	s.add(page{cost: time.Hour}, 200)
-	for s.run(second); s.Plain.InFlight()+models < s.Shared(); models++ {
-		s.Start(s.now)
+func TestFetchPassesTwoLongClonesOnlyIfItMayBeSmall(t *testing.T) {
+	for _, c := range []struct {
+		repository      string
+		updates, passes bool
+	}{{"/large", false, false}, {"/large", true, true}, {"/small", false, true}} {
+		s := newSite(0, ms)
+		s.add(page{cost: time.Hour, computes: true}, 2).url = kinds.GitFetch(kinds.Parse("POST", "/large", 0), false)
+		s.run(second)
+		fetch := s.add(page{cost: 100 * ms, computes: true}, 1)
+		fetch.url = kinds.GitFetch(kinds.Parse("POST", c.repository, 0), c.updates)
+		if s.run(second); fetch.served > 0 != c.passes {
+			t.Errorf("%+v: %d fetches were served", c, fetch.served)
+		}
 	}
-	if models != adaptive.Initial {
-		t.Errorf("%d model calls have started", models)
+}
+
+func TestHugeBurstWaitsForResponsesWhilePingsShowNothing(t *testing.T) {
+	for ping, want := range map[congestion.PingResult]int{{}: 128, {Took: 200 * ms}: 128, {Ineligible: true}: 32} {
+		s := newSite(0, 0)
+		s.fixedPing = ping
+		s.add(page{cost: time.Hour}, 1000)
+		if s.run(4 * second); s.peak != want {
+			t.Errorf("%+v: %d calls are in flight, want %d", ping, s.peak, want)
+		}
 	}
 }

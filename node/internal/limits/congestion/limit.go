@@ -1,4 +1,4 @@
-package adaptive
+package congestion
 
 import "time"
 
@@ -66,6 +66,11 @@ func (l *plainLimit) raise(now time.Time) {
 	}
 	l.value = min(l.value+l.step, highest)
 	l.step, l.good, l.changedAt = min(2*l.step, l.value), 0, now
+}
+
+// restore undoes a decrease.
+func (l *plainLimit) restore(to int, now time.Time) {
+	l.value, l.step, l.restUntil = max(to, l.value), to/2, now
 }
 
 // sawRoom applies a call that had the given company, and was on time. A lowered limit rises after a whole round of those.
