@@ -9,7 +9,7 @@ func (p *Plain) judge(c *Call, o Outcome, now time.Time) {
 		p.pings.pause(now.Add(memory))
 	}
 	switch {
-	case o == Broke && p.failures.isCrash(c, p.running, now):
+	case o == Broke && p.failures.isCrash(c, p.running):
 		p.apply(p.failures.crashed(now), &p.ceiling, fromFailures, now)
 	case o == Failed, o == RateLimited, o == Broke:
 		p.apply(p.failures.failed(c, p.ceiling.state, now), &p.ceiling, fromFailures, now)

@@ -104,7 +104,7 @@ func (f *failures) failed(c *Call, ceiling state, now time.Time) evidence {
 }
 
 // isCrash records a call that no application has answered. It reports whether the backend has just lost all of its calls.
-func (f *failures) isCrash(c *Call, running []*Call, now time.Time) bool {
+func (f *failures) isCrash(c *Call, running []*Call) bool {
 	if c.sent.Sub(f.crashedAt) < time.Second || c.Result.Took <= leastDelay && f.high < minRefused {
 		return false
 	}
