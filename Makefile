@@ -17,6 +17,8 @@ LINT_GC := GOGC=200
 # SHORT=1 lints with the newest version that conda-forge has, which needs no compiling.
 GOLANGCI_LINT_VERSION := $(if $(SHORT),2.12.2,2.15.0)
 GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
+# The linter's cache holds absolute paths. Findings from another checkout would not match the exclusions in .golangci.yml.
+export GOLANGCI_LINT_CACHE := $(CURDIR)/.tools/golangci-lint-cache
 GOLANGCI_LINT := $(GOLANGCI_LINT_DIR)/bin/golangci-lint
 APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
 APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
