@@ -52,7 +52,7 @@ var layers = [][]string{
 	{"node/internal/settings"},
 	{"node"},
 	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
-	{"cmd", "internal/harness", "node/internal/sites"},
+	{"cmd", "internal/harness", "node/internal/sites", "node/internal/systemtest"},
 }
 
 func layerOf(name string) (layer int) {

@@ -30,6 +30,8 @@ type conn struct {
 	rst        bool   // the peer has reset the connection
 	rstArrived bool   // the RST has arrived at this end
 
+	delayed []segment // the part of what is in transit that only latency still holds up, oldest first
+
 	closed, closedWrite         bool
 	readDeadline, writeDeadline deadline
 }
@@ -52,7 +54,12 @@ func (n *Network) pair(from *Process, to *listener) (near, far *conn) {
 
 // deliver makes the data and signals in transit arrive at this end, unless the link is cut or the process is frozen.
 func (c *conn) deliver() {
-	if c.process.frozen || c.net.cut[linkOf(c.process.machine, c.peer.process.machine)] {
+	path := c.net.paths[c.direction()]
+	if c.process.frozen || path.Cut || c.net.cut[linkOf(c.process.machine, c.peer.process.machine)] {
+		return
+	}
+	if path.Latency > 0 || len(c.delayed) > 0 {
+		c.deliverAfter(path.Latency)
 		return
 	}
 	c.arrived, c.finArrived, c.rstArrived = len(c.in), c.fin, c.rst
@@ -74,7 +81,8 @@ func (c *conn) Read(p []byte) (int, error) {
 		switch {
 		case c.closed:
 			return 0, c.opError("read", net.ErrClosed)
-		case c.rstArrived:
+		case c.process.suspended:
+		case c.rstArrived && c.arrived == 0:
 			return 0, c.opError("read", syscall.ECONNRESET)
 		case c.readDeadline.expired():
 			return 0, c.opError("read", os.ErrDeadlineExceeded)
@@ -101,6 +109,9 @@ func (c *conn) Write(p []byte) (int, error) {
 		switch {
 		case c.closed || c.closedWrite:
 			return sent, c.opError("write", net.ErrClosed)
+		case c.process.suspended:
+			c.cond.Wait()
+			continue
 		case c.rstArrived:
 			return sent, c.opError("write", syscall.ECONNRESET)
 		case c.writeDeadline.expired():
@@ -191,17 +202,20 @@ func (c *conn) finish(reset bool) {
 		return
 	}
 	c.peer.fin, c.peer.rst = true, c.peer.rst || reset
-	c.peer.deliver()
+	if !c.process.suspended {
+		c.peer.deliver()
+	}
 }
 
-// abandon closes this end when its process ends. The peer gets a reset unless silent is set.
-func (c *conn) abandon(silent bool) {
+// abandon closes this end when its process ends.
+func (c *conn) abandon(by Death) {
+	reset := by == ProcessDeath || c.arrived > 0
 	c.drop()
-	if silent {
+	if by.silent() {
 		c.peer.in = c.peer.in[:c.peer.arrived]
 		return
 	}
-	c.peer.rst = true
+	c.peer.fin, c.peer.rst = true, c.peer.rst || reset
 	c.peer.deliver()
 }
 

@@ -21,15 +21,20 @@ const (
 	// TornPowerCut is a PowerCut in which some unsynced blocks and directory entries survive. The choice is pseudo-random and the
 	// same in every run.
 	TornPowerCut
+	// ProcessDeathWithFIN is a ProcessDeath that resets only the connections with unread data. The others end with a FIN, as on Linux.
+	ProcessDeathWithFIN
 )
 
 // String returns the name of the crash kind for test output.
 func (d Death) String() string {
-	return [...]string{"no death", "process death", "power cut", "torn power cut"}[d]
+	return [...]string{"no death", "process death", "power cut", "torn power cut", "process death with FIN"}[d]
 }
 
 // survivingPercent returns the percentage of unsynced data that survives the crash.
-func (d Death) survivingPercent() int { return [...]int{100, 100, 0, 50}[d] }
+func (d Death) survivingPercent() int { return [...]int{100, 100, 0, 50, 100}[d] }
+
+// silent reports whether the machine goes down too, so that remote hosts are not notified.
+func (d Death) silent() bool { return d != ProcessDeath && d != ProcessDeathWithFIN }
 
 // DiskSize is the initial size of a Disk, in bytes.
 const DiskSize = 256 << 20

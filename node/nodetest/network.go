@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// Network simulates TCP between named machines, with no latency. A test can cut links and crash machines. A Network must be created
+// Network simulates TCP between named machines. A test can cut links, add latency and crash machines. A Network must be created
 // in the synctest bubble that uses it.
 //
 // One lock guards the network with all its machines and connections, so an event on a machine affects all its connections at once.
@@ -23,6 +23,7 @@ type Network struct {
 	addrs   map[netip.Addr]*Machine
 	last    netip.Addr
 	cut     map[link]bool
+	paths   map[direction]Path
 	conns   map[*conn]struct{} // both ends of every open connection
 	tap     func(Traffic)
 	// dialled counts connections and determines their source ports.
@@ -44,6 +45,7 @@ func NewNetwork() *Network {
 	n := &Network{
 		names: make(map[string]*Machine), addrs: make(map[netip.Addr]*Machine), last: netip.MustParseAddr("20.0.0.0"),
 		cut: make(map[link]bool), conns: make(map[*conn]struct{}), records: make(map[string]dnsRecord),
+		paths: make(map[direction]Path),
 	}
 	n.changed.L = &n.mu
 	return n
@@ -182,6 +184,8 @@ type Process struct {
 	machine *Machine
 	frozen  bool // it can neither send nor receive
 	gone    bool // it has ended and its connections are closed
+
+	suspended bool // its reads, writes and dials block, but its machine still accepts connections and data
 }
 
 // Addr returns the machine's IP address.
@@ -225,6 +229,7 @@ func (p *Process) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	n := p.machine.net
 	n.callTap(p, Traffic{To: host, Port: port})
+	p.awaitHandshake(ctx, host)
 	stop := context.AfterFunc(ctx, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -242,7 +247,11 @@ func (p *Process) dial(ctx context.Context, address string) (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if reaches := !p.frozen && !to.process.frozen && !n.cut[linkOf(p.machine, to)]; reaches {
+		switch path := n.paths[direction{p.machine, to}]; {
+		case p.frozen || p.suspended:
+		case path.Unreachable:
+			return nil, syscall.ENETUNREACH
+		case !path.Cut && !to.process.frozen && !n.cut[linkOf(p.machine, to)]:
 			return p.connect(to, port)
 		}
 		n.changed.Wait()
@@ -277,9 +286,9 @@ func (p *Process) freeze() {
 	p.frozen = true
 }
 
-// end terminates a frozen process and gives its machine a new one. The process's connections are reset, as the kernel would do. If
-// silent is set, the whole machine goes down until boot, and remote hosts notice only when they send something after that.
-func (p *Process) end(silent bool) {
+// end terminates a frozen process and gives its machine a new one. The process's connections are closed, as the kernel would do. In
+// a power cut, the whole machine goes down until boot, and remote hosts notice only when they send something after that.
+func (p *Process) end(by Death) {
 	m := p.machine
 	m.net.mu.Lock()
 	defer m.net.mu.Unlock()
@@ -290,10 +299,10 @@ func (p *Process) end(silent bool) {
 	}
 	for c := range m.net.conns {
 		if c.process == p {
-			c.abandon(silent)
+			c.abandon(by)
 		}
 	}
-	m.process = &Process{machine: m, frozen: silent}
+	m.process = &Process{machine: m, frozen: by.silent()}
 	m.net.changed.Broadcast()
 }
 

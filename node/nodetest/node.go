@@ -176,7 +176,8 @@ func (n *Node) Kill(by Death) {
 	onNet.freeze()
 	n.fleet.Gossip.Crash(n.Machine.addr)
 	n.Disk.crash(by)
-	onNet.end(by != ProcessDeath)
+	onNet.end(by)
+	n.thaw(onNet)
 	n.process.cancel() // the process winds down in isolation
 	n.dead = append(n.dead, n.process)
 	n.process = nil

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/valkey-io/valkey-go"
+
+	"github.com/aquifer-fleet/aquifer/internal/valkeydial"
 )
 
 // ErrDown means that the call was not sent, because earlier calls failed and the circuit breaker is open.
@@ -53,6 +55,7 @@ func New(c Config) (*Link, error) {
 	}
 	l := &Link{options: o, timeout: c.Timeout, limit: max(ioTimeout, c.Timeout), breaker: breaker{log: c.Logger}}
 	l.options.ConnWriteTimeout = l.limit
+	l.options.DialCtxFn = valkeydial.Simulated
 	if o.TLSConfig != nil {
 		l.dialer.addresses, l.options.DialCtxFn = slices.Clone(o.InitAddress), l.dialer.dial
 	}
