@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -247,6 +247,13 @@ bench-sites: ## Play generated sites directly and through a node, and list the h
 	go test -c -vet=off -o bin/sites.test ./node/internal/sites
 	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
 		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) -only="$(ONLY)" | grep --line-buffered -vx PASS
+
+bench-fleets: ## Play generated fleets through faults, and list the broken promises; takes SEEDS=1-100, FLEET, FAULTS, SINGLE=all, VERBOSE=1 and HISTORY=1; needs Linux and a C compiler.
+	.ci/valkey
+	go test -c -vet=off -tags fleets -ldflags '-w -checklinkname=0' -o bin/fleets.test ./node/internal/systemtest/fleets
+	$(CC) -shared -fPIC -o bin/fleets.test.so node/internal/systemtest/fleets/testdata/clock.c
+	bin/fleets.test -test.run '^TestBench$$' -seeds="$(SEEDS)" -fleet="$(FLEET)" -faults="$(FAULTS)" -single="$(SINGLE)" \
+		$(VERBOSE:%=-verbose=%) $(HISTORY:%=-history=%)
 
 bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
 	go test -c -vet=off -o bin/sites.test ./node/internal/sites

@@ -1,0 +1,130 @@
+package fleets
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+func acceptedBy(jobID, node string) bool {
+	id, err := job.ParseID(jobID)
+	return err == nil && id.NodeTag() == job.TagOf(node)
+}
+
+// checkJob checks that an acknowledged job ran on time, sent its webhook, and can be found with its result.
+func (c *checker) checkJob(events []event) {
+	tries, runs, story := ofKind(events, submissions...), ofKind(events, run), withoutAudit(events)
+	acks := filter(tries, event.ok)
+	if len(acks) == 0 {
+		return
+	}
+	sent, workload := tries[0].at, tries[0].key.workload()
+	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(wipe)
+	mayFail := mayBeLost || c.mayExhaustRetries(tries[0])
+	switch {
+	case workload != cancelledJobs && len(runs) == 0:
+		c.add(aboutJobs, "never-ran", mayFail, story)
+	case workload != meteredJobs && len(ofKind(events, webhook)) == 0:
+		c.add(aboutJobs, "no-webhook", mayFail, story)
+	case workload == delayedJobs && runs[0].at < sent+jobDelay-0.01:
+		c.add(aboutJobs, "early", false, story)
+	case workload == plainJobs && sent > c.healed+calm && runs[0].at > sent+4:
+		c.add(aboutService, "no-recovery-start", false, story)
+	}
+	if denied := filter(events, func(e event) bool { return e.status == http.StatusNotFound }); denied != nil {
+		c.add(aboutJobs, "job-denied", mayBeLost, acks[0], denied[0])
+	}
+	for _, e := range ofKind(events, auditJob) {
+		if failed := e.text == "failed"; e.text != "completed" && (!failed || workload != cancelledJobs) {
+			c.add(aboutJobs, "no-result", mayBeLost || failed && mayFail, e, story)
+			break
+		}
+	}
+	c.checkFinality(filter(events, func(e event) bool { return e.id == acks[0].id }), tries[0])
+}
+
+// mayExhaustRetries reports whether a job's node may have lost its egress while it had no healthy peer to move the job to.
+func (c *checker) mayExhaustRetries(submission event) bool {
+	region := submission.key.region()
+	return slices.ContainsFunc(c.faultsAt(region, submission.at, c.healed), func(f *fault) bool {
+		return f.kind == egress && !c.hadHealthyPeer(f)
+	})
+}
+
+// hadHealthyPeer reports whether the node of a fault could reach a peer without any fault for all its length.
+func (c *checker) hadHealthyPeer(f *fault) bool {
+	if c.faultsAt(f.place, f.at, f.end).include(partitions...) {
+		return false
+	}
+	for i := range c.sizes[regionOf(f.place)] {
+		peer := nodeName(regionOf(f.place), i)
+		own := filter(c.faultsAt(peer, f.at, f.end), func(other *fault) bool { return other.place == peer })
+		if own == nil && !c.faultsAt(peer, 0, f.end).include(leave) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkFinality checks that the events of one job ID undo neither its cancellation nor its final state.
+func (c *checker) checkFinality(events []event, submission event) {
+	region, stale := submission.key.region(), c.mayHaveStaleCopy(submission)
+	for _, cancelled := range filter(ofKind(events, cancelJob), event.ok) {
+		if slices.ContainsFunc(events, func(e event) bool { return e.kind == run && e.at > cancelled.end+0.3 || e.text == "completed" }) {
+			heldInNetwork := c.faultsAt(region, submission.at, cancelled.end).include(unplug)
+			c.add(aboutJobs, "cancellation-undone", stale || heldInNetwork, withoutAudit(events))
+		}
+	}
+	i := slices.IndexFunc(events, func(e event) bool { return oneOf(e.text, "completed", "failed") })
+	if i < 0 {
+		return
+	}
+	final := events[i]
+	if later := filter(events, func(e event) bool { return e.ok() && e.at > final.end && e.text != final.text }); later != nil {
+		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(power)
+		c.add(aboutJobs, "state-backwards", stale || unsynced, final, later[0])
+	}
+}
+
+func (c *checker) runsOf(region, workload string) []event {
+	return filter(c.history, func(e event) bool { return e.kind == run && e.key.region() == region && e.key.workload() == workload })
+}
+
+// checkOrder checks that the jobs of each order key ran in order, and one at a time.
+func (c *checker) checkOrder(region string) {
+	for _, orderKey := range orderKeys {
+		for runs := c.runsOf(region, orderKey); len(runs) > 1; runs = runs[1:] {
+			a, b := runs[0], runs[1]
+			if b.key == a.key || b.key.number() > a.key.number() && b.at >= a.end {
+				continue
+			}
+			before := c.faultsAt(region, 0, b.at)
+			givenUp := !c.replicated && before.long().include(kill, power, restart, leave)
+			c.add(aboutJobs, "out-of-order", givenUp || before.include(partitions...) || before.include(valkeyEmpty), a, b)
+		}
+	}
+}
+
+// checkSharedLimit checks the busiest second, and that the last burst was about as quick as the limit allows.
+func (c *checker) checkSharedLimit(region string) {
+	runs := c.runsOf(region, meteredJobs)
+	peak, at := 0, 0.0
+	for i, first := range runs {
+		if n := len(filter(runs[i:], func(e event) bool { return e.at < first.at+1 })); n > peak {
+			peak, at = n, first.at
+		}
+	}
+	if nodes := c.sizes[region] + len(c.joins(region)); peak > sharedRPS+nodes {
+		recent := c.faultsAt(region, at-15, at+1)
+		countsDiffer := recent.include(partitions...) || recent.include(join, leave, restart, rolling, slow)
+		heldInNetwork := c.faultsAt(region, at-1, at+1).include(unplug, freeze) // a frozen node's timers still fire in nodetest
+		c.add(aboutJobs, "over-limit", countsDiffer && peak <= sharedRPS*3/2+nodes || heldInNetwork, region, peak, "in the second after", at)
+	}
+	if len(runs) < burstSize {
+		return
+	}
+	if took := runs[len(runs)-1].at - runs[len(runs)-burstSize].at; took > 2*burstSize/sharedRPS {
+		c.add(aboutService, "no-recovery-rate", false, region, "the last burst took", took)
+	}
+}

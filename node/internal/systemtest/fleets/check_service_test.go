@@ -1,0 +1,117 @@
+package fleets
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// Limits in seconds.
+const (
+	promptLimit = 2 // for a response
+	noticeLimit = 3 // for peers to work around a sick node
+)
+
+// feltKinds are the requests whose first tries are counted.
+var feltKinds = []eventKind{submit, ordered, lookup, cancelJob, proxyGet, proxyPost, pageGet, pagePost, commandAck}
+
+func (e event) slow() bool { return e.end-e.at > promptLimit }
+
+// bad reports whether a request failed or was slow. A cancellation may come too late, and /proxy may fail within a stream.
+func (e event) bad() bool {
+	tooLate := e.kind == cancelJob && e.status == http.StatusConflict
+	return !e.ok() && !tooLate || e.slow() || strings.Contains(e.text, "event: failed")
+}
+
+// checkRecovery checks that service is flawless once the calm has passed.
+func (c *checker) checkRecovery() {
+	for _, e := range ofKind(c.history, feltKinds...) {
+		if e.retry || !e.bad() || e.at <= c.healed+calm {
+			continue
+		}
+		about := aboutService
+		if e.kind == commandAck {
+			about = aboutSessions
+		}
+		c.add(about, "no-recovery-"+string(e.kind), strings.Contains(e.text, "redirect_exhausted"), e)
+	}
+	for _, e := range ofKind(c.history, notReady) {
+		c.add(aboutService, "never-ready", false, e.node)
+	}
+}
+
+// checkHealthyNodes checks a run whose only fault is that of one node: its peers must soon serve every request promptly.
+func (c *checker) checkHealthyNodes() {
+	if len(c.faults) != 1 || !slices.Contains(c.nodeFaults(), c.faults[0].kind) {
+		return
+	}
+	f := c.faults[0]
+	for _, e := range ofKind(c.history, submit, resubmit, ordered, proxyGet, proxyPost, pageGet, pagePost) {
+		if e.node != f.place && e.at > f.at+noticeLimit && e.bad() {
+			c.add(aboutService, "healthy-node-"+string(e.kind), c.isUnknownKey(e, f) || c.waitsForSickNode(e, f), e)
+		}
+	}
+}
+
+// isUnknownKey reports whether e is the prompt 503 for an idempotency key that only a silent peer could rule out.
+func (c *checker) isUnknownKey(e event, f *fault) bool {
+	silent := (f.kind == power || slices.Contains(partitions, f.kind)) && e.at < f.end+noticeLimit
+	needsLookup := oneOf(e.kind, submit, resubmit, ordered, proxyPost)
+	return silent && needsLookup && !c.hasValkey() && e.status == http.StatusServiceUnavailable && !e.slow()
+}
+
+// waitsForSickNode reports whether the order key of e had an unfinished job on the node of the fault.
+func (c *checker) waitsForSickNode(e event, f *fault) bool {
+	if e.kind != ordered {
+		return false
+	}
+	for n := range e.key.number() + 1 {
+		events := c.byKey[newKey(e.key.region(), e.key.workload(), n)]
+		there := slices.ContainsFunc(events, func(o event) bool { return acceptedBy(o.id, f.place) })
+		// Peers cannot see a job finish on the sick node until it is back.
+		finished := slices.ContainsFunc(ofKind(events, webhook), func(o event) bool {
+			return o.end < f.at || max(o.end, f.end+noticeLimit) < e.at
+		})
+		// The job of e itself counts only if an earlier try may have left it there.
+		if there && !finished && (n < e.key.number() || ofKind(events, ordered)[0].at <= f.at+noticeLimit) {
+			return true
+		}
+	}
+	return false
+}
+
+// felt counts the first tries of one kind of request.
+type felt struct {
+	Bad, All int
+	Longest  float64 // with retries
+}
+
+func (f felt) plus(other felt) felt {
+	return felt{f.Bad + other.Bad, f.All + other.All, max(f.Longest, other.Longest)}
+}
+
+// measureFelt counts the requests at nodes without a fault, in the region of the first fault, from then until 30 s after the last.
+func (c *checker) measureFelt() {
+	if len(c.faults) == 0 {
+		return
+	}
+	c.Felt = make(map[eventKind]felt)
+	first, stops := c.faults[0], ofKind(c.history, stopped)
+	for _, e := range ofKind(c.history, feltKinds...) {
+		sick := slices.ContainsFunc(c.faults, func(f *fault) bool { return f.place == e.node })
+		stopping := slices.ContainsFunc(stops, func(s event) bool { return s.node == e.node && e.end > s.at && e.at < s.end+noticeLimit })
+		if e.retry || sick || stopping || !first.touches(regionOf(e.node)) || e.at < first.at || e.at > c.healed+30 {
+			continue
+		}
+		one := felt{All: 1, Longest: e.end - e.at}
+		if e.bad() {
+			one.Bad = 1
+		}
+		for _, again := range c.byKey[e.key] {
+			if again.retry && again.kind == e.kind {
+				one.Longest = again.end - e.at
+			}
+		}
+		c.Felt[e.kind] = c.Felt[e.kind].plus(one)
+	}
+}

@@ -1,0 +1,51 @@
+package fleets
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+func (e event) reportsLostTranscript() bool { return strings.HasSuffix(e.text, "transcript_lost") }
+
+// checkSession checks that each command ran once and in order, that its event arrived once, and that a replay has the same events.
+func (c *checker) checkSession(events []event) {
+	var (
+		region      = events[0].key.region()
+		answered    = make(map[string]bool) // by command ID
+		cursors     []string                // since the last gap
+		lastCommand = -1
+		lastGap     = -1.0
+	)
+	for _, e := range events {
+		switch before := c.faultsAt(region, 0, e.at); {
+		case e.kind == gap || e.kind == received && e.reportsLostTranscript():
+			moved := !c.hasValkey() && before.include(join, leave)
+			c.add(aboutSessions, "replay-gap", moved || before.include(valkeyEmpty), e)
+			cursors, lastCommand, lastGap = nil, -1, e.at
+		case e.kind == received && slices.Contains(cursors, e.text):
+			c.add(aboutSessions, "event-twice", false, e)
+		case e.kind == received:
+			cursors = append(cursors, e.text)
+			answered[e.id] = true
+		case e.kind == sessionError && e.text == "maybe_executed":
+			answered[e.id] = true
+		case e.kind == commandRun:
+			n := must(strconv.Atoi(e.id))
+			if n <= lastCommand {
+				c.add(aboutSessions, "command-twice-or-late", before.include(valkeyEmpty, unplug), e, "after", lastCommand)
+			}
+			lastCommand = max(lastCommand, n)
+		}
+	}
+	for _, e := range ofKind(events, commandAck) {
+		if !answered[e.id] && e.end > lastGap {
+			c.add(aboutSessions, "command-unanswered", c.faultsAt(region, e.at, e.end+5).include(valkeyEmpty), e)
+		}
+	}
+	replay := slices.DeleteFunc(ofKind(events, replayed), event.reportsLostTranscript)
+	if !slices.EqualFunc(replay, cursors, func(e event, cursor string) bool { return e.text == cursor }) {
+		emptied := c.faultsAt(region, 0, c.healed).include(valkeyEmpty)
+		c.add(aboutSessions, "replay-differs", emptied, events[0].key, "received", len(cursors), "replayed", len(replay))
+	}
+}

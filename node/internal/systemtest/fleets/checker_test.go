@@ -1,0 +1,56 @@
+package fleets
+
+import (
+	"slices"
+	"testing"
+)
+
+// The checker must find each harm in a history that has it, and excuse it only after the right fault.
+func TestCheckerFindsBrokenPromises(t *testing.T) {
+	const j, delayed = "ord.job.1", "ord.delayed.1"
+	at := func(second float64, kind eventKind, k key, status int, text string) event {
+		return event{kind: kind, key: k, node: "ord-1", at: second, end: second + 0.1, status: status, id: "first", text: text}
+	}
+	ran := func(second float64, k key) event { return at(second, run, k, 0, "") }
+	ack, hook := at(10, submit, j, 201, "queued"), at(30, webhook, j, 200, "completed")
+	other := ran(13, j)
+	other.id = "second"
+	var burst []event
+	for i := range 2 * sharedRPS {
+		burst = append(burst, ran(1, newKey("ord", meteredJobs, i)))
+	}
+	for _, c := range []struct {
+		name, faults, want string
+		history            []event
+	}{
+		{"flawless", "none", "", []event{ack, ran(11, j), hook}},
+		{"lost", "kill ord-1 11 1", "never-ran", []event{ack}},
+		{"unreported", "none", "no-webhook", []event{ack, ran(11, j)}},
+		{"repeated after a crash", "kill ord-1 11 1", "", []event{ack, ran(11, j), ran(13, j), hook}},
+		{"repeated after a peer's crash", "kill ord-2 11 1", "run-twice", []event{ack, ran(11, j), ran(13, j), hook}},
+		{"accepted twice", "none", "key-twice", []event{ack, ran(11, j), other, hook}},
+		{"three runs", "kill ord-1 10.1 5", "key-three-times", []event{ack, ran(10, j), other, ran(16, j), hook}},
+		{"denied", "kill ord-2 11 9", "job-denied", []event{ack, ran(11, j), at(12, lookup, j, 404, ""), hook}},
+		{"failed beside a peer", "egress ord-1 5 20", "never-ran", []event{ack, at(30, webhook, j, 200, "failed")}},
+		{"reopened", "none", "state-backwards", []event{ack, ran(11, j), hook, at(31, lookup, j, 200, "queued")}},
+		{"cancelled", "none", "cancellation-undone", []event{ack, at(11, cancelJob, j, 200, ""), ran(13, j), hook}},
+		{"early", "none", "early", []event{at(1, submit, delayed, 201, ""), ran(2, delayed), at(3, webhook, delayed, 200, "")}},
+		{"reordered", "none", "out-of-order", []event{ran(1, "ord.order0.2"), ran(2, "ord.order0.1")}},
+		{"too fast", "none", "over-limit", burst},
+		{"form sent twice", "kill ord-1 1 1", "page-POST-twice", []event{ran(1, "ord.page-POST.1"), ran(2, "ord.page-POST.1")}},
+		{"beside a full disk", "full ord-2 5 20", "healthy-node-submit", []event{at(9, submit, j, 503, "")}},
+		{"beside a silent peer", "freeze ord-2 5 20", "", []event{at(9, submit, j, 503, "")}},
+		{"safe beside a silent peer", "freeze ord-2 5 20", "healthy-node-proxy-GET", []event{at(9, proxyGet, "ord.proxy-GET.1", 503, "")}},
+		{"still failing", "none", "no-recovery-submit", []event{at(80, submit, j, 503, "")}},
+		{"gap", "kill ord-1 1 1", "replay-gap", []event{at(3, gap, "ord.session.1", 0, "")}},
+	} {
+		p := must(newPlan(spec{Fleet: "gossip 3 auto", Faults: c.faults}))
+		for _, f := range p.faults {
+			f.end = f.at + f.lasts
+		}
+		broken := check(p, c.history, 25).broken()
+		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
+			t.Errorf("%s: got %v, want %q", c.name, broken, c.want)
+		}
+	}
+}

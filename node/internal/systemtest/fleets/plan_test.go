@@ -1,0 +1,181 @@
+package fleets
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var regionNames = []string{"ord", "iad", "ams"}
+
+// regionOf returns the region of a node, a place or an idempotency key, whose names all begin with it.
+func regionOf(name string) string { return name[:min(3, len(name))] }
+
+// spec names a run. The seed draws the workload, and also the fleet and the faults if they are empty.
+type spec struct {
+	Seed   uint64
+	Fleet  string // such as "gossip+copies 3,2 auto"
+	Faults string // such as "kill ord-1 30 10; slow ord-2 35 20", or "none"
+}
+
+// String returns the arguments of make bench-fleets that repeat the run.
+func (s spec) String() string {
+	return fmt.Sprintf("SEEDS=%d FLEET='%s' FAULTS='%s'", s.Seed, s.Fleet, s.Faults)
+}
+
+// plan is a complete spec, parsed.
+type plan struct {
+	spec
+	provider   string
+	replicated bool
+	regions    []string
+	sizes      map[string]int // nodes by region, without those that join later
+	site       string         // auto, fixed or spill
+	faults     []*fault
+}
+
+func newPlan(s spec) (plan, error) {
+	p := plan{spec: s, sizes: make(map[string]int)}
+	p.Fleet = cmp.Or(s.Fleet, drawFleet(s.Seed))
+	if err := p.parseFleet(); err != nil {
+		return p, fmt.Errorf("fleet %q: %w", p.Fleet, err)
+	}
+	if p.Faults = cmp.Or(s.Faults, p.drawFaults()); p.Faults == "none" {
+		return p, nil
+	}
+	for line := range strings.SplitSeq(p.Faults, ";") {
+		f, err := p.parseFault(line)
+		if err != nil {
+			return p, fmt.Errorf("fault %q: %w", line, err)
+		}
+		p.faults = append(p.faults, f)
+	}
+	return p, nil
+}
+
+func (p *plan) hasValkey() bool { return p.provider == "valkey" || p.replicated }
+
+// loadedRegions returns the regions with clients. To save time, a further region without a fault only stands by.
+func (p *plan) loadedRegions() []string {
+	return filter(p.regions, func(region string) bool {
+		return region == p.regions[0] || slices.ContainsFunc(p.faults, func(f *fault) bool { return f.touches(region) })
+	})
+}
+
+func (p *plan) joins(region string) []*fault {
+	return filter(p.faults, func(f *fault) bool { return f.kind == join && f.touches(region) })
+}
+
+func (p *plan) parseFleet() error {
+	var membership, sizes string
+	if _, err := fmt.Sscan(p.Fleet, &membership, &sizes, &p.site); err != nil {
+		return fmt.Errorf("want a membership, the regions' sizes and a site: %w", err)
+	}
+	p.provider, p.replicated = strings.CutSuffix(membership, "+copies")
+	if !oneOf(p.provider, "static", "gossip", "valkey") {
+		return fmt.Errorf("the membership must be static, gossip or valkey, got %q", p.provider)
+	}
+	if !oneOf(p.site, "auto", "fixed", "spill") {
+		return fmt.Errorf("the site must be auto, fixed or spill, got %q", p.site)
+	}
+	for i, text := range strings.Split(sizes, ",") {
+		size, err := strconv.Atoi(text)
+		if err != nil || size < 1 || i >= len(regionNames) {
+			return fmt.Errorf("the sizes must be one to three positive numbers, got %q", sizes)
+		}
+		p.regions = append(p.regions, regionNames[i])
+		p.sizes[regionNames[i]] = size
+	}
+	return nil
+}
+
+func (p *plan) parseFault(line string) (*fault, error) {
+	f := new(fault)
+	if _, err := fmt.Sscan(line, &f.kind, &f.place, &f.at, &f.lasts); err != nil {
+		return nil, fmt.Errorf("want a kind, a place, a start and a length: %w", err)
+	}
+	places := p.regions
+	if slices.Contains(p.nodeFaults(), f.kind) {
+		places = p.nodePlaces()
+	} else if !slices.Contains(p.regionFaults(), f.kind) {
+		return nil, fmt.Errorf("the kind must be one of %v in this fleet", slices.Concat(p.nodeFaults(), p.regionFaults()))
+	}
+	if !slices.Contains(places, f.place) {
+		return nil, fmt.Errorf("the place must be one of %v", places)
+	}
+	return f, nil
+}
+
+// ownerSuffix follows a region's name in the place that stands for the node that owns its site when the fault begins.
+const ownerSuffix = "-owner"
+
+func nodeName(region string, index int) string { return fmt.Sprint(region, "-", index+1) }
+
+func (p *plan) nodePlaces() (places []string) {
+	for _, region := range p.regions {
+		places = append(places, region+ownerSuffix)
+		for i := range p.sizes[region] {
+			places = append(places, nodeName(region, i))
+		}
+	}
+	return places
+}
+
+// nodeFaults returns the faults that one node of this fleet can have.
+func (p *plan) nodeFaults() []faultKind {
+	kinds := []faultKind{kill, power, restart, freeze, unplug, isolate, oneWay, slow, egress, full, stall, reload}
+	if p.provider != "static" {
+		kinds = append(kinds, leave)
+	}
+	if p.replicated {
+		kinds = append(kinds, wipe)
+	}
+	return kinds
+}
+
+// regionFaults returns the faults that one region of this fleet can have.
+func (p *plan) regionFaults() []faultKind {
+	kinds := []faultKind{rolling, backendsDown}
+	if p.provider != "static" {
+		kinds = append(kinds, join)
+	}
+	if p.hasValkey() {
+		kinds = append(kinds, valkeyCut, valkeyEmpty)
+	}
+	if len(p.regions) > 1 {
+		kinds = append(kinds, sever)
+	}
+	return kinds
+}
+
+func drawFleet(seed uint64) string {
+	r := rand.New(rand.NewPCG(seed, 1))
+	var sizes []string
+	for range pick(r, 1, 1, 1, 1, 2, 2, 3) {
+		sizes = append(sizes, pick(r, "1", "2", "2", "2", "3", "3", "3", "4", "5"))
+	}
+	membership := pick(r, "static", "gossip", "gossip", "gossip+copies", "valkey", "valkey+copies")
+	return fmt.Sprint(membership, " ", strings.Join(sizes, ","), " ", pick(r, "auto", "fixed", "spill"))
+}
+
+func (p *plan) drawFaults() string {
+	r := rand.New(rand.NewPCG(p.Seed, 2))
+	kinds := slices.Concat(p.nodeFaults(), p.regionFaults(), []faultKind{kill, restart}) // the two commonest count twice
+	var lines []string
+	at := 15.0
+	for range 1 + r.IntN(5) {
+		kind := pick(r, kinds...)
+		place := pick(r, p.regions[0], p.regions[0], pick(r, p.regions...))
+		if slices.Contains(p.nodeFaults(), kind) {
+			place = nodeName(place, r.IntN(p.sizes[place]))
+		}
+		lines = append(lines, fmt.Sprintf("%s %s %.1f %d", kind, place, at+r.Float64(), pick(r, 1, 3, 3, 8, 8, 20, 20, 40, 70)))
+		at += pick(r, 1.0, 4, 10, 20)
+	}
+	return strings.Join(lines, "; ")
+}
+
+func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
