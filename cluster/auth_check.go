@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 const (
@@ -142,7 +143,7 @@ func (f *Forwarder) poll(ctx context.Context, members []Member) (v pollResult) {
 			v.rejectedBy, v.err = append(v.rejectedBy, a.of), a.err
 		case dialerr.BadCertificate(a.err):
 			v.untrusted = fmt.Errorf("this node rejects the TLS certificate of %s, and reaches no other member: %w", a.of.ID, a.err)
-		case errors.Is(a.err, errNoResponse), errors.Is(a.err, errNoSocket):
+		case errors.Is(a.err, errNoResponse), errors.Is(a.err, errNoSocket), errors.Is(a.err, liveness.ErrSilent):
 			v.timedOut = true
 		}
 	}

@@ -145,7 +145,8 @@ func TestAuthCheckAsksOnePeer(t *testing.T) {
 		for _, h := range w.nodes {
 			seen += h.count(&h.seen)
 		}
-		if seen != 11 {
+		const checks, probesOfSilence = 11, 3*4 + 1 // the other three members get no traffic
+		if seen < checks || seen > checks+probesOfSilence {
 			t.Errorf("%d requests in 10 s", seen)
 		}
 	})
@@ -309,6 +310,7 @@ func TestAuthCheckRemembersAcceptingPeer(t *testing.T) {
 		}
 		for _, id := range []string{"node-0", "node-1"} { // a node that all peers reject polls them over the same connections
 			defer w.run(time.Second/2, id)()
+			time.Sleep(5 * time.Second) // the probes of silence connect to every member
 			before := dials()
 			time.Sleep(time.Minute)
 			if n := dials() - before; n > 1 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/internal/sends"
 )
 
@@ -151,17 +152,20 @@ func (t *forwarding) send(m Member, hop Hop) (*peerResponse, error) {
 	defer func() { t.f.metrics.seconds.Observe(time.Since(start).Seconds()) }()
 	ctx, stop := PassEarlyHints(t.r.Context(), t.w)
 	defer stop()
-	if !t.call.Transparent {
-		return t.f.send(t.r.WithContext(ctx), m, t.call, hop)
+	if isLookup := !t.call.Transparent && isSafeMethod(t.r.Method); isLookup || t.repeatable() {
+		ctx = liveness.WithKind(ctx, liveness.Repeatable)
 	}
-	ctx, stopCounting := sends.FromContext(ctx).Forward(ctx, t.call.Header)
-	defer stopCounting()
-	// The timeout of such a request is too long to detect a hung member.
-	ctx, cancel := context.WithCancelCause(ctx) // otherwise it ends with the client's request
-	waiting := t.f.relays.add(m, cancel)
-	defer t.f.relays.remove(waiting)
-	waiting.stall.Begin()
+	if t.call.Transparent {
+		var stopCounting func()
+		ctx, stopCounting = sends.FromContext(ctx).Forward(ctx, t.call.Header)
+		defer stopCounting()
+	}
 	return t.f.send(t.r.WithContext(ctx), m, t.call, hop)
+}
+
+// repeatable reports whether the request may go to another member after one has read it.
+func (t *forwarding) repeatable() bool {
+	return isSafeMethod(t.r.Method) && !t.call.hasKey() || t.call.Reserved != nil || liveness.KindOf(t.r.Context()) == liveness.Repeatable
 }
 
 // unusable returns the members that the receiver must exclude when it verifies ownership. The list includes this node if it is
@@ -211,7 +215,7 @@ func (t *forwarding) failed(m Member, err error) int {
 		if errors.Is(err, errConnClosed) {
 			t.pruneIfDead(m)
 		}
-		if errors.Is(err, errHung) {
+		if errors.Is(err, liveness.ErrSilent) {
 			t.f.prune(t.r.Context(), m, t.call.Key, err)
 		}
 		if t.resendsAfter(err) {
@@ -224,12 +228,11 @@ func (t *forwarding) failed(m Member, err error) int {
 	}
 }
 
-// resendsAfter counts a request that a hung or dead member may have read, and reports whether it can go to another. A route's GET or
-// HEAD can, unless it has been repeated already.
+// resendsAfter counts a request that a silent or dead member may have read, and reports whether it can go to another. A repeatable
+// one can, unless it has been repeated already.
 func (t *forwarding) resendsAfter(err error) bool {
-	memberFailed := errors.Is(err, errHung) || errors.Is(err, errConnClosed)
-	repeatable := isSafeMethod(t.r.Method) && !t.call.hasKey() || t.call.Reserved != nil
-	if !memberFailed || !repeatable {
+	memberFailed := errors.Is(err, liveness.ErrSilent) || errors.Is(err, errConnClosed)
+	if !memberFailed || !t.repeatable() {
 		return false
 	}
 	count := cmp.Or(sends.FromContext(t.r.Context()), &t.ownSends)

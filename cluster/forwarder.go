@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 )
 
@@ -47,13 +48,13 @@ type ForwarderConfig struct {
 // Forwarder forwards requests to the node that must handle them. It is safe for concurrent use.
 //
 // A request makes one hop: the receiver either handles it or names the owner. The Forwarder fails over to another node only if
-// the first certainly did not accept the request, because that node is unreachable, draining, unsettled or not the owner. It
+// the first certainly did not accept the request, because that node is unreachable, silent, draining, unsettled or not the owner. It
 // never fails over a request that the first node may have read, because both nodes might run the job. The exception is a
-// transparent GET or HEAD without an Idempotency-Key.
+// request that is safe to repeat, such as a transparent GET or HEAD without an Idempotency-Key.
 type Forwarder struct {
 	ForwarderConfig
 	inFlight   inFlight
-	relays     openRelays
+	liveness   liveness.Monitor
 	authChecks authChecks
 	logLimit   ratelog.Limiter // limits warnings about failing members
 	metrics    *forwarderMetrics
@@ -153,7 +154,7 @@ func (f *Forwarder) ToOwner(w http.ResponseWriter, r *http.Request, c Call) int 
 func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, c *Call, hop Hop) int {
 	self := f.Owners.candidates.get().roster.Self
 	if hop.From != "" && hop.From != self.ID && !slices.Contains(hop.Tried, hop.From) {
-		f.Owners.Heard(hop.From)
+		f.heardFrom(hop.From)
 	}
 	if !hop.Decide || self.State != Active {
 		f.setOwnerHeader(w, self.ID)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 // probeInterval is how often pruned and missing members are probed. Until a probe settles a member's state, this node may choose
@@ -18,7 +19,7 @@ const probeInterval = time.Second
 // Run probes the readiness of pruned and missing members until ctx is canceled. A Forwarder also works without Run. It then skips
 // a pruned member for the whole PruneTTL, and detects a dead missing member only when it forwards a request.
 //
-// Run also aborts the relayed responses of a member that hangs. If OwnersConfig.Sealed is set, it checks that the other members
+// Run also prunes a member that responds to nothing for about 2 s. If OwnersConfig.Sealed is set, it checks that the other members
 // accept this node's signature. If the node has an https address, Run checks the certificates.
 func (f *Forwarder) Run(ctx context.Context) error {
 	var watch sync.WaitGroup
@@ -26,7 +27,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	if f.Owners.auth.enabled || f.usesTLS() {
 		watch.Go(func() { f.watchAuthStatus(ctx) })
 	}
-	watch.Go(func() { ctxtime.Every(ctx, probeInterval, f.abortHungRelays) })
+	watch.Go(func() { f.watchSilence(ctx) })
 	ctxtime.Every(ctx, probeInterval, f.probe)
 	return nil
 }
@@ -61,7 +62,7 @@ const resetsUntilDead = 3
 
 // confirm probes a member that may be dead, and returns nil if the member itself responds.
 //
-// The error is errUnsent if the member is dead: the connection is refused or reset repeatedly, or a proxy responds in its
+// The error is errUnsent if the member is dead or silent: the connection is refused or reset repeatedly, or a proxy responds in its
 // place. It is errNoResponse after a timeout, because a slow member may still accept jobs and must keep its tenants.
 func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 	err := f.ready(ctx, m)
@@ -74,6 +75,8 @@ func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 		return nil
 	case errors.Is(err, errNotReady), errors.Is(err, errSignatureRejected):
 		return nil
+	case errors.Is(err, liveness.ErrSilent):
+		return fmt.Errorf("%w: %w", errUnsent, liveness.ErrSilent) // only the probe was sent
 	case errors.Is(err, errUnsent), errors.Is(err, errNoSocket), errors.Is(err, errNoResponse) && !errors.Is(err, errConnClosed):
 		return err
 	default:
@@ -89,7 +92,7 @@ var errProxy = errors.New("unexpected readiness status")
 
 // ready sends a signed GET /ready to a member. It returns nil if the member accepts work.
 func (f *Forwarder) ready(ctx context.Context, m Member) error {
-	resp, err := f.request(ctx, m, http.MethodGet, "/ready", Call{})
+	resp, err := f.request(liveness.WithKind(ctx, liveness.Repeatable), m, http.MethodGet, "/ready", Call{})
 	if err != nil {
 		return err
 	}

@@ -82,11 +82,9 @@ func TestSlowMemberKeepsItsTenantsAfterDroppingOutOfTheView(t *testing.T) {
 		ctx, cancel := contextOf(t)
 		defer cancel()
 		go func() { _ = w.nodes["node-0"].forwarder.Run(ctx) }()
-		w.nodes["node-1"].hold(15 * time.Second)
+		w.nodes["node-1"].hold(1500 * time.Millisecond)
 		w.fleet.Kill("node-1")
 
-		w.post("node-0", tenant, "job").refused(t, http.StatusGatewayTimeout)
-		time.Sleep(2 * time.Second) // the background probe has timed out too
 		w.post("node-0", tenant, "job")
 		w.took("job", "node-1")
 	})

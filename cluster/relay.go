@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 // relay streams a member's response to the client and returns its status. It reads from the member only as fast as the client
@@ -24,9 +25,9 @@ func (t *forwarding) relay(m Member, resp *peerResponse) int {
 		_ = httpcopy.WebSocket(t.r.Context(), t.w, socket) // the client has gone
 		return resp.StatusCode
 	}
-	open := t.f.relays.add(m, resp.cancel)
-	resp.Body = open.stall.Watch(resp.Body)
-	defer t.f.relays.remove(open)
+	open := t.f.liveness.Watch(m.peer(), liveness.Once, resp.cancel)
+	resp.Body = open.Stall.Watch(resp.Body)
+	defer t.f.liveness.Unwatch(open)
 	timeout := t.f.WriteTimeout
 	if t.call.Transparent {
 		timeout = max(timeout, httpcopy.MaxPause)

@@ -12,6 +12,7 @@ import (
 	"net/url"
 
 	"github.com/aquifer-fleet/aquifer/internal/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 // Errors from sending a request to a member.
@@ -67,14 +68,27 @@ func (f *Forwarder) request(ctx context.Context, m Member, method, path string, 
 
 // send sends one request to a member. Its error wraps one of the errors above.
 func (f *Forwarder) send(r *http.Request, m Member, c Call, hop Hop) (*peerResponse, error) {
+	switch err := f.liveness.Admit(r.Context(), m.peer()); {
+	case errors.Is(err, liveness.ErrSilent):
+		return nil, fmt.Errorf("%w: %w", errUnsent, err)
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", errNoResponse, err)
+	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	a := f.startAttempt(cancel, f.AnswerTimeout+c.ExtraWait)
 	if a.traced {
 		ctx = httptrace.WithClientTrace(ctx, a.trace(f.AnswerTimeout+c.ExtraWait, c.Header))
 	}
+	var waiting *liveness.Request
+	if kind := liveness.KindOf(ctx); kind == liveness.Repeatable || c.Transparent { // other requests have a short timeout
+		waiting = f.liveness.Watch(m.peer(), kind, cancel)
+		waiting.Stall.Begin()
+	}
 	resp, err := f.roundTrip(ctx, r, m, c, hop)
-	inTime := a.end()
+	f.liveness.Unwatch(waiting)
+	inTime := a.end() && !errors.Is(context.Cause(ctx), liveness.ErrSilent)
 	if err == nil && inTime {
+		f.liveness.Responded(m.peer())
 		return f.checkAccepted(&peerResponse{resp, cancel})
 	}
 	if err == nil {
@@ -101,6 +115,8 @@ func (f *Forwarder) classify(ctx context.Context, a *attempt, err error) error {
 	switch {
 	case unsent && dialerr.NoSocket(err):
 		return fmt.Errorf("%w: %w", errNoSocket, err)
+	case unsent && ctx.Err() != nil:
+		return fmt.Errorf("%w: %w: %w", errUnsent, context.Cause(ctx), err)
 	case unsent:
 		return fmt.Errorf("%w: %w", errUnsent, err)
 	case ctx.Err() != nil:

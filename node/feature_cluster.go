@@ -46,6 +46,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), MaxIdleConns: n.idleConns(),
 		Dial: n.deps.Dial, LookupIP: n.followIP,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		PassesOn:   func(ctx context.Context, q *job.Request) bool { return n.passesOn(ctx, p, q) },
 		NonHolders: func(key job.Key) func(string) bool { return p.keys.NonHolders(key) }, // p.keys is set below
 	}
 	if p.regions != nil {

@@ -47,6 +47,7 @@ func (n *Node) watchDisk(ctx context.Context, p *parts, s writeTimer, probe stri
 				probingSince.Store(nil)
 			}()
 		}
+		p.writesLag.Store(max(write, sync).Round(diskstall.Interval/10) >= max(detector.Limit, diskstall.Interval))
 		stalled := detector.Observe(max(write, sync), now) && !storeFull(p.local) // writes also wait for space
 		switch changed := p.gate.SetStalled(stalled); {
 		case changed && stalled:

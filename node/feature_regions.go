@@ -46,6 +46,7 @@ func (n *Node) addRegions(p *parts) error {
 	if err != nil {
 		return err
 	}
+	p.pins = pins
 	if p.regions, err = n.newRegionRouter(p, peers, signer, pins); err != nil {
 		peers.Close()
 		return err

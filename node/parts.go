@@ -95,6 +95,7 @@ type parts struct {
 	schemas      *schema.Checker // nil without schema validation
 	hub          *events.Hub
 	gate         *admit.Gate
+	writesLag    atomic.Bool // a write has lasted for about the limit on the sync lag
 	metrics      *jobmetrics.Recorder
 	ledger       *usage.Ledger
 	users        *userlimit.Policy
@@ -117,6 +118,7 @@ type parts struct {
 	targets      *targets.Service
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
+	pins         redirect.Pins       // nil without regions
 	cluster      *membership.Cluster // nil without a cluster
 	membership   sync.WaitGroup      // done once the node has left its cluster
 	keys         *keylookup.Service  // nil without a cluster

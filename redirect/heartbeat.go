@@ -3,15 +3,16 @@ package redirect
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 const (
 	// heartbeatTick is the resolution of the durations below.
-	heartbeatTick = 250 * time.Millisecond
+	heartbeatTick = liveness.Tick
 	// heartbeatInterval is the time between probes of a node in use: the preferred node of each region, and every node
 	// with an open request. The other nodes wait for the poll, so the cost grows with the regions and not with the fleet.
 	heartbeatInterval = 500 * time.Millisecond
@@ -30,30 +31,19 @@ var errSilent = errors.New("the node does not respond")
 type nodeAddr struct{ region, url string }
 
 // runHeartbeat probes the nodes that are due and acts on their silence, until ctx ends.
-//
-// Silence is counted in ticks that ran on time, not on the clock. A node that is paused or starved of CPU cannot read the
-// responses to its probes, and must not blame the other regions for that.
 func (rt *Router) runHeartbeat(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	ticker := time.NewTicker(heartbeatTick)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case scheduled := <-ticker.C:
-			runtime.Gosched() // A timer skips the run queue, in which the probes wait.
-			due, silent := rt.table.tick(time.Since(scheduled) < heartbeatTick/2)
-			for _, n := range silent {
-				rt.markDown(n.region, n.url, errSilent)
-			}
-			rt.table.abortRequests()
-			for _, n := range due {
-				probes.Go(func() { rt.backgroundProbe(ctx, n) })
-			}
-			rt.metrics.setRegions(rt.Status().Regions)
+	for onTime := range liveness.Ticks(ctx) {
+		due, silent := rt.table.tick(onTime)
+		for _, n := range silent {
+			rt.markDown(n.region, n.url, errSilent)
 		}
+		rt.table.abortRequests()
+		for _, n := range due {
+			probes.Go(func() { rt.backgroundProbe(ctx, n) })
+		}
+		rt.metrics.setRegions(rt.Status().Regions)
 	}
 }
 

@@ -35,8 +35,14 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 		}
 	}
 	defer release()
-	s, status := h.receive(w, r, body)
-	if status != 0 {
+	s, err := h.receive(w, r, body)
+	if err != nil {
+		return nil, h.fail(w, r, err)
+	}
+	if proxied {
+		r = h.markIfSafe(r, s.Request)
+	}
+	if status := h.forward(w, r, s.Request, *body); status != 0 {
 		return nil, status
 	}
 	staysInRegion := h.Regions == nil || s.DirectOnly || redirect.IsHop(*body)
@@ -49,7 +55,6 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 	}
 	// The key stays locked until the direct attempt has decided where the job runs, even if the client hangs up.
 	ctx, key := context.WithoutCancel(r.Context()), s.Request.Key()
-	var err error
 	if staysInRegion {
 		err = h.Regions.Accept(r.Context(), key.Hash(), func() { local(ctx, s) })
 	} else {
@@ -63,9 +68,8 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 	return remote, 0
 }
 
-// receive reads and validates a submission. It returns status 0 if this node must accept the job. Otherwise the request was
-// rejected or forwarded to the owner, and status is that of the response already written.
-func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (s intake.Submission, status int) {
+// receive reads and validates a submission.
+func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (intake.Submission, error) {
 	s, err := h.submission(w, r, body)
 	if err == nil {
 		err = cmp.Or(checkDelayRoute(r, s.Request), checkOrderRoute(r, s.Request))
@@ -73,18 +77,20 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) 
 	if err == nil {
 		err = h.stripHop(r, body)
 	}
-	if err != nil {
-		return s, h.fail(w, r, err)
-	}
+	return s, err
+}
+
+// forward returns 0 if this node must accept a job. Otherwise it forwards the request to the owner or rejects it, and returns the status.
+func (h *handler) forward(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int {
 	if h.Cluster != nil {
-		if status := h.Cluster.ToOwner(w, forPeer(r, s.Request), s.Request, *body); status != 0 {
-			return s, status
+		if status := h.Cluster.ToOwner(w, forPeer(r, q), q, body); status != 0 {
+			return status
 		}
 	}
 	if err := h.drainingFault(); err != nil {
-		return s, h.fail(w, r, err)
+		return h.fail(w, r, err)
 	}
-	return s, 0
+	return 0
 }
 
 // submission reads the request into body and validates it.

@@ -68,6 +68,9 @@ func (v viaState) firstStep() viaStep {
 func (h *handler) placeVia(
 	w http.ResponseWriter, r *http.Request, route *routing.Route, s intake.Submission, transfer sink.Transfer,
 ) (got routes.Result, forwarded int, err error) {
+	if s.Request.Relayed {
+		r = h.markIfSafe(r, s.Request)
+	}
 	ctx, client := r.Context(), routes.ClientOf(w, r)
 	client.Transfer = transfer
 	hop, _ := cluster.HopOf(r)

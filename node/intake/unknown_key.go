@@ -13,11 +13,15 @@ import (
 // idempotency key. The Intake then relies on its other sources, and returns the fault if none of them can decide.
 var ErrKeyUnknown = errors.New("intake: another node may have the key")
 
-// canAskValkey reports whether accepting a job checks its key against those of all nodes. The copies can do that only for an
-// insert at the durability Replicated, which does not include Sync.
+// copyDemander is a Copies whose store can demand a copy at any durability. Others do so only at Replicated, which does not include Sync.
+type copyDemander interface {
+	DemandCopy(context.Context) context.Context
+}
+
+// canAskValkey reports whether accepting a job checks its key against those of all nodes.
 func (in *Intake) canAskValkey(s Submission) bool {
-	copiesCheckKey := in.Copies != nil && s.Durability != store.Sync
-	return in.Region != nil || copiesCheckKey
+	_, anyDurability := in.Copies.(copyDemander)
+	return in.Region != nil || anyDurability || in.Copies != nil && s.Durability != store.Sync
 }
 
 // insertUnique is insert for a submission. If only the copies can show that its key is free, it demands a copy, because the
@@ -27,7 +31,11 @@ func (in *Intake) insertUnique(ctx context.Context, held *job.Snapshot, s Submis
 	if !onlyCopiesCheckKey || s.Durability == store.Replicated {
 		return in.insert(ctx, held, s.Durability)
 	}
-	done, stored, err := in.insert(ctx, held, store.Replicated)
+	durability := store.Replicated
+	if copies, ok := in.Copies.(copyDemander); ok {
+		ctx, durability = copies.DemandCopy(ctx), s.Durability
+	}
+	done, stored, err := in.insert(ctx, held, durability)
 	if fault.Is(err, fault.Unavailable) || fault.Is(err, fault.Invalid) { // the client has not asked for a copy
 		err = s.peerSilent
 	}

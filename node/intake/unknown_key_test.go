@@ -52,6 +52,29 @@ func copiesReturn(err error) func(*intake.Config) {
 	}
 }
 
+// demandingStore is a copyingStore that can demand a copy at the durability Sync.
+type demandingStore struct{ copyingStore }
+
+func (demandingStore) DemandCopy(ctx context.Context) context.Context {
+	return context.WithValue(ctx, demandingStore{}, true)
+}
+
+func (s demandingStore) Insert(ctx context.Context, j *job.Job, d store.Durability) (store.Inserted, error) {
+	if d != store.Sync || ctx.Value(demandingStore{}) == nil {
+		return store.Inserted{}, errors.New("the job needs a sync and a copy")
+	}
+	return s.Store.Insert(ctx, j, d)
+}
+
+func (s demandingStore) InsertBegun(ctx context.Context, j *job.Job, _ time.Time, d store.Durability) (store.Inserted, error) {
+	return s.Insert(ctx, j, d)
+}
+
+func copiesOnDemand(c *intake.Config) {
+	s := demandingStore{copyingStore{Store: c.Store}}
+	c.Store, c.Copies = s, s
+}
+
 func TestKeyIsAcceptedOnlyIfSomeSourceShowsThatItIsFree(t *testing.T) {
 	type edits = []func(*intake.Config)
 	peer, valkey := unknownKey("peer"), unknownKey("valkey")
@@ -71,6 +94,7 @@ func TestKeyIsAcceptedOnlyIfSomeSourceShowsThatItIsFree(t *testing.T) {
 		"silent peer, no copy":        {with: edits{silent, copiesReturn(fault.New(fault.Unavailable, "away"))}, want: peer},
 		"silent peer, too large":      {with: edits{silent, copiesReturn(fault.New(fault.Invalid, "large"))}, want: peer},
 		"silent peer, sync":           {with: edits{silent, copiesReturn(nil)}, sub: intake.Submission{Durability: store.Sync}, want: peer},
+		"silent peer, sync and copy":  {with: edits{silent, copiesOnDemand}, sub: intake.Submission{Durability: store.Sync}},
 		"silent peer, to be rerouted": {with: edits{silent, claim(nil)}, sub: intake.Submission{DirectOnly: true, Reroutable: true}, want: peer},
 	} {
 		t.Run(name, func(t *testing.T) {

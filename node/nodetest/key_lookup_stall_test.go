@@ -25,7 +25,7 @@ func TestRepeatedKeyWaitsForAStalledPeer(t *testing.T) {
 	pair(t, func(t *testing.T, r *testCluster, tenant string) {
 		sub, id := r.moveJobsToPeer(tenant)
 		r.cut(r.nodes[1], true)
-		time.AfterFunc(4*time.Second, func() { r.cut(r.nodes[1], false) })
+		time.AfterFunc(time.Second, func() { r.cut(r.nodes[1], false) })
 		wantDuplicate(t, r.nodes[0], sub, id, "completed")
 	})
 }

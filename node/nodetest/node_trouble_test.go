@@ -140,7 +140,9 @@ func TestRouteLeavesAnOwnerWhoseDiskHasStalled(t *testing.T) {
 		time.Sleep(7 * time.Second)
 		r.startCallTo("GET", owner.URL()+"/ready?for=sites", nil).want(t, 200, "")
 		r.startCallTo("GET", owner.URL()+"/ready", nil).want(t, 503, "the disk has stalled")
-		r.wantSubmitStatus(r.node, sub, 503)
+		if _, err := r.node.Client().Submit(t.Context(), sub); err != nil {
+			t.Errorf("a job of the owner's tenant got %v", err)
+		}
 		servedBy(t, r.startSpread(12))
 		owner.Disk.Stick(false)
 		caught.want(t, 200, "")
@@ -159,5 +161,6 @@ func TestSlowBackgroundSyncIsNoStallForAMinute(t *testing.T) {
 		s.startViaRequest("GET", "/ready", "").want(t, 200, "")
 		time.Sleep(10 * time.Second)
 		s.startViaRequest("GET", "/ready", "").want(t, 503, "the disk has stalled")
+		s.startViaRequest("POST", "/jobs", callOf(s.submission())).want(t, 503, "disk_stalled")
 	})
 }

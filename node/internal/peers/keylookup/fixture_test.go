@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -33,6 +35,7 @@ type testNode struct {
 
 	delay      atomic.Int64 // of each request to the node, as a time.Duration; a request that times out is lost
 	unreadable atomic.Bool  // the store fails
+	blocked    atomic.Bool  // connections to the node time out, and it counts as silent
 	old        atomic.Bool  // the node behaves like a release without summaries
 	lookups    atomic.Int64 // requests for a key that the node has received
 
@@ -105,6 +108,13 @@ func (n *testNode) PeerIDs() []string { return *n.view.Load() }
 
 func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
 	to := n.network[id]
+	if to.blocked.Load() {
+		if liveness.KindOf(ctx) != liveness.Probe {
+			return nil, liveness.ErrSilent
+		}
+		<-ctx.Done()
+		return nil, &egress.Error{Err: ctx.Err()}
+	}
 	deadline, _ := ctx.Deadline()
 	delay, limit := time.Duration(to.delay.Load()), time.Until(deadline)-time.Microsecond // like a connection, it times out before ctx
 	if ctxtime.Sleep(ctx, min(delay, limit)); delay >= limit || ctx.Err() != nil {

@@ -99,7 +99,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	sender := s.find(q.From)
 	if sender != nil {
 		sender.addTenants(q.Tenants...)
-		sender.markSeen()
+		sender.markSeen(q.Process)
 		sender.observe(q.Process, q.Retires)
 	}
 	resp, err := s.lookUp(r.Context(), key)

@@ -13,6 +13,7 @@ package keylookup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -23,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
@@ -86,7 +88,7 @@ func New(c Config) *Service {
 
 // Find returns the job that has the request's key on a peer, or nil. Peers that look up the key are asked to retry until the
 // caller calls done, so two nodes cannot both accept it. Find returns a fault if a peer is accepting the key right now. It returns
-// one that wraps intake.ErrKeyUnknown if a peer that can hold the key does not respond.
+// one that wraps intake.ErrKeyUnknown if a peer that can hold the key does not respond, unless ctx marks the request as repeatable.
 func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, done func(), _ error) {
 	key := r.Key()
 	done = s.submissions.begin(key)
@@ -107,7 +109,7 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload(), Cancelled: got.job.Cancelled}, done, nil
 	case got.busy:
 		return nil, done, unavailable("another node is accepting a job with this idempotent_key")
-	case got.silent != "":
+	case got.silent != "" && liveness.KindOf(ctx) != liveness.Repeatable:
 		return nil, done, fmt.Errorf("%w: %w", intake.ErrKeyUnknown,
 			unavailable(got.silent+" may have a job with this idempotent_key, and does not respond"))
 	}
@@ -118,6 +120,15 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 func (s *Service) Holder(ctx context.Context, key job.Key) string {
 	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
 	return s.ask(ctx, l, s.members().peers).holder
+}
+
+// MayHave reports whether this node has a job with a key, or may be storing one.
+func (s *Service) MayHave(ctx context.Context, key job.Key) bool {
+	if _, inProgress := s.submissions.has(key); inProgress {
+		return true
+	}
+	_, err := store.FindKey(ctx, s.Store, key)
+	return !errors.Is(err, store.ErrNotFound)
 }
 
 // lookup is the search for one key.
@@ -190,11 +201,14 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 		q.WitnessFor = l.digest
 	}
 	s.lookups.Inc()
-	resp, o := s.post(context.Background(), p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
+	detached := liveness.WithKind(context.Background(), liveness.Repeatable)
+	resp, o := s.post(detached, p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
 	s.record(ctx, p, o, false)
 	switch {
 	case o.health == down:
 		return round{leaving: true}
+	case errors.Is(o.err, liveness.ErrSilent) && p.onlyCalls():
+		return round{}
 	case o.health != responsive && p.canHold(l.tenant):
 		if left := time.Until(l.deadline); o.health == slow && left > announceTimeout { // it has announced the tenant meanwhile
 			return s.askPeer(ctx, p, l, left)

@@ -110,6 +110,33 @@ func TestPeerThatRefusesConnectionsIsSkippedUntilItReturns(t *testing.T) {
 	})
 }
 
+func TestLookupsResumeAsSoonAsAPeerIsNotSilent(t *testing.T) {
+	pair(t, func(_ *testing.T, a, b *testNode) {
+		b.submit(keyOf("ada", "1"), "accepted", 0)
+		b.blocked.Store(true)
+		a.submit(keyOf("ada", "1"), "unknown", 0)
+		time.Sleep(time.Second)
+		b.blocked.Store(false)
+		a.submit(keyOf("ada", "1"), "duplicate", 0)
+	})
+}
+
+func TestPeerThatCallsButCannotBeCalledIsGivenUp(t *testing.T) {
+	pair(t, func(_ *testing.T, a, b *testNode) {
+		b.submit(keyOf("ada", "held"), "accepted", 0)
+		b.blocked.Store(true)
+		time.Sleep(maxMissedDials*lookupTimeout + probeInterval)
+		for i := range 30 {
+			a.submit(keyOf("ada", fmt.Sprint(i)), "accepted", 0)
+			time.Sleep(time.Second)
+		}
+		b.blocked.Store(false)
+		time.Sleep(lookupTimeout + probeInterval)
+		b.blocked.Store(true)
+		a.submit(keyOf("ada", "held"), "unknown", 0)
+	})
+}
+
 func TestSlowPeerIsNeverGivenUp(t *testing.T) {
 	pair(t, func(_ *testing.T, a, b *testNode) {
 		b.submit(keyOf("ada", "1"), "accepted", 0)

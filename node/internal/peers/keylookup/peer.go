@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// lookupTimeout is how long a submission waits for the peers that can hold its key. It is half of the time that a forwarding
-	// node waits for the submission.
+	// lookupTimeout is how long a submission waits for a peer that can hold its key, and is slow but not silent. It is half of the
+	// time that a forwarding node waits for the submission.
 	lookupTimeout = 5 * time.Second
 	// announceTimeout is how long a submission waits for the other peers.
 	announceTimeout = 250 * time.Millisecond
@@ -60,6 +60,8 @@ type peer struct {
 	failedAt time.Time
 	missed   int
 	unasked  bool // that of the latest outcome
+	// oneWay means that the peer's process was down by its connections, and has since sent requests but no response.
+	oneWay bool
 }
 
 func newPeer(id string) *peer {
@@ -202,7 +204,7 @@ func (p *peer) record(o outcome, probe bool, now time.Time) (before, after healt
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before, after = p.health, o.health
-	p.unasked = o.unasked
+	p.unasked, p.oneWay = o.unasked, p.oneWay && after != responsive
 	if before == responsive || before == down && !o.unsent || o.unasked {
 		p.failedAt, p.missed = now, 0
 	}
@@ -211,7 +213,7 @@ func (p *peer) record(o outcome, probe bool, now time.Time) (before, after healt
 	}
 	switch {
 	case after == responsive || after == down || o.unasked:
-	case o.unsent && (before == down || p.missed >= maxMissedDials):
+	case o.unsent && (before == down || p.oneWay || p.missed >= maxMissedDials):
 		after = down
 	case p.missed >= maxMissedProbes && now.Sub(p.failedAt) >= maxSilence:
 		after = abandoned
@@ -225,13 +227,20 @@ func (p *peer) record(o outcome, probe bool, now time.Time) (before, after healt
 }
 
 // markSeen records a request from the peer. That ends the state down, but not a timeout: the link may work in one direction only.
-func (p *peer) markSeen() {
+func (p *peer) markSeen(from process) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.oneWay = (p.oneWay || p.health == down) && p.contact.process == from
 	if p.health == down {
 		p.health = responsive
 		p.requestProbe()
 	}
+}
+
+func (p *peer) onlyCalls() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.oneWay
 }
 
 func (p *peer) requestProbe() {

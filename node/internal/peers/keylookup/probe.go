@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -89,7 +90,7 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 		defer cancel()
 		borrowing.Go(func() { s.borrowCopy(untilResponse, p) })
 	}
-	resp, o := s.post(ctx, p, request{Scope: job.ScopeShared, Summary: &at}, lookupTimeout)
+	resp, o := s.post(liveness.WithKind(ctx, liveness.Probe), p, request{Scope: job.ScopeShared, Summary: &at}, lookupTimeout)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -145,6 +146,8 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 		case err == nil:
 			p.observe(resp.Process, false)
 			return resp, outcome{health: responsive}
+		case errors.Is(err, liveness.ErrSilent):
+			return response{}, outcome{health: silent, err: err}
 		case dialerr.NoSocket(err), dialerr.BadCertificate(err):
 			return response{}, outcome{health: silent, unasked: true, err: err}
 		case timedOut && timeout <= announceTimeout:
@@ -159,6 +162,9 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 
 // record updates a peer's health, and logs the changes that affect clients.
 func (s *Service) record(ctx context.Context, p *peer, o outcome, probe bool) {
+	if errors.Is(o.err, liveness.ErrSilent) { // lookups resume with the peer's first response; only probes give it up
+		return
+	}
 	switch before, after := p.record(o, probe, time.Now()); {
 	case before == after:
 	case after == silent:

@@ -61,6 +61,8 @@ type Config struct {
 	RouteOf func(*job.Job) string
 	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.
 	Draining, Full func() bool
+	// PassesOn reports whether the node leaves a tenant's request to the next-ranked member.
+	PassesOn func(context.Context, *job.Request) bool
 	// LastNodes is the result of Nodes in the previous process, or 0.
 	LastNodes int
 	// MemoryLimit is that of the node in bytes, or 0 if it has none.

@@ -54,6 +54,7 @@ func (c *Cluster) OwnerOfJob(ctx context.Context, j *job.Job, skip []string) (st
 // because the transport may still be sending the body after the handler has returned.
 func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int {
 	call := cluster.Call{Key: routingKey(q.Key()), Body: bytes.Clone(body), Header: cluster.Carried(r.Header)}
+	call.Decline = c.cfg.PassesOn(r.Context(), q)
 	if q.PoolID != "" {
 		call.Unsupported = "pool_id is not available"
 	}

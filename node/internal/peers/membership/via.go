@@ -33,11 +33,15 @@ func (c *Cluster) ViaSlot(w http.ResponseWriter, r *http.Request, q *job.Request
 func (c *Cluster) ownerCall(r *http.Request, q *job.Request, wait time.Duration) cluster.Call {
 	call := viaCall(r, q, wait)
 	call.Key = cmp.Or(c.routeKey(q.Route), routingKey(q.Key()))
-	call.AnyMember = c.cfg.OwnedTarget(q.Route) != ""       // also while placed by user, because the nodes do not switch at one moment
-	call.Decline = call.AnyMember && !q.Web && c.cfg.Full() // a web request needs no disk
-	if c.cfg.Draining() {
+	call.AnyMember = c.cfg.OwnedTarget(q.Route) != "" // also while placed by user, because the nodes do not switch at one moment
+	switch {
+	case c.cfg.Draining():
 		// A forwarded call may repeat one that still runs here. If it does not, the intake rejects it.
 		call.Decline = !cluster.Forwarded(r.Context())
+	case call.AnyMember:
+		call.Decline = !q.Web && c.cfg.Full() // a web request needs no disk
+	default:
+		call.Decline = c.cfg.PassesOn(r.Context(), q)
 	}
 	return call
 }

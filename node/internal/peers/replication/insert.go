@@ -48,6 +48,13 @@ type newCopy struct {
 	duplicate  job.ID // the job that has the idempotency key, or zero
 }
 
+type demandKey struct{}
+
+// DemandCopy returns a context under which an insert fails unless Valkey has checked its idempotency key and keeps its copy.
+func (*Replicator) DemandCopy(ctx context.Context) context.Context {
+	return context.WithValue(ctx, demandKey{}, true)
+}
+
 // insert copies a new job and calls local to store it.
 //
 // The two writes run side by side, unless the reply from Valkey decides whether the job may be stored at all. That is the case if
@@ -55,13 +62,13 @@ type newCopy struct {
 func (r *Replicator) insert(
 	ctx context.Context, h store.Handed, d store.Durability, local func(store.Durability) (store.Inserted, error),
 ) (store.Inserted, error) {
-	j, demanded := h.Job, d == store.Replicated
+	j, demanded := h.Job, d == store.Replicated || ctx.Value(demandKey{}) != nil
 	switch size := len(j.Request.Body); {
 	case demanded && size > maxBodyBytes:
 		return store.Inserted{}, fault.New(fault.Invalid, `the durability "replicated" needs a body of at most %d bytes, got %d`, maxBodyBytes, size)
 	case !isCopied(j):
 		return local(d)
-	case demanded:
+	case d == store.Replicated:
 		d = store.Default
 	}
 	key := j.Request.Key().Hash()

@@ -60,3 +60,21 @@ func TestSilentRelayEndsOnlyIfItsMemberHangs(t *testing.T) {
 		})
 	}
 }
+
+func TestSilentMemberIsSkippedUntilItResponds(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, w *testCluster) {
+		ctx, cancel := contextOf(t)
+		defer cancel()
+		go func() { _ = w.nodes["node-0"].forwarder.Run(ctx) }()
+		tenant := w.tenantRanked("node-1", "node-2")
+		w.nodes["node-1"].hold(time.Minute)
+		time.Sleep(3 * time.Second)
+		if took := elapsed(func() { w.post("node-0", tenant, "during") }); took > time.Second {
+			t.Errorf("the request took %v", took)
+		}
+		time.Sleep(time.Minute)
+		w.post("node-0", tenant, "after")
+		w.took("during", "node-2")
+		w.took("after", "node-1")
+	})
+}
