@@ -153,9 +153,9 @@ func (p *plan) regionFaults() []faultKind {
 
 func drawFleet(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 1))
-	var sizes []string
-	for range pick(r, 1, 1, 1, 1, 2, 2, 3) {
-		sizes = append(sizes, pick(r, "1", "2", "2", "2", "3", "3", "3", "4", "5"))
+	sizes := []string{pick(r, "1", "2", "2", "2", "3", "3", "3", "4", "5")}
+	for range pick(r, 0, 0, 0, 0, 1, 1, 2) {
+		sizes = append(sizes, pick(r, "1", "1", "2", "2", "3")) // these get few faults, and even an idle node costs CPU time
 	}
 	membership := pick(r, "static", "gossip", "gossip", "gossip+copies", "valkey", "valkey+copies")
 	return fmt.Sprint(membership, " ", strings.Join(sizes, ","), " ", pick(r, "auto", "fixed", "spill"))

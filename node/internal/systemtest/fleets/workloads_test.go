@@ -37,7 +37,9 @@ func (w *world) startClients(region string) {
 		w.clients.Go(func() {
 			for first := 0; !w.over.Load(); first += count {
 				for i := range count {
-					w.clients.Go(func() { do(w.newTask(newKey(region, workload, first+i))) })
+					if n := first + i; n%4 == 0 || !w.lull.Load() || workload == meteredJobs {
+						w.clients.Go(func() { do(w.newTask(newKey(region, workload, n))) })
+					}
 				}
 				sleep(interval)
 			}

@@ -17,6 +17,7 @@ import (
 const (
 	warmUp = 12 // from the start of the nodes to that of the load
 	calm   = 45 // of load after the last fault
+	lull   = 25 // at the end of the calm, with a quarter of the requests to save CPU time
 	trial  = 20 // of further load, in which service must be flawless
 )
 
@@ -32,7 +33,8 @@ type world struct {
 	backends map[*nodetest.Machine]*http.Server
 	client   *http.Client
 	began    time.Time
-	healed   float64     // when the last fault ended
+	healed   float64 // when the last fault ended
+	lull     atomic.Bool
 	over     atomic.Bool // clients must start nothing new
 	clients  sync.WaitGroup
 
@@ -65,7 +67,11 @@ func (w *world) play(ctx context.Context) report {
 	}
 	faults.Wait()
 	w.healed = w.now()
-	sleep(calm + trial)
+	sleep(calm - lull)
+	w.lull.Store(true)
+	sleep(lull)
+	w.lull.Store(false)
+	sleep(trial)
 	w.over.Store(true)
 	w.clients.Wait()
 	w.audit()
