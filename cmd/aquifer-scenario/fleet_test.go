@@ -170,6 +170,19 @@ func TestLostJobsFailTheScenario(t *testing.T) {
 	}
 }
 
+func TestRunThatEndsEarlyIsUnfinishedAndLosesNothing(t *testing.T) {
+	o := played(t, time.Minute, func(ctx context.Context, w *testbed) error {
+		return errors.Join(crashWithWork(ctx, w, false), errors.New("n2 was still seen"))
+	})
+	var table strings.Builder
+	if err := writeTable(&table, []outcome{o}); err != nil {
+		t.Fatal(err)
+	}
+	if text := table.String(); o.Passed || o.Lost > 0 || o.Pending == 0 || !strings.Contains(text, "UNFINISHED") || strings.Contains(text, "lost:") {
+		t.Errorf("%+v\n%s", o, text)
+	}
+}
+
 func TestJobsOnLostVolumeAreCountedSeparately(t *testing.T) {
 	o := played(t, time.Minute, func(ctx context.Context, w *testbed) error {
 		return crashWithWork(ctx, w, true)

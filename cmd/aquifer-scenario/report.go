@@ -56,7 +56,7 @@ func conclude(s scenario, o outcome, noticed time.Duration, err error) outcome {
 	if more := len(o.Faults) - maxFaults; more > 0 {
 		o.Faults = append(o.Faults[:maxFaults:maxFaults], fmt.Sprintf("and %d more", more))
 	}
-	// These two may explain the others, so they are never cut off. After an error, unfinished jobs count as lost.
+	// These two may explain the others, so they are never cut off.
 	if err != nil {
 		o.Faults = append(o.Faults, err.Error())
 	}
@@ -91,7 +91,9 @@ func writeTable(to io.Writer, list []outcome) error {
 	}, "\t"))
 	for _, o := range list {
 		verdict := "ok"
-		if !o.Passed {
+		if o.Unfinished {
+			verdict = "UNFINISHED"
+		} else if !o.Passed {
 			verdict = "FAILED"
 		}
 		cells := []string{o.Scenario, o.Provider, verdict}
@@ -108,7 +110,7 @@ func writeTable(to io.Writer, list []outcome) error {
 		return err
 	}
 	for _, o := range list {
-		for _, f := range o.Faults {
+		for _, f := range slices.Concat(o.Observed, o.Faults) {
 			fmt.Fprintf(to, "%s with %s: %s\n", o.Scenario, o.Provider, f)
 		}
 	}

@@ -44,7 +44,7 @@ func (w *testbed) play(ctx context.Context, s scenario, atLeast time.Duration) (
 	}
 	close(enough)
 	if err != nil {
-		return w.account(), err
+		return w.account().cutShort(), err
 	}
 	err = w.settle(ctx, loaded)
 	return w.account(), err

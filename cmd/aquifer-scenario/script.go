@@ -19,8 +19,15 @@ const patience = 15 * time.Second
 // runScript runs the steps, and returns the outcomes of all jobs once they have finished.
 func (w *testbed) runScript(ctx context.Context, steps []step) (account, error) {
 	w.times.settle, w.times.linger, w.load.noBusy = 2*patience, 2*time.Second, true
-	err := inOrder(append(steps, w.finish)...)(ctx)
-	a := w.account()
+	var a account
+	err := inOrder(steps...)(ctx)
+	if err != nil {
+		a = w.account().cutShort()
+	} else {
+		err = w.finish(ctx)
+		a = w.account()
+	}
+	a.Observed = w.observed
 	a.faults = append(w.unmet, a.faults...)
 	return a, err
 }

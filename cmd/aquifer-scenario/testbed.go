@@ -47,10 +47,11 @@ type testbed struct {
 	sinkProxies []*tcpProxy // proxies of the target and the receiver
 	load        load
 
-	noticed time.Duration // the longest time that the cluster took to detect a dead node
-	unmet   []string      // the expectations of a scripted scenario that failed
+	noticed  time.Duration // the longest time that the cluster took to detect a dead node
+	unmet    []string      // the expectations of a scripted scenario that failed
+	observed []string      // its measurements that failed no expectation
 
-	// mu guards disturbed, which is read while the scenario runs.
+	// mu guards disturbed, which is read while the scenario runs. Concurrent steps also hold it to add to unmet and observed.
 	mu        sync.Mutex
 	disturbed []disturbance
 }

@@ -67,8 +67,15 @@ type account struct {
 	Unavailable    float64        `json:"longest_unavailability_ms"`
 	Late           float64        `json:"program_late_ms"` // the load generator's largest lag behind its schedule
 
+	// Unfinished is set if the run ended before its jobs had time to finish. Pending counts those that had not.
+	Unfinished bool `json:"unfinished,omitempty"`
+	Pending    int  `json:"pending,omitempty"`
+	// Observed has the measurements of a scripted scenario.
+	Observed []string `json:"observed,omitempty"`
+
 	waits  []wait   // one per accepted job, in send order
 	faults []string // descriptions of the violations
+	losses []string // those of the faults that describe a lost job
 }
 
 // wait is the time that a client needed to get one job acknowledged.
@@ -128,8 +135,7 @@ func (a *account) end(e *entry, disturbed []disturbance) {
 	case e.onLostVolume(disturbed):
 		a.LostWithVolume++
 	default:
-		a.Lost++
-		a.fault("lost: %s of %s, accepted by %s as %s, called %d times", e.Key, e.User, e.Owner, e.Job, len(e.Calls))
+		a.lose("lost: %s of %s, accepted by %s as %s, called %d times", e.Key, e.User, e.Owner, e.Job, len(e.Calls))
 	}
 }
 
@@ -221,6 +227,21 @@ func (a *account) sum() {
 	if a.Accepted == 0 {
 		a.fault("no job was accepted")
 	}
+}
+
+// lose counts an acknowledged job that has not finished.
+func (a *account) lose(format string, args ...any) {
+	a.Lost++
+	a.fault(format, args...)
+	a.losses = append(a.losses, a.faults[len(a.faults)-1])
+}
+
+// cutShort returns the account of a run that did not wait for its jobs, and so cannot show that any is lost.
+func (a account) cutShort() account {
+	a.Unfinished = true
+	a.Pending, a.Lost = a.Lost, 0
+	a.faults = slices.DeleteFunc(slices.Clone(a.faults), func(f string) bool { return slices.Contains(a.losses, f) })
+	return a
 }
 
 func (a *account) fault(format string, args ...any) {
