@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -199,7 +199,7 @@ release-check: ## Run what .ci/run leaves out: release-correctness, then release
 release-correctness: ## Check that nothing is lost, repeated or broken: all tests, races, fuzzing, real clients, kills, chaos and installation.
 	$(MAKE) -j1 e2e-sdk SHORT=1
 	$(MAKE) -j1 test-all lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
-		e2e e2e-kill e2e-chaos e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
+		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
 	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-servers e2e-clone-storm e2e-cluster
@@ -327,6 +327,13 @@ e2e-chaos: build ## Inject faults into real clusters under load; no job may be l
 	bin/aquifer-scenario chaos $(if $(LONG),,--short)
 	$(if $(LONG),bin/aquifer-scenario chaos --durability sync)
 	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 36 --users 2)
+
+SICK_NODE = bin/aquifer-scenario sick-node $(AQUIFER_BIN:%=--node %) $(OLD:%=--old %)
+
+e2e-sick-node: build ## Give one real node a fault, and check what the clients of its peers get; takes AQUIFER_BIN and OLD; needs Linux.
+	.ci/valkey
+	unshare --map-root-user --mount $(SICK_NODE)
+	if [ -w /dev/loop-control ]; then $(SICK_NODE) --only disk-stalled; else echo 'skipped disk-stalled, which needs root'; fi
 
 e2e-cluster: build ## Compare a route on three nodes with one, and restart and kill nodes under calls; takes AQUIFER_BIN, OLD, PROVIDER and ONLY.
 	.ci/valkey

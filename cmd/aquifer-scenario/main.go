@@ -18,6 +18,7 @@ type commands struct {
 	Chaos        chaosCmd        `cmd:"" help:"Inject faults into a cluster under load, and check the outcome of every job."`
 	Replication  replicationCmd  `cmd:"" help:"Inject seeded faults into a cluster with replication; no replicated job may be lost."`
 	Maintenance  maintenanceCmd  `cmd:"" help:"Deploy nodes and maintain Valkey; no replicated job may be lost, and none may run twice."`
+	SickNode     sickNodeCmd     `cmd:"" help:"Give one node of a cluster a fault; the clients of its peers must hardly notice."`
 	DiskLoss     diskLossCmd     `cmd:"" help:"Delete the disk of one node with a backlog, and measure how its jobs return from Valkey."`
 	Batches      batchesCmd      `cmd:"" help:"Run batches through kills, restarts, a lost disk and a restore; every line must have one result."`
 	Regions      regionsCmd      `cmd:"" help:"Fail over between three regions under load, and count the executions of one key."`

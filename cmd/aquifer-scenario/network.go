@@ -32,11 +32,19 @@ func (n *network) link(from, to endpoint) *link {
 // drop discards all data from one endpoint to the other, both requests and responses. Connections stay open and new ones succeed, so
 // the fault looks like a hung process.
 func (n *network) drop(from, to endpoint) error {
+	if err := n.dropCalls(from, to); err != nil {
+		return err
+	}
+	return n.link(to, from).toxic(stream.Downstream, "timeout", `{"timeout":0}`)
+}
+
+// dropCalls is like drop, but the connections that the second endpoint opens keep working.
+func (n *network) dropCalls(from, to endpoint) error {
 	there := n.link(from, to)
 	there.mu.Lock()
 	there.drop = true
 	there.mu.Unlock()
-	return n.both(from, to, "timeout", `{"timeout":0}`)
+	return there.toxic(stream.Upstream, "timeout", `{"timeout":0}`)
 }
 
 // slow delays all data from one endpoint to the other.
