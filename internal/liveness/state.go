@@ -26,6 +26,7 @@ type state struct {
 	listed  bool
 	asked   bool // a request has been sent since the last response
 	probed  bool // and so has a probe
+	waiting bool // a request was open at the last tick
 	watched map[*Request]struct{}
 
 	idle    time.Duration // since the last response or probe
@@ -48,11 +49,12 @@ func (s *state) advance(onTime bool) {
 
 // startProbe reports whether the caller must probe the peer now.
 func (s *state) startProbe() bool {
-	interval := idleInterval
+	interval, waited := idleInterval, s.waiting
+	s.waiting = s.asked || len(s.watched) > 0
 	switch {
 	case s.silent():
 		interval = silentInterval
-	case s.asked, s.probed, len(s.watched) > 0:
+	case s.probed, waited && s.waiting:
 		interval = busyInterval
 	}
 	if s.idle < interval {
