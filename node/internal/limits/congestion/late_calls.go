@@ -71,7 +71,7 @@ func (l *lateness) queue(fits int, lateAfter time.Duration, now time.Time) evide
 }
 
 // shortCallsExplain reports whether a wait was mostly for the work of the short calls that ended meanwhile, as in an event loop. With more
-// company they may have run in parallel, and proof covers that case.
+// company they may have run in parallel, and eventLoop covers that case.
 func shortCallsExplain(wait, work time.Duration, company int) bool {
 	const fewCalls = 4
 	return company <= fewCalls && work > wait*3/4

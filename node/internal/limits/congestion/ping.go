@@ -65,6 +65,7 @@ type pings struct {
 	endsAtFirstLate int       // Plain.ends when the first of those was sent
 	busySince       time.Time // when the first late ping was sent since the last that was not delayed at all
 	relief          relief
+	loop            eventLoop
 	seesQueue       bool // pings have been late enough to lower the limit
 	answered        int
 	failing         bool // the latest was not answered
@@ -195,6 +196,7 @@ func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 			g.busySince = g.sent.at
 		}
 		e.evidence, e.late = g.queue(took, e.unexplained, now), took < PingTimeout
+		e.allowsMore = e.verdict == hasRoom
 	}
 	return e
 }
@@ -211,6 +213,9 @@ func (g *pings) slowByItself(took time.Duration, now snapshot) bool {
 
 // queue returns the evidence of a late ping.
 func (g *pings) queue(took time.Duration, unexplained bool, now snapshot) evidence {
+	if g.loop.record(took-g.best, g.sent, now); g.loop.found() {
+		return evidence{verdict: hasRoom}
+	}
 	// One late ping may have met a pause of the backend.
 	mayPass := g.lateInARow == 1 || !unexplained && !g.busyFor(standingTime)
 	ends := now.ends - g.sent.ends

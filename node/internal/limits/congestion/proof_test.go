@@ -1,6 +1,7 @@
 package congestion_test
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -24,6 +25,26 @@ func TestKindGetsItsLimitBackAfterAStall(t *testing.T) {
 	p.cost = second
 	s.run(6 * second)
 	s.expectUnheld(t, p, 10*second)
+}
+
+func TestBurstsOfRendersRarelyHoldCallsThatOnlyWait(t *testing.T) {
+	harmed := 0
+	for seed := range uint64(100) {
+		s := newSite(1, ms)
+		s.random = rand.New(rand.NewPCG(seed, 5))
+		calls, renders := s.add(page{cost: 500 * ms, workers: new(workers), async: true}, 0), s.add(page{cost: 100 * ms}, 0)
+		s.arrive(calls, 1)
+		s.arrive(renders, 1)
+		s.run(5 * second)
+		s.arrive(calls, 29)
+		s.arrive(renders, 6)
+		if s.run(20 * second); calls.held > second {
+			harmed++
+		}
+	}
+	if harmed > 14 {
+		t.Errorf("calls were held for over a second in %d of 100 runs", harmed)
+	}
 }
 
 func TestLongPollsProveNoCapacity(t *testing.T) {
