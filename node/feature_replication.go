@@ -95,19 +95,24 @@ func (n *Node) addReplication(p *parts) (err error) {
 	return nil
 }
 
+// addTaker builds the part that stores and queues the jobs of other nodes.
+func (p *parts) addTaker() (err error) {
+	if p.handoff != nil {
+		p.taker = p.handoff.Taker()
+		return nil
+	}
+	p.taker, err = handoff.NewTaker(handoff.TakerConfig{Store: p.store, Lines: p.lines(), Room: p.gate.Admit})
+	return err
+}
+
 // startReplication drops the jobs that other nodes have taken over, so that recovery does not queue them.
-func (n *Node) startReplication(ctx context.Context, p *parts) (err error) {
+func (n *Node) startReplication(ctx context.Context, p *parts) error {
 	if p.replicator == nil {
 		return nil
 	}
-	node := replication.Node{Withdraw: p.withdraw, Scheduler: p.scheduler, Draining: n.draining.Load}
+	node := replication.Node{Taker: p.taker, Withdraw: p.withdraw, Scheduler: p.scheduler, Draining: n.draining.Load}
 	if p.cluster != nil {
 		node.Owner, node.Peers, node.Announce = p.cluster.OwnerOfJob, p.cluster, p.keys.Announce
-	}
-	if p.handoff != nil {
-		node.Taker = p.handoff.Taker()
-	} else if node.Taker, err = handoff.NewTaker(handoff.TakerConfig{Store: p.store, Lines: p.lines(), Room: p.gate.Admit}); err != nil {
-		return err
 	}
 	if p.revocations != nil {
 		keepCopy := func(ctx context.Context) error { p.revocations.KeepCopy(ctx, p.replicator); return nil }

@@ -27,7 +27,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -123,6 +126,10 @@ type parts struct {
 	membership   sync.WaitGroup      // done once the node has left its cluster
 	keys         *keylookup.Service  // nil without a cluster
 	handoff      *membership.Handoff // nil without handoff
+	duplicates   *duplicates.Service // nil without a cluster
+	departed     *departed.List      // nil without a cluster
+	heir         *inheritance.Heir   // nil if the store cannot hold jobs
+	taker        *handoff.Taker
 	load         *load.Reporter
 	registration *registry.Registration // nil without a control plane
 	server       *http.Server

@@ -203,6 +203,15 @@ func (s *Store) isRestored(h store.Handed) (bool, error) {
 // Forget deletes offered jobs that the peer now has. It implements store.HandOff. An offered job does not expire, so no other job
 // can take its idempotency key in the meantime.
 func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) error {
+	return s.deleteOffered(ctx, peer, work, true)
+}
+
+// Disown is Forget without tombstones, so the store can adopt the same copies later.
+func (s *Store) Disown(ctx context.Context, peer string, work []store.Handed) error {
+	return s.deleteOffered(ctx, peer, work, false)
+}
+
+func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Handed, tombstones bool) error {
 	today := time.Now().UnixMilli() / dayMS
 	s.offers.hasTombstones.Store(true)
 	return s.endOffers(ctx, peer, work, func(c *change, h store.Handed) error {
@@ -225,6 +234,9 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 		}
 		for _, kind := range kinds {
 			c.remove(appendID(buf[:0], kind, id))
+		}
+		if !tombstones {
+			return nil
 		}
 		return s.setRecord(c, appendTombstone(buf[:0], today, id), j.Moves, 0)
 	})

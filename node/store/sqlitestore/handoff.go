@@ -166,6 +166,15 @@ func (s *Store) Keep(ctx context.Context, peer string, work []store.Handed) ([]s
 
 // Forget deletes offered jobs once the peer has them. It implements store.HandOff.
 func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) error {
+	return s.deleteOffered(ctx, peer, work, true)
+}
+
+// Disown is Forget without tombstones, so the store can adopt the same copies later.
+func (s *Store) Disown(ctx context.Context, peer string, work []store.Handed) error {
+	return s.deleteOffered(ctx, peer, work, false)
+}
+
+func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Handed, tombstones bool) error {
 	return s.update(ctx, false, func(db *database) error {
 		_, err := db.filterWork(work, func(h store.Handed, r *record) (bool, error) {
 			if !r.offeredAs(peer, h) {
@@ -173,6 +182,9 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 			}
 			if err := db.indexOrdered(r.job, false); err != nil {
 				return false, err
+			}
+			if !tombstones {
+				return true, db.remove(h.Job.ID, 0)
 			}
 			return true, db.remove(h.Job.ID, h.Job.Moves)
 		})

@@ -13,6 +13,7 @@ func handOffTests() map[string]func(*harness) {
 		"HandOff/offered work leaves its queue":     offerAll,
 		"HandOff/Keep restores the position":        keepAll,
 		"HandOff/Forget leaves a tombstone":         forgetAll,
+		"HandOff/Disown leaves no tombstone":        disownAll,
 		"HandOff/tombstones last for LeftFor":       tombstoneLifetime,
 		"HandOff/changed work is not offered":       offerChanged,
 		"HandOff/an offer ends for its peer only":   offerPeers,

@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -54,6 +55,23 @@ func forgetAll(h *harness) {
 	}
 	for _, w := range all { // the keys are free
 		h.add(key(w.Request.KeyName))
+	}
+}
+
+func disownAll(h *harness) {
+	s, ok := h.s.(interface {
+		Disown(ctx context.Context, peer string, work []store.Handed) error
+	})
+	if !ok {
+		return
+	}
+	h.everyKind()
+	taken := h.offer("peer")
+	h.ok(s.Disown(h.ctx, "peer", taken))
+	h.reopen()
+	for _, x := range taken {
+		h.gone(x.Job.ID)
+		h.equal(h.adopt(x), []store.Verdict{store.Adopted})
 	}
 }
 

@@ -81,6 +81,24 @@ func AfterCrash(s job.Snapshot, a job.Attempt, failedTTL time.Duration) job.Stat
 	return next
 }
 
+// ForAdoption returns another process's job in the form in which it is stored. An open attempt, which began at startedAt, counts as
+// interrupted, as it does after a restart.
+func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, startedAt int64, failedTTL time.Duration) store.Handed {
+	if !h.State.Phase().Ended() && h.State.Open() {
+		h.State = AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: startedAt}, failedTTL)
+		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
+			h.Webhook = job.Webhook{State: job.WebhookPending}
+		}
+	}
+	if !h.Finished() && h.Job.RedriveOf.IsZero() {
+		// The key was accepted again meanwhile. Both jobs were acknowledged, so both are kept. A rerun needs no key.
+		if rival, err := local.Find(ctx, h.Job.Request.Key().Hash()); err == nil && rival.ID != h.Job.ID {
+			h.Job.RedriveOf = rival.ID
+		}
+	}
+	return h
+}
+
 // recordCrash closes one interrupted attempt.
 func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 	s, err := c.Store.Get(ctx, i.Entry.ID)

@@ -110,7 +110,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 		return err
 	}
 	for _, c := range absent {
-		if h := r.prepare(ctx, c); h.Finished() {
+		if h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.FailedTTL); h.Finished() {
 			finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
 		} else {
 			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
@@ -133,24 +133,6 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 		return err
 	}
 	return errors.Join(r.discard(ctx, gone), r.update(ctx, append(stored, others...)))
-}
-
-// prepare returns a copy in the form in which it is stored. An open attempt counts as interrupted, as it does after a restart.
-func (r *Replicator) prepare(ctx context.Context, c jobCopy) store.Handed {
-	h := c.Handed
-	if !h.State.Phase().Ended() && h.State.Open() {
-		h.State = recovery.AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: c.progress.At}, r.cfg.FailedTTL)
-		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
-			h.Webhook = job.Webhook{State: job.WebhookPending}
-		}
-	}
-	if !h.Finished() && h.Job.RedriveOf.IsZero() {
-		// The key was accepted again while Valkey was unreachable. Both jobs were acknowledged, so both run. A rerun needs no key.
-		if rival, err := r.cfg.Local.Find(ctx, h.Job.Request.Key().Hash()); err == nil && rival.ID != h.Job.ID {
-			h.Job.RedriveOf = rival.ID
-		}
-	}
-	return h
 }
 
 // adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that

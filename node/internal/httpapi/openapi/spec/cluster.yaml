@@ -36,6 +36,46 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Error"}
+  /cluster/held/adopt:
+    post:
+      operationId: adoptHeldJobs
+      tags: [node]
+      summary: Run the held jobs of the store's former node
+      description: Covers only this node. It skips the jobs that a peer or Valkey has.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      responses:
+        "200":
+          description: The node holds no more jobs.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [jobs]
+                properties:
+                  jobs: {type: integer, description: The jobs and pending webhooks that were held.}
+        default: {$ref: "#/components/responses/Error"}
+  /cluster/held/drop:
+    post:
+      operationId: dropHeldJobs
+      tags: [node]
+      summary: Delete the held jobs of the store's former node
+      description: Covers only this node, and sends no webhooks.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      responses:
+        "200":
+          description: The node holds no more jobs.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [jobs]
+                properties:
+                  jobs: {type: integer, description: The jobs and pending webhooks that were held.}
+        default: {$ref: "#/components/responses/Error"}
   /regions:
     get:
       operationId: listRegions

@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// addDeparted keeps a cluster member from denying the jobs of the members that left before it started.
+func (n *Node) addDeparted(ctx context.Context, p *parts) (err error) {
+	if p.cluster == nil {
+		return nil
+	}
+	records, _ := p.local.(store.KeyValues)
+	if p.departed, err = departed.Load(ctx, n.cfg.memberID(), p.cluster, records); err != nil {
+		return fmt.Errorf("read the departed members: %w", err)
+	}
+	p.register(feature{
+		name: "departed members", run: p.departed.Run, configure: beforeNotFound(p.departed.CheckAbsent),
+		routes: []mux.Route{{Pattern: "POST " + departed.Path, Access: mux.Peer, Handler: p.departed}},
+	})
+	return nil
+}
+
+// addInheritance holds the store's jobs if they belong to a node with another ID.
+func (n *Node) addInheritance(ctx context.Context, p *parts) error {
+	local, ok := p.local.(inheritance.Store)
+	if !ok {
+		return nil
+	}
+	// The copy shares the semaphore of the original. Held jobs count toward the disk limit already, so that must not reject them.
+	taker := *p.taker
+	taker.Room = func(int64) error {
+		if n.draining.Load() {
+			return fault.New(fault.Draining, "the node is draining")
+		}
+		return nil
+	}
+	c := inheritance.Config{
+		Self: inheritance.Node{ID: n.cfg.memberID()}, Store: local, Cluster: p.cluster, Duplicates: p.duplicates, Copies: p.replicator,
+		Taker: &taker, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger,
+	}
+	if p.cluster != nil {
+		c.Self.Address, c.Announce = n.cfg.Cluster.self().Address, p.keys.Announce
+		c.NeedsPeer = n.cfg.Cluster.Provider != providerValkey && p.departed.ExpectsPeers()
+	}
+	heir, err := inheritance.Open(ctx, c)
+	if err != nil {
+		return fmt.Errorf("DB_PATH is %s: %w", n.cfg.DBPath, err)
+	}
+	p.heir = heir
+	promauto.With(n.deps.Registry).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "aquifer_held_jobs", Help: "Jobs and webhooks of the store's former node that wait to be adopted or dropped.",
+	}, func() float64 { return float64(heir.Held()) })
+	p.register(feature{name: "inheritance", run: heir.Run, routes: heir.Routes(), configure: beforeNotFound(heir.CheckAbsent)})
+	return nil
+}
+
+// beforeNotFound adds a check that must pass before the API responds that a job does not exist.
+func beforeNotFound(check func(context.Context, job.ID) error) func(*api.Config) {
+	return func(c *api.Config) {
+		next := c.CheckAbsent
+		c.CheckAbsent = func(ctx context.Context, id job.ID) error {
+			if err := check(ctx, id); err != nil || next == nil {
+				return err
+			}
+			return next(ctx, id)
+		}
+	}
+}

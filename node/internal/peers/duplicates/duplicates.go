@@ -1,0 +1,168 @@
+// Package duplicates keeps a returning node from running the jobs that its peers have accepted again in its absence.
+//
+// The node asks its peers about each recovered job before the job starts. If a peer has a job with the same idempotency key and
+// request, its twin, the local job yields: it is suspended until the twin ends, and then ends with the twin's result. Nothing is
+// deleted or stored meanwhile, so a job whose twin disappears still runs, and the next process simply asks again.
+//
+// One scan checks the whole backlog in the background. A job that gets a permit before the scan ends is checked on its own.
+package duplicates
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+const (
+	// joinWait is how long after the start recovered jobs wait for the member list.
+	joinWait = 5 * time.Second
+	// patience is how long a job yields to a twin that no peer reports any more. The twin's node may be restarting.
+	patience     = 30 * time.Second
+	pollInterval = 500 * time.Millisecond
+	pageJobs     = 256
+)
+
+// Config configures a Service.
+type Config struct {
+	SelfID string
+	Store  store.Store
+	Peers  Peers
+	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
+	NonHolders func(job.Key) func(id string) bool
+	// Suspend is queue.Queue.SetSuspended.
+	Suspend func(lane job.Lane, id job.ID, suspend bool)
+	// Finish ends a job if it is waiting.
+	Finish func(ctx context.Context, id job.ID, end job.End) error
+	// CancelLocal cancels a job of this node, but not its twin.
+	CancelLocal func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	Logger      *slog.Logger
+}
+
+// Service checks the node's recovered jobs, and serves the checks of its peers. It is safe for concurrent use.
+type Service struct {
+	Config
+	started time.Time
+	scanned atomic.Bool
+	silent  sync.Map // a peer's ID to the time until which checks skip it
+
+	mu       sync.RWMutex // guards yielding, and is held while Suspend is called
+	yielding map[job.ID]candidate
+}
+
+// New returns a Service.
+func New(c Config) *Service {
+	return &Service{Config: c, started: time.Now(), yielding: make(map[job.ID]candidate)}
+}
+
+// Run checks the recovered jobs, and follows the twins of those that yield, until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	var scanning sync.WaitGroup
+	defer scanning.Wait()
+	scanning.Go(func() { s.scan(ctx) })
+	for range ctxtime.Rounds(ctx, pollInterval) {
+		s.mu.RLock()
+		yielding := slices.Collect(maps.Values(s.yielding))
+		s.mu.RUnlock()
+		for page := range slices.Chunk(yielding, pageJobs) {
+			s.follow(ctx, query{Jobs: page})
+		}
+	}
+	return nil
+}
+
+func (s *Service) scan(ctx context.Context) {
+	s.Peers.AwaitMembers(ctx)
+	var page []job.ID
+	for id, err := range s.Store.Left(ctx) {
+		if err != nil || ctx.Err() != nil {
+			return // Yields goes on checking each job
+		}
+		if s.unchecked(id) {
+			page = append(page, id)
+		}
+		if len(page) == pageJobs {
+			s.check(ctx, page...)
+			page = page[:0]
+		}
+	}
+	s.check(ctx, page...)
+	s.scanned.Store(true)
+}
+
+func (s *Service) unchecked(id job.ID) bool { return !s.scanned.Load() && !id.Time().After(s.started) }
+
+// Yields reports whether a job must not start, because it is suspended for its twin or ctx has ended during the check.
+func (s *Service) Yields(ctx context.Context, id job.ID) bool {
+	if s.unchecked(id) {
+		joining, cancel := context.WithDeadline(ctx, s.started.Add(joinWait))
+		defer cancel()
+		s.Peers.AwaitMembers(joining)
+		if s.check(ctx, id); ctx.Err() != nil {
+			return true
+		}
+	}
+	_, yields := s.find(id)
+	return yields
+}
+
+// check suspends those of the jobs that must yield. It asks only the peers that can hold one of their tenants.
+func (s *Service) check(ctx context.Context, ids ...job.ID) {
+	peers := slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent)
+	if len(peers) == 0 {
+		return
+	}
+	var q query
+	holders := make(map[string]bool)
+	for _, id := range ids {
+		local, err := s.Store.Get(ctx, id)
+		if err != nil || !mayYield(local) {
+			continue
+		}
+		q.Jobs = append(q.Jobs, candidateOf(local.Job))
+		lacksTenant := s.NonHolders(local.Job.Request.Key())
+		for _, peer := range peers {
+			holders[peer] = holders[peer] || !lacksTenant(peer)
+		}
+	}
+	twins := s.ask(ctx, q, slices.DeleteFunc(peers, func(peer string) bool { return !holders[peer] }))
+	for i, c := range q.Jobs {
+		if t, ok := s.preferred(c, twins[i]); ok {
+			s.yield(c, t)
+		}
+	}
+}
+
+// CheckInherited checks work that the node is about to store, and returns that of which no member has a current copy.
+func (s *Service) CheckInherited(ctx context.Context, work []store.Handed) (needed []store.Handed) {
+	var q query
+	for _, h := range work {
+		q.Jobs = append(q.Jobs, candidateOf(h.Job))
+	}
+	twins := s.ask(ctx, q, append(slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent), s.SelfID))
+	for i, c := range q.Jobs {
+		storedMoves := c.moves - 1 // see store.Handed
+		if slices.ContainsFunc(twins[i], func(t twin) bool { return t.ID == c.ID && t.Moves >= storedMoves }) {
+			continue
+		}
+		needed = append(needed, work[i])
+		if t, ok := s.preferred(c, twins[i]); ok && mayYield(work[i].Snapshot()) {
+			s.yield(c, t)
+		}
+	}
+	return needed
+}
+
+// mayYield reports whether a job is unfinished and has a client's idempotency key. A batch looks for the jobs of its lines itself.
+func mayYield(s job.Snapshot) bool {
+	inBatch := s.Job.Request.BatchLine != nil || s.Job.IsRecord()
+	hasKey := s.Job.RedriveOf.IsZero() && !s.Job.Request.Attached && !s.Job.Tentative(s.State)
+	return hasKey && !inBatch && !s.State.Phase().Ended()
+}

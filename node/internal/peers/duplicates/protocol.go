@@ -1,0 +1,201 @@
+package duplicates
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/cborcodec"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+const (
+	// path is the route of a query. A node of an earlier release responds with 404, so no job yields to it.
+	path          = "/internal/cluster/duplicates"
+	maxQueryBytes = 1 << 20
+	// A peer that misses askTimeout is skipped for silentFor, so that it does not delay each job.
+	askTimeout = 2 * time.Second
+	silentFor  = 30 * time.Second
+)
+
+// Peers reaches the other members of the cluster.
+type Peers interface {
+	AwaitMembers(ctx context.Context)
+	PeerIDs() []string
+	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+	Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error
+}
+
+// query asks for the twins of jobs. The response maps an index of Jobs to a twin. Both are CBOR.
+type query struct {
+	Jobs   []candidate `cbor:"1,keyasint"`
+	Cancel bool        `cbor:"2,keyasint,omitempty"` // cancel the twins first
+}
+
+// candidate is a job that may have a twin.
+type candidate struct {
+	ID      job.ID      `cbor:"1,keyasint"`
+	Key     job.KeyHash `cbor:"2,keyasint"`
+	Request [32]byte    `cbor:"3,keyasint"`
+
+	moves int
+	lane  job.Lane
+	until time.Time // when the job stops yielding, unless its twin is seen again
+}
+
+func candidateOf(j *job.Job) candidate {
+	return candidate{ID: j.ID, Key: j.Request.Key().Hash(), Request: fingerprint(&j.Request), moves: j.Moves, lane: j.Lane()}
+}
+
+// fingerprint covers what a request sends and who sent it, so that no user gets the result of another's job, or cancels it.
+func fingerprint(r *job.Request) [32]byte {
+	payload := r.Payload()
+	return sha256.Sum256(append(payload[:], routing.CallerOf(r)+r.UserID...))
+}
+
+// twin is a stored job with a candidate's ID, or with its idempotency key and request.
+type twin struct {
+	ID       job.ID `cbor:"1,keyasint"`
+	Moves    int    `cbor:"2,keyasint,omitempty"`
+	Ended    bool   `cbor:"3,keyasint,omitempty"`
+	Parked   bool   `cbor:"4,keyasint,omitempty"`
+	MayYield bool   `cbor:"5,keyasint,omitempty"` // it yields itself, or has yet to be checked
+
+	node string
+}
+
+// ask returns the twins of each job at those of the nodes that respond.
+func (s *Service) ask(ctx context.Context, q query, nodes []string) [][]twin {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	responses := make([]map[int]twin, len(nodes))
+	var asking sync.WaitGroup
+	for n, node := range nodes {
+		asking.Go(func() { responses[n] = s.askNode(ctx, q, node) })
+	}
+	asking.Wait()
+	twins := make([][]twin, len(q.Jobs))
+	for n, node := range nodes {
+		for i := range twins {
+			if t, ok := responses[n][i]; ok {
+				t.node = node
+				twins[i] = append(twins[i], t)
+			}
+		}
+	}
+	return twins
+}
+
+func (s *Service) askNode(ctx context.Context, q query, node string) (twins map[int]twin) {
+	if node == s.SelfID { // it may have accepted the key of a job that it has inherited since
+		return s.twinsOf(ctx, q, true)
+	}
+	began := time.Now()
+	body, err := s.Peers.Post(ctx, node, path, cborcodec.Encode(q))
+	if err == nil && cborcodec.Decode(body, &twins) == nil {
+		return twins
+	}
+	if errors.Is(err, errors.ErrUnsupported) || time.Since(began) > askTimeout/2 {
+		s.silent.Store(node, time.Now().Add(silentFor))
+	}
+	return nil
+}
+
+func (s *Service) isSilent(peer string) bool {
+	value, _ := s.silent.Load(peer)
+	until, _ := value.(time.Time)
+	return time.Now().Before(until)
+}
+
+// twinsOf looks up a query in the local store. own is set for this node's query, whose jobs are not their own twins.
+func (s *Service) twinsOf(ctx context.Context, q query, own bool) map[int]twin {
+	twins := make(map[int]twin)
+	for i, c := range q.Jobs {
+		found, err := s.Store.Get(ctx, c.ID)
+		if own || err != nil {
+			found, err = s.otherWithKey(ctx, c)
+		}
+		if err == nil && q.Cancel {
+			_, _ = s.CancelLocal(ctx, found.Job.ID) // the twin's state shows the outcome
+			found, err = s.Store.Get(ctx, found.Job.ID)
+		}
+		if err != nil {
+			continue
+		}
+		j, state := found.Job, found.State
+		if j.Voided(state) {
+			continue
+		}
+		_, yields := s.find(j.ID)
+		twins[i] = twin{
+			ID: j.ID, Moves: j.Moves, Ended: state.Phase().Ended(), Parked: state.Parked(), MayYield: !state.Open() && (yields || s.unchecked(j.ID)),
+		}
+	}
+	return twins
+}
+
+// otherWithKey returns the job that has a candidate's idempotency key and request under another ID.
+func (s *Service) otherWithKey(ctx context.Context, c candidate) (job.Snapshot, error) {
+	holder, err := s.Store.Find(ctx, c.Key)
+	if err != nil {
+		return job.Snapshot{}, err
+	}
+	found, err := s.Store.Get(ctx, holder.ID)
+	if err == nil && (holder.ID == c.ID || fingerprint(&found.Job.Request) != c.Request) {
+		err = store.ErrNotFound
+	}
+	return found, err
+}
+
+// stateOf returns the state of a twin, whose result may be too large for the response to a query.
+func (s *Service) stateOf(ctx context.Context, t twin) (state job.State, err error) {
+	if t.node == s.SelfID {
+		found, err := s.Store.Get(ctx, t.ID)
+		return found.State, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	err = s.Peers.Get(ctx, t.node, path+"/"+t.ID.String(), func(status int, body io.Reader) error {
+		if status != http.StatusOK {
+			return fmt.Errorf("status %d", status)
+		}
+		return cborcodec.Read(body, &state)
+	})
+	return state, err
+}
+
+// Routes returns the routes that peers call.
+func (s *Service) Routes() []mux.Route {
+	return []mux.Route{
+		{Pattern: "POST " + path, Access: mux.Peer, Handler: http.HandlerFunc(s.serveQuery)},
+		{Pattern: "GET " + path + "/{id}", Access: mux.Peer, Handler: http.HandlerFunc(s.serveState)},
+	}
+}
+
+func (s *Service) serveQuery(w http.ResponseWriter, r *http.Request) {
+	var q query
+	if err := cborcodec.Read(http.MaxBytesReader(w, r.Body, maxQueryBytes), &q); err != nil {
+		httpjson.Error(w, http.StatusBadRequest, "the query cannot be read: "+err.Error())
+		return
+	}
+	cborcodec.Respond(w, s.twinsOf(r.Context(), q, false))
+}
+
+func (s *Service) serveState(w http.ResponseWriter, r *http.Request) {
+	id, _ := job.ParseID(r.PathValue("id")) // no job has the zero ID
+	found, err := s.Store.Get(r.Context(), id)
+	if err != nil {
+		httpjson.Error(w, http.StatusNotFound, err.Error())
+		return
+	}
+	cborcodec.Respond(w, found.State)
+}

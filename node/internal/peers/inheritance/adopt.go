@@ -1,0 +1,98 @@
+package inheritance
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/cborcodec"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+var errNotStored = errors.New("the node cannot store them now")
+
+// Routes returns the routes with which an operator adopts or drops all held jobs.
+func (h *Heir) Routes() []mux.Route {
+	return []mux.Route{
+		{Pattern: "POST /cluster/held/adopt", Access: mux.Admin, Handler: h.releaseAll(true)},
+		{Pattern: "POST /cluster/held/drop", Access: mux.Admin, Handler: h.releaseAll(false)},
+	}
+}
+
+func (h *Heir) releaseAll(adopt bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		h.sem <- struct{}{}
+		defer func() { <-h.sem }()
+		jobs := h.Held()
+		for _, n := range h.identity.Former {
+			if err := h.release(r.Context(), n, adopt); err != nil {
+				w.Header().Set("Retry-After", "1")
+				httpjson.Error(w, http.StatusServiceUnavailable, "jobs of node "+n.ID+" are still held: "+err.Error())
+				return
+			}
+		}
+		httpjson.Write(w, http.StatusOK, map[string]int{"jobs": jobs})
+	}
+}
+
+// release deletes the held jobs of a node, and first adopts them if adopt is set.
+func (h *Heir) release(ctx context.Context, n Node, adopt bool) error {
+	before := h.Held()
+	for page, err := range h.pages(ctx, n) {
+		if err == nil && adopt {
+			err = h.adopt(ctx, n, page)
+		}
+		if err != nil {
+			return err
+		}
+		for i := range page {
+			page[i].Value = nil
+		}
+		if err := h.Store.WritePairs(ctx, page); err != nil {
+			return err
+		}
+		h.held.Add(-int64(len(page)))
+	}
+	h.Logger.Info("released the jobs of the store's former node", "former_node", n.ID, "jobs", before-h.Held(), "adopted", adopt)
+	return h.Store.Sync(ctx)
+}
+
+// adopt stores and queues the jobs of a page that neither Valkey nor a member has. It may be repeated.
+func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) (err error) {
+	work := make([]store.Handed, len(page))
+	for i, pair := range page {
+		if err := cborcodec.Decode(pair.Value, &work[i]); err != nil {
+			return err
+		}
+	}
+	if h.Copies != nil {
+		if work, err = h.Copies.NeverCopied(ctx, n.ID, work); err != nil {
+			return err
+		}
+	}
+	if h.Cluster != nil {
+		work = h.Duplicates.CheckInherited(ctx, work)
+		h.Announce(ctx, work)
+	}
+	var unfinished, failed []store.Handed
+	for _, w := range work {
+		if w = recovery.ForAdoption(ctx, h.Store, w, w.Job.CreatedAt, h.FailedTTL); w.Finished() {
+			failed = append(failed, w)
+		} else {
+			unfinished = append(unfinished, w)
+		}
+	}
+	if _, err := h.Store.Import(ctx, failed); err != nil {
+		return err
+	}
+	verdicts, err := h.Taker.Take(ctx, unfinished, 0)
+	if slices.Contains(verdicts, handoff.Refused) || slices.Contains(verdicts, store.Taken) {
+		return errNotStored
+	}
+	return err
+}
