@@ -66,6 +66,13 @@ func (n *Node) addInheritance(ctx context.Context, p *parts) error {
 	return nil
 }
 
+func (p *parts) heldJobs() int {
+	if p.heir == nil {
+		return 0
+	}
+	return p.heir.Held()
+}
+
 // beforeNotFound adds a check that must pass before the API responds that a job does not exist.
 func beforeNotFound(check func(context.Context, job.ID) error) func(*api.Config) {
 	return func(c *api.Config) {

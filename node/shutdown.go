@@ -103,10 +103,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	n.embedded.close()
 	servers := runPhase(plan.servers, log,
 		step{"server", p.server.Close}, step{"debug server", t.closeDebug}, step{"background tasks", t.background.Wait})
-	left := p.backlog()
-	if p.heir != nil {
-		left += p.heir.Held()
-	}
+	left := p.backlog() + p.heldJobs()
 	features := runPhase(plan.features, log, p.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", t.queues.Wait})
 	store := runPhase(plan.store, log, step{"store", func() error { return n.close(p) }})

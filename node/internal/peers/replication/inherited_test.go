@@ -11,7 +11,7 @@ func TestVolumeUnderANewIDRunsEachJobOnce(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.start("a"), w.member("b")
 	a.pause()
-	a.submit(w.job("u", "copied"), "replicated")
+	copied := a.submit(w.job("u", "copied"), "replicated")
 	cancelled := a.submit(w.job("u", "cancelled"), "replicated")
 	uncopied := a.submit(w.job("u", "uncopied"), "replicated")
 	a.stop()
@@ -27,7 +27,8 @@ func TestVolumeUnderANewIDRunsEachJobOnce(t *testing.T) {
 	b.run()
 	defer b.stop()
 	b.resume()
-	w.awaitWebhooks(3)
+	b.awaitJob(copied, job.Completed, job.WebhookDelivered)
+	b.awaitJob(uncopied, job.Completed, job.WebhookDelivered)
 	b.awaitJob(cancelled, job.Failed, job.WebhookDelivered)
 	w.checkSentOnce(2)
 }
