@@ -79,7 +79,7 @@ func (a *account) endReplicated(e *entry, disturbed []disturbance) {
 			continue
 		}
 		if r.Replicated || !createdDuring(disturbed, caseNotCopied, r.Job) {
-			a.lose("lost %s, replicated %t: %s", r.Job, r.Replicated, describe(e, disturbed))
+			a.lose("%s, replicated %t: %s", r.Job, r.Replicated, describe(e, disturbed))
 			return
 		}
 		withVolume = true

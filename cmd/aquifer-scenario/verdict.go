@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -75,7 +76,6 @@ type account struct {
 
 	waits  []wait   // one per accepted job, in send order
 	faults []string // descriptions of the violations
-	losses []string // those of the faults that describe a lost job
 }
 
 // wait is the time that a client needed to get one job acknowledged.
@@ -135,7 +135,7 @@ func (a *account) end(e *entry, disturbed []disturbance) {
 	case e.onLostVolume(disturbed):
 		a.LostWithVolume++
 	default:
-		a.lose("lost: %s of %s, accepted by %s as %s, called %d times", e.Key, e.User, e.Owner, e.Job, len(e.Calls))
+		a.lose("%s of %s, accepted by %s as %s, called %d times", e.Key, e.User, e.Owner, e.Job, len(e.Calls))
 	}
 }
 
@@ -229,18 +229,19 @@ func (a *account) sum() {
 	}
 }
 
+const lostPrefix = "lost: "
+
 // lose counts an acknowledged job that has not finished.
 func (a *account) lose(format string, args ...any) {
 	a.Lost++
-	a.fault(format, args...)
-	a.losses = append(a.losses, a.faults[len(a.faults)-1])
+	a.fault(lostPrefix+format, args...)
 }
 
 // cutShort returns the account of a run that did not wait for its jobs, and so cannot show that any is lost.
 func (a account) cutShort() account {
 	a.Unfinished = true
 	a.Pending, a.Lost = a.Lost, 0
-	a.faults = slices.DeleteFunc(slices.Clone(a.faults), func(f string) bool { return slices.Contains(a.losses, f) })
+	a.faults = slices.DeleteFunc(slices.Clone(a.faults), func(f string) bool { return strings.HasPrefix(f, lostPrefix) })
 	return a
 }
 
