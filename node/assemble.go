@@ -23,6 +23,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
 	"github.com/aquifer-fleet/aquifer/node/internal/webrecords"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -117,12 +118,16 @@ func (n *Node) addPolicy(ctx context.Context, p *parts) (err error) {
 
 // addEgress builds the guarded client for targets, webhook receivers and the control plane.
 func (n *Node) addEgress(p *parts) (err error) {
-	p.egress, err = egress.New(egress.Config{
+	cfg := egress.Config{
 		Public: n.cfg.Egress == "public", Allow: n.cfg.EgressAllow, Dial: n.deps.Dial, LookupIP: n.followIP, Proxy: n.cfg.OutboundProxy.selector(),
 		FollowRedirects: n.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: n.cfg.jobRules().AllowsHost,
 		Context: p.deliveries, MaxIdleConns: n.idleConns(), Registerer: n.deps.Registry,
-	})
-	if err != nil {
+	}
+	if n.cfg.handsOff() {
+		p.reach = reach.NewMonitor()
+		p.mover, cfg.WatchDial = &reach.Mover{Monitor: p.reach}, p.reach.WatchDial
+	}
+	if p.egress, err = egress.New(cfg); err != nil {
 		return fmt.Errorf("egress: %w", err)
 	}
 	return nil
@@ -215,6 +220,9 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 	if o := n.observer(); o != nil {
 		deliverer.Observer = o
 	}
+	if p.mover != nil {
+		deliverer.Mover = p.mover
+	}
 	return &runner.Webhooks{
 		Attempts: p.deliveries, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
 	}
@@ -249,5 +257,8 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 			CompletedTTL: n.cfg.CompletedTTL(), FailedTTL: n.cfg.FailedTTL(), ResultMaxBytes: int(n.cfg.ResultMaxBytes),
 		},
 	})
+	if p.mover != nil {
+		w.Mover = p.mover
+	}
 	return &runner.Jobs{Attempts: p.attempts, Memory: n.newMemoryBudget(job.Calls, responseMemoryDivisor), Worker: w}
 }

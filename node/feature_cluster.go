@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // addCluster registers the node's cluster membership, if it is enabled.
@@ -44,7 +45,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), MaxIdleConns: n.idleConns(),
-		Dial: n.deps.Dial, LookupIP: n.followIP,
+		Dial: n.deps.Dial, LookupIP: n.followIP, Reach: p.reach,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		PassesOn:   func(ctx context.Context, q *job.Request) bool { return n.passesOn(ctx, p, q) },
 		NonHolders: func(key job.Key) func(string) bool { return p.keys.NonHolders(key) }, // p.keys is set below
@@ -57,7 +58,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 	}
 	p.targets.SetNodes(p.cluster.Nodes())
 	p.keys = keylookup.New(keylookup.Config{
-		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, RouteOwners: owners, Draining: n.draining.Load,
+		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, RouteOwners: owners, Draining: n.draining.Load, Moving: p.mover.Moving,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.register(feature{
@@ -194,14 +195,20 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	}
 	queues := p.lines()
 	queues.Prepare = func(j *job.Job) { n.via.Load().Adopt(j) }
+	queues.Left = func(work []store.Handed) {
+		if p.jobsLeft(work); !n.draining.Load() {
+			p.redirectStreams(work)
+		}
+	}
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
-		Store: p.store, Queues: queues, Holds: p.holds,
+		Store: p.store, Queues: queues, Holds: p.holds, Mover: p.mover, Scheduler: p.scheduler,
 		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,
 	})
 	if err != nil {
 		return err
 	}
 	p.register(feature{name: "handoff", routes: p.handoff.Routes(), run: p.handoff.Resume})
+	n.addReach(p)
 	return nil
 }
 

@@ -33,6 +33,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
@@ -92,6 +93,8 @@ type parts struct {
 	policy       *targets.Policy
 	tracer       *tracing.Tracer // nil without tracing
 	egress       *egress.Client
+	reach        *reach.Monitor // nil without handoff
+	mover        *reach.Mover   // likewise
 	pools        *pool.Registry
 	shared       *idempotency.Shared // nil without a shared idempotency store
 	signer       *signing.Signer

@@ -9,7 +9,7 @@ import (
 // passesOn reports whether a cluster member leaves a new job or call to the next-ranked member. It keeps a request whose idempotency
 // key it may have, because only this node can respond to that.
 func (n *Node) passesOn(ctx context.Context, p *parts, q *job.Request) bool {
-	return n.cannotStore(p, q) && !p.mayHaveKey(ctx, q.Key())
+	return (n.cannotStore(p, q) || p.reach.Declines(ctx, q)) && !p.mayHaveKey(ctx, q.Key())
 }
 
 // cannotStore reports whether the node's disk would reject a request, or keep it waiting.

@@ -19,3 +19,15 @@ func SocketOf(c net.Conn) syscall.RawConn {
 	}
 	return nil
 }
+
+// Unacknowledged reports whether a connection has data that its peer has not acknowledged, and whether the peer has acknowledged
+// nothing lately. Both are false if that is unknown. A simulated connection may have a method of this name.
+func Unacknowledged(c net.Conn) (pending, silent bool) {
+	if simulated, ok := c.(interface{ Unacknowledged() bool }); ok {
+		return simulated.Unacknowledged(), true
+	}
+	if raw := SocketOf(c); raw != nil {
+		_ = raw.Control(func(fd uintptr) { pending, silent = unacknowledged(fd) })
+	}
+	return pending, silent
+}

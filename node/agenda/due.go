@@ -73,13 +73,13 @@ type result struct {
 }
 
 func (a *Agenda) process(ctx context.Context, d store.Due) result {
-	if d.Kind == store.DueDelivery {
-		return resultOf(a.requeue(ctx, a.Deliveries, d, nil))
-	}
 	if !a.TryLock(d.ID) {
 		return result{}
 	}
 	defer a.Unlock(d.ID)
+	if d.Kind == store.DueDelivery {
+		return resultOf(a.requeue(ctx, a.Deliveries, d, nil))
+	}
 	if d.Kind == store.DueCall {
 		return resultOf(a.requeue(ctx, a.Calls, d, nil))
 	}

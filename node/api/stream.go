@@ -106,9 +106,14 @@ func (js *jobStream) run(ctx context.Context) {
 	end := time.Now().Add(js.handler.StreamLife)
 	nextPosition := time.Now().Add(positionInterval)
 	for {
+		last := js.source.Last()
 		e, err := js.next(ctx, earliest(end, nextPosition, js.out.lastWrite.Add(heartbeat)))
 		now := time.Now()
 		switch {
+		case err == nil && e.Name == events.NameClosing: // the job has moved
+			js.live.Close()
+			js.handler.followMoved(ctx, js.out, js.tracker.entry.ID, strconv.Itoa(last), js.observe)
+			return
 		case err == nil:
 			js.tracker.update(e)
 			if js.observe && e.Terminal() {

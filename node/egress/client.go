@@ -47,6 +47,8 @@ type Config struct {
 	// connection's remote address after it. The connections must honor deadlines, and Close must interrupt their reads and
 	// writes.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// WatchDial, if not nil, is called before each dial to a host:port, and done after it. abort makes the dial fail with an error.
+	WatchDial func(ctx context.Context, address string, abort func(error)) (done func(error))
 	// Proxy returns the http:// URL of the proxy for a destination's scheme and host, or nil to connect directly. Proxy may be
 	// nil. The guard checks a proxied host as written, but the proxy resolves it.
 	Proxy func(destination *url.URL) *url.URL

@@ -14,11 +14,16 @@ import (
 type conn struct {
 	net.Conn
 	dialer  *dialer
+	address string // as dialed
 	created time.Time
 	name    *name // nil unless the dialer follows the name of its peer
 	// nonBlocking is set while the owner of a persistConn probes it. Read then reports a timeout instead of waiting.
 	nonBlocking *socket
 	batcher     writeBatcher // in use from the first HTTP/2 stream on
+
+	// Client.Stalled owns these fields.
+	acked  int64 // the value of sent when the peer had last acknowledged everything
+	stalls int   // the calls in a row that have found unacknowledged data and no progress
 
 	sent          atomic.Int64 // bytes written, or being written
 	received      atomic.Int64 // bytes read

@@ -26,6 +26,7 @@ type dialer struct {
 	customDial func(ctx context.Context, network, address string) (net.Conn, error) // nil: use system
 	proxy      func(*url.URL) *url.URL                                              // nil: no proxy
 	lookup     func(ctx context.Context, host string) ([]netip.Addr, error)         // nil: do not follow DNS
+	watch      func(context.Context, string, func(error)) func(error)               // may be nil
 	system     net.Dialer
 	timeout    time.Duration // for one dial, including the DNS lookup
 	metrics    *metrics
@@ -52,6 +53,7 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 		guard:      guard,
 		customDial: cfg.Dial,
 		proxy:      cfg.Proxy,
+		watch:      cfg.WatchDial,
 		lookup:     cfg.LookupIP,
 		names:      make(map[string]*name),
 		timeout:    cfg.DialTimeout,
@@ -77,7 +79,7 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 
 // dial connects to address, which is host:port. A failed dial returns a *BlockedError or an error of package net.
 func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop) (*conn, error) {
-	c, host, err := d.connect(ctx, network, address, via)
+	c, host, err := d.connectWatched(ctx, network, address, via)
 	if err != nil && d.ctx.Err() != nil {
 		err = net.ErrClosed // the dial failed because the client was closed
 	}
@@ -93,7 +95,7 @@ func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop
 		return nil, err
 	}
 	d.metrics.dials.WithLabelValues(dialOK).Inc()
-	return d.track(c, host)
+	return d.track(c, address, host)
 }
 
 // connect returns a connection and the host at its other end, which may be a proxy or a pinned address.
@@ -222,8 +224,8 @@ func (d *dialer) connectCustom(ctx context.Context, network, address string, exe
 }
 
 // track wraps nc and adds it to the set of connections that close closes.
-func (d *dialer) track(nc net.Conn, host string) (*conn, error) {
-	c := &conn{Conn: nc, dialer: d, created: time.Now()}
+func (d *dialer) track(nc net.Conn, address, host string) (*conn, error) {
+	c := &conn{Conn: nc, dialer: d, address: address, created: time.Now()}
 	c.batcher.changed.L = &c.batcher.mu
 	ends := connEnds{fmt.Sprint(nc.LocalAddr()), fmt.Sprint(nc.RemoteAddr())} // those of Config.Dial may be nil
 	d.mu.Lock()

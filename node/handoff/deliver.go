@@ -136,7 +136,7 @@ func (p *pass) release(work []store.Handed) {
 	if left := p.giver.Lines.Left; left != nil {
 		left(work)
 	}
-	if p.giver.Release == nil {
+	if p.giver.Release == nil || p.serving {
 		return
 	}
 	for _, h := range work {

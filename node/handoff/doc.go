@@ -1,4 +1,5 @@
-// Package handoff transfers the jobs of a stopping node to the next owners of their tenants.
+// Package handoff transfers the jobs of a stopping node to the next owners of their tenants. A serving node uses it for the work
+// that it cannot deliver; see Giver.Move.
 //
 // This package is the node's own machinery. node/README.md lists the packages to import.
 //

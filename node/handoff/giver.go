@@ -91,10 +91,18 @@ const (
 	recordTimeout = time.Second
 )
 
-// Giver is the sending side of a handoff. Drain and Resume must not run concurrently.
+// Giver is the sending side of a handoff. Drain must not run concurrently with Resume or Move.
 type Giver struct {
 	GiverConfig
 	codec codec
+	// sem is a one-slot semaphore that keeps Resume from the offers of a Move in progress. It guards doubtAt.
+	sem     chan struct{}
+	doubtAt time.Time // when a Move last left jobs in doubt
+}
+
+func (g *Giver) lock() (unlock func()) {
+	g.sem <- struct{}{}
+	return func() { <-g.sem }
 }
 
 // NewGiver returns a Giver. An error indicates a bug in this package.
@@ -108,7 +116,7 @@ func NewGiver(c GiverConfig) (*Giver, error) {
 		c.Metrics = NewMetrics(nil)
 	}
 	w, err := newCodec()
-	return &Giver{GiverConfig: c, codec: w}, err
+	return &Giver{GiverConfig: c, codec: w, sem: make(chan struct{}, 1)}, err
 }
 
 // Report counts the outcomes of a Drain.

@@ -13,7 +13,7 @@ import (
 // the next pass, which starts once every batch of this pass has completed.
 type pass struct {
 	giver *Giver
-	// serving is set if the node keeps running. The pass then only resolves in-doubt jobs, and queues those that stay.
+	// serving is set if the node keeps running. No queue then counts the offered jobs, and the pass queues those that stay.
 	serving    bool
 	alone      bool                 // no peer can take jobs
 	workers    map[Peer]*peerWorker // owned by run

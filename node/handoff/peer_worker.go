@@ -50,12 +50,16 @@ func (p *pass) startWorker(ctx context.Context, peer Peer, doubt []store.Handed)
 // put adds a job to the current batch. It returns false if that batch is full and all senders are busy.
 func (w *peerWorker) put(h store.Handed, g *Giver) bool {
 	size := encodedSize(h)
-	full := len(w.work) > 0 && (len(w.work) >= g.BatchJobs || w.bytes+size > g.BatchBytes)
-	if full && !w.flush() {
+	if w.isFull(size, g) && !w.flush() {
 		return false
 	}
 	w.work, w.bytes = append(w.work, h), w.bytes+size
 	return true
+}
+
+// isFull reports whether the current batch has no room for a job of the given size.
+func (w *peerWorker) isFull(size int, g *Giver) bool {
+	return len(w.work) > 0 && (len(w.work) >= g.BatchJobs || w.bytes+size > g.BatchBytes)
 }
 
 // flush passes the current batch to a sender. It returns false if no sender becomes free.

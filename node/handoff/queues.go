@@ -35,17 +35,23 @@ type Lines struct {
 	Prepare func(j *job.Job)
 }
 
-// Release removes a job that a peer has taken over from the backlog. The queues must be stopped. A job that still holds a permit
-// is left to its runner, which finds that the job has moved.
+// Release removes a job that a peer has taken over from the backlog. The queues must be stopped, or the job withdrawn. A job that
+// still holds a permit is left to its runner, which finds that the job has moved.
 func (l *Lines) Release(h store.Handed) {
 	q, e := l.queueFor(h), h.Place()
 	if l.Delayed != nil && h.State.Delayed() {
 		l.Delayed.Add(-1)
 		return
 	}
-	if w, ok := q.(interface{ Withdraw(job.Entry) bool }); h.DueAt() != 0 || ok && w.Withdraw(e) {
+	if l.withdraw(h) {
 		q.Gone(e.Lane, e.ID)
 	}
+}
+
+// withdraw keeps a queue from starting a job. It returns false if the job holds a permit.
+func (l *Lines) withdraw(h store.Handed) bool {
+	q, ok := l.queueFor(h).(interface{ Withdraw(job.Entry) bool })
+	return h.DueAt() != 0 || ok && q.Withdraw(h.Place())
 }
 
 // reservation is a job that its queue has counted before the store write. The job is pushed to the queue only after that write.

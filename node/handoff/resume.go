@@ -11,16 +11,18 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Resume resolves the jobs that the previous process left in doubt. It runs while the node serves, until no such job remains or ctx
+// Resume resolves the jobs that Move or the last process left in doubt. It runs while the node serves, until no such job remains or ctx
 // ends. Jobs that the peer confirms are deleted here. Jobs that the peer cannot have, or has not confirmed within Patience, are
 // reclaimed and queued. Resume retries failed store reads and returns an error only if the store is closed.
 func (g *Giver) Resume(ctx context.Context) error {
 	until := time.Now().Add(g.Patience)
 	for wait := firstPause; ; wait = backoff.Next(wait, firstPause, maxPause) {
+		unlock := g.lock()
 		doubt, err := g.resolveDoubts(ctx)
-		if ctx.Err() == nil && err == nil && doubt > 0 && time.Now().After(until) {
+		if ctx.Err() == nil && err == nil && doubt > 0 && time.Now().After(until) && time.Since(g.doubtAt) > g.Patience {
 			doubt, err = 0, g.reclaimAll(ctx)
 		}
+		unlock()
 		switch {
 		case errors.Is(err, store.ErrClosed):
 			return err

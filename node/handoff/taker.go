@@ -33,6 +33,8 @@ type TakerConfig struct {
 	// Room returns an error if the node cannot accept a batch of this size now: it is draining, may not own tenants, or is out of
 	// space.
 	Room func(bytes int64) error
+	// Moved is called with a batch of Giver.Move before it is stored, and may change its due times. It may be nil.
+	Moved func(work []store.Handed)
 	// MaxBytes bounds the body of a batch.
 	MaxBytes int64
 	Metrics  *Metrics // nil disables metrics
@@ -96,6 +98,9 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case finished:
 		t.importCopies(w, r, work, int64(len(body)))
 	default:
+		if t.Moved != nil && r.Header[movedHeader] != nil {
+			t.Moved(work)
+		}
 		t.reply(w, r, work, int64(len(body)))
 	}
 }

@@ -150,6 +150,13 @@ func (c *conn) Close() error {
 	return nil
 }
 
+// Unacknowledged reports whether written data has not arrived, as the kernel does for a socket.
+func (c *conn) Unacknowledged() bool {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	return len(c.peer.in) > c.peer.arrived
+}
+
 // CloseWrite closes the write side of the connection.
 func (c *conn) CloseWrite() error {
 	c.net.mu.Lock()

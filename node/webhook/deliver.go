@@ -60,6 +60,10 @@ type Config struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 	Observer   Observer              // may be nil
+	// Mover reports whether a delivery gets an attempt beyond its last, because another node can connect. It may be nil.
+	Mover interface {
+		Spares(ctx context.Context, line job.Line, e job.Entry, class job.ErrorClass) bool
+	}
 }
 
 // Deliverer sends pending webhook deliveries. It is stateless and safe for concurrent use. The caller must not run two attempts of
@@ -132,6 +136,9 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	var next job.Webhook
 	now := time.Now()
 	next, signal = d.Policy.next(s, reply, now, rand.Float64())
+	if next.State == job.WebhookFailed && d.Mover != nil && d.Mover.Spares(ctx, job.Deliveries, t.Entry, next.LastError) {
+		next.State, next.DueAt = job.WebhookPending, time.Now().Add(pace.MinBackoff).UnixMilli()
+	}
 	d.log(ctx, t.Entry, next, now.Sub(began))
 	return d.settle(ctx, t.Entry, s.Job, next)
 }

@@ -54,7 +54,24 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 	if run.turn.HeldWhileDown() && !run.outcome.NoRetry {
 		return w.Policy.held(run.Snapshot, run.outcome, run.signal.RetryAfter).byMember(run.member)
 	}
-	return run.mode.decide(run, state).byMember(run.member).withUsage(run.usage)
+	d := run.mode.decide(run, state)
+	if d.end != nil && w.isSpared(run) {
+		d = newDecision(run.Snapshot, run.outcome, pace.RetryAfter{}).withReason(run.outcome)
+		d.state.Uncharged++
+		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)
+	}
+	return d.byMember(run.member).withUsage(run.usage)
+}
+
+// isSpared reports whether a job whose attempt would end it waits for its move to another node instead.
+func (w *Worker) isSpared(run *jobRun) bool {
+	if w.Mover == nil || run.outcome.Class == "" || run.outcome.MaybeExecuted {
+		return false
+	}
+	_, direct := run.mode.(directMode) // such a job ends only if it goes to another region, or its client wants no queue
+	call := run.Job.Request.Call
+	staysHere := call != nil && (call.Streamed || call.Crossed)
+	return !direct && !staysHere && w.Mover.Spares(run, job.Calls, run.turn.Entry, run.outcome.Class)
 }
 
 // record records the outcome of an attempt. It describes the outcome in answer, which the clients get even after a panic.

@@ -55,6 +55,10 @@ type Config struct {
 	Confine func(context.Context) context.Context
 	// Revoked reports whether a job must be cancelled, because its user has lost the last token. It may be nil.
 	Revoked func(*job.Job) bool
+	// Mover reports whether a job gets an attempt beyond its last, because another node can connect. It may be nil.
+	Mover interface {
+		Spares(ctx context.Context, line job.Line, e job.Entry, class job.ErrorClass) bool
+	}
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.

@@ -61,6 +61,20 @@ func (r *Registry) views(limit int) api.PoolsByID {
 	return views
 }
 
+// MemberURLs returns the URLs of a pool's members in this region that are not paused.
+func (r *Registry) MemberURLs(id string) (urls []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.pools[id]; e != nil {
+		for _, m := range e.members {
+			if m.region == nil && !m.paused {
+				urls = append(urls, m.address)
+			}
+		}
+	}
+	return urls
+}
+
 // ids returns the IDs of the pools that have members, in order.
 func (r *Registry) ids() []string {
 	r.mu.Lock()

@@ -7,14 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call gives up only between attempts, and for one of eight reasons:
+// A call gives up only between attempts, and for one of nine reasons:
 //
 //   - The node is draining (check).
+//   - Only other nodes can connect to the target (isCutOff).
 //   - The user has reached tokens_per_day (check).
 //   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves. hold_while_down extends
 //     max_wait.
@@ -79,7 +81,7 @@ func (w *waiter) check(
 		return nil, pollInterval, nil
 	case o.ended:
 		return nil, 0, o.failure
-	case draining:
+	case draining, w.isCutOff(ctx):
 		err = fault.New(fault.Draining, "the node is draining")
 	case exhausted != nil:
 		err = exhausted
@@ -104,6 +106,15 @@ func (w *waiter) check(
 		return nil, pollInterval, nil
 	}
 	return resp, 0, err
+}
+
+// isCutOff reports whether the call must move as it would from a draining node, because only other nodes can connect to its target.
+func (w *waiter) isCutOff(ctx context.Context) bool {
+	members := w.service.cfg.Cluster
+	if members == nil || !members.CutOff(w.lane.Target) {
+		return false
+	}
+	return w.client.MayMove || cluster.Forwarded(ctx) && !w.call.Crossed
 }
 
 // giveUp returns what the client gets instead of waiting any longer. wait is the time until the job could start.

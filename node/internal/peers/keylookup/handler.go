@@ -150,7 +150,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 	if hasUser {
 		resp.Holder = s.started
 	}
-	resp.Draining = s.Draining()
+	resp.Draining = s.Draining() || s.Moving != nil && s.Moving() // either makes the sender look again
 	return resp, nil
 }
 

@@ -57,7 +57,9 @@ type Config struct {
 	Copies  Copies
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
-	Logger   *slog.Logger
+	// Moving reports whether the node hands off jobs while it serves. It may be nil.
+	Moving func() bool
+	Logger *slog.Logger
 	// Registerer registers the metrics; nil disables them.
 	Registerer prometheus.Registerer
 }

@@ -4,14 +4,17 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -21,6 +24,9 @@ type HandoffConfig struct {
 	Store  store.Store
 	Queues handoff.Lines
 	Holds  *handoff.Holds
+	// Mover chooses the work that leaves a serving node, and Scheduler locks it.
+	Mover     *reach.Mover
+	Scheduler *agenda.Agenda
 	// Backlog returns the number of unfinished jobs and pending webhooks.
 	Backlog func() int
 	// Admit returns an error if the node lacks the memory or disk space for so many bytes of new work.
@@ -39,8 +45,10 @@ type finishedJobStore interface {
 type Handoff struct {
 	sender   *handoff.Giver
 	receiver *handoff.Taker
+	moves    moves
 	logger   *slog.Logger
 
+	doubts     chan struct{} // signalled when a move has left jobs in doubt
 	stopResume chan struct{} // signalled by Drain
 	resumed    chan struct{} // closed when Resume has returned
 	// copiedBefore is a time in Unix ms before which no job has ended that Drain has not copied. The caller of Drain owns it.
@@ -57,9 +65,10 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	}
 	receive := handoff.TakerConfig{
 		Store: announcingAdopter{cfg.Store, cfg.Announce}, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes,
-		Metrics: metrics, Logger: c.cfg.Logger, Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) },
+		Metrics: metrics, Logger: c.cfg.Logger, Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) }, Moved: cfg.Mover.Received,
 	}
 	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
+	h.moves, h.doubts = moves{cfg.Scheduler, cfg.Store, peers, cfg.Mover}, make(chan struct{}, 1)
 	if s, ok := cfg.Store.(finishedJobStore); ok {
 		send.Finished, receive.Copies = h.uncopied(s), announcingImporter{s, cfg.Announce}
 	}
@@ -99,10 +108,12 @@ func (h *Handoff) Taker() *handoff.Taker { return h.receiver }
 // HasPeers reports whether any other node could accept this node's work.
 func (h *Handoff) HasPeers() bool { return h.sender.Peers.Anybody() }
 
-// Resume completes a handoff that the previous process left unconfirmed. It returns early when ctx ends or Drain is called.
+// Resume moves work that only peers can deliver, and completes unconfirmed handoffs. It returns when ctx ends or Drain is called.
 // The node must call Resume exactly once, because Drain waits for it.
 func (h *Handoff) Resume(ctx context.Context) error {
 	defer close(h.resumed)
+	var moving sync.WaitGroup
+	defer moving.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -112,7 +123,17 @@ func (h *Handoff) Resume(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
-	return h.sender.Resume(ctx)
+	moving.Go(func() { h.moves.mover.Run(ctx, h.move) })
+	for {
+		if err := h.sender.Resume(ctx); err != nil {
+			return err
+		}
+		select {
+		case <-h.doubts:
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // Drain hands the unfinished work to the next owners of its tenants, and then copies the finished jobs to them. Work that no

@@ -22,6 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -53,6 +54,8 @@ type Config struct {
 	NonHolders func(job.Key) func(id string) bool
 	// RouteOwners chooses the owners of routes.
 	RouteOwners *routeowner.Table
+	// Reach finds the targets to which only peers can connect. It is nil without handoff.
+	Reach *reach.Monitor
 	// OwnedTarget returns the target of a route whose calls need one scheduler, and "" for any other name.
 	OwnedTarget func(route string) string
 	// PlainBasis returns what limits a route's plain calls at this node.

@@ -32,7 +32,7 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	// The request that starts an MCP session has no ID yet, but accepts an event stream.
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	if mayBeMCP || c.cfg.Draining() || cluster.Forwarded(r.Context()) {
+	if mayBeMCP || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
 		return false
 	}
 	return c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
@@ -75,7 +75,7 @@ func (c *Cluster) Unreachable(id string) bool {
 func (c *Cluster) OwnedTargets() []string {
 	return c.cfg.RouteOwners.Owned(func(target string) bool {
 		o, _ := c.owners.Of(context.Background(), targetPrefix+target, nil) // zero after an error
-		return o.Local && c.cfg.RouteOwners.Supported()
+		return o.Local && c.cfg.RouteOwners.Supported() && !c.CutOff(target)
 	}, time.Now())
 }
 

@@ -38,6 +38,8 @@ func (c *Cluster) ownerCall(r *http.Request, q *job.Request, wait time.Duration)
 	case c.cfg.Draining():
 		// A forwarded call may repeat one that still runs here. If it does not, the intake rejects it.
 		call.Decline = !cluster.Forwarded(r.Context())
+	case c.cfg.Reach.Declines(r.Context(), q):
+		call.Decline = true
 	case call.AnyMember:
 		call.Decline = !q.Web && c.cfg.Full() // a web request needs no disk
 	default:

@@ -1,0 +1,40 @@
+package reach
+
+import (
+	"net"
+	"net/url"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/hostname"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// addresses returns the host:port of a target, or those of a pool's members. A paused target has none, so its work stays.
+func (m *Monitor) addresses(target string) (list []string) {
+	if m.Paused(job.Lane{Target: target}.Host()) {
+		return nil
+	}
+	urls := []string{target}
+	if id, ok := job.PoolOfTarget(target); ok {
+		urls = m.Members(id)
+	}
+	for _, raw := range urls {
+		switch u, err := url.Parse(raw); {
+		case err != nil:
+		case u.Port() != "":
+			list = append(list, u.Host)
+		case u.Scheme == "https":
+			list = append(list, u.Host+":443")
+		default:
+			list = append(list, u.Host+":80")
+		}
+	}
+	return list
+}
+
+// isLocal reports whether an address is invalid, or means another server at each node. The URL of a Unix socket has localhost.
+func isLocal(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, name, err := hostname.Parse(host)
+	return err != nil || ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix("."+name, ".localhost")
+}
