@@ -39,6 +39,9 @@ const (
 // notForUs is the value of refusedHeader for a valid signature that is addressed to another node.
 const notForUs = "not_for_us"
 
+// brokenSignature is the value of refusedHeader for a signature that matches no secret.
+const brokenSignature = "broken"
+
 func peerHeaders() [7]string {
 	return [...]string{forwardedHeader, fromHeader, triedHeader, toHeader, timeHeader, bodyHeader, signatureHeader}
 }

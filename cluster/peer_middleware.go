@@ -109,7 +109,7 @@ func (g *peerAuth) readBody(w http.ResponseWriter, r *http.Request) ([]byte, err
 
 func (g *peerAuth) reject(w http.ResponseWriter, r *http.Request, err error) {
 	var large *http.MaxBytesError
-	reason := "broken"
+	reason := brokenSignature
 	switch {
 	case errors.As(err, &large):
 		w.Header().Set("Connection", "close")

@@ -30,6 +30,8 @@ var (
 	// errWrongNode is an errSignatureRejected in which the secret is right, but the member's address leads to another node,
 	// possibly this one.
 	errWrongNode = fmt.Errorf("%w: %s", errSignatureRejected, notForUs)
+	// errWrongSecret is an errSignatureRejected in which the secrets differ.
+	errWrongSecret = fmt.Errorf("%w: %s", errSignatureRejected, brokenSignature)
 	// errTimeout is the cancellation cause of an attempt that timed out.
 	errTimeout = errors.New("timed out waiting for a response")
 )
@@ -131,6 +133,9 @@ func (f *Forwarder) checkAccepted(a *peerResponse) (*peerResponse, error) {
 	switch why := a.rejection(http.StatusUnauthorized, refusedHeader); why {
 	case "":
 		return a, nil
+	case brokenSignature:
+		a.discard()
+		return nil, errWrongSecret
 	case notForUs:
 		a.discard()
 		return nil, errWrongNode

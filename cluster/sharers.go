@@ -16,7 +16,8 @@ import (
 // A member counts for as long as it may be running. A member that leaves gracefully stops counting at once. A member that
 // vanishes may only be partitioned, and counts for a while longer. If half or more of the members vanish together, this node may
 // be on the minority side of a partition, and counts them for up to a day. The count never decreases while the view is unsettled
-// or stale. A new node has no count until the others have had time to count it.
+// or stale. A new node has no count until the others have had time to count it. A discovered member of another cluster does not
+// count once it has rejected a Forwarder.Post.
 type Sharers struct {
 	SharersConfig
 	known     atomic.Int64
@@ -73,6 +74,10 @@ func (s *Sharers) Run(ctx context.Context, changed func(n int)) error {
 func (s *Sharers) count(now time.Time) (changed bool) {
 	f := s.Owners.candidates.get()
 	n, before := f.sharers(now), s.counted
+	// A node that all peers reject may itself have the wrong secret.
+	if _, listed := s.Owners.candidates.view.(*Static); !listed && s.Owners.auth.err() == nil {
+		n = s.Owners.foreign.without(f).sharers(now)
+	}
 	reliable := f.roster.Unsettled == nil && s.Owners.candidates.view.Roster().Stale.IsZero()
 	switch {
 	case before > 0 && !reliable:

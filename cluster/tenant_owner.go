@@ -65,6 +65,7 @@ type Owners struct {
 	cache      ownerCache
 	pruned     prunedSet
 	auth       authStatus
+	foreign    foreignMembers
 }
 
 // NewOwners returns an Owners that picks among the members of c.View.

@@ -12,14 +12,14 @@ import (
 // clusterSizeKey holds the number of nodes that last divided the shared limits, in decimal.
 const clusterSizeKey = "cluster-size"
 
-// addClusterSize registers the feature that stores the cluster's size for a restart during a Valkey outage. It returns the stored size, or 0.
+// addClusterSize registers the feature that stores the cluster's size for a restart without a member list. It returns the stored size, or 0.
 func (n *Node) addClusterSize(ctx context.Context, p *parts) (last int) {
 	records, ok := p.local.(store.KeyValues)
-	if !ok || n.cfg.Cluster.Provider != providerValkey {
+	if !ok || n.cfg.Cluster.Provider == providerStatic {
 		return 0
 	}
 	if pairs, _ := records.ReadPairs(ctx, []byte(clusterSizeKey), []byte(clusterSizeKey+"\x00"), 1); len(pairs) > 0 {
-		last, _ = strconv.Atoi(string(pairs[0].Value)) // after either error, the node waits for Valkey
+		last, _ = strconv.Atoi(string(pairs[0].Value)) // after either error, the size is unknown
 	}
 	stored := last
 	p.register(feature{name: "cluster size", run: func(ctx context.Context) error {

@@ -14,7 +14,7 @@ func (p *parts) addOrderPeers(ctx context.Context) error {
 	if p.order == nil || alone {
 		return nil
 	}
-	p.order.Peers = keyorder.Gate{Members: p.keys, Ready: p.cluster.Ready, Copies: p.replicator}
+	p.order.Peers = keyorder.Gate{Members: p.keys, Ready: p.cluster.Settled, Copies: p.replicator}
 	if p.keys == nil {
 		return nil
 	}

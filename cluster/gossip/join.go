@@ -34,6 +34,10 @@ const (
 // ErrRefused is the Roster.Unsettled error of a node that reached a member and was rejected.
 var ErrRefused = errors.New("a member rejected the join")
 
+// ErrOnlySeed is the Roster.Unsettled error of a node whose seeds name only itself. It still waits, because other members may have it
+// as their seed.
+var ErrOnlySeed = errors.New("no other member was found yet: the seeds name only this node")
+
 // errStalled means that a seed accepted the connection and did not respond in time.
 var errStalled = errors.New("a seed is slow")
 
@@ -61,6 +65,7 @@ func (s *session) hasSettled() bool {
 // members, because it needs them to confirm that they have seen it.
 func (s *session) tryJoin(ctx context.Context) {
 	found, unreachable := s.lookUpAll(ctx)
+	onlySeed := unreachable == nil && len(found) > 0 && !slices.ContainsFunc(found, s.isOther)
 	var refused error
 	stalled := false
 	for _, err := range s.syncWithAll(s.choose(found)) {
@@ -77,7 +82,15 @@ func (s *session) tryJoin(ctx context.Context) {
 		return
 	}
 	s.rejected, s.unreachable, s.stalled = refused, unreachable, stalled
+	s.onlySeed = onlySeed
 	s.logRejection(time.Now())
+}
+
+// isOther reports whether a seed's address may be that of another node. Nodes on one machine may differ only in their loopback address.
+func (s *session) isOther(seed netip.AddrPort) bool {
+	ip, own := seed.Addr(), s.addr.Addr()
+	alias := ip.IsLoopback() && (!own.IsLoopback() || ip.Is4() != own.Is4())
+	return seed.Port() != s.addr.Port() || ip != own && !alias
 }
 
 // logRejection logs when members start to reject this node, and when none has for rejectionQuietPeriod. The caller must hold

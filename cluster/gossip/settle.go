@@ -42,6 +42,7 @@ type settleState struct {
 	// attempt could not resolve or reach.
 	rejected, unreachable error
 	stalled               bool // the last join attempt met an errStalled
+	onlySeed              bool // all seeds of that attempt resolved to this node
 	// rejectedAt is when a member last rejected this node. It is zero if no rejection is recent.
 	rejectedAt time.Time
 	// settled never goes back to false: a settled node keeps serving alone if necessary.
@@ -87,6 +88,9 @@ func (s settleState) check(now time.Time, self string, others int, joins bool, p
 	case others > 0 && now.Sub(s.changed) < settleQuietPeriod && now.Sub(s.began) < patience:
 		return errChurning
 	case others == 0 && joins && (now.Sub(s.began) < patience || s.stalled && now.Sub(s.began) < stalledPatience):
+		if s.onlySeed {
+			return ErrOnlySeed
+		}
 		if s.unreachable != nil {
 			return fmt.Errorf("no other member was found yet: %w", s.unreachable)
 		}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -87,6 +88,7 @@ type Cluster struct {
 	sharers   *cluster.Sharers
 	signer    cluster.Seal
 	peers     *egress.Client
+	onlySeed  atomic.Bool // the node has started with gossip.ErrOnlySeed
 }
 
 // New returns a Cluster that contacts no other member before Run.
