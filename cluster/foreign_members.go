@@ -13,19 +13,17 @@ type foreignMembers struct {
 	byID map[string]bool // false for a member that has accepted the secret
 }
 
-// observe records the outcome of a signed request to a member.
-func (f *foreignMembers) observe(id string, err error) {
-	if err != nil && !errors.Is(err, errWrongSecret) {
-		return
-	}
+// observe records the outcome of a signed request to a member, and reports whether the member is foreign.
+func (f *foreignMembers) observe(id string, err error) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.byID == nil {
 		f.byID = make(map[string]bool)
 	}
-	if _, known := f.byID[id]; !known || err == nil {
+	if _, known := f.byID[id]; err == nil || !known && errors.Is(err, errWrongSecret) {
 		f.byID[id] = err != nil
 	}
+	return f.byID[id]
 }
 
 // without returns the members and departures of set that are not foreign. It forgets the IDs that set lacks.

@@ -56,7 +56,9 @@ func (f *Forwarder) Get(ctx context.Context, id, path string, read func(status i
 // PostTo is Post for a node that may be missing from the roster. m needs an ID and an address.
 func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) ([]byte, error) {
 	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
-	f.Owners.foreign.observe(m.ID, err)
+	if f.Owners.foreign.observe(m.ID, err) {
+		return nil, errWrongSecret // also once it has stopped, because it leaves no share to take
+	}
 	if err != nil {
 		return nil, err
 	}
