@@ -53,10 +53,13 @@ func (c *checker) checkHealthyNodes() {
 	}
 }
 
+// unknownKeyText is part of the error of a key lookup without a result.
+const unknownKeyText = "may have a job with this idempotent_key"
+
 // isUnknownKey reports whether e is the prompt 503 for an idempotency key that only a silent peer could rule out.
 func (c *checker) isUnknownKey(e event, f *fault) bool {
 	silent := (f.kind == power || slices.Contains(partitions, f.kind)) && e.at < f.end+noticeLimit
-	needsLookup := oneOf(e.kind, submit, resubmit, ordered, proxyPost)
+	needsLookup := oneOf(e.kind, submit, resubmit, ordered, proxyPost) && strings.Contains(e.text, unknownKeyText)
 	return silent && needsLookup && !c.hasValkey() && e.status == http.StatusServiceUnavailable && !e.slow()
 }
 

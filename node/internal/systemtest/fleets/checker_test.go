@@ -39,8 +39,9 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 		{"too fast", "none", "over-limit", burst},
 		{"form sent twice", "kill ord-1 1 1", "page-POST-twice", []event{ran(1, "ord.page-POST.1"), ran(2, "ord.page-POST.1")}},
 		{"beside a full disk", "full ord-2 5 20", "healthy-node-submit", []event{at(9, submit, j, 503, "")}},
-		{"beside a silent peer", "freeze ord-2 5 20", "", []event{at(9, submit, j, 503, "")}},
-		{"safe beside a silent peer", "freeze ord-2 5 20", "healthy-node-proxy-GET", []event{at(9, proxyGet, "ord.proxy-GET.1", 503, "")}},
+		{"beside a silent peer", "freeze ord-2 5 20", "", []event{at(9, submit, j, 503, unknownKeyText)}},
+		{"another 503 beside a silent peer", "freeze ord-2 5 20", "healthy-node-submit", []event{at(9, submit, j, 503, "")}},
+		{"safe beside a silent peer", "freeze ord-2 5 20", "healthy-node-proxy-GET", []event{at(9, proxyGet, "ord.proxy-GET.1", 503, unknownKeyText)}},
 		{"still failing", "none", "no-recovery-submit", []event{at(80, submit, j, 503, "")}},
 		{"gap", "kill ord-1 1 1", "replay-gap", []event{at(3, gap, "ord.session.1", 0, "")}},
 	} {
