@@ -24,6 +24,7 @@ func (mix releaseMix) scenarios() []scenario {
 		{name: "silent-owner", about: "the owner of a site's route is suspended", script: mix.script(silentOwner)},
 		{name: "no-egress", about: "a node cannot connect to the target", script: mix.script(noEgress)},
 		{name: "killed-briefly", about: "a node is killed for 3 s, and clients retry their calls to /proxy", script: mix.script(killedBriefly)},
+		{name: "frozen-briefly", about: "a node is suspended for 8 s with GETs of /proxy in flight", script: mix.script(frozenBriefly)},
 		{name: "peer-restarted", about: "a dead node's jobs are cancelled at a peer that has restarted", script: mix.script(peerRestarted)},
 		{name: "new-id", about: "a node with a new ID takes a dead node's volume", script: mix.script(volumeUnderNewID), nodes: 4, replicated: true},
 		{name: "cloned", about: "a node starts on a snapshot of a running node's volume", script: mix.script(clonedVolume), nodes: 4},
@@ -145,12 +146,21 @@ func (c *sickCluster) killSick(context.Context) error {
 }
 
 func killedBriefly(c *sickCluster) step {
-	posts := &series{name: "POSTs" + slowSuffix, path: "/proxy", method: http.MethodPost}
-	steps := []step{inOrder(after(time.Second), c.killSick, after(3*time.Second), c.sick.start)}
+	return c.interruptCalls(http.MethodPost, inOrder(c.killSick, after(3*time.Second), c.sick.start))
+}
+
+func frozenBriefly(c *sickCluster) step {
+	return c.interruptCalls(http.MethodGet, stall(c.sick.Supervisor, 8*time.Second))
+}
+
+// interruptCalls plays a fault while calls to /proxy are at the backend. Their clients retry, and no call may run three times.
+func (c *sickCluster) interruptCalls(method string, fault step) step {
+	calls := &series{name: method + "s" + slowSuffix, path: "/proxy", method: method}
+	steps := []step{inOrder(after(time.Second), fault)}
 	for i := range probeCount {
-		steps = append(steps, c.submitOne(posts, i))
+		steps = append(steps, c.submitOne(calls, i))
 	}
-	return inOrder(c.begin, together(steps...), after(5*time.Second), eventually(c.idle), c.allRan(posts), c.ranAtMost(posts, 2))
+	return inOrder(c.begin, together(steps...), after(5*time.Second), eventually(c.idle), c.allRan(calls), c.ranAtMost(calls, 2))
 }
 
 func peerRestarted(c *sickCluster) step {
