@@ -15,7 +15,7 @@ import (
 func batchedPipe(t *testing.T) (*conn, net.Conn) {
 	t.Helper()
 	near, far := net.Pipe()
-	c, err := client(t, Config{}).dialer.track(near, "")
+	c, err := client(t, Config{}).dialer.track(near, "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
