@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
@@ -16,16 +15,10 @@ func (n *Node) addDuplicateCheck(p *parts) error {
 		return nil
 	}
 	p.duplicates = duplicates.New(duplicates.Config{
-		SelfID: n.cfg.memberID(), Store: p.store, Peers: p.cluster, NonHolders: p.keys.NonHolders,
+		SelfID: n.cfg.memberID(), Store: p.store, Peers: p.cluster, NonHolders: p.keys.NonHolders, Reaches: p.reach.Reaches,
 		Suspend: p.jobs.SetSuspended, Finish: p.finishWaiting, CancelLocal: p.canceller.Cancel, Logger: n.deps.Logger,
 	})
-	p.jobRunner.Yields = func(ctx context.Context, id job.ID) bool {
-		yields := p.duplicates.Yields(ctx, id)
-		if yields {
-			p.scheduler.Wake(time.Now()) // it may have skipped the deadline while the job held its permit
-		}
-		return yields
-	}
+	p.jobRunner.Worker.Duplicates = p.duplicates
 	p.register(feature{
 		name: "duplicate check", routes: p.duplicates.Routes(), run: p.duplicates.Run,
 		configure: func(c *api.Config) { c.Cancel = p.duplicates.Cancel },

@@ -32,8 +32,8 @@ func (m *batchLineMode) request(run *jobRun) {
 	m.queuedMode.request(run)
 }
 
-// holdLine returns a line to the queue before its attempt. It writes to the store only if it must, because the disk may be full.
-func (w *Worker) holdLine(ctx context.Context, run *jobRun) queue.Verdict {
+// returnPermit returns a job to the queue before its attempt. It writes to the store only if it must, because the disk may be full.
+func (w *Worker) returnPermit(ctx context.Context, run *jobRun) queue.Verdict {
 	if alreadyStarted(run.turn) {
 		return w.requeueUnsent(ctx, run.Job)
 	}

@@ -59,6 +59,10 @@ type Config struct {
 	Mover interface {
 		Spares(ctx context.Context, line job.Line, e job.Entry, class job.ErrorClass) bool
 	}
+	// Duplicates reports whether a queued job may start, or waits for a job with its idempotency key on another node. It may be nil.
+	Duplicates interface {
+		MayStart(ctx context.Context, s job.Snapshot) bool
+	}
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.
@@ -124,11 +128,13 @@ func (w *Worker) run(ctx context.Context, t *queue.Turn, m mode) (a Answer, v qu
 
 // process takes a job through the steps before its request, and makes the attempt unless one of them ends or requeues the job.
 func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue.Verdict {
-	t := run.turn
 	if err := w.load(ctx, run); err != nil {
 		return w.verdictAfterError("read", err)
 	}
 	run.isCall.Store(run.Job.Request.Route != "")
+	if w.awaitsDuplicate(run) {
+		return w.returnPermit(ctx, run)
+	}
 	if run.Job.Request.Confined && w.Confine != nil {
 		run.Context = w.Confine(run.Context)
 	}
@@ -146,10 +152,24 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 	if run.Job.Request.BatchLine != nil && w.ReserveResult != nil {
 		release, ok := w.ReserveResult(ctx, run.Job)
 		if !ok {
-			return w.holdLine(ctx, run)
+			return w.returnPermit(ctx, run)
 		}
 		defer release()
 	}
+	return w.beginAndSend(ctx, run, answer)
+}
+
+// awaitsDuplicate reports whether a job from the queue must not start yet. One that is expired or cancelled goes on, to end.
+func (w *Worker) awaitsDuplicate(run *jobRun) bool {
+	if w.Duplicates == nil || run.mode != nil || alreadyStarted(run.turn) {
+		return false
+	}
+	return !w.Duplicates.MayStart(run, run.Snapshot) && run.reason() == "" && !run.Job.Expired(time.Now())
+}
+
+// beginAndSend is the part of process from the recorded start on.
+func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) queue.Verdict {
+	t := run.turn
 	if !alreadyStarted(t) {
 		if err := w.begin(ctx, run); err != nil {
 			return w.verdictAfterError("begin", err)

@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
@@ -18,16 +17,10 @@ type Jobs struct {
 	// Memory is the memory budget for large response bodies.
 	Memory *dispatch.Room
 	Worker *worker.Worker
-	// Yields reports whether a job must return its permit, because it waits for a duplicate on another node. It may be nil.
-	Yields func(ctx context.Context, id job.ID) bool
 }
 
 // Run implements queue.Runner.
 func (j *Jobs) Run(_ context.Context, permit *queue.Turn) queue.Verdict {
-	begun := permit.Held != nil && permit.Held.State.Open()
-	if j.Yields != nil && !begun && j.Yields(j.Attempts, permit.Entry.ID) {
-		return queue.Unsent
-	}
 	lease := j.Memory.Lease(j.Attempts)
 	defer lease.End()
 	return j.Worker.Run(lease, permit)

@@ -37,6 +37,8 @@ type Config struct {
 	Peers  Peers
 	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
 	NonHolders func(job.Key) func(id string) bool
+	// Reaches reports whether the network leads to a target.
+	Reaches func(ctx context.Context, target string) bool
 	// Suspend is queue.Queue.SetSuspended.
 	Suspend func(lane job.Lane, id job.ID, suspend bool)
 	// Finish ends a job if it is waiting.
@@ -83,7 +85,7 @@ func (s *Service) scan(ctx context.Context) {
 	var page []job.ID
 	for id, err := range s.Store.Left(ctx) {
 		if err != nil || ctx.Err() != nil {
-			return // Yields goes on checking each job
+			return // yields goes on checking each job
 		}
 		if s.unchecked(id) {
 			page = append(page, id)
@@ -99,8 +101,8 @@ func (s *Service) scan(ctx context.Context) {
 
 func (s *Service) unchecked(id job.ID) bool { return !s.scanned.Load() && !id.Time().After(s.started) }
 
-// Yields reports whether a job must not start, because it is suspended for its twin or ctx has ended during the check.
-func (s *Service) Yields(ctx context.Context, id job.ID) bool {
+// yields reports whether a job must not start, because it is suspended for its twin or ctx has ended during the check.
+func (s *Service) yields(ctx context.Context, id job.ID) bool {
 	if s.unchecked(id) {
 		joining, cancel := context.WithDeadline(ctx, s.started.Add(joinWait))
 		defer cancel()
@@ -132,7 +134,7 @@ func (s *Service) check(ctx context.Context, ids ...job.ID) {
 			holders[peer] = holders[peer] || !lacksTenant(peer)
 		}
 	}
-	twins := s.ask(ctx, q, slices.DeleteFunc(peers, func(peer string) bool { return !holders[peer] }))
+	twins, _ := s.ask(ctx, q, slices.DeleteFunc(peers, func(peer string) bool { return !holders[peer] }))
 	for i, c := range q.Jobs {
 		if t, ok := s.preferred(c, twins[i]); ok {
 			s.yield(c, t)
@@ -146,7 +148,7 @@ func (s *Service) CheckInherited(ctx context.Context, work []store.Handed) (need
 	for _, h := range work {
 		q.Jobs = append(q.Jobs, candidateOf(h.Job))
 	}
-	twins := s.ask(ctx, q, append(slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent), s.SelfID))
+	twins, _ := s.ask(ctx, q, append(slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent), s.SelfID))
 	for i, c := range q.Jobs {
 		storedMoves := c.moves - 1 // see store.Handed
 		if slices.ContainsFunc(twins[i], func(t twin) bool { return t.ID == c.ID && t.Moves >= storedMoves }) {

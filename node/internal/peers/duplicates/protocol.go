@@ -31,6 +31,7 @@ const (
 type Peers interface {
 	AwaitMembers(ctx context.Context)
 	PeerIDs() []string
+	Vanished() []string
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 	Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error
 }
@@ -73,8 +74,8 @@ type twin struct {
 	node string
 }
 
-// ask returns the twins of each job at those of the nodes that respond.
-func (s *Service) ask(ctx context.Context, q query, nodes []string) [][]twin {
+// ask returns the twins of each job at those of the nodes that respond, and the number of those.
+func (s *Service) ask(ctx context.Context, q query, nodes []string) (twins [][]twin, responded int) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	responses := make([]map[int]twin, len(nodes))
@@ -83,8 +84,11 @@ func (s *Service) ask(ctx context.Context, q query, nodes []string) [][]twin {
 		asking.Go(func() { responses[n] = s.askNode(ctx, q, node) })
 	}
 	asking.Wait()
-	twins := make([][]twin, len(q.Jobs))
+	twins = make([][]twin, len(q.Jobs))
 	for n, node := range nodes {
+		if responses[n] != nil {
+			responded++
+		}
 		for i := range twins {
 			if t, ok := responses[n][i]; ok {
 				t.node = node
@@ -92,9 +96,10 @@ func (s *Service) ask(ctx context.Context, q query, nodes []string) [][]twin {
 			}
 		}
 	}
-	return twins
+	return twins, responded
 }
 
+// askNode returns nil if the node does not respond.
 func (s *Service) askNode(ctx context.Context, q query, node string) (twins map[int]twin) {
 	if node == s.SelfID { // it may have accepted the key of a job that it has inherited since
 		return s.twinsOf(ctx, q, true)
@@ -106,6 +111,9 @@ func (s *Service) askNode(ctx context.Context, q query, node string) (twins map[
 	}
 	if errors.Is(err, errors.ErrUnsupported) || time.Since(began) > askTimeout/2 {
 		s.silent.Store(node, time.Now().Add(silentFor))
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return map[int]twin{}
 	}
 	return nil
 }
@@ -136,8 +144,9 @@ func (s *Service) twinsOf(ctx context.Context, q query, own bool) map[int]twin {
 			continue
 		}
 		_, yields := s.find(j.ID)
+		willAsk := s.unchecked(j.ID) || !s.lostAt(state).IsZero()
 		twins[i] = twin{
-			ID: j.ID, Moves: j.Moves, Ended: state.Phase().Ended(), Parked: state.Parked(), MayYield: !state.Open() && (yields || s.unchecked(j.ID)),
+			ID: j.ID, Moves: j.Moves, Ended: state.Phase().Ended(), Parked: state.Parked(), MayYield: !state.Open() && (yields || willAsk),
 		}
 	}
 	return twins

@@ -54,7 +54,7 @@ func (s *Service) resume(c candidate) {
 
 // follow ends the jobs whose twins have ended, and resumes those that have none left.
 func (s *Service) follow(ctx context.Context, q query) {
-	twins := s.ask(ctx, q, append(s.Peers.PeerIDs(), s.SelfID))
+	twins, _ := s.ask(ctx, q, append(s.Peers.PeerIDs(), s.SelfID))
 	for i, c := range q.Jobs {
 		local, err := s.Store.Get(ctx, c.ID) // the job may have left, or may be inherited and not stored yet
 		switch t, found := s.preferred(c, twins[i]); {
@@ -85,7 +85,7 @@ func (s *Service) copyResult(ctx context.Context, id job.ID, t twin) bool {
 
 // Cancel cancels a job. If the job yields, Cancel cancels its twin, which decides the outcome of both.
 func (s *Service) Cancel(ctx context.Context, id job.ID) (job.Snapshot, error) {
-	if local, err := s.Store.Get(ctx, id); err != nil || local.State.Phase().Ended() || !s.Yields(ctx, id) {
+	if local, err := s.Store.Get(ctx, id); err != nil || local.State.Phase().Ended() || !s.yields(ctx, id) {
 		return s.CancelLocal(ctx, id)
 	}
 	if c, ok := s.find(id); ok {

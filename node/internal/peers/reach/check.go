@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
@@ -97,6 +98,24 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !willing || m.dial(ctx, q.Address) != nil {
 		httpjson.Error(w, http.StatusConflict, "this node cannot take the work for that address")
 	}
+}
+
+// Reaches reports whether one of a target's addresses accepts or refuses a connection. It is also true if m is nil, or has none to try.
+func (m *Monitor) Reaches(ctx context.Context, target string) bool {
+	if m == nil {
+		return true
+	}
+	addresses := m.addresses(target)
+	results := make(chan error, len(addresses))
+	for _, address := range addresses {
+		go func() { results <- m.dial(ctx, address) }()
+	}
+	for range addresses {
+		if err := <-results; !unreachable(err) || errors.Is(err, syscall.ECONNREFUSED) {
+			return true
+		}
+	}
+	return len(addresses) == 0
 }
 
 func (m *Monitor) dial(ctx context.Context, address string) error {

@@ -48,7 +48,7 @@ func (c *checker) checkHealthyNodes() {
 	f := c.faults[0]
 	for _, e := range ofKind(c.history, submit, resubmit, ordered, proxyGet, proxyPost, pageGet, pagePost) {
 		if e.node != f.place && e.at > f.at+noticeLimit && e.bad() {
-			c.add(aboutService, "healthy-node-"+string(e.kind), c.isUnknownKey(e, f) || c.waitsForSickNode(e, f), e)
+			c.add(aboutService, "healthy-node-"+string(e.kind), c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f), e)
 		}
 	}
 }
@@ -61,6 +61,11 @@ func (c *checker) isUnknownKey(e event, f *fault) bool {
 	silent := (f.kind == power || slices.Contains(partitions, f.kind)) && e.at < f.end+noticeLimit
 	needsLookup := oneOf(e.kind, submit, resubmit, ordered, proxyPost) && strings.Contains(e.text, unknownKeyText)
 	return silent && needsLookup && !c.hasValkey() && e.status == http.StatusServiceUnavailable && !e.slow()
+}
+
+// isBeingWritten reports whether e repeats an idempotency key whose first write has met the stall of a disk.
+func (c *checker) isBeingWritten(e event, f *fault) bool {
+	return f.kind == stall && e.retry && ofKind(c.byKey[e.key], e.kind)[0].at <= f.at+noticeLimit
 }
 
 // waitsForSickNode reports whether the order key of e had an unfinished job on the node of the fault.

@@ -21,6 +21,25 @@ func TestInterruptedJobGetsTheResultOfItsDuplicate(t *testing.T) {
 	}
 }
 
+func TestNodeThatWasCutOffAsksBeforeItRepeatsARequest(t *testing.T) {
+	for _, provider := range []string{"static", "gossip"} {
+		run(t, provider, func(_ *testing.T, w *world) {
+			first := w.submit(w.a, "k", "", 0)
+			others := []*nodetest.Machine{w.b.Machine, w.Net.Machine("api.test")}
+			for _, m := range others {
+				w.Net.Cut(w.a.Machine, m)
+			}
+			w.submit(w.b, "k", "", 0)
+			time.Sleep(2 * time.Minute) // the first attempt times out
+			for _, m := range others {
+				w.Net.Heal(w.a.Machine, m)
+			}
+			w.result(w.a, first)
+			w.wantRuns(2)
+		})
+	}
+}
+
 func TestJobDoesNotYieldToAnotherRequest(t *testing.T) {
 	run(t, "static", func(_ *testing.T, w *world) {
 		w.acceptTwice("other", 20*time.Second)
