@@ -83,8 +83,16 @@ func (c *checker) checkFinality(events []event, submission event) {
 	final := events[i]
 	if later := filter(events, func(e event) bool { return e.ok() && e.at > final.end && e.text != final.text }); later != nil {
 		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(power)
-		c.add(aboutJobs, "state-backwards", stale || unsynced, final, later[0])
+		fromCopy := !slices.ContainsFunc(later, func(e event) bool { return !c.mayReadOlderCopy(e, final) })
+		c.add(aboutJobs, "state-backwards", stale || unsynced || fromCopy, final, later[0])
 	}
+}
+
+// mayReadOlderCopy reports whether a client may have got a job's status from its copy, while the job's node could not update that.
+func (c *checker) mayReadOlderCopy(e, final event) bool {
+	const reconnect = 3 // seconds
+	cutOff := func(f *fault) bool { return f.kind == isolate && f.at <= final.end+0.2 }
+	return c.replicated && e.text == "queued" && e.node != final.node && slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff)
 }
 
 func (c *checker) runsOf(region, workload string) []event {
