@@ -26,6 +26,7 @@ func TestVolumeUnderANewIDRunsEachJobOnce(t *testing.T) {
 
 	b.run()
 	defer b.stop()
+	w.until("b has the copy, so no takeover can repeat the job", func() bool { return w.field(copied, "holder") == "b" })
 	b.resume()
 	b.awaitJob(copied, job.Completed, job.WebhookDelivered)
 	b.awaitJob(uncopied, job.Completed, job.WebhookDelivered)

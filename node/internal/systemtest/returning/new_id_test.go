@@ -89,3 +89,16 @@ func TestLoneNodeKeepsItsJobsUnderANewID(t *testing.T) {
 		})
 	}
 }
+
+func TestReplacementOnAFullDiskKeepsTheJobs(t *testing.T) {
+	run(t, "gossip", func(_ *testing.T, w *world) {
+		id := w.submit(w.a, "k", "", 20*time.Second)
+		c := w.clone()
+		c.Disk.Resize(c.Disk.Used() + 4<<20) // too little for the ballast
+		c.Start()
+		time.Sleep(20 * time.Second)
+		w.wantHeld(c, 1)
+		c.Disk.Resize(1 << 40)
+		w.result(c, id)
+	})
+}
