@@ -330,7 +330,7 @@ func TestClusterTrustsOnlyAuthenticatedPeers(t *testing.T) {
 	})
 }
 
-// An unresponsive node delays a client by 5 s if connecting to it fails, and by 10 s if it may have accepted the job.
+// An unresponsive node delays a client only if it may have accepted the job, and then by 10 s.
 func TestUnresponsiveNodeDelaysClientsForABoundedTime(t *testing.T) {
 	runCluster(t, "static", 3, func(t *testing.T, r *testCluster) {
 		first, second := r.nodes[0], r.nodes[1]
@@ -341,9 +341,9 @@ func TestUnresponsiveNodeDelaysClientsForABoundedTime(t *testing.T) {
 			return time.Since(begin), err
 		}
 		r.Net.Cut(first.Machine, second.Machine)
-		<-time.After(15 * time.Second) // the probes use up the open connections
-		if took, err := submit(); err != nil || took < 5*time.Second || took > 6*time.Second {
-			t.Errorf("without a connection: %v after %s", err, took)
+		<-time.After(3 * time.Second)
+		if took, err := submit(); err != nil || took > time.Second {
+			t.Errorf("after 3 s of silence: %v after %s", err, took)
 		}
 		r.Net.Heal(first.Machine, second.Machine)
 		<-time.After(time.Minute) // until the others see that the node is back
