@@ -82,7 +82,7 @@ func (f *Forwarder) send(r *http.Request, m Member, c Call, hop Hop) (*peerRespo
 		ctx = httptrace.WithClientTrace(ctx, a.trace(f.AnswerTimeout+c.ExtraWait, c.Header))
 	}
 	var waiting *liveness.Request
-	if kind := liveness.KindOf(ctx); kind == liveness.Repeatable || c.Transparent { // other requests have a short timeout
+	if kind := liveness.KindOf(ctx); kind == liveness.Repeatable || kind == liveness.Patient || c.Transparent { // other requests have a short timeout
 		waiting = f.liveness.Watch(m.peer(), kind, cancel)
 		waiting.Stall.Begin()
 	}

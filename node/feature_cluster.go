@@ -59,7 +59,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 	p.targets.SetNodes(p.cluster.Nodes())
 	p.keys = keylookup.New(keylookup.Config{
 		SelfID: c.SelfID, Store: p.store, Peers: p.cluster, RouteOwners: owners, Draining: n.draining.Load, Moving: p.mover.Moving,
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		HasValkey: n.cfg.claimsKeys() || p.replicator != nil, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.register(feature{
 		name:      "cluster",

@@ -107,6 +107,7 @@ func TestTenantsWithWorkStayAssigned(t *testing.T) {
 	outlive()
 	a.stop()
 	waiting = slices.Delete(waiting, 1, 2) // after a restart, a shared key is assigned again only by its next request
+	w.Do("PERSIST", waiting[0])            // a start may take longer than the TTL; only the node can now release the assignment
 	a.start()
 	outlive()
 	until(t, `"active_users":2`, func() string { return w.Get("aqueduct:instance:a") })

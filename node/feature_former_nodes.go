@@ -58,7 +58,9 @@ func (n *Node) addInheritance(ctx context.Context, p *parts) error {
 	if err != nil {
 		return fmt.Errorf("DB_PATH is %s: %w", n.cfg.DBPath, err)
 	}
-	p.heir = heir
+	if p.heir = heir; p.keys != nil {
+		p.keys.Held = heir
+	}
 	promauto.With(n.deps.Registry).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_held_jobs", Help: "Jobs and webhooks of the store's former node that wait to be adopted or dropped.",
 	}, func() float64 { return float64(heir.Held()) })

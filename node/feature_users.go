@@ -51,6 +51,9 @@ func (n *Node) addUserReport(p *parts) error {
 
 // checkRequest is intake.Config.Check. A line of a batch waits for its user's next day, where any other new call is rejected.
 func (p *parts) checkRequest(ctx context.Context, r *job.Request) error {
+	if err := p.heir.CheckRequest(r); err != nil {
+		return err
+	}
 	if r.Route != "" && r.BatchLine == nil {
 		if err := p.users.Exhausted(userlimit.KeyOf(r), r.Call, time.Now()); err != nil {
 			return err

@@ -52,7 +52,7 @@ func (w *watched) wait(k Kind, limit time.Duration) time.Duration {
 }
 
 func TestOnlyARepeatableRequestEndsSoon(t *testing.T) {
-	for kind, want := range map[Kind]time.Duration{Repeatable: 2 * time.Second, Once: 10500 * time.Millisecond} {
+	for kind, want := range map[Kind]time.Duration{Repeatable: 2 * time.Second, Patient: longPause, Once: 10500 * time.Millisecond} {
 		withPeer(t, func(t *testing.T, w *watched) {
 			w.freeze(time.Hour)
 			if took := w.wait(kind, time.Minute); took != want {

@@ -14,6 +14,8 @@ const (
 	Once Kind = iota
 	// Repeatable is a request that may be given up after it was sent.
 	Repeatable
+	// Patient is a Repeatable request without an alternative, which therefore waits out a pause of a few seconds.
+	Patient
 	// Probe is a request that is sent even to a silent peer.
 	Probe
 )
@@ -53,7 +55,7 @@ func (m *Monitor) tryAdmit(p Peer, k Kind) (verdict <-chan struct{}, _ error) {
 	case s == nil:
 	case k == Probe || !s.suspect():
 		s.asked = true
-	case s.silent():
+	case s.fails(k):
 		return nil, ErrSilent
 	default:
 		if s.verdict == nil {

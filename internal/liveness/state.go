@@ -13,6 +13,8 @@ const (
 	minPatience = 1500 * time.Millisecond
 	// maxPatience is the same for a peer that has lately been slow.
 	maxPatience = 5 * time.Second
+	// longPause is how long a peer has not responded when Patient requests fail.
+	longPause = 4500 * time.Millisecond
 	// pauseMemory is the time in which the memory of a pause fades to about a third.
 	pauseMemory = time.Minute
 	// lostAfter is long, because an aborted request cannot be resumed.
@@ -29,6 +31,7 @@ type state struct {
 	waiting bool // a request was open at the last tick
 	watched map[*Request]struct{}
 
+	quiet   time.Duration // since the last response
 	idle    time.Duration // since the last response or probe
 	silence time.Duration // since the first probe without a response
 	pause   time.Duration // the longest recent silence that soon ended
@@ -37,6 +40,7 @@ type state struct {
 }
 
 func (s *state) advance(onTime bool) {
+	s.quiet += Tick
 	s.idle += Tick
 	s.pause -= s.pause / (pauseMemory / Tick)
 	switch {
@@ -71,11 +75,14 @@ func (s *state) silent() bool {
 	return s.silence >= min(minPatience+2*s.pause.Round(Tick), maxPatience)
 }
 
+func (s *state) fails(k Kind) bool { return s.silent() && (k != Patient || s.quiet >= longPause) }
+
 func (s *state) responded() {
 	if s.silence < maxPatience {
 		s.pause = max(s.pause, s.silence)
 	}
-	s.asked, s.probed, s.idle, s.silence = false, false, 0, 0
+	s.asked, s.probed = false, false
+	s.quiet, s.idle, s.silence = 0, 0, 0
 	s.decide()
 }
 
@@ -90,7 +97,7 @@ func (s *state) decide() {
 func (s *state) abortRequests() {
 	s.decide()
 	for r := range s.watched {
-		if r.kind == Repeatable || s.silence >= lostAfter && r.Stall.Exceeds(lostAfter/2) {
+		if r.kind != Once && s.fails(r.kind) || s.silence >= lostAfter && r.Stall.Exceeds(lostAfter/2) {
 			r.cancel(ErrSilent)
 		}
 	}

@@ -39,6 +39,7 @@ func TestOnlySafeCallsPassASilentHolder(t *testing.T) {
 		r.wantProxied(r.submission(tenant, safeCall), http.StatusOK, 2*time.Second+prompt)
 		r.wantProxied(r.submission(tenant, safeCall), http.StatusOK, prompt)
 		r.startViaRequest("GET", "/via/api/page", "", "X-Aqueduct-User-Id", held.UserID, "Idempotency-Key", "page").want(t, 200, "")
+		time.Sleep(2500 * time.Millisecond) // other keys wait out a brief pause
 		r.wantProxied(r.submission(tenant, safeCall, func(s *client.Submission) { s.Method = "PUT" }), http.StatusServiceUnavailable, prompt)
 		r.wantProxied(r.submission(tenant, func(s *client.Submission) { s.Method = "GET" }), http.StatusServiceUnavailable, prompt)
 		r.cut(r.nodes[1], false)

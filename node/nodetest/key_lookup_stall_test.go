@@ -24,8 +24,9 @@ func (r *testCluster) moveJobsToPeer(tenant string) (sub client.Submission, id s
 func TestRepeatedKeyWaitsForAStalledPeer(t *testing.T) {
 	pair(t, func(t *testing.T, r *testCluster, tenant string) {
 		sub, id := r.moveJobsToPeer(tenant)
+		wantDuplicate(t, r.nodes[0], sub, id, "completed")
 		r.cut(r.nodes[1], true)
-		time.AfterFunc(time.Second, func() { r.cut(r.nodes[1], false) })
+		time.AfterFunc(4*time.Second, func() { r.cut(r.nodes[1], false) })
 		wantDuplicate(t, r.nodes[0], sub, id, "completed")
 	})
 }

@@ -51,9 +51,10 @@ type Config struct {
 // Service checks the node's recovered jobs, and serves the checks of its peers. It is safe for concurrent use.
 type Service struct {
 	Config
-	started time.Time
-	scanned atomic.Bool
-	silent  sync.Map // a peer's ID to the time until which checks skip it
+	started    time.Time
+	scanned    atomic.Bool
+	aloneUntil atomic.Int64 // in Unix ms; see MayStart
+	silent     sync.Map     // a peer's ID to the time until which checks skip it
 
 	mu       sync.RWMutex // guards yielding, and is held while Suspend is called
 	yielding map[job.ID]candidate

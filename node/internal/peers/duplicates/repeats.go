@@ -31,6 +31,9 @@ func (s *Service) lostAt(state job.State) time.Time {
 
 // MayStart reports whether a job that has a permit may be sent now.
 func (s *Service) MayStart(ctx context.Context, local job.Snapshot) bool {
+	if recovered := !local.Job.ID.Time().After(s.started); recovered && local.Job.Request.Ordered() {
+		s.check(ctx, local.Job.ID) // its twin may have been parked during the scan
+	}
 	if s.yields(ctx, local.Job.ID) {
 		return false
 	}
@@ -41,14 +44,17 @@ func (s *Service) MayStart(ctx context.Context, local job.Snapshot) bool {
 	c, peers := candidateOf(local.Job), s.Peers.PeerIDs()
 	q := query{Jobs: []candidate{c}}
 	twins, responses := s.ask(ctx, q, peers) // this node's copies of their summaries may be old
-	if peers = append(peers, s.Peers.Vanished()...); responses == 0 && len(peers) > 0 {
+	alone := time.Now().UnixMilli() < s.aloneUntil.Load()
+	if peers = append(peers, s.Peers.Vanished()...); responses == 0 && len(peers) > 0 && !alone {
 		// The target comes first. Otherwise a link that heals between the two would leave the peers unasked.
 		if time.Since(lostAt) < maxCutOff && !s.reaches(ctx, c.lane.Target) {
 			return false
 		}
 		probing, cancel := context.WithTimeout(liveness.WithKind(ctx, liveness.Probe), contactTimeout)
 		defer cancel()
-		twins, _ = s.ask(probing, q, peers)
+		if twins, responses = s.ask(probing, q, peers); responses == 0 { // the fault is theirs, so other jobs need not wait
+			s.aloneUntil.Store(time.Now().Add(silentFor).UnixMilli())
+		}
 	}
 	t, found := s.preferred(c, twins[0])
 	if found {

@@ -17,7 +17,7 @@ func (s *Service) preferred(c candidate, twins []twin) (best twin, found bool) {
 		switch {
 		case t.Ended:
 			return t, true
-		case t.Parked: // it may be waiting for this very job
+		case t.Parked && t.ID != c.ID: // it may be waiting for this very job
 		case t.ID == c.ID && t.Moves < c.moves: // what a handoff has left behind
 		case order > 0 || !t.MayYield:
 			best, found = t, true

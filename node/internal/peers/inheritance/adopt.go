@@ -10,7 +10,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/cborcodec"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -63,12 +62,10 @@ func (h *Heir) release(ctx context.Context, n Node, adopt bool) error {
 }
 
 // adopt stores and queues the jobs of a page that neither Valkey nor a member has. It may be repeated.
-func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) (err error) {
-	work := make([]store.Handed, len(page))
-	for i, pair := range page {
-		if err := cborcodec.Decode(pair.Value, &work[i]); err != nil {
-			return err
-		}
+func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) error {
+	work, err := decode(page)
+	if err != nil {
+		return err
 	}
 	if h.Copies != nil {
 		if work, err = h.Copies.NeverCopied(ctx, n.ID, work); err != nil {

@@ -55,9 +55,10 @@ type Config struct {
 // Heir holds the jobs of the store's former nodes until it may adopt them. It is safe for concurrent use.
 type Heir struct {
 	Config
-	former  []Node // as of Open
-	held    atomic.Int64
-	warning ratelog.Limiter
+	former   []Node // as of Open
+	held     atomic.Int64
+	reserved atomic.Pointer[reservations] // nil if there are none
+	warning  ratelog.Limiter
 
 	sem      chan struct{} // a one-slot semaphore that guards the fields below and the held jobs
 	identity identity
@@ -100,6 +101,9 @@ func (h *Heir) review(ctx context.Context) (done bool) {
 			h.Logger.Warn("holding the jobs of the store's former node; send this node POST /cluster/held/adopt to run them, "+
 				"or POST /cluster/held/drop to delete them", "former_node", n.ID, "jobs", h.Held(), "reason", err)
 		}
+	}
+	if !slices.ContainsFunc(h.identity.Former, func(n Node) bool { return !n.Cloned }) {
+		h.reserved.Store(nil)
 	}
 	h.unsaved = h.unsaved || before.Self != h.Self || !slices.Equal(before.Former, h.identity.Former)
 	if h.unsaved {

@@ -82,8 +82,11 @@ func Open(ctx context.Context, c Config) (*Heir, error) {
 	h.former = slices.Clone(h.identity.Former)
 	for _, n := range h.former {
 		for page, err := range h.pages(ctx, n) {
+			if err == nil && !n.Cloned {
+				err = h.reserve(ctx, page)
+			}
 			if err != nil {
-				return nil, fmt.Errorf("count the held jobs of node %q: %w", n.ID, err)
+				return nil, fmt.Errorf("read the held jobs of node %q: %w", n.ID, err)
 			}
 			h.held.Add(int64(len(page)))
 		}

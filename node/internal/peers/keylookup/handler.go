@@ -127,7 +127,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // lookUp reads the submissions in progress before the store, so it cannot miss a job that is stored meanwhile.
 func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err error) {
 	hasUser, hasKey := s.submissions.has(key)
-	resp.Busy = hasKey
+	resp.Busy = hasKey || s.Held != nil && s.Held.HoldsKey(key)
 	holder, err := store.FindKey(ctx, s.Store, key)
 	var found job.Snapshot
 	if err == nil {

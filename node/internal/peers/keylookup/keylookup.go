@@ -55,6 +55,13 @@ type Config struct {
 	// Ordered is ordering.Sequencer.Part, or nil without order keys. Copies is nil without replication. Both may be set until Run.
 	Ordered func(ctx context.Context, key job.OrderHash, seq uint64) (ordering.Part, error)
 	Copies  Copies
+	// Held has the keys of the jobs that the node has yet to inherit. It may be nil, and may be set until Run.
+	Held interface {
+		HoldsKey(job.Key) bool
+		HoldsOrder(job.OrderHash) bool
+	}
+	// HasValkey means that Valkey can check the idempotency keys of a silent peer.
+	HasValkey bool
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
 	// Moving reports whether the node hands off jobs while it serves. It may be nil.
@@ -95,6 +102,8 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	key := r.Key()
 	done = s.submissions.begin(key)
 	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+	safe := liveness.KindOf(ctx) == liveness.Repeatable
+	l.hasFallback = safe || s.HasValkey
 	var got round
 	if unannounced := s.summary.add(l.tenant); unannounced {
 		got = s.askAboutNewTenant(ctx, l)
@@ -111,7 +120,7 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload(), Cancelled: got.job.Cancelled}, done, nil
 	case got.busy:
 		return nil, done, unavailable("another node is accepting a job with this idempotent_key")
-	case got.silent != "" && liveness.KindOf(ctx) != liveness.Repeatable:
+	case got.silent != "" && !safe:
 		return nil, done, fmt.Errorf("%w: %w", intake.ErrKeyUnknown,
 			unavailable(got.silent+" may have a job with this idempotent_key, and does not respond"))
 	}
@@ -135,11 +144,12 @@ func (s *Service) MayHave(ctx context.Context, key job.Key) bool {
 
 // lookup is the search for one key.
 type lookup struct {
-	key      job.Key
-	order    *OrderQuery // replaces key
-	tenant   tenant
-	deadline time.Time
-	announce bool // also ask the peers that cannot hold the key
+	key         job.Key
+	order       *OrderQuery // replaces key
+	tenant      tenant
+	deadline    time.Time
+	announce    bool // also ask the peers that cannot hold the key
+	hasFallback bool // the submission can go on without a silent peer
 	// witnesses are asked for a report, which they give if their member list has the given digest.
 	witnesses []*peer
 	digest    uint64
@@ -203,7 +213,11 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 		q.WitnessFor = l.digest
 	}
 	s.lookups.Inc()
-	detached := liveness.WithKind(context.Background(), liveness.Repeatable)
+	kind := liveness.Repeatable
+	if !l.hasFallback && timeout > announceTimeout {
+		kind = liveness.Patient
+	}
+	detached := liveness.WithKind(context.Background(), kind)
 	resp, o := s.post(detached, p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
 	s.record(ctx, p, o, false)
 	switch {

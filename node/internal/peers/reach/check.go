@@ -52,6 +52,13 @@ func (m *Monitor) check(ctx context.Context, s *suspect) verdict {
 			return verdict{}
 		}
 	case <-time.After(patience):
+		// At a congested server, one peer's connection may have been luck.
+		if isNew := m.verdictOf(s.address).peers == nil; isNew && peers != nil {
+			peers, _ = m.askPeers(ctx, s)
+		}
+		if m.late.has(s.address) || len(result) > 0 && <-result == nil {
+			return verdict{}
+		}
 	}
 	return verdict{failed: true, peers: peers}
 }
@@ -94,7 +101,7 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
 	defer cancel()
-	willing := m.Available() && !isLocal(q.Address) && !m.Paused(job.HostOf(q.Address))
+	willing := m.Available() && !isLocal(q.Address) && !m.late.has(q.Address) && !m.Paused(job.HostOf(q.Address))
 	if !willing || m.dial(ctx, q.Address) != nil {
 		httpjson.Error(w, http.StatusConflict, "this node cannot take the work for that address")
 	}

@@ -53,6 +53,7 @@ type Config struct {
 type Monitor struct {
 	// Config may be set until Run, because the egress client needs the Monitor first.
 	Config
+	late     lateDials
 	added    chan *suspect
 	cutOff   atomic.Int64 // the suspects that have peers
 	cutOffAt atomic.Int64 // when the latest of them was found, in Unix ms
@@ -112,7 +113,10 @@ func (m *Monitor) WatchDial(ctx context.Context, address string, abort func(erro
 		}
 	})
 	return func(err error) {
-		if slow.Stop(); unreachable(err) && ctx.Err() == nil {
+		if wasSlow := !slow.Stop(); wasSlow && err == nil {
+			m.late.add(address)
+		}
+		if unreachable(err) && ctx.Err() == nil {
 			m.suspect(address)
 		}
 	}

@@ -40,6 +40,21 @@ func TestNodeThatWasCutOffAsksBeforeItRepeatsARequest(t *testing.T) {
 	}
 }
 
+func TestRestoredOrderedJobsYieldToTheirHandedOffCopies(t *testing.T) {
+	run(t, "static", func(_ *testing.T, w *world) {
+		w.orderKey = "o"
+		for _, key := range []string{"1", "2", "3"} {
+			w.submit(w.a, key, "", 20*time.Second)
+		}
+		backup := w.clone().Disk
+		w.start(w.a)
+		w.a.Stop()
+		w.a.Disk = backup
+		w.start(w.a)
+		w.wantRuns(3)
+	})
+}
+
 func TestJobDoesNotYieldToAnotherRequest(t *testing.T) {
 	run(t, "static", func(_ *testing.T, w *world) {
 		w.acceptTwice("other", 20*time.Second)

@@ -24,6 +24,7 @@ type world struct {
 	a, b     *nodetest.Node
 	target   *nodetest.Server
 	hooks    *nodetest.Receiver
+	orderKey string
 	user     string // owned by a
 }
 
@@ -79,7 +80,7 @@ func (w *world) submit(n *nodetest.Node, key, body string, delay time.Duration) 
 	w.Until(time.Minute, "the job is accepted", func() bool {
 		got, err := n.Client().Submit(w.t.Context(), client.Submission{
 			UserID: w.user, IdempotentKey: key, Method: "POST", URL: w.target.URL("/" + key), Body: []byte(body),
-			WebhookURL: w.hooks.URL("/"), DelayMS: delay.Milliseconds(),
+			WebhookURL: w.hooks.URL("/"), DelayMS: delay.Milliseconds(), OrderKey: w.orderKey,
 		})
 		id = got.JobID
 		return err == nil

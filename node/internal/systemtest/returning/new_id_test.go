@@ -71,6 +71,26 @@ func TestOperatorAdoptsJobsWithoutAWitness(t *testing.T) {
 	})
 }
 
+func TestHeldJobIsNeitherRepeatedNorOvertaken(t *testing.T) {
+	for name, next := range map[string]struct{ key, orderKey string }{"repeated": {"k", ""}, "overtaken": {"next", "o"}} {
+		run(t, "gossip", func(t *testing.T, w *world) {
+			w.orderKey = "o"
+			w.submit(w.a, "k", "", 5*time.Second)
+			c := w.clone()
+			w.b.Kill(nodetest.ProcessDeath)
+			w.start(c)
+			time.Sleep(time.Minute) // order keys stop waiting for b
+			time.AfterFunc(30*time.Second, func() { w.post(c, "/cluster/held/adopt") })
+			w.orderKey = next.orderKey
+			w.result(c, w.submit(c, next.key, "new", 0))
+			if first := w.target.Requests()[0]; len(first.Body) > 0 {
+				t.Errorf("the held job was %s", name)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
 func TestLoneNodeKeepsItsJobsUnderANewID(t *testing.T) {
 	for _, clustered := range []bool{false, true} {
 		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
