@@ -5,8 +5,10 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
@@ -34,6 +36,12 @@ func (f *Forwarder) watchedPeers() []liveness.Peer {
 
 // reacts probes a member. It returns false after a timeout, or if the network has no route to the member.
 func (f *Forwarder) reacts(ctx context.Context, p liveness.Peer) bool {
+	// A dial may be waiting for a free socket, which only its error shows. That must be known before the member counts as silent.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	dialing := time.AfterFunc(probeInterval, cancel)
+	defer dialing.Stop()
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { dialing.Stop() }})
 	resp, err := f.request(ctx, Member{ID: p.ID, Address: p.Address}, http.MethodGet, "/ready", Call{})
 	if err == nil {
 		resp.discard()
@@ -41,7 +49,7 @@ func (f *Forwarder) reacts(ctx context.Context, p liveness.Peer) bool {
 	}
 	netErr, isNet := errors.AsType[net.Error](err)
 	timedOut := ctx.Err() != nil || errors.Is(err, errTimeout) || errors.Is(err, context.DeadlineExceeded) || isNet && netErr.Timeout()
-	return !timedOut && !noRoute(err)
+	return errors.Is(err, errNoSocket) || !timedOut && !noRoute(err)
 }
 
 // heardFrom records a request from a member. A silent member stays pruned, because the link may work in one direction only.
