@@ -37,9 +37,9 @@ func (f *Forwarder) watchedPeers() []liveness.Peer {
 // reacts probes a member. It returns false after a timeout, or if the network has no route to the member.
 func (f *Forwarder) reacts(ctx context.Context, p liveness.Peer) bool {
 	// A dial may be waiting for a free socket, which only its error shows. That must be known before the member counts as silent.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	dialing := time.AfterFunc(probeInterval, cancel)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	dialing := time.AfterFunc(probeInterval, func() { cancel(context.DeadlineExceeded) })
 	defer dialing.Stop()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { dialing.Stop() }})
 	resp, err := f.request(ctx, Member{ID: p.ID, Address: p.Address}, http.MethodGet, "/ready", Call{})

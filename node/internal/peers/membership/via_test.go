@@ -41,7 +41,10 @@ func TestOwnerKeepsAForwardedCallAsItStartsToDrain(t *testing.T) {
 			}
 			owners := cluster.NewOwners(cluster.OwnersConfig{View: view, Placement: placeFunc{place: place}})
 			c := &Cluster{
-				cfg:       Config{Draining: func() bool { return !duringLookup }, OwnedTarget: func(string) string { return "" }},
+				cfg: Config{
+					Draining: func() bool { return !duringLookup }, OwnedTarget: func(string) string { return "" },
+					PassesOn: func(context.Context, *job.Request) bool { return false },
+				},
 				forwarder: cluster.NewForwarder(cluster.ForwarderConfig{Owners: owners}),
 			}
 			status := -1
