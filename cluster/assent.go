@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"syscall"
+
+	"github.com/aquifer-fleet/aquifer/internal/liveness"
 )
 
 // AssentPath is the route at which a node requests another node's Assent.
@@ -30,6 +32,7 @@ const (
 
 // AskAssent requests a member's vote. It returns Refused if the connection is refused, and an error if the vote is unknown.
 func (f *Forwarder) AskAssent(ctx context.Context, m Member) (Assent, error) {
+	ctx = liveness.WithKind(ctx, liveness.Probe) // a late vote still counts
 	resp, err := f.request(ctx, m, http.MethodPost, AssentPath, Call{})
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return Refused, nil // the host is up, but the process is not

@@ -156,7 +156,7 @@ func TestAClusterLosesItsValkey(t *testing.T) {
 				got = nodes[i%2].do(http.MethodPost, "/jobs", body)
 			}
 			if got.code != http.StatusCreated {
-				t.Errorf("round %d: %d %s", round, got.code, got.body)
+				t.Fatalf("round %d: %d %s", round, got.code, got.body)
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote,
 	if in.Region == nil || !j.RedriveOf.IsZero() {
 		return nil, nil //nolint:nilnil // no other job has the key
 	}
-	found, err := in.Region.Claim(ctx, j)
+	found, err := in.Region.Claim(context.WithoutCancel(ctx), j) // the job is stored even if its client has left
 	if !errors.Is(err, ErrKeyUnknown) {
 		return found, err
 	}

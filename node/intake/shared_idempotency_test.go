@@ -27,7 +27,10 @@ func (r *fakeSharedStore) Find(context.Context, *job.Request) *intake.Remote {
 	return r.found
 }
 
-func (r *fakeSharedStore) Claim(_ context.Context, j *job.Job) (*intake.Remote, error) {
+func (r *fakeSharedStore) Claim(ctx context.Context, j *job.Job) (*intake.Remote, error) {
+	if ctx.Err() != nil {
+		return nil, unknownKey("valkey")
+	}
 	r.told = append(r.told, "claim "+j.Request.KeyName)
 	if r.atClaim != nil {
 		r.atClaim()

@@ -111,6 +111,18 @@ func TestKeyIsAcceptedOnlyIfSomeSourceShowsThatItIsFree(t *testing.T) {
 	}
 }
 
+// A forwarded request may arrive after its sender has given up, and its client has gone to another node.
+func TestKeyOfAnAbandonedRequestIsStillChecked(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		hangUp := func(c *intake.Config) { c.Check = func(context.Context, *job.Request) error { cancel(); return nil } }
+		f := newFixture(t, peersReturn(nil, nil), hangUp, (&fakeSharedStore{claimed: remoteJob(false)}).in)
+		got, err := f.intake.Submit(ctx, intake.Submission{Request: &job.Request{KeyName: "k", URL: "http://target.test/"}})
+		expectRemote(t, got, err)
+	})
+}
+
 func TestUndecidedClaimIsReleased(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		shared := &fakeSharedStore{fails: unknownKey("valkey")}
