@@ -95,10 +95,10 @@ func (c *sickCluster) begin(ctx context.Context) error {
 }
 
 // expectNone reports how many requests or jobs came to harm. Any fails the scenario, unless the cluster has nodes of the last release.
-func (c *sickCluster) expectNone(harmed, of int, what string) {
+func (c *sickCluster) expectNone(harmed int, what string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if text := fmt.Sprintf("%d of %d %s", harmed, of, what); harmed > 0 && !c.mixed {
+	if text := fmt.Sprintf("%d of %d %s", harmed, probeCount, what); harmed > 0 && !c.mixed {
 		c.unmet = append(c.unmet, text)
 	} else {
 		c.observed = append(c.observed, text)

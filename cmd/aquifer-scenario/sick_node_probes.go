@@ -145,7 +145,7 @@ func (c *sickCluster) probe(s *series) step {
 			ctxtime.Sleep(ctx, probeInterval)
 		}
 		clients.Wait()
-		c.expectNone(bad, probeCount, fmt.Sprintf("%s failed or took over %s; by status: %v", s.name, respondWithin, statuses))
+		c.expectNone(bad, fmt.Sprintf("%s failed or took over %s; by status: %v", s.name, respondWithin, statuses))
 		return ctx.Err()
 	}
 }
@@ -180,7 +180,7 @@ func (c *sickCluster) allRan(s *series) step {
 
 func (c *sickCluster) ranAtMost(s *series, limit int) step {
 	return func(context.Context) error {
-		c.expectNone(c.backend.ran(s, limit+1), probeCount, fmt.Sprintf("%s ran %d or more times", s.name, limit+1))
+		c.expectNone(c.backend.ran(s, limit+1), fmt.Sprintf("%s ran %d or more times", s.name, limit+1))
 		return nil
 	}
 }

@@ -127,7 +127,7 @@ func noEgress(c *sickCluster) step {
 		if eventually(c.allRan(jobs))(ctx) != nil {
 			c.sick.kill() // it would never become idle
 		}
-		c.expectNone(probeCount-c.backend.ran(jobs, 1), probeCount, fmt.Sprint("jobs did not run within ", patience))
+		c.expectNone(probeCount-c.backend.ran(jobs, 1), fmt.Sprint("jobs did not run within ", patience))
 		return nil
 	}, after(time.Second), c.ranAtMost(jobs, 1))
 }
@@ -167,7 +167,7 @@ func peerRestarted(c *sickCluster) step {
 	jobs := jobSeries("jobs", time.Hour)
 	noticed := func(ctx context.Context) error { return c.awaitNotice(ctx, c.sick.id, time.Now(), patience) }
 	cancel := func(ctx context.Context) error {
-		c.expectNone(c.cancelAll(ctx, jobs, http.StatusNotFound), probeCount, "cancellations got 404")
+		c.expectNone(c.cancelAll(ctx, jobs, http.StatusNotFound), "cancellations got 404")
 		return nil
 	}
 	return inOrder(
