@@ -162,7 +162,8 @@ func (l *List) CheckAbsent(ctx context.Context, id job.ID) error {
 	present := l.peers.PeerIDs()
 	for node, m := range l.snapshot().Members {
 		mayHaveAdopted := !m.Graceful && (m.LeftAt == 0 || id.Time().UnixMilli() < m.LeftAt)
-		if !slices.Contains(present, node) && (mayHaveAdopted || job.TagOf(node) == id.NodeTag()) {
+		mayBeCutOff := !m.Graceful && len(present) == 0 && id.NodeTag() != job.TagOf(l.report.Node) // from members that it has never seen
+		if !slices.Contains(present, node) && (mayHaveAdopted || mayBeCutOff || job.TagOf(node) == id.NodeTag()) {
 			return &fault.Error{Kind: fault.Unavailable, Detail: "node " + node + " may have job " + id.String() + ", and is away", RetryAfter: time.Second}
 		}
 	}

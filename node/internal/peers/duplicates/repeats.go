@@ -10,7 +10,8 @@ import (
 )
 
 // A node that was frozen or cut off returns without a restart. Its attempts have then timed out, and their clients have gone to its peers.
-// So the node also asks before it repeats a request that the target may have run.
+// So the node also asks before it repeats a request that the target may have run. While it reaches nothing at all, such
+// a job waits instead of using up its retries.
 
 const (
 	// contactTimeout is how long such a job waits for its target or its silent peers, while no peer responds.
@@ -19,10 +20,10 @@ const (
 	maxCutOff = 2 * time.Minute
 )
 
-// lostAt returns the end of the job's latest attempt in this process that may have run without a response, or the zero time.
+// lostAt returns the end of the job's latest attempt in this process that the network may have lost, or the zero time.
 func (s *Service) lostAt(state job.State) time.Time {
 	for _, a := range slices.Backward(state.Attempts) {
-		if a.MaybeExecuted && a.StartedAt > s.started.UnixMilli() {
+		if (a.MaybeExecuted || a.Error == job.ConnectTimeout) && a.StartedAt > s.started.UnixMilli() {
 			return time.UnixMilli(a.StartedAt + a.DurationMS)
 		}
 	}

@@ -114,6 +114,11 @@ func (c *checker) checkOrder(region string) {
 	}
 }
 
+// coversAStart reports whether a node started during a partition. It may then have found no peers, and used the whole of each limit.
+func (c *checker) coversAStart(f *fault) bool {
+	return slices.Contains(partitions, f.kind) && c.faultsAt(regionOf(f.place), f.at, f.end).include(kill, power, wipe, restart, rolling, join)
+}
+
 // checkSharedLimit checks the busiest second, and that the last burst was about as quick as the limit allows.
 func (c *checker) checkSharedLimit(region string) {
 	runs := c.runsOf(region, meteredJobs)
@@ -127,7 +132,9 @@ func (c *checker) checkSharedLimit(region string) {
 		recent := c.faultsAt(region, at-15, at+1)
 		countsDiffer := recent.include(partitions...) || recent.include(join, leave, restart, rolling, slow)
 		heldInNetwork := c.faultsAt(region, at-1, at+1).include(unplug, freeze) // a frozen node's timers still fire in nodetest
-		c.add(aboutJobs, "over-limit", countsDiffer && peak <= sharedRPS*3/2+nodes || heldInNetwork, region, peak, "in the second after", at)
+		startedAlone := c.provider == "gossip" && slices.ContainsFunc(recent, c.coversAStart)
+		excused := countsDiffer && peak <= sharedRPS*3/2+nodes || startedAlone && peak <= 2*sharedRPS+nodes || heldInNetwork
+		c.add(aboutJobs, "over-limit", excused, region, peak, "in the second after", at)
 	}
 	if len(runs) < burstSize {
 		return

@@ -42,7 +42,18 @@ func (c *checker) mayMissKey(tries []event) bool {
 		return c.faultsAt("", first.at, end).include(absences...)
 	}
 	withoutValkey := !c.hasValkey() || c.faultsAt(first.key.region(), first.at-5, end).include(valkeyOutages...)
-	return withoutValkey && c.faultsAt(first.key.region(), first.at, end).include(absences...)
+	since := c.faultsAt(first.key.region(), first.at, end)
+	merging := c.provider == "gossip" && c.faultsAt(first.key.region(), first.at-mergeTime, end).include(partitions...)
+	return withoutValkey && (since.include(absences...) || merging || c.stoppedWithoutAPeer(first.key.region(), since))
+}
+
+// mergeTime is how many seconds the sides of a gossip cluster may take to merge after a partition.
+const mergeTime = 15
+
+// stoppedWithoutAPeer reports whether overlapping stops may have left a node no peer to copy its finished jobs to.
+func (c *checker) stoppedWithoutAPeer(region string, faults faultList) bool {
+	stops := filter(faults, func(f *fault) bool { return oneOf(f.kind, restart, rolling, leave) })
+	return len(stops) >= max(c.sizes[region], 2)
 }
 
 // shouldHaveYielded reports whether a node returned from a crash and ran its job, although a peer had meanwhile stored another job

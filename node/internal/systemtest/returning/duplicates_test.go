@@ -1,9 +1,11 @@
 package returning_test
 
 import (
+	"crypto/rand"
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -119,5 +121,29 @@ func TestJobOfADeadMemberIsNotDenied(t *testing.T) {
 		if known, unknown := w.cancel(w.b, id), w.cancel(w.b, id[:18]+"00000000000000"); known != 200 || unknown != 404 {
 			t.Errorf("after the member's return, its job got %d and an unknown one %d", known, unknown)
 		}
+	})
+}
+
+func TestNodeThatStartsCutOffDeniesNoJobOfANewMember(t *testing.T) {
+	run(t, "gossip", func(t *testing.T, w *world) {
+		w.a.Kill(nodetest.ProcessDeath)
+		w.b.Stop()
+		w.start(w.b)
+		id, _ := job.IDs{Tag: job.TagOf("c"), Rand: rand.Reader}.New(time.Now())
+		if status := w.cancel(w.b, id.String()); status != 503 {
+			t.Errorf("the cancellation got %d, want 503", status)
+		}
+	})
+}
+
+func TestNodeThatReachesNothingKeepsItsRetries(t *testing.T) {
+	run(t, "static", func(_ *testing.T, w *world) {
+		id := w.submit(w.a, "k", "", 5*time.Second)
+		for _, m := range []*nodetest.Machine{w.b.Machine, w.Net.Machine("api.test")} {
+			w.Net.Cut(w.a.Machine, m)
+			time.AfterFunc(3*time.Minute, func() { w.Net.Heal(w.a.Machine, m) })
+		}
+		time.Sleep(3 * time.Minute)
+		w.result(w.a, id)
 	})
 }
