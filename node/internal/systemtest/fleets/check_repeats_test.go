@@ -39,7 +39,9 @@ func withoutAudit(events []event) []event {
 func (c *checker) mayMissKey(tries []event) bool {
 	first, end := tries[0], tries[len(tries)-1].end
 	if oneOf(first.kind, proxyGet, proxyPost) {
-		return c.faultsAt("", first.at, end).include(absences...)
+		during := c.faultsAt("", first.at, end)
+		redirected := first.kind == proxyGet && len(c.sizes) > 1 && during.include(egress) // its response was lost
+		return redirected || during.include(absences...)
 	}
 	withoutValkey := !c.hasValkey() || c.faultsAt(first.key.region(), first.at-5, end).include(valkeyOutages...)
 	since := c.faultsAt(first.key.region(), first.at, end)
