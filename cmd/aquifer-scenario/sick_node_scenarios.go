@@ -61,7 +61,14 @@ func sickWithFullDisk(c *sickCluster) step {
 func sickWithStalledDisk(c *sickCluster) step {
 	freeze, thaw := execute("fsfreeze", "--freeze", c.sick.volume()), execute("fsfreeze", "--unfreeze", c.sick.volume())
 	// A node notices a stall only once it writes.
-	write := inOrder(after(probeInterval), c.submitOne(jobSeries("first", 0), 0))
+	first := jobSeries("first", 0)
+	ran := eventually(func(context.Context) error {
+		if c.backend.ran(first, 1) == 0 {
+			return errors.New("the job that met the stall has not run")
+		}
+		return nil
+	})
+	write := inOrder(after(probeInterval), c.submitOne(first, 0), ran, after(time.Second)) // the backend closes with the scenario
 	return inOrder(c.begin, together(write, c.probeDuring(inOrder(freeze, after(probeInterval)), thaw, jobSeries("submissions", 0))))
 }
 
