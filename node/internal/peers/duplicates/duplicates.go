@@ -53,8 +53,8 @@ type Service struct {
 	Config
 	started    time.Time
 	scanned    atomic.Bool
-	aloneUntil atomic.Int64 // in Unix ms; see MayStart
-	silent     sync.Map     // a peer's ID to the time until which checks skip it
+	aloneUntil atomic.Int64 // in Unix ms; see mayRepeat
+	skipped    sync.Map     // a peer's ID to the time until which checks skip it
 
 	mu       sync.RWMutex // guards yielding, and is held while Suspend is called
 	yielding map[job.ID]candidate
@@ -100,7 +100,9 @@ func (s *Service) scan(ctx context.Context) {
 	s.scanned.Store(true)
 }
 
-func (s *Service) unchecked(id job.ID) bool { return !s.scanned.Load() && !id.Time().After(s.started) }
+func (s *Service) recovered(id job.ID) bool { return !id.Time().After(s.started) }
+
+func (s *Service) unchecked(id job.ID) bool { return !s.scanned.Load() && s.recovered(id) }
 
 // yields reports whether a job must not start, because it is suspended for its twin or ctx has ended during the check.
 func (s *Service) yields(ctx context.Context, id job.ID) bool {
@@ -118,7 +120,7 @@ func (s *Service) yields(ctx context.Context, id job.ID) bool {
 
 // check suspends those of the jobs that must yield. It asks only the peers that can hold one of their tenants.
 func (s *Service) check(ctx context.Context, ids ...job.ID) {
-	peers := slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent)
+	peers := slices.DeleteFunc(s.Peers.PeerIDs(), s.isSkipped)
 	if len(peers) == 0 {
 		return
 	}
@@ -149,7 +151,7 @@ func (s *Service) CheckInherited(ctx context.Context, work []store.Handed) (need
 	for _, h := range work {
 		q.Jobs = append(q.Jobs, candidateOf(h.Job))
 	}
-	twins, _ := s.ask(ctx, q, append(slices.DeleteFunc(s.Peers.PeerIDs(), s.isSilent), s.SelfID))
+	twins, _ := s.ask(ctx, q, append(slices.DeleteFunc(s.Peers.PeerIDs(), s.isSkipped), s.SelfID))
 	for i, c := range q.Jobs {
 		storedMoves := c.moves - 1 // see store.Handed
 		if slices.ContainsFunc(twins[i], func(t twin) bool { return t.ID == c.ID && t.Moves >= storedMoves }) {

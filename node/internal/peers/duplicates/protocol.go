@@ -22,9 +22,9 @@ const (
 	// path is the route of a query. A node of an earlier release responds with 404, so no job yields to it.
 	path          = "/internal/cluster/duplicates"
 	maxQueryBytes = 1 << 20
-	// A peer that misses askTimeout is skipped for silentFor, so that it does not delay each job.
+	// A peer that misses askTimeout is skipped for skipFor, so that it does not delay each job.
 	askTimeout = 2 * time.Second
-	silentFor  = 30 * time.Second
+	skipFor    = 30 * time.Second
 )
 
 // Peers reaches the other members of the cluster.
@@ -110,7 +110,7 @@ func (s *Service) askNode(ctx context.Context, q query, node string) (twins map[
 		return twins
 	}
 	if errors.Is(err, errors.ErrUnsupported) || time.Since(began) > askTimeout/2 {
-		s.silent.Store(node, time.Now().Add(silentFor))
+		s.skipped.Store(node, time.Now().Add(skipFor))
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
 		return map[int]twin{}
@@ -118,8 +118,8 @@ func (s *Service) askNode(ctx context.Context, q query, node string) (twins map[
 	return nil
 }
 
-func (s *Service) isSilent(peer string) bool {
-	value, _ := s.silent.Load(peer)
+func (s *Service) isSkipped(peer string) bool {
+	value, _ := s.skipped.Load(peer)
 	until, _ := value.(time.Time)
 	return time.Now().Before(until)
 }

@@ -32,19 +32,20 @@ func (s *Service) lostAt(state job.State) time.Time {
 
 // MayStart reports whether a job that has a permit may be sent now.
 func (s *Service) MayStart(ctx context.Context, local job.Snapshot) bool {
-	if recovered := !local.Job.ID.Time().After(s.started); recovered && local.Job.Request.Ordered() {
+	if s.recovered(local.Job.ID) && local.Job.Request.Ordered() {
 		s.check(ctx, local.Job.ID) // its twin may have been parked during the scan
 	}
 	if s.yields(ctx, local.Job.ID) {
 		return false
 	}
 	lostAt := s.lostAt(local.State)
-	if lostAt.IsZero() || !mayYield(local) {
-		return true
-	}
-	c, peers := candidateOf(local.Job), s.Peers.PeerIDs()
-	q := query{Jobs: []candidate{c}}
-	twins, responses := s.ask(ctx, q, peers) // this node's copies of their summaries may be old
+	return lostAt.IsZero() || !mayYield(local) || s.mayRepeat(ctx, candidateOf(local.Job), lostAt)
+}
+
+// mayRepeat is MayStart after a lost attempt. If no peer responds, the target shows whether they are away or this node is.
+func (s *Service) mayRepeat(ctx context.Context, c candidate, lostAt time.Time) bool {
+	q, peers := query{Jobs: []candidate{c}}, s.Peers.PeerIDs()
+	twins, responses := s.ask(ctx, q, peers) // all of them, because this node's copies of their summaries may be old
 	alone := time.Now().UnixMilli() < s.aloneUntil.Load()
 	if peers = append(peers, s.Peers.Vanished()...); responses == 0 && len(peers) > 0 && !alone {
 		// The target comes first. Otherwise a link that heals between the two would leave the peers unasked.
@@ -54,7 +55,7 @@ func (s *Service) MayStart(ctx context.Context, local job.Snapshot) bool {
 		probing, cancel := context.WithTimeout(liveness.WithKind(ctx, liveness.Probe), contactTimeout)
 		defer cancel()
 		if twins, responses = s.ask(probing, q, peers); responses == 0 { // the fault is theirs, so other jobs need not wait
-			s.aloneUntil.Store(time.Now().Add(silentFor).UnixMilli())
+			s.aloneUntil.Store(time.Now().Add(skipFor).UnixMilli())
 		}
 	}
 	t, found := s.preferred(c, twins[0])

@@ -223,7 +223,7 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	switch {
 	case o.health == down:
 		return round{leaving: true}
-	case errors.Is(o.err, liveness.ErrSilent) && p.onlyCalls():
+	case errors.Is(o.err, liveness.ErrSilent) && p.isOneWay():
 		return round{}
 	case o.health != responsive && p.canHold(l.tenant):
 		if left := time.Until(l.deadline); o.health == slow && left > announceTimeout { // it has announced the tenant meanwhile

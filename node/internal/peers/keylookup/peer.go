@@ -60,7 +60,7 @@ type peer struct {
 	failedAt time.Time
 	missed   int
 	unasked  bool // that of the latest outcome
-	// oneWay means that the peer's process was down by its connections, and has since sent requests but no response.
+	// oneWay means that the peer sends requests but accepts no connections. Each of its requests would otherwise restart the wait for it.
 	oneWay bool
 }
 
@@ -237,7 +237,7 @@ func (p *peer) markSeen(from process) {
 	}
 }
 
-func (p *peer) onlyCalls() bool {
+func (p *peer) isOneWay() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.oneWay
