@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/api"
@@ -159,6 +160,10 @@ type feature struct {
 	wrap func(http.Handler) http.Handler
 	// health adds the feature's entry to GET /health.
 	health func(*api.Health)
+	// diagnose adds the feature's faults and notices to GET /fleet/health. It must not block. Equal sentences of several nodes are merged.
+	diagnose func(*fleetwire.Findings)
+	// regionDrained reports whether an operator has drained the node's region, so that its failing readiness is no fault.
+	regionDrained func() bool
 	// measure adds the feature's readings to the node's load report.
 	measure func(*load.Readings)
 	// ping adds the feature's fields to a ping to the control plane.
