@@ -113,6 +113,8 @@ type Config struct {
 	shutdownTimeoutSet bool `env:"-"`
 	// socketLimitSet does the same for WebSocket.MaxClientConnections.
 	socketLimitSet bool `env:"-"`
+	// membershipTimeoutSet and claimTimeoutSet do the same for Cluster.ValkeyTimeoutMS and Remote.TimeoutMS.
+	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
 }
 
 // AutoInt is a setting that is either a non-negative integer or Auto.
@@ -173,6 +175,18 @@ func (c *Config) hasShutdownTimeout() bool {
 func (c *Config) hasSocketLimit() bool {
 	const defaultLimit = 1000
 	return c.socketLimitSet || c.WebSocket.MaxClientConnections != defaultLimit
+}
+
+// hasMembershipTimeout reports whether the environment or the program has set Cluster.ValkeyTimeoutMS.
+func (c *Config) hasMembershipTimeout() bool {
+	const defaultMS = 50
+	return c.membershipTimeoutSet || c.Cluster.ValkeyTimeoutMS != defaultMS
+}
+
+// hasClaimTimeout reports whether the environment or the program has set Remote.TimeoutMS.
+func (c *Config) hasClaimTimeout() bool {
+	const defaultMS = 25
+	return c.claimTimeoutSet || c.Remote.TimeoutMS != defaultMS
 }
 
 // ShutdownQuiesce returns how long the API stays open at shutdown while rejecting new jobs.

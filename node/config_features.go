@@ -77,12 +77,17 @@ type ClusterConfig struct {
 	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted."`
 	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" provider:"valkey" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
 	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys."`
-	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. Unless it is set, the node adds three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
 	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" provider:"valkey" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
 	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" provider:"valkey" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
 	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
 	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client that reaches a node can pose as another node."`
-	Region          string   `env:"FLY_REGION" doc:"Region of this node."`
+
+	// FromEnv applies these two to PeerSecret. A program sets PeerSecret itself.
+	SpareSecret      string `env:"AQUIFER_PEER_SECRET_SPARE" unit:"secret" secret:"true" doc:"Is appended to AQUIFER_PEER_SECRET. It allows a rotation where the present secret cannot be read back, as on Fly.io."`
+	SpareSecretSigns bool   `env:"AQUIFER_PEER_SECRET_SPARE_SIGNS" envDefault:"false" doc:"Puts the spare secret first, so that it signs."`
+
+	Region string `env:"FLY_REGION" doc:"Region of this node."`
 }
 
 // PruneTTL returns how long an unreachable node is skipped.
@@ -172,7 +177,7 @@ func (d DrainConfig) toValkey() bool { return d.Enabled && d.Sink == drain.SinkV
 // RemoteConfig configures the shared idempotency store, which keeps the keys and results of several nodes in Valkey.
 type RemoteConfig struct {
 	IdempotencyEnabled bool   `section:"Shared idempotency store" env:"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Deduplicates jobs across all nodes that share a Valkey. The node claims each idempotency key there before it stores the job."`
-	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node retries, asks its peers or responds with 503. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node retries, asks its peers or responds with 503. Unless it is set, the node adds three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
 	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey."`
 	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
 	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`

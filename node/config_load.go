@@ -147,14 +147,19 @@ func dropInvalidTracing(vars map[string]string, r *settings.Report) {
 }
 
 const (
-	shutdownTimeoutVariable = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
-	socketLimitVariable     = "AQUIFER_WS_MAX_CLIENT_CONNECTIONS"
+	shutdownTimeoutVariable   = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
+	socketLimitVariable       = "AQUIFER_WS_MAX_CLIENT_CONNECTIONS"
+	membershipTimeoutVariable = "AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"
+	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
 )
 
 // complete fills in the defaults that depend on other variables or on the machine.
 func (c *Config) complete(vars map[string]string, hostname string) {
 	c.shutdownTimeoutSet = c.Cluster.Enabled && vars[shutdownTimeoutVariable] != ""
 	c.socketLimitSet = vars[socketLimitVariable] != ""
+	c.membershipTimeoutSet = vars[membershipTimeoutVariable] != ""
+	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
+	c.Cluster.addSpareSecret()
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
 	c.Cluster.SelfID = cmp.Or(c.Cluster.SelfID, c.NodeID)
@@ -168,6 +173,17 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 		for i := range hosts {
 			hosts[i] = strings.ToLower(hosts[i])
 		}
+	}
+}
+
+// addSpareSecret adds SpareSecret to PeerSecret.
+func (c *ClusterConfig) addSpareSecret() {
+	switch {
+	case c.SpareSecret == "":
+	case c.SpareSecretSigns:
+		c.PeerSecret = append([]string{c.SpareSecret}, c.PeerSecret...)
+	default:
+		c.PeerSecret = append(c.PeerSecret, c.SpareSecret)
 	}
 }
 
@@ -194,11 +210,15 @@ func (c *Config) completeFly(privateIP string) {
 // as comments.
 func (c *Config) Print(w io.Writer) error {
 	text := settings.Of(c).String()
-	if c.Cluster.Enabled && !c.hasShutdownTimeout() { // setting it would shorten the time for calls
-		text = strings.Replace(text, "\n"+shutdownTimeoutVariable, "\n# "+shutdownTimeoutVariable, 1)
-	}
-	if !c.hasSocketLimit() { // setting it would limit the routes' ports
-		text = strings.Replace(text, "\n"+socketLimitVariable, "\n# "+socketLimitVariable, 1)
+	for name, unset := range map[string]bool{ // setting one of these to its default value has an effect
+		shutdownTimeoutVariable:   c.Cluster.Enabled && !c.hasShutdownTimeout(),
+		socketLimitVariable:       !c.hasSocketLimit(),
+		membershipTimeoutVariable: !c.hasMembershipTimeout(),
+		claimTimeoutVariable:      !c.hasClaimTimeout(),
+	} {
+		if unset {
+			text = strings.Replace(text, "\n"+name, "\n# "+name, 1)
+		}
 	}
 	_, err := io.WriteString(w, text+c.file().String())
 	return err

@@ -59,7 +59,7 @@ func (c *Config) unmetCondition(s settings.Setting) string {
 	case s.Section == "Replication" && s.Name != "AQUIFER_REPLICATION" && !c.Replication.enabled():
 		return "AQUIFER_REPLICATION is valkey"
 	case s.Section != "Cluster", s.Name == "AQUIFER_CLUSTER_ENABLED", s.Name == "FLY_REGION":
-	case s.Name == "AQUIFER_PEER_SECRET" && c.Regions.enabled():
+	case strings.HasPrefix(s.Name, "AQUIFER_PEER_SECRET") && c.Regions.enabled():
 	case !c.Cluster.Enabled:
 		return "AQUIFER_CLUSTER_ENABLED is true"
 	case needed != "" && !strings.Contains(needed, c.Cluster.Provider):

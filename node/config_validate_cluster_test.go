@@ -155,3 +155,15 @@ func TestUnusableValkeySettingsDoNotStopTheStart(t *testing.T) {
 		}
 	}
 }
+
+func TestValkeyTimeoutIsFixedOnceItIsSetEvenToItsDefault(t *testing.T) {
+	for _, line := range []string{"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS=50", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=25"} {
+		for want, environ := range map[string][]string{"\n# " + line: nil, "\n" + line: {line}} {
+			c, _, _ := FromEnv(environ, "host")
+			var text strings.Builder
+			if err := c.Print(&text); err != nil || !strings.Contains(text.String(), want) {
+				t.Errorf("with %v, the configuration lacks %q: %v", environ, want, err)
+			}
+		}
+	}
+}

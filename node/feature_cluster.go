@@ -181,6 +181,7 @@ func (n *Node) newMemberProvider(tenants *membership.ActiveTenants) (membership.
 			Busy: tenants.Busy, Work: tenants.All, Load: tenants.Count, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		}, link.Config{
 			Target: n.cfg.Valkey.target(c.ValkeyURL), Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: n.deps.Logger,
+			AddRoundTrips: !n.cfg.hasMembershipTimeout(),
 		}), nil
 	default:
 		members, err := c.members()

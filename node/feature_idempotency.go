@@ -23,7 +23,7 @@ func (n *Node) addSharedIdempotency(ctx context.Context, p *parts) error {
 	p.shared, err = idempotency.New(results.Config{
 		Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Node: n.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
 		Timeout: c.Timeout(), TTL: c.TTL(), Claims: n.cfg.claimsKeys(), Clustered: n.cfg.Cluster.Enabled, Prefix: c.IdempotencyPrefix,
-		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes,
+		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes, AddRoundTrips: !n.cfg.hasClaimTimeout(),
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	}, p.store)
 	if err != nil {

@@ -3,9 +3,11 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +29,43 @@ func TestFlyDeployScript(t *testing.T) {
 		env.Setenv("PATH", env.WorkDir+string(os.PathListSeparator)+env.Getenv("PATH"))
 		return flytest.InstallFlyctl(env.WorkDir)
 	}})
+}
+
+func TestFlyMachinesAcceptEachOtherThroughARotation(t *testing.T) {
+	for _, failing := range []string{"none", "2", "3", "4"} {
+		dir := t.TempDir()
+		if err := flytest.InstallFlyctl(dir); err != nil {
+			t.Fatal(err)
+		}
+		deploy := func(args ...string) bool {
+			cmd := exec.Command("../../deploy/fly/deploy.sh", append(args, "shop", "ord")...)
+			cmd.Env = []string{"PATH=" + dir + ":/usr/bin:/bin", "FAIL_RELEASE=" + failing}
+			return cmd.Run() == nil
+		}
+		if !deploy() || failing != "none" && deploy("--rotate-peer-secret") || !deploy("--rotate-peer-secret") {
+			t.Fatalf("failing release %s: unexpected exit status", failing)
+		}
+		var releases, running [][]string // the peer secrets of each
+		for secrets := range strings.Lines(readFile(t, filepath.Join(dir, "releases"))) {
+			cfg, _, err := node.FromEnv(append(flyEnv(t), strings.Fields(secrets)...), "host")
+			if err != nil {
+				t.Fatal(err)
+			}
+			next := cfg.Cluster.PeerSecret
+			for _, old := range running {
+				if !slices.Contains(old, next[0]) || !slices.Contains(next, old[0]) {
+					t.Errorf("failing release %s: Machines with %v and %v run together", failing, old, next)
+				}
+			}
+			if releases = append(releases, next); fmt.Sprint(len(releases)) != failing {
+				running = nil
+			}
+			running = append(running, next)
+		}
+		if last := running[0]; len(last) != 1 || last[0] == releases[0][0] {
+			t.Errorf("failing release %s: the secrets went from %v to %v", failing, releases[0], last)
+		}
+	}
 }
 
 // flyEnv returns the environment of a Machine in ord, in a fleet of two regions.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Creates or updates an Aquifer fleet on Fly.io. It is safe to run again, and never removes a Machine or replaces a secret
-# that it has generated.
+# Creates or updates an Aquifer fleet on Fly.io. It is safe to run again: it never removes a Machine, and changes a setting or
+# a secret of an existing app only if an option asks for that.
 set -euo pipefail
 
 usage() {
@@ -12,9 +12,11 @@ Usage: deploy/fly/deploy.sh [OPTION...] APP REGION...
   --config FILE   YAML file with routes and limits; pass it every time
   --site          publish the route at port 8088 on the internet, as in site.yaml; pass it every time
   --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them
-  --valkey URL    Valkey that all regions share, for WebSocket replay; the app keeps it
+  --valkey URL    Valkey that all regions share, for copies of jobs, idempotency keys and WebSocket replay; the app keeps it
   --org ORG       organization of a new app
   --machines N    least number of Machines in each region (default 2)
+  --rotate-peer-secret
+                  replace the peer secret without an outage, in three deploys
 USAGE
 }
 
@@ -26,11 +28,12 @@ fail() {
 generated=(AQUIFER_PEER_SECRET AQUIFER_CLUSTER_GOSSIP_KEY)
 config_path=/etc/aquifer-config.yaml
 
-site='' config='' secrets='' valkey='' org='' machines=2 positional=()
+site='' rotate='' config='' secrets='' valkey='' org='' machines=2 positional=()
 while (($#)); do
 	case $1 in
 	-h | --help) usage && exit ;;
 	--site) site=true ;;
+	--rotate-peer-secret) rotate=true ;;
 	--config | --secrets | --valkey | --org | --machines)
 		[[ $# -gt 1 && $2 != --* ]] || fail "$1 needs a value"
 		printf -v "${1#--}" %s "$2"
@@ -59,15 +62,18 @@ staged=''
 [[ -z $valkey ]] || staged+=AQUIFER_VALKEY_URL=$valkey$'\n'
 for name in "${generated[@]}"; do
 	if grep -q "^$name=" <<<"$staged"; then
-		fail "--secrets must not set $name: the script generates it, and the running Machines would reject a new value"
+		fail "--secrets must not set $name: the script generates it, and the running Machines would reject a new value; see --help"
 	fi
 done
 command -v fly >/dev/null || fail "fly is not installed; see https://fly.io/docs/flyctl/install/"
 
 cd "$(dirname "$0")/../.."
 
+new=''
 if ! fly status --app "$app" >/dev/null 2>&1; then
+	[[ -z $rotate ]] || fail "--rotate-peer-secret needs an existing app, got \"$app\""
 	fly apps create "$app" ${org:+--org "$org"}
+	new=true
 fi
 
 stored=$(fly secrets list --app "$app")
@@ -93,11 +99,57 @@ if [[ -z $config && $existing == *"$config_path"* ]]; then
 	fail "$app was deployed with --config; pass it again, or its routes and limits would be removed"
 fi
 
+random_secret() {
+	head -c 32 /dev/urandom | base64
+}
+
+# stage stores NAME=value lines for the next deploy. They reach fly through standard input, and so stay out of the process list.
+stage() {
+	printf '%s\n' "${1%$'\n'}" | fly secrets import --app "$app" --stage
+}
+
+has_setting() {
+	has_secret "$1" || grep -qE "^ *$1 *=" fly.toml
+}
+
+# set_default NAME VALUE NOTE gives the app a setting that the operator has not chosen. As a secret, it outlasts later deploys.
+set_default() {
+	if ! has_setting "$1"; then
+		staged+=$1=$2$'\n'
+		notes+=$3$'\n'
+	fi
+}
+
+notes=''
+has_secret AQUIFER_PEER_SECRET || [[ $existing == *'"region"'* ]] || new=true # created, but never deployed
+if [[ -n $new ]]; then
+	set_default AQUIFER_REGION_FAILOVER jobs \
+		"Set AQUIFER_REGION_FAILOVER=jobs: jobs and their data may leave a region that fails. To forbid that, set it to off in --secrets."
+fi
+if [[ -n $new ]] && has_secret AQUIFER_VALKEY_URL; then
+	set_default AQUIFER_REMOTE_IDEMPOTENCY_ENABLED true "Turned on shared idempotency: an idempotency key creates one job in all regions."
+	set_default AQUIFER_REPLICATION valkey "Turned on replication: Valkey has a copy of each job, and must not evict keys."
+	set_default AQUIFER_REPLICATION_KEYS "$(random_secret)" "Generated AQUIFER_REPLICATION_KEYS, which encrypts jobs and transcripts in Valkey."
+elif has_secret AQUIFER_VALKEY_URL; then
+	has_setting AQUIFER_REMOTE_IDEMPOTENCY_ENABLED ||
+		notes+=$'Without AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true in --secrets, a job that is resubmitted in another region runs twice.\n'
+	has_setting AQUIFER_REPLICATION ||
+		notes+=$'Without AQUIFER_REPLICATION=valkey and AQUIFER_REPLICATION_KEYS in --secrets, jobs are lost with their volume.\n'
+fi
 for name in "${generated[@]}"; do
-	has_secret "$name" || staged+=$name=$(head -c 32 /dev/urandom | base64)$'\n'
+	has_secret "$name" || staged+=$name=$(random_secret)$'\n'
 done
-# Secrets reach fly through standard input, so that they do not appear in the process list.
-[[ -z $staged ]] || printf %s "$staged" | fly secrets import --app "$app" --stage
+spare=''
+if [[ -n $rotate ]] && ! has_secret AQUIFER_PEER_SECRET_SPARE; then
+	spare=$(random_secret)
+	staged+=AQUIFER_PEER_SECRET_SPARE=$spare$'\n'
+elif [[ -z $rotate ]] && has_secret AQUIFER_PEER_SECRET_SPARE; then
+	notes+=$'A rotation of the peer secret is unfinished; run the script with --rotate-peer-secret.\n'
+fi
+[[ -z $staged ]] || stage "$staged"
+# The notes come last, also after a failed deploy, because the next run no longer counts the app as new.
+site_files=''
+trap 'printf %s "$notes"; [[ -z $site_files ]] || rm -rf "$site_files"' EXIT
 
 # prepare_site gives the app public addresses, and writes the files that name them and the site's service.
 prepare_site() {
@@ -108,7 +160,6 @@ prepare_site() {
 	[[ -n $public ]] || fail "fly ips list shows no public address of $app"
 
 	site_files=$(mktemp -d)
-	trap 'rm -rf "$site_files"' EXIT
 	sed "s/APP_ADDRESSES/$public/" "$config" >"$site_files/config.yaml"
 	config=$site_files/config.yaml
 	sed '/^# The services come last/,$d' fly.toml | cat - deploy/fly/site.toml >"$site_files/fly.toml"
@@ -129,7 +180,27 @@ fi
 settings=(--env "AQUIFER_FLY_REGIONS=$fleet")
 [[ -z $config ]] || settings+=(--env "CONFIG_PATH=$config_path" --file-local "$config_path=$config")
 [[ -z $site ]] || settings+=(--config "$site_files/fly.toml")
-fly deploy --app "$app" --primary-region "${regions[0]}" "${settings[@]}" --ha=false --no-public-ips --yes
+
+deploy() {
+	fly deploy --app "$app" --primary-region "${regions[0]}" "${settings[@]}" --ha=false --no-public-ips --yes
+}
+
+# finish_rotation replaces the peer secret, once all Machines accept the spare one. Fly.io never reveals a secret, so the script cannot
+# list the old and the new one together. In each deploy, the Machines before and after it accept each other's signatures.
+finish_rotation() {
+	stage AQUIFER_PEER_SECRET_SPARE_SIGNS=true
+	deploy
+	stage "AQUIFER_PEER_SECRET=${spare:-$(random_secret)}"
+	[[ -n $spare ]] || deploy # the spare secret is that of an interrupted run, and differs from the new one
+	fly secrets unset AQUIFER_PEER_SECRET_SPARE_SIGNS --app "$app" --stage
+	[[ -n $spare ]] || deploy
+	fly secrets unset AQUIFER_PEER_SECRET_SPARE --app "$app" --stage
+	deploy
+	notes+=$'Replaced the peer secret.\n'
+}
+
+deploy
+[[ -z $rotate ]] || finish_rotation
 
 # fly scale count gives each new Machine a volume. It would also destroy surplus Machines, so it runs only to add some.
 existing=$(fly machine list --app "$app" --json)
@@ -149,6 +220,7 @@ if [[ -z $config ]]; then
 	echo "Without --config, it has no routes of your own, and every target has the default limits."
 fi
 if ! has_secret AQUIFER_VALKEY_URL; then
+	echo "Without --valkey, the jobs of a lost region wait for it, and a job that is resubmitted in another region runs twice."
 	echo "Without --valkey, a WebSocket session cannot resume in another region, or while its Machine restarts."
 fi
 if has_secret "$tokens" && ! has_secret 'AQUIFER_ADMIN_TOKENS(_FILE)?'; then

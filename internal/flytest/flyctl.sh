@@ -1,5 +1,6 @@
 #!/bin/sh
 # A stand-in for flyctl, which keeps one app in the files beside it. The subcommand named in FAIL fails.
+# The file releases gets a line with the secrets of each deploy. The deploy that writes line FAIL_RELEASE fails halfway.
 set -eu
 state=$(dirname "$0")
 echo "$*" >>"$state/calls"
@@ -9,6 +10,7 @@ case "$1 $2" in
 "apps create") touch "$state/secrets" "$state/addresses" "$state/machines" ;;
 "secrets list") cut -d= -f1 "$state/secrets" ;;
 "secrets import") cat >>"$state/secrets" ;;
+"secrets unset") sed -i.bak "/^$3=/d" "$state/secrets" ;;
 "ips list") cat "$state/addresses" ;;
 "ips allocate-v4") echo "v4 192.0.2.1 public (shared) Jan 1 0001 00:00" >>"$state/addresses" ;;
 "ips allocate-v6")
@@ -19,6 +21,8 @@ case "$1 $2" in
 "machine list") cat "$state/machines" ;;
 "scale count") ;;
 "deploy "*)
+	paste -sd' ' "$state/secrets" >>"$state/releases"
+	[ "$(grep -c '' "$state/releases")" != "${FAIL_RELEASE:-}" ]
 	cp fly.toml "$state"
 	: >"$state/environment"
 	while shift && [ $# -gt 1 ]; do

@@ -35,6 +35,7 @@ func (r *Region) Lost(ctx context.Context) (bool, error) {
 		return stringOrEmpty(c.Do(ctx, c.B().Set().Key(m.name).Value(next).Get().Px(markTTL).Build()))
 	})
 	if err != nil {
+		r.needsConnect.Store(true)
 		r.health.checkFailed(time.Now())
 		return false, err
 	}

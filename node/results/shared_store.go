@@ -26,6 +26,8 @@ type Config struct {
 	// Timeout is the longest that a job submission or a result lookup waits for a Valkey command, except in
 	// ClaimOrFail. The default is 25 ms.
 	Timeout time.Duration
+	// AddRoundTrips extends Timeout by three measured round trips to Valkey.
+	AddRoundTrips bool
 	// TTL is how long the key and result of a finished job are retained. The default is 2 h. An unfinished job keeps its key.
 	TTL time.Duration
 	// Claims enables deduplication of idempotency keys across nodes.
@@ -63,6 +65,7 @@ type Region struct {
 	abandon                *valkey.Lua
 	waiting                *backlog
 	needsResync            atomic.Bool // a record was dropped and Lost has not reported it yet
+	needsConnect           atomic.Bool // a check has failed, so the foreground connection may be lost too
 	marker                 marker
 	losses                 atomic.Int64
 	health                 health
@@ -76,7 +79,7 @@ func New(c Config) (*Region, error) {
 	c.Prefix = cmp.Or(c.Prefix, defaultPrefix)
 	c.ResultPrefix = cmp.Or(c.ResultPrefix, defaultResultPrefix)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	foreground, err1 := link.New(link.Config{Target: c.Target, Timeout: c.Timeout, Logger: c.Logger})
+	foreground, err1 := link.New(link.Config{Target: c.Target, Timeout: c.Timeout, AddRoundTrips: c.AddRoundTrips, Logger: c.Logger})
 	background, err2 := link.New(link.Config{Target: c.Target, Timeout: recordTimeout, Logger: c.Logger})
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err1

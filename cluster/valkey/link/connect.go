@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // Connect opens the link's connections if they are not open, one to each server of a Valkey Cluster. It is bounded by
@@ -27,7 +28,9 @@ func (l *Link) ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.limit)
 	defer cancel()
 	for _, server := range c.Nodes() {
+		sent := time.Now()
 		err = errors.Join(err, server.Do(ctx, server.B().Ping().Build()).Error())
+		l.measure(sent, err)
 	}
 	return err
 }

@@ -2,11 +2,14 @@ package link
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
@@ -27,6 +30,8 @@ type Config struct {
 	// higher value tolerates a slow one.
 	Timeout time.Duration
 	Logger  *slog.Logger
+	// AddRoundTrips extends Timeout by three measured round trips, to at most 2 s, so that one value suits any distance.
+	AddRoundTrips bool
 }
 
 // Link is a connection to Valkey. It is safe for concurrent use.
@@ -36,15 +41,21 @@ type Link struct {
 	limit   time.Duration // hard limit for a call, which may outlive its caller
 	breaker breaker
 	dialer  tlsDialer
+	open    func(context.Context, string, *net.Dialer, *tls.Config) (net.Conn, error)
+	names   names
+
+	addRoundTrips bool
+	roundTrip     atomic.Int64 // a time.Duration; 0 before the first reply
 
 	// connectMu guards client. One caller connects while the others wait.
 	connectMu sync.Mutex
 	client    valkey.Client // nil if not connected
 
-	// closeMu guards closed, so that no call starts while Close waits for calls.
-	closeMu sync.Mutex
-	closed  bool
-	calls   sync.WaitGroup // running calls, including those whose callers have timed out
+	// closeMu serializes end with begin, so that no call starts while Close waits for calls.
+	closeMu  sync.Mutex
+	lifetime context.Context
+	end      context.CancelFunc
+	calls    sync.WaitGroup // running calls, including those whose callers have timed out
 }
 
 // New returns a Link that is not connected yet. It returns an error if the target is invalid. The error contains no secrets.
@@ -55,9 +66,15 @@ func New(c Config) (*Link, error) {
 	}
 	l := &Link{options: o, timeout: c.Timeout, limit: max(ioTimeout, c.Timeout), breaker: breaker{log: c.Logger}}
 	l.options.ConnWriteTimeout = l.limit
-	l.options.DialCtxFn = valkeydial.Simulated
+	l.options.DialCtxFn = l.dial
+	l.addRoundTrips = c.AddRoundTrips
+	l.lifetime, l.end = context.WithCancel(context.Background())
+	if l.open = valkeydial.Simulated; l.open == nil {
+		l.open = dialPlain
+		l.names.lookup, l.names.interval = net.DefaultResolver.LookupIP, lookupInterval
+	}
 	if o.TLSConfig != nil {
-		l.dialer.addresses, l.options.DialCtxFn = slices.Clone(o.InitAddress), l.dialer.dial
+		l.dialer.addresses, l.open = slices.Clone(o.InitAddress), l.dialer.dial
 	}
 	return l, nil
 }
@@ -87,7 +104,9 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 		var o outcome
 		c, err := l.connected()
 		if o.err = err; err == nil {
+			sent := time.Now()
 			o.value, o.err = f(ctx, c)
+			l.measure(sent, o.err)
 			l.leaveReplica(c, o.err)
 		}
 		if !isOutage(o.err) {
@@ -95,7 +114,8 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 		}
 		done <- o
 	}, func() { done <- outcome{err: ErrClosed} })
-	limit := time.NewTimer(l.timeout)
+	timeout := l.callTimeout()
+	limit := time.NewTimer(timeout)
 	defer limit.Stop()
 	select {
 	case o := <-done:
@@ -103,7 +123,7 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 		l.breaker.record(began, time.Now(), o.err)
 		return o.value, o.err
 	case <-limit.C:
-		err := l.dialer.explain(fmt.Errorf("valkey did not respond within %v: %w", l.timeout, context.DeadlineExceeded))
+		err := l.dialer.explain(fmt.Errorf("valkey did not respond within %v: %w", timeout, context.DeadlineExceeded))
 		l.breaker.record(began, time.Now(), err)
 		return none, err
 	case <-ctx.Done(): // not a failure of Valkey
@@ -116,7 +136,7 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 func (l *Link) begin(call, onClosed func()) {
 	l.closeMu.Lock()
 	defer l.closeMu.Unlock()
-	if l.closed {
+	if l.lifetime.Err() != nil {
 		onClosed()
 		return
 	}
@@ -186,7 +206,7 @@ func (l *Link) forget(c valkey.Client) bool {
 // Close closes the Link. It waits for all calls to finish, which may take a few seconds if Valkey is unresponsive.
 func (l *Link) Close() {
 	l.closeMu.Lock()
-	l.closed = true
+	l.end()
 	l.closeMu.Unlock()
 	l.calls.Wait()
 	l.connectMu.Lock()

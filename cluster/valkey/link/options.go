@@ -20,6 +20,8 @@ import (
 const (
 	// ioTimeout bounds connecting. It also bounds a call whose caller has timed out, unless Config.Timeout is longer.
 	ioTimeout = 2 * time.Second
+	// keepAlive is how often the client sends PING on an idle connection, which a proxy would otherwise close.
+	keepAlive = 15 * time.Second
 	// bufferSize is the size of each connection's read buffer and write buffer. The client's default is half a megabyte.
 	bufferSize = 64 << 10
 	// sentinelRefresh is how often Sentinel is asked for the primary, in case its message was missed.
@@ -75,7 +77,7 @@ func parse(rawURL string) (o valkey.ClientOption, err error) {
 		return o, errors.New("the Valkey URL cannot be read; write special characters of a password as %XX")
 	}
 	o = valkey.ClientOption{
-		Dialer:             net.Dialer{Timeout: ioTimeout},
+		Dialer:             net.Dialer{Timeout: ioTimeout, KeepAlive: keepAlive},
 		PipelineMultiplex:  -1, // one connection
 		ReadBufferEachConn: bufferSize, WriteBufferEachConn: bufferSize,
 		DisableCache: true,

@@ -102,11 +102,12 @@ func TestTypedValuesEqualTheirPlainForm(t *testing.T) {
 
 // A new setting gets units from its unit tag alone.
 func TestEverySettingTakesItsOwnUnit(t *testing.T) {
-	want := mustConfig(t)
-	for _, s := range settings.Of(&want) {
+	defaults := mustConfig(t)
+	for _, s := range settings.Of(&defaults) {
 		if !s.HasDurationOrSizeDefault() {
 			continue
 		}
+		want := mustConfig(t, s.Name+"="+s.Default)
 		if got := mustConfig(t, s.Name+"="+s.Default+s.Unit); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s=%s%s is not the default", s.Name, s.Default, s.Unit)
 		}

@@ -17,6 +17,8 @@ import (
 const (
 	// subscribeTimeout bounds one SUBSCRIBE or UNSUBSCRIBE.
 	subscribeTimeout = 5 * time.Second
+	// pingInterval is how often a connection with subscriptions is checked, because it is silent when it breaks.
+	pingInterval = time.Second
 	// resubscribePause is the time between a lost pub/sub connection and the next attempt.
 	resubscribePause = 250 * time.Millisecond
 )
@@ -164,6 +166,7 @@ func (sh *shard) serve(ctx context.Context) {
 	for sh.sync(ctx, conn) == nil {
 		select {
 		case <-sh.pending:
+		case <-time.After(pingInterval):
 		case <-lost: //nolint:errcheck // every cause leads to a new connection
 			return
 		case <-ctx.Done():
@@ -172,7 +175,7 @@ func (sh *shard) serve(ctx context.Context) {
 	}
 }
 
-// sync sends the changes of subscriptions.
+// sync sends the changes of subscriptions, or else checks a connection that has some.
 func (sh *shard) sync(ctx context.Context, conn valkey.DedicatedClient) error {
 	var add, remove []string
 	sh.mu.Lock()
@@ -183,11 +186,15 @@ func (sh *shard) sync(ctx context.Context, conn valkey.DedicatedClient) error {
 			remove = append(remove, channel)
 		}
 	}
+	check := len(sh.changed) == 0 && len(sh.watchers) > 0
 	clear(sh.changed)
 	sh.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
+	if check {
+		return conn.Do(ctx, conn.B().Ping().Build()).NonValkeyError()
+	}
 	if len(add) > 0 {
 		if err := conn.Do(ctx, conn.B().Subscribe().Channel(add...).Build()).Error(); err != nil {
 			return err

@@ -31,6 +31,9 @@ type lease struct {
 	mu sync.Mutex // serializes renewals and guards the fields below
 	// inherited holds the checkpoints that the lease had before this process. They apply once the inbox is empty.
 	inherited []stamp
+	// memoryAt is when the node last read Valkey's memory, and memoryWrites holds the writers' counters of that time.
+	memoryAt     time.Time
+	memoryWrites [2]int64
 }
 
 // leaseView is the immutable result of a renewal. Times are Unix ms on Valkey's clock.
@@ -100,7 +103,9 @@ func (r *Replicator) renew(ctx context.Context) error {
 		p, err = parseRenewal(got.reply)
 	}
 	if err == nil {
-		p.serverMemory, err = r.readMemory(ctx, last.serverMemory)
+		if p.serverMemory = last.serverMemory; r.memoryDue(confirmed) || p.fresh {
+			p.serverMemory, err = r.readMemory(ctx, last.serverMemory)
+		}
 		r.applyRenewal(&p, confirmed)
 	}
 	switch {
@@ -187,6 +192,18 @@ func parseRenewal(reply valkey.ValkeyMessage) (p renewal, err error) {
 	return p, err
 }
 
+// memoryDue reports whether a renewal must read Valkey's memory. A healthy node that writes no copies seldom needs to. The caller must
+// hold the lease's mutex.
+func (r *Replicator) memoryDue(writes [2]int64) bool {
+	const idleRenewals = 10
+	l := &r.lease
+	if r.state() == healthy && writes == l.memoryWrites && time.Since(l.memoryAt) < idleRenewals*r.interval() {
+		return false
+	}
+	l.memoryAt, l.memoryWrites = time.Now(), writes
+	return true
+}
+
 // readMemory returns what the server that has the copies shows of its memory. If the call fails, it returns last with the error.
 func (r *Replicator) readMemory(ctx context.Context, last serverMemory) (serverMemory, error) {
 	info, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
@@ -208,7 +225,7 @@ func (r *Replicator) readMemory(ctx context.Context, last serverMemory) (serverM
 	return serverMemory{policy: field("maxmemory_policy"), used: bytes("used_memory"), limit: limit}, nil
 }
 
-// Memory returns the bytes that Valkey used at the last renewal, and its maxmemory or else its machine's memory. Both are 0 if
+// Memory returns the bytes that Valkey used at the last reading, and its maxmemory or else its machine's memory. Both are 0 if
 // Valkey does not show them.
 func (r *Replicator) Memory() (used, limit int64) {
 	v := r.lease.view.Load()
