@@ -65,15 +65,16 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addGauges,
 		n.addDiskWatch,
 		n.addBackendsNeeded,
-		n.addRegions,
+		func(p *parts) error { return n.addRegions(ctx, p) },
 		func(p *parts) error { return n.addCluster(ctx, p) },
 		(*parts).traceForwards,
 		n.addHandoff,
-		(*parts).addTaker,
+		n.addTaker,
 		n.addDuplicateCheck,
 		func(p *parts) error { return n.addDeparted(ctx, p) },
 		func(p *parts) error { return n.addInheritance(ctx, p) },
 		func(p *parts) error { return p.addOrderPeers(ctx) },
+		n.addFailover,
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
 		n.addUsageReport,
 		n.addOwnerSharing,
@@ -127,6 +128,11 @@ func (n *Node) addEgress(p *parts) (err error) {
 		p.reach = reach.NewMonitor()
 		p.mover, cfg.WatchDial = &reach.Mover{Monitor: p.reach}, p.reach.WatchDial
 	}
+	if n.cfg.movesBetweenRegions() {
+		if p.regionReach = reach.NewMonitor(); n.cfg.Regions.failsOver() {
+			cfg.WatchDial = p.watchDialForRegions
+		}
+	}
 	if p.egress, err = egress.New(cfg); err != nil {
 		return fmt.Errorf("egress: %w", err)
 	}
@@ -140,7 +146,7 @@ const sweepInterval = 10 * time.Second
 func (n *Node) addPipeline(p *parts) error {
 	p.hub = events.New(events.Config{Wait: n.cfg.StreamDeliveryWait(), Registerer: n.deps.Registry})
 	p.metrics = jobmetrics.New(n.deps.Registry, n.cfg.Pacing.TenantLabels)
-	if n.cfg.handsOff() {
+	if n.cfg.handsOff() || n.cfg.movesBetweenRegions() {
 		p.holds = handoff.NewHolds()
 	}
 	importer, _ := p.local.(webrecords.Importer)
@@ -220,11 +226,10 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 	if o := n.observer(); o != nil {
 		deliverer.Observer = o
 	}
-	if p.mover != nil {
-		deliverer.Mover = p.mover
-	}
+	deliverer.Mover = p
 	return &runner.Webhooks{
 		Attempts: p.deliveries, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
+		Suspends: func(e job.Entry) bool { return p.mayBeInOtherRegion(p.deliveries, p.webhooks, e.Lane, e.ID) },
 	}
 }
 
@@ -257,8 +262,6 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 			CompletedTTL: n.cfg.CompletedTTL(), FailedTTL: n.cfg.FailedTTL(), ResultMaxBytes: int(n.cfg.ResultMaxBytes),
 		},
 	})
-	if p.mover != nil {
-		w.Mover = p.mover
-	}
+	w.Mover = p
 	return &runner.Jobs{Attempts: p.attempts, Memory: n.newMemoryBudget(job.Calls, responseMemoryDivisor), Worker: w}
 }

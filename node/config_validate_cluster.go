@@ -82,6 +82,9 @@ func (c *Config) checkRegions(r *settings.Report) {
 		_, err := cluster.NewSeal(c.NodeID, c.Cluster.PeerSecret...)
 		r.AddError("AQUIFER_PEER_SECRET", err)
 	}
+	if regions.failsOver() && len(c.Cluster.PeerSecret) == 0 {
+		r.Reject("AQUIFER_REGION_FAILOVER", "off as long as AQUIFER_PEER_SECRET is not set", regions.Failover)
+	}
 	switch regions.provider() {
 	case regionsStatic:
 		static, err := redirect.ParseStatic(regions.Static)

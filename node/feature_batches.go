@@ -29,6 +29,9 @@ func (n *Node) addBatches(p *parts) {
 	if p.cluster != nil {
 		c.Peers, c.TakenOver, c.ClaimRoute = p.cluster, p.takenOver, p.cluster.ClaimForBatch
 	}
+	if p.failover != nil {
+		c.Leaving = p.failover.PausesBatches
+	}
 	c.Withdraw, c.Revoked = p.canceller.DiscardWaiting, p.revocations.EndsBatch
 	p.batches = batches.New(c)
 	f := feature{

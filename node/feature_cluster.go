@@ -194,15 +194,8 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	if !n.cfg.handsOff() {
 		return nil
 	}
-	queues := p.lines()
-	queues.Prepare = func(j *job.Job) { n.via.Load().Adopt(j) }
-	queues.Left = func(work []store.Handed) {
-		if p.jobsLeft(work); !n.draining.Load() {
-			p.redirectStreams(work)
-		}
-	}
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
-		Store: p.store, Queues: queues, Holds: p.holds, Mover: p.mover, Scheduler: p.scheduler,
+		Store: p.store, Queues: n.lines(p), Holds: p.holds, Mover: p.mover, Scheduler: p.scheduler,
 		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,
 	})
 	if err != nil {
@@ -214,8 +207,16 @@ func (n *Node) addHandoff(p *parts) (err error) {
 }
 
 // lines returns the queues that jobs from other nodes join.
-func (p *parts) lines() handoff.Lines {
-	return handoff.Lines{Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Wake: p.scheduler.Wake, Joined: p.jobJoined, Left: p.jobsLeft}
+func (n *Node) lines(p *parts) handoff.Lines {
+	return handoff.Lines{
+		Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Wake: p.scheduler.Wake, Joined: p.jobJoined,
+		Prepare: func(j *job.Job) { n.via.Load().Adopt(j) },
+		Left: func(work []store.Handed) {
+			if p.jobsLeft(work); !n.draining.Load() {
+				p.redirectStreams(work)
+			}
+		},
+	}
 }
 
 // memberID returns the ID by which other nodes identify this one.

@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
@@ -40,12 +39,7 @@ func (n *Node) addInheritance(ctx context.Context, p *parts) error {
 	}
 	// The copy shares the semaphore of the original. Held jobs count toward the disk limit already, so that must not reject them.
 	taker := *p.taker
-	taker.Room = func(int64) error {
-		if n.draining.Load() {
-			return fault.New(fault.Draining, "the node is draining")
-		}
-		return nil
-	}
+	taker.Room = func(int64) error { return n.checkDraining() }
 	c := inheritance.Config{
 		Self: inheritance.Node{ID: n.cfg.memberID()}, Store: local, Cluster: p.cluster, Duplicates: p.duplicates, Copies: p.replicator,
 		Taker: &taker, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger,

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/failover"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -28,7 +29,7 @@ const hopMargin = 4 * time.Second
 var errNoPins = errors.New("regions are configured, but the store from Deps.OpenStore does not implement redirect.Pins")
 
 // addRegions registers the redirection of /proxy requests and of routes' calls to other regions, if any are configured.
-func (n *Node) addRegions(p *parts) error {
+func (n *Node) addRegions(ctx context.Context, p *parts) error {
 	c := n.cfg.Regions
 	if !c.enabled() {
 		return nil
@@ -39,6 +40,10 @@ func (n *Node) addRegions(p *parts) error {
 	}
 	pins, err := pinsOf(p.local)
 	if err != nil {
+		return err
+	}
+	records, _ := p.local.(store.KeyValues)
+	if p.regionMoves, err = failover.LoadRecords(ctx, records); err != nil {
 		return err
 	}
 	// Other regions are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
@@ -104,8 +109,8 @@ func (n *Node) newRegionRouter(p *parts, peers *egress.Client, signer cluster.Se
 		PollInterval: seconds(c.PollSeconds), HopTimeout: n.cfg.Proxy.DirectTimeout() + hopMargin, MaxRegions: c.MaxHops,
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL: n.cfg.QueuedTTL() + max(n.cfg.FailedTTL(), n.cfg.CompletedTTL()), CompletedPinTTL: n.cfg.CompletedTTL(),
-		SharedIdempotency: n.cfg.claimsKeys(),
-		Changed:           p.pools.RegionsChanged, WrapTransport: p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		SharedIdempotency: n.cfg.claimsKeys(), Successor: p.regionMoves.Successor, Retired: p.regionMoves.Retired,
+		Changed: p.pools.RegionsChanged, WrapTransport: p.tracer.PeerTransport("hop"), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 }
 

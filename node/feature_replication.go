@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -61,12 +63,14 @@ func (n *Node) addReplication(p *parts) (err error) {
 	if !ok {
 		return errors.New("AQUIFER_REPLICATION needs a store with the methods InsertDelayed, Finished and Import")
 	}
+	var region string
 	if n.cfg.Regions.enabled() {
-		c.Group += "/" + n.cfg.Regions.Self
+		region = n.cfg.Regions.Self
+		c.Group += "/" + region
 	}
 	p.replicator, err = replication.New(replication.Config{
 		Local: local, Target: n.cfg.Valkey.target(n.cfg.Valkey.URL), Group: c.Group, NodeID: n.cfg.memberID(), Keys: c.Keys,
-		Cluster: n.cfg.Cluster.describe(), Address: n.cfg.Cluster.self().Address,
+		Cluster: n.cfg.Cluster.describe(), Address: n.cfg.Cluster.self().Address, Region: region,
 		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: n.cfg.FailedTTL(),
 		Backlog: p.backlog, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
@@ -96,12 +100,16 @@ func (n *Node) addReplication(p *parts) (err error) {
 }
 
 // addTaker builds the part that stores and queues the jobs of other nodes.
-func (p *parts) addTaker() (err error) {
+func (n *Node) addTaker(p *parts) (err error) {
 	if p.handoff != nil {
 		p.taker = p.handoff.Taker()
 		return nil
 	}
-	p.taker, err = handoff.NewTaker(handoff.TakerConfig{Store: p.store, Lines: p.lines(), Room: p.gate.Admit})
+	importer, _ := p.store.(handoff.Importer)
+	p.taker, err = handoff.NewTaker(handoff.TakerConfig{
+		Store: p.store, Copies: importer, Lines: n.lines(p), FromPeer: membership.FromPeer, MaxBytes: n.cfg.peerBodyBytes(), Logger: n.deps.Logger,
+		Room: func(bytes int64) error { return cmp.Or(n.checkDraining(), p.gate.Admit(bytes)) },
+	})
 	return err
 }
 

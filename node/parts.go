@@ -30,6 +30,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/failover"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -126,6 +127,9 @@ type parts struct {
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
 	pins         redirect.Pins       // nil without regions
+	regionMoves  *failover.Records   // nil without regions
+	regionReach  *reach.Monitor      // nil without regions or a peer secret
+	failover     *failover.Service   // likewise
 	cluster      *membership.Cluster // nil without a cluster
 	membership   sync.WaitGroup      // done once the node has left its cluster
 	keys         *keylookup.Service  // nil without a cluster

@@ -134,6 +134,9 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if p.replicator != nil {
 		c.Copies = p.replicator
 	}
+	if p.failover != nil {
+		p.failover.ExtendIntake(&c)
+	}
 	if p.order != nil {
 		c.ReserveOrder = p.order.Reserve
 	}

@@ -2,6 +2,7 @@ package redirect
 
 import (
 	"context"
+	"maps"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -26,6 +27,9 @@ func (rt *Router) Lookup(r *http.Request) (*Response, error) {
 		err  error
 	}
 	regions := rt.table.snapshot()
+	maps.DeleteFunc(regions, func(region string, nodes []endpoint) bool {
+		return len(nodes) > 0 && !nodes[0].responds() && rt.cfg.Retired(region)
+	})
 	replies, done := make(chan reply), make(chan struct{})
 	defer close(done)
 	for region, nodes := range regions {
@@ -56,7 +60,7 @@ func (rt *Router) Lookup(r *http.Request) (*Response, error) {
 func (rt *Router) ask(ctx context.Context, r *http.Request, region string, nodes []endpoint) (resp *Response, err error) {
 	for _, e := range nodes {
 		err = &UnknownError{Region: region}
-		if !e.live {
+		if !e.responds() {
 			break
 		}
 		x, sendErr := rt.roundTrip(ctx, r, outgoing{to: nodeAddr{region, e.url}, path: r.URL.RequestURI(), body: cluster.ReplayableBody(r)})

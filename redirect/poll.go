@@ -137,7 +137,9 @@ func (rt *Router) markDown(region, url string, why error) {
 	defer rt.cfg.Changed()
 	mark := func(e *endpoint) {
 		e.live, e.err, e.load = false, why.Error(), ""
-		if response, ok := errors.AsType[*notReadyError](why); ok && response.load != "" {
+		response, ok := errors.AsType[*notReadyError](why)
+		e.unready = ok && response.status == http.StatusServiceUnavailable && response.reason != "" // a load balancer gives no reason
+		if ok && response.load != "" {
 			e.load, e.measured = response.load, time.Now()
 		}
 	}

@@ -1,6 +1,7 @@
 package redirect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ type Job struct {
 	Target string
 	// Idempotent says that the job's HTTP method is safe to execute twice.
 	Idempotent bool
+	// Region, if set, takes the job unless its key is pinned to another.
+	Region string
 }
 
 // ErrRedirected is returned for a hop whose key this node has itself redirected.
@@ -58,7 +61,8 @@ func (rt *Router) Route(w http.ResponseWriter, r *http.Request, j Job, local fun
 		if err != nil {
 			return nil, err
 		}
-		if pinned == "" || pinned == abandoned {
+		unpinned := pinned == ""
+		if pinned = cmp.Or(pinned, j.Region); pinned == "" || pinned == abandoned {
 			return c.start(lock, pinned != "", local)
 		}
 		lock.unlock() // The pinned region deduplicates, so repeats go there concurrently.
@@ -67,6 +71,7 @@ func (rt *Router) Route(w http.ResponseWriter, r *http.Request, j Job, local fun
 		case outcome == tour.Accepted:
 			rt.metrics.redirect(resultFollowed)
 			return resp, nil
+		case unpinned && (outcome == tour.Declined || outcome == tour.Unreachable):
 		case !j.Idempotent || outcome == tour.Claimed || r.Context().Err() != nil:
 			rt.metrics.redirect(tour.Unknown)
 			return nil, &UnknownError{Region: pinned}
@@ -98,6 +103,12 @@ func (rt *Router) lockKey(ctx context.Context, key [32]byte, hop bool) (lock *ke
 	if pinned, err = rt.cfg.Pins.Pinned(ctx, key); err != nil {
 		lock.unlock()
 		return nil, "", err
+	}
+	if pinned != "" {
+		pinned = cmp.Or(rt.cfg.Successor(pinned), pinned)
+	}
+	if pinned == rt.cfg.Self {
+		pinned = ""
 	}
 	return lock, pinned, nil
 }

@@ -23,11 +23,18 @@ type Node struct {
 // Nodes returns the live nodes of each other region, and those that report a load although they are not ready. A region without
 // either has an empty list.
 func (rt *Router) Nodes() map[string][]Node {
+	return rt.nodes(func(e *endpoint) bool { return e.live || e.load != "" })
+}
+
+// Responding is Nodes for all nodes that respond, such as those of a drained region.
+func (rt *Router) Responding() map[string][]Node { return rt.nodes((*endpoint).responds) }
+
+func (rt *Router) nodes(include func(*endpoint) bool) map[string][]Node {
 	all := make(map[string][]Node)
 	for region, endpoints := range rt.table.snapshot() {
 		all[region] = nil
 		for _, e := range endpoints {
-			if e.live || e.load != "" {
+			if include(&e) {
 				all[region] = append(all[region], Node{Region: region, URL: e.url, RoundTrip: e.latency, Load: e.load, Probed: e.measured})
 			}
 		}

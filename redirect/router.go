@@ -41,6 +41,10 @@ type Config struct {
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 	// Changed is called when the result of Nodes may have changed. It must not block, and may be nil.
 	Changed func()
+	// Successor returns the region that takes the jobs of a drained or lost one, or "". Retired reports whether a drained region has
+	// none left. Both may be nil.
+	Successor func(region string) string
+	Retired   func(region string) bool
 
 	// PollInterval is the time between two rounds of discovery and probes of all nodes. The default is 30 s. The nodes
 	// in use are also probed twice a second.
@@ -103,6 +107,12 @@ func New(c Config) (*Router, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Changed == nil {
 		c.Changed = func() {}
+	}
+	if c.Successor == nil {
+		c.Successor = func(string) string { return "" }
+	}
+	if c.Retired == nil {
+		c.Retired = func(string) bool { return false }
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

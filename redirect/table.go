@@ -18,6 +18,7 @@ const smoothing = 0.3
 type endpoint struct {
 	url      string
 	live     bool
+	unready  bool          // the node itself has responded that it is not ready
 	latency  time.Duration // moving average of the probes' round trips
 	measured time.Time     // last probe that succeeded or had a load; zero if there was none
 	heard    time.Time     // last response of any kind
@@ -128,14 +129,18 @@ func (e *endpoint) observe(roundTrip time.Duration, now time.Time) {
 	e.live, e.measured, e.heard, e.silence, e.err = !e.unlisted, now, now, 0, ""
 }
 
-// comparePreference orders the nodes of a region: live ones with a heartbeat, other live ones, then the rest. Within each
-// group the nearest comes first.
+// comparePreference orders the nodes of a region: live ones with a heartbeat, other live ones, others that respond, then the
+// rest. Within each group the nearest comes first.
 func comparePreference(a, b *endpoint) int {
 	return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.latency, b.latency))
 }
 
+func (e *endpoint) responds() bool { return e.live || e.unready }
+
 func (e *endpoint) rank() int {
 	switch {
+	case !e.responds():
+		return 3
 	case !e.live:
 		return 2
 	case e.sinceProbe > heartbeatInterval:

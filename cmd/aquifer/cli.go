@@ -36,7 +36,7 @@ type commands struct {
 	Load  restoreCommand `cmd:"" group:"Operation:" name:"restore" help:"Create a node's files from a backup."`
 
 	Nodes clusterCommand `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
-	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions and their latencies."`
+	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions, or drain one."`
 
 	Valid      checkCommand      `cmd:"" group:"Setup:" name:"check" help:"Say whether a configuration is valid."`
 	Conf       configCommand     `cmd:"" group:"Setup:" name:"config" help:"Print the settings that a node would run with."`

@@ -16,7 +16,7 @@ import (
 type clusterCommand struct {
 	Members  membersCommand  `cmd:"" default:"withargs" help:"List the nodes of the cluster. This is the default subcommand."`
 	Owner    ownerCommand    `cmd:"" help:"Print the node that owns a tenant."`
-	Takeover takeoverCommand `cmd:"" help:"Move the jobs of a dead node to the other nodes now."`
+	Takeover takeoverCommand `cmd:"" help:"Move the jobs of a dead node or region to other nodes now."`
 }
 
 // membersCommand lists the cluster members as one node sees them.

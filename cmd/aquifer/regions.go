@@ -11,13 +11,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// regionsCommand lists the other regions as one node sees them.
+// regionsCommand groups the commands for the fleet's regions.
 type regionsCommand struct {
+	List   listRegionsCommand  `cmd:"" default:"withargs" help:"Show the other regions and their latencies. This is the default subcommand."`
+	Drain  drainRegionCommand  `cmd:"" help:"Move a region's jobs to the nearest region, so that you can stop it."`
+	Resume resumeRegionCommand `cmd:"" help:"Undo the drain of a region."`
+}
+
+// listRegionsCommand lists the other regions as one node sees them.
+type listRegionsCommand struct {
 	JSON bool `name:"json" help:"Print the node's response as JSON."`
 	nodeFlags
 }
 
-func (c *regionsCommand) Run(p *process, node *client.Client) error {
+func (c *listRegionsCommand) Run(p *process, node *client.Client) error {
 	view, err := node.Regions(context.Background())
 	switch {
 	case err != nil:
@@ -53,7 +60,7 @@ func printRegions(p *process, view client.Regions) error {
 	return nil
 }
 
-func (*regionsCommand) examples() string {
+func (*listRegionsCommand) examples() string {
 	return `Examples:
   aquifer regions
   aquifer regions --json | jq -r '.regions[] | select(.state == "live") | .name'

@@ -118,6 +118,8 @@ type Config struct {
 	Regions *redirect.Router
 	// Region is the node's own region. It is required with Regions.
 	Region string
+	// Failover moves jobs between regions; nil without regions or a peer secret.
+	Failover failover
 	// Internal reports whether a request may use the fields reserved for traffic between nodes. If nil, every request may.
 	Internal func(r *http.Request) bool
 	// Targets reports the state of targets and applies operator overrides.

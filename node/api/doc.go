@@ -17,6 +17,7 @@
 //	GET  /batches, /batches/{id}      list and get batches; see package batchapi for the related routes
 //	GET  /cluster/owner               get the node that owns a user's jobs
 //	POST /cluster/takeover/{node}     move the jobs of a dead node to the other nodes
+//	POST /regions/{region}/drain      move the jobs of a region to another; also resume and takeover
 //	GET  /.well-known/l8, /l8-spec    get the node's L8 metadata, and the protocol
 //	POST /l8/challenge                sign an L8 challenge
 //	GET  /health, /ready, /metrics

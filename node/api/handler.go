@@ -71,6 +71,10 @@ func Routes(c Config) []mux.Route {
 		h.forUsers("GET /cluster/owner", mux.UserParam, h.owner),
 		h.declare("POST /cluster/takeover/{node}", mux.Admin, h.takeOver),
 		h.declare("GET /regions", mux.API, h.regions),
+		h.declare("GET /regions/{region}/drain", mux.API, h.moveRegion),
+		h.declare("POST /regions/{region}/drain", mux.Admin, h.moveRegion),
+		h.declare("POST /regions/{region}/resume", mux.Admin, h.moveRegion),
+		h.declare("POST /regions/{region}/takeover", mux.Admin, h.moveRegion),
 		h.declare("GET /health", mux.Open, h.health),
 		ready,
 		{

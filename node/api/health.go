@@ -96,6 +96,9 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
 	case purpose != "" && h.ReadyForSites != nil:
 		check = h.ReadyForSites
 	}
+	if err := h.checkDrained(r); err != nil {
+		return h.fail(w, r, err)
+	}
 	err := check()
 	if h.Draining() && !fault.Is(err, fault.Draining) { // otherwise err says why the node drains
 		err = h.drainingFault()

@@ -38,7 +38,7 @@ func (h lookup) forwardJobLookup(w http.ResponseWriter, r *http.Request, id job.
 			return status
 		}
 	}
-	if asFault(err).Kind == fault.NotFound && (h.Cluster == nil || h.last) {
+	if asFault(err).Kind == fault.NotFound && (h.Cluster == nil || h.last || h.mayMissMovingJob()) {
 		if _, ok := h.orphan(r, id); ok {
 			detail := "job " + id.String() + " has only its copy in Valkey until a node adopts it"
 			err = &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second}
@@ -62,11 +62,15 @@ func (h lookup) forwardResultLookup(w http.ResponseWriter, r *http.Request, key 
 // tries the other regions.
 func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) int {
 	if asFault(err).Kind == fault.NotFound {
-		if h.Cluster != nil && !h.last {
+		moving := h.mayMissMovingJob()
+		if h.Cluster != nil && !h.last && !moving {
 			return notFoundYet
 		}
 		if status := h.inOtherRegion(w, r); status != 0 {
 			return status
+		}
+		if moving && !h.last {
+			return notFoundYet
 		}
 		err = cmp.Or(h.checkAbsent(r), err)
 	}

@@ -129,7 +129,7 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 // proxyFallback streams the events of a /proxy job whose response was not relayed.
 func (h *handler) proxyFallback(w http.ResponseWriter, r *http.Request, got proxy.Result) int {
 	s, err := h.Jobs.Get(r.Context(), got.ID)
-	if err != nil && h.Cluster != nil && asFault(err).Kind == fault.NotFound {
+	if err != nil && (h.Cluster != nil || h.Failover != nil) && asFault(err).Kind == fault.NotFound {
 		h.followMoved(r.Context(), newSSE(w, r), got.ID, "", false)
 		return http.StatusOK
 	}

@@ -60,6 +60,7 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 	} else {
 		remote, err = h.Regions.Route(w, forPeer(r, s.Request), redirect.Job{
 			Body: *body, Key: key.Name, KeyHash: key.Hash(), Target: job.TargetOf(s.Request.URL), Idempotent: s.Request.Idempotent(),
+			Region: h.regionFor(r.Context(), s.Request),
 		}, func() bool { return local(ctx, s) })
 	}
 	if err != nil {

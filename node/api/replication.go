@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -46,12 +47,6 @@ func (h *handler) unrestored() []skippedNode {
 	return nil
 }
 
-// takeover is the response to POST /cluster/takeover/{node}.
-type takeover struct {
-	Node string `json:"node"`
-	Jobs int    `json:"jobs"` // unfinished jobs and pending webhooks that were moved
-}
-
 // takeOver serves POST /cluster/takeover/{node}, which moves the jobs of a dead node to the other nodes.
 func (h *handler) takeOver(w http.ResponseWriter, r *http.Request) int {
 	if h.TakeOver == nil {
@@ -60,10 +55,18 @@ func (h *handler) takeOver(w http.ResponseWriter, r *http.Request) int {
 	if err := h.drainingFault(); err != nil {
 		return h.fail(w, r, err)
 	}
-	node := r.PathValue("node")
-	jobs, err := h.TakeOver(r.Context(), node)
+	all, err := movesAll(r)
+	t := client.Takeover{Node: r.PathValue("node")}
+	if err == nil {
+		t.Jobs, err = h.TakeOver(r.Context(), t.Node)
+	}
+	if fault.Is(err, fault.NotFound) && h.Failover != nil {
+		var move client.RegionMove
+		move, err = h.Failover.TakeOverNode(r.Context(), t.Node, all)
+		t.Jobs, t.Move = move.Jobs, &move
+	}
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	return writeJSON(w, http.StatusOK, takeover{Node: node, Jobs: jobs})
+	return writeJSON(w, http.StatusOK, t)
 }

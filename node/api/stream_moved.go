@@ -15,9 +15,14 @@ func (h *handler) followMoved(client context.Context, out *sse, id job.ID, lastI
 	defer cancel()
 	defer context.AfterFunc(client, cancel)()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "/jobs/"+id.String()+"/stream?observe="+strconv.FormatBool(observe), http.NoBody)
-	if err == nil {
-		r.Header.Set("Last-Event-ID", lastID)
-		h.Cluster.ToHolder(&streamTail{out: out, header: make(http.Header)}, r, id)
+	if err != nil {
+		return
+	}
+	r.Header.Set("Last-Event-ID", lastID)
+	r.SetPathValue("id", id.String())
+	tail := &streamTail{out: out, header: make(http.Header)}
+	if h.Cluster == nil || h.Cluster.ToHolder(tail, r, id) == 0 {
+		h.inOtherRegion(tail, r)
 	}
 }
 

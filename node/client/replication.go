@@ -22,6 +22,8 @@ type Replication struct {
 type Takeover struct {
 	Node string `json:"node"`
 	Jobs int    `json:"jobs"` // unfinished jobs and pending webhooks that were moved
+	// Move is set for a node of another region.
+	Move *RegionMove `json:"move,omitempty"`
 }
 
 func (t *Takeover) valid() bool { return t.Node != "" }

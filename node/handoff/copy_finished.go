@@ -40,8 +40,8 @@ type copier struct {
 	retryUntil func() time.Time
 }
 
-// copyFinished copies finished jobs until it is done or ctx ends. It returns the number of jobs that peers confirmed.
-func (g *Giver) copyFinished(ctx context.Context) int {
+// CopyFinished copies finished jobs until it is done or ctx ends. It returns the number of jobs that peers confirmed.
+func (g *Giver) CopyFinished(ctx context.Context) int {
 	if g.Finished == nil || !g.Peers.Anybody() {
 		return 0
 	}

@@ -20,7 +20,7 @@ import (
 func (g *Giver) Drain(ctx context.Context, settled <-chan struct{}) (Report, error) {
 	var copying sync.WaitGroup
 	var copied int
-	startCopying := sync.OnceFunc(func() { copying.Go(func() { copied = g.copyFinished(ctx) }) })
+	startCopying := sync.OnceFunc(func() { copying.Go(func() { copied = g.CopyFinished(ctx) }) })
 	r, err := g.drainUnfinished(ctx, settled, startCopying)
 	if err == nil && ctx.Err() == nil && g.Abort != nil && g.Abort() {
 		handed := r.Handed

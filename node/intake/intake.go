@@ -110,6 +110,8 @@ type Config struct {
 	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults, which may
 	// wrap ErrKeyUnknown. The Intake calls done once the job is stored or rejected. FindOnPeers may be nil.
 	FindOnPeers func(ctx context.Context, r *job.Request) (found *Remote, done func(), err error)
+	// FindInRegions returns the job of a key that has moved between regions, or nil. It may be nil.
+	FindInRegions func(ctx context.Context, r *job.Request) *Remote
 	// Shared reports whether a job goes into the target's shared queue instead of a queue for its tenant. isolate is
 	// Submission.Isolate. If Shared is nil, every tenant has its own queue.
 	Shared func(target string, isolate bool) bool
@@ -221,6 +223,11 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 		return Receipt{}, draining
 	case !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
+	}
+	if in.FindInRegions != nil { // before the peers, to which the job may be moving
+		if found := in.FindInRegions(ctx, s.Request); found != nil {
+			return in.peerDuplicate(ctx, s.Request, found)
+		}
 	}
 	if in.FindOnPeers != nil {
 		found, done, err := in.FindOnPeers(ctx, s.Request)

@@ -108,7 +108,7 @@ func (d *driver) work(ctx context.Context, ticks <-chan time.Time) error {
 			d.problem = d.review(ctx)
 			chans.Notify(d.reviewed)
 		}
-		if d.problem == nil {
+		if d.problem == nil && !d.leaving(ctx) {
 			d.problem = d.advance(ctx)
 		}
 		if d.problem == nil && len(d.Open) == 0 && (d.Next == d.Lines || d.stopped()) {

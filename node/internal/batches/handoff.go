@@ -1,6 +1,7 @@
 package batches
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -32,6 +33,11 @@ func (d *driver) extendWait() { d.AwaitUntil = time.Now().Add(patience).UnixMill
 func (d *driver) awaits(n int) bool {
 	mayBeOnPeer := d.service.Peers != nil && d.Awaited.has(n)
 	return mayBeOnPeer && time.Now().UnixMilli() < d.AwaitUntil && !d.stopped()
+}
+
+// leaving reports whether the driver must submit no lines, because those that it misses have gone to another region.
+func (d *driver) leaving(ctx context.Context) bool {
+	return d.service.Leaving != nil && d.service.Leaving(ctx, d.Owner.Route)
 }
 
 // RouteOf returns the name of the route of a call, a line or the header of a running batch. It returns "" for any other job.

@@ -64,6 +64,8 @@ type Config struct {
 	TakenOver func(member string) bool
 	// ClaimRoute records that this node runs a batch of a route. It is nil without a cluster.
 	ClaimRoute func(route string, createdAt time.Time)
+	// Leaving reports whether the batches of a route are about to move to another region. It may be nil.
+	Leaving func(ctx context.Context, route string) bool
 	// Forecast predicts how the backlog of a target drains.
 	Forecast func(target string) pace.Forecast
 	Logger   *slog.Logger

@@ -75,6 +75,13 @@ func (r *Registry) MemberURLs(id string) (urls []string) {
 	return urls
 }
 
+// Has reports whether a pool has members.
+func (r *Registry) Has(id string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.pools[id] != nil
+}
+
 // ids returns the IDs of the pools that have members, in order.
 func (r *Registry) ids() []string {
 	r.mu.Lock()

@@ -83,6 +83,14 @@ func New(c Config) *Clients {
 	return clients
 }
 
+// HasWaiter reports whether a client waits for a job, or is expected to repeat its call.
+func (c *Clients) HasWaiter(id job.ID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.calls[id]
+	return e != nil && len(e.waiters) > 0
+}
+
 // callOf returns the call of a job, and adds one if there is none. The caller holds c.mu.
 func (c *Clients) callOf(id job.ID) *call {
 	e := c.calls[id]

@@ -28,12 +28,17 @@ type Webhooks struct {
 	// Holds keeps a delivery from being attempted and handed off at the same time. It is nil without handoff.
 	Holds     *handoff.Holds
 	Deliverer *webhook.Deliverer
+	// Suspends reports whether it has suspended a delivery in its queue, instead of letting it start.
+	Suspends func(job.Entry) bool
 	// Wake notifies the scheduler of a retry that is due at the given time.
 	Wake func(at time.Time)
 }
 
 // Run implements queue.Runner. A delivery that panics is marked as failed and can be redriven.
 func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) {
+	if w.Suspends(permit.Entry) {
+		return queue.Unsent
+	}
 	if !w.Holds.Enter(permit.Entry.ID) {
 		return queue.Waits
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -28,21 +29,22 @@ func (g Regions) PeerIDs() (names []string) {
 	return names
 }
 
-// Post tries the live nodes of a region in turn, because one may have stopped or may run an earlier release.
+// Post tries the responding nodes of a region in turn, because one may have stopped or may run an earlier release.
 func (g Regions) Post(ctx context.Context, region, path string, body []byte) (response []byte, err error) {
-	nodes := g.Router.Nodes()[region]
+	nodes := g.Router.Responding()[region]
 	if len(nodes) == 0 {
 		return nil, fmt.Errorf("region %s is down", region)
 	}
 	for _, node := range nodes {
-		if response, err = g.postTo(ctx, node, path, body); err == nil {
+		if response, err = g.PostTo(ctx, node, path, body); err == nil {
 			break
 		}
 	}
 	return response, err
 }
 
-func (g Regions) postTo(ctx context.Context, node redirect.Node, path string, body []byte) ([]byte, error) {
+// PostTo is Post for one node. The error for a route that its release lacks wraps errors.ErrUnsupported.
+func (g Regions) PostTo(ctx context.Context, node redirect.Node, path string, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, node.URL+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -55,6 +57,9 @@ func (g Regions) postTo(ctx context.Context, node redirect.Node, path string, bo
 	}
 	defer resp.Body.Close()
 	response, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, fmt.Errorf("status %d: %w", resp.StatusCode, errors.ErrUnsupported)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("status %d", resp.StatusCode)
 	}

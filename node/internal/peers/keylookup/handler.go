@@ -43,7 +43,7 @@ type request struct {
 // response is the JSON body of the response to a lookup.
 type response struct {
 	// Job is the job that has the key, or nil.
-	Job *foundJob `json:"job,omitempty"`
+	Job *Found `json:"job,omitempty"`
 	// Busy means that the node is accepting the key, or that its job may still be discarded.
 	Busy bool `json:"busy,omitempty"`
 	// Holder is the start time of the node's process if the node has jobs of the user, and 0 otherwise.
@@ -70,13 +70,6 @@ func (r *response) holds() bool {
 		return r.Order.First != nil
 	}
 	return r.Holder != 0 || r.Job != nil
-}
-
-type foundJob struct {
-	ID        [16]byte        `json:"id"`
-	Status    job.Status      `json:"status"`
-	Payload   job.PayloadHash `json:"payload"`
-	Cancelled bool            `json:"cancelled,omitempty"`
 }
 
 // ServeHTTP serves a peer's lookup.
@@ -137,7 +130,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 	case err == nil && mayFreeKey(&found):
 		resp.Busy = true
 	case err == nil:
-		resp.Job = &foundJob{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
+		resp.Job = &Found{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
 	case !hasUser && key.Scope == job.ScopeUser:

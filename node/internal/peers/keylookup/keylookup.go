@@ -117,7 +117,7 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	}
 	switch {
 	case got.job != nil:
-		return &intake.Remote{ID: got.job.ID, Status: got.job.Status, Mismatch: got.job.Payload != r.Payload(), Cancelled: got.job.Cancelled}, done, nil
+		return got.job.For(r), done, nil
 	case got.busy:
 		return nil, done, unavailable("another node is accepting a job with this idempotent_key")
 	case got.silent != "" && !safe:
@@ -157,7 +157,7 @@ type lookup struct {
 
 // round is the combined response of the peers.
 type round struct {
-	job        *foundJob
+	job        *Found
 	holder     string // the ID of the peer that has job
 	busy       bool
 	leaving    bool   // a peer is draining, or has just closed its port

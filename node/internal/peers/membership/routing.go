@@ -27,7 +27,7 @@ func routingKey(k job.Key) string {
 
 // routingKeyOf returns the key that selects the owner of a stored job.
 func (c *Cluster) routingKeyOf(j *job.Job) string {
-	return cmp.Or(c.routeKey(c.cfg.RouteOf(j)), j.Request.RecordOwner, routingKey(j.Request.Key()))
+	return cmp.Or(c.routeKey(c.cfg.RouteOf(j)), RoutingKey(j, ""))
 }
 
 // Owner returns the node to which ToOwner would forward a job with the user's own idempotency scope.

@@ -35,6 +35,9 @@ type checkKey struct{}
 // check has the peers connect to an address, and then this node. A dial that is merely slow counts as failed once, and gives the
 // next one more time.
 func (m *Monitor) check(ctx context.Context, s *suspect) verdict {
+	if m.Asks != nil && !m.Asks(ctx, s.address) {
+		return verdict{failed: true}
+	}
 	peers, fastest := m.askPeers(ctx, s)
 	patience := slowDial + 2*max(fastest, time.Duration(s.dialTime.Load()))
 	result := make(chan error, 1)

@@ -40,6 +40,10 @@ const (
 type Config struct {
 	Egress *egress.Client
 	Peers  exchange.Peers
+	// Stalled is egress.Client.Stalled, which allows only one caller. It may be nil.
+	Stalled func() []string
+	// Asks reports whether the peers are asked about a host:port. With nil, they always are.
+	Asks func(ctx context.Context, address string) bool
 	// Members returns the URLs of a pool's members.
 	Members func(pool string) []string
 	// Paused reports whether an operator has paused a host or a pool.
@@ -88,12 +92,16 @@ func NewMonitor() *Monitor {
 func (m *Monitor) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for scan := time.Tick(scanInterval); ; {
+	var scan <-chan time.Time
+	if m.Stalled != nil {
+		scan = time.Tick(scanInterval)
+	}
+	for {
 		select {
 		case s := <-m.added:
 			running.Go(func() { m.watch(ctx, s) })
 		case <-scan:
-			for _, address := range m.Egress.Stalled() {
+			for _, address := range m.Stalled() {
 				m.suspect(address)
 			}
 		case <-ctx.Done():

@@ -25,11 +25,7 @@ func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jo
 	var unreadable int
 	var firstErr error
 	for offset := 0; !r.node.Draining(); {
-		reply, err := r.run(ctx, r.scripts.page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(batchBytes))
-		if err != nil {
-			return err
-		}
-		copies, bad, err := r.codec.decodePage(reply)
+		copies, bad, err := r.readPage(ctx, r.scripts.page, node, offset)
 		if err != nil {
 			return err
 		}
@@ -43,17 +39,21 @@ func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jo
 		if err := handle(copies); err != nil {
 			return err
 		}
-		args := []string{node}
-		for _, c := range copies {
-			args = append(args, c.Job.ID.String())
-		}
-		stay, err := r.count(ctx, r.scripts.countListed, args...)
+		stay, err := r.count(ctx, r.scripts.countListed, appendIDs(copies, node)...)
 		if err != nil {
 			return err
 		}
 		offset += stay + len(bad)
 	}
 	return nil
+}
+
+func (r *Replicator) readPage(ctx context.Context, page script, node string, offset int) (_ []jobCopy, unreadable []error, _ error) {
+	reply, err := r.run(ctx, page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(batchBytes))
+	if err != nil {
+		return nil, nil, err
+	}
+	return r.codec.decodePage(reply)
 }
 
 // setUnreadable records the number of unreadable copies in a node's inbox, and logs a change.

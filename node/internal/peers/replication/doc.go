@@ -18,5 +18,5 @@
 // copies everything again (resync.go). Checkpoints do the same across restarts (checkpoint.go).
 //
 // A node is not taken over while it responds to a peer (members.go), and yields its lease to a new process with its ID
-// (succession.go). See docs/operate/replication.md.
+// (succession.go). Another region can take over copies too (export.go). See docs/operate/replication.md.
 package replication

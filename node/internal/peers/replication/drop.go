@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"strconv"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -21,19 +22,21 @@ func (r *Replicator) dropTaken(ctx context.Context, serving bool) error {
 		}
 		offers[o.Job.ID] = o
 	}
-	before := r.dropped.Load()
+	before, began, undropped := r.dropped.Load(), time.Now(), make(map[job.ID]bool)
 	for page, err := range r.scan(ctx, "HSCAN", "taken") {
 		if err == nil && len(page) > 0 && r.cfg.WaitReplicas > 0 {
 			err = r.renew(ctx) // waits for Valkey's replicas, so that a failover cannot undo the takeover of a dropped job
 		}
 		if err == nil {
-			d := drop{Replicator: r, serving: serving, offers: offers}
+			d := drop{Replicator: r, serving: serving, offers: offers, undropped: undropped}
 			err = d.apply(ctx, page)
 		}
 		if err != nil {
 			return err
 		}
 	}
+	r.lease.undropped.Store(&undropped)
+	r.lease.checkedAt.Store(began.UnixMilli())
 	if n := r.dropped.Load() - before; n > 0 {
 		r.cfg.Logger.Warn("dropped jobs that another node has taken over, or whose copies have ended", "jobs", n)
 	}
@@ -47,6 +50,8 @@ type drop struct {
 	offers  map[job.ID]store.Offered
 	work    []store.Handed // the jobs to delete
 	locked  []job.ID
+
+	undropped map[job.ID]bool
 }
 
 // apply drops the jobs of a page, which alternates IDs and versions, and removes their entries.
@@ -66,6 +71,8 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 			return err
 		} else if done {
 			settled = append(settled, page[i], page[i+1])
+		} else {
+			d.undropped[id] = true
 		}
 	}
 	offered, err := d.cfg.Local.Offer(ctx, takenBy, d.work)
@@ -80,6 +87,7 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 			d.node.Taker.Lines.Release(h)
 		}
 		d.updater.copied(h.Job.ID)
+		delete(d.undropped, h.Job.ID)
 	}
 	d.dropped.Add(int64(len(offered)))
 	if err := d.cfg.Local.Sync(ctx); err != nil { // a power cut must not bring back a job whose entry is gone
@@ -104,8 +112,10 @@ func (d *drop) add(ctx context.Context, id job.ID, version int) (done bool, err 
 	h := store.NewHanded(s, nil)
 	o, offered := d.offers[id]
 	switch open := !s.State.Phase().Ended() && s.State.Open(); {
-	case s.Job.Moves >= version || h.Finished():
+	case s.Job.Moves >= version:
 		return true, nil
+	case h.Finished():
+		return true, d.deleteIfElsewhere(ctx, id)
 	case offered && (!d.serving || o.Peer == takenBy):
 		return true, d.forget(ctx, o.Peer, []store.Handed{o.Handed})
 	case d.serving && (offered || open || !d.node.Withdraw(h)):
@@ -118,6 +128,16 @@ func (d *drop) add(ctx context.Context, id job.ID, version int) (done bool, err 
 	}
 	d.work = append(d.work, h)
 	return false, nil
+}
+
+// deleteIfElsewhere deletes a finished job that another region has taken unfinished. Within a group the outcome wins, but that region
+// never sees it. A client that repeats its cancellation must therefore reach that region's job.
+func (d *drop) deleteIfElsewhere(ctx context.Context, id job.ID) error {
+	left, err := d.leftRegion(ctx, id)
+	if deleter, ok := d.cfg.Local.(store.Deleter); ok && left {
+		return deleter.Delete(ctx, []job.ID{id})
+	}
+	return err
 }
 
 func (d *drop) forget(ctx context.Context, peer string, work []store.Handed) error {

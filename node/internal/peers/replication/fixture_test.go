@@ -80,7 +80,7 @@ func newWorld(t *testing.T, valkeyArgs ...string) *world {
 // dial connects the addresses in the released fixtures to the test's servers.
 func (w *world) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	switch address {
-	case releasedTarget:
+	case releasedTarget, publicTarget:
 		address = w.target.Listener.Addr().String()
 	case releasedReceiver:
 		address = w.receiver.Listener.Addr().String()
@@ -153,6 +153,8 @@ type member struct {
 	cable *cable
 	stop  func()
 	log   logBuffer
+
+	address string // of its API
 }
 
 // logBuffer keeps a node's log.
@@ -225,6 +227,7 @@ func (m *member) run(env ...string) {
 	m.Client, m.stop = n.Client(), func() { cancel(); <-ended }
 	select {
 	case <-n.Ready():
+		m.address = n.Addr().String()
 	case <-ended:
 		t.FailNow()
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // lease is the node's lease and what its renewals have shown.
@@ -25,6 +26,9 @@ type lease struct {
 
 	// ended is set once the process has given up or lost the lease for good.
 	ended atomic.Bool
+	// checkedAt is Replicator.CheckedAt in Unix ms, and undropped holds the taken jobs that the node still had then.
+	checkedAt atomic.Int64
+	undropped atomic.Pointer[map[job.ID]bool]
 	// predecessor is the token of the previous process on the local store, which cannot be running any more.
 	predecessor string
 
@@ -94,7 +98,7 @@ func (r *Replicator) renew(ctx context.Context) error {
 	if l.ended.Load() {
 		return errUnavailable
 	}
-	last := l.view.Load()
+	last, began := l.view.Load(), time.Now()
 	confirmed := [2]int64{r.inserter.confirmed.Load(), r.updater.confirmed.Load()}
 	got, err := r.runAndWait(ctx, r.link, r.cfg.WaitReplicas, r.scripts.renew, r.token, strconv.FormatInt(last.now, 10),
 		strconv.FormatInt(r.staleAfter(), 10), l.predecessor, r.cfg.Cluster, r.checkpointsForSuccessor(), r.cfg.Address, r.codec.keyIDs())
@@ -106,7 +110,10 @@ func (r *Replicator) renew(ctx context.Context) error {
 		if p.serverMemory = last.serverMemory; r.memoryDue(confirmed) || p.fresh {
 			p.serverMemory, err = r.readMemory(ctx, last.serverMemory)
 		}
-		r.applyRenewal(&p, confirmed)
+		if r.applyRenewal(&p, confirmed); p.taken == 0 {
+			l.undropped.Store(nil)
+			l.checkedAt.Store(began.UnixMilli())
+		}
 	}
 	switch {
 	case hasCode(err, "SUPERSEDED"):

@@ -13,12 +13,12 @@ import (
 
 // Get returns a job from its copy, or store.ErrNotFound. Other errors are faults.
 func (r *Replicator) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
-	return r.readCopy(ctx, id.String())
+	return r.readCopy(ctx, r.scripts.read, id.String())
 }
 
 // Orphan returns a job from its copy if no running node has the job: its holder is gone, or has yet to adopt it.
 func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
-	s, err := r.readCopy(ctx, id.String(), strconv.FormatInt(r.staleAfter(), 10))
+	s, err := r.readCopy(ctx, r.scripts.read, id.String(), strconv.FormatInt(r.staleAfter(), 10))
 	return s, err == nil
 }
 
@@ -44,11 +44,11 @@ func (r *Replicator) Unrestored() string {
 	return ""
 }
 
-func (r *Replicator) readCopy(ctx context.Context, args ...string) (job.Snapshot, error) {
+func (r *Replicator) readCopy(ctx context.Context, read script, args ...string) (job.Snapshot, error) {
 	if !r.state().reachable() {
 		return job.Snapshot{}, copyUnreadable(errUnavailable)
 	}
-	reply, err := r.run(ctx, r.scripts.read, args...)
+	reply, err := r.run(ctx, read, args...)
 	if err != nil {
 		return job.Snapshot{}, copyUnreadable(err)
 	}
@@ -98,7 +98,12 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 		return nil
 	}
 	r.markChanged(j.ID) // the worker may not have done so yet
-	if r.ConfirmOutcomes(ctx, []job.ID{j.ID}) {
+	confirmed := r.ConfirmOutcomes(ctx, []job.ID{j.ID})
+	if confirmed && r.lease.view.Load().taken > 0 && r.MayHaveCopy(ctx, j.ID) {
+		left, err := r.leftRegion(ctx, j.ID)
+		confirmed = !left && err == nil
+	}
+	if confirmed {
 		return nil
 	}
 	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy in Valkey", RetryAfter: time.Second}

@@ -40,8 +40,12 @@ func orderOf(j *job.Job) string {
 //
 // next is the job that this node is about to release, or zero. If another node has taken it over, later jobs may have run there. It is
 // then reported as first with the number 0, so it waits until this node drops it.
-func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash, next job.ID) (part ordering.Part, _ error) {
-	fields, err := r.readOrdered(ctx, key, next)
+func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash, next job.ID) (ordering.Part, error) {
+	return r.ordered(ctx, r.scripts.ordered, key, next)
+}
+
+func (r *Replicator) ordered(ctx context.Context, s script, key job.OrderHash, next job.ID) (part ordering.Part, _ error) {
+	fields, err := r.readOrdered(ctx, s, key, next)
 	if err != nil {
 		return part, &fault.Error{
 			Kind: fault.Unavailable, Detail: "valkey may have earlier jobs with this order_key, and is unavailable", RetryAfter: time.Second, Err: err,
@@ -56,11 +60,11 @@ func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash, next job.ID
 	return part, nil
 }
 
-func (r *Replicator) readOrdered(ctx context.Context, key job.OrderHash, next job.ID) ([]string, error) {
+func (r *Replicator) readOrdered(ctx context.Context, s script, key job.OrderHash, next job.ID) ([]string, error) {
 	if !r.state().reachable() {
 		return nil, errUnavailable
 	}
-	reply, err := r.run(ctx, r.scripts.ordered, hex.EncodeToString(key[:]), next.String())
+	reply, err := r.run(ctx, s, hex.EncodeToString(key[:]), next.String())
 	if err != nil {
 		return nil, err
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	// Group names the nodes that take over each other's jobs.
 	Group  string
 	NodeID string
+	// Region is the end of Group, or empty without regions.
+	Region string
 	// Cluster describes the node's cluster. A process does not supersede a running one with another description.
 	Cluster string
 	// Address is where the other members reach the node.
@@ -83,14 +85,13 @@ type Node struct {
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.
 type Replicator struct {
+	group
 	cfg     Config
 	node    Node
 	link    *link.Link // carries all calls but the large copies
 	scripts scripts
 	codec   codec
-	prefix  string   // of all keys
-	keys    []string // that each script declares
-	token   string   // identifies this process
+	token   string // identifies this process
 
 	lease       lease
 	inserter    inserter
@@ -112,11 +113,20 @@ type Replicator struct {
 	running        sync.WaitGroup
 }
 
+// group names the keys of a replication group.
+type group struct {
+	prefix string   // of all keys
+	keys   []string // that each script declares
+}
+
+func newGroup(name string) group {
+	prefix := "aquifer:{" + name + "}:" // the braces are a hash tag, which keeps the keys in one slot of a Valkey Cluster
+	return group{prefix, valkeyscript.Keys(prefix + "nodes")}
+}
+
 // New returns a Replicator that has not contacted Valkey yet.
 func New(c Config) (*Replicator, error) {
-	// The braces are a hash tag, which keeps a group's keys in one slot of a Valkey Cluster.
-	r := &Replicator{cfg: c, scripts: newScripts(), prefix: "aquifer:{" + c.Group + "}:", token: rand.Text()[:tokenLength], stop: func() {}}
-	r.keys = valkeyscript.Keys(r.prefix + "nodes")
+	r := &Replicator{cfg: c, scripts: newScripts(), group: newGroup(c.Group), token: rand.Text()[:tokenLength], stop: func() {}}
 	r.superseded, r.markSuperseded = context.WithCancel(context.Background())
 	r.inserter.init()
 	r.updater.init()

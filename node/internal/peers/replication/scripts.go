@@ -7,7 +7,10 @@ import (
 
 // script is a Lua script. It derives its keys from its data, so the call declares valkeyscript.Keys. ARGV starts with the prefix
 // of all keys and the caller's node ID.
-type script struct{ source, sha string }
+type script struct {
+	source, sha string
+	group       *group // nil for the node's own
+}
 
 func newScript(body string) script {
 	sum := sha1.Sum([]byte(common + body)) //nolint:gosec // see the import
@@ -28,6 +31,7 @@ func newScript(body string) script {
 //	owner:HASH    hash        the owners.Record of a provider's object, and its time
 //	owners        string      a random text that is lost together with those records
 //	usage:DAY     hash        the version of each writer of usage; usage:DAY:WRITER holds its rows
+//	failover      hash        node ID to its process's token and its policy for other regions
 //	users:NODE    string      the node's revocation.List
 //
 // A Valkey that is out of memory rejects only the first write of a script. isFull uses that write as a probe, and then makes one
@@ -298,7 +302,10 @@ call('DEL', lease(node))
 moveToInbox(node)
 call('ZREMRANGEBYSCORE', inbox(node), 1, now)
 local left = call('ZCARD', inbox(node))
-if left == 0 then call('ZREM', nodes, node) end
+if left == 0 then
+  call('ZREM', nodes, node)
+  call('HDEL', prefix .. 'failover', node)
+end
 return left
 `
 
@@ -347,6 +354,8 @@ type scripts struct {
 	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered script
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
+
+	policy, holders, export, importCopies, exported script
 }
 
 func newScripts() scripts {
@@ -358,5 +367,7 @@ func newScripts() scripts {
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
 		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
+		policy: newScript(policyScript), holders: newScript(holdersScript),
+		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript),
 	}
 }

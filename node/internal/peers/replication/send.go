@@ -66,8 +66,7 @@ func (r *Replicator) sendOnce(ctx context.Context, l *link.Link, w *writer, batc
 	args := make([]string, 0, 5+9*len(batch))
 	args = append(args, r.token, w.name, strconv.FormatInt(w.confirmed.Load(), 10), strconv.FormatInt(w.sent, 10), r.codec.keyID())
 	for _, x := range batch {
-		args = append(args, x.op, x.id.String(), strconv.Itoa(x.moves), strconv.FormatInt(x.keep, 10), x.key,
-			valkey.BinaryString(x.job), valkey.BinaryString(x.state), valkey.BinaryString(x.payload), x.order)
+		args = x.appendTo(args)
 	}
 	// While the replicas are behind, only the renewals wait for them. A write that has not waited must not undo a renewal's result.
 	if r.state() == replicasBehind {
@@ -80,4 +79,10 @@ func (r *Replicator) sendOnce(ctx context.Context, l *link.Link, w *writer, batc
 		w.confirmed.Store(w.sent)
 	}
 	return got, err
+}
+
+// appendTo appends the write's fields to the arguments of a script.
+func (w write) appendTo(args []string) []string {
+	return append(args, w.op, w.id.String(), strconv.Itoa(w.moves), strconv.FormatInt(w.keep, 10), w.key,
+		valkey.BinaryString(w.job), valkey.BinaryString(w.state), valkey.BinaryString(w.payload), w.order)
 }

@@ -83,9 +83,9 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 }
 
 // newOwner returns the best-ranked member for a job's tenant that has a live lease. A member without replication has none.
-func (r *Replicator) newOwner(ctx context.Context, j *job.Job, old string) (string, error) {
+func (r *Replicator) newOwner(ctx context.Context, j *job.Job, skip ...string) (string, error) {
 	v := r.lease.view.Load()
-	for skip := []string{old}; r.node.Owner != nil; {
+	for r.node.Owner != nil {
 		id, err := r.node.Owner(ctx, j, skip)
 		switch {
 		case errors.Is(err, cluster.ErrNobody):

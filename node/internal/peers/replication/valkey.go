@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -33,10 +34,11 @@ var errUnavailable = errors.New("valkey is unavailable")
 
 // eval runs a script, and sends its source if the server lacks it.
 func (r *Replicator) eval(ctx context.Context, c valkey.CoreClient, s script, args []string) (valkey.ValkeyMessage, error) {
-	n := int64(len(r.keys))
-	reply, err := c.Do(ctx, c.B().Evalsha().Sha1(s.sha).Numkeys(n).Key(r.keys...).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
+	g := cmp.Or(s.group, &r.group)
+	n := int64(len(g.keys))
+	reply, err := c.Do(ctx, c.B().Evalsha().Sha1(s.sha).Numkeys(n).Key(g.keys...).Arg(g.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
 	if hasCode(err, "NOSCRIPT") {
-		return c.Do(ctx, c.B().Eval().Script(s.source).Numkeys(n).Key(r.keys...).Arg(r.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
+		return c.Do(ctx, c.B().Eval().Script(s.source).Numkeys(n).Key(g.keys...).Arg(g.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
 	}
 	return reply, err
 }

@@ -27,12 +27,91 @@ paths:
         - headerToken: [admin]
       parameters:
         - {name: node, in: path, required: true, schema: {type: string, minLength: 1}}
+        - {name: all, in: query, schema: {type: boolean, default: false}, description: Also move the jobs for private and loopback addresses to another region.}
       responses:
         "200":
           description: The jobs were assigned to their tenants' owners, which adopt them.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Takeover"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Error"}
+  /regions/{region}/drain:
+    get:
+      operationId: getRegionDrain
+      tags: [node]
+      summary: Get the progress of a drain
+      description: Responds with 409 if the region is not drained.
+      parameters:
+        - {name: region, in: path, required: true, schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The progress.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RegionMove"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: drainRegion
+      tags: [node]
+      summary: Drain a region
+      description: The region fails readiness and hands its jobs to the nearest one. Any node of the fleet takes the request.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      parameters:
+        - {name: region, in: path, required: true, schema: {type: string, minLength: 1}}
+        - {name: all, in: query, schema: {type: boolean, default: false}, description: Also move the jobs for private and loopback addresses to another region.}
+      responses:
+        "200":
+          description: The drain has begun.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RegionMove"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Error"}
+  /regions/{region}/resume:
+    post:
+      operationId: resumeRegion
+      tags: [node]
+      summary: Undo the drain of a region
+      description: The jobs that have moved do not return.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      parameters:
+        - {name: region, in: path, required: true, schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The region is not drained.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RegionMove"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Error"}
+  /regions/{region}/takeover:
+    post:
+      operationId: takeOverRegion
+      tags: [node]
+      summary: Take over the jobs of a lost region
+      description: Needs replication. The jobs move to the region of this node.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      parameters:
+        - {name: region, in: path, required: true, schema: {type: string, minLength: 1}}
+        - {name: all, in: query, schema: {type: boolean, default: false}, description: Also move the jobs for private and loopback addresses to another region.}
+      responses:
+        "200":
+          description: The jobs that can move have moved.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RegionMove"}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Error"}
@@ -98,10 +177,22 @@ components:
         id: {type: string}
         address: {type: string, description: The owner's base URL.}
         local: {type: boolean, description: The owner is the node that served this request.}
+    RegionMove:
+      type: object
+      required: [region, jobs, left, done, blocked]
+      properties:
+        region: {type: string}
+        to: {type: string, description: The region that takes the jobs.}
+        jobs: {type: integer, description: The unfinished jobs and pending webhooks that a takeover has moved.}
+        left: {type: integer, description: The unfinished jobs and pending webhooks that remain.}
+        done: {type: boolean, description: Nothing is left.}
+        blocked: {type: boolean, description: The rest cannot move.}
+        obstacles: {type: array, items: {type: string}, description: Why jobs cannot move and what to do.}
     Takeover:
       type: object
       required: [node, jobs]
       properties:
+        move: {$ref: "#/components/schemas/RegionMove"}
         node: {type: string}
         jobs: {type: integer, description: Unfinished jobs and pending webhooks that this request has moved.}
     Replication:

@@ -1,0 +1,206 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+const (
+	takeoverPath    = "/internal/regions/takeover"
+	drainCommand    = "aquifer regions drain "
+	takeoverCommand = "aquifer cluster takeover --region "
+)
+
+// The errors of this file's exported methods are faults.
+
+// Drain drains a region, unless it is drained already, and returns the progress.
+func (s *Service) Drain(ctx context.Context, region string, all bool) (client.RegionMove, error) {
+	s.exchange(ctx)
+	if r := s.Records.of(region); !r.Drained || all && !r.All {
+		if err := s.checkDrainable(region); err != nil {
+			return client.RegionMove{}, err
+		}
+		s.command(ctx, region, func(r *record) {
+			if !r.Drained {
+				r.To = ""
+			}
+			r.Drained, r.All = true, all
+		})
+	}
+	return s.drainProgress(region), nil
+}
+
+// DrainProgress returns the progress of a drain.
+func (s *Service) DrainProgress(ctx context.Context, region string) (client.RegionMove, error) {
+	if s.exchange(ctx); !s.Records.of(region).Drained {
+		return client.RegionMove{}, fault.New(fault.Conflict, "region %q is not drained", region)
+	}
+	return s.drainProgress(region), nil
+}
+
+func (s *Service) drainProgress(region string) client.RegionMove {
+	r := s.Records.of(region)
+	move := client.RegionMove{Region: region, To: r.To, Done: r.Done}
+	for _, st := range append([]status{s.status()}, s.recent()...) {
+		if p := st.Total; st.From.Region == region {
+			move.Done = r.Done && p.CommandAt == r.CommandAt && p.done()
+			move.Left, move.Obstacles = p.Left, p.sentences(region)
+			move.Blocked = p.Starting == 0 && len(move.Obstacles) > 0 && (len(p.Problems) > 0 || p.Left <= p.Waiting.total())
+			return move
+		}
+	}
+	if !r.Done {
+		move.Blocked, move.Obstacles = true, []string{"region " + region + " does not respond"}
+	}
+	return move
+}
+
+func (s *Service) checkDrainable(region string) error {
+	statuses := append(s.recent(), s.status())
+	switch err := s.checkListed(region); {
+	case err != nil:
+		return err
+	case !slices.ContainsFunc(statuses, func(st status) bool { return st.From.Region == region }):
+		return fault.New(fault.Conflict, "region %s does not respond or runs an earlier release; if it is lost, run `%s%[1]s`", region, takeoverCommand)
+	case !slices.ContainsFunc(statuses, func(st status) bool { return st.From.Region != region && len(st.Members) > 0 }):
+		return fault.New(fault.Conflict, "no region could take the jobs of %s: the others are down or drained, or run an earlier release", region)
+	}
+	return nil
+}
+
+func (s *Service) checkListed(region string) error {
+	known := append(slices.Collect(maps.Keys(s.silence())), s.Region)
+	if _, recorded := s.Records.all()[region]; recorded || slices.Contains(known, region) {
+		return nil
+	}
+	slices.Sort(known)
+	return fault.New(fault.Invalid, "region must be one of %s, got %.80q", strings.Join(known, ", "), region)
+}
+
+// command applies an operator's change to a record, and passes it on.
+func (s *Service) command(ctx context.Context, region string, edit func(*record)) {
+	s.Records.update(region, func(r *record) {
+		edit(r)
+		r.CommandAt, r.Done = after(r.CommandAt), false
+	})
+	s.Logger.Info("an operator has changed a region", "region", region, "drained", s.Records.of(region).Drained)
+	s.exchange(ctx)
+	s.logFailure(ctx, s.Records.save(ctx)) // the other nodes have it too
+}
+
+// Resume ends the drain of a region. Its jobs stay where they have gone.
+func (s *Service) Resume(ctx context.Context, region string) (client.RegionMove, error) {
+	if s.exchange(ctx); s.Records.of(region).Drained {
+		s.command(ctx, region, func(r *record) { r.Drained, r.All = false, false })
+	}
+	return client.RegionMove{Region: region, Done: true}, s.checkListed(region)
+}
+
+// TakeOverRegion moves the jobs of a dead region to this one.
+func (s *Service) TakeOverRegion(ctx context.Context, region string, all bool) (client.RegionMove, error) {
+	if s.Copies == nil {
+		return client.RegionMove{}, fault.New(fault.NotFound, "a takeover needs AQUIFER_REPLICATION, which is off on this node")
+	}
+	if err := redirect.CheckName(region); err != nil {
+		return client.RegionMove{}, fault.New(fault.Invalid, "%v", err)
+	}
+	return s.takeOverNow(ctx, region, "", all)
+}
+
+// TakeOverNode moves the jobs of a dead node of another region: to its peers if it has any left, and otherwise to this region.
+func (s *Service) TakeOverNode(ctx context.Context, node string, all bool) (client.RegionMove, error) {
+	for _, region := range slices.Sorted(maps.Keys(s.silence())) {
+		switch nodes, err := s.holders(ctx, region, node); {
+		case err != nil:
+			return client.RegionMove{}, err
+		case len(nodes) == 0:
+			continue
+		}
+		got, err := call[takeoverResult](ctx, s.regions(), region, takeoverPath, node)
+		switch {
+		case err != nil:
+			return s.takeOverNow(ctx, region, node, all)
+		case got.Error != "":
+			return client.RegionMove{}, fault.New(got.Kind, "%s", got.Error)
+		}
+		return client.RegionMove{Region: region, To: region, Jobs: got.Jobs, Done: true}, nil
+	}
+	return client.RegionMove{}, fault.New(fault.NotFound, "valkey has no copies of node %q", node)
+}
+
+// takeoverResult is the response at takeoverPath.
+type takeoverResult struct {
+	Jobs  int
+	Kind  fault.Kind
+	Error string
+}
+
+func (s *Service) serveTakeover(ctx context.Context, node string) (result takeoverResult, err error) {
+	if s.Copies == nil {
+		return result, errors.ErrUnsupported
+	}
+	if result.Jobs, err = s.Copies.TakeOver(ctx, node); err != nil {
+		result.Kind, result.Error = fault.KindOf(err), err.Error()
+	}
+	return result, nil
+}
+
+// holders returns the nodes of a region's group, or the one with an ID unless that is empty.
+func (s *Service) holders(ctx context.Context, region, id string) ([]replication.Holder, error) {
+	nodes, err := s.Copies.Region(region).Holders(ctx)
+	if err != nil {
+		return nil, fault.Wrap(fault.Unavailable, err, "valkey is unavailable")
+	}
+	return slices.DeleteFunc(nodes, func(n replication.Holder) bool { return id != "" && n.ID != id }), nil
+}
+
+// takeOverNow takes the jobs of a region's node, or of all its nodes if id is empty.
+func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) (client.RegionMove, error) {
+	nodes, err := s.deadHolders(ctx, region, id)
+	if err != nil {
+		return client.RegionMove{}, err
+	}
+	if r := s.Records.of(region); len(nodes) == 0 && r.Taken || r.retired() {
+		return client.RegionMove{Region: region, To: r.To, Done: true}, nil
+	} else if len(nodes) == 0 {
+		return client.RegionMove{}, cmp.Or[error](s.checkListed(region), fault.New(fault.NotFound, "valkey has no copies of region %q", region))
+	}
+	t := s.newTakeover(region, func(replication.Holder) scope { return scopeOfCommand(all) })
+	if err = t.run(ctx, nodes, 0); err != nil && !fault.Is(err, fault.Conflict) {
+		err = fault.Wrap(fault.Unavailable, err, "the takeover did not finish; repeat the command")
+	}
+	left := t.waiting.total()
+	return client.RegionMove{
+		Region: region, To: s.Region, Jobs: t.moved, Left: left, Done: left == 0, Blocked: left > 0,
+		Obstacles: t.waiting.sentences(takeoverCommand + region),
+	}, err
+}
+
+// deadHolders is holders for a region that is gone. It waits for a few renewals to see that.
+func (s *Service) deadHolders(ctx context.Context, region, id string) ([]replication.Holder, error) {
+	if err := s.Ready(); err != nil {
+		return nil, fault.New(fault.Unavailable, "this node takes no jobs, so send the command to another: %v", err)
+	}
+	running := func(n replication.Holder) bool { return n.Lapsed < s.Copies.StaleAfter() }
+	nodes, err := s.holders(ctx, region, "")
+	if slices.ContainsFunc(nodes, running) && ctxtime.Sleep(ctx, s.Copies.StaleAfter()) {
+		nodes, err = s.holders(ctx, region, "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if region == s.Region || slices.ContainsFunc(nodes, running) || len(s.Router.Responding()[region]) > 0 {
+		return nil, fault.New(fault.Conflict, "region %s is running; stop it before you take over its jobs, or run `%s%[1]s`", region, drainCommand)
+	}
+	return slices.DeleteFunc(nodes, func(n replication.Holder) bool { return id != "" && n.ID != id }), nil
+}

@@ -1,0 +1,163 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+const (
+	statusPath = "/internal/regions/status"
+	// askTimeout bounds a small request to another node.
+	askTimeout = 2 * time.Second
+	// statusTTL is how long a status describes its node.
+	statusTTL = 5 * time.Second
+	// repeatInterval is the time between two rounds that only repeat the records, in case a node has missed one.
+	repeatInterval = 30 * time.Second
+)
+
+// nodeName identifies a node in the fleet.
+type nodeName struct{ Region, ID string }
+
+// status is both the request and the response at statusPath.
+type status struct {
+	From    nodeName
+	Records map[string]record
+	// Silence is for how long each other region has not responded to the node.
+	Silence map[string]time.Duration
+	// Members are the nodes of its region that take jobs. It is empty unless the node is ready.
+	Members   []cluster.Member
+	HasValkey bool
+	// Own is the progress of the node's drain, and Total that of its region's.
+	Own, Total progress
+
+	receivedAt time.Time
+}
+
+func (s *Service) status() status {
+	st := status{
+		From: nodeName{s.Region, s.NodeID}, Records: s.Records.all(), Silence: s.silence(), HasValkey: s.hasValkey(), Total: s.regionProgress(),
+	}
+	s.locked(func() { st.Own = s.own })
+	switch {
+	case s.Ready() != nil:
+	case s.Cluster != nil:
+		st.Members = s.Cluster.Members()
+	default:
+		st.Members = []cluster.Member{{ID: s.NodeID, State: cluster.Active}}
+	}
+	return st
+}
+
+func (s *Service) hasValkey() bool { return s.Copies != nil && s.Copies.Contact() != 0 }
+
+// silence returns for how long each other region has not responded. It includes those that discovery has dropped.
+func (s *Service) silence() map[string]time.Duration {
+	responding, now := s.Router.Responding(), time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for region, nodes := range responding {
+		if len(nodes) > 0 || s.heardAt[region].IsZero() {
+			s.heardAt[region] = now
+			delete(s.noCopies, region)
+		}
+	}
+	silence := make(map[string]time.Duration, len(s.heardAt))
+	for region, at := range s.heardAt {
+		silence[region] = now.Sub(at)
+	}
+	return silence
+}
+
+func (s *Service) serveStatus(_ context.Context, st status) (status, error) {
+	s.receive(st)
+	return s.status(), nil
+}
+
+func (s *Service) receive(st status) {
+	s.Records.merge(st.Records)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st.receivedAt = time.Now()
+	if s.statuses[st.From] = st; st.From.Region != s.Region {
+		s.heardAt[st.From.Region] = st.receivedAt
+	}
+}
+
+// recent returns the other nodes' statuses that have not expired, the latest first.
+func (s *Service) recent() []status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.statuses, func(_ nodeName, st status) bool { return time.Since(st.receivedAt) > statusTTL })
+	return slices.SortedFunc(maps.Values(s.statuses), func(a, b status) int { return b.receivedAt.Compare(a.receivedAt) })
+}
+
+// exchangeLoop exchanges statuses when the records or the nodes have changed, and continuously while the region is drained or the
+// node's lease is in doubt. A healthy fleet exchanges nothing.
+func (s *Service) exchangeLoop(ctx context.Context) {
+	var sent *map[string]record
+	var sentTo []string
+	var sentAt time.Time
+	for range ctxtime.Rounds(ctx, tick) {
+		s.silence()
+		records, nodes := s.Records.current.Load(), s.members().PeerIDs()
+		for _, node := range s.respondingNodes() {
+			nodes = append(nodes, node.URL)
+		}
+		slices.Sort(nodes)
+		changed := records != sent || !slices.Equal(nodes, sentTo)
+		repeat := len(*records) > 0 && time.Since(sentAt) > repeatInterval
+		if changed || repeat || s.Drained() || s.leaseInDoubt() {
+			sent, sentTo, sentAt = records, nodes, time.Now()
+			s.judgeContact(sentAt, s.exchange(ctx))
+		}
+	}
+}
+
+func (s *Service) respondingNodes() []redirect.Node {
+	return slices.Concat(slices.Collect(maps.Values(s.Router.Responding()))...)
+}
+
+// exchange exchanges statuses with all nodes that respond. It returns the other regions that it has reached.
+func (s *Service) exchange(ctx context.Context) (reached map[string]bool) {
+	reached, own := make(map[string]bool), s.status()
+	var asking sync.WaitGroup
+	for _, id := range s.members().PeerIDs() {
+		asking.Go(func() {
+			if st, err := ask[status](ctx, s.members(), id, statusPath, own); err == nil {
+				s.receive(st)
+			}
+		})
+	}
+	for _, node := range s.respondingNodes() {
+		asking.Go(func() {
+			st, err := ask[status](ctx, oneNode{s.regions(), node}, node.Region, statusPath, own)
+			if err == nil {
+				s.receive(st)
+			}
+			if err == nil || errors.Is(err, errors.ErrUnsupported) {
+				s.locked(func() { reached[node.Region] = true })
+			}
+		})
+	}
+	asking.Wait()
+	return reached
+}
+
+// oneNode is a region whose requests all go to one of its nodes.
+type oneNode struct {
+	exchange.Regions
+	node redirect.Node
+}
+
+func (o oneNode) Post(ctx context.Context, _, path string, body []byte) ([]byte, error) {
+	return o.PostTo(ctx, o.node, path, body)
+}

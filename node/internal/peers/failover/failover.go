@@ -1,0 +1,196 @@
+// Package failover moves jobs between regions: those of a lost region by a takeover of their copies (takeover.go), and those of a
+// drained region, or of one that cannot connect to their target, by a handoff (drain.go, unreachable.go). obstacles.go decides which
+// jobs may move.
+//
+// Every node stores a record of each region whose jobs have moved (records.go), and passes it on (exchange.go). The records only
+// direct requests and searches (lookups.go). Which node has a job is decided as within a cluster, by Valkey or by the handoff.
+//
+// Service.mu and the mutexes of its parts are never held during a call to another node, and never two at a time.
+package failover
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/node/agenda"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+// tick is the resolution of the package's timers.
+const tick = 500 * time.Millisecond
+
+// Config configures a Service.
+type Config struct {
+	Region, NodeID string
+	// Mode is the value of AQUIFER_REGION_FAILOVER.
+	Mode string
+	// Takeover is how long the region must be gone before its jobs leave.
+	Takeover time.Duration
+	// QueuedTTL and CompletedTTL are how long order keys and idempotency keys are searched for in other regions after a move.
+	QueuedTTL, CompletedTTL time.Duration
+	SharedKeys              bool // shared idempotency is on
+
+	Records *Records
+	Router  *redirect.Router
+	Store   store.Store
+	Copies  *replication.Replicator // nil without replication
+	Cluster *membership.Cluster     // nil without a cluster
+	Keys    *keylookup.Service      // likewise
+	Order   *ordering.Sequencer     // nil if the store has no order keys
+
+	Taker     *handoff.Taker
+	Holds     *handoff.Holds
+	Scheduler *agenda.Agenda
+	// Unreachable has the other regions as its peers.
+	Unreachable *reach.Mover
+
+	// Ready is the node's readiness.
+	Ready func() error
+	// Lacks names a route or pool that this node does not have, or returns "". Either argument may be empty.
+	Lacks func(route, pool string) string
+	// RoutingKey returns the key that selects a job's owner in a cluster.
+	RoutingKey func(*job.Job) string
+	// HasClient reports whether a client of a route waits at this node for a job.
+	HasClient func(job.ID) bool
+	// Paused reports whether an operator has paused a host or a pool.
+	Paused func(host string) bool
+	// HeldJobs counts the jobs of the store's former node.
+	HeldJobs func() int
+	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
+	Logger   *slog.Logger
+}
+
+// Service is a node's part in the failover between regions. It is safe for concurrent use.
+type Service struct {
+	Config
+	giver      *handoff.Giver
+	doubts     chan struct{} // signalled when a handoff has left jobs in doubt
+	answers    expiring[question, answer]
+	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
+	held       heldJobs
+	failureLog ratelog.Limiter
+
+	mu       sync.Mutex           // guards the fields below
+	heardAt  map[string]time.Time // when each other region last responded, or was first listed
+	statuses map[nodeName]status  // the latest of each other node
+	own      progress             // of this node's drain
+	noCopies map[string]bool      // the silent regions that have nothing in Valkey
+	waiting  map[string]obstacles // the jobs of each lost region that this node has left in Valkey
+}
+
+// New returns a Service that contacts no node before Run.
+func New(c Config) (s *Service, err error) {
+	s = &Service{
+		Config: c, doubts: make(chan struct{}, 1), heardAt: make(map[string]time.Time), statuses: make(map[nodeName]status),
+		noCopies: make(map[string]bool), waiting: make(map[string]obstacles),
+	}
+	s.giver, err = s.newGiver()
+	return s, err
+}
+
+// Routes returns the operator's routes and those between nodes.
+func (s *Service) Routes() []mux.Route {
+	return []mux.Route{
+		peerRoute(statusPath, s.serveStatus),
+		peerRoute(questionPath, s.answerHere),
+		peerRoute(orderPath, s.serveOrder),
+		peerRoute(keyPath, s.serveKey),
+		peerRoute(takeoverPath, s.serveTakeover),
+		{Pattern: "POST " + relayPath + "{node}/{path...}", Access: mux.Peer, Handler: OnlyPeers(s.serveHandoff)},
+	}
+}
+
+// Run follows the other regions until ctx ends, and moves jobs until stopping does.
+func (s *Service) Run(ctx, stopping context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	moving, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(stopping, cancel)()
+	running.Go(func() { s.exchangeLoop(ctx) })
+	running.Go(func() { s.drainLoop(moving) })
+	if s.Copies != nil {
+		running.Go(func() { s.policyLoop(ctx) })
+		running.Go(func() { s.takeoverLoop(moving) })
+		running.Go(func() { ctxtime.Every(ctx, tick, s.releaseHeld) })
+	}
+	if s.automatic() {
+		running.Go(func() { s.Unreachable.Run(moving, s.moveUnreachable) })
+	}
+	for s.giver.Resume(moving) == nil { // it fails only once the store has closed
+		select {
+		case <-s.doubts:
+		case <-moving.Done():
+			return nil
+		}
+	}
+	return nil
+}
+
+// Moving reports whether a search can miss a job because it is moving between regions.
+func (s *Service) Moving() bool { return s.Records.movedWithin(settleTime) }
+
+func (s *Service) automatic() bool { return scopeOfMode(s.Mode) != unresolved }
+
+func (s *Service) members() exchange.Peers {
+	if s.Cluster == nil {
+		return exchange.None{}
+	}
+	return s.Cluster
+}
+
+func (s *Service) regions() exchange.Regions { return exchange.Regions{Router: s.Router} }
+
+// locked calls f with s.mu held.
+func (s *Service) locked(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// logFailure logs an error of background work, which is tried again anyway.
+func (s *Service) logFailure(ctx context.Context, err error) {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	if _, ok := s.failureLog.Allow(time.Minute); ok {
+		s.Logger.Warn("a step of regional failover failed and will be retried", "error", err)
+	}
+}
+
+// Diagnose adds the jobs that cannot run or move to the fleet's health.
+func (s *Service) Diagnose(f *fleetwire.Findings) {
+	if s.held.any() && !s.mayStartCopied() {
+		f.Faultf("Region %s starts no replicated jobs, because it cannot reach Valkey and other regions may have taken them. Restore the link. "+
+			"If Valkey is gone for good, point AQUIFER_VALKEY_URL at a new one.", s.Region)
+	}
+	if s.Drained() {
+		for _, sentence := range s.regionProgress().sentences(s.Region) {
+			f.Faultf("The drain of %s cannot finish: %s.", s.Region, sentence)
+		}
+	}
+	for region, r := range s.Records.all() {
+		var left obstacles
+		if s.locked(func() { left = s.waiting[region] }); r.Taken && !r.Done {
+			for _, sentence := range left.sentences(takeoverCommand + region) {
+				f.Faultf("The takeover of %s cannot finish: %s.", region, sentence)
+			}
+		}
+	}
+}

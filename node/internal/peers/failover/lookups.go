@@ -1,0 +1,119 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Order keys and idempotency keys belong to a region. A client whose region fails goes on in another one, so while jobs can be
+// elsewhere a node searches the other regions too: in Valkey if it can, and otherwise at their nodes.
+
+const (
+	orderPath = "/internal/regions/order"
+	keyPath   = "/internal/regions/key"
+)
+
+// searchable returns the other regions that can have jobs, and those of them that are silent.
+func (s *Service) searchable() (all, silent []string) {
+	responding := s.Router.Responding()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for region := range s.heardAt {
+		switch {
+		case len(responding[region]) > 0:
+			all = append(all, region)
+		case !s.noCopies[region] && !s.Records.Retired(region):
+			all, silent = append(all, region), append(silent, region)
+		}
+	}
+	return all, silent
+}
+
+// inRegions calls find for all regions at once.
+func inRegions[T any](regions []string, find func(region string) (T, error)) ([]T, error) {
+	found := make([]T, len(regions))
+	var asking errgroup.Group
+	for i, region := range regions {
+		asking.Go(func() (err error) {
+			found[i], err = find(region)
+			return err
+		})
+	}
+	err := asking.Wait()
+	return found, err
+}
+
+// Orphan returns a job of a silent region from its copy. It needs replication.
+func (s *Service) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
+	_, silent := s.searchable()
+	for _, region := range silent {
+		if found, ok := s.Copies.Region(region).Orphan(ctx, id); ok {
+			return found, true
+		}
+	}
+	return job.Snapshot{}, false
+}
+
+// findKey returns the job that has a request's idempotency key in a region whose jobs have moved or are about to, or nil. As at other
+// times, a region that cannot be searched does not keep this one from accepting the job.
+func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
+	if q.Route != "" { // its client needs the response, which only the job's own region relays
+		return nil
+	}
+	found, _ := inRegions(s.regionsForKeys(), func(region string) (*keylookup.Found, error) {
+		if !s.hasValkey() {
+			return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, q.Key())
+		}
+		copied, err := s.Copies.Region(region).Find(ctx, q.Key().Hash())
+		return keylookup.Describe(copied), err
+	})
+	return cmp.Or(found...).For(q)
+}
+
+func (s *Service) regionsForKeys() []string {
+	failsOver := s.automatic() && s.hasValkey()
+	moved := !s.SharedKeys && s.Records.movedWithin(s.CompletedTTL)
+	if !failsOver && !moved {
+		return nil
+	}
+	all, silent := s.searchable()
+	return slices.DeleteFunc(all, func(region string) bool {
+		involved := moved && s.involved(region, s.CompletedTTL) || failsOver && slices.Contains(silent, region)
+		return !involved
+	})
+}
+
+// involved reports whether a region is giving jobs away, or has received some within d.
+func (s *Service) involved(region string, d time.Duration) bool {
+	for from, r := range s.Records.all() {
+		if r.movedWithin(d) && (r.To == region || from == region && !r.Done) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *Service) serveKey(ctx context.Context, key job.Key) (*keylookup.Found, error) {
+	holder, err := store.FindKey(ctx, s.Store, key)
+	var stored job.Snapshot
+	if err == nil {
+		stored, err = s.Store.Get(ctx, holder.ID)
+	}
+	switch {
+	case !errors.Is(err, store.ErrNotFound):
+		return keylookup.Describe(stored), err
+	case s.Keys != nil:
+		return s.Keys.OnPeers(ctx, key), nil
+	}
+	return nil, nil //nolint:nilnil // no job has the key
+}

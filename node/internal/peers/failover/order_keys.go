@@ -1,0 +1,92 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// OrderGate extends a region's own gate, which may be nil, to the other regions. New jobs are numbered by the clock, which is exact
+// enough between regions, so only their start waits for a search.
+func (s *Service) OrderGate(local ordering.Peers) ordering.Peers {
+	if local == nil {
+		local = keyorder.Gate{}
+	}
+	return orderGate{local, s}
+}
+
+type orderGate struct {
+	ordering.Peers
+	service *Service
+}
+
+// MayStart implements ordering.Peers. A client notices the loss of its region before any node does, so a fleet with automatic
+// failover always searches the copies.
+func (g orderGate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool) {
+	s := g.service
+	spansRegions := s.automatic() && s.hasValkey() || s.Records.movedWithin(s.QueuedTTL)
+	if !spansRegions {
+		return g.Peers.MayStart(ctx, first)
+	}
+	// A job reaches its new region before it leaves the old one, so two searches cannot both miss it.
+	if waitsFor, ok = g.search(ctx, first); ok && s.Moving() {
+		return g.search(ctx, first)
+	}
+	return waitsFor, ok
+}
+
+func (g orderGate) search(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool) {
+	var local sync.WaitGroup
+	local.Go(func() { waitsFor, ok = g.Peers.MayStart(ctx, first) })
+	next := ordering.Position{Seq: first.Seq, ID: first.ID}
+	found, err := g.service.findOrdered(ctx, keylookup.OrderQuery{Key: first.Key, Next: next})
+	if local.Wait(); found.First.Before(next) {
+		return found.First.ID, false
+	}
+	return waitsFor, ok && err == nil
+}
+
+// findOrdered returns an order key's jobs in the other regions. It returns an error if there may be more.
+func (s *Service) findOrdered(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, _ error) {
+	inValkey := s.hasValkey()
+	cacheable := !inValkey && !s.Moving() // the other regions may be much further away than Valkey
+	if _, local := s.localKeys.get(q.Key); local && cacheable {
+		return found, nil
+	}
+	regions, _ := s.searchable()
+	parts, err := inRegions(regions, func(region string) (ordering.Part, error) {
+		if inValkey {
+			return s.Copies.Region(region).Ordered(ctx, q.Key)
+		}
+		part, err := ask[ordering.Part](ctx, s.regions(), region, orderPath, q)
+		if err != nil && (!s.involved(region, settleTime) || s.silence()[region] > settleTime) {
+			return part, nil //nolint:nilerr // as within a cluster, order keys wait only briefly for a node without replication
+		}
+		return part, err
+	})
+	for _, part := range parts {
+		found.Add(part)
+	}
+	if cacheable && err == nil && found.First == nil {
+		s.localKeys.set(q.Key, struct{}{})
+	}
+	return found, err
+}
+
+func (s *Service) serveOrder(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, err error) {
+	if s.Order == nil {
+		return found, nil
+	}
+	if s.Keys != nil {
+		found, err = s.Keys.FindOrdered(ctx, q)
+	}
+	own, ownErr := s.Order.Part(ctx, q.Key, q.Next.Seq)
+	found.Add(own)
+	return found, errors.Join(err, ownErr)
+}

@@ -1,0 +1,164 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Two groups may be on different shards, so no script can move a copy between them. A takeover across regions has three steps, each
+// of which any node of the new region may repeat:
+//
+//  1. In the old group, the copy moves to an outbox and is listed as taken. The outbox is the inbox of a holder that is no node, so
+//     the old region never takes the copy back.
+//  2. The copy is added to an inbox in the new group, unless that group has it.
+//  3. The copy is deleted from the old group.
+
+// outboxPrefix precedes the new region's name in the name of an outbox. No node ID contains it.
+const outboxPrefix = "="
+
+// exportScript is step 1. Its arguments are the old holder, the outbox and the IDs. It returns how many of the copies have work left,
+// or -1 if the old holder has a lease again.
+const exportScript = `
+local from, to, moved = ARGV[3], ARGV[4], 0
+if call('EXISTS', lease(from)) == 1 then return -1 end
+isFull()
+for i = 5, #ARGV do
+  local id = ARGV[i]
+  local expiry = call('ZSCORE', inbox(from), id)
+  if expiry and call('HGET', copy(id), 'holder') == from then
+    if tonumber(expiry) == 0 then
+      moved = moved + 1
+      markTaken(from, id, call('HINCRBY', copy(id), 'moves', 2))
+    end
+    call('HSET', copy(id), 'holder', to)
+    unlist(from, id)
+    call('ZADD', inbox(to), expiry, id)
+  end
+end
+return moved
+`
+
+// importScript is step 2. Its arguments are the ID of the encryption key, and the fields of each write with the new holder in place
+// of the operation. It works on a full Valkey, because step 3 frees as much.
+const importScript = `
+isFull()
+for i = 4, #ARGV, 9 do
+  local to, id, moves, keep, key, job, state, payload, order = unpack(ARGV, i, i + 8)
+  local name, finished = copy(id), tonumber(keep) > 0
+  local holder = call('HGET', name, 'holder')
+  if holder and string.sub(holder, 1, 1) == '` + outboxPrefix + `' then
+    delete(id, holder)
+    holder = false
+  end
+  if not holder then
+    call('HSET', name, 'holder', to, 'moves', moves, 'finished', finished and '1' or keep, 'key', key, 'cipher', ARGV[3], 'job', job, 'state', state)
+    if payload ~= '' then call('HSET', name, 'payload', payload, 'large', '1') end
+    if key ~= '' and call('SET', index(key), id, 'NX') and finished then call('PEXPIRE', index(key), keep) end
+    if finished then call('PEXPIRE', name, keep) end
+    if order ~= '' and keep == '0' then
+      call('HSET', name, 'order', order)
+      call('ZADD', ordered(order), string.sub(order, 33), id)
+    end
+    call('ZADD', inbox(to), finished and string.format('%d', now + keep) or '0', id)
+  end
+end
+return 0
+`
+
+// exportedScript is step 3. Its arguments are the outbox and the IDs. The old holder may have returned with a job's outcome, and then
+// has the copy again.
+const exportedScript = `
+for i = 4, #ARGV do
+  if call('HGET', copy(ARGV[i]), 'holder') == ARGV[3] then delete(ARGV[i], ARGV[3]) end
+end
+return 0
+`
+
+// Export selects the copies that TakeOver moves.
+type Export struct {
+	// Silence is how long no peer must have vouched for the node.
+	Silence time.Duration
+	// WorkOnly ends the search at the first finished job. Those come last, and may be many.
+	WorkOnly bool
+	Moves    func(store.Handed) bool
+}
+
+// TakeOver moves copies of a node to the inboxes of this region, unless the node has renewed its lease since Holders. It returns how
+// many of them have work left, and how many copies it could not read.
+func (g Region) TakeOver(ctx context.Context, node Holder, e Export) (moved, unreadable int, _ error) {
+	r := g.r
+	left, err := r.count(ctx, g.in(r.scripts.revoke), node.ID, strconv.FormatInt(node.renewedAt, 10), strconv.FormatInt(e.Silence.Milliseconds(), 10))
+	for offset := 0; err == nil && left > 0; {
+		page, bad, err := r.readPage(ctx, g.in(r.scripts.page), node.ID, offset)
+		if err != nil || len(page)+len(bad) == 0 || e.WorkOnly && len(page) > 0 && page[0].Finished() {
+			return moved, unreadable, err
+		}
+		offset, unreadable = offset+len(page)+len(bad), unreadable+len(bad)
+		if page = slices.DeleteFunc(page, func(c jobCopy) bool { return !e.Moves(c.Handed) }); len(page) == 0 {
+			continue
+		}
+		n, err := r.count(ctx, g.in(r.scripts.export), appendIDs(page, node.ID, g.outbox())...)
+		if n < 0 {
+			err = isRunning(node.ID)
+		} else if err == nil {
+			err = g.EmptyOutbox(ctx)
+		}
+		if moved, offset = moved+max(n, 0), offset-len(page); err != nil {
+			return moved, unreadable, err
+		}
+	}
+	if left < 0 {
+		err = isRunning(node.ID)
+	}
+	return 0, 0, err
+}
+
+func (g Region) outbox() string { return outboxPrefix + g.r.cfg.Region }
+
+// EmptyOutbox completes the moves from the region to this one.
+func (g Region) EmptyOutbox(ctx context.Context) error {
+	r := g.r
+	for {
+		page, bad, err := r.readPage(ctx, g.in(r.scripts.page), g.outbox(), 0)
+		if len(page) == 0 {
+			return errors.Join(append(bad, err)...)
+		}
+		if err := r.importCopies(ctx, page); err != nil {
+			return err
+		}
+		if _, err := r.run(ctx, g.in(r.scripts.exported), appendIDs(page, g.outbox())...); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *Replicator) importCopies(ctx context.Context, page []jobCopy) error {
+	args := []string{r.codec.keyID()}
+	for _, c := range page {
+		w, err := r.codec.encode(opPut, c.Handed, stamp{}) // no store of this region has had the job
+		if err == nil {
+			w.op, err = r.newOwner(ctx, c.Job)
+		}
+		if err != nil {
+			return err
+		}
+		args = w.appendTo(args)
+	}
+	got, err := r.runAndWait(ctx, r.link, r.cfg.WaitReplicas, r.scripts.importCopies, args...)
+	if err == nil && !got.confirmed {
+		return errUnavailable
+	}
+	return err
+}
+
+func appendIDs(copies []jobCopy, args ...string) []string {
+	for _, c := range copies {
+		args = append(args, c.Job.ID.String())
+	}
+	return args
+}

@@ -1,0 +1,51 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// CheckedAt returns when the node last knew which of its jobs were taken over. It has no monotonic reading, because that clock stops
+// while a machine is suspended.
+func (r *Replicator) CheckedAt() time.Time { return time.UnixMilli(r.lease.checkedAt.Load()) }
+
+// StaleAfter returns the age from which a lease suggests that its node is gone.
+func (r *Replicator) StaleAfter() time.Duration {
+	return time.Duration(r.staleAfter()) * time.Millisecond
+}
+
+// Contact identifies the node's unbroken contact with Valkey, during which Valkey has lost no data. It is 0 without contact.
+func (r *Replicator) Contact() int64 {
+	if !r.state().reachable() {
+		return 0
+	}
+	return r.lease.view.Load().since
+}
+
+// WasTaken reports whether a job was taken over, and was busy when the node tried to drop it.
+func (r *Replicator) WasTaken(id job.ID) bool {
+	busy := r.lease.undropped.Load()
+	return busy != nil && (*busy)[id]
+}
+
+// MayHaveCopy reports whether another node could take over a job.
+func (r *Replicator) MayHaveCopy(ctx context.Context, id job.ID) bool {
+	s, err := r.cfg.Local.Get(ctx, id)
+	return err == nil && isCopied(s.Job) && !r.acceptedWithoutCopy(ctx, id)
+}
+
+// leftRegion reports whether a job on the taken list has gone to another region.
+func (r *Replicator) leftRegion(ctx context.Context, id job.ID) (bool, error) {
+	if r.cfg.Region == "" {
+		return false, nil
+	}
+	_, err := r.Get(ctx, id)
+	if errors.Is(err, store.ErrNotFound) {
+		return true, nil
+	}
+	return false, err
+}

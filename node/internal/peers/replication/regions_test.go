@@ -1,0 +1,172 @@
+package replication_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// publicTarget is an address that means one server in all regions. world.dial connects it to the test's target.
+const publicTarget = "192.0.2.1:80"
+
+// fleet has one node in each region, named like it. Only ams gets the test's settings.
+type fleet struct {
+	*world
+	ams, iad *member
+	cables   []*cable // those to and from ams
+}
+
+func newFleet(t *testing.T, regions []string, amsEnv ...string) *fleet {
+	f := &fleet{world: newWorld(t)}
+	members, incoming := make(map[string]*member), make(map[string][]*cable)
+	for _, from := range regions {
+		var list []string
+		for _, to := range regions {
+			c := newCable(t, "")
+			incoming[to], list = append(incoming[to], c), append(list, to+"=http://"+c.Addr().String())
+			if from == "ams" || to == "ams" {
+				f.cables = append(f.cables, c)
+			}
+		}
+		env := []string{
+			"AQUIFER_REGION=" + from, "AQUIFER_REGIONS=" + strings.Join(list, ","), "AQUIFER_FLY_POLL_INTERVAL_SECONDS=1",
+			"AQUIFER_PEER_SECRET=a secret of all the nodes", "AQUIFER_TAKEOVER_SECONDS=2",
+		}
+		if from == "ams" {
+			env = append(env, amsEnv...)
+		}
+		members[from] = f.start(from, env...)
+	}
+	for region, cables := range incoming {
+		for _, c := range cables {
+			c.moveTo(members[region].address)
+		}
+	}
+	f.ams, f.iad = members["ams"], members["iad"]
+	f.cables = append(f.cables, f.ams.cable)
+	for _, m := range members {
+		m.awaitCopied()
+		f.until(m.id+" reaches all regions", func() bool {
+			view, _ := m.Regions(t.Context())
+			return len(view.Regions) == len(regions)-1 && view.Regions[len(view.Regions)-1].State == "live"
+		})
+	}
+	if len(amsEnv) > 0 {
+		f.until("ams has stored its policy", func() bool { return f.number("HLEN", "aquifer:{default/ams}:failover") == 1 })
+	}
+	f.ams.pause()
+	f.must(f.ams.PauseTarget(t.Context(), "192.0.2.1"))
+	return f
+}
+
+func (f *fleet) must(_ any, err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fleet) publicJob(key string) client.Submission {
+	s := f.job("user", key)
+	s.URL, s.WebhookURL = "http://192.0.2.1/"+key, ""
+	return s
+}
+
+func (f *fleet) eachCable(do func(*cable)) {
+	for _, c := range f.cables {
+		do(c)
+	}
+}
+
+// takeOver repeats the command until iad has seen that ams is gone.
+func (f *fleet) takeOver(all bool) (move client.RegionMove) {
+	f.until("iad has taken over", func() bool {
+		var err error
+		move, err = f.iad.TakeOverRegion(f.t.Context(), "ams", all)
+		return err == nil
+	})
+	return move
+}
+
+func TestRegionThatIsCutOffRunsNothingThatOthersTake(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad", "ord"}, "AQUIFER_REGION_FAILOVER=jobs")
+	taken := f.ams.submit(f.publicJob("taken"), "replicated")
+	f.ams.submit(f.job("user", "loopback"), "replicated")
+	f.eachCable((*cable).cut)
+	f.iad.awaitJob(taken, job.Completed, job.WebhookNone)
+
+	f.must(f.ams.ResumeTarget(t.Context(), "192.0.2.1"))
+	f.ams.awaitJob(f.ams.submit(f.publicJob("uncopied"), "flush"), job.Completed, job.WebhookNone)
+	f.checkSentOnce(2)
+
+	f.ams.resume()
+	f.eachCable((*cable).mend)
+	f.awaitWebhooks(1)
+	f.ams.awaitJob(taken, job.Completed, job.WebhookNone)
+	if f.checkSentOnce(3); f.sent()["loopback"][0] != "ams" {
+		t.Errorf("the jobs were sent by %v", f.sent())
+	}
+}
+
+func TestLastOfTwoRegionsGoesOnWithoutValkey(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"}, "AQUIFER_REGION_FAILOVER=jobs")
+	later := f.publicJob("later")
+	later.DelayMS = 4000 // beyond the time for a takeover
+	id := f.ams.submit(later, "replicated")
+	f.eachCable((*cable).cut)
+	f.must(f.ams.ResumeTarget(t.Context(), "192.0.2.1"))
+	f.ams.awaitJob(id, job.Completed, job.WebhookNone)
+	f.checkSentOnce(1)
+}
+
+func TestCommandTakesOverARegionInOrder(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	submit := func(m *member, s client.Submission) string {
+		s.OrderKey = "key"
+		return m.submit(s, "replicated")
+	}
+	first := submit(f.ams, f.publicJob("1"))
+	submit(f.ams, f.job("user", "2"))
+	submit(f.ams, f.publicJob("3"))
+	if _, err := f.iad.TakeOverRegion(t.Context(), "ams", false); !fault.Is(err, fault.Conflict) {
+		t.Errorf("the takeover of a running region returned %v", err)
+	}
+	f.ams.die()
+	f.iad.awaitJob(first, job.Queued, job.WebhookNone)
+	if move := f.takeOver(false); move.Left != 1 || !strings.Contains(move.Obstacles[0], "127.0.0.1 is a loopback address") {
+		t.Errorf("got %+v", move)
+	}
+	f.iad.awaitJob(first, job.Completed, job.WebhookNone)
+	last := submit(f.iad, f.publicJob("4"))
+	f.must(f.iad.TakeOverAll(t.Context(), "ams"))
+	f.iad.awaitJob(last, job.Completed, job.WebhookNone)
+	f.awaitWebhooks(1)
+	f.ams.run()
+	if got := strings.Join(f.order, " "); got != "1 2 3 4" || f.ams.backlog() != 0 {
+		t.Errorf("the jobs ran in the order %s, and ams has kept %d", got, f.ams.backlog())
+	}
+}
+
+func TestRepeatedCancellationFollowsAJobToAnotherRegion(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	s := f.publicJob("job")
+	s.DelayMS = 3_600_000
+	id := f.ams.submit(s, "replicated")
+	f.eachCable((*cable).cut)
+	if _, err := f.ams.Cancel(t.Context(), id); !fault.Is(err, fault.Unavailable) {
+		t.Errorf("the cancellation returned %v", err)
+	}
+	f.takeOver(false)
+	f.until("iad has the job", func() bool { return f.iad.backlog() == 1 })
+	f.eachCable((*cable).mend)
+	f.until("the cancellation is confirmed", func() bool {
+		_, err := f.ams.Cancel(t.Context(), id)
+		return err == nil
+	})
+	if got, err := f.iad.Get(t.Context(), id); got.Status != job.Failed {
+		t.Errorf("the job is %s: %v", got.Status, err)
+	}
+}

@@ -1,0 +1,154 @@
+package regions_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func eachSize(t *testing.T, play func(t *testing.T, w *world), edit ...func(*node.Config)) {
+	t.Run("lone nodes", func(t *testing.T) { run(t, 1, play, edit...) })
+	t.Run("clusters", func(t *testing.T) { run(t, 2, play, edit...) })
+}
+
+func TestDrainMovesJobsResultsAndKeysToTheNearestRegion(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		ids := []string{w.submit(w.ams[0], "finished"), w.submit(w.ams[0], "delayed", delayed)}
+		cancelled := w.submit(w.ams[0], "cancelled", delayed)
+		for i := range 20 {
+			ids = append(ids, w.submit(w.ams[0], fmt.Sprint("queued-", i)))
+		}
+		w.retire()
+		if slices.Contains(w.ran(), "delayed") {
+			t.Error("the move has ended a delay")
+		}
+		if _, err := w.ord[0].Client().Cancel(t.Context(), cancelled); err != nil {
+			t.Error(err)
+		}
+		for _, n := range slices.Concat(w.iad, w.ord) {
+			if w.submit(n, "finished") != ids[0] || w.submit(n, "delayed", delayed) != ids[1] {
+				t.Errorf("%s has accepted an idempotency key again", n.Name)
+			}
+		}
+		w.finish(ids...)
+		w.wantRuns(len(ids))
+		if _, err := w.ord[0].Client().Get(t.Context(), ids[0][:28]+"00000000"); !fault.Is(err, fault.NotFound) {
+			t.Errorf("an unknown ID got %v", err)
+		}
+	})
+}
+
+func TestOrderHoldsForAClientThatLeavesADrainedRegion(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		var ids, want []string
+		for i, n := range []*nodetest.Node{w.ams[0], w.ord[0], w.iad[0], w.ams[0]} {
+			for range 6 {
+				want = append(want, strconv.Itoa(len(want)))
+				ids = append(ids, w.submit(n, want[len(ids)], ordered))
+				time.Sleep(time.Millisecond)
+			}
+			if _, err := n.Client().DrainRegion(t.Context(), "ams", false); err != nil {
+				t.Fatal(i, err)
+			}
+		}
+		w.retire()
+		if w.finish(ids...); !slices.Equal(w.ran(), want) {
+			t.Errorf("the jobs ran in the order %v", w.ran())
+		}
+	})
+}
+
+func TestDrainOutlastsARestartUntilItIsUndone(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		w.retire()
+		for _, n := range w.ams {
+			if n.Start(); n.Client().Ready(t.Context()) == nil {
+				t.Errorf("%s is ready after its restart", n.Name)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		w.finish(w.submit(w.ams[1], "passed on"))
+		if err := w.iad[1].Client().ResumeRegion(t.Context(), "ams"); err != nil {
+			t.Fatal(err)
+		}
+		w.Until(3*time.Second, "ams is ready", func() bool { return w.ams[1].Client().Ready(t.Context()) == nil })
+		w.finish(w.submit(w.ams[1], "kept"))
+		if got := w.target.Requests(); !strings.HasPrefix(sender(got[0]), "iad") || !strings.HasPrefix(sender(got[1]), "ams") {
+			t.Errorf("the jobs ran at %s and %s", sender(got[0]), sender(got[1]))
+		}
+	})
+}
+
+func TestDrainMovesWorkForPrivateAddressesOnlyWithAll(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		w.iad[0].KeepsWork = true
+		w.submit(w.ams[0], "private", delayed, func(s *client.Submission) { s.URL = "http://10.1.2.3/" })
+		w.submit(w.ams[0], "loopback", delayed, func(s *client.Submission) { s.WebhookURL = "http://localhost:9/" })
+		w.submit(w.ams[0], "public", delayed)
+		move := w.drain(false)
+		if text := strings.Join(move.Obstacles, "\n"); move.Done || move.Left != 2 ||
+			!strings.Contains(text, "10.1.2.3 is a private") || !strings.Contains(text, "localhost is a loopback") {
+			t.Errorf("without all: %+v", move)
+		}
+		if move = w.drain(true); !move.Done {
+			t.Errorf("with all: %+v", move)
+		}
+	})
+}
+
+func TestDrainWaitsForAMemberThatIsDown(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		var ids []string
+		for i := range 8 {
+			ids = append(ids, w.submit(w.ams[0], strconv.Itoa(i), delayed))
+		}
+		time.Sleep(time.Second)
+		w.ams[1].Kill(nodetest.ProcessDeath)
+		if move := w.drain(false); move.Done || !strings.Contains(move.Obstacles[0], "ams-2") {
+			t.Errorf("the drain ended with %+v", move)
+		}
+		w.ams[1].Start()
+		time.Sleep(5 * time.Second)
+		w.retire()
+		w.finish(ids...)
+	})
+}
+
+// The sender dies while iad has the batch and its response is on the way.
+func TestCrashDuringADrainRepeatsNothing(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		id := w.submit(w.ams[0], "job", delayed)
+		if _, err := w.ams[0].Client().DrainRegion(t.Context(), "ams", false); err != nil {
+			t.Fatal(err)
+		}
+		for w.iad[0].Gauge("aquifer_delayed_jobs") == 0 {
+			time.Sleep(20 * time.Millisecond)
+		}
+		w.ams[0].Kill(nodetest.ProcessDeath)
+		w.ams[0].Start()
+		time.Sleep(5 * time.Second)
+		if move := w.drain(false); !move.Done {
+			t.Errorf("the drain ended with %+v", move)
+		}
+		w.finish(id)
+		w.wantRuns(1)
+	})
+}
+
+func TestDrainRejectsAnUnknownRegionAndTheLastOne(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		for _, c := range [][2]string{{"asm", `one of ams, iad, ord, got "asm"`}, {"ams", "<nil>"}, {"iad", "<nil>"}, {"ord", "no region could take"}} {
+			if _, err := w.ord[0].Client().DrainRegion(t.Context(), c[0], false); !strings.Contains(fmt.Sprint(err), c[1]) {
+				t.Errorf("drain %s: got %v, want %s", c[0], err, c[1])
+			}
+		}
+	})
+}
