@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/drain"
@@ -22,10 +24,12 @@ func (n *Node) addRegistry(p *parts, port string) error {
 	if c.URL == "" {
 		return nil
 	}
+	report := c.report()
+	report.NodeID, report.Region, report.Version = n.cfg.memberID(), cmp.Or(n.cfg.Regions.Self, n.cfg.Cluster.Region), version.String()
 	pings := &signing.Pings{Signer: p.signer}
 	registration, err := registry.New(registry.Config{
 		URL: c.URL, Port: port, Interval: c.Interval(), Withdrawal: min(registry.DefaultWithdrawal, n.cfg.ShutdownTimeout()/2),
-		Report:    func() registry.Report { return p.report(c.report()) },
+		Report:    func() registry.Report { return p.report(report) },
 		Ready:     p.ready,
 		Transport: pings, Sealer: pings, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -45,6 +46,32 @@ func (c *Config) fileSum() [sha256.Size]byte {
 	})
 	text, _ := json.Marshal(routes) // cannot fail for valid routes; fmt would print their pointers
 	return sha256.Sum256(fmt.Append(text, c.Targets, c.Webhooks))
+}
+
+// regionDigests returns the value of diagnosis.Checks.Digests. One file gives each region its own backends if their URLs have
+// {region}, so the file has a second digest, without the region's name.
+func (n *Node) regionDigests() map[string][]string {
+	digests := func(sum [sha256.Size]byte) []string { return drift.Digests(n.cfg.Cluster.PeerSecret, sum[:]) }
+	applied := cmp.Or(n.reloads.applied.Load(), &n.cfg)
+	neutral := *applied
+	neutral.Routes = convertValues(applied.Routes, func(r Route) Route {
+		if r.Backends != nil {
+			backends := slices.Clone(*r.Backends)
+			for i, b := range backends {
+				backends[i].URL = strings.ReplaceAll(b.URL, n.cfg.Regions.Self, "")
+			}
+			r.Backends = &backends
+		}
+		return r
+	})
+	var tokenSum [sha256.Size]byte
+	if tokens := n.tokens.Load(); tokens != nil {
+		tokenSum = tokens.Sum()
+	}
+	return map[string][]string{
+		"routes or limits": slices.Concat(digests(applied.fileSum()), digests(neutral.fileSum())),
+		"tokens":           digests(tokenSum),
+	}
 }
 
 // updateDigest passes the configuration in effect to the drift monitor. The caller holds n.reloads.mu.

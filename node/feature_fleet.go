@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -9,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 )
@@ -25,9 +27,13 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 		return err
 	}
 	startedAt := time.Now().UnixMilli()
+	table := n.addCensus(p)
 	service := &fleet.Service{
 		NodeID: n.cfg.memberID(), Members: p.members, Draining: n.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
 		Regions: p.regions, Reload: n.reloadAndReport, Compare: n.compareMembers,
+		Listing: &p.listing, Census: table,
+		Checks: func(ctx context.Context) diagnosis.Checks { return n.checks(ctx, p, table) },
+		Copies: func(ctx context.Context, region, id string) (int, bool) { return n.copiesOf(ctx, p, region, id) },
 		Load: func() fleet.Load {
 			load := fleet.Load{
 				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: in.Accepted(), Backlog: p.jobs.Stats().Backlog,

@@ -103,9 +103,10 @@ func (n *Node) newRegionRouter(p *parts, peers *egress.Client, signer cluster.Se
 	if err != nil {
 		return nil, err
 	}
+	p.listing.Provider = provider
 	c := n.cfg.Regions
 	return redirect.New(redirect.Config{
-		Self: c.Self, NodeID: n.cfg.memberID(), Provider: provider, ProviderName: c.provider(), Pins: pins, Seal: signer, Dial: peers.Dial,
+		Self: c.Self, NodeID: n.cfg.memberID(), Provider: &p.listing, ProviderName: c.provider(), Pins: pins, Seal: signer, Dial: peers.Dial,
 		PollInterval: seconds(c.PollSeconds), HopTimeout: n.cfg.Proxy.DirectTimeout() + hopMargin, MaxRegions: c.MaxHops,
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL: n.cfg.QueuedTTL() + max(n.cfg.FailedTTL(), n.cfg.CompletedTTL()), CompletedPinTTL: n.cfg.CompletedTTL(),

@@ -65,6 +65,10 @@ func servedLabels(t *testing.T) map[string][]string {
 	}
 	served := map[string][]string{certificateExpiry: {"job", "instance"}}     // only a node with TLS serves it
 	served["aquifer_cluster_differing_members"] = []string{"job", "instance"} // only a member does
+	// These need regions or Valkey.
+	served["aquifer_regions_lost"] = []string{"job", "instance"}
+	served["aquifer_cluster_valkey_failures_total"] = []string{"job", "instance", "call"}
+	served["aquifer_remote_claims_total"] = []string{"job", "instance", "outcome"}
 	for _, f := range families {
 		name, labels := f.GetName(), []string{"job", "instance"}
 		for _, l := range f.GetMetric()[0].GetLabel() {

@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
@@ -126,6 +127,7 @@ type parts struct {
 	targets      *targets.Service
 	admission    *admission.Controller
 	regions      *redirect.Router    // nil without regions
+	listing      fleet.Listing       // the provider of regions
 	pins         redirect.Pins       // nil without regions
 	regionMoves  *failover.Records   // nil without regions
 	regionReach  *reach.Monitor      // nil without regions or a peer secret

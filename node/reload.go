@@ -32,6 +32,7 @@ type reloads struct {
 
 	fileSum [sha256.Size]byte             // of the YAML file in effect; mu guards it
 	drift   atomic.Pointer[drift.Monitor] // nil without a cluster
+	applied atomic.Pointer[Config]        // with the YAML file in effect; nil before the first reload
 }
 
 // The values of the metric label source.
@@ -165,6 +166,7 @@ func (n *Node) reloadTargets() ([]settings.Warning, error) {
 	}
 	routes.SetRoutes(table)
 	n.reloads.fileSum = fresh.fileSum()
+	n.reloads.applied.Store(&fresh)
 	n.updateDigest()
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil

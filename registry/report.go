@@ -17,6 +17,10 @@ type Load struct {
 // Report is what a ping says about a node besides its port and its state. Empty fields other than Load are omitted.
 type Report struct {
 	Load
+	// NodeID, Region and Version identify the node and its release.
+	NodeID  string `json:"node_id,omitempty"`
+	Region  string `json:"region,omitempty"`
+	Version string `json:"version,omitempty"`
 	// ReservedFor is the ID of the only user that the node is meant for.
 	ReservedFor string `json:"reserved_for,omitempty"`
 	// Role is "http" or "ws" for a node that is meant for only that kind of traffic.

@@ -35,6 +35,7 @@ type commands struct {
 	Save  backupCommand  `cmd:"" group:"Operation:" name:"backup" help:"Save a backup of a running node."`
 	Load  restoreCommand `cmd:"" group:"Operation:" name:"restore" help:"Create a node's files from a backup."`
 
+	Whole fleetCommand   `cmd:"" group:"Fleet:" name:"fleet" help:"Show what is wrong in any region or node, and what to do."`
 	Nodes clusterCommand `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
 	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions, or drain one."`
 

@@ -10,7 +10,7 @@ import (
 // demoCommand runs temporary nodes with simulated backends and clients.
 type demoCommand struct {
 	Console bool `xor:"demo" help:"Keep a node busy with model calls and jobs, and print the address of its web console."`
-	Fleet   bool `xor:"demo" help:"Run three regions of two nodes, and fail their backends and nodes with key presses."`
+	Fleet   bool `xor:"demo" help:"Run three regions of two nodes, and fail backends, nodes and regions with key presses."`
 }
 
 func (c demoCommand) Run(p *process) error {
@@ -38,7 +38,8 @@ loopback ports, and the demo removes its files when it ends.
 With --console, one user's coding agents fill two simulated GPU servers while another user chats.
 
 With --fleet, each of the six nodes is a process. The distances, backends and clients are simulated.
-Without a terminal, the demo fails a backend and kills a node by itself. It ends with a report.
+Without a terminal, the demo fails a backend, a node and a region by itself. It ends with a report.
+It has no Valkey, so the jobs of a lost region wait until that region returns.
 
 Try next: aquifer proxy --help
 `

@@ -36,6 +36,8 @@ type nodeStatus struct {
 	Routes   []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 	// Traffic covers the cluster. It is zero without an admin token, and with --user.
 	Traffic client.TrafficReport `json:"traffic,omitzero"`
+	// Faults covers the fleet. It is empty with a user token.
+	Faults []string `json:"faults,omitempty"`
 }
 
 func (c *statusCommand) Run(p *process, node *client.Client) error {
@@ -64,6 +66,9 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 	if err == nil {
 		s.Targets, err = node.Targets(ctx)
 	}
+	if err == nil {
+		s.Faults, err = readFaults(ctx, node)
+	}
 	if isForbidden(err) {
 		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
 	} else if err != nil {
@@ -89,6 +94,7 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 // format renders the status of the node at base as human-readable text.
 func (s nodeStatus) format(base string) string {
 	var b strings.Builder
+	printFindings(&b, "FAULT", s.Faults)
 	printTraffic(&b, s.Traffic)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
@@ -223,8 +229,9 @@ func (*statusCommand) examples() string {
   watch aquifer status
   aquifer status --json | jq .stats.backlog
 
-The status opens with the state of each busy route in the whole cluster, and with what takes the time
-of its backends. That part needs an admin token if the node has tokens.
+The status opens with the faults that aquifer fleet shows. Then comes the state of each busy route in
+the whole cluster, and what takes the time of its backends. That part needs an admin token if the node
+has tokens.
 
   agent       the name that a program gives itself, or "browsers"
   DEMAND      the share of the backend time that all requests would take, including the unsent ones

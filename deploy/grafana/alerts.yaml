@@ -9,6 +9,23 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
           description: The jobs on the node's disk wait until it runs again. Restart it on the same volume.
+      - alert: AquiferRegionLost
+        expr: max by (job) (aquifer_regions_lost) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A region is lost or cut off.
+          description: Its queued jobs may be waiting. Run aquifer fleet, which names the region, its jobs and the remedy.
+      - alert: AquiferValkeyFailing
+        expr: >-
+          sum by (job, instance) (rate(aquifer_cluster_valkey_failures_total[1m])) > 0
+          or sum by (job, instance) (rate(aquifer_remote_claims_total{outcome="failed"}[1m])) > 0
+          or sum by (job, instance) (aquifer_replication_up) == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use Valkey."
+          description: A repeated job may run twice, and new jobs get no copy. Run aquifer fleet, which shows the error and the affected nodes.
       - alert: AquiferDiskFull
         expr: aquifer_store_disk_full == 1 or aquifer_admission_disk_full == 1
         for: 1m

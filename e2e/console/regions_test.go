@@ -50,7 +50,7 @@ func TestRegionsPageDrawsFailuresAndTraffic(t *testing.T) {
 	n := startNode(t, "AQUIFER_REGION=ord", "AQUIFER_REGIONS=iad="+iad.URL+",ams="+fakeRegion(t, nil).URL+",syd="+gone.URL)
 	p := openConsole(n, "")
 	p.inspect("regions-failures", "#/regions",
-		"No backend of /via/chat is healthy", "100 calls/s to ord", "This region runs an older release", "0 of 1 node live")
+		"No backend of /via/chat is healthy", "100 calls/s to ord", "This region runs an older release", "0 of 1 node live", "Region syd is lost")
 	p.waitFor(`document.querySelector('[data-key="flow iad ord"]')?.textContent === "100 calls/s"`)
 	p.waitFor(`document.querySelector('svg.fleet').ariaLabel === "ams: live, iad: backends down, ord: live, syd: down"`)
 

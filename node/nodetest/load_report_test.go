@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/registry"
@@ -76,13 +77,15 @@ func TestPingsReportLoadAndPlacement(t *testing.T) {
 		time.Sleep(registry.DefaultInterval)
 		got := c.lastReport()
 		want := registry.Report{
-			Load:        registry.Load{Fullness: 10, HTTPUsers: 1, HTTPCapacity: max(got.HTTPCapacity, 1), WSCapacity: got.WSCapacity},
+			Load:   registry.Load{Fullness: 10, HTTPUsers: 1, HTTPCapacity: max(got.HTTPCapacity, 1), WSCapacity: got.WSCapacity},
+			NodeID: "one", Region: "ord", Version: version.String(),
 			ReservedFor: "ada", Role: "http", Pools: []string{"eu", "gpu"},
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}, backlogOfTen, func(c *node.Config) {
+		c.Cluster.Region = "ord"
 		c.Registry.ReservedFor, c.Registry.Role, c.Registry.Pools = "ada", "HTTP", "eu, gpu,"
 	})
 }

@@ -1,8 +1,8 @@
-// Package fleet serves GET /fleet, the state of every region and node, which the console's Regions page draws, and
-// POST /fleet/reload.
+// Package fleet serves GET /fleet, the state of every region and node, which the console's Regions page draws,
+// GET /fleet/health and POST /fleet/reload.
 //
 // The node asks one node of each other region, and that node asks the members of its cluster. A report therefore costs one request
-// to each other region, and covers the nodes behind a region's load balancer. Nothing is collected between requests.
+// to each other region, and covers the nodes behind a region's load balancer.
 package fleet
 
 import (
@@ -21,6 +21,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/fleet/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -60,6 +62,12 @@ type Service struct {
 	Reload  func() (client.Reloaded, error)
 	Compare func(context.Context) (differing, unknown []string)
 
+	Listing *Listing
+	Census  *census.Table
+	Checks  func(context.Context) diagnosis.Checks
+	// Copies returns what Valkey shows of an absent node's jobs.
+	Copies func(ctx context.Context, region, id string) (waiting int, takenOver bool)
+
 	Seal      cluster.Seal
 	Transport http.RoundTripper
 }
@@ -67,11 +75,22 @@ type Service struct {
 // Routes returns the public routes, and those through which they reach other nodes.
 func (s *Service) Routes() []mux.Route {
 	region := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == checksQuery {
+			httpjson.Write(w, http.StatusOK, s.checkCluster(r.Context()))
+			return
+		}
 		httpjson.Write(w, http.StatusOK, s.localNodes(r.Context()))
 	}
-	node := func(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, http.StatusOK, s.self()) }
+	node := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == checksQuery {
+			httpjson.Write(w, http.StatusOK, s.checkSelf(r.Context()))
+			return
+		}
+		httpjson.Write(w, http.StatusOK, s.self())
+	}
 	return []mux.Route{
 		{Pattern: "GET /fleet", Access: mux.API, Handler: http.HandlerFunc(s.serveFleet)},
+		{Pattern: "GET /fleet/health", Access: mux.API, Handler: http.HandlerFunc(s.serveHealth)},
 		{Pattern: "GET " + regionPath, Access: mux.Peer, Handler: http.HandlerFunc(region)},
 		{Pattern: "GET " + nodePath, Access: mux.Peer, Handler: http.HandlerFunc(node)},
 		{Pattern: "POST /fleet/reload", Access: mux.Admin, Handler: http.HandlerFunc(s.serveReload)},
@@ -160,11 +179,14 @@ func (s *Service) send(ctx context.Context, method, to, url string, report any) 
 		return json.UnmarshalRead(io.LimitReader(resp.Body, maxReportBytes), report)
 	case http.StatusNotFound:
 		return errOlderRelease
-	case http.StatusUnprocessableEntity: // a node has rejected its files
+	case http.StatusUnprocessableEntity, http.StatusUnauthorized: // a node has rejected its files, or the request
 		var body struct {
 			Error string `json:"error"`
 		}
 		_ = json.UnmarshalRead(io.LimitReader(resp.Body, maxReportBytes), &body) // the status then has to do
+		if resp.StatusCode == http.StatusUnauthorized && body.Error != cluster.ErrSealNotForUs.Error() {
+			return signatureError("status 401: " + body.Error)
+		}
 		return errors.New(cmp.Or(body.Error, resp.Status))
 	default:
 		return fmt.Errorf("the response had status %d", resp.StatusCode)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
@@ -32,10 +33,11 @@ type fleet struct {
 
 	cancel context.CancelCauseFunc // ends the nodes and the clients
 	began  time.Time
-	event  string // the latest change
+	event  string       // the latest change
+	fault  atomic.Value // a string; see watchFaults
 }
 
-// Fleet runs three regions of two nodes with simulated traffic, and ends with a report. Key presses fail and heal backends and nodes.
+// Fleet runs three regions of two nodes with simulated traffic, and ends with a report. Key presses fail and heal its parts.
 // Without a terminal, a script presses the keys. nodeCommand must start a process that calls FleetNode. The files stay in dir.
 func Fleet(ctx context.Context, dir string, nodeCommand []string, stdin io.Reader, stdout io.Writer) error {
 	f := &fleet{regions: newRegions(), traffic: newTraffic(), screen: newScreen(stdout)}
@@ -83,7 +85,7 @@ func (f *fleet) start(ctx context.Context, dir string, nodeCommand []string) err
 			return err
 		}
 	}
-	return nil
+	return f.watchFaults(ctx, "http://"+proxy.Addr)
 }
 
 func (f *fleet) serve(ctx context.Context, h http.Handler) (*http.Server, error) {
@@ -159,10 +161,12 @@ func (f *fleet) show() error {
 	return err
 }
 
-// press fails or heals the backend of the region whose initial is key, or kills or restarts the node whose number it is.
+// press fails or heals the backend of the region whose initial is key, or kills or restarts the node or region whose number it is.
 func (f *fleet) press(ctx context.Context, key byte) error {
 	for _, r := range f.regions {
 		switch {
+		case key == f.regionKey(r):
+			return f.toggleRegion(ctx, r)
 		case key != r.name[0]:
 		case r.failed.Load():
 			r.failed.Store(false)

@@ -43,12 +43,13 @@ func keyboard(ctx context.Context, stdin io.Reader) (_ <-chan byte, restore func
 	return keys, func() { _ = term.Restore(fd, original) } // fails only if the terminal has hung up
 }
 
-// tour returns the key presses of a demo that has no keyboard: ord's backend fails and heals, and then node iad-2 dies and returns.
+// tour returns the key presses of a demo that has no keyboard: ord's backend fails and heals, and then node iad-2 and all of ams
+// die and return in turn.
 func tour(ctx context.Context) <-chan byte {
 	keys := make(chan byte)
 	go func() {
 		defer close(keys)
-		for _, key := range []byte("oo44q") {
+		for _, key := range []byte("oo4477q") {
 			if !ctxtime.Sleep(ctx, 5*time.Second) {
 				return
 			}

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
+func TestFleetSurvivesAFailedBackendAKilledNodeAndALostRegion(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	f := &fleet{regions: newRegions(), traffic: newTraffic(), screen: newScreen(io.Discard)}
@@ -59,6 +59,11 @@ func TestFleetSurvivesAFailedBackendAndAKilledNode(t *testing.T) {
 	if resp.StatusCode != http.StatusOK {
 		t.Errorf("after the kill, the console responds with %s", resp.Status)
 	}
+	must(f.press(ctx, '7'))
+	for ; !strings.Contains(f.view().fault, "Region ams is lost"); ctxtime.Sleep(ctx, 20*time.Millisecond) {
+		must(context.Cause(ctx))
+	}
+	must(f.press(ctx, '7'))
 	f.traffic.stopped.Store(true)
 	must(f.startNodes(ctx))
 	for ; f.traffic.jobs.snapshot().open() > 0; ctxtime.Sleep(ctx, 20*time.Millisecond) {

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 type fleetView struct {
 	elapsed        time.Duration
 	console, event string
+	fault          string
 	regions        []string // a row for each
 	kinds          []kind
 	crossed, gaps  int64
@@ -29,6 +31,7 @@ func (f *fleet) view() fleetView {
 		elapsed: time.Since(f.began), console: f.console, event: f.event, gaps: t.gaps.Load(),
 		kinds: []kind{{"route calls", t.calls.snapshot()}, {"jobs", t.jobs.snapshot()}, {"WebSocket messages", t.messages.snapshot()}},
 	}
+	v.fault, _ = f.fault.Load().(string)
 	for _, r := range f.regions {
 		v.regions = append(v.regions, f.row(r))
 		for name, count := range r.servedIn {
@@ -40,13 +43,13 @@ func (f *fleet) view() fleetView {
 	return v
 }
 
-// row renders a region, with the keys of its backend and its nodes.
+// row renders a region, with its key and those of its backend and its nodes.
 func (f *fleet) row(r *region) string {
 	backend := "up"
 	if r.failed.Load() {
 		backend = "FAILED"
 	}
-	row := fmt.Sprintf("  %s  [%c] %-6s", r.name, r.name[0], backend)
+	row := fmt.Sprintf("  [%c] %s  [%c] %-6s", f.regionKey(r), r.name, r.name[0], backend)
 	for _, p := range r.nodes {
 		state := [...]string{killed: "KILLED", starting: "starts", running: "up"}[p.state.Load()]
 		row += fmt.Sprintf("  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state)
@@ -69,15 +72,16 @@ func (v fleetView) frame() []string {
 		[]string{
 			"The console is at " + v.console,
 			"",
-			fmt.Sprintf("%74s", "calls served in"),
-			fmt.Sprintf("       %-12s%-34s%7s%7s%7s", "backend", "nodes", "ams", "iad", "ord"),
+			fmt.Sprintf("%78s", "calls served in"),
+			fmt.Sprintf("  %-9s%-12s%-34s%7s%7s%7s", "region", "backend", "nodes", "ams", "iad", "ord"),
 		},
 		v.regions, []string{""}, v.table("open"),
 		[]string{
 			"",
 			fmt.Sprintf("  %3.0f s  %s", v.elapsed.Seconds(), v.event),
+			"  " + v.fault,
 			"",
-			"Press a key in [brackets] to fail or heal a backend or a node, and q to end.",
+			"Press a key in [brackets] to fail or heal that part, and q to end.",
 		})
 }
 
@@ -96,7 +100,7 @@ func (v fleetView) line() string {
 	for _, k := range v.kinds {
 		line += fmt.Sprintf("  %s %d/%d", k.name, k.done, k.sent)
 	}
-	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line, v.crossed, v.event), " ")
+	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line, v.crossed, cmp.Or(v.event, v.fault)), " ")
 }
 
 // report returns the closing text. Work that is still open is lost only if the fleet has had time to settle.

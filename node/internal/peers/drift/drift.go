@@ -55,26 +55,30 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor, which contacts no member before Set.
 func NewMonitor(selfID string, peers exchange.Peers, secrets []string) *Monitor {
-	if len(secrets) == 0 { // such a cluster cannot have tokens or API keys
-		secrets = []string{""}
-	}
 	m := &Monitor{selfID: selfID, secrets: secrets, members: make(map[string]observation)}
 	m.Rounds = exchange.Rounds[observation]{Peers: peers, Update: m.update, Enabled: func() bool { return m.digests() != nil }}
 	return m
 }
 
-// Set records this node's configuration, in a form that is the same on all nodes that agree.
-func (m *Monitor) Set(configuration []byte) {
-	var digests []string
-	for _, secret := range m.secrets {
+// Digests returns the digest of a configuration under each secret.
+func Digests(secrets []string, configuration []byte) (digests []string) {
+	if len(secrets) == 0 { // such a cluster cannot have tokens or API keys
+		secrets = []string{""}
+	}
+	for _, secret := range secrets {
 		mac := hmac.New(sha256.New, []byte(secret))
 		mac.Write([]byte(PeerPath)) // a digest must never be the signature of a request
 		mac.Write(configuration)
 		digests = append(digests, hex.EncodeToString(mac.Sum(nil)))
 	}
+	return digests
+}
+
+// Set records this node's configuration, in a form that is the same on all nodes that agree.
+func (m *Monitor) Set(configuration []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.own = digests
+	m.own = Digests(m.secrets, configuration)
 }
 
 func (m *Monitor) digests() []string {

@@ -65,6 +65,9 @@ type Heir struct {
 	unsaved  bool // the store lacks identity
 }
 
+// Former returns the nodes that had the store before this one.
+func (h *Heir) Former() []Node { return h.former }
+
 // Held returns the number of held jobs and webhooks.
 func (h *Heir) Held() int { return int(h.held.Load()) }
 

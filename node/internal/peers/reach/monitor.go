@@ -221,6 +221,22 @@ func (m *Monitor) anyCutOff() bool { return m != nil && m.cutOff.Load() > 0 }
 // CutOff reports whether this node connects to none of a target's addresses, while a peer connects to one. m may be nil.
 func (m *Monitor) CutOff(target string) bool { return m.peersFor(target) != nil }
 
+// CutOffAddresses returns the sorted addresses to which only peers connect. m may be nil.
+func (m *Monitor) CutOffAddresses() (addresses []string) {
+	if !m.anyCutOff() {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for address, s := range m.suspects {
+		if s.peers != nil {
+			addresses = append(addresses, address)
+		}
+	}
+	slices.Sort(addresses)
+	return addresses
+}
+
 // Declines is CutOff for a new request whose client waits. After the node has lost one target, it first checks the others, because
 // a request that is written to a dead idle connection cannot move. m may be nil.
 func (m *Monitor) Declines(ctx context.Context, q *job.Request) bool {

@@ -14,8 +14,44 @@ paths:
               schema: {$ref: "#/components/schemas/Fleet"}
         "404": {$ref: "#/components/responses/NotFound"}
         default: {$ref: "#/components/responses/Error"}
+  /fleet/health:
+    get:
+      operationId: getFleetHealth
+      tags: [node]
+      summary: Get what is wrong in any region or node
+      description: The node asks the other nodes, and responds within 4 seconds. It needs neither regions nor a cluster.
+      responses:
+        "200":
+          description: The findings and the nodes, with or without faults.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/FleetHealth"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
+    FleetHealth:
+      type: object
+      required: [seen_from, faults, notices, regions]
+      properties:
+        seen_from: {type: string, description: The ID of the node that responds.}
+        faults: {type: array, items: {type: string}, description: What is wrong and what to do. The wording may change.}
+        notices: {type: array, items: {type: string}, description: States that may be intended.}
+        regions: {type: array, items: {$ref: "#/components/schemas/FleetHealthRegion"}}
+    FleetHealthRegion:
+      type: object
+      required: [name, state, nodes]
+      properties:
+        name: {type: string, description: Empty without regions.}
+        state: {type: string, description: "`live`, `drained`, `asleep`, `lost` or `unknown`."}
+        nodes: {type: array, items: {$ref: "#/components/schemas/FleetHealthNode"}}
+    FleetHealthNode:
+      type: object
+      required: [id, state]
+      properties:
+        id: {type: string}
+        state: {type: string, description: "`live`, `unready`, `draining`, `drained`, `stopped`, `down` or `unknown`."}
+        version: {type: string}
+        jobs: {type: integer, description: The last known number of unfinished jobs and pending webhooks.}
     Fleet:
       type: object
       required: [self, regions]

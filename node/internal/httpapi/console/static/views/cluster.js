@@ -4,12 +4,16 @@ import { get } from "../api.js";
 import { badge, card, empty, heading, link, meter, muted, note, notice, table, tiles } from "../components.js";
 import { count, time } from "../format.js";
 import { maskURLs } from "../secrets.js";
+import { faultNotices, refreshFaults } from "./faults.js";
 
 const defaultCapacity = 100;
 
 export const title = "Cluster";
 
-export const load = () => get("health");
+export function load() {
+  refreshFaults();
+  return get("health");
+}
 
 export function view({ cluster }) {
   const top = heading(title, "The nodes of this region. Each node owns the jobs of some users.");
@@ -19,6 +23,7 @@ export function view({ cluster }) {
   }
   return [
     top,
+    faultNotices(),
     cluster.unsettled && notice("warn", "The membership is not settled:", cluster.unsettled),
     cluster.stale_since && notice("warn", "The membership is stale.", `The last update arrived on ${time(cluster.stale_since)}.`),
     cluster.differing_ids && notice("warn", `The configuration differs on ${cluster.differing_ids.join(", ")}.`,

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { loadHistory, samples } from "../samples.js";
+import { faultNotices, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 import { load as loadTraffic, overloadNotices } from "./traffic.js";
 
@@ -29,6 +30,7 @@ export async function load(_, last) {
   const hasSamples = last && Date.now() - last.loadedAt < maxGapMS;
   const [list, health] = await Promise.all([get("targets", { top: 5 }), get("health"), hasSamples || loadHistory()]);
   refreshTraffic();
+  refreshFaults();
   return { ...list, health, loadedAt: Date.now() };
 }
 
@@ -41,6 +43,7 @@ export function view({ targets, total, health }, { stats, parameters }) {
     heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · "),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
+    faultNotices(),
     overloadNotices(traffic.report),
     replicationNotice(health.replication),
     tiles(

@@ -5,6 +5,7 @@ import { badge, card, code, empty, heading, muted, note, notice, table } from ".
 import { h } from "../dom.js";
 import { count, plural } from "../format.js";
 import { maskURLs } from "../secrets.js";
+import { faultNotices, refreshFaults } from "./faults.js";
 import { fleetMap } from "./fleet-map.js";
 import { condition, failedRoutes, milliseconds, perSecond, regionsOf } from "./fleet-model.js";
 
@@ -12,6 +13,7 @@ export const title = "Regions";
 
 export async function load(_, last) {
   const { regions: status } = await get("health");
+  refreshFaults();
   return status ? { status, regions: regionsOf(await get("fleet"), status, last?.regions) } : {};
 }
 
@@ -25,6 +27,7 @@ export function view({ status, regions }) {
   }
   return [
     heading(title, `${plural(regions.length, "region")} · This node is in ${status.self} · ${status.provider} discovery`),
+    faultNotices(),
     status.discovery_error && notice("warn", "Discovery failed:", maskURLs(status.discovery_error)),
     regions.length === 1 && notice("warn", "No other region was found."),
     h("div", { class: "fleet-page" },

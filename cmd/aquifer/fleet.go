@@ -1,0 +1,96 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+// fleetCommand shows what is wrong in a fleet, and all its nodes.
+type fleetCommand struct {
+	JSON bool `name:"json" help:"Print the node's response as JSON."`
+	nodeFlags
+}
+
+func (c *fleetCommand) Run(p *process, node *client.Client) error {
+	health, err := node.FleetHealth(context.Background())
+	switch {
+	case errors.Is(err, client.ErrForeign):
+		return fail(exitFailed, "%s does not report the fleet's health; ask a node of v0.9.0 or later", c.url())
+	case err != nil:
+		return c.explain(err)
+	case c.JSON:
+		err = printJSON(p.stdout, health, jsontext.Multiline(true))
+	default:
+		_, err = io.WriteString(p.stdout, formatFleet(health))
+	}
+	if err == nil && len(health.Faults) > 0 {
+		return &exitError{code: exitFailed}
+	}
+	return err
+}
+
+func formatFleet(health client.FleetHealth) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, as seen from %s\n\n", plural(len(health.Faults), "fault"), printable(health.SeenFrom))
+	printFindings(&b, "FAULT", health.Faults)
+	printFindings(&b, "notice", health.Notices)
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "REGION\tNODE\tSTATE\tJOBS\tVERSION")
+	for _, r := range health.Regions {
+		region := cmp.Or(printable(r.Name), "-")
+		if r.State != "live" {
+			region += " (" + printable(r.State) + ")"
+		}
+		if len(r.Nodes) == 0 {
+			fmt.Fprintf(w, "%s\t-\t-\t-\t-\n", region)
+		}
+		for _, n := range r.Nodes {
+			jobs := "-"
+			if n.Jobs != nil {
+				jobs = strconv.Itoa(*n.Jobs)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", region, printable(n.ID), printable(n.State), jobs, cmp.Or(printable(n.Version), "-"))
+		}
+	}
+	_ = w.Flush() // a Builder never fails
+	return b.String()
+}
+
+// printFindings prints each finding as a paragraph, with one sentence on a line.
+func printFindings(b *strings.Builder, label string, findings []string) {
+	for _, text := range findings {
+		fmt.Fprintf(b, "%-9s %s\n\n", label, strings.ReplaceAll(printable(text), ". ", ".\n          "))
+	}
+}
+
+// readFaults returns the fleet's faults, or none if the token or the node's release does not provide them.
+func readFaults(ctx context.Context, node *client.Client) ([]string, error) {
+	health, err := node.FleetHealth(ctx)
+	if isForbidden(err) || errors.Is(err, client.ErrForeign) {
+		return nil, nil
+	}
+	return health.Faults, err
+}
+
+func (*fleetCommand) examples() string {
+	return `Examples:
+  aquifer fleet
+  aquifer fleet --json | jq -r '.faults[]'
+
+The node asks all others, in every region, and responds within four seconds. A fault needs your
+attention, and makes the exit code 1. A notice describes a state that may be intended.
+JOBS counts unfinished jobs and pending webhooks. For a node that is down, it is the last known number.
+
+Try next: aquifer status
+`
+}

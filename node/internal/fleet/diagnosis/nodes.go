@@ -1,0 +1,86 @@
+package diagnosis
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+func (n Node) lacksValkey() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(n.Valkey)), func(err string) bool { return err != "" })
+}
+
+// checkCluster reports the nodes of one region that have different member lists or files.
+func (d *diagnosis) checkCluster(nodes []Node) {
+	nodes = filter(nodes, func(n Node) bool { return !n.Draining }) // a successor may well have other files
+	serving := filter(nodes, func(n Node) bool { return n.Version != "" && n.state() == live && !n.lacksValkey() })
+	for _, n := range serving {
+		if apart := filter(serving, func(m Node) bool { return m.ID != n.ID && !slices.Contains(n.Members, m.ID) }); len(apart) > 0 {
+			d.Faultf("A cluster is split: the members of %s do not include %s. Check the network between them, and their AQUIFER_CLUSTER_ settings.",
+				n.ID, ids(apart))
+			break
+		}
+	}
+	comparing := filter(nodes, func(n Node) bool { return len(n.Differing) > 0 })
+	if len(comparing) == 0 {
+		return
+	}
+	usual := slices.MinFunc(comparing, func(a, b Node) int { return cmp.Compare(len(a.Differing), len(b.Differing)) })
+	if odd := filter(nodes, func(n Node) bool { return slices.Contains(usual.Differing, n.ID) }); len(odd) > 0 {
+		d.Faultf("The files of %s differ from those of %s, in routes, limits or tokens. Give them the same files, and run `aquifer reload --fleet`.",
+			ids(odd), usual.ID)
+	}
+}
+
+// checkValkey reports each Valkey that some node cannot use.
+func (d *diagnosis) checkValkey() {
+	servers := make(map[string]string)
+	for _, n := range d.Nodes {
+		maps.Copy(servers, n.Valkey)
+	}
+	for _, address := range slices.Sorted(maps.Keys(servers)) {
+		failing := filter(d.Nodes, func(n Node) bool { return n.Valkey[address] != "" })
+		if len(failing) == 0 {
+			continue
+		}
+		advice := "No node reaches that address. Start Valkey, or correct its URL."
+		if slices.ContainsFunc(d.Nodes, func(n Node) bool { err, uses := n.Valkey[address]; return uses && err == "" }) {
+			advice = "Other nodes can, so check the network and the password there."
+		}
+		d.Faultf("%s cannot reach Valkey at %s (%s). %s", ids(failing), address, failing[0].Valkey[address], advice)
+	}
+}
+
+// checkNodes reports what the nodes have found themselves.
+func (d *diagnosis) checkNodes() {
+	notReady := filter(d.Nodes, func(n Node) bool { return n.state() == unready && !n.lacksValkey() })
+	for reason, nodes := range groups(notReady, func(n Node) string { return n.NotReady }) {
+		d.Faultf("%s cannot take work: %s. Fix that there; the log has the details.", ids(nodes), reason)
+	}
+	for addresses, nodes := range groups(d.Nodes, func(n Node) string { return list(n.CutOff) }) {
+		d.Faultf("%s cannot connect to %s, although other members can, and take that work meanwhile. Check the firewall, routes and DNS of %[1]s.",
+			ids(nodes), addresses)
+	}
+	if nodes := filter(d.Nodes, func(n Node) bool { return n.DiscoveryError != "" }); len(nodes) > 0 {
+		d.Faultf("%s cannot discover the regions (%s). Check the DNS server or the API token there.", ids(nodes), nodes[0].DiscoveryError)
+	}
+	for _, n := range d.Nodes {
+		for _, text := range n.Faults {
+			d.Faultf("%s", text)
+		}
+		for _, text := range n.Notices {
+			d.Noticef("%s", text)
+		}
+	}
+}
+
+func (d *diagnosis) checkVersions() {
+	var versions []string
+	for version, nodes := range groups(d.Nodes, func(n Node) string { return cmp.Or(n.Version, olderVersion) }) {
+		versions = append(versions, version+" on "+ids(nodes))
+	}
+	if len(versions) > 1 {
+		d.Faultf("The nodes run different versions: %s. Finish the upgrade or the rollback, one node at a time.", strings.Join(versions, "; "))
+	}
+}
