@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -199,7 +199,7 @@ release-check: ## Run what .ci/run leaves out: release-correctness, then release
 release-correctness: ## Check that nothing is lost, repeated or broken: all tests, races, fuzzing, real clients, kills, chaos and installation.
 	$(MAKE) -j1 e2e-sdk SHORT=1
 	$(MAKE) -j1 test-all lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
-		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-deploy e2e-install fuzz race
+		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-region-loss e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
 	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-servers e2e-clone-storm e2e-cluster
@@ -359,6 +359,11 @@ e2e-regions: build ## Fail over between three regions of real nodes; no request 
 	bin/aquifer-scenario fly
 	.ci/e2e-deps
 	bin/aquifer-scenario route-regions $(if $(OLD),--old $(OLD))
+
+e2e-region-loss: build ## Kill, cut off and drain a region of real nodes; its jobs must finish elsewhere; takes AQUIFER_BIN and ONLY; needs Linux.
+	.ci/valkey
+	PATH="$$PATH:/usr/sbin" unshare --map-root-user --net bash -ec 'ip link set lo up; ip address add 198.51.100.1/32 dev lo; \
+		bin/aquifer-scenario region-loss --parallel $(CORES) $(AQUIFER_BIN:%=--node %) $(ONLY:%=--only %)'
 
 e2e-compose: ## Kill the nodes of compose.yaml, and restart a site behind Caddy, under load; needs Docker or Podman.
 	.ci/e2e-containers compose_fleet compose_site

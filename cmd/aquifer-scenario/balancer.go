@@ -17,11 +17,13 @@ type backend struct {
 
 // balancer is a round-robin load balancer over the nodes that report ready.
 type balancer struct {
-	http *http.Client
-	all  []backend // complete before the first request
+	http     *http.Client
+	all      []backend     // complete before the first request
+	every    time.Duration // between two checks
+	fallback *balancer     // a part that takes the requests while no node is ready; may be nil
 
-	// mu guards all below.
-	mu    sync.Mutex
+	// mu guards all below. A balancer shares it and ready with its parts.
+	mu    *sync.Mutex
 	ready map[endpoint]bool
 	next  int
 }
@@ -33,8 +35,11 @@ const (
 )
 
 func newBalancer(c *http.Client) *balancer {
-	return &balancer{http: c, ready: make(map[endpoint]bool)}
+	return &balancer{http: c, every: checkEvery, mu: new(sync.Mutex), ready: make(map[endpoint]bool)}
 }
+
+// part returns a balancer for some of b's nodes, which uses b's checks.
+func (b *balancer) part() *balancer { return &balancer{mu: b.mu, ready: b.ready} }
 
 func (b *balancer) add(e backend) { b.all = append(b.all, e) }
 
@@ -42,10 +47,12 @@ func (b *balancer) add(e backend) { b.all = append(b.all, e) }
 func (b *balancer) pick() backend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for range b.all {
-		b.next++
-		if e := b.all[b.next%len(b.all)]; b.ready[e.node] {
-			return e
+	for p := b; p != nil; p = p.fallback {
+		for range p.all {
+			p.next++
+			if e := p.all[p.next%len(p.all)]; p.ready[e.node] {
+				return e
+			}
 		}
 	}
 	b.next++
@@ -54,7 +61,7 @@ func (b *balancer) pick() backend {
 
 // run checks the nodes until ctx ends.
 func (b *balancer) run(ctx context.Context) {
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(b.every)
 	defer tick.Stop()
 	var checks sync.WaitGroup
 	defer checks.Wait()
@@ -71,7 +78,7 @@ func (b *balancer) run(ctx context.Context) {
 }
 
 func (b *balancer) check(ctx context.Context, e backend) {
-	resp, err := harness.Request{Method: http.MethodGet, URL: e.url + "/ready"}.Send(ctx, b.http, checkTimeout)
+	resp, err := harness.Request{Method: http.MethodGet, URL: e.url + "/ready"}.Send(ctx, b.http, max(checkTimeout, b.every))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ready[e.node] = err == nil && resp.OK()

@@ -112,6 +112,8 @@ type round struct {
 	scenario
 	provider    string
 	replication *replicationSetup // nil in the scenarios without replication
+	// ownFleet plays the round, if it needs other servers than those of a testbed.
+	ownFleet func(ctx context.Context, dir string) (account, error)
 }
 
 func (c *chaosCmd) rounds() []round {
@@ -186,6 +188,10 @@ func (c *chaosCmd) runRound(ctx context.Context, dir string, r round) outcome {
 func (c *chaosCmd) inTestbed(ctx context.Context, dir string, r round) (a account, noticed time.Duration, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return a, 0, fmt.Errorf("directory of %s: %w", r.name, err)
+	}
+	if r.ownFleet != nil {
+		a, err = r.ownFleet(ctx, dir)
+		return a, 0, err
 	}
 	w, err := newTestbed(setup{
 		node: c.Node, dir: dir, provider: r.provider, durability: c.Durability,

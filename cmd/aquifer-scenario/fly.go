@@ -75,9 +75,16 @@ func (r *flyRun) runChecks(ctx context.Context, out io.Writer) (failures error) 
 	return failures
 }
 
-// createMachines keeps only the settings that put each node on loopback, adds those that Fly.io gives a Machine, and deploys.
-func (r *flyRun) createMachines(ctx context.Context, f *regionalFleet) (err error) {
+func (r *flyRun) createMachines(ctx context.Context, f *regionalFleet) error {
 	r.fleet = f
+	if err := errors.Join(f.becomeMachines(), r.writeTokenFiles("ada", "capped", "leaver")); err != nil {
+		return err
+	}
+	return r.deploy(ctx, "old-client", "--valkey", flyValkeyURL)
+}
+
+// becomeMachines keeps only the settings that put each node on loopback, and adds those that Fly.io gives a Machine.
+func (f *regionalFleet) becomeMachines() (err error) {
 	for _, m := range f.members() {
 		if m.bind, err = port.Take(); err != nil {
 			return err
@@ -92,27 +99,31 @@ func (r *flyRun) createMachines(ctx context.Context, f *regionalFleet) (err erro
 			m.Env["AQUIFER_CLUSTER_JOIN"] = listOf(f.nodes[region], func(o *member) string { return o.bind })
 		}
 	}
-	if err := r.writeTokenFiles("ada", "capped", "leaver"); err != nil {
-		return err
-	}
-	return r.deploy(ctx, "old-client", "--valkey", "redis://"+valkeyPassword+"@"+flyValkeyHost)
+	return nil
 }
 
 // flyValkeyHost stands for each region's own path to the Valkey.
-const flyValkeyHost = "valkey.invalid"
+const (
+	flyValkeyHost = "valkey.invalid"
+	flyValkeyURL  = "redis://" + valkeyPassword + "@" + flyValkeyHost
+)
 
-// deploy runs the script with the API token of apiClient, and gives the nodes its settings for their next start.
+// deploy runs the script with the API token of apiClient.
 func (r *flyRun) deploy(ctx context.Context, apiClient string, options ...string) error {
 	secrets := fmt.Appendf(nil, "AQUIFER_ADMIN_TOKENS=%s\nAQUIFER_API_TOKENS=%s\nAQUIFER_USER_TOKENS_FILE=users.txt\nGPU_API_KEY=simulated\n",
 		tokenOf("admin"), tokenOf(apiClient))
 	if err := os.WriteFile(filepath.Join(r.fleet.dir, "secrets.env"), secrets, 0o600); err != nil {
 		return err
 	}
-	args := append(options, "--config", "routes.yaml", "--secrets", "secrets.env", flyApp, "ord", "iad", "ams")
-	env, err := flytest.Deploy(ctx, r.fleet.dir, r.Script, args...)
-	for _, m := range r.fleet.members() {
+	return r.fleet.runRecipe(ctx, r.Script, append(options, "--config", "routes.yaml", "--secrets", "secrets.env")...)
+}
+
+// runRecipe runs the script, and gives the nodes its settings for their next start.
+func (f *regionalFleet) runRecipe(ctx context.Context, script string, options ...string) error {
+	env, err := flytest.Deploy(ctx, f.dir, script, append(options, flyApp, "ord", "iad", "ams")...)
+	for _, m := range f.members() {
 		for name, value := range env {
-			m.Env[name] = strings.ReplaceAll(value, flyValkeyHost, r.fleet.valkeyAddrs[regionOf(string(m.id))])
+			m.Env[name] = strings.ReplaceAll(value, flyValkeyHost, f.valkeyAddrs[regionOf(string(m.id))])
 		}
 	}
 	return err
@@ -133,12 +144,12 @@ func (r *flyRun) writeTokenFiles(users ...string) (err error) {
 }
 
 // operate runs an aquifer command against one node of a region.
-func (r *flyRun) operate(region endpoint, args ...string) step {
+func (f *regionalFleet) operate(region endpoint, args ...string) step {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, r.Node, args...)
-		cmd.Env = []string{"AQUIFER_SERVER=http://" + r.fleet.nodes[region][0].Addr, "AQUIFER_TOKEN=" + tokenOf("admin")}
+		cmd := exec.CommandContext(ctx, f.node, args...)
+		cmd.Env = []string{"AQUIFER_SERVER=http://" + f.nodes[region][0].Addr, "AQUIFER_TOKEN=" + tokenOf("admin")}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("aquifer %s in %s: %w: %s", strings.Join(args, " "), region, err, out)
 		}

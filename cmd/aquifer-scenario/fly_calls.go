@@ -77,7 +77,7 @@ func (r *flyRun) revoke(ctx context.Context) (string, error) {
 	return "after one reload, every node rejects the removed token", inOrder(
 		r.callEverywhere("leaver", http.StatusOK),
 		do(func() error { return r.writeTokenFiles("ada", "capped") }),
-		r.operate(ord, "reload", "--fleet"),
+		r.fleet.operate(ord, "reload", "--fleet"),
 		r.callEverywhere("leaver", http.StatusUnauthorized),
 		r.callEverywhere("ada", http.StatusOK),
 	)(ctx)
@@ -163,12 +163,12 @@ func (r *flyRun) drain(ctx context.Context) (string, error) {
 	// The simulated servers share an address, hence --local.
 	operator := inOrder(
 		eventually(executed(flySlots)), after(time.Second),
-		together(r.operate(ams, "targets", "pause", "gpu", "--wait", "--local"), r.operate(iad, "targets", "resume", "gpu")),
+		together(r.fleet.operate(ams, "targets", "pause", "gpu", "--wait", "--local"), r.fleet.operate(iad, "targets", "resume", "gpu")),
 	)
 	drained := inOrder(
-		r.operate(ord, "targets", "pause", "gpu"), r.operate(iad, "targets", "pause", "gpu"), after(2*time.Second),
+		r.fleet.operate(ord, "targets", "pause", "gpu"), r.fleet.operate(iad, "targets", "pause", "gpu"), after(2*time.Second),
 		together(append(load, operator)...), executed(calls),
 	)(ctx)
-	resumed := inOrder(r.operate(ord, "targets", "resume", "gpu"), r.operate(ams, "targets", "resume", "gpu"))(ctx)
+	resumed := inOrder(r.fleet.operate(ord, "targets", "resume", "gpu"), r.fleet.operate(ams, "targets", "resume", "gpu"))(ctx)
 	return fmt.Sprintf("all %d calls succeeded, and each ran once", calls), errors.Join(drained, resumed)
 }

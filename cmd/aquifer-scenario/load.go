@@ -95,8 +95,8 @@ func (l *load) submitUntilAcked(ctx context.Context, key, user string) {
 		"user_id": user, "idempotent_key": key, "method": http.MethodPost, "body": bodyOf(key),
 		"url": l.target + "/?key=" + key, "webhook_url": l.receiver + "/?key=" + key, "max_retries": 10,
 	}
-	if has(key, delayedSuffix) {
-		fields["delay_ms"] = jobDelay.Milliseconds()
+	if delay := delayOf(key); delay > 0 {
+		fields["delay_ms"] = delay.Milliseconds()
 	}
 	if orderKey, _, ok := strings.Cut(key, orderSeparator); ok {
 		fields["order_key"] = orderKey

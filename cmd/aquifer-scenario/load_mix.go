@@ -15,6 +15,8 @@ import (
 // A job's key names its traits, so the clients, the sinks and the verdict need no table of them.
 const (
 	delayedSuffix = "-delayed" // due after jobDelay
+	lateSuffix    = "-late"    // due soon after a takeover
+	parkedSuffix  = "-parked"  // never due within a run
 	cancelSuffix  = "-cancel"  // cancelled after cancelAfter
 	slowSuffix    = "-slow"    // the target responds after slowFor
 	flakySuffix   = "-flaky"   // the receiver fails the first webhook
@@ -36,6 +38,19 @@ const (
 )
 
 func has(key, suffix string) bool { return strings.Contains(key, suffix) }
+
+// delayOf returns the delay of a key's job.
+func delayOf(key string) time.Duration {
+	switch {
+	case has(key, delayedSuffix):
+		return jobDelay
+	case has(key, lateSuffix):
+		return defaultTakeover + 15*time.Second
+	case has(key, parkedSuffix):
+		return time.Hour
+	}
+	return 0
+}
 
 // bodyOf returns the body of a key's job.
 func bodyOf(key string) string {

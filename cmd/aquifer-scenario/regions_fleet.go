@@ -46,6 +46,8 @@ type fleetOptions struct {
 	node, dir string
 	// sharedClaims gives all regions one Valkey, located in iad, for their idempotency keys and WebSocket transcripts.
 	sharedClaims bool
+	// extraRoundTrip is added to the latency between any two regions.
+	extraRoundTrip time.Duration
 	// binaries names another binary than node for some nodes, by ID.
 	binaries map[string]string
 	// routes returns the routes of a node in YAML. It may be nil.
@@ -67,13 +69,16 @@ type regionalFleet struct {
 	cleanup []func()
 	// valkeyAddrs has the address at which each region reaches the shared Valkey.
 	valkeyAddrs map[endpoint]string
+	// machines has the Machines that each region's platform lists.
+	machines map[*flytest.Platform][]flytest.Machine
 }
 
 // withRegionalFleet starts a fleet, waits until all regions see each other, calls use, and stops the fleet.
 func withRegionalFleet(ctx context.Context, o fleetOptions, use func(*regionalFleet) error) error {
 	f := &regionalFleet{
 		fleetOptions: o, nodes: make(map[endpoint][]*member), net: newNetwork(), valkeyAddrs: make(map[endpoint]string),
-		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}},
+		machines: make(map[*flytest.Platform][]flytest.Machine),
+		http:     &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}},
 	}
 	defer func() {
 		f.http.CloseIdleConnections()
@@ -173,6 +178,7 @@ func (f *regionalFleet) addPlatform(from int, sharedPort uint16) error {
 		return err
 	}
 	f.cleanup = append(f.cleanup, func() { _ = platform.Close() }) // The run is over.
+	f.machines[platform] = machines
 	for _, m := range f.nodes[self] {
 		m.Env["PORT"] = fmt.Sprint(sharedPort)
 		if self == iad && f.deploy == nil {
@@ -182,6 +188,18 @@ func (f *regionalFleet) addPlatform(from int, sharedPort uint16) error {
 		}
 	}
 	return nil
+}
+
+// unlist marks a region's Machines as stopped, which removes them from DNS.
+func (f *regionalFleet) unlist(region endpoint) {
+	for platform, machines := range f.machines {
+		for i := range machines {
+			if machines[i].Region == string(region) {
+				machines[i].State = "stopped"
+			}
+		}
+		platform.SetMachines(machines...)
+	}
 }
 
 func (f *regionalFleet) addValkey(ctx context.Context) error {
@@ -236,7 +254,7 @@ func (f *regionalFleet) heal(ctx context.Context) error {
 	f.target.failFor()
 	return f.eachLink(func(from, to endpoint, l *link) error {
 		l.heal(ctx)
-		oneWay := fmt.Sprintf(`{"latency":%d}`, roundTrip(from, to).Milliseconds()/2)
+		oneWay := fmt.Sprintf(`{"latency":%d}`, (roundTrip(from, to)+f.extraRoundTrip).Milliseconds()/2)
 		return errors.Join(l.toxic(stream.Upstream, "latency", oneWay), l.toxic(stream.Downstream, "latency", oneWay))
 	})
 }

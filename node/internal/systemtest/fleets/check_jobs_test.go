@@ -82,7 +82,7 @@ func (c *checker) checkFinality(events []event, submission event) {
 	}
 	final := events[i]
 	if later := filter(events, func(e event) bool { return e.ok() && e.at > final.end && e.text != final.text }); later != nil {
-		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(power)
+		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(power) || c.wasNotCopied(final)
 		fromCopy := !slices.ContainsFunc(later, func(e event) bool { return !c.mayReadOlderCopy(e, final) })
 		c.add(aboutJobs, "state-backwards", stale || unsynced || fromCopy, final, later[0])
 	}
@@ -102,7 +102,7 @@ func (c *checker) runsOf(region, workload string) []event {
 // checkOrder checks that the jobs of each order key ran in order, and one at a time.
 func (c *checker) checkOrder(region string) {
 	for _, orderKey := range orderKeys {
-		for runs := c.runsOf(region, orderKey); len(runs) > 1; runs = runs[1:] {
+		for runs := c.withoutLostOutcomes(c.runsOf(region, orderKey)); len(runs) > 1; runs = runs[1:] {
 			a, b := runs[0], runs[1]
 			if b.key == a.key || b.key.number() > a.key.number() && b.at >= a.end {
 				continue
@@ -121,7 +121,9 @@ func (c *checker) coversAStart(f *fault) bool {
 
 // checkSharedLimit checks the busiest second, and that the last burst was about as quick as the limit allows.
 func (c *checker) checkSharedLimit(region string) {
-	runs := c.runsOf(region, meteredJobs)
+	runs := filter(c.history, func(e event) bool {
+		return e.kind == run && regionOf(e.node) == region && e.key.workload() == meteredJobs
+	})
 	peak, at := 0, 0.0
 	for i, first := range runs {
 		if n := len(filter(runs[i:], func(e event) bool { return e.at < first.at+1 })); n > peak {
@@ -136,7 +138,7 @@ func (c *checker) checkSharedLimit(region string) {
 		excused := countsDiffer && peak <= sharedRPS*3/2+nodes || startedAlone && peak <= 2*sharedRPS+nodes || heldInNetwork
 		c.add(aboutJobs, "over-limit", excused, region, peak, "in the second after", at)
 	}
-	if len(runs) < burstSize {
+	if len(runs) < burstSize || runs[len(runs)-1].at < c.healed { // its clients have left
 		return
 	}
 	if took := runs[len(runs)-1].at - runs[len(runs)-burstSize].at; took > 2*burstSize/sharedRPS {

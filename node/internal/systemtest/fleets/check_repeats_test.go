@@ -14,7 +14,7 @@ func (c *checker) checkRepeats(events []event) {
 		c.add(aboutJobs, "key-three-times", len(runs) <= 1+len(faults), story)
 	}
 	if slices.ContainsFunc(runs, func(e event) bool { return e.id != runs[0].id }) {
-		c.add(aboutJobs, "key-twice", c.mayMissKey(tries), story)
+		c.add(aboutJobs, "key-twice", c.mayMissKey(tries) || c.mayMissKeyOfOtherRegion(tries), story)
 	}
 	if slices.ContainsFunc(runs, func(e event) bool { return c.shouldHaveYielded(e, events) }) {
 		c.add(aboutJobs, "duplicate-resumed", false, story)
@@ -72,7 +72,7 @@ func (c *checker) shouldHaveYielded(r event, events []event) bool {
 // mayResend reports whether a fault kept the sender from recording the outcome of its first request.
 func (c *checker) mayResend(first, second event) bool {
 	unrecorded := c.faultsAt(first.node, first.at, first.end).include(stall) && c.faultsAt(first.node, first.at, second.at).include(crashes...)
-	return unrecorded || c.faultsAt(first.node, first.at-0.2, first.end+0.3).include(interruptions...)
+	return unrecorded || c.wasNotCopied(first) || c.faultsAt(first.node, first.at-0.2, first.end+0.3).include(interruptions...)
 }
 
 // mayHaveStaleCopy reports whether replication may have restored an outdated copy of a job. That takes a node and its copies that

@@ -75,8 +75,11 @@ func check(p plan, history []event, healed float64) report {
 	}
 	for _, region := range c.loadedRegions() {
 		c.checkOrder(region)
+	}
+	for _, region := range c.regions {
 		c.checkSharedLimit(region)
 	}
+	c.checkDeparture()
 	c.checkRecovery()
 	c.checkHealthyNodes()
 	c.measureFelt()
@@ -91,6 +94,9 @@ type faultList []*fault
 
 // faultsAt returns the faults that touched a node or a region between two times.
 func (c *checker) faultsAt(place string, from, to float64) faultList {
+	if c.departs(place) { // its work goes on in the other regions
+		place = ""
+	}
 	return filter(c.faults, func(f *fault) bool { return !f.skipped && f.touches(place) && f.at <= to && f.end >= from })
 }
 

@@ -55,3 +55,27 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckerJudgesTheDepartureOfARegion(t *testing.T) {
+	at := func(second float64, kind eventKind, node string) event {
+		return event{kind: kind, key: "ams.metered.1", node: node, at: second, end: second + 0.1, status: 200, id: "first"}
+	}
+	for _, c := range []struct {
+		name, fault, want string
+		history           []event
+	}{
+		{"taken", "lose", "", []event{at(80, run, "iad-1")}},
+		{"taken late", "lose", "late-failover", []event{at(101, run, "iad-1")}},
+		{"finished before the loss", "lose", "run-twice", []event{at(5, run, "ams-1"), at(80, run, "iad-1")}},
+		{"outcome not copied", "cut-off", "", []event{at(12, run, "ams-1"), at(80, run, "iad-1")}},
+		{"started when it could be taken", "cut-off", "run-twice", []event{at(71, run, "ams-1"), at(80, run, "iad-1")}},
+		{"never drained", "drain", "drain-unfinished", []event{at(12, run, "ams-1")}},
+		{"left behind", "drain", "sent-after-drain", []event{{kind: drained, at: 11}, at(12, run, "ams-1")}},
+	} {
+		p := must(newPlan(spec{Fleet: "gossip+failover 1,1,1 auto", Faults: c.fault + " ams 10 90"}))
+		broken := check(p, append([]event{at(1, submit, "ams-1")}, c.history...), 100).broken()
+		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
+			t.Errorf("%s: got %v, want %q", c.name, broken, c.want)
+		}
+	}
+}

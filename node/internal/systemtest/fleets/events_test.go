@@ -35,9 +35,11 @@ const (
 	disconnected eventKind = "disconnected"
 
 	// What an operator sees.
-	startFailed eventKind = "start-failed"
-	stopped     eventKind = "stopped"
-	notReady    eventKind = "not-ready" // after the load
+	startFailed  eventKind = "start-failed"
+	stopped      eventKind = "stopped"
+	drainRequest eventKind = "drain"
+	drained      eventKind = "drained"
+	notReady     eventKind = "not-ready" // after the load
 )
 
 var submissions = []eventKind{submit, resubmit, ordered}

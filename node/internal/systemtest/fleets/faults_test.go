@@ -63,6 +63,8 @@ func (w *world) inject(f *fault) {
 	switch m := w.membersAt(f.place)[0]; f.kind {
 	case kill, power, wipe, restart, leave, freeze:
 		f.skipped = !w.takeDown(m, f.kind, f.lasts)
+	case lose, cutOff, drain:
+		w.depart(f)
 	case rolling:
 		w.restartInTurn(f.place, min(f.lasts, 3))
 	case join:

@@ -19,7 +19,7 @@ const (
 func (w *world) setPaths(m *member) {
 	network, uplink := w.fleet.Net, w.uplink(m)
 	network.SetPath(network.Machine(clientMachine), m.Machine, uplink)
-	network.SetPath(m.Machine, valkeyMachine(network, m.region()), w.valkeyPath(m))
+	network.SetPath(m.Machine, valkeyMachine(network, w.valkeyRegion(m)), w.valkeyPath(m))
 	w.fleet.Gossip.Delay(m.Machine.Addr(), uplink.Latency)
 	uplink.Unreachable = w.has(m.Name, egress)
 	for backend := range w.backends {
@@ -53,7 +53,10 @@ func (w *world) peerPath(client, server *member) nodetest.Path {
 	}
 	if client.region() != server.region() {
 		path.Latency += regionLatency
-		path.Cut = path.Cut || w.has(client.Name, sever) || w.has(server.Name, sever)
+		path.Cut = path.Cut || w.has(client.Name, sever, cutOff) || w.has(server.Name, sever, cutOff)
+		if w.departure() != nil && !oneOf(w.refuge(), client.region(), server.region()) {
+			path.Latency += regionLatency
+		}
 	}
 	return path
 }
@@ -61,9 +64,9 @@ func (w *world) peerPath(client, server *member) nodetest.Path {
 func (w *world) valkeyPath(m *member) nodetest.Path {
 	path := w.uplink(m)
 	path.Cut = path.Cut || w.has(m.Name, isolate, valkeyCut)
-	if w.provider == "gossip" && m.region() != w.regions[0] { // Valkey is far away, as in the recipe for Fly.io
+	if (w.provider == "gossip" || w.failover) && m.region() != w.regions[0] { // Valkey is far away, as in the recipe for Fly.io
 		path.Latency += regionLatency
-		path.Cut = path.Cut || w.has(m.Name, sever)
+		path.Cut = path.Cut || w.has(m.Name, sever, cutOff)
 	}
 	return path
 }

@@ -100,11 +100,14 @@ func (w *world) environment(m *member) []string {
 	if w.replicated {
 		env = append(env, "AQUIFER_REPLICATION=valkey")
 	}
+	if w.failover {
+		env = append(env, "AQUIFER_REGION_FAILOVER=jobs", "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_CLUSTER_VALKEY_PREFIX="+m.region())
+	}
 	if len(w.regions) > 1 {
 		env = append(env, "AQUIFER_REGION="+m.region(), "AQUIFER_REGIONS="+strings.Join(regions, ","), "AQUIFER_FLY_POLL_INTERVAL_SECONDS=5")
 	}
 	if w.hasValkey() {
-		env = append(env, "AQUIFER_VALKEY_URL="+w.valkey.urlFor(m))
+		env = append(env, "AQUIFER_VALKEY_URL="+w.valkey.urlFor(m, w.valkeyRegion(m)))
 	}
 	return env
 }
@@ -163,6 +166,7 @@ func (w *world) watch(ctx context.Context, m *member) {
 
 // balance returns the node to which a region's load balancer sends a request: a ready one, if there is any.
 func (w *world) balance(r *rand.Rand, region string, site bool) *member {
+	region = w.servingRegion(region)
 	all := w.membersAt(region)
 	if ready := filter(all, func(m *member) bool { return m.ready.Load() || site && m.siteReady.Load() }); ready != nil {
 		return pick(r, ready...)

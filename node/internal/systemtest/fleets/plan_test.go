@@ -31,6 +31,7 @@ type plan struct {
 	spec
 	provider   string
 	replicated bool
+	failover   bool // the regions share the first one's Valkey, and take each other's jobs
 	regions    []string
 	sizes      map[string]int // nodes by region, without those that join later
 	site       string         // auto, fixed or spill
@@ -58,6 +59,14 @@ func newPlan(s spec) (plan, error) {
 
 func (p *plan) hasValkey() bool { return p.provider == "valkey" || p.replicated }
 
+// valkeyRegion returns the region whose Valkey a node uses.
+func (p *plan) valkeyRegion(m *member) string {
+	if p.failover {
+		return p.regions[0]
+	}
+	return m.region()
+}
+
 // loadedRegions returns the regions with clients. To save time, a further region without a fault only stands by.
 func (p *plan) loadedRegions() []string {
 	return filter(p.regions, func(region string) bool {
@@ -74,7 +83,9 @@ func (p *plan) parseFleet() error {
 	if _, err := fmt.Sscan(p.Fleet, &membership, &sizes, &p.site); err != nil {
 		return fmt.Errorf("want a membership, the regions' sizes and a site: %w", err)
 	}
+	membership, p.failover = strings.CutSuffix(membership, "+failover")
 	p.provider, p.replicated = strings.CutSuffix(membership, "+copies")
+	p.replicated = p.replicated || p.failover
 	if !oneOf(p.provider, "static", "gossip", "valkey") {
 		return fmt.Errorf("the membership must be static, gossip or valkey, got %q", p.provider)
 	}
@@ -100,6 +111,8 @@ func (p *plan) parseFault(line string) (*fault, error) {
 	places := p.regions
 	if slices.Contains(p.nodeFaults(), f.kind) {
 		places = p.nodePlaces()
+	} else if slices.Contains(p.possibleDepartures(), f.kind) && p.departure() == nil {
+		places = []string{p.lastRegion()}
 	} else if !slices.Contains(p.regionFaults(), f.kind) {
 		return nil, fmt.Errorf("the kind must be one of %v in this fleet", slices.Concat(p.nodeFaults(), p.regionFaults()))
 	}
@@ -142,7 +155,7 @@ func (p *plan) regionFaults() []faultKind {
 	if p.provider != "static" {
 		kinds = append(kinds, join)
 	}
-	if p.hasValkey() {
+	if p.hasValkey() && !p.failover {
 		kinds = append(kinds, valkeyCut, valkeyEmpty)
 	}
 	if len(p.regions) > 1 {
@@ -153,6 +166,9 @@ func (p *plan) regionFaults() []faultKind {
 
 func drawFleet(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 1))
+	if drawsDeparture(seed) {
+		return drawRegionalFleet(r)
+	}
 	sizes := []string{pick(r, "1", "2", "2", "2", "3", "3", "3", "4", "5")}
 	for range pick(r, 0, 0, 0, 0, 1, 1, 2) {
 		sizes = append(sizes, pick(r, "1", "1", "2", "2", "3")) // these get few faults, and even an idle node costs CPU time
@@ -163,6 +179,9 @@ func drawFleet(seed uint64) string {
 
 func (p *plan) drawFaults() string {
 	r := rand.New(rand.NewPCG(p.Seed, 2))
+	if drawsDeparture(p.Seed) && p.possibleDepartures() != nil {
+		return p.drawDeparture(r)
+	}
 	kinds := slices.Concat(p.nodeFaults(), p.regionFaults(), []faultKind{kill, restart}) // the two commonest count twice
 	var lines []string
 	at := 15.0

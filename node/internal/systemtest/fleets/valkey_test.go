@@ -34,11 +34,11 @@ func valkeyMachine(network *nodetest.Network, region string) *nodetest.Machine {
 	return network.Machine(region + "-valkey.test")
 }
 
-// urlFor returns a URL whose host identifies the node's next process to dial.
-func (v *valkey) urlFor(m *member) string {
-	address := fmt.Sprintf("%s.%p.test:6379", m.Name, m.Machine.Process())
+// urlFor returns a URL of a region's Valkey. Its host identifies the node's next process to dial.
+func (v *valkey) urlFor(m *member, region string) string {
+	address := fmt.Sprintf("%s.%p.test:6379", region, m.Machine.Process())
 	v.callers.Store(address, m.Machine.Process())
-	return fmt.Sprintf("valkey://%s/%d", address, slices.Index(regionNames, m.region()))
+	return fmt.Sprintf("valkey://%s/%d", address, slices.Index(regionNames, region))
 }
 
 func (v *valkey) dial(ctx context.Context, address string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {

@@ -35,6 +35,7 @@ type world struct {
 	began    time.Time
 	healed   float64 // when the last fault ended
 	lull     atomic.Bool
+	departed atomic.Bool // the last region has begun its departure, and has not returned
 	over     atomic.Bool // clients must start nothing new
 	clients  sync.WaitGroup
 
@@ -95,6 +96,9 @@ func (w *world) audit() {
 			continue
 		}
 		t, nodes := w.newTask(e.key), w.running(e.key.region())
+		if w.departs(e.key.region()) {
+			nodes = w.running("")
+		}
 		if m := pick(t.rand, w.running("")...); !slices.Contains(nodes, m) {
 			nodes = append(nodes, m)
 		}

@@ -1,0 +1,58 @@
+package fleets
+
+import "slices"
+
+// checkDeparture checks that the earlier jobs of a departed region ended in time, and that a drained one did nothing more.
+func (c *checker) checkDeparture() {
+	f := c.departure()
+	if f == nil {
+		return
+	}
+	for _, ack := range ofKind(c.history, submit, ordered) {
+		ends := ofKind(c.byKey[ack.key], run, webhook)
+		if ack.ok() && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
+			c.add(aboutJobs, "late-failover", false, ack, ends)
+		}
+	}
+	if f.kind != drain {
+		return
+	}
+	done := ofKind(c.history, drained)
+	if done == nil {
+		requests := ofKind(c.history, drainRequest)
+		c.add(aboutJobs, "drain-unfinished", false, requests[max(len(requests)-1, 0):])
+		return
+	}
+	for _, e := range ofKind(c.history, run, webhook) {
+		if isPage := oneOf(eventKind(e.key.workload()), pageGet, pagePost); !isPage && f.touches(e.node) && e.at > done[0].at {
+			c.add(aboutJobs, "sent-after-drain", false, done[0], e)
+		}
+	}
+}
+
+// wasNotCopied reports whether the node of e was lost or cut off before it could copy the outcome, and before its jobs could be taken.
+func (c *checker) wasNotCopied(e event) bool {
+	f := c.departure()
+	return f != nil && f.kind != drain && f.touches(e.node) && e.end+0.3 > f.at && e.at < f.at+takeoverTime
+}
+
+// mayMissKeyOfOtherRegion reports whether an idempotency key may have reached a second region before any record of its job did.
+func (c *checker) mayMissKeyOfOtherRegion(tries []event) bool {
+	first := tries[0]
+	moved := filter(tries, func(e event) bool { return regionOf(e.node) != regionOf(first.node) })
+	if moved == nil {
+		return false
+	}
+	if c.failover {
+		return c.wasNotCopied(first)
+	}
+	done := ofKind(c.history, drained)
+	return done == nil || moved[0].at < done[0].at
+}
+
+// withoutLostOutcomes removes the runs that another region had to repeat.
+func (c *checker) withoutLostOutcomes(runs []event) []event {
+	return filter(runs, func(e event) bool {
+		return !c.wasNotCopied(e) || !slices.ContainsFunc(runs, func(again event) bool { return again.key == e.key && again.at > e.at })
+	})
+}
