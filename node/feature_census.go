@@ -22,9 +22,10 @@ func (n *Node) addCensus(p *parts) *census.Table {
 	table.Records, _ = p.local.(store.KeyValues)
 	table.Self = func() census.Entry {
 		e := self
-		e.Jobs, e.Leaving = p.backlog()+p.heldJobs(), n.draining.Load() || p.inDrainedRegion()
+		e.Jobs = max(p.backlog()-p.records.OpenRequests(), 0) + p.heldJobs() // a web request ends with its node
+		e.Leaving = n.draining.Load() || p.inDrainedRegion()
 		if e.Uncopied = e.Jobs; p.replicator != nil {
-			e.Uncopied = p.replicator.Status().JobsWithoutCopy
+			e.Uncopied = min(p.replicator.Status().JobsWithoutCopy, e.Jobs)
 		}
 		return e
 	}

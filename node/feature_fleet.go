@@ -33,7 +33,6 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 		Regions: p.regions, Reload: n.reloadAndReport, Compare: n.compareMembers,
 		Listing: &p.listing, Census: table,
 		Checks: func(ctx context.Context) diagnosis.Checks { return n.checks(ctx, p, table) },
-		Copies: func(ctx context.Context, region, id string) (int, bool) { return n.copiesOf(ctx, p, region, id) },
 		Load: func() fleet.Load {
 			load := fleet.Load{
 				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: in.Accepted(), Backlog: p.jobs.Stats().Backlog,
@@ -47,6 +46,9 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 	}
 	if p.cluster != nil {
 		service.Vanished = p.cluster.Vanished
+	}
+	if p.replicator != nil {
+		service.Copies = p.replicator.CopiesOf
 	}
 	p.register(feature{name: "fleet", routes: service.Routes(), close: peers.Close})
 	return nil

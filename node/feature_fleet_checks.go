@@ -19,9 +19,11 @@ import (
 // checks returns this node's part of GET /fleet/health.
 func (n *Node) checks(ctx context.Context, p *parts, table *census.Table) diagnosis.Checks {
 	self := table.Self()
+	cutOff := slices.Concat(p.reach.CutOffAddresses(), p.regionReach.CutOffAddresses())
+	slices.Sort(cutOff)
 	c := diagnosis.Checks{
 		Version: version.String(), Region: self.Region, Jobs: self.Jobs, Drained: p.inDrainedRegion(), Census: table.Entries(),
-		Valkey: n.checkValkey(ctx, p), CutOff: p.reach.CutOffAddresses(), Setting: "AQUIFER_REGIONS",
+		Valkey: n.checkValkey(ctx, p), CutOff: slices.Compact(cutOff), Setting: "AQUIFER_REGIONS",
 	}
 	if err := p.ready(); err != nil {
 		c.NotReady = err.Error()
@@ -70,18 +72,6 @@ func (p *parts) diagnoseCopies(f *fleetwire.Findings) {
 	if status.UnreadableCopies > 0 {
 		f.Faultf("Jobs wait because a node cannot read their copies in Valkey. Give all nodes the same AQUIFER_REPLICATION_KEYS.")
 	}
-}
-
-// copiesOf backs fleet.Service.Copies.
-func (n *Node) copiesOf(ctx context.Context, p *parts, region, id string) (waiting int, takenOver bool) {
-	if p.replicator == nil {
-		return 0, false
-	}
-	group := n.cfg.Replication.Group
-	if region != "" {
-		group += "/" + region
-	}
-	return p.replicator.CopiesOf(ctx, group, id)
 }
 
 // checkValkey returns the value of diagnosis.Checks.Valkey.

@@ -172,7 +172,9 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 		s.gpus["ord"].Stop()
 		time.Sleep(5 * time.Second)
 		s.startVia().wantFrom(t, "ams")
-		isCall := func(r nodetest.Request) bool { return r.Path != "/ready" && r.Path != "/internal/cluster/usage" }
+		isCall := func(r nodetest.Request) bool {
+			return !slices.Contains([]string{"/ready", "/internal/cluster/usage", "/internal/cluster/census", "/internal/regions/status"}, r.Path)
+		}
 		if got := older.Requests(); len(got) == 0 || slices.ContainsFunc(got, isCall) {
 			t.Errorf("the older node got %+v", got)
 		}

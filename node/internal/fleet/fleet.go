@@ -65,7 +65,7 @@ type Service struct {
 	Listing *Listing
 	Census  *census.Table
 	Checks  func(context.Context) diagnosis.Checks
-	// Copies returns what Valkey shows of an absent node's jobs.
+	// Copies returns what Valkey shows of an absent node's jobs. It is nil without replication.
 	Copies func(ctx context.Context, region, id string) (waiting int, takenOver bool)
 
 	Seal      cluster.Seal

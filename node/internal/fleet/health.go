@@ -49,7 +49,9 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), copiesTimeout)
 	defer cancel()
 	survey.Absent = inParallel(survey.Absent, func(a diagnosis.Absent) diagnosis.Absent {
-		a.Copies, a.TakenOver = s.Copies(ctx, a.Region, a.ID)
+		if s.Copies != nil && (!a.Leaving || a.Jobs > 0) {
+			a.Copies, a.TakenOver = s.Copies(ctx, a.Region, a.ID)
+		}
 		return a
 	})
 	httpjson.Write(w, http.StatusOK, diagnosis.Diagnose(survey))

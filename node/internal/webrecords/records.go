@@ -79,6 +79,13 @@ func (s *Store) Enqueue(id job.ID, lane job.Lane) (job.Entry, *job.Snapshot) {
 	return job.Entry{Lane: lane, Order: s.order, ID: id}, new(r.snapshot())
 }
 
+// OpenRequests returns the number of web requests that wait or run.
+func (s *Store) OpenRequests() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.records) - len(s.finished)
+}
+
 // Lookup returns a web request, and reports whether there is a record of it.
 func (s *Store) Lookup(id job.ID) (job.Snapshot, bool) {
 	s.mu.RLock()

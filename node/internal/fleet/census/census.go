@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -22,7 +23,7 @@ import (
 
 const (
 	// Path is the route at which a node receives entries.
-	Path     = "/fleet/census"
+	Path     = "/internal/cluster/census"
 	storeKey = "census"
 	// A node sends its own entry within a second of a change, and all entries once in each fullInterval.
 	fullInterval = 10 * time.Second
@@ -147,7 +148,7 @@ func (t *Table) update(ctx context.Context, peers exchange.Peers, id string, las
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	if _, err := exchange.Send(ctx, peers, id, Path, entries); err != nil {
+	if _, err := exchange.Send(ctx, peers, id, Path, entries); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		next.own = Entry{} // the next round repeats it
 	}
 	*last = next

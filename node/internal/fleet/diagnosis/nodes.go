@@ -56,10 +56,10 @@ func (d *diagnosis) checkValkey() {
 func (d *diagnosis) checkNodes() {
 	notReady := filter(d.Nodes, func(n Node) bool { return n.state() == unready && !n.lacksValkey() })
 	for reason, nodes := range groups(notReady, func(n Node) string { return n.NotReady }) {
-		d.Faultf("%s cannot take work: %s. Fix that there; the log has the details.", ids(nodes), reason)
+		d.Faultf("%s cannot take work: %s. If that lasts beyond a start, see the log there.", ids(nodes), reason)
 	}
 	for addresses, nodes := range groups(d.Nodes, func(n Node) string { return list(n.CutOff) }) {
-		d.Faultf("%s cannot connect to %s, although other members can, and take that work meanwhile. Check the firewall, routes and DNS of %[1]s.",
+		d.Faultf("%s cannot connect to %s, although other nodes can. Check the firewall, routes and DNS of %[1]s.",
 			ids(nodes), addresses)
 	}
 	if nodes := filter(d.Nodes, func(n Node) bool { return n.DiscoveryError != "" }); len(nodes) > 0 {

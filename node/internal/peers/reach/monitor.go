@@ -221,7 +221,7 @@ func (m *Monitor) anyCutOff() bool { return m != nil && m.cutOff.Load() > 0 }
 // CutOff reports whether this node connects to none of a target's addresses, while a peer connects to one. m may be nil.
 func (m *Monitor) CutOff(target string) bool { return m.peersFor(target) != nil }
 
-// CutOffAddresses returns the sorted addresses to which only peers connect. m may be nil.
+// CutOffAddresses returns the addresses to which only peers connect. m may be nil.
 func (m *Monitor) CutOffAddresses() (addresses []string) {
 	if !m.anyCutOff() {
 		return nil
@@ -233,7 +233,6 @@ func (m *Monitor) CutOffAddresses() (addresses []string) {
 			addresses = append(addresses, address)
 		}
 	}
-	slices.Sort(addresses)
 	return addresses
 }
 

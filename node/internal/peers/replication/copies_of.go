@@ -8,10 +8,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 )
 
-// CopiesOf returns how many copies with work left a node of any group has, and whether other nodes have taken over all that it had.
+// CopiesOf returns how many copies with work left a node of any region has, and whether other nodes have taken over all that it had.
 // It returns zero values if Valkey is unavailable.
-func (r *Replicator) CopiesOf(ctx context.Context, group, node string) (waiting int, takenOver bool) {
-	prefix := "aquifer:{" + group + "}:"
+func (r *Replicator) CopiesOf(ctx context.Context, region, node string) (waiting int, takenOver bool) {
+	prefix := r.Region(region).group.prefix
 	counts, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (counts [3]int64, err error) {
 		for i, reply := range c.DoMulti(ctx,
 			c.B().Zcount().Key(prefix+"held:"+node).Min("0").Max("0").Build(),

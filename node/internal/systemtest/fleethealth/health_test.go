@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
-const siteFile = `routes: {site: {backends: [{url: "http://{region}.app.test"}]}}`
+const siteFile = `routes: {site: {listen: ":8088", anonymous: true, backends: [{url: "http://{region}.app.test"}]}}`
 
 type fleet struct {
 	*nodetest.Fleet
@@ -140,6 +140,18 @@ func TestFrozenMemberIsNamedWithItsJobs(t *testing.T) {
 
 func TestLostRegionIsRememberedThroughARestart(t *testing.T) {
 	run(t, "ams-1 ord-1", nil, func(f *fleet) {
+		f.Target("ams.app.test").Answer(func(r nodetest.Request) nodetest.Reply {
+			if r.Path == "/slow" {
+				return nodetest.Text("a page, which is no job").Late(30 * time.Second)
+			}
+			return nodetest.Text("ok")
+		})
+		time.Sleep(10 * time.Second)
+		go func() {
+			if resp, err := (&http.Client{Transport: f.Transport("browser.test")}).Get("http://ams-1.test:8088/slow"); err == nil {
+				resp.Body.Close()
+			}
+		}()
 		f.submit("ams-1", 5, time.Hour)
 		f.Net.Cut(f.nodes["ams-1"].Machine, f.nodes["ord-1"].Machine)
 		time.Sleep(45 * time.Second)
