@@ -24,6 +24,7 @@ func (n *Node) addPools(p *parts) error {
 		LookupIP: n.deps.LookupIP, Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	p.policy.SetPools(p.pools)
+	n.reloads.pools = p.pools
 	p.register(feature{
 		name: "pools",
 		configure: func(c *api.Config) {

@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 )
 
@@ -21,7 +22,7 @@ func (n *Node) addReload(p *parts) {
 }
 
 func (n *Node) serveReload(w http.ResponseWriter, r *http.Request) {
-	result, err := n.reloadAndReport()
+	result, err := n.reloadAndReport(fleet.Forced(r))
 	switch {
 	case errors.Is(err, errStarting):
 		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
@@ -36,9 +37,9 @@ func (n *Node) serveReload(w http.ResponseWriter, r *http.Request) {
 }
 
 // reloadAndReport reloads the node, and describes the outcome for an operator.
-func (n *Node) reloadAndReport() (client.Reloaded, error) {
+func (n *Node) reloadAndReport(force bool) (client.Reloaded, error) {
 	result := client.Reloaded{Node: n.cfg.NodeID}
-	sources, warnings, err := n.reload()
+	sources, warnings, err := n.reload(force)
 	switch {
 	case errors.Is(err, errStarting):
 		return result, errStarting

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/drift"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
@@ -33,6 +34,7 @@ type reloads struct {
 	fileSum [sha256.Size]byte             // of the YAML file in effect; mu guards it
 	drift   atomic.Pointer[drift.Monitor] // nil without a cluster
 	applied atomic.Pointer[Config]        // with the YAML file in effect; nil before the first reload
+	pools   *pool.Registry                // set before Node.via
 }
 
 // The values of the metric label source.
@@ -61,31 +63,34 @@ type reloadSource struct {
 	load       func() ([]settings.Warning, error)
 }
 
-func (n *Node) reloadSources() []reloadSource {
+// reloadSources lists the YAML file last, so that the check of its backends does not delay a revocation.
+func (n *Node) reloadSources(force bool) []reloadSource {
 	return []reloadSource{
 		{sourceCertificate, n.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, n.loadCertificate() }},
 		{sourceTokens, n.cfg.Auth.hasFiles(), n.reloadTokens},
-		{sourceConfig, n.cfg.ConfigPath != "", n.reloadTargets},
+		{sourceConfig, n.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return n.reloadTargets(force) }},
 	}
 }
 
 // Reload reads the YAML file with its API key files, the TLS certificate and the token files again and applies them to the running
 // node. Overrides and the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported
-// as a *ConfigError that lists every problem.
+// as a *ConfigError that lists every problem. The YAML file is also invalid if it leaves a route that works without a working backend.
+// That check can take a few seconds.
 func (n *Node) Reload() error {
-	_, _, err := n.reload()
+	_, _, err := n.reload(false)
 	if differing, _ := n.compareMembers(context.Background()); len(differing) > 0 {
 		n.deps.Logger.Warn("the configuration differs from that of other members", "members", differing)
 	}
 	return err
 }
 
-// reload is Reload that also returns the names of the sources that it has read, and its warnings about them.
-func (n *Node) reload() (sources []string, warnings []settings.Warning, _ error) {
+// reload is Reload that also returns the names of the sources that it has read, and its warnings about them. force skips the
+// check of the backends.
+func (n *Node) reload(force bool) (sources []string, warnings []settings.Warning, _ error) {
 	n.reloads.mu.Lock()
 	defer n.reloads.mu.Unlock()
 	var results []error
-	for _, s := range n.reloadSources() {
+	for _, s := range n.reloadSources(force) {
 		if s.configured {
 			found, err := s.load()
 			n.logWarnings(found)
@@ -142,7 +147,7 @@ func (n *Node) reloadTokens() ([]settings.Warning, error) {
 	return warnings, err
 }
 
-func (n *Node) reloadTargets() ([]settings.Warning, error) {
+func (n *Node) reloadTargets(force bool) ([]settings.Warning, error) {
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
 	var r settings.Report
 	service, routes := n.targets.Load(), n.via.Load()
@@ -156,6 +161,14 @@ func (n *Node) reloadTargets() ([]settings.Warning, error) {
 		return nil, errStarting
 	}
 	table := fresh.viaRoutes()
+	if !force {
+		for _, err := range n.reloads.pools.CheckRoutes(context.Background(), routes.Routes(), table) {
+			r.AddError("CONFIG_PATH", fmt.Errorf("%w; correct the file, start the backend, or reload with --force", err))
+		}
+		if err := errorOf(r); err != nil {
+			return nil, err
+		}
+	}
 	r.AddError("CONFIG_PATH", n.ports.Update(table))
 	if err := errorOf(r); err != nil {
 		return nil, err

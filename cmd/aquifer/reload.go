@@ -15,6 +15,7 @@ import (
 // reloadCommand makes a node read its files again.
 type reloadCommand struct {
 	Fleet bool `help:"Reload every node of every region."`
+	Force bool `help:"Apply the file even if a working route would have no working backend."`
 	JSON  bool `name:"json" help:"Print the node's response as JSON."`
 	nodeFlags
 }
@@ -23,7 +24,11 @@ func (c *reloadCommand) Run(p *process, node *client.Client) error {
 	if c.Fleet {
 		return c.reloadFleet(p, node)
 	}
-	r, err := node.Reload(context.Background())
+	send := node.Reload
+	if c.Force {
+		send = node.ForceReload
+	}
+	r, err := send(context.Background())
 	switch {
 	case err != nil:
 		return c.explainReload(err)
@@ -38,7 +43,11 @@ func (c *reloadCommand) Run(p *process, node *client.Client) error {
 }
 
 func (c *reloadCommand) reloadFleet(p *process, node *client.Client) error {
-	r, err := node.ReloadFleet(context.Background())
+	send := node.ReloadFleet
+	if c.Force {
+		send = node.ForceReloadFleet
+	}
+	r, err := send(context.Background())
 	switch {
 	case errors.Is(err, client.ErrForeign):
 		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which cannot reload other nodes", c.Server)
@@ -103,7 +112,8 @@ func (*reloadCommand) examples() string {
 
 The node reads its YAML file, its TLS certificate and its token files again, as on SIGHUP. If a file is
 invalid, the node keeps that file's previous contents, and the command lists the problems and exits
-with 2. It needs an admin token if the node has tokens.
+with 2. Without --force, that includes a YAML file that leaves a working route without a working backend.
+The command needs an admin token if the node has tokens.
 
 Only the node at --server reloads. With --fleet, every node of every region reads its own files, so copy
 them there first. The command then reports on each node, and exits with 1 unless all have reloaded.

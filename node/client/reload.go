@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"net/url"
 )
 
 // Reloaded is the result of Client.Reload.
@@ -16,9 +17,14 @@ type Reloaded struct {
 func (r *Reloaded) valid() bool { return len(r.Sources) > 0 }
 
 // Reload makes the node, and no other node of its cluster, read its YAML file, its TLS certificate and its token files again. The
-// error is of kind fault.Mismatch if a file is invalid or the node has none.
+// error is of kind fault.Mismatch if the node has no file, or one is invalid or leaves a working route without a working backend.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	return fetch[Reloaded](ctx, c, request{method: http.MethodPost, path: "/reload"})
+}
+
+// ForceReload is Reload without the check of the backends.
+func (c *Client) ForceReload(ctx context.Context) (Reloaded, error) {
+	return fetch[Reloaded](ctx, c, request{method: http.MethodPost, path: "/reload", query: url.Values{"force": {"true"}}})
 }
 
 // FleetReload is the result of Client.ReloadFleet.
@@ -43,4 +49,9 @@ type NodeReload struct {
 // ReloadFleet makes every node of every region read its own files again. The caller must check the Error of each node.
 func (c *Client) ReloadFleet(ctx context.Context) (FleetReload, error) {
 	return fetch[FleetReload](ctx, c, request{method: http.MethodPost, path: "/fleet/reload"})
+}
+
+// ForceReloadFleet is ReloadFleet without the check of the backends.
+func (c *Client) ForceReloadFleet(ctx context.Context) (FleetReload, error) {
+	return fetch[FleetReload](ctx, c, request{method: http.MethodPost, path: "/fleet/reload", query: url.Values{"force": {"true"}}})
 }

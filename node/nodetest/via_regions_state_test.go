@@ -198,7 +198,9 @@ func TestReloadAddsAndRemovesTheRegionsOfARoute(t *testing.T) {
 		s.startVia().wantFrom(t, "ams")
 		s.loadYAML(path, `routes: {api: {backends: ["http://gpu-ord.test", {regions: all}]}}`)
 		s.startVia().wantFrom(t, "iad")
+		s.gpus["ord"].Start() // or the node would keep the regions
 		s.loadYAML(path, `routes: {api: {backends: ["http://gpu-ord.test"]}}`)
+		s.gpus["ord"].Stop()
 		s.startVia().want(t, http.StatusBadGateway, "connect_refused")
 	}, func(c *node.Config) { c.ConfigPath = path })
 }

@@ -59,7 +59,7 @@ type Service struct {
 	// Vanished returns the former members that have dropped out unannounced. It is nil without a cluster.
 	Vanished func() []string
 	// Reload reloads this node, and Compare compares its configuration with those of the other members.
-	Reload  func() (client.Reloaded, error)
+	Reload  func(force bool) (client.Reloaded, error)
 	Compare func(context.Context) (differing, unknown []string)
 
 	Listing *Listing

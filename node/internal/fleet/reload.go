@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,22 +22,28 @@ import (
 const (
 	regionReloadPath = "/fleet/region/reload"
 
-	// regionReloadTimeout covers nodeReloadTimeout and the comparison that follows.
-	nodeReloadTimeout   = 4 * time.Second
+	// nodeReloadTimeout covers the check of the backends. regionReloadTimeout also covers the comparison that follows.
+	nodeReloadTimeout   = 7 * time.Second
 	regionReloadTimeout = nodeReloadTimeout + 3*time.Second
 )
 
+// Forced reports whether a request for a reload skips the check of the backends.
+func Forced(r *http.Request) bool { return r.URL.Query().Get("force") == "true" }
+
+func forceQuery(force bool) string { return "?force=" + strconv.FormatBool(force) }
+
 func (s *Service) serveReload(w http.ResponseWriter, r *http.Request) {
 	ctx := context.WithoutCancel(r.Context()) // a hang-up must not leave half of the fleet behind
+	force := Forced(r)
 	var status redirect.Status
 	if s.Regions != nil {
 		status = s.Regions.Status()
 	}
 	byRegion := inParallel(append(status.Regions, redirect.RegionStatus{Name: status.Self}), func(r redirect.RegionStatus) (nodes []client.NodeReload) {
 		if r.Name == status.Self {
-			nodes = s.reloadCluster(ctx)
+			nodes = s.reloadCluster(ctx, force)
 		} else if r.State != redirect.Asleep {
-			nodes = s.reloadRegion(ctx, r)
+			nodes = s.reloadRegion(ctx, r, force)
 		}
 		for i := range nodes {
 			nodes[i].Region = r.Name
@@ -54,15 +61,19 @@ func (s *Service) serveReload(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Service) serveRegionReload(w http.ResponseWriter, r *http.Request) {
-	httpjson.Write(w, http.StatusOK, s.reloadCluster(context.WithoutCancel(r.Context())))
+	httpjson.Write(w, http.StatusOK, s.reloadCluster(context.WithoutCancel(r.Context()), Forced(r)))
 }
 
 // reloadCluster reloads this node and the other members.
-func (s *Service) reloadCluster(ctx context.Context) []client.NodeReload {
-	result, err := s.Reload()
-	self := outcomeOf(s.NodeID, result, err)
+func (s *Service) reloadCluster(ctx context.Context, force bool) []client.NodeReload {
+	own := make(chan client.NodeReload, 1)
+	go func() {
+		result, err := s.Reload(force)
+		own <- outcomeOf(s.NodeID, result, err)
+	}()
 	peers := slices.DeleteFunc(s.peers(), func(m cluster.Member) bool { return m.State == cluster.Offline })
-	nodes := inParallel(peers, func(m cluster.Member) client.NodeReload { return s.reloadNode(ctx, m.ID, m.Address) })
+	nodes := inParallel(peers, func(m cluster.Member) client.NodeReload { return s.reloadNode(ctx, m.ID, m.Address, force) })
+	self := <-own
 	if differing, _ := s.Compare(ctx); len(differing) > 0 {
 		self.Warnings = append(self.Warnings, "the configuration still differs from that of "+strings.Join(differing, ", "))
 	}
@@ -75,11 +86,11 @@ func (s *Service) reloadCluster(ctx context.Context) []client.NodeReload {
 }
 
 // reloadNode reloads the node at a base URL. id is "" if it is not known.
-func (s *Service) reloadNode(ctx context.Context, id, url string) client.NodeReload {
+func (s *Service) reloadNode(ctx context.Context, id, url string, force bool) client.NodeReload {
 	ctx, cancel := context.WithTimeout(ctx, nodeReloadTimeout)
 	defer cancel()
 	var result client.Reloaded
-	err := s.send(ctx, http.MethodPost, id, url+"/reload", &result)
+	err := s.send(ctx, http.MethodPost, id, url+"/reload"+forceQuery(force), &result)
 	return outcomeOf(cmp.Or(id, result.Node), result, err)
 }
 
@@ -91,7 +102,7 @@ func outcomeOf(id string, result client.Reloaded, err error) client.NodeReload {
 }
 
 // reloadRegion has one node of another region reload its cluster. It also tries a region that is down, whose nodes may only be unready.
-func (s *Service) reloadRegion(ctx context.Context, r redirect.RegionStatus) (nodes []client.NodeReload) {
+func (s *Service) reloadRegion(ctx context.Context, r redirect.RegionStatus, force bool) (nodes []client.NodeReload) {
 	ctx, cancel := context.WithTimeout(ctx, regionReloadTimeout)
 	defer cancel()
 	urls := []string{r.URL}
@@ -102,14 +113,14 @@ func (s *Service) reloadRegion(ctx context.Context, r redirect.RegionStatus) (no
 	}
 	var err error
 	for _, url := range urls {
-		if err = s.send(ctx, http.MethodPost, "", url+regionReloadPath, &nodes); err == nil {
+		if err = s.send(ctx, http.MethodPost, "", url+regionReloadPath+forceQuery(force), &nodes); err == nil {
 			break
 		}
 	}
 	expected := r.Nodes
 	switch {
 	case errors.Is(err, errOlderRelease): // such nodes reload only themselves, and a load balancer may hide some
-		nodes = inParallel(urls, func(url string) client.NodeReload { return s.reloadNode(ctx, "", url) })
+		nodes = inParallel(urls, func(url string) client.NodeReload { return s.reloadNode(ctx, "", url, force) })
 		expected = max(expected, len(s.askRegion(ctx, r).Nodes))
 	case err != nil:
 		return []client.NodeReload{{Error: err.Error()}}

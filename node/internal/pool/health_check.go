@@ -94,13 +94,18 @@ func (r *Registry) runHealthCheck(ctx context.Context, c *check, started time.Ti
 	}
 }
 
-// checkHealth sends one health request. Without a health path a 500 passes, because many servers have no page at their root.
+// failsCheck judges the status of a health request. Without a health path a 500 passes, because many servers have no page at their root.
+func failsCheck(status int, path string) bool {
+	gatewayError := status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout
+	return gatewayError || status >= http.StatusInternalServerError && path != ""
+}
+
+// checkHealth sends one health request.
 func (r *Registry) checkHealth(ctx context.Context, c *check, timeout time.Duration) healthcheck.Result {
 	out, sig := r.sendHealthRequest(ctx, *c, c.backend.HealthPath, timeout)
 	c.answered = c.answered || out.Status != 0
-	gatewayError := out.Status >= http.StatusBadGateway && out.Status <= http.StatusGatewayTimeout
 	switch {
-	case gatewayError, out.Status >= http.StatusInternalServerError && c.backend.HealthPath != "":
+	case failsCheck(out.Status, c.backend.HealthPath):
 		return healthcheck.Failed
 	case out.Status != 0 && sig.Throttled:
 		return healthcheck.RateLimited

@@ -7,6 +7,8 @@ paths:
       summary: Reload this node's YAML file, TLS certificate and token files
       description: The same as `SIGHUP`. The other nodes of a cluster do not reload.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
+      parameters:
+        - {name: force, in: query, description: Apply a file that leaves a working route without a working backend., schema: {type: boolean}}
       responses:
         "200":
           description: The node has accepted every file.
@@ -25,6 +27,8 @@ paths:
       tags: [node]
       summary: Make every node of every region reload its own files
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
+      parameters:
+        - {name: force, in: query, description: Apply a file that leaves a working route without a working backend., schema: {type: boolean}}
       responses:
         "200":
           description: The outcome on each node, even if some have failed.

@@ -1,0 +1,87 @@
+package backends_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func TestReloadChecksChangedBackends(t *testing.T) {
+	const good, wrong, regions = `url: "http://app.test"`, `url: "http://app.test:81"`, `{regions: all, spill_after: 1s}`
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		app, late, spare := f.Target("app.test"), f.Target("late.test"), f.Target("spare.test")
+		broken := f.Target("broken.test")
+		broken.Reply(nodetest.Status(500))
+		f.Target("busy.test").Reply(nodetest.Hang())
+		f.Net.Publish("all.test", broken.Machine, app.Machine)
+		late.Stop()
+		file := newFile(t, siteFile(good))
+		admin := startRegion(t, f, "ord", file).Client()
+		time.AfterFunc(time.Second, late.Start)
+		for _, c := range []struct{ name, from, to, refusal string }{
+			{"a backend that is starting", good, `url: "http://late.test"`, ""},
+			{"a wrong port", good, wrong, "http://app.test:81: "},
+			{"a wrong name", good, `url: "dns+http://ap.test"`, "ap.test"},
+			{"a wrong scheme", good, `url: "https://app.test"`, "https://app.test"},
+			{"a failing health page", good, `url: "http://broken.test", health_path: /up`, "status 500"},
+			{"a silent backend", good, `url: "http://busy.test"`, "no response"},
+			{"a busy route", `url: "http://busy.test"`, wrong, "refused"},
+			{"only the dead backend stays", `backends: [{` + good + `}, {` + wrong + `}]`, wrong, "refused"},
+			{"only other regions would work", good, `backends: [{` + wrong + `}, ` + regions + `]`, "refused"},
+			{"one address works", good, `url: "dns+http://all.test", health_path: /up`, ""},
+			{"a route that is down", wrong, `url: "http://app.test:82"`, ""},
+			{"a new route", good, good + `}, other: {` + wrong, ""},
+			{"a hosted provider", good, `url: "https://api.openai.com"`, ""},
+			{"a standby", good, `backends: [{url: "http://late.test"}, {url: "http://spare.test", spill_after: 1s}]`, ""},
+		} {
+			write(t, file, siteFile(c.from))
+			if _, err := admin.ForceReload(t.Context()); err != nil {
+				t.Fatal(c.name, err)
+			}
+			write(t, file, siteFile(c.to))
+			if _, err := admin.Reload(t.Context()); (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+				t.Errorf("%s: got %v, want %q", c.name, err, c.refusal)
+			}
+		}
+		if len(spare.Requests()) > 0 {
+			t.Error("the check woke a standby")
+		}
+	})
+}
+
+func TestWrongFileKeepsEveryRegionOpenAndRevokesTokens(t *testing.T) {
+	const kept, revoked = "a-token-that-is-kept", "a-token-that-is-revoked"
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		f.Target("app.test")
+		file, tokens := newFile(t, siteFile(`url: "http://app.test"`)), newFile(t, kept+"\n"+revoked)
+		regions := []string{"ord", "iad", "ams"}
+		for _, name := range regions {
+			startRegion(t, f, name, file, "AQUIFER_ADMIN_TOKENS_FILE="+tokens)
+		}
+		time.Sleep(5 * time.Second)
+		transport := f.Transport("client.test")
+		post := func(url, token string) (int, string) {
+			return send(transport, "POST", url, http.Header{"Authorization": {"Bearer " + token}})
+		}
+		write(t, file, strings.Replace(siteFile(`url: "http://app.test:81"`), "site", "renamed", 1))
+		write(t, tokens, kept)
+		if _, body := post("http://ord.test/fleet/reload", kept); strings.Count(body, "no working backend") != len(regions) {
+			t.Errorf("not every region refused: %s", body)
+		}
+		for _, name := range regions {
+			if status, body := post("http://"+name+".test:8088/", ""); status != 200 {
+				t.Errorf("the site in %s: %d %s", name, status, body)
+			}
+			if status, _ := post("http://"+name+".test/reload", revoked); status != 401 {
+				t.Errorf("the revoked token in %s: %d", name, status)
+			}
+		}
+		if _, body := post("http://ord.test/fleet/reload?force=true", kept); strings.Count(body, `"config"`) != len(regions) {
+			t.Errorf("not every region applied a forced reload: %s", body)
+		}
+	})
+}
