@@ -1,7 +1,11 @@
 # The route for deploy.sh --site. Set your application's name, port and a cheap page. See docs/operate/deploy-site.md.
 routes:
   site:
-    urls: ["dns+http://my-app.internal:3000"] # each Machine is a backend
+    backends:
+      # {region} is the node's own region. Each of the application's Machines there is a backend.
+      - {url: "dns+http://{region}.my-app.internal:3000"}
+      # The nearest other region takes over if none of them works. Shorten spill_after to use it during an overload too.
+      - {regions: all, spill_after: 1h}
     health_path: /healthz
     listen: ":8088"
     anonymous: true # visitors need no token

@@ -29,7 +29,7 @@ type RouteBackend struct {
 	URL  string `json:"url,omitzero"` // empty in the view of one user
 	// Region is set in place of URL if the backend is the same route in another region.
 	Region string `json:"region,omitzero"`
-	// Health is healthy, or the reason why the backend is unhealthy: overloaded, down, hung, bad_key, no_credit or refusing.
+	// Health is healthy, or the reason why the backend is unhealthy: overloaded, down, hung, failing, slow, bad_key, no_credit or refusing.
 	// It is unknown until the backend has responded to this node or failed. Such a backend takes calls.
 	Health       string   `json:"health"`
 	Paused       bool     `json:"paused,omitzero"` // Load.InFlight then counts the calls of all nodes

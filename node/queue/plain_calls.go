@@ -90,6 +90,7 @@ func (t *target) setPlain(p *Place, c *plainCall) {
 	}
 	if p.plain, p.earlier = c, nil; p.placement() != nil {
 		p.placement().AtLimit = &c.atLimit
+		p.placement().Kind = t.plain.kinds.Of(&c.atLimit.URL)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
@@ -69,6 +70,8 @@ type Call struct {
 	Subject  uint32 // job.Call.Subject
 	// AtLimit is nil unless the call is a waiting client's plain call that needs a slot.
 	AtLimit *congestion.Call
+	// Kind is such a call's kind at the whole pool. Only its IDs may be read without the queue's lock.
+	Kind *kinds.Kind
 	// Kept is set before PlainLimits.HasRoom.
 	Kept KeptSlot
 	// Endpoint is the modelapi.Endpoint of the call's path.

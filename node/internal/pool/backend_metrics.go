@@ -2,6 +2,7 @@ package pool
 
 import (
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -53,7 +54,7 @@ func (r *Registry) BackendMetrics() prometheus.Collector {
 	}
 	return &backendMetrics{
 		pools:    r,
-		up:       describe("aquifer_backend_up", "0 while a route's backend is down, hung or refuses its API key, and else 1. Absent while it is paused."),
+		up:       describe("aquifer_backend_up", "0 while a route's backend is down, hung, failing or refuses its API key, and else 1. Absent while it is paused."),
 		requests: describe("aquifer_backend_requests_total", "Requests to a route's backend, by status class: 1xx to 5xx, error.", "status_class"),
 		response: describe("aquifer_backend_response_seconds", "Time from sending a request to a route's backend until its response begins."),
 	}
@@ -100,7 +101,8 @@ func (r *Registry) backendSamples() (samples []backendSample) {
 	defer r.mu.Unlock()
 	for id, e := range r.pools {
 		for _, m := range filter(e.members, (*member).isLocalBackend) {
-			samples = append(samples, backendSample{m.traffic, job.PoolTarget(id), calls.BackendLabel(m.id), m.health.down(), m.paused})
+			down := m.health.down() || m.failing(time.Now())
+			samples = append(samples, backendSample{m.traffic, job.PoolTarget(id), calls.BackendLabel(m.id), down, m.paused})
 		}
 	}
 	return samples

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -42,6 +43,12 @@ func (m *member) backendView(visible map[job.Tenant]*stats.Row, share targets.Po
 	untried := m.isLocalBackend() && !m.answered // heartbeats vouch for the other members
 	if untried && view.Health == stats.Healthy {
 		view.Health = stats.Unknown
+	}
+	switch state := m.outlier.State(now); {
+	case state == outlier.Failing && !m.checks.failed && !m.stopped: // its trials also open the circuit breaker
+		view.Health = stats.Failing
+	case state == outlier.Slow && m.health.healthy():
+		view.Health = stats.Slow
 	}
 	if g := m.region; g != nil {
 		view.URL, view.Region = "", m.backend.Region

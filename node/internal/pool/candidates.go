@@ -27,7 +27,7 @@ func (p *pool) candidates(call *placement.Call, now time.Time) []*member {
 	if call == nil {
 		return cheapest(filter(p.members, isLocal))
 	}
-	return p.withoutRefusers(p.capable(call, now), call, now)
+	return p.withoutRefusers(p.withoutFailing(p.capable(call, now), call, now), call, now)
 }
 
 // capable returns the members that may have the object, the model and the endpoint of a call.
@@ -78,6 +78,9 @@ func filterOrAll(members []*member, test func(*member) bool) []*member {
 type options struct {
 	candidates []*member
 	call       *placement.Call // nil for a job
+	// steered is set if the candidates and sampled are the result of pool.steer.
+	steered bool
+	sampled *member
 	// ready are the members that can start the request now, and of those the best by spill_after, distance and quota.
 	ready []*member
 	// If none is ready, awaitsSlot reports whether a member lacks only a slot, and recheck is when to look again without a change.
@@ -118,6 +121,18 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	if c.allDown && want.Call != nil {
 		c.allDown = !keepWaiting(want.Call, o.candidates, c)
 	}
+	if preferred, sampled := p.steer(want, o.candidates, c.now); len(preferred) > 0 && !overtakes {
+		steered := options{candidates: preferred, call: want.Call, steered: true, sampled: sampled}
+		if p.findReady(&steered, want, false, c); len(steered.ready) > 0 {
+			return steered
+		}
+	}
+	p.findReady(&o, want, overtakes, c)
+	return o
+}
+
+// findReady completes o from its candidates.
+func (p *pool) findReady(o *options, want worker.Choice, overtakes bool, c *conditions) {
 	usable := filter(o.candidates, func(m *member) bool { return !m.paused && !slices.Contains(want.Tried, m.id) })
 	if overtakes {
 		first := cheapest(o.candidates)
@@ -163,7 +178,6 @@ func (p *pool) options(want worker.Choice, overtakes bool, c *conditions) option
 	if cap(o.ready) > cap(p.ready) {
 		p.ready = o.ready
 	}
-	return o
 }
 
 // outwaited reports whether the client of a call would give up before any member has quota for it. Such a call is sent at once, as

@@ -99,7 +99,7 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 		slots := m.ownSlots(share)
 		return !call.Kept.IsNext(slots-m.slots.inFlight, slots) && m.hasRoomForPlain(call.AtLimit, &c, c.bounded)
 	}
-	first := cheapest(filter(e.members, isLocal))
+	first := filter(cheapest(filter(e.members, isLocal)), func(m *member) bool { return !m.failing(c.now) })
 	for _, m := range first {
 		if !m.paused && m.hasRoomForPlain(call.AtLimit, &c, c.bounded) {
 			return true

@@ -15,6 +15,7 @@
 // for another.
 //
 // A plain call has no model, and its only object is an MCP session. plain_calls.go keeps one failing page from making a member unhealthy.
+// outliers.go moves plain calls away from a member that serves them far worse than another.
 //
 // A route may also list other regions, which become members too (regions.go).
 //

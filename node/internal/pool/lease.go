@@ -47,6 +47,9 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	}
 	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait)}
 	l.holdFor = c.share.HoldWhileDown
+	if o.sampled != nil {
+		o.sampled.outlier.Sent(c.now)
+	}
 	if want.Call.NeedsSlot() {
 		l.adaptive = m.adaptive(c.share)
 		p.inFlight++

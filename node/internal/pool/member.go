@@ -7,6 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/residency"
@@ -49,6 +50,7 @@ type member struct {
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400
 
+	outlier     outlier.Backend
 	stalls      stall.Server
 	refusals    refusals.Backend
 	subjects    refusals.Subjects

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
 	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/stall"
@@ -34,6 +35,7 @@ type pool struct {
 	prompts      promptcache.Scheduler
 	cases        refusals.Cases
 	silences     stall.Times
+	outliers     outlier.Site
 
 	ready            []*member // the buffer of options.ready
 	peersBuffer      []*member // for pickByCache

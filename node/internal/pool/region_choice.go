@@ -29,7 +29,7 @@ func (r *Registry) Up(pool string) (local, region bool) {
 	defer r.mu.Unlock()
 	if e := r.pools[pool]; e != nil {
 		for _, m := range e.members {
-			up := !m.health.down() && !m.paused
+			up := !m.health.down() && !m.paused && !m.failing(time.Now())
 			local, region = local || up && isLocal(m), region || up && !isLocal(m)
 		}
 	}
@@ -59,9 +59,9 @@ func withoutExpensive(members []*member) []*member {
 	return filter(members, func(m *member) bool { return !isLocal(m) || m.backend.SpillAfter == cheap[0].backend.SpillAfter })
 }
 
-// failsOver reports whether none of the local candidates is up.
+// failsOver reports whether none of the local candidates is up. A steered call has others to fall back on.
 func (o *options) failsOver() bool {
-	return !slices.ContainsFunc(o.candidates, func(m *member) bool { return isLocal(m) && !m.health.down() })
+	return !o.steered && !slices.ContainsFunc(o.candidates, func(m *member) bool { return isLocal(m) && !m.health.down() })
 }
 
 // hopDelay returns the time until a call would start in the member's region, or never if the region cannot take it now. It returns

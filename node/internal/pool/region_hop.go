@@ -106,6 +106,12 @@ func (r *Registry) reportHop(l *lease, out dispatch.Outcome, sig pace.Signal) pa
 		case out.Class == "" && !sig.Failed:
 			p.work.add(m, out.Took)
 		}
+		if !declined {
+			l.recordSample(&out, now)
+			if l.subject() != 0 && out.Status == http.StatusInternalServerError { // a page that is broken everywhere stays in its region
+				m.subjects.Failed(l.subject(), 0, now)
+			}
+		}
 		before := m.health
 		m.updateRegionHealth()
 		r.followHealth(l.want.Pool, m, before)

@@ -25,7 +25,7 @@ func (p *pool) noteBlocked(call *placement.Call, candidates []*member, now time.
 // spare returns the number of calls that may spill to a local member. About an eighth of its slots stay free, so that the region's
 // own calls do not wait for spilled ones.
 func (m *member) spare(c *conditions) int {
-	if c.now.Sub(m.blockedAt) < contendedFor {
+	if c.now.Sub(m.blockedAt) < contendedFor || m.outlier.State(c.now).Ejected() {
 		return 0
 	}
 	free := m.room(c, true)
@@ -56,7 +56,7 @@ func (r *Registry) Load(id string, backlog int) hop.Load {
 	var busy, free int
 	for _, m := range filter(e.members, isLocal) {
 		room := min(m.room(&c, true), hop.MaxSpare)
-		unavailable := m.out() && room == 0
+		unavailable := m.out() && room == 0 || m.failing(c.now)
 		load.Down = load.Down && unavailable
 		busy += m.slots.inFlight
 		if m.backend.SpillAfter == 0 && c.now.Sub(m.blockedAt) >= contendedFor {

@@ -37,6 +37,7 @@ func (r *Registry) Report(to worker.Member, out dispatch.Outcome, sig pace.Signa
 		if p.find(to.ID) != m || m.address != to.Address {
 			return
 		}
+		l.recordSample(&out, now)
 		before := m.health
 		if l.want.Call != nil {
 			l.conclude(refusal, out, now)

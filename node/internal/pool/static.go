@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
 	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
@@ -76,7 +77,7 @@ func (m *member) configure(b routing.Backend) {
 		m.models, m.discovery, m.server = modelSet{}, discovery{}, serverState{}
 		m.refusals, m.subjects, m.answered = refusals.Backend{}, refusals.Subjects{}, false
 		m.users, m.suspicion = refusals.Users{}, suspicion{}
-		m.checks.failed = false
+		m.checks.failed, m.outlier = false, outlier.Backend{}
 		m.cache.Forget()
 	}
 	m.static, m.backend, m.address, m.capacity = true, b, b.URL, staticRPS

@@ -57,6 +57,14 @@ type sample struct {
 	log     float64 // logOf(took)
 }
 
+// ParentID returns the ID of the kind from which k has split, or 0. It never changes.
+func (k *Kind) ParentID() uint32 {
+	if k.parent == nil {
+		return 0
+	}
+	return k.parent.ID
+}
+
 // Cost returns the mean of the recent durations, or 0 if there are none.
 func (k *Kind) Cost() time.Duration { return k.cost }
 

@@ -20,6 +20,8 @@ const (
 	BadKey     Health = "bad_key"
 	NoCredit   Health = "no_credit"
 	Refusing   Health = "refusing"
+	Failing    Health = "failing"
+	Slow       Health = "slow"
 )
 
 // Backend is the state of a member of a route's pool.

@@ -7,7 +7,7 @@ const tones = new Map(Object.entries({
   good: ["running", "completed", "delivered", "active", "live", "healthy"],
   info: ["queued", "waiting", "pending"],
   warn: ["paused", "draining", "unreachable", "breaker open", "no members", "overloaded"],
-  bad: ["failed", "rejected", "offline", "down", "hung", "bad key", "no credit"],
+  bad: ["failed", "rejected", "offline", "down", "hung", "failing", "slow", "bad key", "no credit"],
 }).flatMap(([tone, states]) => states.map((state) => [state, tone])));
 
 export const badge = (state, tone = tones.get(state) ?? "neutral") => h("span", { class: `badge ${tone}` }, state);

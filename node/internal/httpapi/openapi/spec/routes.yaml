@@ -44,7 +44,7 @@ components:
         name: {type: string, description: The value of `X-Aqueduct-Backend` in the backend's responses.}
         url: {type: string}
         region: {type: string, description: Set in place of `url` if the backend is the same route in another region.}
-        health: {type: string, description: "`healthy`, or why it is not: `overloaded`, `down`, `hung`, `bad_key`, `no_credit`, or `refusing` if it refuses the calls that others serve. It is `unknown` until the backend has responded to this node or failed."}
+        health: {type: string, description: "`healthy`, or why it is not: `overloaded`, `down`, `hung`, `failing`, `slow`, `bad_key`, `no_credit`, or `refusing` if it refuses the calls that others serve. It is `unknown` until the backend has responded to this node or failed."}
         models: {type: array, description: Empty if the node does not know them., items: {type: string}}
         paused: {type: boolean, description: "An operator has paused the backend. `load.in_flight` then counts the calls of all nodes."}
         spill_after_ms: {type: integer, format: int64}
