@@ -16,19 +16,25 @@ import (
 // at that time. Drain returns an error only if the store cannot be read.
 //
 // Finished jobs are copied after the unfinished ones. If the handoff of unfinished jobs stalls, the copying runs alongside its
-// retries.
+// retries. It is repeated once they succeed, because the same fault has probably ended it.
 func (g *Giver) Drain(ctx context.Context, settled <-chan struct{}) (Report, error) {
 	var copying sync.WaitGroup
 	var copied int
-	startCopying := sync.OnceFunc(func() { copying.Go(func() { copied = g.CopyFinished(ctx) }) })
+	var stalled bool
+	startCopying := sync.OnceFunc(func() {
+		stalled = true
+		copying.Go(func() { copied = g.CopyFinished(ctx) })
+	})
 	r, err := g.drainUnfinished(ctx, settled, startCopying)
 	if err == nil && ctx.Err() == nil && g.Abort != nil && g.Abort() {
 		handed := r.Handed
 		r, err = g.drainUnfinished(ctx, settled, startCopying)
 		r.Handed += handed
 	}
-	startCopying()
 	copying.Wait()
+	if recovered := r.Handed > 0 && ctx.Err() == nil; !stalled || recovered {
+		copied = max(copied, g.CopyFinished(ctx))
+	}
 	r.Copied = copied
 	return r, err
 }
