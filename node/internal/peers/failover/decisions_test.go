@@ -110,3 +110,12 @@ func TestSuccessorFollowsJobsThatHaveMovedTwice(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestNodeMustDropTakenJobsEvenAfterItsPeerHas(t *testing.T) {
+	rs, _ := LoadRecords(t.Context(), nil)
+	rs.merge(map[string]record{"ams": {ChangedAt: 30}})
+	rs.merge(map[string]record{"ams": {ChangedAt: 20, TakenAt: 10, DroppedFor: 10}})
+	if r := rs.of("ams"); !r.mustDrop() || r.ChangedAt != 30 {
+		t.Errorf("got %+v", r)
+	}
+}

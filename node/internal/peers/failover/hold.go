@@ -58,7 +58,7 @@ func (s *Service) mayStartCopied() bool {
 	if now.Sub(s.Copies.CheckedAt()) < s.Copies.StaleAfter() {
 		return true
 	}
-	return now.UnixMilli() < s.held.safeUntil.Load() && !s.Records.of(s.Region).Taken
+	return now.UnixMilli() < s.held.safeUntil.Load() && !s.Records.of(s.Region).mustDrop()
 }
 
 // Hold suspends a job or webhook that has a permit, if another region may have it. It reports whether it did, and needs replication.
@@ -80,8 +80,8 @@ func (s *Service) Hold(ctx context.Context, q *queue.Queue, lane job.Lane, id jo
 // releaseHeld ends the suspensions once the node has contact again.
 func (s *Service) releaseHeld(context.Context) {
 	s.Records.update(s.Region, func(r *record) {
-		if r.Taken && s.hasValkey() && s.Copies.CheckedAt().After(r.learnedAt) {
-			r.Taken, r.Done = false, false
+		if (r.Taken || r.mustDrop()) && s.hasValkey() && s.Copies.CheckedAt().After(r.learnedAt) {
+			r.Taken, r.Done, r.DroppedFor = false, false, r.TakenAt
 		}
 	})
 	if !s.mayStartCopied() {

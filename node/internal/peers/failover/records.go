@@ -24,7 +24,7 @@ type record struct {
 	Drained bool `json:"drained,omitempty"`
 	// All is set for a drain that also moves the work for private addresses.
 	All bool `json:"all,omitempty"`
-	// Taken is set from a takeover until the region has reached Valkey again.
+	// Taken is set from a takeover until a node of the region has reached Valkey again.
 	Taken bool   `json:"taken,omitempty"`
 	To    string `json:"to,omitempty"`
 	// Done is set while the drain or the takeover has nothing left to move.
@@ -33,6 +33,9 @@ type record struct {
 	// record, so that a node's concurrent change never undoes an operator's.
 	CommandAt int64 `json:"command_at"`
 	ChangedAt int64 `json:"changed_at"`
+	// TakenAt identifies the latest takeover, and only rises. DroppedFor is the latest one whose jobs this node has dropped.
+	TakenAt    int64 `json:"taken_at,omitempty"`
+	DroppedFor int64 `json:"dropped_for,omitempty"`
 
 	learnedAt time.Time
 }
@@ -40,6 +43,8 @@ type record struct {
 func (r record) newerThan(other record) bool {
 	return cmp.Or(cmp.Compare(r.CommandAt, other.CommandAt), cmp.Compare(r.ChangedAt, other.ChangedAt), cmp.Compare(r.To, other.To)) > 0
 }
+
+func (r record) mustDrop() bool { return r.TakenAt > r.DroppedFor }
 
 func (r record) vacated() bool { return r.Drained || r.Taken }
 
@@ -86,8 +91,13 @@ func (rs *Records) merge(others map[string]record) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for region, r := range others {
-		if r.newerThan(rs.of(region)) {
-			rs.set(region, r)
+		old := rs.of(region)
+		next := old
+		if r.newerThan(old) {
+			next = r
+		}
+		if next.TakenAt, next.DroppedFor = max(old.TakenAt, r.TakenAt), old.DroppedFor; next != old {
+			rs.set(region, next)
 		}
 	}
 }

@@ -72,6 +72,9 @@ func (s *Service) considerTakeover(ctx context.Context, region string, w *watch)
 	if err = t.run(ctx, leaving, p.After); err == nil {
 		w.blocked = t.blocked
 	}
+	if len(t.waiting) > 0 && len(t.blocked) == 0 { // the copies are unreadable until a restart with other keys
+		return time.Hour, err
+	}
 	return askTimeout, err
 }
 
@@ -110,7 +113,7 @@ const (
 // run takes the copies of some nodes, unless a peer has vouched for one within silence.
 func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence time.Duration) error {
 	s, group := t.service, t.service.Copies.Region(t.region)
-	s.Records.update(t.region, func(r *record) { r.Taken, r.To, r.Done = true, s.Region, false })
+	s.Records.update(t.region, func(r *record) { r.Taken, r.TakenAt, r.To, r.Done = true, after(r.TakenAt), s.Region, false })
 	s.exchange(ctx)
 	for pass := range passes {
 		for _, node := range nodes {
