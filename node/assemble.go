@@ -46,9 +46,18 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 	p.attempts, p.abortAttempts = context.WithCancel(context.Background())
 	p.deliveries, p.abortDeliveries = context.WithCancel(p.attempts)
 	p.gate = n.newGate(p)
-	// Each step may use the parts before it. Features also start in this order and stop in reverse, so drain mode stops before
-	// the shared idempotency store does.
-	for _, build := range []func(*parts) error{
+	for _, build := range n.buildSteps(ctx, port) {
+		if err := build(p); err != nil {
+			return nil, errors.Join(err, n.close(p))
+		}
+	}
+	return p, nil
+}
+
+// buildSteps returns the steps of assemble. Each may use the parts before it. Features also start in this order and stop in reverse, so
+// drain mode stops before the shared idempotency store does.
+func (n *Node) buildSteps(ctx context.Context, port string) []func(*parts) error {
+	return []func(*parts) error{
 		n.addReplication,
 		func(p *parts) error { return n.addPolicy(ctx, p) },
 		n.addTracing,
@@ -87,12 +96,7 @@ func (n *Node) assemble(ctx context.Context, port string) (_ *parts, err error) 
 		n.addAdapters,
 		n.addServer,
 		func(p *parts) error { return n.startReplication(ctx, p) },
-	} {
-		if err := build(p); err != nil {
-			return nil, errors.Join(err, n.close(p))
-		}
 	}
-	return p, nil
 }
 
 // close releases everything that assemble has opened so far.
