@@ -146,12 +146,14 @@ func (s *Site) inherit(samples window) {
 
 // expect returns how long a backend's kinds should take, and learns their usual durations from it.
 func (s *Site) expect(medians, atPeers byKind) byKind {
-	const smoothing = 32
+	const fall, rise = 6, 32 // the first durations may be those of a cold start
 	expected := make(byKind, len(medians))
 	for kind, took := range medians {
 		usual := cmp.Or(s.usual[kind], min(took, maxUsual))
-		if took/slowFactor < usual {
-			usual += (min(took, max(usual, maxUsual)) - usual) / smoothing
+		if took < usual {
+			usual -= (usual - took) / fall
+		} else if took/slowFactor < usual {
+			usual += (min(took, max(usual, maxUsual)) - usual) / rise
 		}
 		s.usual[kind], expected[kind] = usual, min(usual, cmp.Or(atPeers[kind], usual))
 	}

@@ -105,3 +105,12 @@ func BenchmarkHealthyRequest(b *testing.B) {
 		p.Record(&p.first, Sample{User: i, Kind: 1, Took: ms, Ended: p.now}, func() []*Backend { return nil })
 	}
 }
+
+func TestColdStartDoesNotHideASlowdown(t *testing.T) {
+	var p pair
+	p.play(2, takes(300*ms), takes(40*ms))
+	p.play(8, takes(40*ms), takes(40*ms))
+	if got, _ := p.play(15, takes(400*ms), takes(40*ms)); got != Slow {
+		t.Errorf("state %d, want %d", got, Slow)
+	}
+}
