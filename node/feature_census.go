@@ -23,7 +23,7 @@ func (n *Node) addCensus(p *parts) *census.Table {
 	table.Self = func() census.Entry {
 		e := self
 		e.Jobs = max(p.backlog()-p.records.OpenRequests(), 0) + p.heldJobs() // a web request ends with its node
-		e.Leaving = n.draining.Load() || p.inDrainedRegion()
+		e.Leaving = n.draining.Load() || p.inDrainedRegion() && e.Jobs == 0
 		if e.Uncopied = e.Jobs; p.replicator != nil {
 			e.Uncopied = min(p.replicator.Status().JobsWithoutCopy, e.Jobs)
 		}

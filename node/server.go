@@ -134,9 +134,6 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	if p.replicator != nil {
 		c.Copies = p.replicator
 	}
-	if p.failover != nil {
-		p.failover.ExtendIntake(&c)
-	}
 	if p.order != nil {
 		c.ReserveOrder = p.order.Reserve
 	}
@@ -149,6 +146,9 @@ func (n *Node) newIntake(p *parts, meter *inbound.Meter) *intake.Intake {
 	}
 	if o := n.observer(); o != nil {
 		c.Queued = o.queued
+	}
+	if p.failover != nil {
+		p.failover.ExtendIntake(&c)
 	}
 	return intake.New(c)
 }

@@ -26,8 +26,13 @@ func (rt *Router) Nodes() map[string][]Node {
 	return rt.nodes(func(e *endpoint) bool { return e.live || e.load != "" })
 }
 
-// Responding is Nodes for all nodes that respond, such as those of a drained region.
-func (rt *Router) Responding() map[string][]Node { return rt.nodes((*endpoint).responds) }
+// Responding is Nodes for all nodes that respond, such as those of a drained region. It is nil until a discovery has succeeded.
+func (rt *Router) Responding() map[string][]Node {
+	if !rt.table.discovered.Load() {
+		return nil
+	}
+	return rt.nodes((*endpoint).responds)
+}
 
 func (rt *Router) nodes(include func(*endpoint) bool) map[string][]Node {
 	all := make(map[string][]Node)

@@ -39,7 +39,8 @@ func newEndpoint(url string) *endpoint {
 
 // table holds the other regions and the state of their nodes. It is safe for concurrent use.
 type table struct {
-	wasLive atomic.Bool // a region has been live at some time
+	wasLive    atomic.Bool // a region has been live at some time
+	discovered atomic.Bool // replace has been called
 
 	mu           sync.Mutex // guards the fields below and the endpoints
 	regions      map[string][]*endpoint
@@ -74,6 +75,7 @@ func (t *table) replace(list []Region, self string) {
 		}
 	}
 	t.regions, t.discoveryErr = next, ""
+	t.discovered.Store(true)
 }
 
 // discoveryFailed records the provider's error and reports whether it differs from the previous one.

@@ -71,6 +71,8 @@ func (l *lease) sampleTime(out *dispatch.Outcome) time.Duration {
 		return 0
 	case out.Status >= http.StatusInternalServerError:
 		return outlier.Failed
+	case out.Status >= http.StatusMultipleChoices: // a broken backend's quick 404 or redirect would make the good ones look slow
+		return 0
 	case l.pool.sticky: // a delay does not justify the loss of a session
 		return time.Nanosecond
 	case !l.answeredAt.IsZero():

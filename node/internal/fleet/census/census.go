@@ -41,7 +41,7 @@ type Entry struct {
 	// Jobs counts its unfinished jobs and pending webhooks, and Uncopied those without a copy in Valkey.
 	Jobs     int `json:"jobs"`
 	Uncopied int `json:"uncopied"`
-	// Leaving means that it was shutting down, or that its region was drained.
+	// Leaving means that it was shutting down, or that a drain had emptied it.
 	Leaving bool `json:"leaving,omitempty"`
 }
 
@@ -179,7 +179,7 @@ func (t *Table) persist(ctx context.Context) {
 		}
 	}
 	for ctxtime.Sleep(ctx, fullInterval) {
-		absent := slices.DeleteFunc(t.Entries(), func(e Entry) bool { return e.Fresh(time.Now()) })
+		absent := slices.DeleteFunc(t.Entries(), func(e Entry) bool { return e.Fresh(time.Now()) && !e.Leaving })
 		text, _ := json.Marshal(absent) // every field can be encoded
 		if !bytes.Equal(text, saved) && t.Records.WritePairs(ctx, []store.Pair{{Key: []byte(storeKey), Value: text}}) == nil {
 			saved = text

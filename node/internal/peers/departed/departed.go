@@ -150,7 +150,14 @@ func (l *List) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 
 // ExpectsPeers reports whether the list has a member that has not left gracefully.
 func (l *List) ExpectsPeers() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(l.snapshot().Members)), func(m member) bool { return !m.Graceful })
+	return len(l.Holders()) > 0
+}
+
+// Holders returns the present and former members that have not handed off their jobs.
+func (l *List) Holders() []string {
+	members := l.snapshot().Members
+	maps.DeleteFunc(members, func(_ string, m member) bool { return m.Graceful })
+	return slices.Collect(maps.Keys(members))
 }
 
 // CheckAbsent returns a fault if a former member may have a job that no present member has.

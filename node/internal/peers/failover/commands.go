@@ -149,10 +149,11 @@ func (s *Service) serveTakeover(ctx context.Context, node string) (result takeov
 	if s.Copies == nil {
 		return result, errors.ErrUnsupported
 	}
-	if result.Jobs, err = s.Copies.TakeOver(ctx, node); err != nil {
-		result.Kind, result.Error = fault.KindOf(err), err.Error()
+	result.Jobs, err = s.Copies.TakeOver(ctx, node)
+	if f, ok := errors.AsType[*fault.Error](err); ok {
+		return takeoverResult{Kind: f.Kind, Error: f.Detail}, nil
 	}
-	return result, nil
+	return result, err
 }
 
 // holders returns the nodes of a region's group, or the one with an ID unless that is empty.
@@ -170,7 +171,7 @@ func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) 
 	if err != nil {
 		return client.RegionMove{}, err
 	}
-	if r := s.Records.of(region); len(nodes) == 0 && r.Taken || r.retired() {
+	if r := s.Records.of(region); len(nodes) == 0 && r.vacated() {
 		return client.RegionMove{Region: region, To: r.To, Done: true}, nil
 	} else if len(nodes) == 0 {
 		return client.RegionMove{}, cmp.Or[error](s.checkListed(region), fault.New(fault.NotFound, "valkey has no copies of region %q", region))

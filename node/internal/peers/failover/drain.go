@@ -116,7 +116,7 @@ func (s *Service) chooseDestination(ctx context.Context) {
 func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 	p = progress{CommandAt: d.CommandAt, Waiting: make(obstacles)}
 	to, before := d.destinationIn(d.To), d.regionProgress()
-	moved = d.move(ctx, func(h store.Handed) (handoff.Peer, bool) {
+	report := d.move(ctx, func(h store.Handed) (handoff.Peer, bool) {
 		if d.Records.of(d.Region).CommandAt != d.CommandAt || len(to.members) == 0 || d.endsHere(h) {
 			return handoff.Peer{}, false
 		}
@@ -137,10 +137,19 @@ func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 		p.Problems = []string{fmt.Sprintf("node %s cannot read its store: %v", d.NodeID, err)}
 	case len(to.members) == 0 && p.Left+p.Results > 0:
 		p.Problems = []string{cmp.Or(d.To, "each other region") + " is down, drained or not ready"}
+	case report.Left > 0 && report.Handed == 0:
+		p.Problems = []string{d.To + " accepts no more jobs. Check the disks and the memory of its nodes"}
+	case p.Left == 0 && d.hasOldCopies(ctx):
+		p.Problems = []string{"node " + d.NodeID + " has yet to delete its copies in Valkey, from which jobs could run again. Check that it reaches Valkey"}
 	case p.Results > 0:
 		p.Problems = []string{fmt.Sprintf("%s has not stored the results of node %s, whose log says why", d.To, d.NodeID)}
 	}
-	return p, moved + copied
+	return p, report.Handed + copied
+}
+
+// hasOldCopies reports whether Valkey may still have unfinished copies of the jobs that have left this node.
+func (d *drain) hasOldCopies(ctx context.Context) bool {
+	return d.Copies != nil && !d.Records.Retired(d.Region) && d.Copies.MayHoldWork(ctx)
 }
 
 // endsHere reports whether work must finish on this node, because its client waits here.

@@ -22,6 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -46,13 +47,14 @@ type Config struct {
 	QueuedTTL, CompletedTTL time.Duration
 	SharedKeys              bool // shared idempotency is on
 
-	Records *Records
-	Router  *redirect.Router
-	Store   store.Store
-	Copies  *replication.Replicator // nil without replication
-	Cluster *membership.Cluster     // nil without a cluster
-	Keys    *keylookup.Service      // likewise
-	Order   *ordering.Sequencer     // nil if the store has no order keys
+	Records  *Records
+	Router   *redirect.Router
+	Store    store.Store
+	Copies   *replication.Replicator // nil without replication
+	Cluster  *membership.Cluster     // nil without a cluster
+	Keys     *keylookup.Service      // likewise
+	Departed *departed.List          // likewise
+	Order    *ordering.Sequencer     // nil if the store has no order keys
 
 	Taker     *handoff.Taker
 	Holds     *handoff.Holds
@@ -179,6 +181,11 @@ func (s *Service) Diagnose(f *fleetwire.Findings) {
 	if s.held.any() && !s.mayStartCopied() {
 		f.Faultf("Region %s starts no replicated jobs, because it cannot reach Valkey and other regions may have taken them. Restore the link. "+
 			"If Valkey is gone for good, point AQUIFER_VALKEY_URL at a new one.", s.Region)
+	}
+	if s.hasValkey() && s.Copies.Status().JobsToAdopt > 0 {
+		if err := s.Taker.Room(0); err != nil {
+			f.Faultf("Jobs wait in Valkey for node %s, which cannot take them (%v). Give it more disk space or memory.", s.NodeID, err)
+		}
 	}
 	if s.Drained() {
 		for _, sentence := range s.regionProgress().sentences(s.Region) {

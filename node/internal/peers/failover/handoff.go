@@ -151,8 +151,8 @@ func (s *Service) peerFor(d destination, j *job.Job, tried []string) (handoff.Pe
 	return handoff.Peer{}, false
 }
 
-// move hands off the work for which choose returns a peer, and returns how much has left.
-func (s *Service) move(ctx context.Context, choose func(store.Handed) (handoff.Peer, bool)) int {
+// move hands off the work for which choose returns a peer.
+func (s *Service) move(ctx context.Context, choose func(store.Handed) (handoff.Peer, bool)) handoff.Report {
 	report, err := s.giver.Move(ctx, mover{s.Scheduler, s.Store, choose})
 	if s.logFailure(ctx, err); report.Doubt > 0 {
 		chans.Notify(s.doubts)
@@ -160,7 +160,7 @@ func (s *Service) move(ctx context.Context, choose func(store.Handed) (handoff.P
 	if report.Handed > 0 {
 		s.Logger.Info("handed jobs to another region", "jobs", report.Handed)
 	}
-	return report.Handed
+	return report
 }
 
 // mover is the argument of handoff.Giver.Move.

@@ -44,7 +44,7 @@ func (s *Service) leaseInDoubt() bool {
 
 // judgeContact records the result of an exchange.
 func (s *Service) judgeContact(began time.Time, reached map[string]bool) {
-	undiscovered := len(s.Router.Responding()) == 0
+	undiscovered := s.Router.Responding() == nil
 	if s.automatic() && (undiscovered || outvoted(s.Region, s.electorate(s.Region), reached)) {
 		s.held.safeUntil.Store(0)
 	} else {

@@ -4,14 +4,23 @@ import (
 	"context"
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// ExtendIntake makes an intake find the jobs and copies of other regions.
+// ExtendIntake makes an intake find the jobs and copies of other regions, and accept none after a drain.
 func (s *Service) ExtendIntake(c *intake.Config) {
 	c.FindInRegions = s.findKey
+	check := c.Check
+	c.Check = func(ctx context.Context, q *job.Request) error {
+		// The operator may stop a drained region at any time once it is empty, so it must stay empty.
+		if !q.Attached && !q.Web && s.Records.Retired(s.Region) {
+			return fault.New(fault.Unavailable, "region %s is drained and cannot pass this request on; send it to another region", s.Region)
+		}
+		return check(ctx, q)
+	}
 	if s.Copies != nil {
 		c.Copies = fleetCopies{s.Copies, s}
 	}

@@ -67,7 +67,7 @@ func (s *Service) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 // findKey returns the job that has a request's idempotency key in a region whose jobs have moved or are about to, or nil. As at other
 // times, a region that cannot be searched does not keep this one from accepting the job.
 func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
-	if q.Route != "" { // its client needs the response, which only the job's own region relays
+	if q.BatchLine != nil { // a batch moves only after its lines
 		return nil
 	}
 	found, _ := inRegions(s.regionsForKeys(), func(region string) (*keylookup.Found, error) {

@@ -51,7 +51,7 @@ func (s *Service) possibleHolders(reports map[string]progress) []string {
 	if s.Cluster == nil {
 		return nil
 	}
-	ids := slices.Concat(s.Cluster.PeerIDs(), s.Cluster.Vanished())
+	ids := slices.Concat(s.Cluster.PeerIDs(), s.Departed.Holders())
 	slices.Sort(ids)
 	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool {
 		_, responds := reports[id]

@@ -58,5 +58,5 @@ func (s *Service) moveUnreachable(ctx context.Context) int {
 			destinations[region] = s.destinationIn(region)
 		}
 		return s.peerFor(destinations[region], h.Job, nil)
-	})
+	}).Handed
 }

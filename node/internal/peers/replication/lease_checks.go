@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/valkey-io/valkey-go"
+
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -36,6 +38,17 @@ func (r *Replicator) WasTaken(id job.ID) bool {
 func (r *Replicator) MayHaveCopy(ctx context.Context, id job.ID) bool {
 	s, err := r.cfg.Local.Get(ctx, id)
 	return err == nil && isCopied(s.Job) && !r.acceptedWithoutCopy(ctx, id)
+}
+
+// MayHoldWork reports whether Valkey may have an unfinished copy in this node's name.
+func (r *Replicator) MayHoldWork(ctx context.Context) bool {
+	if !r.state().reachable() {
+		return true
+	}
+	n, err := call(ctx, r.link, func(ctx context.Context, c valkey.Client) (int64, error) {
+		return c.Do(ctx, c.B().Zcount().Key(r.prefix+"held:"+r.cfg.NodeID).Min("0").Max("0").Build()).AsInt64()
+	})
+	return n > 0 || err != nil
 }
 
 // leftRegion reports whether a job on the taken list has gone to another region.

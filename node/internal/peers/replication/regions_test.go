@@ -170,3 +170,21 @@ func TestRepeatedCancellationFollowsAJobToAnotherRegion(t *testing.T) {
 		t.Errorf("the job is %s: %v", got.Status, err)
 	}
 }
+
+func TestDrainWaitsUntilItsOldCopiesAreDeleted(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	s := f.publicJob("job")
+	s.DelayMS = 3_600_000
+	id := f.ams.submit(s, "replicated")
+	f.must(f.ams.ResumeTarget(t.Context(), "192.0.2.1"))
+	f.ams.cable.cut()
+	drain := func() client.RegionMove {
+		move, _ := f.iad.DrainRegion(t.Context(), "ams", false)
+		return move
+	}
+	f.until("the drain waits for Valkey", func() bool { return strings.Contains(strings.Join(drain().Obstacles, ""), "copies in Valkey") })
+	f.ams.cable.mend()
+	if f.until("the drain is done", func() bool { return drain().Done }); f.number("EXISTS", "aquifer:{default/ams}:job:"+id) != 0 {
+		t.Error("ams has left a copy")
+	}
+}

@@ -101,6 +101,12 @@ func TestDrainMovesWorkForPrivateAddressesOnlyWithAll(t *testing.T) {
 		if move = w.drain(true); !move.Done {
 			t.Errorf("with all: %+v", move)
 		}
+		w.iad[0].Kill(nodetest.ProcessDeath)
+		time.Sleep(5 * time.Second)
+		late := client.Submission{UserID: "user", IdempotentKey: "late", Method: "POST", URL: w.target.URL("/")}
+		if _, err := w.ams[0].Client().Submit(t.Context(), late); !fault.Is(err, fault.Unavailable) {
+			t.Errorf("the empty region has responded to a job that it cannot pass on with %v", err)
+		}
 	})
 }
 
@@ -150,5 +156,29 @@ func TestDrainRejectsAnUnknownRegionAndTheLastOne(t *testing.T) {
 				t.Errorf("drain %s: got %v, want %s", c[0], err, c[1])
 			}
 		}
+	})
+}
+
+func TestDrainRemembersACrashedGossipMemberThroughARestart(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		w.ams[0].Stop()
+		gossip := func(id string) string { return w.Net.Machine(id+".test").Addr().String() + ":7946" }
+		nodes := w.region("syd", 2, []func(*node.Config){func(c *node.Config) {
+			id := strings.TrimSuffix(strings.TrimPrefix(c.Cluster.SelfAddr, "http://"), ".test")
+			c.Cluster.Provider, c.Cluster.Members = "gossip", nil
+			c.Cluster.GossipAdvertise, c.Cluster.Join = gossip(id), []string{gossip("syd-1")}
+		}})
+		for _, n := range nodes {
+			n.Start()
+		}
+		time.Sleep(10 * time.Second)
+		for _, n := range nodes {
+			n.Kill(nodetest.ProcessDeath)
+		}
+		nodes[0].Start()
+		w.Until(time.Minute, "the drain waits for syd-2", func() bool {
+			move, _ := nodes[0].Client().DrainRegion(t.Context(), "syd", false)
+			return !move.Done && strings.Contains(fmt.Sprint(move.Obstacles), "syd-2")
+		})
 	})
 }

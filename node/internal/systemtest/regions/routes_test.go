@@ -98,3 +98,13 @@ func TestEventStreamFollowsItsJobToAnotherRegion(t *testing.T) {
 		}
 	})
 }
+
+func TestAsyncCallThatIsResubmittedAfterADrainRunsOnce(t *testing.T) {
+	run(t, 1, func(_ *testing.T, w *world) {
+		w.call(w.ams[0], "/via/api/", "call", "Prefer", "respond-async", "Idempotency-Key", "key")
+		w.retire()
+		w.call(w.ord[0], "/via/api/", "call", "Prefer", "respond-async", "Idempotency-Key", "key")
+		time.Sleep(5 * time.Second)
+		w.wantRuns(1)
+	}, withRoutes)
+}
