@@ -39,12 +39,14 @@ type fault struct {
 	hits  func(visit) bool
 	slows bool // tenfold; otherwise the request gets 500
 	moves bool
+	quick int // a status that the request gets at once instead
 }
 
 var faults = map[string]fault{
 	"errors":        {hits: func(v visit) bool { return v.first }, moves: true},
 	"most_errors":   {hits: func(v visit) bool { return v.first && v.chance < 0.75 }, moves: true},
 	"slow":          {hits: func(v visit) bool { return v.first }, slows: true, moves: true},
+	"wrong_app":     {hits: func(v visit) bool { return v.first }, quick: 404},
 	"none":          {hits: func(visit) bool { return false }},
 	"broken_page":   {hits: func(v visit) bool { return v.path == "/cart" }},
 	"broken_kind":   {hits: func(v visit) bool { return strings.HasPrefix(v.path, "/item") }},
@@ -87,6 +89,8 @@ func (s *site) respond(region string, r nodetest.Request) nodetest.Reply {
 	switch v := (visit{region == "ord", r.Header.Get("X-User") == "0", r.Path, s.random.Float64()}); {
 	case at < faultStart || at > faultEnd || !s.hits(v):
 		return nodetest.Status(200).Late(took)
+	case s.quick != 0:
+		return nodetest.Status(s.quick)
 	case s.slows:
 		return nodetest.Status(200).Late(10 * took)
 	}
@@ -199,6 +203,13 @@ func TestSlowCopyTakesWhatTheOtherHasNoRoomFor(t *testing.T) {
 	if share := s.share("ord", faultStart+ejected, faultEnd); ejected <= 0 || share < 30 {
 		t.Errorf("ejected after %v, and then got %d %% of the requests", ejected, share)
 	}
+}
+
+func TestQuickErrorPagesDoNotMakeTheGoodCopyLookSlow(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	s := newSite(faults["wrong_app"], random)
+	s.base = 150 * time.Millisecond
+	s.check(t, "pair", random)
 }
 
 func TestGeneratedSites(t *testing.T) {
