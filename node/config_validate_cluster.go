@@ -70,6 +70,8 @@ func (c *Config) unmetCondition(s settings.Setting) string {
 
 func (c *Config) checkRegions(r *settings.Report) {
 	regions := c.Regions
+	// A program that was written for an earlier release leaves the field empty.
+	r.Check(slices.Contains([]string{"", "off", "jobs", "all"}, regions.Failover), "AQUIFER_REGION_FAILOVER", "one of off, jobs, all", regions.Failover)
 	if !regions.enabled() {
 		return
 	}

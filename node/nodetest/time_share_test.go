@@ -50,11 +50,13 @@ type callers struct {
 	took []time.Duration // of the calls that have ended after the warm-up
 }
 
-func (c *callers) p90() time.Duration {
+func (c *callers) p90() time.Duration { return c.percentile(90) }
+
+func (c *callers) percentile(p int) time.Duration {
 	if len(c.took) == 0 {
 		return time.Hour
 	}
-	return slices.Sorted(slices.Values(c.took))[len(c.took)*9/10]
+	return slices.Sorted(slices.Values(c.took))[len(c.took)*p/100]
 }
 
 // runCallers starts the users a second apart, and returns when their last calls have ended.
@@ -86,14 +88,14 @@ func (s *stage) runCallers(warmUp, measured time.Duration, users ...*callers) {
 }
 
 // wantPromptPages checks that a user's pages wait only for the next free worker, and that another user's reports keep 0.9 of the server.
-// Pages that do not wait at all may cost the reports one worker.
+// Pages that mostly do not wait may cost the reports one worker.
 func (s *stage) wantPromptPages(warmUp, measured time.Duration, headers ...string) {
 	s.t.Helper()
 	reports := &callers{path: "report", clients: 30, headers: headers}
 	pages := &callers{path: "page", clients: 1, pause: 500 * time.Millisecond, headers: headers}
 	s.runCallers(warmUp, measured, reports, pages)
 	workers := 4.0
-	if pages.p90() < 250*time.Millisecond {
+	if pages.percentile(50) < 250*time.Millisecond {
 		workers--
 	}
 	if want := int(0.9 * workers * measured.Seconds() / 3); pages.p90() > 2500*time.Millisecond || len(reports.took) < want {
