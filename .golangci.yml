@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  timeout: 15m
+  timeout: 45m # in .ci/run, the linter gets only the CPU time that the tests leave
 
 linters:
   default: none

@@ -48,7 +48,7 @@ func (c *drainRegionCommand) Run(p *process, node *client.Client) error {
 func (c *drainRegionCommand) await(p *process, node *client.Client, move client.RegionMove) (_ client.RegionMove, err error) {
 	shown, progressAt := 0, time.Now()
 	for err == nil && !move.Done && time.Since(progressAt) < drainPatience {
-		time.Sleep(regionPollInterval)
+		<-time.After(regionPollInterval)
 		if move, err = node.RegionDrain(context.Background(), string(c.Region)); !move.Blocked || move.Left < shown {
 			progressAt = time.Now()
 		}

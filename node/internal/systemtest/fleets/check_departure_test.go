@@ -47,7 +47,7 @@ func (c *checker) mayMissKeyOfOtherRegion(tries []event) bool {
 		return c.wasNotCopied(first)
 	}
 	done := ofKind(c.history, drained)
-	return done == nil || moved[0].at < done[0].at
+	return len(done) == 0 || moved[0].at < done[0].at
 }
 
 // withoutLostOutcomes removes the runs that another region had to repeat.

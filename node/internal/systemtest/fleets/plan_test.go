@@ -109,11 +109,12 @@ func (p *plan) parseFault(line string) (*fault, error) {
 		return nil, fmt.Errorf("want a kind, a place, a start and a length: %w", err)
 	}
 	places := p.regions
-	if slices.Contains(p.nodeFaults(), f.kind) {
+	switch {
+	case slices.Contains(p.nodeFaults(), f.kind):
 		places = p.nodePlaces()
-	} else if slices.Contains(p.possibleDepartures(), f.kind) && p.departure() == nil {
+	case slices.Contains(p.possibleDepartures(), f.kind) && p.departure() == nil:
 		places = []string{p.lastRegion()}
-	} else if !slices.Contains(p.regionFaults(), f.kind) {
+	case !slices.Contains(p.regionFaults(), f.kind):
 		return nil, fmt.Errorf("the kind must be one of %v in this fleet", slices.Concat(p.nodeFaults(), p.regionFaults()))
 	}
 	if !slices.Contains(places, f.place) {
