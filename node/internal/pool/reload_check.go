@@ -154,9 +154,7 @@ func (r *Registry) checkBackend(ctx context.Context, target string, b routing.Ba
 	}
 	return anyPasses(ctx, names.expand([]routing.Backend{b}), func(ctx context.Context, b routing.Backend) error {
 		out, _ := r.sendHealthRequest(ctx, check{target: target, address: b.URL, backend: b}, b.HealthPath, 0)
-		deadline, _ := ctx.Deadline()
-		switch timedOut := out.Status == 0 && !time.Now().Before(deadline); {
-		case timedOut && out.MaybeExecuted && b.HealthPath == "": // its home page may just be slow
+		switch {
 		case out.Status == 0:
 			return out.Err
 		case failsCheck(out.Status, b.HealthPath):
