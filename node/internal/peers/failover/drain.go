@@ -34,7 +34,7 @@ func (s *Service) CheckDrained() error {
 	return nil
 }
 
-// RegionFor returns the region that takes a new job of this drained one, or "" if the job is accepted here.
+// RegionFor returns the region that takes a new job of this drained one, or "" if the job cannot be passed on.
 func (s *Service) RegionFor(ctx context.Context, q *job.Request) string {
 	r := s.Records.of(s.Region)
 	if !r.Drained || !slices.Contains(s.nearest(), r.To) || s.drainObstacle(ctx, r, needsOf(q), q.Target()) != "" {

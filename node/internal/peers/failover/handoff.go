@@ -126,7 +126,7 @@ type destination struct {
 	members []cluster.Member
 }
 
-// destinationIn leaves out the members that this node knows to be silent or not ready.
+// destinationIn leaves out the members that have reported that they are not ready.
 func (s *Service) destinationIn(region string) destination {
 	d, unready := destination{region: region}, make(map[string]bool)
 	for _, st := range s.recent() {
