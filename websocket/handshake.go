@@ -81,7 +81,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 			return false, atCeiling("websocket_waiting", "too many sockets wait for a backend connection", s.cfg.MaxWaiting)
 		}
 	}
-	client, err := socket.Accept(w, r, s.options)
+	client, err := socket.Accept(w, r, q.sessionOptions(s.options))
 	if err != nil {
 		ticket.Release()
 		s.release(place)

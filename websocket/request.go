@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -21,6 +22,8 @@ type request struct {
 	after        protocol.Cursor
 	epoch        *uint64 // nil if not given
 	gapMessage   bool    // a replay gap is reported on the socket
+	heartbeats   bool
+	parts        bool // long messages are sent in parts
 	upstream     *url.URL
 	raw          bool     // the backend does not speak aqueduct.v1
 	subprotocols []string // for a raw backend
@@ -98,11 +101,31 @@ func parseQuery(raw string) (q request, err error) {
 		}
 		q.epoch = &epoch
 	}
+	if q.heartbeats, err = parseSwitch(params, protocol.ParamHeartbeat); err != nil {
+		return q, err
+	}
+	if q.parts, err = parseSwitch(params, "parts"); err != nil {
+		return q, err
+	}
 	onGap := params.Get(protocol.ParamOnGap)
 	if q.gapMessage = onGap == protocol.OnGapMessage; onGap != "" && !q.gapMessage {
 		return q, fmt.Errorf("on_gap must be %q or absent, got %.64q", protocol.OnGapMessage, onGap)
 	}
 	return q, nil
+}
+
+func parseSwitch(params url.Values, name string) (bool, error) {
+	value := params.Get(name)
+	if value != "" && value != "true" {
+		return false, fmt.Errorf(`%s must be "true" or absent, got %.64q`, name, value)
+	}
+	return value != "", nil
+}
+
+// sessionOptions adds what the client has asked for. A bridge only relays heartbeats and parts, so that they test the whole path.
+func (q request) sessionOptions(o socket.Options) socket.Options {
+	o.Heartbeats, o.Parts = q.heartbeats, q.parts
+	return o
 }
 
 // ParseUpstream parses a backend's URL. The error completes a sentence whose subject is the URL's name, and shows no credentials.

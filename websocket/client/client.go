@@ -90,6 +90,9 @@ func (c *Client) Run(ctx context.Context, handle Handler) error {
 	return nil
 }
 
+// maxUnavailableDoublings bounds the backoff while a node waits for a transcript, so that the client returns soon after it.
+const maxUnavailableDoublings = 4
+
 func (c *Client) reconnectLoop(ctx context.Context, handle Handler) error {
 	for failures := 0; ; failures++ {
 		s := &socket{client: c, handle: handle}
@@ -102,6 +105,8 @@ func (c *Client) reconnectLoop(ctx context.Context, handle Handler) error {
 			return err
 		case s.healthy:
 			failures = 0
+		case s.unavailable:
+			failures = min(failures, maxUnavailableDoublings)
 		}
 		delay := max(time.Until(s.notBefore), 0) + c.cfg.backoff(failures)
 		if c.cfg.OnRetry != nil {

@@ -42,12 +42,14 @@ type Config struct {
 	HTTPClient *http.Client //nolint:forbidigo // this runs on the user's side, not in a node
 
 	// MinBackoff (250 ms) doubles with each failure in a row up to MaxBackoff (30 s). The client waits for a random time
-	// between half of that and all of it, on top of any Retry-After or retry_after_ms.
+	// between half of that and all of it, on top of any Retry-After or retry_after_ms. After a 503 with Retry-After, it
+	// doubles at most four times.
 	MinBackoff, MaxBackoff time.Duration
 	// HandshakeTimeout (15 s) bounds one attempt to connect.
 	HandshakeTimeout time.Duration
-	// IdleTimeout (60 s) is how long a connection may carry neither a message nor a ping before it counts as lost.
-	// It must exceed the node's AQUIFER_WS_PING_INTERVAL_SECONDS.
+	// IdleTimeout is how long a connection may carry neither data nor a ping before it counts as lost. The default is 20 s, or
+	// 10 s with an unconfirmed command. A node of v0.8.0 or earlier sends no heartbeats: there the default is 60 s, and a value
+	// must exceed the node's AQUIFER_WS_PING_INTERVAL_SECONDS.
 	IdleTimeout time.Duration
 	// MaxPending (1,024) is how many commands may be unrecorded before Send blocks.
 	MaxPending int
@@ -78,7 +80,6 @@ func (c Config) complete() (Config, error) {
 	c.MinBackoff = cmp.Or(c.MinBackoff, 250*time.Millisecond)
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, 30*time.Second)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 15*time.Second)
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, time.Minute)
 	c.MaxPending = cmp.Or(c.MaxPending, 1024)
 	c.MaxMessageBytes = cmp.Or(c.MaxMessageBytes, 1<<20)
 	var err error

@@ -13,13 +13,14 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
-// dial makes one handshake from the current cursor. It calls onPing for each ping that the connection receives.
-func (s *socket) dial(ctx context.Context, onPing func()) (*websocket.Conn, error) {
+// dial makes one handshake from the current cursor.
+func (s *socket) dial(ctx context.Context) (*websocket.Conn, error) {
 	cfg := s.client.cfg
 	u := *s.client.endpoint
 	query := u.Query()
 	query.Set(protocol.ParamSessionID, cfg.SessionID)
 	query.Set(protocol.ParamAfter, s.client.Cursor().String())
+	query.Set(protocol.ParamHeartbeat, "true")
 	u.RawQuery = query.Encode()
 
 	header := cfg.Header.Clone()
@@ -34,7 +35,7 @@ func (s *socket) dial(ctx context.Context, onPing func()) (*websocket.Conn, erro
 		HTTPHeader:   header,
 		Subprotocols: append([]string{protocol.Subprotocol}, cfg.Subprotocols...),
 		OnPingReceived: func(context.Context, []byte) bool {
-			onPing()
+			s.watchdog.onPing()
 			return true
 		},
 	})
@@ -63,6 +64,7 @@ func (s *socket) rejected(resp *http.Response) error {
 	if err.Status != http.StatusRequestTimeout && err.Status != http.StatusTooManyRequests && err.Status < 500 {
 		return err
 	}
+	s.unavailable = err.Status == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
 	s.holdOff(parseRetryAfter(resp.Header.Get("Retry-After")))
 	s.holdOff(time.Duration(e.RetryAfterMS) * time.Millisecond)
 	return &lostError{err}

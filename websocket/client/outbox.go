@@ -87,6 +87,15 @@ func (o *outbox) after(n uint64) (queued, bool) {
 	return o.commands[i], true
 }
 
+func (o *outbox) bytes() (total int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, q := range o.commands {
+		total += len(q.message)
+	}
+	return total
+}
+
 func (o *outbox) ids() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

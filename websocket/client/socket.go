@@ -19,23 +19,22 @@ const healthyAfter = 10 * time.Second
 
 // socket is one attempt to connect, and the connection if it succeeds. Run's goroutine owns it.
 type socket struct {
-	client *Client
-	handle Handler
+	client   *Client
+	handle   Handler
+	watchdog *watchdog
 
-	healthy   bool      // the connection made progress or lasted, so the backoff starts over
-	notBefore time.Time // the earliest next attempt that the node has asked for
-	failure   string    // why the node gave up on the backend; empty if it has not
+	healthy     bool      // the connection made progress or lasted, so the backoff starts over
+	unavailable bool      // the handshake got 503 with Retry-After
+	notBefore   time.Time // the earliest next attempt that the node has asked for
+	failure     string    // why the node gave up on the backend; empty if it has not
 }
 
 // run returns a *lostError if the client should reconnect, and ErrClosed if the session has ended normally.
 func (s *socket) run(ctx context.Context) error {
-	timeout := s.client.cfg.IdleTimeout
 	live, lose := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer lose(nil)
-	idle := time.AfterFunc(timeout, func() { lose(fmt.Errorf("no message or ping for %v", timeout)) })
-	idle.Stop()
-	defer idle.Stop()
-	conn, err := s.dial(ctx, func() { idle.Reset(timeout) })
+	s.watchdog = &watchdog{timeout: s.client.cfg.IdleTimeout, outbox: s.client.outbox, lose: lose}
+	conn, err := s.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,9 +54,7 @@ func (s *socket) run(ctx context.Context) error {
 		_ = conn.Close(code, "") // the connection is gone either way
 	})
 	for ctx.Err() == nil {
-		idle.Reset(timeout)
-		_, data, err := conn.Read(live)
-		idle.Stop() // the handler's time is not the node's silence
+		data, err := s.watchdog.read(live, conn)
 		if err != nil || ctx.Err() != nil {
 			s.healthy = s.healthy || time.Since(opened) >= healthyAfter
 			return s.ended(cmp.Or(context.Cause(live), err, ctx.Err()))
@@ -96,6 +93,9 @@ func (s *socket) receive(data []byte) error {
 	}
 	c := s.client
 	switch e.Type {
+	case protocol.TypeHeartbeat:
+		s.watchdog.onHeartbeat()
+		return nil
 	case protocol.TypeAck, protocol.TypeEvent, protocol.TypeLoss:
 		if e.StreamID.Compare(c.Cursor()) <= 0 {
 			return nil

@@ -14,6 +14,18 @@ const MAX_REPORTS = 10_000;
 const HEALTHY_AFTER_MS = 10_000;
 // The standard WebSocket hides a rejected handshake's response. The client then assumes the node's usual Retry-After.
 const HIDDEN_RETRY_AFTER_MS = 1000;
+// Bounds the backoff while a node may be waiting for a transcript, so that the client returns soon after it.
+const MAX_UNAVAILABLE_DOUBLINGS = 4;
+
+// The node sends a heartbeat every 5 s. These are the limits on its silence.
+const SILENCE_MS = { listening: 20_000, unconfirmed: 10_000, afterWake: 7000 };
+// Extends those limits. An upload that fills a slow link's queue delays TCP's ACKs, and so the heartbeats.
+const UPLOAD_BYTES_PER_SECOND = 8 << 10;
+// How long a page that was frozen or busy gets to receive the messages that have arrived meanwhile.
+const CATCH_UP_MS = 1000;
+// A timer that is this late shows such a pause.
+const LATE_TIMER_MS = 100;
+const WAKE_EVENTS = ["online", "visibilitychange"];
 
 const DEFAULTS = {
   minBackoffMs: 250,
@@ -110,7 +122,8 @@ export function rawMessage(payload) {
  * @property {number} [minBackoffMs] Doubles with each failure in a row, up to maxBackoffMs.
  * @property {number} [maxBackoffMs]
  * @property {number} [handshakeTimeoutMs] Bounds one attempt to connect.
- * @property {number} [confirmTimeoutMs] How long a connection may stay silent while a command is unrecorded.
+ * @property {number} [confirmTimeoutMs] How long a connection may stay silent while a command is unrecorded. The default is
+ *   10 s, or 60 s with a node of v0.8.0 or earlier, which sends no heartbeats.
  * @property {number} [maxPending] How many commands may be unrecorded before send throws.
  * @property {number} [maxMessageBytes] The largest command. Match the node's AQUIFER_WS_MAX_MESSAGE_BYTES.
  */
@@ -148,12 +161,26 @@ export function rawMessage(payload) {
  */
 
 /** @typedef {{ statusCode: number, headers: { "retry-after"?: string } }} Rejection */
-/** @typedef {{ handler: (message: Message) => unknown, resolve: () => void, reject: (error: unknown) => void, failures: number }} Run */
-/** @typedef {{ run: Run, socket?: Socket, openedAt: number, healthy: boolean, notBefore: number, failure: string }} Connection */
+/** @typedef {{ handler: (message: Message) => unknown, resolve: () => void, reject: (error: unknown) => void, failures: number, notBefore?: number }} Run */
+
+/**
+ * @typedef {object} Connection
+ * @property {Run} run
+ * @property {Socket} [socket]
+ * @property {number} openedAt
+ * @property {boolean} healthy It has made progress, so the backoff starts over.
+ * @property {number} notBefore The earliest next attempt that the node has asked for.
+ * @property {string} failure Why the node gave up on the backend.
+ * @property {number} silentSince
+ * @property {number} wokeAt The time of the last wake event.
+ * @property {boolean} [heartbeats] Whether the node sends them, which its first message shows.
+ * @property {string} parts The start of a long message.
+ */
 
 export class Session {
   /** @type {Options & typeof DEFAULTS} */
   #options;
+  #hasConfirmTimeout; // the caller has set confirmTimeoutMs
   #url;
   #protocol; // the subprotocol, or a list with the token, because a browser cannot set headers
   /** @type {NonNullable<Options["createSocket"]>} */
@@ -168,7 +195,7 @@ export class Session {
   /** @type {Connection | null} */
   #connection = null; // the current attempt
   /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #timer; // the one timer: backoff, handshake timeout or confirmation timeout
+  #timer; // the one timer: backoff, handshake timeout or limit on silence
   /** @type {(() => void)[]} */
   #tasks = []; // socket events and timeouts that wait for the handler, oldest first
   #busy = false; // a task is running, or the promise of its handler is pending
@@ -183,12 +210,15 @@ export class Session {
       this.#options[name] = value;
       if (!Number.isFinite(value) || value <= 0) throw new RangeError(`${name} must be a positive number, got ${value}`);
     }
+    this.#hasConfirmTimeout = Boolean(options.confirmTimeoutMs);
     checkId("sessionId", options.sessionId);
     this.#cursor = options.after ?? START;
     if (!/^\d+-\d+$/.test(this.#cursor)) throw new TypeError(`after must be <integer>-<integer>, got ${this.#cursor}`);
     this.#url = endpoint(options.url);
     this.#url.searchParams.set("session_id", options.sessionId);
     this.#url.searchParams.set("on_gap", "message"); // a browser cannot read status 409
+    this.#url.searchParams.set("heartbeat", "true"); // nor see pings
+    this.#url.searchParams.set("parts", "true"); // nor see the progress of a long message
     const { process } = /** @type {{ process?: { env?: Record<string, string | undefined> } }} */ (globalThis);
     const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
     const others = [...(token ? [TOKEN_PREFIX + base64url(token)] : []), ...(options.subprotocols ?? [])];
@@ -223,6 +253,7 @@ export class Session {
     return new Promise((resolve, reject) => {
       if (this.#run) throw new Error("the session is already running");
       this.#run = { handler, resolve, reject, failures: 0 };
+      for (const type of WAKE_EVENTS) globalThis.addEventListener?.(type, this.#onWake, true);
       this.#connect(this.#run);
     });
   }
@@ -247,7 +278,7 @@ export class Session {
     this.#pending.set(id, message);
     if (this.#connection?.openedAt) {
       this.#connection.socket?.send(message);
-      if (this.#pending.size === 1) this.#awaitConfirmation(this.#connection);
+      if (this.#pending.size === 1) this.#watchSilence(this.#connection);
     }
     return id;
   }
@@ -315,7 +346,7 @@ export class Session {
   /** @param {Run} run */
   #connect(run) {
     /** @type {Connection} */
-    const connection = { run, openedAt: 0, healthy: false, notBefore: 0, failure: "" };
+    const connection = { run, openedAt: 0, healthy: false, notBefore: 0, failure: "", silentSince: 0, wokeAt: 0, parts: "" };
     /**
      * Events of an abandoned socket are ignored, and an exception ends the run.
      *
@@ -332,7 +363,7 @@ export class Session {
       const socket = this.#createSocket(this.#url.href, this.#protocol);
       connection.socket = socket;
       socket.onopen = guard(() => this.#opened(connection));
-      socket.onmessage = guard((/** @type {MessageEvent<string>} */ event) => this.#receive(connection, JSON.parse(event.data)));
+      socket.onmessage = guard((/** @type {MessageEvent<string>} */ event) => this.#receiveText(connection, String(event.data)));
       socket.onclose = guard((/** @type {CloseEvent} */ event) => this.#closed(connection, event.code, event.reason));
       // Node.js does not always follow a failed handshake with a close event.
       socket.onerror = guard(() => connection.openedAt || this.#closed(connection, 1006, ""));
@@ -345,7 +376,27 @@ export class Session {
   #opened(connection) {
     connection.openedAt = Date.now();
     for (const message of this.#pending.values()) connection.socket?.send(message);
-    this.#awaitConfirmation(connection);
+    connection.silentSince = connection.openedAt;
+    this.#watchSilence(connection);
+  }
+
+  /**
+   * @param {Connection} connection
+   * @param {string} text A message, or a part of one after "+", or its last part after "=".
+   */
+  #receiveText(connection, text) {
+    if (text.startsWith("+")) {
+      connection.parts += text.slice(1);
+    } else if (text.startsWith("=")) {
+      this.#receive(connection, JSON.parse(connection.parts + text.slice(1)));
+      connection.parts = "";
+    } else {
+      const message = JSON.parse(text);
+      connection.heartbeats ||= message.type === "heartbeat";
+      if (message.type !== "heartbeat") this.#receive(connection, message);
+    }
+    connection.silentSince = Date.now();
+    if (this.#connection === connection) this.#watchSilence(connection);
   }
 
   /**
@@ -376,7 +427,6 @@ export class Session {
     } else if (this.#apply(connection, message)) {
       this.#deliver(run, message);
     }
-    if (this.#connection === connection) this.#awaitConfirmation(connection);
   }
 
   /**
@@ -422,7 +472,7 @@ export class Session {
     const error = new CloseError(code, connection.failure || reason);
     if (endsSession(code) || code === 1009) throw error;
     if (!connection.openedAt) connection.notBefore = Date.now() + HIDDEN_RETRY_AFTER_MS;
-    this.#retry(connection, error);
+    this.#retry(connection, error, !connection.openedAt);
   }
 
   /**
@@ -434,16 +484,19 @@ export class Session {
     if (statusCode !== 408 && statusCode !== 429 && statusCode < 500) throw error;
     const retryAfter = headers["retry-after"] ?? "";
     connection.notBefore = /^\d+$/.test(retryAfter) ? Date.now() + 1000 * Number(retryAfter) : Date.parse(retryAfter) || 0;
-    this.#retry(connection, error);
+    this.#retry(connection, error, statusCode === 503 && retryAfter !== "");
   }
 
   /**
    * @param {Connection} connection
    * @param {Error} cause
+   * @param {boolean} [unavailable] The handshake got 503 with Retry-After, or its response is hidden.
    */
-  #retry({ run, openedAt, healthy, notBefore }, cause) {
+  #retry({ run, openedAt, healthy, notBefore }, cause, unavailable) {
     this.#disconnect();
     if (healthy || (openedAt && Date.now() - openedAt >= HEALTHY_AFTER_MS)) run.failures = 0;
+    if (unavailable) run.failures = Math.min(run.failures, MAX_UNAVAILABLE_DOUBLINGS);
+    run.notBefore = notBefore;
     const { minBackoffMs, maxBackoffMs, onRetry } = this.#options;
     const limit = Math.min(minBackoffMs * 2 ** run.failures++, maxBackoffMs);
     const delay = Math.max(notBefore - Date.now(), 0) + limit * (1 - Math.random() / 2);
@@ -452,14 +505,51 @@ export class Session {
   }
 
   /**
-   * Scripts cannot see pings, so an unconfirmed command is the only sign of a dead connection.
+   * Sets the timer that ends a silent connection. With an older node, an unconfirmed command is the only sign of a dead one.
    *
    * @param {Connection} connection
    */
-  #awaitConfirmation(connection) {
-    if (this.#pending.size > 0) this.#expireIn(connection, this.#options.confirmTimeoutMs, "no response to a command");
-    else this.#clearTimer();
+  #watchSilence(connection) {
+    const { heartbeats = true, silentSince, wokeAt } = connection;
+    const unconfirmed = this.#pending.size > 0;
+    if (unconfirmed && (this.#hasConfirmTimeout || !heartbeats)) {
+      return this.#expireIn(connection, this.#options.confirmTimeoutMs, "no response to a command");
+    }
+    if (!heartbeats) return this.#clearTimer();
+    // A message that directly follows a wake event may have arrived before the sleep.
+    const limit = Math.abs(Date.now() - wokeAt) < CATCH_UP_MS ? SILENCE_MS.afterWake : SILENCE_MS.listening;
+    const left = Math.min(silentSince + limit - Date.now(), unconfirmed ? SILENCE_MS.unconfirmed : limit);
+    const delay = Math.max(left, CATCH_UP_MS);
+    const dueAt = Date.now() + delay;
+    const expire = () => this.#retry(connection, new Error(`no message from the node for ${Date.now() - silentSince} ms`));
+    this.#setTimer(delay, () => {
+      const bytes = [...this.#pending.values()].reduce((sum, command) => sum + byteLength(command), 0);
+      const upload = 1000 * Math.floor(bytes / UPLOAD_BYTES_PER_SECOND);
+      const catchUp = Date.now() - dueAt > LATE_TIMER_MS ? CATCH_UP_MS : 0;
+      const extension = Math.max(Math.min(upload, silentSince + DEFAULTS.confirmTimeoutMs - Date.now()), catchUp);
+      if (extension > 0) this.#setTimer(extension, expire);
+      else expire();
+    });
   }
+
+  /**
+   * Checks the connection, or ends the backoff, because the device may have slept or changed networks.
+   *
+   * @param {{ type: string }} event
+   */
+  #onWake = ({ type }) => {
+    this.#enqueue(() => {
+      const run = this.#run;
+      const connection = this.#connection;
+      if (connection?.openedAt) {
+        connection.wokeAt = Date.now();
+        this.#watchSilence(connection);
+      } else if (run && (!connection || type === "online")) {
+        this.#disconnect();
+        this.#setTimer(Math.max((run.notBefore ?? 0) - Date.now(), 0), () => this.#connect(run));
+      }
+    });
+  };
 
   /**
    * @param {Connection} connection
@@ -496,6 +586,7 @@ export class Session {
   #finish(code) {
     const run = this.#run;
     this.#run = null;
+    for (const type of WAKE_EVENTS) globalThis.removeEventListener?.(type, this.#onWake, true);
     this.#disconnect(code);
     return run;
   }

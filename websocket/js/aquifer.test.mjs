@@ -45,11 +45,14 @@ function start(t, options = {}, handler = () => {}) {
   f.reject = (statusCode, headers = {}) => f.socket.listeners["unexpected-response"](null, { statusCode, headers });
   f.after = () => f.socket.url.searchParams.get("after");
   f.idle = () => timer === null;
+  f.pass = (ms) => {
+    now += ms;
+  };
   f.fire = (least = 0, most = Infinity) => {
     const { callback, at } = timer;
     const delay = at - now;
     assert.ok(delay >= least && delay <= most, `waited ${delay} ms, want ${least} to ${most}`);
-    [now, timer] = [at, null];
+    [now, timer] = [Math.max(now, at), null];
     callback();
     return delay;
   };
@@ -69,7 +72,7 @@ const status = (state, more) => ({ type: "status", state, ...more });
 
 test("the handshake names the session and asks for gaps as messages", (t) => {
   const { socket } = start(t, { after: "7-3" });
-  assert.equal(socket.url.href, "wss://node/websocket?session_id=s&on_gap=message&after=7-3");
+  assert.equal(socket.url.href, "wss://node/websocket?session_id=s&on_gap=message&heartbeat=true&parts=true&after=7-3");
   assert.equal(socket.protocol, "aqueduct.v1");
 });
 
@@ -215,6 +218,7 @@ test("a stalled handshake and an unconfirmed command lead to a new connection", 
   f.fire(15_000, 15_000);
   f.fire();
   f.open();
+  f.receive(status("replaying")); // an older node, which sends no heartbeats
   assert.ok(f.idle());
   f.session.send(1, "a");
   f.fire(59_999, 60_001);
@@ -242,7 +246,7 @@ test("rejects bad options and commands", (t) => {
 test("a token is offered as a subprotocol and stays out of the URL", (t) => {
   const f = start(t, { token: "a>>b?" });
   assert.deepEqual(f.socket.protocol, ["aqueduct.v1", "aqueduct.token.YT4-Yj8"]);
-  assert.deepEqual([...f.socket.url.searchParams.keys()].sort(), ["after", "on_gap", "session_id"]);
+  assert.deepEqual([...f.socket.url.searchParams.keys()].sort(), ["after", "heartbeat", "on_gap", "parts", "session_id"]);
 });
 
 test("a loss marker reaches the handler once and moves the cursor", (t) => {
@@ -330,4 +334,103 @@ test("a confirmation that waits for a slow handler does not time out", async (t)
   await f.resolve();
   assert.deepEqual([f.session.pending, f.socket.closedWith], [[], undefined]);
   assert.ok(f.idle());
+});
+
+const heartbeat = { type: "heartbeat" };
+
+for (const [name, options, payload, timeout] of [
+  ["a listener", {}, undefined, 20_000],
+  ["an unconfirmed command", {}, 1, 10_000],
+  ["an upload", {}, "x".repeat(200 << 10), 35_000],
+  ["a command with confirmTimeoutMs", { confirmTimeoutMs: 90_000 }, 1, 90_000],
+]) {
+  test(`${name} waits ${timeout} ms for a heartbeat`, (t) => {
+    const f = start(t, options);
+    f.open();
+    if (payload) f.session.send(payload);
+    for (let i = 0; i < 30; i++) {
+      f.pass(5000);
+      f.receive(heartbeat);
+    }
+    let waited = 0;
+    while (!f.socket.closedWith) waited += f.fire();
+    assert.deepEqual([waited, f.handled], [timeout, []]);
+  });
+}
+
+test("a command does not prolong a silence, and a socket without any message is silent", (t) => {
+  const f = start(t);
+  f.open();
+  f.pass(15_000);
+  f.session.send(1);
+  f.fire(5000, 5000);
+  assert.ok(f.socket.closedWith);
+});
+
+test("parts are progress, and are joined within one connection", (t) => {
+  const f = start(t);
+  const text = JSON.stringify(event("a", "7-1"));
+  f.open();
+  f.receive(heartbeat);
+  f.pass(15_000);
+  f.socket.onmessage({ data: `+${text.slice(0, 9)}` });
+  f.fire(20_000, 20_000);
+  f.fire();
+  f.open();
+  f.socket.onmessage({ data: `+${text.slice(0, 9)}` });
+  f.receive(status("server_draining"));
+  f.socket.onmessage({ data: `=${text.slice(9)}` });
+  assert.deepEqual(f.handled, ["event a"]);
+});
+
+test("a late timer lets waiting messages arrive first", (t) => {
+  const f = start(t);
+  f.open();
+  f.receive(heartbeat);
+  f.pass(60_000);
+  f.fire(-Infinity);
+  assert.ok(!f.socket.closedWith);
+  f.fire(1000, 1000);
+  assert.ok(f.socket.closedWith);
+});
+
+test("a page checks its connection when it comes online or is shown", (t) => {
+  const listeners = new Map();
+  globalThis.addEventListener = (type, listener) => listeners.set(type, listener);
+  globalThis.removeEventListener = (type) => listeners.delete(type);
+  t.after(() => Object.assign(globalThis, { addEventListener: undefined, removeEventListener: undefined }));
+  const emit = (type) => listeners.get(type)({ type });
+  const f = start(t, { minBackoffMs: 30_000 });
+  emit("online"); // the handshake began on the previous network
+  f.fire(0, 0);
+  f.open();
+  f.receive(heartbeat);
+  f.pass(15_000);
+  emit("visibilitychange");
+  f.fire(1000, 1000);
+  emit("online"); // ends the backoff
+  f.fire(0, 0);
+  f.reject(429, { "retry-after": "9" });
+  emit("online");
+  f.fire(9000, 9000);
+  f.open();
+  emit("visibilitychange");
+  f.receive(heartbeat); // may have arrived before the sleep
+  f.fire(7000, 7000);
+  f.fire();
+  f.open();
+  f.receive(status("replaying")); // an older node
+  emit("online");
+  assert.ok(f.idle());
+  f.session.close();
+  assert.equal(listeners.size, 0);
+});
+
+test("an unavailable session is retried every few seconds", (t) => {
+  const f = start(t);
+  for (let i = 0; i < 20; i++) {
+    if (i % 2) f.reject(503, { "retry-after": "1" });
+    else f.drop(); // a browser hides the response
+    f.fire(1000, 5000);
+  }
 });

@@ -15,6 +15,8 @@ const (
 	// ParamOnGap set to OnGapMessage reports a replay gap on the socket instead of with status 409, which a browser cannot read.
 	ParamOnGap   = "on_gap"
 	OnGapMessage = "message"
+	// ParamHeartbeat set to "true" asks for messages of TypeHeartbeat.
+	ParamHeartbeat = "heartbeat"
 )
 
 // Headers of the handshakes.
@@ -57,6 +59,8 @@ const (
 	// TypeLoss is a recorded marker: backend messages may be missing at this position. It has a stream_id and a reason. With a
 	// raw backend it also means that the connection and its state are gone.
 	TypeLoss Type = "loss"
+	// TypeHeartbeat is the node's first message after ParamHeartbeat, and is repeated every 5 s. It is not recorded.
+	TypeHeartbeat Type = "heartbeat"
 )
 
 // State is the state in a status message.

@@ -48,6 +48,8 @@ type Options struct {
 	PingInterval    time.Duration
 	// Memory is where large received messages wait for memory. It may be nil.
 	Memory *budget.Pool
+	// Heartbeats and Parts are set for a client that has asked for heartbeats, and for long messages in parts.
+	Heartbeats, Parts bool
 }
 
 // Conn is a WebSocket connection with one reader and one writer at a time. Its owner must call Abort or Close.
@@ -62,12 +64,14 @@ type Conn struct {
 	masks    bool          // this end is the client
 	writer   chan struct{} // a one-slot semaphore that keeps pongs out of a message
 
+	heartbeats, parts bool // see Options
+
 	pongMu sync.Mutex
 	pongs  []byte // frames that wait for writer
 
 	// Set by Monitor.
-	onDead        func()
-	pinger, stall *time.Timer
+	onDead                   func()
+	pinger, stall, heartbeat *time.Timer
 
 	missed          atomic.Int32 // pings without a pong since the peer was last heard
 	received        atomic.Int64 // messages since the last ping
@@ -80,7 +84,7 @@ type Conn struct {
 func newConn(o Options) *Conn {
 	return &Conn{
 		interval: o.PingInterval, maxBytes: o.MaxMessageBytes, memory: o.Memory, lease: o.Memory.Lease(),
-		closed: make(chan struct{}), writer: make(chan struct{}, 1),
+		closed: make(chan struct{}), writer: make(chan struct{}, 1), heartbeats: o.Heartbeats, parts: o.Parts,
 	}
 }
 
@@ -107,6 +111,9 @@ func (c *Conn) Monitor(onDead, onStall func()) {
 	}
 	c.pinger = time.AfterFunc(time.Hour, c.keepAlive)
 	c.pinger.Reset(c.interval) // only now can keepAlive see the timer
+	if c.heartbeats {
+		c.startHeartbeats()
+	}
 }
 
 func (c *Conn) keepAlive() {
@@ -174,6 +181,9 @@ func (c *Conn) Write(kind websocket.MessageType, data []byte) error {
 		c.inMessage.Store(false)
 		c.stall.Stop()
 	}()
+	if c.parts && len(data) > partBytes {
+		return c.writeParts(data)
+	}
 	return c.ws.Write(context.Background(), kind, data)
 }
 
@@ -192,5 +202,8 @@ func (c *Conn) Abort() {
 	_ = c.ws.CloseNow()
 	if c.pinger != nil {
 		c.pinger.Stop()
+	}
+	if c.heartbeat != nil {
+		c.heartbeat.Stop()
 	}
 }

@@ -13,6 +13,8 @@ paths:
         - {name: after, in: query, description: The cursor to resume after., schema: {type: string, default: 0-0}}
         - {name: epoch, in: query, description: The epoch that the client last saw., schema: {type: string}}
         - {name: on_gap, in: query, description: Reports a replay gap on the socket instead of with 409., schema: {type: string, enum: [message]}}
+        - {name: heartbeat, in: query, description: Asks for a heartbeat every 5 s., schema: {type: string, enum: ["true"]}}
+        - {name: parts, in: query, description: Asks for long messages in parts., schema: {type: string, enum: ["true"]}}
         - {name: Sec-WebSocket-Protocol, in: header, required: true, schema: {type: string}, example: aqueduct.v1}
         - name: X-Aqueduct-Upstream-URL
           in: header
