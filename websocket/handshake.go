@@ -93,13 +93,13 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	return true, nil
 }
 
-// resume returns the cursor after which the replay starts, and false if the client would miss something.
+// resume returns the position after which the replay starts, and false if the client would miss something.
 func (q request) resume(b transcript.Bounds) (protocol.Cursor, bool) {
-	after := q.after
+	after, exists := b.Position(q.after)
 	if after.IsZero() {
 		after = b.At(b.Oldest - 1)
 	}
-	return after, b.Covers(after) && (q.epoch == nil || *q.epoch == b.Epoch)
+	return after, exists && b.Covers(after) && (q.epoch == nil || *q.epoch == b.Epoch)
 }
 
 func (s *Server) reportGap(w http.ResponseWriter, r *http.Request, q request, gap protocol.Envelope) *rejection {

@@ -67,7 +67,7 @@ func replayGap(b transcript.Bounds) protocol.Envelope {
 		Detail: "the transcript does not continue from this cursor; reconnect with after=0-0 and no epoch to replay what it has",
 	}
 	if b.Newest > 0 {
-		e.Oldest, e.Newest = b.At(b.Oldest), b.At(b.Newest)
+		e.Oldest, e.Newest = b.StreamID(b.At(b.Oldest)), b.StreamID(b.At(b.Newest))
 	}
 	return e
 }

@@ -42,6 +42,7 @@ func describeEnvelope(e protocol.Envelope) string {
 	add(len(e.Payload) > 0, "%s", e.Payload)
 	add(e.Detail != "", "%s", e.Detail)
 	add(e.Epoch != "", "epoch %s", e.Epoch)
+	add(!e.Oldest.IsZero(), "trimmed before %s", e.Oldest)
 	add(e.Position > 0, "position %d", e.Position)
 	add(e.RetryAfterMS > 0, "retry in %s", formatEstimate(e.RetryAfterMS))
 	return strings.Join(parts, "  ")

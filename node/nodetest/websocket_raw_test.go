@@ -202,7 +202,7 @@ func TestWebSocketRawSessionSaysWhyItsConnectionIsGone(t *testing.T) {
 			time.Sleep(time.Second)
 			client = s.dial(n.URL(), wsResume("s", last), wsRaw)
 			e := client.until("loss " + strings.Fields(want)[0])
-			if got := strings.TrimSuffix(fmt.Sprint(e.Reason, " ", e.Code, " ", e.Detail), " 0 "); got != want || e.StreamID.Seq != last.StreamID.Seq+1 {
+			if got := strings.TrimSuffix(fmt.Sprint(e.Reason, " ", e.Code, " ", e.Detail), " 0 "); got != want || e.StreamID.Seq%1000 != last.StreamID.Seq+1 { // a restart adds thousands
 				t.Errorf("the marker is %+v, want %s", e, want)
 			}
 			client.until("connected")

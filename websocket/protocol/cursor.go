@@ -12,7 +12,8 @@ import (
 type Cursor struct {
 	// Epoch identifies one life of the transcript. A transcript that expired or was lost starts again in a new epoch.
 	Epoch uint64
-	// Seq counts the entries of the epoch from 1. Commands count too, so a client sees holes.
+	// Seq counts the entries of the epoch from 1. Commands count too, and the count jumps ahead after a restart of the store,
+	// so a client sees holes.
 	Seq uint64
 }
 

@@ -33,7 +33,8 @@ type Envelope struct {
 	ConnectRPS     float64 `json:"connect_rps,omitempty"`
 	// Epoch is the transcript's epoch in decimal.
 	Epoch string `json:"epoch,omitempty"`
-	// Oldest and Newest are the first and the last retained entry, in a replay gap.
+	// Oldest and Newest are the first and the last retained entry, in a replay gap. The status replaying has Oldest if earlier
+	// messages were trimmed.
 	Oldest Cursor `json:"oldest,omitzero"`
 	Newest Cursor `json:"newest,omitzero"`
 	// Code is the backend's HTTP status in backend_refused, and its close code in a loss marker.

@@ -126,6 +126,12 @@ type Bounds struct {
 	Oldest, Newest uint64
 	// TrimmedCommands is how many entries directly before Oldest are known to have been commands, which no replay needs.
 	TrimmedCommands uint64
+	// Jumps keeps a client's cursor from naming two messages. A store cannot distinguish a restart from a return to a snapshot,
+	// after which it gives lost entries' positions to new ones. So after either, the numbers that clients get jump ahead by the
+	// transcript's age in microseconds, which is more than the entries that it can have had.
+	//
+	// "9+7000 5+3000" adds 7000 to the positions from 9 on, and 3000 to those from 5 to 8. A Store takes and returns only positions.
+	Jumps string
 }
 
 // At returns the cursor of a sequence number.

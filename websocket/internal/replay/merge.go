@@ -36,6 +36,10 @@ type Merge struct {
 	entries []transcript.Entry
 	bytes   int
 	notices []notice
+
+	replayEnd protocol.Cursor // the newest entry at the handshake
+	// current has the jumps of tail's epoch, and previous those of the epoch before, whose entries may still be buffered.
+	current, previous transcript.Bounds
 }
 
 // notice is an unrecorded message that must not overtake the entries up to after.
@@ -52,8 +56,12 @@ type Request struct {
 
 // New returns a merge that starts after a cursor that bounds covers. It buffers about limit bytes of live entries.
 func New(after protocol.Cursor, bounds transcript.Bounds, limit int) *Merge {
-	m := &Merge{limit: limit, tail: after, newest: bounds.Newest}
-	m.NotifyAfter(after, epochStatus(protocol.StateReplaying, bounds))
+	m := &Merge{limit: limit, tail: after, newest: bounds.Newest, replayEnd: bounds.At(bounds.Newest), current: bounds}
+	replaying := epochStatus(protocol.StateReplaying, bounds)
+	if bounds.Oldest > 1+bounds.TrimmedCommands {
+		replaying.Oldest = bounds.StreamID(bounds.At(bounds.Oldest))
+	}
+	m.NotifyAfter(after, replaying)
 	m.Notify(epochStatus(protocol.StateReplayComplete, bounds))
 	return m
 }
@@ -64,6 +72,14 @@ func epochStatus(state protocol.State, b transcript.Bounds) protocol.Envelope {
 
 // Newest returns the newest position known.
 func (m *Merge) Newest() protocol.Cursor { return protocol.Cursor{Epoch: m.tail.Epoch, Seq: m.newest} }
+
+// StreamID returns the cursor that the client gets for a position. The messages of Next have positions.
+func (m *Merge) StreamID(position protocol.Cursor) protocol.Cursor {
+	return m.current.StreamID(m.previous.StreamID(position))
+}
+
+// Replaying reports whether entries from before the handshake are yet to be read.
+func (m *Merge) Replaying() bool { return m.tail.Compare(m.replayEnd) < 0 }
 
 // Bytes returns the size of the buffered entries.
 func (m *Merge) Bytes() int { return m.bytes }
@@ -133,9 +149,15 @@ func (m *Merge) observe(b transcript.Bounds) error {
 		}
 		m.Notify(epochStatus(protocol.StateReplayComplete, b))
 		m.tail, m.newest = b.At(0), 0
+		m.previous, m.current = m.current, b
 	}
 	if b.Epoch == m.tail.Epoch {
-		m.newest = max(m.newest, b.Newest)
+		if known := b.At(min(m.newest, b.Newest)); b.StreamID(known) != m.current.StreamID(known) {
+			return ErrLost // the store went back in time, and another writer has reused the position
+		}
+		if b.Newest > m.newest {
+			m.newest, m.current = b.Newest, b
+		}
 	}
 	if b.TrimmedCommands > 0 && b.Covers(m.tail) {
 		m.tail.Seq = max(m.tail.Seq, b.Oldest-1)

@@ -228,3 +228,25 @@ func TestStalledClientCostsBoundedMemory(t *testing.T) {
 		t.Errorf("%d entries and %d notices are buffered", len(m.entries), m.Notices())
 	}
 }
+
+func TestJumpIsALossOnlyIfItRenamesAKnownEntry(t *testing.T) {
+	before := transcript.Bounds{Epoch: 1, Oldest: 1, Newest: 5}
+	for jumps, want := range map[string]error{"6+1000": nil, "5+1000": ErrLost} {
+		m := New(before.At(5), before, 1)
+		if err := m.Live(transcript.Bounds{Epoch: 1, Oldest: 1, Newest: 9, Jumps: jumps}, nil); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", jumps, err, want)
+		}
+		if err := m.Live(before, nil); want == nil && (err != nil || m.StreamID(before.At(9)).Seq != 1009) {
+			t.Errorf("after a late result, entry 9 is %v (%v)", m.StreamID(before.At(9)), err)
+		}
+	}
+}
+
+func TestReplaySaysThatItsStartWasTrimmed(t *testing.T) {
+	for commands, want := range map[uint64]string{0: "1-4", 2: "1-4", 3: "0-0"} {
+		b := transcript.Bounds{Epoch: 1, Oldest: 4, Newest: 5, TrimmedCommands: commands}
+		if first, _ := New(b.At(3), b, 1).Next(); first.Oldest.String() != want {
+			t.Errorf("with %d trimmed commands, oldest is %v, want %s", commands, first.Oldest, want)
+		}
+	}
+}

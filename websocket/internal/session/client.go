@@ -153,7 +153,7 @@ func (c *client) closeAfterDelivery(current func() ending) {
 	c.life.Finalize()
 	e := current()
 	if e.code == protocol.CloseTryAgainLater {
-		position := protocol.Envelope{Reason: protocol.Reason(e.reason), StreamID: c.backlog.Delivered()}
+		position := protocol.Envelope{Reason: protocol.Reason(e.reason), StreamID: c.merge.StreamID(c.backlog.Delivered())}
 		e.reason = string(position.AppendJSON(nil))
 	}
 	c.mon.Unlocked(func() {

@@ -81,6 +81,8 @@ func (c *client) deliver() bool {
 		return c.catchUp()
 	}
 	var err error
+	position := e.StreamID
+	e.StreamID = c.merge.StreamID(position)
 	c.writing = len(e.Payload)
 	if c.merge.Ready() {
 		c.mon.Unlocked(func() { err = c.conn.SendMore(&e) })
@@ -91,7 +93,7 @@ func (c *client) deliver() bool {
 	switch {
 	case err != nil: // the reader takes what the client sent before, and then ends the session
 	case e.MovesCursor():
-		c.backlog.Deliver(e.StreamID, len(e.Payload))
+		c.backlog.Deliver(position, len(e.Payload))
 	case e.Reason == protocol.ReasonMaybeExecuted:
 		c.unconfirmed = append(c.unconfirmed, e.MessageID)
 	}

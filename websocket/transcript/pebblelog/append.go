@@ -70,6 +70,7 @@ func (t *txn) record(s sessionKey, h *head, e *transcript.Entry, unique bool) (t
 		answered := e.Answers()
 		err = errors.Join(err, t.settle(s, h, answered[:]))
 	}
+	t.jump(h)
 	h.Newest, h.Expires, h.Renewed = seq, t.expires(), 0
 	err = errors.Join(err, t.set(s.entry(seq), (*entry)(e)))
 	h.Bytes += int64(t.encoded.Len())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -27,6 +28,8 @@ type database struct {
 	fs     *failstop.FS
 	purges *purge.Schedule
 	purged chan struct{} // capacity 1; signals that a purge has ended
+	// history is a random number, which differs each time that a database is opened.
+	history uint64
 
 	// lifetime ends when Close starts. Close then waits for the purges, and for the copies, which hold open for reading.
 	lifetime context.Context
@@ -67,7 +70,7 @@ func openDatabase(cfg Config) (*database, error) {
 	if err := fs.Failure(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	d := &database{DB: db, fs: fs, purges: purge.NewSchedule(), purged: make(chan struct{}, 1)}
+	d := &database{DB: db, fs: fs, purges: purge.NewSchedule(), purged: make(chan struct{}, 1), history: rand.Uint64()}
 	d.lifetime, d.stop = context.WithCancelCause(context.Background())
 	d.purging.Go(func() {
 		d.purgeLoop(cfg.Logger, purge.Pebble{DB: db, FS: logs, Dir: cfg.Dir, Kinds: string(prefixTranscript)})

@@ -57,10 +57,13 @@ type head struct {
 	Pin   pin   `cbor:"10,keyasint,omitzero"`
 	// Renewed is how many milliseconds renewals have added to Expires since the last entry.
 	Renewed int64 `cbor:"11,keyasint,omitempty"`
+	// History is that of the database which wrote the last entry, or started the transcript.
+	History uint64 `cbor:"20,keyasint,omitempty"`
+	Jumps   string `cbor:"21,keyasint,omitempty"`
 }
 
 func (h head) bounds() transcript.Bounds {
-	return transcript.Bounds{Epoch: h.Epoch, Oldest: h.Oldest, Newest: h.Newest, TrimmedCommands: h.TrimmedCommands}
+	return transcript.Bounds{Epoch: h.Epoch, Oldest: h.Oldest, Newest: h.Newest, TrimmedCommands: h.TrimmedCommands, Jumps: h.Jumps}
 }
 
 func (h head) isQueued(seq uint64) bool { return h.Queued != 0 && seq >= h.Queued }

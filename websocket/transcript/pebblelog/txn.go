@@ -100,7 +100,7 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 	if old.Expires > milliseconds(t.now) && seen.Compare(old.bounds().At(old.Newest)) <= 0 {
 		return old, nil
 	}
-	h := head{Epoch: max(milliseconds(t.now), old.Epoch+1, seen.Epoch+1), Oldest: 1, Expires: t.expires()}
+	h := head{Epoch: max(milliseconds(t.now), old.Epoch+1, seen.Epoch+1), Oldest: 1, Expires: t.expires(), History: t.db.history}
 	var err error
 	if old.Epoch == 0 {
 		t.started = true

@@ -61,11 +61,15 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
 	found, err := rd.Catalog.Stat(ctx, q.key)
+	newest := found.StreamID(found.At(found.Newest))
+	_, exists := found.Position(q.after)
 	switch held := found.Epoch != 0 && (q.after.IsZero() || q.after.Epoch == found.Epoch); {
 	case err != nil:
 		rd.storeFailed(w, r, err)
-	case held && q.after.Seq > found.Newest:
-		httpjson.Error(w, http.StatusConflict, fmt.Sprintf("after must be at most %s, got %s", found.At(found.Newest), q.after))
+	case held && q.after.Seq > newest.Seq:
+		httpjson.Error(w, http.StatusConflict, fmt.Sprintf("after must be at most %s, got %s", newest, q.after))
+	case held && !exists:
+		httpjson.Error(w, http.StatusConflict, fmt.Sprintf("after must be the cursor of a record, got %s, which the store has lost", q.after))
 	case held:
 		found.Session = cmp.Or(found.Session, q.session)
 		rd.writeLines(w, r, found, q)

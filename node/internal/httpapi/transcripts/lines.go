@@ -59,9 +59,9 @@ type (
 	}
 )
 
-func recordOf(e *transcript.Entry) recordLine {
+func recordOf(e *transcript.Entry, b transcript.Bounds) recordLine {
 	line := recordLine{
-		Kind: "record", Cursor: e.Cursor, RecordedAt: e.RecordedAt, Direction: e.Direction, Type: e.Type, MessageID: e.MessageID,
+		Kind: "record", Cursor: b.StreamID(e.Cursor), RecordedAt: e.RecordedAt, Direction: e.Direction, Type: e.Type, MessageID: e.MessageID,
 		CausedBy: e.CausedBy, Generation: e.Generation,
 	}
 	if json.Valid(e.Payload) && utf8.Valid(e.Payload) {
@@ -93,7 +93,8 @@ func (rd *Reader) writeLines(w http.ResponseWriter, r *http.Request, s transcrip
 	out := &lineWriter{enc: json.NewEncoder(w), control: http.NewResponseController(w)}
 	out.enc.SetEscapeHTML(false)
 	out.write(startLine{"start", rd.sessionOf(s)})
-	at, records, size := q.after.Seq, 0, 0
+	after, _ := s.Position(q.after)
+	at, records, size := after.Seq, 0, 0
 	open := func() bool { return at < s.Newest && (q.limit == 0 || records < q.limit && size < limitedBytes) }
 	for out.err == nil && open() {
 		entries, failure := rd.read(r.Context(), s, at)
@@ -106,11 +107,11 @@ func (rd *Reader) writeLines(w http.ResponseWriter, r *http.Request, s transcrip
 			at = before
 		}
 		for i := 0; i < len(entries) && open(); i++ {
-			out.write(recordOf(&entries[i]))
+			out.write(recordOf(&entries[i], s.Bounds))
 			at, records, size = entries[i].Cursor.Seq, records+1, size+len(entries[i].Payload)
 		}
 	}
-	out.write(endLine{"end", s.At(at), at < s.Newest})
+	out.write(endLine{"end", s.StreamID(s.At(at)), at < s.Newest})
 }
 
 // read returns at least one entry after seq, or why it cannot.
@@ -122,7 +123,7 @@ func (rd *Reader) read(ctx context.Context, s transcript.Summary, seq uint64) (_
 		rd.warn(ctx, err)
 		return nil, storeFailure
 	}
-	if len(page.Entries) == 0 {
+	if end := s.At(s.Newest); len(page.Entries) == 0 || page.StreamID(end) != s.StreamID(end) {
 		return nil, "the transcript expired or was lost during the export"
 	}
 	return page.Entries, ""
