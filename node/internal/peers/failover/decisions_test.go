@@ -16,6 +16,11 @@ func TestSuccessorNeedsAMajorityAndNoSignOfLife(t *testing.T) {
 		return status{From: nodeName{Region: region}, Silence: map[string]time.Duration{"ams": silence}, HasValkey: hasValkey, Members: make([]cluster.Member, 1)}
 	}
 	iad, ord, syd := vote("iad", time.Minute, true), vote("ord", time.Minute, true), vote("syd", time.Minute, true)
+	restarted := func(region string, ago time.Duration) status {
+		st := vote(region, ago, true)
+		st.Unheard = map[string]bool{"ams": true}
+		return st
+	}
 	for name, c := range map[string]struct {
 		regions string
 		votes   []status
@@ -28,6 +33,9 @@ func TestSuccessorNeedsAMajorityAndNoSignOfLife(t *testing.T) {
 		"half of four":             {"ams iad ord syd", []status{iad, ord}, ""},
 		"three of five":            {"ams iad ord syd nrt", []status{iad, ord, syd}, "ord"},
 		"one node has contact":     {"ams iad ord", []status{iad, ord, vote("ord", time.Second, true)}, ""},
+		"one has restarted":        {"ams iad ord", []status{iad, restarted("ord", 15*time.Second)}, "ord"},
+		"one is starting":          {"ams iad ord", []status{iad, restarted("ord", time.Second)}, ""},
+		"all have restarted":       {"ams iad ord", []status{restarted("iad", 15*time.Second), restarted("ord", 15*time.Second)}, ""},
 		"one does not list it":     {"ams iad ord", []status{iad, {From: nodeName{Region: "ord"}}}, ""},
 	} {
 		p := policy{After: time.Minute, Nearest: []string{"ord", "iad"}}

@@ -33,6 +33,8 @@ type status struct {
 	Records map[string]record
 	// Silence is for how long each other region has not responded to the node.
 	Silence map[string]time.Duration
+	// Unheard are the regions that have not responded since the node's start. Their silence may be much longer.
+	Unheard map[string]bool
 	// Members are the nodes of its region that take jobs. It is empty unless the node is ready.
 	Members   []cluster.Member
 	HasValkey bool
@@ -46,7 +48,7 @@ func (s *Service) status() status {
 	st := status{
 		From: nodeName{s.Region, s.NodeID}, Records: s.Records.all(), Silence: s.silence(), HasValkey: s.hasValkey(), Total: s.regionProgress(),
 	}
-	s.locked(func() { st.Own = s.own })
+	s.locked(func() { st.Own, st.Unheard = s.own, maps.Clone(s.unheard) })
 	switch {
 	case s.Ready() != nil:
 	case s.Cluster != nil:
@@ -66,7 +68,7 @@ func (s *Service) silence() map[string]time.Duration {
 	defer s.mu.Unlock()
 	for region, nodes := range responding {
 		if len(nodes) > 0 || s.heardAt[region].IsZero() {
-			s.heardAt[region] = now
+			s.heardAt[region], s.unheard[region] = now, len(nodes) == 0
 			delete(s.noCopies, region)
 		}
 	}
@@ -88,7 +90,7 @@ func (s *Service) receive(st status) {
 	defer s.mu.Unlock()
 	st.receivedAt = time.Now()
 	if s.statuses[st.From] = st; st.From.Region != s.Region {
-		s.heardAt[st.From.Region] = st.receivedAt
+		s.heardAt[st.From.Region], s.unheard[st.From.Region] = st.receivedAt, false
 	}
 }
 

@@ -90,6 +90,7 @@ type Service struct {
 
 	mu       sync.Mutex           // guards the fields below
 	heardAt  map[string]time.Time // when each other region last responded, or was first listed
+	unheard  map[string]bool      // status.Unheard
 	statuses map[nodeName]status  // the latest of each other node
 	own      progress             // of this node's drain
 	noCopies map[string]bool      // the silent regions that have nothing in Valkey
@@ -100,7 +101,7 @@ type Service struct {
 func New(c Config) (s *Service, err error) {
 	s = &Service{
 		Config: c, doubts: make(chan struct{}, 1), heardAt: make(map[string]time.Time), statuses: make(map[nodeName]status),
-		noCopies: make(map[string]bool), waiting: make(map[string]obstacles),
+		unheard: make(map[string]bool), noCopies: make(map[string]bool), waiting: make(map[string]obstacles),
 	}
 	s.giver, err = s.newGiver()
 	return s, err

@@ -16,7 +16,8 @@ import (
 )
 
 // Order keys and idempotency keys belong to a region. A client whose region fails goes on in another one, so while jobs can be
-// elsewhere a node searches the other regions too: in Valkey if it can, and otherwise at their nodes.
+// elsewhere a node searches the other regions too: in Valkey, and after a move also at their nodes, because each region may have a
+// Valkey of its own.
 
 const (
 	orderPath = "/internal/regions/order"
@@ -71,11 +72,12 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 		return nil
 	}
 	found, _ := inRegions(s.regionsForKeys(), func(region string) (*keylookup.Found, error) {
-		if !s.hasValkey() {
-			return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, q.Key())
+		if s.hasValkey() {
+			if copied, _ := s.Copies.Region(region).Find(ctx, q.Key().Hash()); copied.Job != nil {
+				return keylookup.Describe(copied), nil
+			}
 		}
-		copied, err := s.Copies.Region(region).Find(ctx, q.Key().Hash())
-		return keylookup.Describe(copied), err
+		return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, q.Key())
 	})
 	return cmp.Or(found...).For(q)
 }

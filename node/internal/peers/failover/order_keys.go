@@ -54,26 +54,28 @@ func (g orderGate) search(ctx context.Context, first store.OrderEntry) (waitsFor
 
 // findOrdered returns an order key's jobs in the other regions. It returns an error if there may be more.
 func (s *Service) findOrdered(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, _ error) {
-	inValkey := s.hasValkey()
-	cacheable := !inValkey && !s.Moving() // the other regions may be much further away than Valkey
-	if _, local := s.localKeys.get(q.Key); local && cacheable {
-		return found, nil
-	}
+	_, local := s.localKeys.get(q.Key)
+	cacheable := !s.Moving() // the other regions may be much further away than Valkey
+	askNodes := s.Records.movedWithin(s.QueuedTTL) && (!local || !cacheable)
 	regions, _ := s.searchable()
-	parts, err := inRegions(regions, func(region string) (ordering.Part, error) {
-		if inValkey {
-			return s.Copies.Region(region).Ordered(ctx, q.Key)
+	parts, err := inRegions(regions, func(region string) (part ordering.Part, err error) {
+		if s.hasValkey() {
+			part, err = s.Copies.Region(region).Ordered(ctx, q.Key)
 		}
-		part, err := ask[ordering.Part](ctx, s.regions(), region, orderPath, q)
+		if err != nil || !askNodes {
+			return part, err
+		}
+		atNodes, err := ask[ordering.Part](ctx, s.regions(), region, orderPath, q)
 		if err != nil && (!s.involved(region, settleTime) || s.silence()[region] > settleTime) {
-			return part, nil //nolint:nilerr // as within a cluster, order keys wait only briefly for a node without replication
+			return part, nil //nolint:nilerr // as within a cluster, order keys wait only briefly for a node that is down
 		}
+		part.Add(atNodes)
 		return part, err
 	})
 	for _, part := range parts {
 		found.Add(part)
 	}
-	if cacheable && err == nil && found.First == nil {
+	if askNodes && cacheable && err == nil && found.First == nil {
 		s.localKeys.set(q.Key, struct{}{})
 	}
 	return found, err

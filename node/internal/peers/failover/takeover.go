@@ -54,8 +54,8 @@ func (s *Service) considerTakeover(ctx context.Context, region string, w *watch)
 	if len(leaving) == 0 {
 		return repeatInterval, nil
 	}
-	p := policyOf(leaving[len(leaving)-1])
-	if wait := p.After - nodes[len(nodes)-1].Lapsed; wait > 0 {
+	p, latest := policyOf(leaving[len(leaving)-1]), nodes[len(nodes)-1]
+	if wait := max(p.After-latest.Age, p.confirmTime()-latest.Lapsed); wait > 0 {
 		return wait, nil
 	}
 	takenByOther := r.Taken && slices.Contains(s.nearest(), r.To)

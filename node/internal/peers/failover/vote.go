@@ -23,6 +23,10 @@ type policy struct {
 	Nearest []string
 }
 
+// confirmTime is how long a node that has just started, or just reached Valkey, must miss a region that others have missed for After.
+// By then a region that is cut off holds its jobs, and one that is not has renewed its leases.
+func (p policy) confirmTime() time.Duration { return min(p.After, 2*statusTTL) }
+
 // electorate returns the regions that count toward a majority about one of them.
 func (s *Service) electorate(subject string) []string {
 	regions := slices.DeleteFunc(append(s.regions().PeerIDs(), s.Region), func(region string) bool {
@@ -35,17 +39,21 @@ func (s *Service) electorate(subject string) []string {
 // successorOf returns the region that takes the jobs of a lost one, or "" if they must stay. statuses are those of all nodes that respond.
 func successorOf(lost string, p policy, electorate []string, statuses []status) string {
 	agree, able := make(map[string]bool), make(map[string]bool)
+	var longest time.Duration
 	for _, st := range statuses {
-		region := st.From.Region
+		region, needed := st.From.Region, p.After
+		if st.Unheard[lost] {
+			needed = p.confirmTime()
+		}
 		switch silence, listed := st.Silence[lost]; {
-		case region == lost, listed && silence < p.After:
+		case region == lost, listed && silence < needed:
 			return ""
 		case listed && slices.Contains(electorate, region):
-			agree[region] = true
+			agree[region], longest = true, max(longest, silence)
 			able[region] = able[region] || st.HasValkey && len(st.Members) > 0
 		}
 	}
-	if 2*len(agree) <= len(electorate) {
+	if 2*len(agree) <= len(electorate) || longest < p.After {
 		return ""
 	}
 	for _, region := range slices.Concat(p.Nearest, slices.Sorted(maps.Keys(able))) {

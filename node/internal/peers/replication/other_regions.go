@@ -58,9 +58,9 @@ type Holder struct {
 	ID string
 	// Policy is what the node has passed to SetPolicy.
 	Policy string
-	// Lapsed is for how long the node has not renewed its lease while this node has reached Valkey.
-	Lapsed    time.Duration
-	renewedAt int64
+	// Age is for how long the node has not renewed its lease, and Lapsed the part of that in which this node has reached Valkey.
+	Age, Lapsed time.Duration
+	renewedAt   int64
 }
 
 // SetPolicy stores a text that other regions can read after this node is gone.
@@ -79,7 +79,10 @@ func (g Region) Holders(ctx context.Context) (list []Holder, _ error) {
 		renewedAt, _ := strconv.ParseInt(fields[1], 10, 64) // only the scripts write these values
 		age, _ := strconv.ParseInt(fields[2], 10, 64)
 		lapsed := time.Duration(min(age, renewedAt+age-since)) * time.Millisecond
-		list = append(list, Holder{ID: fields[0], Policy: fields[3][min(tokenLength, len(fields[3])):], Lapsed: lapsed, renewedAt: renewedAt})
+		list = append(list, Holder{
+			ID: fields[0], Policy: fields[3][min(tokenLength, len(fields[3])):],
+			Age: time.Duration(age) * time.Millisecond, Lapsed: lapsed, renewedAt: renewedAt,
+		})
 	}
 	return list, err
 }
