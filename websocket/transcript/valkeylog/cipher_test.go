@@ -100,7 +100,8 @@ func TestEarlierReleaseOpensOnlyPlainTranscripts(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := startWith(t, server.URL(), lasting)
-	released := call{script: valkey.NewLuaScript(string(source)), keys: s.keysOf(transcript.KeyOf("s"))[:3], args: []string{"1", "60000", "s"}}
+	withJumps := "local reply = (function() " + string(source) + " end)() table.insert(reply[1], '') return reply" // for decodeState
+	released := call{script: valkey.NewLuaScript(withJumps), keys: s.keysOf(transcript.KeyOf("s"))[:3], args: []string{"1", "60000", "s"}}
 	mustAppend(t, s, "s", batch(command("c", "plain")))
 	want := mustOpen(t, s, "s")
 	reply, err := s.attempt(t.Context(), released)

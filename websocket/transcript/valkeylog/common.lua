@@ -12,6 +12,7 @@
 --            pin, pin_writer, pin_until   the first command that a writer has claimed and is about to read
 --            keys                         the IDs of the encryption keys that a writer must have
 --            renewed, renewed_at          the milliseconds that renewals have added to the TTL, and the cursor at which they did
+--            history, jumps, history_epoch  history() at the last entry, Bounds.Jumps, and their epoch. Earlier releases omit them
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
 -- KEYS[4]  the stream of an encrypted transcript
@@ -25,19 +26,17 @@ if encrypted then
   stream, meta = KEYS[4], KEYS[5]
 end
 
-local function cursor(epoch, seq)
-  return string.format('%d-%d', epoch, seq)
-end
-
 -- load returns the transcript's head, or nil and the highest epoch in use if there is no intact transcript.
 local function load()
   local last = redis.call('XREVRANGE', stream, '+', '-', 'COUNT', 1)[1]
   local fields = redis.call('HMGET', meta, 'epoch', 'newest', 'claimed', 'connections', 'run_epoch', 'run_first', 'run_end',
-    'bytes', 'weighed', 'pin', 'pin_writer', 'pin_until', 'keys')
+    'bytes', 'weighed', 'pin', 'pin_writer', 'pin_until', 'keys', 'history_epoch', 'history', 'jumps')
   local head = {
     epoch = tonumber(fields[1]), newest = tonumber(fields[2]), claimed = tonumber(fields[3]), connections = fields[4] or '',
     pin = tonumber(fields[10]), pin_writer = fields[11], pin_until = tonumber(fields[12]), keys = fields[13] or '',
   }
+  local has_history = tonumber(fields[14]) == head.epoch
+  head.history, head.jumps = has_history and fields[15] or '', has_history and fields[16] or ''
   local has_run = tonumber(fields[5]) == head.epoch
   head.run_first, head.run_end = has_run and tonumber(fields[6]) or 1, has_run and tonumber(fields[7]) or 1
   if head.epoch then
@@ -59,6 +58,10 @@ local function save(head)
     'bytes', head.bytes, 'weighed', cursor(head.epoch, head.newest))
 end
 
+local function save_history(head)
+  redis.call('HSET', meta, 'history_epoch', head.epoch, 'history', head.history, 'jumps', head.jumps)
+end
+
 -- extend makes all keys of the transcript expire together.
 local function extend(ttl)
   for _, key in ipairs({stream, meta, commands, encrypted and KEYS[1] or nil}) do
@@ -77,8 +80,10 @@ local function start(epoch, ttl)
   local fields = redis.call('HMGET', meta, 'connections', 'keys')
   local head = {
     epoch = epoch, newest = 0, claimed = 0, run_first = 1, run_end = 1, bytes = 0, connections = fields[1] or '', keys = fields[2] or '',
+    history = history(), jumps = '',
   }
   save(head)
+  save_history(head)
   redis.call('HDEL', meta, 'pin')
   redis.call('UNLINK', stream, commands)
   extend(ttl)
@@ -116,7 +121,7 @@ end
 -- bounds relies on the numbers having no holes.
 local function bounds(head)
   local oldest = math.max(1, head.newest + 1 - redis.call('XLEN', stream))
-  return {head.epoch, oldest, head.newest, oldest == head.run_end and oldest - head.run_first or 0}
+  return {head.epoch, oldest, head.newest, oldest == head.run_end and oldest - head.run_first or 0, head.jumps}
 end
 
 -- unsettled returns {number, ID} of the unsettled commands with a number in (after, upto], in order.

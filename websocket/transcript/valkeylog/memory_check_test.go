@@ -12,7 +12,9 @@ func limitAt(t *testing.T, s *Store, session string, now int64, text string) int
 	t.Helper()
 	c := cipher{s.ring, transcript.KeyOf(session)}
 	keys := s.keysOf(c.key)
-	args, err := s.appendArgs(t.Context(), session, "channel", c, batch(event("e", text)))
+	b, state := claim(event("e", text)), mustOpen(t, s, session)
+	b.Seen = state.At(state.Newest)
+	args, err := s.appendArgs(t.Context(), session, "channel", c, b)
 	if err != nil {
 		t.Fatal(err)
 	}

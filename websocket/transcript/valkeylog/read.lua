@@ -3,7 +3,7 @@
 local epoch, after, limit, room = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 local head = load()
 if not head then
-  return {{0, 0, 0, 0}, {}, ''}
+  return {{0, 0, 0, 0, ''}, {}, ''}
 end
 local entries = {}
 -- Small steps keep large payloads from being copied in vain.

@@ -1,7 +1,8 @@
 // Package valkeylog keeps transcripts in Valkey Streams, so that any node can serve any session.
 //
 // Each operation is one Lua script. The calls of all sessions share one pipelined connection, and a call that fails is
-// repeated until its context ends. An append leaves a receipt, so that its repetition records nothing twice.
+// repeated until its context ends. An append leaves a receipt, so that its repetition records nothing twice. An attempt that
+// arrives after the receipt may have expired is void.
 //
 // Transcripts leave room for other data in a Valkey that has a maxmemory and evicts nothing. One transcript keeps an eighth of it.
 // Once half is in use, the store trims the transcripts that were written longest ago. In the last quarter it records only small
@@ -9,7 +10,6 @@
 package valkeylog
 
 import (
-	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -32,7 +32,13 @@ import (
 
 var (
 	//go:embed common.lua
-	commonLua string
+	headLua string
+	//go:embed entries.lua
+	entriesLua string
+	// commonLua starts every script but that of Append, which runs append.lua as early as it can.
+	commonLua = entriesLua + headLua
+	//go:embed append_checked.lua
+	appendCheckedLua string
 	//go:embed open.lua
 	openLua string
 	//go:embed append.lua
@@ -84,6 +90,7 @@ type Store struct {
 	renew                                  *valkey.Lua
 	shards                                 []*shard
 	appends                                atomic.Uint64 // numbers the appends
+	failedAt                               atomic.Int64  // the Unix millisecond of the last failed attempt
 	short                                  chan struct{} // signals that Valkey is short of memory
 	warnings                               ratelog.Limiter
 }
@@ -93,8 +100,9 @@ func New(cfg Config) *Store {
 	ring := keyring.New(strings.FieldsFunc(cfg.Keys, func(r rune) bool { return r == ',' }))
 	s := &Store{
 		cfg: cfg, ring: ring, keyIDs: keyIDs(ring), short: make(chan struct{}, 1),
-		open: valkey.NewLuaScript(commonLua + memoryLua + openLua), append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua),
-		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
+		open:   valkey.NewLuaScript(commonLua + memoryLua + openLua),
+		append: valkey.NewLuaScript(entriesLua + appendLua + headLua + memoryLua + trimLua + appendCheckedLua),
+		read:   valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
 		trim: valkey.NewLuaScript(commonLua + trimLua + reclaimLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
 	}
 	for range cfg.Shards {
@@ -153,6 +161,9 @@ func (s *Store) attempt(ctx context.Context, c call) ([]valkey.ValkeyMessage, er
 		return result, result.Error()
 	})
 	if err != nil {
+		if ctx.Err() == nil {
+			s.failedAt.Store(time.Now().UnixMilli())
+		}
 		return nil, err
 	}
 	return result.ToArray()
@@ -177,64 +188,6 @@ func (s *Store) Open(ctx context.Context, session string) (transcript.State, err
 		return transcript.State{}, fmt.Errorf("open transcript: %w", err)
 	}
 	return decodeState(reply, c)
-}
-
-// Append implements transcript.Store. ctx should have a deadline, because the retries end only with it.
-func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
-	c := cipher{s.ring, transcript.KeyOf(session)}
-	keys := s.keysOf(c.key)
-	keys = append(keys, keys[1]+":"+b.Writer)
-	channel := channelOf(keys[0])
-	args, err := s.appendArgs(ctx, session, channel, c, b)
-	if err != nil {
-		return transcript.Receipt{}, err
-	}
-	shard := s.shardOf(channel)
-	shard.expectEcho(channel, b)
-	reply, retried, err := s.do(ctx, call{script: s.append, keys: keys, args: args})
-	if retried || err != nil {
-		shard.wakeAll(channel) // the echo may never come
-	}
-	if err != nil {
-		return transcript.Receipt{}, fmt.Errorf("append to transcript: %w", err)
-	}
-	r, short, err := decodeReceipt(reply, len(b.Entries), c)
-	if short {
-		s.requestReclaim()
-	}
-	return r, err
-}
-
-func (s *Store) appendArgs(ctx context.Context, session, channel string, c cipher, b transcript.Batch) ([]string, error) {
-	r := s.cfg.Retention
-	keepReceipt := r.TTL
-	if deadline, ok := ctx.Deadline(); ok {
-		keepReceipt = max(time.Until(deadline), 0) + receiptMargin
-	}
-	var flags []byte
-	for i, set := range [...]bool{b.Claim, b.Unique, b.MarkLoss, b.Swap != nil, b.Signals()} {
-		if set {
-			flags = append(flags, "cumws"[i])
-		}
-	}
-	swap, err := c.swapArgs(session, b.Swap)
-	if err != nil {
-		return nil, err
-	}
-	args := append(make([]string, 0, 15+len(b.Reported)+7*len(b.Entries)),
-		unsigned(s.appends.Add(1)), decimal(time.Now().UnixMilli()), decimal(r.TTL.Milliseconds()), decimal(keepReceipt.Milliseconds()),
-		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(b.Seen.Epoch), unsigned(b.Seen.Seq), string(flags),
-		channel, s.keyIDs, swap[0], swap[1], swap[2], strconv.Itoa(len(b.Reported)))
-	args = append(args, b.Reported...)
-	for i := range b.Entries {
-		e := &b.Entries[i]
-		payload, err := c.seal(payloadField(e), e.Payload)
-		if err != nil {
-			return nil, err
-		}
-		args = append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, payload, decimal(e.Generation), decimal(e.RecordedAt))
-	}
-	return args, nil
 }
 
 // TTL implements transcript.Renewer.

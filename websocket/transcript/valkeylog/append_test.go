@@ -1,0 +1,111 @@
+package valkeylog
+
+import (
+	"context"
+	"math/rand/v2"
+	"reflect"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valkey-io/valkey-go"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// callAt returns the call of an append with a timeout of 5 s, from a node whose clock shows now.
+func callAt(t *testing.T, s *Store, session string, b transcript.Batch, now time.Time) call {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	c := cipher{s.ring, transcript.KeyOf(session)}
+	args, err := s.appendArgs(ctx, session, "channel", c, b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	args[1], args[argSentAt] = decimal(now.UnixMilli()), decimal(now.UnixMilli())
+	keys := s.keysOf(c.key)
+	return call{script: s.append, keys: append(keys, keys[1]+":"+b.Writer), args: args}
+}
+
+func mustSend(t *testing.T, s *Store, c call) []valkey.ValkeyMessage {
+	t.Helper()
+	reply, _, err := s.send(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reply
+}
+
+func TestAttemptNeverOutlivesItsReceipt(t *testing.T) {
+	t.Parallel()
+	server := valkeytest.Start(t)
+	s := startWith(t, server.URL(), lasting)
+	late := callAt(t, s, "s", batch(event("e", "once")), time.Now().Add(-72*time.Second))
+	mustSend(t, s, late) // as from a node whose clock is behind
+	server.Do("DEL", late.keys[5])
+	if _, err := s.attempt(t.Context(), late); err != nil || payloads(t, s, "s") != `"once"` {
+		t.Errorf("the transcript is %s (%v)", payloads(t, s, "s"), err)
+	}
+	mustSend(t, s, callAt(t, s, "s", batch(event("e", "")), time.Now().Add(time.Hour)))
+	if ttl, _ := server.Do("TTL", late.keys[5]).AsInt64(); ttl < 3000 {
+		t.Errorf("the receipt of a node whose clock is an hour ahead lasts %d s", ttl)
+	}
+}
+
+func randomBatch(random *rand.Rand, connections string, swaps bool) transcript.Batch {
+	id := func() string { return strconv.Itoa(random.IntN(30)) }
+	b := transcript.Batch{Writer: "w", Claim: random.IntN(15) > 0, Unique: random.IntN(4) == 0, Reported: []string{id()}[:random.IntN(2)]}
+	if random.IntN(15) == 0 {
+		b.Writer = "other"
+	}
+	switch n := random.IntN(30); {
+	case n == 0:
+		b.Swap = &transcript.Swap{Old: connections, New: id()}
+	case n == 1:
+		b.Swap = &transcript.Swap{Old: "stale", New: "stale"}
+	case swaps:
+		b.Swap = &transcript.Swap{Old: connections, New: connections}
+	}
+	for range random.IntN(4) {
+		answer := event(id(), strings.Repeat("x", random.IntN(200)))
+		answer.CausedBy = id()
+		ack := transcript.Entry{Direction: transcript.FromBackend, Type: protocol.TypeAck, MessageID: id()}
+		b.Entries = append(b.Entries, []transcript.Entry{command(id(), ""), ack, answer}[random.IntN(3)])
+	}
+	return b
+}
+
+func TestRoutineAppendsSkipTheChecksWithTheSameResults(t *testing.T) {
+	t.Parallel()
+	const batches = 200
+	for _, keys := range []string{"", strings.Repeat("k", 32)} {
+		server := valkeytest.Start(t)
+		s := startWith(t, server.URL(), transcript.Retention{MaxEntries: 80, MaxBytes: 9000, TTL: time.Hour}, keys)
+		random, now := rand.New(rand.NewPCG(1, 2)), time.Now()
+		var last transcript.Receipt
+		for i := range batches {
+			b := randomBatch(random, last.Connections, i > batches/2)
+			b.Seen = last.At(last.Newest)
+			results := map[string][]any{}
+			for session, dropped := range map[string]string{"routine": "", "checked": "r"} {
+				c := callAt(t, s, session, b, now)
+				c.args[argFlags] = strings.TrimSuffix(c.args[argFlags], dropped)
+				last, _, _ = decodeReceipt(mustSend(t, s, c), len(b.Entries), cipher{s.ring, transcript.KeyOf(session)})
+				results[session] = []any{last, mustOpen(t, s, session)}
+			}
+			if !reflect.DeepEqual(results["routine"], results["checked"]) {
+				t.Fatalf("batch %d, %+v: %+v", i, b, results)
+			}
+		}
+		stats, _ := server.Do("INFO", "commandstats").ToString()
+		_, stats, _ = strings.Cut(stats, "cmdstat_time:calls=")
+		stats, _, _ = strings.Cut(stats, ",")
+		if checked, _ := strconv.Atoi(stats); checked < batches || 2*batches-checked < batches/3 {
+			t.Errorf("%d of %d appends were checked", checked, 2*batches)
+		}
+	}
+}
