@@ -52,7 +52,7 @@ type Config struct {
 	MaxClients   int     // client sockets; 1000
 	MaxUpstreams int     // backend connections; 1000
 	MaxWaiting   int     // sockets that wait for a backend connection; 1000
-	ConnectRPS   float64 // backend handshakes a second; 20
+	ConnectRPS   float64 // backend handshakes a second; 20, and more while they stay quick
 	SlowStartRPS float64 // the same at the start and after a failure; 1
 
 	MaxMessageBytes int64 // from either side, after decompression; 1 MiB

@@ -57,9 +57,11 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 
 // start makes the checks that need the store or a slot, and upgrades.
 func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *session.Session) (started bool, _ *rejection) {
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.HandshakeTimeout)
-	defer cancel()
-	state, err := s.cfg.Store.Open(ctx, q.session)
+	var state transcript.State
+	err := s.openings.Do(r.Context(), func(ctx context.Context) (err error) {
+		state, err = s.cfg.Store.Open(ctx, q.session)
+		return err
+	})
 	if err != nil {
 		if r.Context().Err() == nil {
 			s.shared.Warn("websocket transcript unavailable", "error", err)

@@ -13,10 +13,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/gate"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
+
+// The concurrent calls to the store that each gate always allows. A replay's read may return a megabyte.
+const (
+	minLiveCalls = 512
+	minOpenings  = 16
+	minClosings  = 16
+	minReplays   = 2
 )
 
 // Server is the handler of GET /websocket. Its sockets outlive their requests, so http.Server.Shutdown does not end them:
@@ -25,6 +34,7 @@ type Server struct {
 	cfg        Config
 	shared     *session.Shared
 	options    socket.Options // of client sockets
+	openings   *gate.Gate
 	handshakes *prometheus.CounterVec
 
 	mu      sync.Mutex // guards the fields below
@@ -61,8 +71,10 @@ type relay interface {
 
 // New returns a server. It starts nothing.
 func New(cfg Config) *Server {
+	rateRises := cfg.ConnectRPS == 0
 	cfg = cfg.withDefaults()
 	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}, stopped: make(chan struct{})}
+	s.openings = gate.New(minOpenings, cfg.HandshakeTimeout)
 	// Each direction has its own pool, because a backend may read no command until the node has read its events.
 	s.options = socket.Options{MaxMessageBytes: cfg.MaxMessageBytes, PingInterval: cfg.PingInterval, Memory: budget.New(cfg.Memory)}
 	upstream := s.options
@@ -71,7 +83,11 @@ func New(cfg Config) *Server {
 		Store: cfg.Store, CommandMemory: s.options.Memory, EventMemory: upstream.Memory,
 		Scheduler: scheduler.New(scheduler.Limits{
 			MaxActive: cfg.MaxUpstreams, MaxWaiting: cfg.MaxWaiting, ConnectRPS: cfg.ConnectRPS, SlowStartRPS: cfg.SlowStartRPS,
+			RateRises: rateRises,
 		}),
+		Live:             gate.New(minLiveCalls, cfg.StoreTimeout),
+		Replays:          gate.New(minReplays, cfg.StoreTimeout),
+		Closings:         gate.New(minClosings, cfg.StoreTimeout),
 		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS},
 		SessionContext:   cfg.SessionContext,
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },

@@ -17,6 +17,7 @@ type backend struct {
 	usedAt time.Time
 
 	ramp      float64
+	fastest   time.Duration // of the successful handshakes
 	lastGrant time.Time
 	lastRPS   float64 // the ramp at lastGrant
 	stretch   float64 // the jitter factor of the interval after lastGrant
@@ -51,6 +52,11 @@ func (b *backend) readyAt() (at time.Time) {
 		times[2] = b.maxExpires
 	}
 	return slices.MaxFunc(times[:], time.Time.Compare)
+}
+
+// allowsUnpaced reports whether the backend has advertised no rate, and has room for a connection.
+func (b *backend) allowsUnpaced(now time.Time) bool {
+	return !now.Before(b.rpsExpires) && (b.active < b.max || !now.Before(b.maxExpires))
 }
 
 // announce sends the waiters their positions.

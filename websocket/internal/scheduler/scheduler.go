@@ -17,6 +17,8 @@ import (
 type Limits struct {
 	MaxActive, MaxWaiting    int
 	ConnectRPS, SlowStartRPS float64
+	// RateRises lets quick handshakes exceed ConnectRPS. See Succeeded.
+	RateRises bool
 }
 
 // Stats is the state of a scheduler.
@@ -26,8 +28,12 @@ type Stats struct {
 }
 
 const (
-	// announcePause is the shortest time between two rounds of position updates. Each round costs a message per waiter.
-	announcePause = 100 * time.Millisecond
+	// announcePause is the shortest time between two rounds of position updates. Each round costs a message per waiter, so
+	// the pause is at least pausePerWaiter for each.
+	announcePause  = 100 * time.Millisecond
+	pausePerWaiter = time.Millisecond
+	// A handshake is quick if it takes at most quickMargin longer than the backend's fastest.
+	quickMargin = 100 * time.Millisecond
 	// CapacityTTL is how long an advertised value applies unless the backend repeats it.
 	CapacityTTL = 5 * time.Minute
 
@@ -77,7 +83,7 @@ func (s *Scheduler) backendAt(host string) *backend {
 	}
 	b := s.backends[host]
 	if b == nil || b.unused(now) {
-		b = &backend{ramp: s.limits.SlowStartRPS}
+		b = &backend{ramp: s.limits.SlowStartRPS, fastest: never}
 		s.backends[host] = b
 	}
 	b.usedAt = now
@@ -158,9 +164,17 @@ func (t *Ticket) announce(position int) {
 }
 
 // Succeeded doubles a backend's ramp after a successful handshake.
-func (s *Scheduler) Succeeded(host string) {
+//
+// With RateRises and a full ramp, a quick handshake also starts the next one. The paced grants then add to the concurrent handshakes,
+// until these slow down. A backend that stops responding gets only the paced grants.
+func (s *Scheduler) Succeeded(host string, took time.Duration) {
 	s.update(func() {
 		b := s.backendAt(host)
+		b.fastest = min(b.fastest, took)
+		rises := s.limits.RateRises && b.ramp == s.limits.ConnectRPS && took <= b.fastest+quickMargin
+		if rises && b.queue.Len() > 0 && s.active < s.limits.MaxActive && b.allowsUnpaced(time.Now()) {
+			s.activate(b)
+		}
 		b.ramp = min(2*b.ramp, s.limits.ConnectRPS)
 	})
 }
@@ -235,17 +249,22 @@ func (s *Scheduler) next(now time.Time) (_ *backend, wait time.Duration) {
 	return nil, wait
 }
 
-// grant gives a slot to a backend's first waiter, and ends that backend's turn.
+// grant is activate within the rates. It ends the backend's turn.
 func (s *Scheduler) grant(b *backend, now time.Time) {
 	s.turns = append(slices.DeleteFunc(s.turns, func(other *backend) bool { return other == b }), b)
+	s.activate(b)
+	b.lastGrant, b.lastRPS, b.stretch = now, b.ramp, 1+rand.Float64()/10
+	s.nextGrant = now.Add(b.interval(s.limits.ConnectRPS))
+}
+
+// activate gives a slot to a backend's first waiter.
+func (s *Scheduler) activate(b *backend) {
 	t := b.queue.Front().Value.(*Ticket)
 	s.dequeue(t)
 	t.active = true
 	close(t.Granted)
 	s.active++
 	b.active++
-	b.lastGrant, b.lastRPS, b.stretch = now, b.ramp, 1+rand.Float64()/10
-	s.nextGrant = now.Add(b.interval(s.limits.ConnectRPS))
 }
 
 // advance grants and announces what is due, and sets the timer for what is not.
@@ -255,7 +274,7 @@ func (s *Scheduler) advance() {
 	for ; b != nil; b, wait = s.next(now) {
 		s.grant(b, now)
 	}
-	pause := s.announced.Add(announcePause).Sub(now)
+	pause := s.announced.Add(max(announcePause, time.Duration(s.waiting)*pausePerWaiter)).Sub(now)
 	for _, b := range s.turns {
 		if b.moved && pause > 0 {
 			wait = min(wait, pause)

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"math"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +23,7 @@ func TestRampDoublesFromTheNextGrantAndResetsAtOnce(t *testing.T) {
 		s := New(Limits{MaxActive: 100, MaxWaiting: 1, ConnectRPS: 5, SlowStartRPS: 1})
 		for _, ms := range []time.Duration{0, 1000, 500, 250, 200, 200} {
 			expectGap(t, s, ms*time.Millisecond)
-			s.Succeeded("a")
+			s.Succeeded("a", 0)
 		}
 		s.Failed("a")
 		expectGap(t, s, time.Second)
@@ -120,11 +121,49 @@ func TestUnusedBackendIsForgotten(t *testing.T) {
 		s := New(Limits{MaxActive: 10, MaxWaiting: 10, ConnectRPS: 100, SlowStartRPS: 1})
 		s.Join("gone").Release()
 		<-s.Join("a").Granted
-		s.Succeeded("a")
+		s.Succeeded("a", 0)
 		time.Sleep(2 * CapacityTTL)
-		s.Succeeded("a")
+		s.Succeeded("a", 0)
 		if got := s.Stats().RampRPS; got != 4 || len(s.backends) != 1 {
 			t.Errorf("the ramp is at %v with %d backends", got, len(s.backends))
 		}
 	})
+}
+
+func TestRateRisesOnlyWhileHandshakesAreQuickAndNoneIsSet(t *testing.T) {
+	for name, c := range map[string]struct {
+		rises      bool
+		advertised float64
+		workers    int     // of the backend; a handshake takes 50 ms of one
+		from, to   float64 // seconds for all
+	}{
+		"quick":               {true, 0, 1000, 2, 5},
+		"saturated":           {true, 0, 2, 25, 28},
+		"set by the operator": {false, 0, 1000, 50, 57},
+		"set by the backend":  {true, 20, 1000, 50, 57},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := New(Limits{MaxActive: 1000, MaxWaiting: 1000, ConnectRPS: 20, SlowStartRPS: 1, RateRises: c.rises})
+			s.Advertise("a", 0, c.advertised)
+			start, workers := time.Now(), make(chan struct{}, c.workers)
+			var wg sync.WaitGroup
+			for range 1000 {
+				wg.Go(func() {
+					<-s.Join("a").Granted
+					granted := time.Now()
+					workers <- struct{}{}
+					time.Sleep(50 * time.Millisecond)
+					<-workers
+					s.Succeeded("a", time.Since(granted))
+					if took := time.Since(granted); took > 300*time.Millisecond {
+						t.Errorf("%s: a handshake took %v", name, took)
+					}
+				})
+			}
+			wg.Wait()
+			if took := time.Since(start).Seconds(); took < c.from || took > c.to {
+				t.Errorf("%s: all took %.1f s, want %v to %v", name, took, c.from, c.to)
+			}
+		})
+	}
 }

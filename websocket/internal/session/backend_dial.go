@@ -25,6 +25,7 @@ func (r response) refused() bool {
 
 // dial makes one handshake and reports its outcome to the store and the scheduler. It takes the monitor itself.
 func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
+	start := time.Now() // a slow store must limit the rate too
 	var lastID string
 	b.mon.Lock()
 	b.tracker.RecordOpening()
@@ -56,7 +57,7 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		b.Scheduler.Advertise(b.target.Host, connections, rps)
 	}
 	if err == nil {
-		b.Scheduler.Succeeded(b.target.Host)
+		b.Scheduler.Succeeded(b.target.Host, time.Since(start))
 		b.Metrics.dials.WithLabelValues("connected").Inc()
 		return conn, r, nil
 	}

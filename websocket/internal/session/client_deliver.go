@@ -110,7 +110,11 @@ func (c *client) catchUp() bool {
 		release := c.recorder.ReservePage(c.EventMemory)
 		defer release()
 	}
-	page, err := c.readPage(request.After, c.ReadBatch)
+	g := c.Live
+	if c.merge.Replaying() {
+		g = c.Replays
+	}
+	page, err := c.readPage(g, request.After, c.ReadBatch)
 	if err != nil {
 		c.recorder.Fail(err)
 		return false

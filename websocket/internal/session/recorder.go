@@ -204,10 +204,15 @@ func (r *recorder) nextBatch(entries []transcript.Entry) transcript.Batch {
 
 // append writes a batch to the store. It blocks.
 func (r *recorder) append(b transcript.Batch) (receipt transcript.Receipt, err error) {
-	r.storeCall(func(ctx context.Context) {
+	g := r.Live
+	if r.life.Ending() && r.events.count == 0 {
+		g = r.Closings
+	}
+	err = r.storeCall(g, func(ctx context.Context) error {
 		start := time.Now()
 		receipt, err = r.Store.Append(ctx, r.id, b)
 		r.Metrics.appendSeconds.Observe(time.Since(start).Seconds())
+		return err
 	})
 	return receipt, err
 }

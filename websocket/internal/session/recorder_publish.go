@@ -33,7 +33,7 @@ func (r *recorder) fetch(commands []transcript.Command) (entries []transcript.En
 			page.Entries = page.Entries[1:]
 		}
 		if len(page.Entries) == 0 {
-			page, err = r.readPage(protocol.Cursor{Epoch: c.Cursor.Epoch, Seq: c.Cursor.Seq - 1}, r.ReadBatch)
+			page, err = r.readPage(r.Live, protocol.Cursor{Epoch: c.Cursor.Epoch, Seq: c.Cursor.Seq - 1}, r.ReadBatch)
 			if err != nil {
 				return nil, err
 			}
@@ -51,7 +51,10 @@ func (r *recorder) fetch(commands []transcript.Command) (entries []transcript.En
 // That socket may be dead, and its own reports would then reach nobody. It blocks.
 func (r *recorder) reportClaimedElsewhere(b transcript.Batch, receipt transcript.Receipt) (err error) {
 	var state transcript.State
-	r.storeCall(func(ctx context.Context) { state, err = r.Store.Open(ctx, r.id) })
+	err = r.storeCall(r.Live, func(ctx context.Context) error {
+		state, err = r.Store.Open(ctx, r.id)
+		return err
+	})
 	for _, c := range state.Unanswered {
 		inBatch := slices.ContainsFunc(b.Entries, func(e transcript.Entry) bool {
 			return e.Direction == transcript.FromClient && e.MessageID == c.MessageID
@@ -155,7 +158,7 @@ func (r *recorder) findLastID() error {
 		start := protocol.Cursor{Epoch: end.Epoch, Seq: end.Seq - min(step, end.Seq)}
 		found := false
 		for at := start; at.Seq < end.Seq; { // a page may end early
-			page, err := r.readPage(at, int(end.Seq-at.Seq))
+			page, err := r.readPage(r.Replays, at, int(end.Seq-at.Seq))
 			if err != nil || len(page.Entries) == 0 || page.Oldest > end.Seq {
 				return err
 			}

@@ -21,8 +21,7 @@ func (s *Session) startRenewals(epoch uint64) {
 	s.renewal = time.AfterFunc(interval-age, func() {
 		s.mon.Lock()
 		defer s.mon.Unlock()
-		var err error
-		s.storeCall(func(ctx context.Context) { err = store.Renew(ctx, s.id) })
+		err := s.storeCall(s.Live, func(ctx context.Context) error { return store.Renew(ctx, s.id) })
 		switch {
 		case s.life.Storing.Err() != nil:
 		case err != nil:

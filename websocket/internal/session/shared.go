@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/gate"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -20,6 +21,8 @@ type Shared struct {
 	Store     transcript.Store
 	Scheduler *scheduler.Scheduler
 	Dialer    socket.Dialer
+	// Each call to the Store passes one of these gates, so that sockets which come or go together do not delay the others.
+	Live, Replays, Closings *gate.Gate
 	// CommandMemory and EventMemory are the memory for large messages from clients and from backends. They may be nil.
 	CommandMemory, EventMemory *budget.Pool
 	// SessionContext derives the context of a session's dial. It may be nil.
@@ -77,17 +80,17 @@ type env struct {
 	life       lifecycle
 }
 
-// storeCall runs call with the monitor released and the store's timeout.
-func (e *env) storeCall(call func(ctx context.Context)) {
-	e.mon.Unlocked(func() {
-		ctx, cancel := context.WithTimeout(e.life.Storing, e.StoreTimeout)
-		defer cancel()
-		call(ctx)
-	})
+// storeCall runs call through a gate, with the monitor released.
+func (e *env) storeCall(g *gate.Gate, call func(ctx context.Context) error) (err error) {
+	e.mon.Unlocked(func() { err = g.Do(e.life.Storing, call) })
+	return err
 }
 
 // readPage reads up to limit entries of the transcript. It blocks.
-func (e *env) readPage(after protocol.Cursor, limit int) (page transcript.Page, err error) {
-	e.storeCall(func(ctx context.Context) { page, err = e.Store.Read(ctx, e.id, after, limit) })
+func (e *env) readPage(g *gate.Gate, after protocol.Cursor, limit int) (page transcript.Page, err error) {
+	err = e.storeCall(g, func(ctx context.Context) error {
+		page, err = e.Store.Read(ctx, e.id, after, limit)
+		return err
+	})
 	return page, err
 }
