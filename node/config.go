@@ -113,6 +113,8 @@ type Config struct {
 	shutdownTimeoutSet bool `env:"-"`
 	// socketLimitSet does the same for WebSocket.MaxClientConnections.
 	socketLimitSet bool `env:"-"`
+	// holdSet does the same for WebSocket.HoldSeconds.
+	holdSet bool `env:"-"`
 	// membershipTimeoutSet and claimTimeoutSet do the same for Cluster.ValkeyTimeoutMS and Remote.TimeoutMS.
 	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
 }

@@ -228,12 +228,12 @@ type WebSocketConfig struct {
 	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"Time between server_draining and close code 1012, and until the sockets of routes are closed; shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
 
 	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets above which handshakes get 429. Routes have a separate limit of the same size, which applies at their own ports only if this variable is set."`
-	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Backend connections above which sockets wait; a backend can lower it."`
+	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Backend connections above which sockets wait, not counting those held without a client; a backend can lower it."`
 	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Waiting sockets above which handshakes get 429, for the backends that have at least an equal part of them."`
 	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it."`
 	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"A backend's rate at the start and after a failed handshake; each successful one doubles it."`
 
-	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client."`
+	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. Unless this is set, each message restarts the time, for up to 10 minutes."`
 	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Such connections above which one ends with its client."`
 	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"Messages recorded for an absent client at which the node stops reading from its backend."`
 }

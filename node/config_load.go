@@ -149,6 +149,7 @@ func dropInvalidTracing(vars map[string]string, r *settings.Report) {
 const (
 	shutdownTimeoutVariable   = "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"
 	socketLimitVariable       = "AQUIFER_WS_MAX_CLIENT_CONNECTIONS"
+	holdVariable              = "AQUIFER_WS_HOLD_SECONDS"
 	membershipTimeoutVariable = "AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"
 	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
 )
@@ -157,6 +158,7 @@ const (
 func (c *Config) complete(vars map[string]string, hostname string) {
 	c.shutdownTimeoutSet = c.Cluster.Enabled && vars[shutdownTimeoutVariable] != ""
 	c.socketLimitSet = vars[socketLimitVariable] != ""
+	c.holdSet = vars[holdVariable] != ""
 	c.membershipTimeoutSet = vars[membershipTimeoutVariable] != ""
 	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
 	c.Cluster.addSpareSecret()
@@ -213,6 +215,7 @@ func (c *Config) Print(w io.Writer) error {
 	for name, unset := range map[string]bool{ // setting one of these to its default value has an effect
 		shutdownTimeoutVariable:   c.Cluster.Enabled && !c.hasShutdownTimeout(),
 		socketLimitVariable:       !c.hasSocketLimit(),
+		holdVariable:              c.holdGrace() == 0,
 		membershipTimeoutVariable: !c.hasMembershipTimeout(),
 		claimTimeoutVariable:      !c.hasClaimTimeout(),
 	} {

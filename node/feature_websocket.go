@@ -56,7 +56,7 @@ func (n *Node) addWebSockets(p *parts) error {
 		HandshakeTimeout: seconds(c.HandshakeTimeoutSeconds), ReconnectMax: seconds(c.ReconnectMaxSeconds),
 		StoreTimeout: seconds(c.StoreRetrySeconds), PingInterval: seconds(c.PingIntervalSeconds),
 		DefaultUpstreamRaw: c.DefaultUpstreamProtocol == protocol.UpstreamRaw, SharedStore: transcripts.disk == nil,
-		HoldGrace: cmp.Or(seconds(c.HoldSeconds), -1), MaxHeld: c.HoldMaxSessions, HoldBytes: c.HoldMaxBytes,
+		AnswerDeadline: p.answerDeadline, HoldGrace: n.cfg.holdGrace(), MaxHeld: c.HoldMaxSessions, HoldBytes: c.HoldMaxBytes,
 		HoldEntries: max(c.StreamMaxEvents/2, 1), // leaves room for commands, and for messages that a dead socket has swallowed
 		Logger:      n.deps.Logger, Registerer: n.deps.Registry,
 	}
@@ -87,6 +87,23 @@ func (n *Node) addWebSockets(p *parts) error {
 		},
 	})
 	return nil
+}
+
+// holdGrace returns websocket.Config.HoldGrace, which is 0 unless the environment or the program has set WebSocket.HoldSeconds.
+func (c *Config) holdGrace() time.Duration {
+	const defaultSeconds = 60
+	if !c.holdSet && c.WebSocket.HoldSeconds == defaultSeconds {
+		return 0
+	}
+	return cmp.Or(seconds(c.WebSocket.HoldSeconds), -1)
+}
+
+// answerDeadline gives the answers of raw backends as much time as the shutdown gives to calls.
+func (p *parts) answerDeadline() (deadline time.Time, hasPeer bool) {
+	if end := p.callDeadline.Load(); end != nil && p.superseded.Err() == nil {
+		deadline = *end
+	}
+	return deadline, p.cluster != nil && p.cluster.HasAvailablePeer()
 }
 
 // socketShutdownTimes divides the time left of a shutdown. A session that is cut loses the events that a slow or distant store has

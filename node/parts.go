@@ -146,6 +146,8 @@ type parts struct {
 
 	features []feature
 	drained  bool // the features' drain hooks have been called; owned by the goroutine of Run
+	// callDeadline is when the shutdown cuts calls. It is set before the drain hooks, and may be extended later.
+	callDeadline atomic.Pointer[time.Time]
 	// keepsSites is set before the drain hooks if the shutdown itself ends the web requests and the sockets of routes.
 	keepsSites bool
 	// adapterEnded receives a value when the Run of an adapter has returned. It is nil without adapters.

@@ -56,7 +56,8 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	workCtx, cancel := context.WithDeadline(p.superseded, plan.work)
 	defer cancel()
 	defer context.AfterFunc(p.superseded, t.stopQueues)()
-	calls, workEnded := n.newCallDrain(p, plan.work, grace), make(chan struct{})
+	calls := n.newCallDrain(p, plan.work, grace)
+	workEnded, featuresEnded := make(chan struct{}), make(chan struct{})
 	calls.begin()
 	n.draining.Store(true)
 	awaitFeatures := p.drainFeatures(workCtx)
@@ -69,20 +70,18 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
-	staysOpen := p.hasSuccessors() || n.hasRoutes()
-	served := async(func() {
-		if staysOpen {
-			<-workEnded
-		}
-		_ = p.server.Shutdown(serveCtx) // connections that stay open are closed below
-	})
+	served := n.closePort(serveCtx, p, workEnded, featuresEnded)
 	var work sync.WaitGroup
 	if grace > 0 {
 		n.finishWork(workCtx, p, t, calls, &work)
 	}
 	close(workEnded)
 	calls.reject()
+	if grace > 0 && p.superseded.Err() == nil && p.hasSuccessors() {
+		p.hub.CloseAll() // the jobs have moved, and their streams must not wait for WebSocket sessions
+	}
 	awaitFeatures()
+	close(featuresEnded)
 	plan = calls.replan(plan, time.Now())
 	if grace > 0 && p.superseded.Err() != nil {
 		settling, cancel := context.WithTimeout(context.Background(), min(time.Until(plan.work), replication.SettleTime))
@@ -109,6 +108,21 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	store := runPhase(plan.store, log, step{"store", func() error { return n.close(p) }})
 	log.Info("stopped", "left_on_disk", left)
 	return errors.Join(aborted, servers, features, late, store)
+}
+
+// closePort shuts the server down once nothing needs the port, and then closes the channel. The caller closes the connections that
+// stay open.
+func (n *Node) closePort(ctx context.Context, p *parts, workEnded, featuresEnded <-chan struct{}) <-chan struct{} {
+	staysOpen := p.hasSuccessors() || n.hasRoutes()
+	return async(func() {
+		if staysOpen {
+			<-workEnded
+		}
+		if p.cluster != nil && p.cluster.HasAvailablePeer() { // it bridges clients to the WebSocket sessions that are left
+			<-featuresEnded
+		}
+		_ = p.server.Shutdown(ctx)
+	})
 }
 
 // drainFeatures calls the features' drain hooks, and returns a function that waits for all of them. A second call does nothing.

@@ -62,6 +62,7 @@ func (d *callDrain) begin() {
 	rejecting, reject := context.WithCancel(context.Background())
 	d.reject = reject
 	d.parts.keepsSites = d.sitesOpen
+	d.parts.callDeadline.Store(new(d.began.Add(d.limit)))
 	d.extendIfPeerServes()
 	d.requests.Drain(rejecting.Done())
 }
@@ -96,6 +97,7 @@ func (d *callDrain) extendIfPeerServes() bool {
 		return false
 	}
 	d.extended, d.limit = true, extendedCallTime
+	d.parts.callDeadline.Store(new(d.began.Add(d.limit)))
 	return true
 }
 

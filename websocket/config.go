@@ -63,13 +63,17 @@ type Config struct {
 	StoreTimeout     time.Duration // how long a session waits for the store; 5 s
 	PingInterval     time.Duration // 20 s
 
-	// HoldGrace (60 s; negative for none) is how long a raw backend's connection stays open without a client, and MaxHeld
-	// (1000) is the number of such connections.
+	// HoldGrace (negative for none) is how long a raw backend's connection stays open without a client. The default is 60 s from
+	// the client's departure or the last message, and at most 10 minutes. MaxHeld (1000) is the number of such connections, which
+	// do not count towards MaxUpstreams.
 	HoldGrace time.Duration
 	MaxHeld   int
 	// HoldBytes (8 MiB) and HoldEntries (5000) are the undelivered messages at which the server stops reading from a raw
 	// backend. HoldEntries must be less than the Store retains.
 	HoldBytes, HoldEntries int
+	// AnswerDeadline lets Shutdown record the answers of raw backends beyond its grace. It returns the time by which all sessions
+	// must have ended, and whether another server is known to take the clients. Shutdown calls it repeatedly. It may be nil.
+	AnswerDeadline func() (deadline time.Time, hasPeer bool)
 
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger
@@ -85,6 +89,9 @@ func (c Config) withDefaults() Config {
 	c.HoldGrace, c.MaxHeld = cmp.Or(c.HoldGrace, time.Minute), cmp.Or(c.MaxHeld, 1000)
 	c.HoldBytes, c.HoldEntries = cmp.Or(c.HoldBytes, 8<<20), cmp.Or(c.HoldEntries, 5000)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.AnswerDeadline == nil {
+		c.AnswerDeadline = func() (time.Time, bool) { return time.Time{}, false }
+	}
 	return c
 }
 

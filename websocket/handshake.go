@@ -26,10 +26,10 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if !isUpgrade(r) {
 		return reject(http.StatusUpgradeRequired, "the request must be a WebSocket upgrade over HTTP/1.1").with("Upgrade", "websocket")
 	}
-	if s.Health().Draining {
+	q, rejected := s.parse(r)
+	if !s.accepts(q.raw && s.shared.Holds(q.session)) {
 		return drainingRejection()
 	}
-	q, rejected := s.parse(r)
 	if rejected != nil {
 		return rejected
 	}
@@ -72,7 +72,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	if !ok {
 		return false, s.reportGap(w, r, q, replayGap(state.Bounds))
 	}
-	place, rejected := s.reserve()
+	place, rejected := s.reserveFor(sess.FollowsOnly())
 	if rejected != nil {
 		return false, rejected
 	}

@@ -5,6 +5,7 @@
 package websocket
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
@@ -36,30 +37,24 @@ type Server struct {
 	options    socket.Options // of client sockets
 	openings   *gate.Gate
 	handshakes *prometheus.CounterVec
+	// lifetime ends when the server drains and has no client left.
+	lifetime context.Context
+	stop     context.CancelFunc
 
-	mu      sync.Mutex // guards the fields below
-	clients map[*slot]struct{}
-	holding int // slots whose client has left
-	phase   phase
-	timers  []*time.Timer // of the shutdown
-	stopped chan struct{} // closed when the server drains and has no client left
+	mu       sync.Mutex // guards the fields below
+	clients  map[*slot]struct{}
+	holding  int // slots whose client has left
+	phase    phase
+	graceEnd time.Time // of the shutdown
 }
-
-// phase is how far the shutdown has come.
-type phase int
-
-const (
-	serving phase = iota
-	draining
-	closing
-	aborting
-)
 
 // slot is one client's place under the ceiling.
 type slot struct {
 	relay relay // nil during the handshake; guarded by Server.mu
 	// holding means that the session has outlived its client. It no longer counts towards the ceiling, but the shutdown ends it.
 	holding bool
+	// follower means that the session ends with a draining holder.
+	follower bool
 }
 
 // relay is a session or a bridge.
@@ -72,8 +67,13 @@ type relay interface {
 // New returns a server. It starts nothing.
 func New(cfg Config) *Server {
 	rateRises := cfg.ConnectRPS == 0
+	var maxHoldTime time.Duration
+	if cfg.HoldGrace == 0 {
+		maxHoldTime = 10 * time.Minute
+	}
 	cfg = cfg.withDefaults()
-	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}, stopped: make(chan struct{})}
+	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}}
+	s.lifetime, s.stop = context.WithCancel(context.Background())
 	s.openings = gate.New(minOpenings, cfg.HandshakeTimeout)
 	// Each direction has its own pool, because a backend may read no command until the node has read its events.
 	s.options = socket.Options{MaxMessageBytes: cfg.MaxMessageBytes, PingInterval: cfg.PingInterval, Memory: budget.New(cfg.Memory)}
@@ -93,7 +93,8 @@ func New(cfg Config) *Server {
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,
-		Metrics: session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
+		MaxHoldTime: maxHoldTime,
+		Metrics:     session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	}
 	s.registerMetrics()
 	return s
@@ -127,75 +128,20 @@ func (s *Server) Health() Health {
 	}
 }
 
-// Shutdown rejects new handshakes and sends server_draining to every client. After grace it closes the sockets with code 1012,
-// and after a further closeTimeout it cuts those that are left. It does not block: the channel is closed when the last socket has
-// ended. Further calls return the same channel.
-func (s *Server) Shutdown(grace, closeTimeout time.Duration) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.phase != serving {
-		return s.stopped
-	}
-	s.phase = draining
-	for _, r := range s.relays() {
-		r.Drain(drainingStatus(grace))
-	}
-	s.timers = []*time.Timer{
-		time.AfterFunc(grace, func() { s.enter(closing, relay.Restart) }),
-		time.AfterFunc(grace+closeTimeout, func() { s.enter(aborting, relay.Abort) }),
-	}
-	s.checkStopped()
-	return s.stopped
-}
-
-func drainingStatus(grace time.Duration) protocol.Envelope {
-	return protocol.Envelope{
-		Type: protocol.TypeStatus, State: protocol.StateServerDraining, Reason: protocol.ReasonDraining, RetryAfterMS: grace.Milliseconds(),
-	}
-}
-
-func (s *Server) enter(p phase, apply func(relay)) {
-	s.mu.Lock()
-	s.phase = max(s.phase, p)
-	relays := s.relays()
-	s.mu.Unlock()
-	for _, r := range relays {
-		apply(r)
-	}
-}
-
-// relays returns the clients whose handshake is complete. s.mu is held.
-func (s *Server) relays() (list []relay) {
-	for c := range s.clients {
-		if c.relay != nil {
-			list = append(list, c.relay)
-		}
-	}
-	return list
-}
-
-// checkStopped completes the shutdown if no client is left. s.mu is held.
-func (s *Server) checkStopped() {
-	if s.phase == serving || len(s.clients) > 0 {
-		return
-	}
-	for _, t := range s.timers {
-		t.Stop()
-	}
-	close(s.stopped)
-}
-
 // reserve takes a slot, which the caller must release.
-func (s *Server) reserve() (*slot, *rejection) {
+func (s *Server) reserve() (*slot, *rejection) { return s.reserveFor(false) }
+
+// reserveFor is reserve for a socket that may only follow a holder of this process.
+func (s *Server) reserveFor(follower bool) (*slot, *rejection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.phase != serving {
+	if !s.acceptsLocked(follower) {
 		return nil, drainingRejection()
 	}
 	if len(s.clients)-s.holding >= s.cfg.MaxClients {
 		return nil, atCeiling("websocket_clients", "the node has its maximum of client sockets", s.cfg.MaxClients)
 	}
-	c := new(slot)
+	c := &slot{follower: follower}
 	s.clients[c] = struct{}{}
 	return c, nil
 }
@@ -224,11 +170,11 @@ func (s *Server) occupy(c *slot, r relay) {
 	c.relay = r
 	p := s.phase
 	s.mu.Unlock()
-	switch p {
-	case draining, closing:
+	switch {
+	case p == aborting:
+		r.Abort()
+	case p != serving && !c.follower:
 		r.Drain(drainingStatus(time.Second))
 		r.Restart()
-	case aborting:
-		r.Abort()
 	}
 }

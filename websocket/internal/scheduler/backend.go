@@ -14,6 +14,7 @@ type backend struct {
 	queue  list.List // of *Ticket
 	moved  bool      // positions have changed since they were announced
 	active int
+	held   []*Ticket // the active tickets without a client, oldest first
 	usedAt time.Time
 
 	ramp      float64

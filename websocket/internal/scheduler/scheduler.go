@@ -48,6 +48,7 @@ type Scheduler struct {
 	backends        map[string]*backend // by host
 	turns           []*backend          // those with waiters, the next in turn first
 	active, waiting int
+	held            int       // the active tickets without a client
 	nextGrant       time.Time // the earliest that ConnectRPS allows
 	announced       time.Time
 	swept           time.Time
@@ -66,6 +67,7 @@ type Ticket struct {
 	waiting   *list.Element
 	active    bool
 	announced int
+	evict     func() // nil unless the slot is held
 }
 
 // New returns a scheduler whose backends are at the start of their ramps.
@@ -143,6 +145,7 @@ func (t *Ticket) Release() {
 		if t.waiting != nil {
 			s.dequeue(t)
 		}
+		t.endHold()
 		if t.active {
 			s.active--
 			t.backend.active--
@@ -233,7 +236,7 @@ func (s *Scheduler) update(change func()) {
 // next returns the first backend that may get a grant now, or else how long it takes until there may be one.
 func (s *Scheduler) next(now time.Time) (_ *backend, wait time.Duration) {
 	wait = never
-	if s.waiting == 0 || s.active >= s.limits.MaxActive {
+	if s.waiting == 0 || s.active-s.held >= s.limits.MaxActive {
 		return nil, wait
 	}
 	if now.Before(s.nextGrant) {
@@ -276,6 +279,7 @@ func (s *Scheduler) advance() {
 	}
 	pause := s.announced.Add(max(announcePause, time.Duration(s.waiting)*pausePerWaiter)).Sub(now)
 	for _, b := range s.turns {
+		b.evictHolds(now)
 		if b.moved && pause > 0 {
 			wait = min(wait, pause)
 		} else if b.moved {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -26,6 +27,7 @@ type backend struct {
 	client   *client
 	recorder *recorder
 	tracker  *tracker
+	holder   *holder
 	follower *follower
 	outbox   *outbox
 	backlog  *backlog
@@ -40,6 +42,10 @@ type backend struct {
 	unique, resumes     bool         // what the backend's HeaderResume says
 	received            int          // messages of a raw backend's current connection
 	dropping            bool         // the rest of a raw backend's connection is discarded
+
+	ticket               *scheduler.Ticket // of the last connection; nil before the first
+	commandAt, messageAt time.Time         // when the last command was forwarded, and the last message received
+	commandSentLast      bool              // no message has followed the last command
 }
 
 // Connected reports whether there is a connection.
@@ -59,6 +65,15 @@ func (b *backend) UniqueIDs() bool { return b.unique }
 
 // Resumes reports whether the backend resends what an earlier connection has lost.
 func (b *backend) Resumes() bool { return b.resumes }
+
+// ReportHold reports to the scheduler whether the connection is held without a client.
+func (b *backend) ReportHold() {
+	if b.holder.Away() {
+		b.ticket.Hold(b.holder.Evict)
+	} else {
+		b.ticket.EndHold()
+	}
+}
 
 // read reads until the connection ends or a message is invalid, and closes the connection.
 func (b *backend) read(conn *socket.Conn, generation int64) error {
@@ -100,7 +115,7 @@ func (b *backend) onMessage(conn *socket.Conn, kind websocket.MessageType, data 
 	}
 	b.mon.Lock()
 	defer b.mon.Unlock()
-	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
+	b.enqueue(&e, generation)
 	if !socket.IsLarge(data) { // otherwise the session would keep the buffer's memory while it waits
 		b.mon.Pause(conn, b.mustWait)
 	}
@@ -117,12 +132,17 @@ func (b *backend) onRawMessage(conn *socket.Conn, kind websocket.MessageType, da
 	if b.dropping {
 		return // the session is ending, and its marker stands for these messages
 	}
-	if b.client.Left() {
+	if b.holder.Away() {
 		b.backlog.AddUnseen(len(e.Payload))
 	}
 	b.received++
 	e.MessageID = strconv.Itoa(b.received)
-	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
+	b.enqueue(&e, generation)
+}
+
+func (b *backend) enqueue(e *protocol.Envelope, generation int64) {
+	b.messageAt, b.commandSentLast = time.Now(), false
+	b.recorder.Enqueue(entryOf(transcript.FromBackend, e, generation))
 }
 
 // mustWait reports whether the store or the client is too far behind to read another message.
@@ -155,6 +175,7 @@ func (b *backend) forward() bool {
 		return false
 	}
 	conn, e := b.conn, b.outbox.First().Envelope()
+	b.commandAt, b.commandSentLast = time.Now(), true
 	var err error
 	if b.raw {
 		b.mon.Unlocked(func() { err = sendRaw(conn, e.Payload) })

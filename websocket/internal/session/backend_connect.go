@@ -146,7 +146,8 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 		b.resumes = strings.EqualFold(resume, "true")
 		b.tracker.MarkEarlierLosses(b.resumes)
 	}
-	b.conn = conn
+	b.conn, b.ticket = conn, ticket
+	b.ReportHold()
 	b.dialing, b.backingOff = false, false
 	b.client.Notify(connectedStatus(generation, subprotocol))
 	b.mon.Spawn(func() {

@@ -73,10 +73,12 @@ func (l *backlog) dropDelivered() {
 	}
 }
 
-// NearTrimming reports whether the undelivered events and the unrecorded ones take half of the transcript's size limit. The
-// backend must then wait, or the store would trim them.
+// NearTrimming reports whether the backend must wait, because the store would soon trim events that the client lacks. A store trims
+// to seven eighths of its size limit, which must also hold what a dead socket has buffered. Half of the limit is always available.
 func (l *backlog) NearTrimming(unrecordedBytes int) bool {
-	return l.sizeLimit > 0 && 2*(l.undeliveredBytes+unrecordedBytes) >= l.sizeLimit
+	const socketBufferBytes = 8 << 20
+	room := max(l.sizeLimit/2, l.sizeLimit/8*7-socketBufferBytes)
+	return l.sizeLimit > 0 && l.undeliveredBytes+unrecordedBytes >= room
 }
 
 // Reaches reports whether the unseen bytes or the undelivered entries have reached a limit.

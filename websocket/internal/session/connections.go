@@ -28,6 +28,8 @@ type connections struct {
 	Answered int `json:"answered,omitempty"`
 	// AskedAt is the Unix millisecond of the first unanswered heartbeat, which may be that of an earlier socket.
 	AskedAt int64 `json:"asked_at,omitempty"`
+	// AskedBy is the writer of the last heartbeat. Earlier releases omit it.
+	AskedBy string `json:"asked_by,omitempty"`
 	// Delivered is how far the follower of the last heartbeat has come.
 	Delivered protocol.Cursor `json:"delivered,omitzero"`
 	// ClientClose is the close frame with which a follower's client has ended the holder's connection.
@@ -43,6 +45,11 @@ type cause struct {
 	Reason protocol.Reason `json:"reason,omitempty"`
 	Code   int             `json:"code,omitempty"`
 	Detail string          `json:"error,omitempty"`
+}
+
+// refusesCredentials reports whether the close code is 4401 or 4403, after which a client may return with other credentials.
+func (c cause) refusesCredentials() bool {
+	return response{status: c.Code - protocol.CloseRefusedBase}.refused()
 }
 
 // mark records a loss marker.
@@ -85,6 +92,9 @@ func (c *connections) encode() string {
 func decodeConnections(stored string) (c connections) {
 	if stored != "" && json.Unmarshal([]byte(stored), &c) != nil {
 		return connections{Lost: cause{Reason: protocol.ReasonRecordingInterrupted}}
+	}
+	if c.BackendClose.refusesCredentials() { // stored by an earlier release
+		c.Lost, c.BackendClose = c.BackendClose, cause{}
 	}
 	return c
 }

@@ -12,6 +12,9 @@ import (
 // heartbeat is the time between a follower's signs of life, and how long a holder on another node has to answer one.
 const heartbeat = 5 * time.Second
 
+// followerTimeout is how long after their last heartbeat the followers count as gone.
+const followerTimeout = heartbeat * 3 / 2
+
 // follower uses another socket's connection to a raw backend. It runs in the goroutine that later dials, which owns its state.
 type follower struct {
 	*env
@@ -33,13 +36,15 @@ func (f *follower) Follow(ticket *scheduler.Ticket, host string) *scheduler.Tick
 		switch {
 		case c.BackendClose.Code != 0:
 			f.life.End(backendClosed(websocket.StatusCode(c.BackendClose.Code), c.BackendClose.Detail))
+		case f.followsOnly && !f.isLocal(c.Holder):
+			f.life.End(restarting)
 		case f.holderGone(c):
 			f.takeOver(c.Term, c.Answered)
 		default:
 			ticket.Release()
 			ticket = nil
 			answered := f.beat(c.Holder)
-			if !answered && !f.life.Ending() && !f.isLocal(c.Holder) {
+			if !answered && !f.life.Ending() && !f.followsOnly && !f.isLocal(c.Holder) {
 				f.takeOver(c.Term, f.tracker.Current().Answered)
 			}
 		}
@@ -72,7 +77,7 @@ func (f *follower) beat(holder string) bool {
 			c.AskedAt = time.Now().UnixMilli()
 		}
 		c.Asked++
-		c.Delivered = delivered
+		c.AskedBy, c.Delivered = f.writer, delivered
 		asked = c.Asked
 	})
 	early := f.mon.AwaitFor(heartbeat, func() bool {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/coder/websocket"
@@ -17,17 +18,32 @@ type holder struct {
 	tracker  *tracker
 	backlog  *backlog
 
+	draining atomic.Bool
+
 	// The monitor guards the fields below.
 	active, resigning bool
 	leftAt            time.Time // when the session's own client has left; zero until then
 	asked             int       // the number of the followers' last heartbeat
 	askedAt           time.Time // the time of that heartbeat
+	askedElsewhereAt  time.Time // the time of the last heartbeat from another process
 	away              bool      // the session counts as held, because neither its client nor a follower is there
 	timer             *time.Timer
 }
 
 // Active reports whether this session is the holder.
 func (h *holder) Active() bool { return h.active }
+
+// Away reports whether the connection is held for a client that may return.
+func (h *holder) Away() bool { return h.away }
+
+// Drain notes that the session is about to leave this process.
+func (h *holder) Drain() { h.draining.Store(true) }
+
+// Draining reports whether Drain was called. It does not need the monitor.
+func (h *holder) Draining() bool { return h.draining.Load() }
+
+// FollowedElsewhere reports whether another process has a follower.
+func (h *holder) FollowedElsewhere() bool { return time.Since(h.askedElsewhereAt) < followerTimeout }
 
 // CanOutliveClient reports whether the session would continue without its client.
 func (h *holder) CanOutliveClient() bool {
@@ -50,6 +66,9 @@ func (h *holder) Observe(c connections) {
 	}
 	if c.Asked > h.asked {
 		h.asked, h.askedAt = c.Asked, time.Now()
+		if !h.isLocal(c.AskedBy) {
+			h.askedElsewhereAt = h.askedAt
+		}
 		h.backlog.Follow(c.Delivered)
 		h.Review()
 	}
@@ -69,7 +88,7 @@ func (h *holder) ClientLeft() {
 	h.Review()
 }
 
-// Review ends a session that has had no client for the grace period, or that exceeds the number of held sessions.
+// Review ends a session that has had no client and no message for the grace period, or that exceeds the number of held sessions.
 func (h *holder) Review() {
 	if h.timer != nil {
 		h.timer.Stop()
@@ -78,10 +97,12 @@ func (h *holder) Review() {
 		h.setAway(false)
 		return
 	}
-	wait := time.Until(h.askedAt.Add(heartbeat * 3 / 2)) // until the followers count as gone
+	wait := time.Until(h.askedAt.Add(followerTimeout))
 	h.setAway(wait <= 0)
 	if h.away {
-		wait = max(time.Until(h.leftAt.Add(h.HoldGrace)), time.Until(h.askedAt.Add(heartbeat+h.HoldGrace)))
+		absence := min(time.Since(h.leftAt), time.Since(h.askedAt.Add(heartbeat)))
+		untilSilent := time.Until(h.backend.LastMessage().Add(h.HoldGrace))
+		wait = max(h.HoldGrace-absence, min(untilSilent, h.MaxHoldTime-absence))
 	}
 	switch {
 	case wait > 0:
@@ -104,12 +125,24 @@ func (h *holder) setAway(away bool) {
 	}
 	if away {
 		held := h.held.Add(1)
-		away = held <= int64(h.MaxHeld)
+		away = held <= int64(h.MaxHeld) || h.Draining() // a drain dismisses all clients at once
 	}
 	if !away {
 		h.held.Add(-1)
 	}
 	h.away = away
+	if !h.life.Ending() { // otherwise the slot is about to be released
+		h.backend.ReportHold()
+	}
+}
+
+// Evict ends a held session, because a client waits for its slot at the backend. The caller must not hold the monitor.
+func (h *holder) Evict() {
+	h.mon.Lock()
+	defer h.mon.Unlock()
+	if h.away {
+		h.life.End(ending{cause: string(protocol.ReasonHoldLimit)})
+	}
 }
 
 // Resign is the last change of a raw session. A holder makes way for the next one, and a follower passes on its client's

@@ -24,7 +24,10 @@ type ending struct {
 	clientClose *websocket.CloseError
 }
 
-var clientGone = ending{cause: "client_lost"}
+var (
+	clientGone = ending{cause: "client_lost"}
+	restarting = ending{cause: string(protocol.ReasonDraining), code: protocol.CloseRestart, reason: string(protocol.ReasonDraining), flush: true}
+)
 
 func tryAgain(reason protocol.Reason) ending {
 	return ending{cause: string(reason), code: protocol.CloseTryAgainLater, reason: string(reason)}

@@ -66,6 +66,9 @@ type Session struct {
 // The caller must call either Start or Discard.
 func New(shared *Shared, id string, target Target) *Session {
 	s := &Session{env: env{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw}}
+	if h := shared.holderOf(id); h != nil {
+		s.followsOnly = s.raw && h.Draining()
+	}
 	s.connectParts(target)
 	s.mon.Init(s.recorder.Account)
 	s.life.Init(&s.mon, s.shutDown, s.holder.Review)
@@ -79,7 +82,7 @@ func (s *Session) connectParts(target Target) {
 	c, b, r, t, h := new(client), new(backend), new(recorder), new(tracker), new(holder)
 	f := &follower{env: e, client: c, tracker: t, holder: h, backlog: lag}
 	*c = client{env: e, recorder: r, tracker: t, holder: h, backlog: lag}
-	*b = backend{env: e, client: c, recorder: r, tracker: t, follower: f, outbox: out, backlog: lag, target: target}
+	*b = backend{env: e, client: c, recorder: r, tracker: t, holder: h, follower: f, outbox: out, backlog: lag, target: target}
 	*r = recorder{env: e, client: c, backend: b, tracker: t, outbox: out, backlog: lag}
 	*t = tracker{env: e, backend: b, recorder: r, holder: h}
 	*h = holder{env: e, backend: b, recorder: r, tracker: t, backlog: lag}
@@ -137,13 +140,11 @@ func (s *Session) Drain(status protocol.Envelope) {
 	s.mon.Lock()
 	defer s.mon.Unlock()
 	s.client.Drain(status)
+	s.holder.Drain()
 }
 
 // Restart ends the session with close code 1012.
-func (s *Session) Restart() {
-	reason := string(protocol.ReasonDraining)
-	s.end(ending{cause: reason, code: protocol.CloseRestart, reason: reason, flush: true})
-}
+func (s *Session) Restart() { s.end(restarting) }
 
 // Abort ends the session without waiting for its peers or the store.
 func (s *Session) Abort() {

@@ -39,6 +39,8 @@ type Shared struct {
 	// undelivered messages of each.
 	HoldGrace                       time.Duration
 	MaxHeld, HoldBytes, HoldEntries int
+	// MaxHoldTime is how long after the client's departure a backend's messages can keep the connection open. It may be 0.
+	MaxHoldTime time.Duration
 
 	Metrics *Metrics
 	Logger  *slog.Logger
@@ -54,9 +56,13 @@ type Shared struct {
 func (sh *Shared) Held() int { return int(sh.held.Load()) }
 
 // Holds reports whether this process holds the connection of a raw session.
-func (sh *Shared) Holds(session string) bool {
-	_, ok := sh.holders.Load(session)
-	return ok
+func (sh *Shared) Holds(session string) bool { return sh.holderOf(session) != nil }
+
+// holderOf returns a session's holder if it is in this process, and otherwise nil.
+func (sh *Shared) holderOf(session string) *holder {
+	found, _ := sh.holders.Load(session)
+	h, _ := found.(*holder)
+	return h
 }
 
 func (sh *Shared) isLocal(writer string) bool {
@@ -74,10 +80,11 @@ func (sh *Shared) Warn(message string, args ...any) {
 // env is what all parts of a session have in common.
 type env struct {
 	*Shared
-	id, writer string
-	raw        bool
-	mon        monitor
-	life       lifecycle
+	id, writer  string
+	raw         bool
+	followsOnly bool // see Session.FollowsOnly
+	mon         monitor
+	life        lifecycle
 }
 
 // storeCall runs call through a gate, with the monitor released.

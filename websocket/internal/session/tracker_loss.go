@@ -75,7 +75,7 @@ func (t *tracker) RecordEnd(err error) {
 		c.Generation, c.Subprotocol = 0, ""
 		switch {
 		case !t.raw && clean: // the close frame follows the backend's last message
-		case !t.raw, why.Reason == protocol.ReasonClientClosed:
+		case !t.raw, why.Reason == protocol.ReasonClientClosed, why.refusesCredentials():
 			c.Lost = why
 		case protocol.EndsSession(why.Code):
 			c.BackendClose = why

@@ -1,0 +1,66 @@
+package session
+
+import "time"
+
+// A backend does not say when its answer is complete, so the session infers that from the times of the messages.
+const (
+	// recentCommand is how long after a command the backend's messages count as an answer. Later ones may be periodic.
+	recentCommand = 2 * time.Minute
+	// answerSilence ends an answer, and firstSilence the wait for its first message.
+	answerSilence = 10 * time.Second
+	firstSilence  = 30 * time.Second
+)
+
+// Silent reports whether the backend has ended its answer, if there was one.
+func (b *backend) Silent() bool {
+	if b.commandSentLast {
+		return time.Since(b.commandAt) >= firstSilence
+	}
+	return time.Since(b.messageAt) >= answerSilence
+}
+
+// Answering reports whether the backend seems to be answering a recent command.
+func (b *backend) Answering() bool {
+	return b.Connected() && time.Since(b.commandAt) < recentCommand && !b.Silent()
+}
+
+// LastMessage returns the time of the backend's last message.
+func (b *backend) LastMessage() time.Time { return b.messageAt }
+
+// AwaitsAnswer reports whether this process records a raw backend's answer for the session, through this socket or another.
+func (s *Session) AwaitsAnswer() bool {
+	h := s.holderOf(s.id)
+	if h == nil {
+		return false
+	}
+	h.mon.Lock()
+	defer h.mon.Unlock()
+	return h.CanOutliveClient() && h.backend.Answering()
+}
+
+// DismissClient closes the client's socket with code 1012. A holder keeps recording, and any other session ends.
+func (s *Session) DismissClient() {
+	s.mon.Lock()
+	defer s.mon.Unlock()
+	s.client.Drop(restarting)
+}
+
+// FollowedElsewhere reports whether a socket of another process uses the session's backend connection.
+func (s *Session) FollowedElsewhere() bool {
+	s.mon.Lock()
+	defer s.mon.Unlock()
+	return s.holder.FollowedElsewhere()
+}
+
+// RestartIfSilent ends the session if its backend is silent and no command is on its way. It reports whether the session is ending.
+func (s *Session) RestartIfSilent() bool {
+	s.mon.Lock()
+	defer s.mon.Unlock()
+	if s.backend.Silent() && s.recorder.Idle() && !s.backend.Busy() {
+		s.life.End(restarting)
+	}
+	return s.life.Ending()
+}
+
+// FollowsOnly reports whether the session has joined a draining holder of this process. It ends with that holder, with code 1012.
+func (s *Session) FollowsOnly() bool { return s.followsOnly }
