@@ -51,7 +51,7 @@ func (n *Node) addRegions(ctx context.Context, p *parts) error {
 	if err != nil {
 		return err
 	}
-	p.pins = pins
+	p.pins, p.regionClient, p.regionSigner = pins, peers, signer
 	if p.regions, err = n.newRegionRouter(p, peers, signer, pins); err != nil {
 		peers.Close()
 		return err

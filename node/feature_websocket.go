@@ -60,9 +60,8 @@ func (n *Node) addWebSockets(p *parts) error {
 		HoldEntries: max(c.StreamMaxEvents/2, 1), // leaves room for commands, and for messages that a dead socket has swallowed
 		Logger:      n.deps.Logger, Registerer: n.deps.Registry,
 	}
-	if p.cluster != nil && transcripts.disk != nil {
-		cfg.Cluster = p.cluster.WebSocketRouting()
-	}
+	moves, routing := n.newSessionService(p, transcripts.disk)
+	cfg.Cluster = routing
 	if n.MemoryLimit() > 0 {
 		cfg.Memory = p.gate
 	}
@@ -70,6 +69,9 @@ func (n *Node) addWebSockets(p *parts) error {
 		cfg.SessionContext = p.confineSession
 	}
 	server := websocket.New(cfg)
+	if moves != nil {
+		n.addSessionMoves(p, moves, server)
+	}
 	p.register(feature{
 		name:      "websocket",
 		configure: func(c *api.Config) { c.WebSocket = server },
@@ -83,6 +85,9 @@ func (n *Node) addWebSockets(p *parts) error {
 		drain: func(ctx context.Context) func() {
 			deadline, _ := ctx.Deadline()
 			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
+			if moves != nil {
+				return n.handOffTranscripts(ctx, moves, closed)
+			}
 			return func() { <-closed }
 		},
 	})

@@ -29,7 +29,7 @@ const module = "github.com/aquifer-fleet/aquifer/"
 // prefix decides which part a package is in.
 var layers = [][]string{
 	{"internal"},
-	{"cluster", "registry", "websocket", "internal/valkeyscript/slottest"},
+	{"cluster", "registry", "websocket", "internal/valkeyscript/slottest", "internal/transcriptmove"},
 	{"redirect"},
 	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
 		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery", "node/internal/l8/replay",

@@ -52,6 +52,12 @@ func (s *Server) Shutdown(grace, closeTimeout time.Duration) <-chan struct{} {
 	return s.lifetime.Done()
 }
 
+// RestartSessions ends the current sessions as Shutdown does, but the server goes on accepting handshakes. Raw backends can finish
+// their answers until deadline. It returns when all sessions have begun to close, or ctx has ended.
+func (s *Server) RestartSessions(ctx context.Context, grace time.Duration, deadline time.Time) {
+	s.endSessions(ctx, drainPlan{grace, s.cfg.StoreTimeout, func() (time.Time, bool) { return deadline, true }})()
+}
+
 // endSessions ends the current sessions and bridges as Shutdown does, but does not reject handshakes. wait returns when all have
 // begun to close. If ctx ends, the clients get their 1012 at once, and the answering backends stay connected like any that are held.
 func (s *Server) endSessions(ctx context.Context, plan drainPlan) (wait func()) {

@@ -53,7 +53,7 @@ func (c *drainRegionCommand) await(p *process, node *client.Client, move client.
 			progressAt = time.Now()
 		}
 		if move.Left != shown && move.Left > 0 {
-			fmt.Fprintf(p.stderr, "jobs and webhooks left in %s: %d\n", c.Region, move.Left)
+			fmt.Fprintf(p.stderr, "jobs, webhooks and transcripts left in %s: %d\n", c.Region, move.Left)
 		}
 		shown = move.Left
 	}

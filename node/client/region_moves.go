@@ -11,7 +11,8 @@ type RegionMove struct {
 	Region string `json:"region"`
 	// To is the region that takes the jobs. It is empty until a drain has chosen one.
 	To string `json:"to,omitempty"`
-	// Jobs counts the unfinished jobs and pending webhooks that a takeover has moved, and Left those that remain.
+	// Jobs counts the unfinished jobs and pending webhooks that a takeover has moved, and Left those that remain. In a
+	// drain, Left also counts WebSocket transcripts.
 	Jobs int `json:"jobs"`
 	Left int `json:"left"`
 	// Done reports that nothing is left, and Blocked that the rest cannot move. Obstacles says why, and what to do.

@@ -148,7 +148,7 @@ func TestWebSocketWaitsForAnOwnerThatHasLeftTheGossip(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s.open(entry.URL(), wsResume(session, last))
 		owner.Stop()
-		time.Sleep(2 * time.Minute)
+		time.Sleep(4 * time.Minute)
 		s.rejected(entry.URL(), wsResume(session, last), 409, "replay_gap")
 		s.open(entry.URL(), "session_id="+session)
 	})

@@ -44,6 +44,9 @@ func (s *Store) ReadKey(ctx context.Context, key transcript.Key, after protocol.
 
 // unused reports whether the database does not exist yet. Looking for transcripts must not create it.
 func (s *Store) unused() bool {
+	if s.usage.Load() != nil {
+		return false
+	}
 	_, err := s.cfg.FS.Stat(s.cfg.Dir)
 	return errors.Is(err, fs.ErrNotExist)
 }

@@ -97,8 +97,8 @@ func (c *committer) commit(f func(*txn) error) error {
 	if t.deleted {
 		c.db.purges.Deleted()
 	}
-	if t.started {
-		c.sweepBy(t.now.Add(c.cfg.Retention.TTL))
+	if t.sweepAt != 0 {
+		c.sweepBy(time.UnixMilli(int64(t.sweepAt)))
 	}
 	return err
 }

@@ -57,6 +57,7 @@ type head struct {
 	Pin   pin   `cbor:"10,keyasint,omitzero"`
 	// Renewed is how many milliseconds renewals have added to Expires since the last entry.
 	Renewed int64 `cbor:"11,keyasint,omitempty"`
+	Move    move  `cbor:"12,keyasint,omitzero"`
 	// History is that of the database which wrote the last entry, or started the transcript.
 	History uint64 `cbor:"20,keyasint,omitempty"`
 	Jumps   string `cbor:"21,keyasint,omitempty"`

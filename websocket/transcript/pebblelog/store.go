@@ -48,7 +48,7 @@ type Store struct {
 	usage   atomic.Pointer[usage] // nil while the database is closed
 
 	mu       sync.Mutex // guards watchers
-	watchers map[string][]*watcher
+	watchers map[transcript.Key][]*watcher
 }
 
 type watcher struct {
@@ -69,7 +69,7 @@ func New(cfg Config) *Store {
 		cfg.FS = vfs.Default
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Store{cfg: cfg, ops: make(chan *operation, maxOperations), stopped: make(chan struct{}), watchers: map[string][]*watcher{}}
+	return &Store{cfg: cfg, ops: make(chan *operation, maxOperations), stopped: make(chan struct{}), watchers: map[transcript.Key][]*watcher{}}
 }
 
 // Run serves calls and removes expired transcripts until ctx ends. Then it closes the database. It may be called once.
@@ -93,8 +93,11 @@ func call[T any](ctx context.Context, s *Store, session string, f func(*txn, ses
 
 func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, sessionKey) (T, error)) (T, error) {
 	var result, none T
+	var refusal error // concerns only this operation
 	op := &operation{ctx: ctx, done: make(chan error, 1), apply: func(t *txn) (err error) {
-		result, err = f(t, key)
+		if result, err = f(t, key); errors.Is(err, errMoving) {
+			refusal, err = err, nil
+		}
 		return err
 	}}
 	for submit := s.ops; ; {
@@ -105,7 +108,7 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 			if err != nil {
 				return none, fmt.Errorf("transcript in %s: %w", s.cfg.Dir, err)
 			}
-			return result, nil
+			return result, refusal
 		case <-s.stopped:
 			return none, errStopped
 		case <-ctx.Done():
@@ -118,7 +121,10 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 func (s *Store) Open(ctx context.Context, session string) (transcript.State, error) {
 	return call(ctx, s, session, func(t *txn, key sessionKey) (transcript.State, error) {
 		state, err := t.open(key)
-		return state, errors.Join(err, t.saveID(key, session))
+		if err != nil {
+			return state, err
+		}
+		return state, t.saveID(key, session)
 	})
 }
 
@@ -130,7 +136,7 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 	return call(ctx, s, session, func(t *txn, key sessionKey) (transcript.Receipt, error) {
 		r, err := t.append(key, b)
 		if b.Signals() || len(r.Claimed) > 0 {
-			s.notify(session, b.Writer) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
+			s.notify(transcript.Key(key), b.Writer) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
 		}
 		return r, err
 	})
@@ -152,24 +158,24 @@ func (s *Store) Read(ctx context.Context, session string, after protocol.Cursor,
 
 // Watch implements transcript.Store.
 func (s *Store) Watch(session, writer string, wake func()) (stop func()) {
-	w := &watcher{writer, wake}
+	key, w := transcript.KeyOf(session), &watcher{writer, wake}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.watchers[session] = append(s.watchers[session], w)
+	s.watchers[key] = append(s.watchers[key], w)
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.watchers[session] = slices.DeleteFunc(s.watchers[session], func(other *watcher) bool { return other == w })
-		if len(s.watchers[session]) == 0 {
-			delete(s.watchers, session)
+		s.watchers[key] = slices.DeleteFunc(s.watchers[key], func(other *watcher) bool { return other == w })
+		if len(s.watchers[key]) == 0 {
+			delete(s.watchers, key)
 		}
 	}
 }
 
-func (s *Store) notify(session, writer string) {
+func (s *Store) notify(key transcript.Key, writer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, w := range s.watchers[session] {
+	for _, w := range s.watchers[key] {
 		if w.writer != writer {
 			w.wake()
 		}

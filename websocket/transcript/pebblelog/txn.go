@@ -21,9 +21,9 @@ type txn struct {
 	batch     *pebble.Batch
 	retention transcript.Retention
 	now       time.Time
-	started   bool // a transcript was started, so a sweep will be needed
-	deleted   bool // entries were deleted, so a purge will be needed
-	scanned   int  // bytes
+	sweepAt   uint64 // when the first transcript that was started expires, or 0
+	deleted   bool   // entries were deleted, so a purge will be needed
+	scanned   int    // bytes
 	encoded   bytes.Buffer
 }
 
@@ -97,14 +97,16 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 	if err := t.get(s.prefix(kindHead), &old); err != nil {
 		return old, err
 	}
-	if old.Expires > milliseconds(t.now) && seen.Compare(old.bounds().At(old.Newest)) <= 0 {
+	if old.isMoving(t.now) {
+		return old, errMoving
+	}
+	if old.isWritable(t.now) && seen.Compare(old.bounds().At(old.Newest)) <= 0 {
 		return old, nil
 	}
 	h := head{Epoch: max(milliseconds(t.now), old.Epoch+1, seen.Epoch+1), Oldest: 1, Expires: t.expires(), History: t.db.history}
 	var err error
 	if old.Epoch == 0 {
-		t.started = true
-		err = t.batch.Set(s.expiry(h.Expires), nil, nil)
+		err = t.expireAt(s, h.Expires)
 	} else {
 		err = t.remove(s) // its key in the expiry index serves the new transcript
 	}
@@ -118,6 +120,12 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 }
 
 func (t *txn) expires() uint64 { return milliseconds(t.now.Add(t.retention.TTL)) }
+
+// expireAt adds a transcript to the expiry index.
+func (t *txn) expireAt(s sessionKey, at uint64) error {
+	t.sweepAt = min(cmp.Or(t.sweepAt, at), at)
+	return t.batch.Set(s.expiry(at), nil, nil)
+}
 
 func (t *txn) remove(s sessionKey) error {
 	t.deleted = true
@@ -179,9 +187,9 @@ func (t *txn) sweep() (next time.Time, removed bool, err error) {
 		if err := errors.Join(t.get(s.prefix(kindHead), &h), t.batch.Delete(key, nil)); err != nil {
 			return false, err
 		}
-		if h.Expires > now {
-			dueAt(h.Expires)
-			return true, t.batch.Set(s.expiry(h.Expires), nil, nil)
+		if until := max(h.Expires, h.Move.ClosedUntil); until > now {
+			dueAt(until)
+			return true, t.batch.Set(s.expiry(until), nil, nil)
 		}
 		removed = true
 		return true, t.remove(s)

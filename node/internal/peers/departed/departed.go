@@ -1,11 +1,12 @@
 // Package departed remembers the former members that may still have jobs on their disks, so that a node does not deny those jobs.
 //
 // Package cluster covers the departures that this process has seen. The earlier ones come from the node's store and from its peers.
-// They affect only lookups by job ID, and neither ownership nor shared limits.
+// They affect only lookups by job ID or session ID, and neither ownership nor shared limits.
 package departed
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -158,6 +159,17 @@ func (l *List) Holders() []string {
 	members := l.snapshot().Members
 	maps.DeleteFunc(members, func(_ string, m member) bool { return m.Graceful })
 	return slices.Collect(maps.Keys(members))
+}
+
+// Departures returns when the former members have left.
+func (l *List) Departures() map[string]time.Time {
+	present, left := l.peers.PeerIDs(), make(map[string]time.Time)
+	for id, m := range l.snapshot().Members {
+		if !slices.Contains(present, id) {
+			left[id] = time.UnixMilli(cmp.Or(m.LeftAt, time.Now().UnixMilli()))
+		}
+	}
+	return left
 }
 
 // CheckAbsent returns a fault if a former member may have a job that no present member has.

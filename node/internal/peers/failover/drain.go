@@ -26,6 +26,14 @@ const (
 // Drained reports whether an operator has drained this region.
 func (s *Service) Drained() bool { return s.Records.of(s.Region).Drained }
 
+// DrainedTo returns the region that takes the work of this drained one, or "".
+func (s *Service) DrainedTo() string {
+	if r := s.Records.of(s.Region); r.Drained {
+		return r.To
+	}
+	return ""
+}
+
 // CheckDrained returns a fault while the region is drained.
 func (s *Service) CheckDrained() error {
 	if s.Drained() {
@@ -144,7 +152,21 @@ func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 	case p.Results > 0:
 		p.Problems = []string{fmt.Sprintf("%s has not stored the results of node %s, whose log says why", d.To, d.NodeID)}
 	}
+	d.countTranscripts(&p)
 	return p, report.Handed + copied
+}
+
+// countTranscripts adds the WebSocket transcripts that package sessions has yet to move.
+func (d *drain) countTranscripts(p *progress) {
+	if d.Transcripts == nil {
+		return
+	}
+	left, refused := d.Transcripts()
+	if p.Left += max(left, 0); left < 0 {
+		p.Starting++
+	} else if refused {
+		p.Problems = append(p.Problems, d.To+" accepts no WebSocket transcripts. Check that it keeps them in Pebble, and has disk space")
+	}
 }
 
 // hasOldCopies reports whether Valkey may still have unfinished copies of the jobs that have left this node.

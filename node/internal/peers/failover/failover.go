@@ -74,8 +74,10 @@ type Config struct {
 	Paused func(host string) bool
 	// HeldJobs counts the jobs of the store's former node.
 	HeldJobs func() int
-	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
-	Logger   *slog.Logger
+	// Transcripts is sessions.Service.DrainProgress. It is nil without Pebble transcripts.
+	Transcripts func() (left int, refused bool)
+	LookupIP    func(ctx context.Context, host string) ([]netip.Addr, error)
+	Logger      *slog.Logger
 }
 
 // Service is a node's part in the failover between regions. It is safe for concurrent use.
@@ -147,7 +149,7 @@ func (s *Service) Run(ctx, stopping context.Context) error {
 }
 
 // Moving reports whether a search can miss a job because it is moving between regions.
-func (s *Service) Moving() bool { return s.Records.movedWithin(settleTime) }
+func (s *Service) Moving() bool { return s.Records.MovedWithin(settleTime) }
 
 func (s *Service) automatic() bool { return scopeOfMode(s.Mode) != unresolved }
 

@@ -84,7 +84,7 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 
 func (s *Service) regionsForKeys() []string {
 	failsOver := s.automatic() && s.hasValkey()
-	moved := !s.SharedKeys && s.Records.movedWithin(s.CompletedTTL)
+	moved := !s.SharedKeys && s.Records.MovedWithin(s.CompletedTTL)
 	if !failsOver && !moved {
 		return nil
 	}

@@ -30,7 +30,7 @@ type orderGate struct {
 // failover always searches the copies.
 func (g orderGate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool) {
 	s := g.service
-	spansRegions := s.automatic() && s.hasValkey() || s.Records.movedWithin(s.QueuedTTL)
+	spansRegions := s.automatic() && s.hasValkey() || s.Records.MovedWithin(s.QueuedTTL)
 	if !spansRegions {
 		return g.Peers.MayStart(ctx, first)
 	}
@@ -56,7 +56,7 @@ func (g orderGate) search(ctx context.Context, first store.OrderEntry) (waitsFor
 func (s *Service) findOrdered(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, _ error) {
 	_, local := s.localKeys.get(q.Key)
 	cacheable := !s.Moving() // the other regions may be much further away than Valkey
-	askNodes := s.Records.movedWithin(s.QueuedTTL) && (!local || !cacheable)
+	askNodes := s.Records.MovedWithin(s.QueuedTTL) && (!local || !cacheable)
 	regions, _ := s.searchable()
 	parts, err := inRegions(regions, func(region string) (part ordering.Part, err error) {
 		if s.hasValkey() {

@@ -11,7 +11,7 @@ type progress struct {
 	CommandAt int64
 	// Starting counts the nodes that have yet to finish their first pass.
 	Starting int
-	// Left counts the unfinished jobs and pending webhooks. BatchLines and Waiting are among them.
+	// Left counts the unfinished jobs, pending webhooks and transcripts. BatchLines and Waiting are among them.
 	Left, BatchLines int
 	Waiting          obstacles
 	// Results counts the finished jobs that the destination lacks.
@@ -65,6 +65,7 @@ func sumProgress(r record, nodes []string, reports map[string]progress) progress
 	for _, id := range nodes {
 		switch p, responds := reports[id]; {
 		case p.CommandAt == r.CommandAt:
+			total.Starting += p.Starting
 			total.Left += p.Left
 			total.BatchLines += p.BatchLines
 			total.Results += p.Results

@@ -156,7 +156,8 @@ func (rs *Records) Successor(region string) (to string) {
 // Retired implements redirect.Config.Retired.
 func (rs *Records) Retired(region string) bool { return rs.of(region).retired() }
 
-func (rs *Records) movedWithin(d time.Duration) bool {
+// MovedWithin reports whether any region's work is moving, or may have moved within d.
+func (rs *Records) MovedWithin(d time.Duration) bool {
 	for _, r := range rs.all() {
 		if r.movedWithin(d) {
 			return true

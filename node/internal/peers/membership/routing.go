@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/websocket"
 )
 
 // routingKey returns the key that selects a job's owner: the user ID, or the idempotency key if its scope is shared.
@@ -101,36 +100,4 @@ func (c *Cluster) ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Ke
 	isNonHolder := c.cfg.NonHolders(key)
 	skip := func(member string) bool { return !isOwner(member) && isNonHolder(member) }
 	return c.forwarder.ToHolder(w, r, cluster.Call{Key: route, Header: cluster.Carried(r.Header), Skip: skip}, isOwner)
-}
-
-// WebSocketRouting returns the hooks with which the WebSocket proxy bridges a session to the node that stores its transcript.
-func (c *Cluster) WebSocketRouting() *websocket.Cluster {
-	return &websocket.Cluster{Owner: c.sessionOwner, Others: c.sessionPeers, Dial: c.peers.Dial}
-}
-
-// sessionOwner returns the node whose disk holds a session's transcript, or nil for this node.
-func (c *Cluster) sessionOwner(r *http.Request, session string) (*websocket.Peer, error) {
-	if cluster.Forwarded(r.Context()) {
-		return nil, nil //nolint:nilnil // a request makes only one hop
-	}
-	home, err := c.owners.Home(session)
-	if err != nil || home.Local {
-		return nil, err
-	}
-	return c.socketPeer(home.Member), nil
-}
-
-// sessionPeers returns the other nodes that may hold a session's backend connection.
-func (c *Cluster) sessionPeers(r *http.Request, session string) (peers []*websocket.Peer) {
-	if cluster.Forwarded(r.Context()) {
-		return nil
-	}
-	for _, m := range c.owners.OtherHomes(session) {
-		peers = append(peers, c.socketPeer(m))
-	}
-	return peers
-}
-
-func (c *Cluster) socketPeer(m cluster.Member) *websocket.Peer {
-	return &websocket.Peer{Address: strings.TrimSuffix(m.Address, "/"), Sign: func(r *http.Request) { c.forwarder.SignHop(r, m) }}
 }

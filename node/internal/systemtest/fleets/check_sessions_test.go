@@ -8,6 +8,16 @@ import (
 
 func (e event) reportsLostTranscript() bool { return strings.HasSuffix(e.text, "transcript_lost") }
 
+// lostStores counts the faults that can each cost a session its transcript once. A drain leaves a region's own Valkey behind.
+func (c *checker) lostStores(faults faultList) (n int) {
+	for _, f := range faults {
+		if f.kind == valkeyEmpty || f.kind == wipe && !c.hasValkey() || f.kind == drain && c.hasValkey() && !c.failover {
+			n++
+		}
+	}
+	return n
+}
+
 // checkSession checks that each command ran once and in order, that its event arrived once, and that a replay has the same events.
 func (c *checker) checkSession(events []event) {
 	var (
@@ -16,12 +26,13 @@ func (c *checker) checkSession(events []event) {
 		cursors     []string                // since the last gap
 		lastCommand = -1
 		lastGap     = -1.0
+		gaps        int
 	)
 	for _, e := range events {
 		switch before := c.faultsAt(region, 0, e.at); {
 		case e.kind == gap || e.kind == received && e.reportsLostTranscript():
-			moved := !c.hasValkey() && before.include(join, leave)
-			c.add(aboutSessions, "replay-gap", moved || before.include(valkeyEmpty), e)
+			gaps++
+			c.add(aboutSessions, "replay-gap", gaps <= c.lostStores(before), e)
 			cursors, lastCommand, lastGap = nil, -1, e.at
 		case e.kind == received && slices.Contains(cursors, e.text):
 			c.add(aboutSessions, "event-twice", false, e)

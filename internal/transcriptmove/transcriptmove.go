@@ -1,0 +1,80 @@
+// Package transcriptmove is the contract by which a WebSocket transcript moves from one node's disk to another's.
+//
+//  1. The sender durably marks the transcript as offered to one receiver. From then on, nothing is written to it.
+//  2. The receiver stores the parts. The transcript opens there once the last part is synced.
+//  3. The sender deletes its copy if the receiver has stored it, and opens it again if the receiver has refused it. Without a
+//     response it can only repeat the offer, also after a restart.
+//
+// The types are sent between nodes as CBOR.
+package transcriptmove
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// AbsenceLimit is how long a session waits for a node that may have its transcript. After that, it starts a new one.
+const AbsenceLimit = 3 * time.Minute
+
+// Store is a transcript store whose transcripts can move.
+type Store interface {
+	// Find returns the copies that the store has of these transcripts, or has just given away.
+	Find(ctx context.Context, keys []transcript.Key) ([]Copy, error)
+	// List returns all unexpired transcripts.
+	List(ctx context.Context) ([]Copy, error)
+	// Offer marks and reads the first transcripts of a list, and returns the rest. It skips those that are in use or offered to
+	// another node. If the last part is not complete, the rest begins with its continuation.
+	Offer(ctx context.Context, to string, list []Position) (parts []Part, rest []Position, err error)
+	// Accept stores parts, and reports for each whether the store has it or a later version. Without room, it only reports.
+	Accept(ctx context.Context, parts []Part, room bool) (stored []bool, err error)
+	// Settle ends offers. It deletes the transcripts that the receiver has stored, and opens the others again.
+	Settle(ctx context.Context, stored map[transcript.Key]bool) error
+}
+
+// Version orders the copies of a session's transcripts. Only the highest counts.
+type Version struct{ Epoch, Moves uint64 }
+
+// Compare is like cmp.Compare.
+func (v Version) Compare(other Version) int {
+	return cmp.Or(cmp.Compare(v.Epoch, other.Epoch), cmp.Compare(v.Moves, other.Moves))
+}
+
+// Copy describes a transcript on one node. The zero Copy means that there is none.
+type Copy struct {
+	Version
+	Key transcript.Key
+	// InUse means that a socket or a held backend connection uses it.
+	InUse bool
+	// Moving means that the copy is offered or has just left.
+	Moving bool
+
+	// Only List sets these.
+	Session   string    `cbor:"-"`
+	Updated   time.Time `cbor:"-"`
+	OfferedTo string    `cbor:"-"`
+}
+
+// Position is a transcript's next record to send. From is nil at the start.
+type Position struct {
+	Key  transcript.Key
+	From []byte
+}
+
+// Part is a range of a transcript's records, as they are stored.
+type Part struct {
+	// Version is the one that the receiver's copy gets.
+	Version
+	Key     transcript.Key
+	First   bool
+	Records [][2][]byte // each key within the transcript, and its value
+	// Head is set in the last part.
+	Head []byte
+	// Repeated means that an earlier offer may have arrived.
+	Repeated bool `cbor:"-"`
+}
+
+// Last reports whether the part completes its transcript.
+func (p Part) Last() bool { return len(p.Head) > 0 }

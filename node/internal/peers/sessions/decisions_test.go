@@ -1,0 +1,72 @@
+package sessions
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+func TestOfferOpensAgainOnlyIfItCannotHaveArrived(t *testing.T) {
+	middle, last := transcriptmove.Part{}, transcriptmove.Part{Head: []byte{0}}
+	for name, c := range map[string]struct {
+		part             transcriptmove.Part
+		stored           []bool
+		unsent, repeated bool
+		want             string
+	}{
+		"stored":                {part: last, stored: []bool{true}, want: "delete"},
+		"partly stored":         {part: middle, stored: []bool{true}, want: "wait"},
+		"refused":               {part: middle, stored: []bool{false}, repeated: true, want: "open"},
+		"no response":           {part: last, want: "wait"},
+		"no response to a part": {part: middle, want: "open"},
+		"not sent":              {part: last, unsent: true, want: "open"},
+		"a repeat was not sent": {part: last, unsent: true, repeated: true, want: "wait"},
+	} {
+		got := "wait"
+		for _, stored := range outcomesOf([]transcriptmove.Part{c.part}, c.stored, c.unsent, map[transcript.Key]bool{{}: c.repeated}) {
+			got = map[bool]string{true: "delete", false: "open"}[stored]
+		}
+		if got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestUnfoundSessionGoesToAHomeOfAnEarlierRelease(t *testing.T) {
+	s := New(Config{NodeID: "new", Members: Alone{}, Regions: Alone{}, RestartTime: time.Second})
+	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}, "dead": {silentSince: time.Now().Add(-time.Minute)}}
+	for i := range 20 {
+		h := handshake{session: strconv.Itoa(i), epoch: 1}
+		atOld := s.homeAmong([]string{"new", "old", "dead"}, h.session) == "old"
+		if to, err := s.routeUnfound(h, members, nil); (to.member == "old") != atOld || (err == nil) != atOld {
+			t.Errorf("session %d: got %+v and %v; its home is old: %v", i, to, err, atOld)
+		}
+	}
+}
+
+func TestStormSharesRoundsAndWaitsOnceForAFrozenMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int64
+		s := newSearcher(memberTimeout, func() []string { return []string{"frozen"} }, func(ctx context.Context, _ string, _ []transcript.Key) (answer, error) {
+			requests.Add(1)
+			<-ctx.Done()
+			return answer{}, ctx.Err()
+		})
+		began := time.Now()
+		var storm sync.WaitGroup
+		for range 2 * maxKeys {
+			storm.Go(func() { s.search(transcript.Key{}) })
+		}
+		if storm.Wait(); requests.Load() != 3 || time.Since(began) != memberTimeout+2*silentWait {
+			t.Errorf("the searches took %d requests and %v", requests.Load(), time.Since(began))
+		}
+		time.Sleep(memberTimeout)
+	})
+}

@@ -1,0 +1,152 @@
+package sessions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// pass is the result of one attempt to move the transcripts that belong elsewhere.
+type pass struct {
+	moved, left           int
+	inDoubt, hasReceivers bool
+	listTime              time.Duration
+}
+
+func (s *Service) pass(ctx context.Context) (p pass, _ error) {
+	select {
+	case s.moving <- struct{}{}:
+		defer func() { <-s.moving }()
+	case <-ctx.Done():
+		return p, ctx.Err()
+	}
+	s.receiving.Lock()
+	began := time.Now()
+	s.receiving.Unlock()
+	all, err := s.Store.List(ctx)
+	p.left, p.listTime = len(all), min(time.Since(began), time.Duration(len(all))*time.Millisecond) // a stalled disk is no long list
+	if !s.leaving() {
+		ids := s.memberIDs()
+		all = slices.DeleteFunc(all, func(c transcriptmove.Copy) bool {
+			return c.OfferedTo == "" && (c.InUse || c.Session == "" || s.homeAmong(ids, c.Session) == s.NodeID)
+		})
+	}
+	if len(all) == 0 {
+		return p, err
+	}
+	slices.SortFunc(all, func(a, b transcriptmove.Copy) int { return b.Updated.Compare(a.Updated) })
+	var sending sync.WaitGroup
+	var moved atomic.Int64
+	for to, list := range s.assign(&p, all) {
+		sending.Go(func() { moved.Add(int64(s.send(ctx, to, list))) })
+	}
+	sending.Wait()
+	p.moved = int(moved.Load())
+	p.left -= p.moved
+	return p, nil
+}
+
+// assign returns the transcripts for each receiver. One in another region has the name region=node.
+func (s *Service) assign(p *pass, all []transcriptmove.Copy) map[string][]transcriptmove.Position {
+	prefix, receivers := s.receivers()
+	p.hasReceivers = len(receivers) > 0
+	lists := make(map[string][]transcriptmove.Position)
+	for _, c := range all {
+		to := c.OfferedTo
+		if to == "" && !c.InUse && p.hasReceivers {
+			to = prefix + s.homeAmong(receivers, c.Session)
+		}
+		if to != "" && to != s.NodeID {
+			lists[to] = append(lists[to], transcriptmove.Position{Key: c.Key})
+		}
+		p.inDoubt = p.inDoubt || c.OfferedTo != ""
+	}
+	return lists
+}
+
+// receivers returns the nodes that take transcripts now, which include this one unless it is leaving.
+func (s *Service) receivers() (prefix string, ids []string) {
+	if region := s.Regions.DrainedTo(); region != "" {
+		return region + membership.RegionSeparator, s.regions.search()[region].Receivers
+	}
+	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 })
+	if !s.leaving() {
+		ids = append(ids, s.NodeID)
+	}
+	return "", ids
+}
+
+// send moves transcripts to one receiver for about passTime, or until a request fails. It returns their number.
+func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Position) (moved int) {
+	if _, err := s.post(ctx, to, nil, memberTimeout); err != nil { // an offer to a node that is down would be in doubt
+		return 0
+	}
+	repeated := make(map[transcript.Key]bool)
+	for deadline := time.Now().Add(passTime); len(list) > 0; {
+		parts, rest, err := s.Store.Offer(ctx, to, list)
+		if err != nil || len(parts) == 0 {
+			break
+		}
+		stored, err := s.post(ctx, to, parts, sendTimeout)
+		outcomes := outcomesOf(parts, stored, outbound.Unsent(err), repeated)
+		if err = errors.Join(err, s.Store.Settle(context.WithoutCancel(ctx), outcomes)); err != nil {
+			s.Logger.Warn("transcripts were not handed over and will be retried", "to", to, "error", err)
+			break
+		}
+		for _, stored := range outcomes {
+			if stored {
+				moved++
+			}
+		}
+		if list = rest; len(list) > 0 && (time.Now().After(deadline) || !slices.Contains(stored, true)) {
+			list = slices.DeleteFunc(list[:1], func(p transcriptmove.Position) bool { return p.From == nil }) // finish only what is begun
+		}
+	}
+	return moved
+}
+
+// outcomesOf returns the offers that a response settles. stored is nil if there was none. repeated collects the transcripts that the
+// receiver may have from an earlier offer.
+func outcomesOf(parts []transcriptmove.Part, stored []bool, unsent bool, repeated map[transcript.Key]bool) map[transcript.Key]bool {
+	outcomes := make(map[transcript.Key]bool)
+	for i, part := range parts {
+		repeated[part.Key] = repeated[part.Key] || part.Repeated
+		mayHaveArrived := repeated[part.Key] || part.Last() && !unsent
+		switch {
+		case stored == nil && !mayHaveArrived:
+			outcomes[part.Key] = false
+		case stored != nil && (part.Last() || !stored[i]):
+			outcomes[part.Key] = stored[i]
+		}
+	}
+	return outcomes
+}
+
+func (s *Service) post(ctx context.Context, to string, parts []transcriptmove.Part, timeout time.Duration) (stored []bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var peers Peers = s.Regions
+	place, node, otherRegion := strings.Cut(to, membership.RegionSeparator)
+	if !otherRegion {
+		peers, node = s.Members, to
+	}
+	response, err := exchange.Send(ctx, peers, place, movePath, moveMessage{To: node, Parts: parts})
+	if err != nil {
+		return nil, err
+	}
+	if len(response.Stored) != len(parts) {
+		return nil, fmt.Errorf("the response has %d outcomes for %d parts", len(response.Stored), len(parts))
+	}
+	return response.Stored, nil
+}

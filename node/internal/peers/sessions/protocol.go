@@ -1,0 +1,174 @@
+package sessions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+const (
+	searchPath = "/internal/transcripts/search"
+	movePath   = "/internal/transcripts/move"
+)
+
+// searchMessage is the request and the response at searchPath.
+type searchMessage struct {
+	Keys []transcript.Key
+	// WholeRegion asks a node to respond for all members.
+	WholeRegion bool
+	// Emptied is the sender's ID if it stops without transcripts.
+	Emptied string
+	Answer  answer
+}
+
+// answer is what a member or a region has of the transcripts that were asked for.
+type answer struct {
+	Copies []transcriptmove.Copy
+	// Records means that it takes new sessions, and Leaving that it gives its transcripts away.
+	Records, Leaving bool
+	// Receivers are the nodes that take transcripts.
+	Receivers []string
+	// Incomplete means that a member of the region is absent.
+	Incomplete bool
+
+	silentSince time.Time // zero if it has responded, or is known to have nothing
+	earlier     bool      // it runs a release that finds a transcript only at its home
+}
+
+// answers holds the answer of each place.
+type answers map[string]answer
+
+// best returns the highest version of a transcript, and its place.
+func (all answers) best(key transcript.Key) (best transcriptmove.Copy, at string) {
+	for place, a := range all {
+		for _, c := range a.Copies {
+			if c.Key == key && cmp.Or(c.Compare(best.Version), cmp.Compare(place, at)) > 0 {
+				best, at = c, place
+			}
+		}
+	}
+	return best, at
+}
+
+// where returns the places whose answer matches.
+func (all answers) where(matches func(answer) bool) (places []string) {
+	for place, a := range all {
+		if matches(a) {
+			places = append(places, place)
+		}
+	}
+	return places
+}
+
+// mayHideTranscripts reports whether a session must still wait for a place.
+func (a answer) mayHideTranscripts() bool {
+	return a.Incomplete || time.Since(a.silentSince) < transcriptmove.AbsenceLimit
+}
+
+// moveMessage is the request and the response at movePath.
+type moveMessage struct {
+	// To is the receiver. Another region may be behind a load balancer, so any member relays the message.
+	To     string
+	Parts  []transcriptmove.Part
+	Stored []bool
+}
+
+// Routes returns the routes between nodes.
+func (s *Service) Routes() []mux.Route {
+	return []mux.Route{peerRoute(searchPath, s.serveSearch), peerRoute(movePath, s.serveMove)}
+}
+
+func peerRoute[M any](path string, serve func(*http.Request, M) (M, error)) mux.Route {
+	return mux.Route{Pattern: "POST " + path, Access: mux.Peer, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		exchange.Serve(w, r, func(m M) (M, error) { return serve(r, m) })
+	})}
+}
+
+func (s *Service) askMember(ctx context.Context, id string, keys []transcript.Key) (answer, error) {
+	if id == s.NodeID {
+		return s.answerForNode(ctx, keys)
+	}
+	m, err := exchange.Send(ctx, s.Members, id, searchPath, searchMessage{Keys: keys})
+	return m.Answer, err
+}
+
+func (s *Service) askRegion(ctx context.Context, region string, keys []transcript.Key) (answer, error) {
+	m, err := exchange.Send(ctx, s.Regions, region, searchPath, searchMessage{Keys: keys, WholeRegion: true})
+	return m.Answer, err
+}
+
+func (s *Service) serveSearch(r *http.Request, m searchMessage) (response searchMessage, err error) {
+	switch {
+	case len(m.Keys) > maxKeys:
+		err = fmt.Errorf("a search must have at most %d keys, got %d", maxKeys, len(m.Keys))
+	case m.Emptied != "" && membership.FromPeer(r):
+		s.members.markEmptied(m.Emptied)
+	case m.WholeRegion:
+		response.Answer, err = s.answerForRegion(m.Keys), s.Members.Settled()
+	default:
+		response.Answer, err = s.answerForNode(r.Context(), m.Keys)
+	}
+	return response, err
+}
+
+func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a answer, err error) {
+	records, _ := s.Disk()
+	a.Leaving = s.leaving()
+	a.Records = records && !a.Leaving
+	if s.receives() {
+		a.Receivers = []string{s.NodeID}
+	}
+	a.Copies, err = s.Store.Find(ctx, keys)
+	return a, err
+}
+
+func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
+	for _, a := range s.searchMembers(keys...) {
+		total.Copies = append(total.Copies, a.Copies...)
+		total.Receivers = append(total.Receivers, a.Receivers...)
+		total.Incomplete = total.Incomplete || a.mayHideTranscripts()
+	}
+	return total
+}
+
+// searchMembers also returns the former members, as silent.
+func (s *Service) searchMembers(keys ...transcript.Key) answers {
+	all := maps.Clone(s.members.search(keys...))
+	for id, leftAt := range s.Members.Departures() {
+		if since, silent := s.members.silentSince(id); silent && since.Before(leftAt) {
+			leftAt = since
+		}
+		if _, asked := all[id]; !asked {
+			all[id] = answer{silentSince: leftAt}
+		}
+	}
+	return all
+}
+
+func (s *Service) receives() bool {
+	_, room := s.Disk()
+	return s.Moves && room && !s.leaving() && s.Members.Settled() == nil
+}
+
+func (s *Service) serveMove(r *http.Request, m moveMessage) (response moveMessage, err error) {
+	if !membership.FromPeer(r) {
+		return response, errors.New("only other nodes may use this route")
+	}
+	if m.To != s.NodeID {
+		return exchange.Send(r.Context(), s.Members, m.To, movePath, m)
+	}
+	s.receiving.RLock()
+	defer s.receiving.RUnlock()
+	response.Stored, err = s.Store.Accept(r.Context(), m.Parts, s.receives())
+	return response, err
+}

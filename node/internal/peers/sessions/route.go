@@ -1,0 +1,157 @@
+package sessions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/websocket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+const (
+	// headerFound marks a bridged handshake with what the sender has searched: the receiver is the session's node, or in its region.
+	// A node of an earlier release sends none, and the receiver then searches.
+	headerFound = "X-Aquifer-Session-Found"
+	foundNode   = "node"
+	foundRegion = "region"
+
+	// moveWait is how long a handshake waits for a transcript that is moving or about to, and movePoll how often it searches.
+	moveWait = 3 * time.Second
+	movePoll = 100 * time.Millisecond
+)
+
+var errMoving = errors.New("the session's transcript is moving to another node")
+
+// handshake is what decides a socket's route.
+type handshake struct {
+	session string
+	epoch   uint64 // of the transcript that the client resumes, or 0
+	// inRegion means that another region has sent it, so it must not leave this one.
+	inRegion bool
+}
+
+// route is a member or a region.
+type route struct {
+	member, region string
+	// leaving means that the transcript is about to move from there.
+	leaving bool
+}
+
+// Owner implements websocket.Cluster.Owner.
+func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error) {
+	var found string
+	if _, fromNode := cluster.HopOf(r); fromNode {
+		found = r.Header.Get(headerFound)
+	}
+	if found == foundNode {
+		return nil, nil //nolint:nilnil // this node; its store refuses a transcript that has left meanwhile
+	}
+	if err := s.Members.Settled(); err != nil {
+		return nil, err
+	}
+	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(r.URL.Query()), found == foundRegion})
+	switch {
+	case err != nil || to.member == s.NodeID:
+		return nil, err
+	case to.region != "":
+		return bridgeTo(s.Regions, to.region, foundRegion)
+	}
+	return bridgeTo(s.Members, to.member, foundNode)
+}
+
+// EarlierMembers implements websocket.Cluster.Others. The search covers all members but those of an earlier release.
+func (s *Service) EarlierMembers(r *http.Request, _ string) (peers []*websocket.Peer) {
+	if cluster.Forwarded(r.Context()) || !slices.ContainsFunc(s.Members.PeerIDs(), s.members.mayRunEarlierRelease) {
+		return nil
+	}
+	for _, id := range s.members.search().where(func(a answer) bool { return a.earlier }) {
+		if peer := s.Members.SocketPeer(id); peer != nil {
+			peers = append(peers, peer)
+		}
+	}
+	return peers
+}
+
+// resumedEpoch reads parameters that package websocket has validated.
+func resumedEpoch(params url.Values) uint64 {
+	after, _ := protocol.ParseCursor(params.Get(protocol.ParamAfter))
+	epoch, _ := strconv.ParseUint(params.Get(protocol.ParamEpoch), 10, 64)
+	return max(after.Epoch, epoch)
+}
+
+func bridgeTo(peers Peers, id, found string) (*websocket.Peer, error) {
+	peer := peers.SocketPeer(id)
+	if peer == nil {
+		return nil, unavailable(id)
+	}
+	return &websocket.Peer{Address: peer.Address, Sign: func(r *http.Request) {
+		r.Header.Set(headerFound, found)
+		peer.Sign(r)
+	}}, nil
+}
+
+func unavailable(place string) error {
+	return fmt.Errorf("%s may have the session's transcript, but is unavailable and may be restarting", place)
+}
+
+func (s *Service) awaitRoute(ctx context.Context, h handshake) (route, error) {
+	deadline := time.Now().Add(moveWait)
+	for {
+		to, err := s.findRoute(h)
+		moves := errors.Is(err, errMoving) || to.leaving
+		if !moves || time.Now().After(deadline) || !ctxtime.Sleep(ctx, movePoll) {
+			return to, err
+		}
+	}
+}
+
+// findRoute searches the members, and then the other regions if the transcript can be there.
+func (s *Service) findRoute(h handshake) (route, error) {
+	key := transcript.KeyOf(h.session)
+	members, regions := s.searchMembers(key), answers{}
+	near, member := members.best(key)
+	current := func(c transcriptmove.Copy) bool { return c.Epoch >= max(h.epoch, 1) }
+	servesHere := current(near) && !near.Moving
+	// A later epoch here means a gap, unless another region has the client's.
+	if (!servesHere || h.epoch != 0 && near.Epoch != h.epoch) && !h.inRegion && (h.epoch != 0 || s.Regions.Moved()) {
+		regions = s.regions.search(key)
+	}
+	switch far, region := regions.best(key); {
+	case current(far) && !far.Moving && (far.Compare(near.Version) > 0 || far.Epoch == h.epoch && near.Epoch != h.epoch):
+		return route{region: region}, nil
+	case servesHere:
+		return route{member: member, leaving: s.Moves && members[member].Leaving && !near.InUse}, nil
+	case current(near), current(far):
+		return route{}, errMoving
+	}
+	return s.routeUnfound(h, members, regions)
+}
+
+// routeUnfound decides about a session whose transcript no place has reported. A client that resumes waits for every place that may
+// have it. Without a cursor the session is probably new, so it waits only for its home, and only for the time of a restart.
+func (s *Service) routeUnfound(h handshake, members, regions answers) (route, error) {
+	home := s.homeAmong(members.where(func(a answer) bool { return a.Records || time.Since(a.silentSince) < s.RestartTime }), h.session)
+	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
+	switch drainedTo := s.Regions.DrainedTo(); {
+	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):
+		return route{member: home}, nil
+	case h.epoch != 0 && len(absent) > 0:
+		return route{}, unavailable(slices.Min(absent))
+	case home != "" && !members[home].Records:
+		return route{}, unavailable(home)
+	case drainedTo != "" && !h.inRegion:
+		return route{region: drainedTo}, nil
+	}
+	return route{member: cmp.Or(home, s.NodeID)}, nil
+}

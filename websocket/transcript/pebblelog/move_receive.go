@@ -1,0 +1,53 @@
+package pebblelog
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+)
+
+// Accept implements transcriptmove.Store.
+func (m mover) Accept(ctx context.Context, parts []transcriptmove.Part, room bool) ([]bool, error) {
+	return callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (stored []bool, err error) {
+		stored = make([]bool, len(parts))
+		for i, part := range parts {
+			if stored[i], err = t.accept(part, room, m.store.inUse(part.Key)); err != nil {
+				break
+			}
+		}
+		return stored, err
+	})
+}
+
+// accept stores one part. All parts of one version come from the same records, so a repeated one does no harm.
+func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _ error) {
+	old, err := t.headOf(part.Key)
+	s, order := sessionKey(part.Key), old.version().Compare(part.Version)
+	continues := order == 0 && old.Move.Arriving
+	switch {
+	case err != nil:
+		return false, err
+	case order >= 0 && !continues:
+		return true, nil
+	case !room, !part.First && !continues, inUse && old.isWritable(t.now):
+		return false, nil
+	}
+	h := head{Epoch: part.Epoch, Move: move{Count: part.Moves, Arriving: true, ClosedUntil: milliseconds(t.now.Add(traceTime))}}
+	if part.Last() {
+		h = head{}
+		if cbor.Unmarshal(part.Head, &h) != nil {
+			return false, nil //nolint:nilerr // an error would fail the other operations of the batch
+		}
+	}
+	if hasRecords := old.Expires != 0 || old.Move.Arriving; hasRecords && !continues {
+		err = t.remove(s)
+	}
+	for _, record := range part.Records {
+		err = errors.Join(err, t.batch.Set(slices.Concat([]byte{prefixTranscript}, s[:], record[0]), record[1], nil))
+	}
+	return true, errors.Join(err, t.expireAt(s, max(h.Expires, h.Move.ClosedUntil)), t.set(s.prefix(kindHead), &h))
+}
