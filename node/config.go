@@ -117,6 +117,8 @@ type Config struct {
 	holdSet bool `env:"-"`
 	// membershipTimeoutSet and claimTimeoutSet do the same for Cluster.ValkeyTimeoutMS and Remote.TimeoutMS.
 	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
+	// connectRateSet does the same for WebSocket.ConnectRPS.
+	connectRateSet bool `env:"-"`
 }
 
 // AutoInt is a setting that is either a non-negative integer or Auto.
@@ -177,6 +179,15 @@ func (c *Config) hasShutdownTimeout() bool {
 func (c *Config) hasSocketLimit() bool {
 	const defaultLimit = 1000
 	return c.socketLimitSet || c.WebSocket.MaxClientConnections != defaultLimit
+}
+
+// connectRate returns WebSocket.ConnectRPS if the environment or the program has set it, and otherwise 0.
+func (c *Config) connectRate() float64 {
+	const defaultRate = 20
+	if !c.connectRateSet && c.WebSocket.ConnectRPS == defaultRate {
+		return 0
+	}
+	return c.WebSocket.ConnectRPS
 }
 
 // hasMembershipTimeout reports whether the environment or the program has set Cluster.ValkeyTimeoutMS.

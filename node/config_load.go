@@ -152,6 +152,7 @@ const (
 	holdVariable              = "AQUIFER_WS_HOLD_SECONDS"
 	membershipTimeoutVariable = "AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"
 	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
+	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
 )
 
 // complete fills in the defaults that depend on other variables or on the machine.
@@ -161,6 +162,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.holdSet = vars[holdVariable] != ""
 	c.membershipTimeoutSet = vars[membershipTimeoutVariable] != ""
 	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
+	c.connectRateSet = vars[connectRateVariable] != ""
 	c.Cluster.addSpareSecret()
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
@@ -218,6 +220,7 @@ func (c *Config) Print(w io.Writer) error {
 		holdVariable:              c.holdGrace() == 0,
 		membershipTimeoutVariable: !c.hasMembershipTimeout(),
 		claimTimeoutVariable:      !c.hasClaimTimeout(),
+		connectRateVariable:       c.connectRate() == 0,
 	} {
 		if unset {
 			text = strings.Replace(text, "\n"+name, "\n# "+name, 1)

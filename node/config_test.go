@@ -92,7 +92,7 @@ func TestDefaults(t *testing.T) {
 			Enabled: true, Store: "auto", StoreRetrySeconds: 5, StreamPrefix: "aqueduct:ws:", StreamMaxEvents: 10000, StreamTTLSeconds: 86400,
 			StreamMaxBytes: 64 << 20,
 			ReadBatch:      100, ReadBlockMS: 1000, ReaderShards: 8, MaxMessageBytes: 1 << 20, HandshakeTimeoutSeconds: 10, PingIntervalSeconds: 20,
-			ReconnectMaxSeconds: 30, DrainGraceSeconds: 5, MaxClientConnections: 1000, MaxUpstreamConnections: 1000, MaxWaitingConnections: 1000,
+			ReconnectMaxSeconds: 30, DrainGraceSeconds: 5, MaxClientConnections: 1000, MaxUpstreamConnections: 10000, MaxWaitingConnections: 10000,
 			ConnectRPS: 20, SlowStartRPS: 1,
 			DefaultUpstreamProtocol: "aqueduct.v1", HoldSeconds: 60, HoldMaxSessions: 1000, HoldMaxBytes: 8 << 20,
 		},

@@ -31,6 +31,8 @@ const (
 	transcriptTimeout = 2 * time.Second
 	// transcriptDiskDivisor limits one transcript to an eighth of the half of AQUIFER_DB_MAX_BYTES that all may take.
 	transcriptDiskDivisor = 16
+	// maxDefaultSessions is the most client sockets unless AQUIFER_WS_MAX_CLIENT_CONNECTIONS is set.
+	maxDefaultSessions = 10_000
 	// socketCloseTimeout is how long sockets have for their closing handshakes in a shutdown of the default length.
 	socketCloseTimeout = 3 * time.Second
 )
@@ -51,8 +53,9 @@ func (n *Node) addWebSockets(p *parts) error {
 		Store: transcripts.store, Dial: guardedDial(p.egress), Admit: func() *websocket.Overload { return admitSocket(p.gate, transcripts.disk) },
 		AllowHost:       n.cfg.jobRules().AllowsHost,
 		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins,
-		MaxClients: c.MaxClientConnections, MaxUpstreams: c.MaxUpstreamConnections, MaxWaiting: c.MaxWaitingConnections,
-		ConnectRPS: c.ConnectRPS, SlowStartRPS: c.SlowStartRPS, MaxMessageBytes: c.MaxMessageBytes, ReadBatch: c.ReadBatch,
+		MaxClients:   max(c.MaxClientConnections, min(n.portSockets(), maxDefaultSessions)),
+		MaxUpstreams: c.MaxUpstreamConnections, MaxWaiting: c.MaxWaitingConnections,
+		ConnectRPS: n.cfg.connectRate(), SlowStartRPS: c.SlowStartRPS, MaxMessageBytes: c.MaxMessageBytes, ReadBatch: c.ReadBatch,
 		HandshakeTimeout: seconds(c.HandshakeTimeoutSeconds), ReconnectMax: seconds(c.ReconnectMaxSeconds),
 		StoreTimeout: seconds(c.StoreRetrySeconds), PingInterval: seconds(c.PingIntervalSeconds),
 		DefaultUpstreamRaw: c.DefaultUpstreamProtocol == protocol.UpstreamRaw, SharedStore: transcripts.disk == nil,

@@ -29,8 +29,9 @@ type wsCmd struct {
 func (wsCmd) Help() string {
 	return `Measures the memory and CPU of idle sessions and the rate of recorded messages, for a node with each
 transcript store, through a route, which records nothing, and for a bare proxy on the same library.
-With --peer centrifugo, it compares the stores with Centrifugo, and also times how all sessions reconnect.
-The exit code is 1 only if the measurement failed or a message was lost, repeated or reordered.`
+With --peer centrifugo, it compares the stores with Centrifugo, and also times how all sessions reconnect at once.
+The stores run with the default limits, which --env can raise.
+The exit code is 1 only if the measurement failed, a session was closed, or a message was lost, repeated or reordered.`
 }
 
 // Validate checks the flags.

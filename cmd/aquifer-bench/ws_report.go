@@ -65,7 +65,7 @@ func centrifugoChecks(results []wsResult) (list []check) {
 func (rep wsReport) write(w io.Writer) error {
 	idle := table{head: []string{"proxy", "idle sessions", "RSS KB/session", "live KB/session", "idle cores"}}
 	active := table{head: []string{"proxy", "messages/s", "(min-max)", "to " + rep.Results[0].Proxy, "CPU µs/message"}}
-	reconnect := table{head: []string{"proxy", "sessions that reconnect", "seconds", "CPU seconds"}}
+	reconnect := table{head: []string{"proxy", "sessions that reconnect", "seconds", "CPU seconds", "slowest live round trip"}}
 	for _, r := range rep.Results {
 		for _, m := range r.Idle {
 			idle.add(r.Proxy, fmt.Sprint(m.Sessions), fmt.Sprintf("%.1f", m.RSS/1e3), fmt.Sprintf("%.1f", m.Live/1e3), fmt.Sprintf("%.4f", m.Cores))
@@ -73,7 +73,8 @@ func (rep wsReport) write(w io.Writer) error {
 		active.add(r.Proxy, fmt.Sprintf("%.0f", r.Rate.Median), fmt.Sprintf("%.0f-%.0f", r.Rate.Min, r.Rate.Max),
 			r.Ratio.withRange(), fmt.Sprintf("%.1f", r.CPUMicros.Median))
 		if m := r.Reconnect; m.Sessions > 0 {
-			reconnect.add(r.Proxy, fmt.Sprint(m.Sessions), m.Seconds.withRange(), fmt.Sprintf("%.2f", m.CPUSeconds.Median))
+			reconnect.add(r.Proxy, fmt.Sprint(m.Sessions), m.Seconds.withRange(), fmt.Sprintf("%.2f", m.CPUSeconds.Median),
+				fmt.Sprintf("%.2f s", m.BystanderSeconds))
 		}
 	}
 	fmt.Fprintln(w, rep.Machine)

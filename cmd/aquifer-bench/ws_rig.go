@@ -54,15 +54,7 @@ func (c *wsCmd) withProxy(ctx context.Context, name string, measure func(*wsRig)
 }
 
 func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name string) (_ *dispatcher, err error) {
-	const unlimited = "1000000" // connection limits are not under test
-	env := map[string]string{
-		"AQUIFER_WS_STORE":                    name,
-		"AQUIFER_WS_MAX_CLIENT_CONNECTIONS":   unlimited,
-		"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS": unlimited,
-		"AQUIFER_WS_MAX_WAITING_CONNECTIONS":  unlimited,
-		"AQUIFER_WS_CONNECT_RPS":              unlimited,
-		"AQUIFER_WS_SLOW_START_RPS":           unlimited,
-	}
+	env := map[string]string{"AQUIFER_WS_STORE": name}
 	maps.Copy(env, c.env())
 	setup := nodeSetup{env: env}
 	switch name {
@@ -70,6 +62,7 @@ func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name stri
 		return servers.startSelf(ctx, "ws-proxy", c.env())
 	case wsRoute:
 		delete(env, "AQUIFER_WS_STORE")
+		env["AQUIFER_WS_MAX_CLIENT_CONNECTIONS"] = "1000000" // the default for routes is 1,000
 		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+s.backend)
 	case wsCentrifugo:
 		if s.valkey, err = servers.startValkey(ctx); err != nil {

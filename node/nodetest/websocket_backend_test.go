@@ -30,7 +30,7 @@ func TestWebSocketCeilingsAndQueuePositions(t *testing.T) {
 			t.Errorf("the header is %v", resp.header)
 		}
 		want := websocket.Health{
-			Enabled: true, Clients: 3, ActiveUpstreams: 1, Waiting: 2, MaxClientConnections: 4, MaxUpstreamConnections: 1000,
+			Enabled: true, Clients: 3, ActiveUpstreams: 1, Waiting: 2, MaxClientConnections: 4, MaxUpstreamConnections: 10000,
 			EffectiveMaxUpstreams: 1, ConnectRPS: 20, SlowStartRPS: 1, CurrentRampRPS: 2, EffectiveConnectRPS: 2,
 		}
 		if got := *wsHealth(s, n.URL()); got != want {
