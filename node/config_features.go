@@ -213,6 +213,7 @@ type WebSocketConfig struct {
 
 	Store             string `env:"AQUIFER_WS_STORE" envDefault:"auto" oneof:"auto,valkey,pebble" doc:"Where transcripts are kept; auto is valkey if AQUIFER_VALKEY_URL is set, else pebble, in DB_PATH/websocket."`
 	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013."`
+	AllowUnrecorded   bool   `env:"AQUIFER_WS_ALLOW_UNRECORDED" envDefault:"false" doc:"Serves clients that send on_store_failure=relay without recording while the store is unavailable."`
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
 	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"Entries that a transcript keeps at least, within its size limit; older ones are trimmed."`
 	StreamMaxBytes    int64  `env:"AQUIFER_WS_STREAM_MAX_BYTES" envDefault:"67108864" unit:"bytes" min:"0" max:"1099511627776" doc:"Size above which a transcript's oldest entries are trimmed; 0 for no limit. A small Valkey or disk lowers it."`

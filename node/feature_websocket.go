@@ -52,7 +52,7 @@ func (n *Node) addWebSockets(p *parts) error {
 	cfg := websocket.Config{
 		Store: transcripts.store, Dial: guardedDial(p.egress), Admit: func() *websocket.Overload { return admitSocket(p.gate, transcripts.disk) },
 		AllowHost:       n.cfg.jobRules().AllowsHost,
-		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins,
+		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins, AllowUnrecorded: c.AllowUnrecorded,
 		MaxClients:   max(c.MaxClientConnections, min(n.portSockets(), maxDefaultSessions)),
 		MaxUpstreams: c.MaxUpstreamConnections, MaxWaiting: c.MaxWaitingConnections,
 		ConnectRPS: n.cfg.connectRate(), SlowStartRPS: c.SlowStartRPS, MaxMessageBytes: c.MaxMessageBytes, ReadBatch: c.ReadBatch,

@@ -27,6 +27,8 @@ type Config struct {
 	// SharedStore means that other servers use the same Store. A backend connection of another process then counts as lost
 	// only if that process does not respond through the store.
 	SharedStore bool
+	// AllowUnrecorded serves the clients that send on_store_failure=relay while the Store is unavailable.
+	AllowUnrecorded bool
 	// Dial opens the connections to backends. Clients choose the address, so it should guard private networks.
 	Dial DialFunc
 	// SessionContext derives the context that Dial gets for a session. It may be nil.

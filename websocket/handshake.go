@@ -34,7 +34,9 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 		return rejected
 	}
 	if s.cfg.Admit != nil {
-		if o := s.cfg.Admit(); o != nil {
+		o := s.cfg.Admit()
+		q.diskFull = o.concernsDisk()
+		if o != nil && (!q.relay || !q.diskFull) {
 			return overloaded(o)
 		}
 	}
@@ -57,19 +59,19 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 
 // start makes the checks that need the store or a slot, and upgrades.
 func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *session.Session) (started bool, _ *rejection) {
-	var state transcript.State
-	err := s.openings.Do(r.Context(), func(ctx context.Context) (err error) {
-		state, err = s.cfg.Store.Open(ctx, q.session)
-		return err
-	})
+	state, err := s.open(r.Context(), &q)
 	if err != nil {
 		if r.Context().Err() == nil {
 			s.shared.Warn("websocket transcript unavailable", "error", err)
 		}
-		return false, unavailable("the transcript store is unavailable")
+		if !q.relay || r.Context().Err() != nil || sess.FollowsOnly() || s.unmarked.full() {
+			return false, unavailable("the transcript store is unavailable")
+		}
 	}
 	after, ok := q.resume(state.Bounds)
-	if !ok {
+	if err != nil {
+		after, state = q.after, transcript.State{}
+	} else if !ok {
 		return false, s.reportGap(w, r, q, replayGap(state.Bounds))
 	}
 	place, rejected := s.reserveFor(sess.FollowsOnly())
@@ -90,9 +92,37 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		return false, invalid(err)
 	}
 	sess.OnClientLeft = func() { s.vacate(place) }
+	if q.relay {
+		sess.OnUnrecorded = func(span session.Span) <-chan struct{} { return s.markLater(sessionSpan{q.session, span}) }
+	}
 	sess.Start(client, after, state, ticket, func() { s.release(place) })
 	s.occupy(place, sess)
 	return true, nil
+}
+
+// open reads the state of the transcript. If the client returns from an unrecorded span, it moves q's cursor before that span's marker.
+func (s *Server) open(ctx context.Context, q *request) (state transcript.State, err error) {
+	if q.diskFull {
+		return state, transcript.ErrFull
+	}
+	if q.relay {
+		var cancel context.CancelFunc
+		ctx, cancel = s.whileStoreResponds(ctx)
+		defer cancel()
+	}
+	err = s.openings.Do(ctx, func(ctx context.Context) (err error) {
+		span, unrecorded := session.SpanOf(q.after)
+		if !unrecorded || !q.relay {
+			state, err = s.cfg.Store.Open(ctx, q.session)
+			return err
+		}
+		var before protocol.Cursor
+		if state, before, err = s.shared.MarkSpan(ctx, q.session, span); err == nil {
+			q.after, q.epoch = before, nil
+		}
+		return err
+	})
+	return state, err
 }
 
 // resume returns the position after which the replay starts, and false if the client would miss something.

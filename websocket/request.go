@@ -24,6 +24,8 @@ type request struct {
 	gapMessage   bool    // a replay gap is reported on the socket
 	heartbeats   bool
 	parts        bool // long messages are sent in parts
+	relay        bool // the session may be unrecorded
+	diskFull     bool // the store must not grow
 	upstream     *url.URL
 	raw          bool     // the backend does not speak aqueduct.v1
 	subprotocols []string // for a raw backend
@@ -45,6 +47,7 @@ func (s *Server) parse(r *http.Request) (request, *rejection) {
 	if err != nil {
 		return q, invalid(err)
 	}
+	q.relay = q.relay && s.cfg.AllowUnrecorded
 	named := r.Header.Get(protocol.HeaderUpstreamURL)
 	if named == "" && s.cfg.DefaultUpstream == "" {
 		return q, invalid(errors.New(protocol.HeaderUpstreamURL + " is required"))
@@ -106,6 +109,10 @@ func parseQuery(raw string) (q request, err error) {
 	}
 	if q.parts, err = parseSwitch(params, "parts"); err != nil {
 		return q, err
+	}
+	onFailure := params.Get(protocol.ParamOnStoreFailure)
+	if q.relay = onFailure == protocol.OnStoreFailureRelay; onFailure != "" && !q.relay {
+		return q, fmt.Errorf("on_store_failure must be %q or absent, got %.64q", protocol.OnStoreFailureRelay, onFailure)
 	}
 	onGap := params.Get(protocol.ParamOnGap)
 	if q.gapMessage = onGap == protocol.OnGapMessage; onGap != "" && !q.gapMessage {

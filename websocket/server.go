@@ -35,6 +35,7 @@ type Server struct {
 	cfg        Config
 	shared     *session.Shared
 	options    socket.Options // of client sockets
+	unmarked   unmarkedSpans
 	openings   *gate.Gate
 	handshakes *prometheus.CounterVec
 	// lifetime ends when the server drains and has no client left.

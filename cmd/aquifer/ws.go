@@ -28,14 +28,15 @@ type wsCommand struct {
 
 // wsConnectCommand is the interactive client.
 type wsConnectCommand struct {
-	Upstream nonEmpty        `placeholder:"URL" help:"The backend's ws or wss URL (default: the node's AQUIFER_WS_DEFAULT_UPSTREAM)."`
-	Raw      bool            `help:"The backend is a plain WebSocket server that does not speak aqueduct.v1."`
-	Session  nonEmpty        `placeholder:"ID" help:"The session to open or resume (default: a new random one)."`
-	After    protocol.Cursor `placeholder:"CURSOR" help:"Replay only what follows this cursor (default: everything)."`
-	Header   []string        `sep:"none" placeholder:"'NAME: VALUE'" help:"A header for the handshake. May be repeated."`
-	Wait     time.Duration   `default:"1s" placeholder:"TIME" help:"After the input ends, exit once nothing has arrived for this long (default: ${default})."`
-	JSON     bool            `name:"json" help:"Print each message as a line of JSON."`
-	Target   nodeFlags       `embed:""`
+	Upstream        nonEmpty        `placeholder:"URL" help:"The backend's ws or wss URL (default: the node's AQUIFER_WS_DEFAULT_UPSTREAM)."`
+	Raw             bool            `help:"The backend is a plain WebSocket server that does not speak aqueduct.v1."`
+	AllowUnrecorded bool            `help:"Continue without recording while the node's store is unavailable."`
+	Session         nonEmpty        `placeholder:"ID" help:"The session to open or resume (default: a new random one)."`
+	After           protocol.Cursor `placeholder:"CURSOR" help:"Replay only what follows this cursor (default: everything)."`
+	Header          []string        `sep:"none" placeholder:"'NAME: VALUE'" help:"A header for the handshake. May be repeated."`
+	Wait            time.Duration   `default:"1s" placeholder:"TIME" help:"After the input ends, exit once nothing has arrived for this long (default: ${default})."`
+	JSON            bool            `name:"json" help:"Print each message as a line of JSON."`
+	Target          nodeFlags       `embed:""`
 }
 
 func (c *wsConnectCommand) Run(p *process) error {
@@ -63,6 +64,7 @@ func (c *wsConnectCommand) Run(p *process) error {
 func (c *wsConnectCommand) config() (wsclient.Config, error) {
 	cfg := wsclient.Config{
 		SessionID: cmp.Or(string(c.Session), rand.Text()), Upstream: string(c.Upstream), Raw: c.Raw, After: c.After, Header: http.Header{},
+		AllowUnrecorded: c.AllowUnrecorded,
 	}
 	if c.Wait < 0 {
 		return cfg, fail(exitUsage, "--wait must not be negative, got %v", c.Wait)
@@ -173,7 +175,7 @@ func (con *wsConsole) handle(e protocol.Envelope) error {
 	con.opened = true
 	defer con.update(func() {
 		if e.Type == protocol.TypeStatus {
-			con.replayed = con.replayed || e.State == protocol.StateReplayComplete
+			con.replayed = con.replayed || e.State == protocol.StateReplayComplete || e.State == protocol.StateUnrecorded
 			con.connected = e.State == protocol.StateConnected || con.connected && e.State != protocol.StateReconnecting
 		}
 	})

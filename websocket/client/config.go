@@ -32,6 +32,9 @@ type Config struct {
 	Subprotocols []string
 	// After is the cursor to resume from. Zero replays everything that the transcript holds.
 	After protocol.Cursor
+	// AllowUnrecorded keeps the session working while the node's store is unavailable, if the node allows that too. The handler
+	// then gets the status unrecorded, and maybe_executed for each unconfirmed command that is not safe to resend.
+	AllowUnrecorded bool
 	// Token authenticates the client to the node, and does not reach the backend. Empty means the variable AQUIFER_TOKEN.
 	Token string
 	// Header is sent with each handshake. The node forwards it to the backend.

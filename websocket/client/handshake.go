@@ -21,6 +21,9 @@ func (s *socket) dial(ctx context.Context) (*websocket.Conn, error) {
 	query.Set(protocol.ParamSessionID, cfg.SessionID)
 	query.Set(protocol.ParamAfter, s.client.Cursor().String())
 	query.Set(protocol.ParamHeartbeat, "true")
+	if cfg.AllowUnrecorded {
+		query.Set(protocol.ParamOnStoreFailure, protocol.OnStoreFailureRelay)
+	}
 	u.RawQuery = query.Encode()
 
 	header := cfg.Header.Clone()

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -17,6 +18,9 @@ type outbox struct {
 	mu       sync.Mutex // guards all below
 	commands []queued
 	last     uint64 // the number of the newest command
+	// The highest numbers that were sent: on this connection, on any, and on any that was unrecorded.
+	sent, everSent, relayed uint64
+	unrecorded              bool // the state of this connection
 }
 
 type queued struct {
@@ -51,11 +55,34 @@ func (o *outbox) add(ctx context.Context, closed <-chan struct{}, id string, mes
 	}
 	o.last++
 	o.commands = append(o.commands, queued{o.last, id, message})
+	o.wakeWriter()
+	return nil
+}
+
+func (o *outbox) wakeWriter() {
 	select {
 	case o.added <- struct{}{}:
 	default:
 	}
-	return nil
+}
+
+// rewind makes the writer start again at the oldest command. It returns everSent and relayed.
+func (o *outbox) rewind(unrecorded bool) (everSent, relayed uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sent, o.unrecorded = 0, unrecorded
+	o.wakeWriter()
+	return o.everSent, o.relayed
+}
+
+// oldest returns the ID of the oldest command, unless its number is above n.
+func (o *outbox) oldest(n uint64) (id string, found bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.commands) == 0 || o.commands[0].number > n {
+		return "", false
+	}
+	return o.commands[0].id, true
 }
 
 // remove drops a command and reports whether it was queued.
@@ -76,15 +103,21 @@ func (o *outbox) index(id string) int {
 	return slices.IndexFunc(o.commands, func(q queued) bool { return q.id == id })
 }
 
-// after returns the oldest command with a number above n.
-func (o *outbox) after(n uint64) (queued, bool) {
+// next returns the next message to write, and counts it as sent.
+func (o *outbox) next() ([]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	i, _ := slices.BinarySearchFunc(o.commands, n+1, func(q queued, n uint64) int { return cmp.Compare(q.number, n) })
+	i, _ := slices.BinarySearchFunc(o.commands, o.sent+1, func(q queued, n uint64) int { return cmp.Compare(q.number, n) })
 	if i == len(o.commands) {
-		return queued{}, false
+		return nil, false
 	}
-	return o.commands[i], true
+	q := o.commands[i]
+	o.sent, o.everSent = q.number, max(o.everSent, q.number)
+	if !o.unrecorded {
+		return q.message, true
+	}
+	o.relayed = q.number
+	return bytes.Replace(q.message, []byte(protocol.TypeCommand), []byte(protocol.TypeRelay), 1), true // the type comes first
 }
 
 func (o *outbox) bytes() (total int) {

@@ -26,11 +26,17 @@ type socket struct {
 	healthy     bool      // the connection made progress or lasted, so the backoff starts over
 	unavailable bool      // the handshake got 503 with Retry-After
 	notBefore   time.Time // the earliest next attempt that the node has asked for
+	sentBefore  uint64    // the last command that was sent on an earlier connection
 	failure     string    // why the node gave up on the backend; empty if it has not
 }
 
 // run returns a *lostError if the client should reconnect, and ErrClosed if the session has ended normally.
 func (s *socket) run(ctx context.Context) error {
+	var relayed uint64
+	s.sentBefore, relayed = s.client.outbox.rewind(false)
+	if err := s.abandon(relayed); err != nil {
+		return err
+	}
 	live, lose := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer lose(nil)
 	s.watchdog = &watchdog{timeout: s.client.cfg.IdleTimeout, outbox: s.client.outbox, lose: lose}
@@ -68,8 +74,8 @@ func (s *socket) run(ctx context.Context) error {
 
 // writeTo sends every queued command once, until ctx ends or a write fails. The reader reports a failed connection.
 func (o *outbox) writeTo(ctx context.Context, conn *websocket.Conn) {
-	for sent := uint64(0); ctx.Err() == nil; {
-		q, found := o.after(sent)
+	for ctx.Err() == nil {
+		message, found := o.next()
 		if !found {
 			select {
 			case <-o.added:
@@ -78,10 +84,9 @@ func (o *outbox) writeTo(ctx context.Context, conn *websocket.Conn) {
 			continue
 		}
 		// A canceled write would drop the connection without a close frame.
-		if conn.Write(context.WithoutCancel(ctx), websocket.MessageText, q.message) != nil {
+		if conn.Write(context.WithoutCancel(ctx), websocket.MessageText, message) != nil {
 			return
 		}
-		sent = q.number
 	}
 }
 
@@ -106,12 +111,15 @@ func (s *socket) receive(data []byte) error {
 		c.setCursor(e.StreamID)
 		s.healthy = true
 		return nil
-	case protocol.TypeCommandRecorded:
+	case protocol.TypeCommandRecorded, protocol.TypeCommandRelayed:
 		if !c.outbox.remove(e.MessageID) {
 			return nil
 		}
 		s.healthy = true
 	case protocol.TypeStatus:
+		if e.State == protocol.StateUnrecorded {
+			return s.receiveUnrecorded(e)
+		}
 		s.receiveStatus(e)
 	case protocol.TypeError:
 		return s.receiveError(e)
@@ -130,6 +138,31 @@ func (s *socket) receiveStatus(e protocol.Envelope) {
 	case protocol.StateServerDraining:
 		s.holdOff(time.Duration(e.RetryAfterMS) * time.Millisecond)
 	}
+}
+
+// receiveUnrecorded sends the commands again that the node has dropped. It cannot deduplicate those of earlier connections.
+func (s *socket) receiveUnrecorded(e protocol.Envelope) error {
+	if err := s.handle(e); err != nil {
+		return err
+	}
+	s.client.setCursor(e.StreamID)
+	if err := s.abandon(s.sentBefore); err != nil {
+		return err
+	}
+	s.client.outbox.rewind(true)
+	return nil
+}
+
+// abandon reports the unconfirmed commands up to a number as maybe_executed, and drops them.
+func (s *socket) abandon(upTo uint64) error {
+	o := s.client.outbox
+	for id, found := o.oldest(upTo); found; id, found = o.oldest(upTo) {
+		if err := s.handle(protocol.Envelope{Type: protocol.TypeError, Reason: protocol.ReasonMaybeExecuted, MessageID: id}); err != nil {
+			return err
+		}
+		o.remove(id)
+	}
+	return nil
 }
 
 func (s *socket) receiveError(e protocol.Envelope) error {

@@ -115,6 +115,7 @@ export function rawMessage(payload) {
  * @property {string} sessionId Names the transcript. Anyone who knows it can replay the session.
  * @property {string} [after] The cursor to resume from. By default everything that the transcript holds is replayed.
  * @property {string} [token] Authenticates the client to the node. In Node.js, the default is the variable AQUIFER_TOKEN.
+ * @property {boolean} [allowUnrecorded] Continues without recording while the node's store is unavailable, if the node allows it.
  * @property {string[]} [subprotocols] Offered to a raw backend. The status connected names its choice.
  * @property {new (url: string, protocol: string | string[]) => Socket} [WebSocket] The constructor to use instead of the global one.
  * @property {(url: string, protocol: string | string[]) => Socket} [createSocket] Opens each socket, for example to add headers.
@@ -132,7 +133,7 @@ export function rawMessage(payload) {
  * A message from the node. Its type determines which fields it has.
  *
  * @typedef {object} Message
- * @property {"ack" | "event" | "loss" | "command_recorded" | "status" | "error"} type
+ * @property {"ack" | "event" | "loss" | "command_recorded" | "command_relayed" | "status" | "error"} type
  * @property {string} [message_id]
  * @property {string} [stream_id] The position in the transcript.
  * @property {unknown} [payload]
@@ -167,6 +168,7 @@ export function rawMessage(payload) {
  * @typedef {object} Connection
  * @property {Run} run
  * @property {Socket} [socket]
+ * @property {boolean} [unrecorded]
  * @property {number} openedAt
  * @property {boolean} healthy It has made progress, so the backoff starts over.
  * @property {number} notBefore The earliest next attempt that the node has asked for.
@@ -177,6 +179,8 @@ export function rawMessage(payload) {
  * @property {string} parts The start of a long message.
  */
 
+/** @typedef {{ message: string, firstSentOn?: Connection, relayed?: boolean }} Command */
+
 export class Session {
   /** @type {Options & typeof DEFAULTS} */
   #options;
@@ -186,7 +190,7 @@ export class Session {
   /** @type {NonNullable<Options["createSocket"]>} */
   #createSocket;
   #cursor;
-  /** @type {Map<string, string>} */
+  /** @type {Map<string, Command>} */
   #pending = new Map(); // unrecorded commands by ID, oldest first
   /** @type {Set<string | undefined>} */
   #reported = new Set(); // stream IDs already reported as maybe_executed, oldest first
@@ -219,6 +223,7 @@ export class Session {
     this.#url.searchParams.set("on_gap", "message"); // a browser cannot read status 409
     this.#url.searchParams.set("heartbeat", "true"); // nor see pings
     this.#url.searchParams.set("parts", "true"); // nor see the progress of a long message
+    if (options.allowUnrecorded) this.#url.searchParams.set("on_store_failure", "relay");
     const { process } = /** @type {{ process?: { env?: Record<string, string | undefined> } }} */ (globalThis);
     const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
     const others = [...(token ? [TOKEN_PREFIX + base64url(token)] : []), ...(options.subprotocols ?? [])];
@@ -275,9 +280,10 @@ export class Session {
     if (size > maxMessageBytes) throw new RangeError(`a command must have at most ${maxMessageBytes} bytes, got ${size}`);
     if (this.#pending.has(id)) return id;
     if (this.#pending.size >= maxPending) throw new RangeError(`${maxPending} commands are still unrecorded (maxPending)`);
-    this.#pending.set(id, message);
+    const command = { message };
+    this.#pending.set(id, command);
     if (this.#connection?.openedAt) {
-      this.#connection.socket?.send(message);
+      transmit(this.#connection, command);
       if (this.#pending.size === 1) this.#watchSilence(this.#connection);
     }
     return id;
@@ -372,10 +378,28 @@ export class Session {
     })();
   }
 
+  /**
+   * Sends the unconfirmed commands. One that the node could not recognize as a repeat is reported as maybe_executed instead.
+   *
+   * @param {Connection} connection
+   */
+  #sendPending(connection) {
+    const { run, unrecorded } = connection;
+    for (const [id, command] of this.#pending) {
+      if (command.relayed || (unrecorded && command.firstSentOn !== connection)) {
+        this.#enqueue(() => {
+          if (this.#run === run && this.#pending.delete(id)) this.#deliver(run, { type: "error", reason: "maybe_executed", message_id: id });
+        });
+      } else {
+        transmit(connection, command);
+      }
+    }
+  }
+
   /** @param {Connection} connection */
   #opened(connection) {
     connection.openedAt = Date.now();
-    for (const message of this.#pending.values()) connection.socket?.send(message);
+    this.#sendPending(connection);
     connection.silentSince = connection.openedAt;
     this.#watchSilence(connection);
   }
@@ -437,6 +461,12 @@ export class Session {
    */
   #apply(connection, message) {
     switch (`${message.type} ${(message.type === "status" ? message.state : message.reason) ?? ""}`.trim()) {
+      case "status unrecorded":
+        this.#cursor = /** @type {string} */ (message.stream_id);
+        connection.unrecorded = true;
+        this.#sendPending(connection); // the node has dropped them
+        break;
+      case "command_relayed":
       case "command_recorded":
         connection.healthy = true;
         return this.#pending.delete(message.message_id ?? "");
@@ -523,7 +553,7 @@ export class Session {
     const dueAt = Date.now() + delay;
     const expire = () => this.#retry(connection, new Error(`no message from the node for ${Date.now() - silentSince} ms`));
     this.#setTimer(delay, () => {
-      const bytes = [...this.#pending.values()].reduce((sum, command) => sum + byteLength(command), 0);
+      const bytes = [...this.#pending.values()].reduce((sum, command) => sum + byteLength(command.message), 0);
       const upload = 1000 * Math.floor(bytes / UPLOAD_BYTES_PER_SECOND);
       const catchUp = Date.now() - dueAt > LATE_TIMER_MS ? CATCH_UP_MS : 0;
       const extension = Math.max(Math.min(upload, silentSince + DEFAULTS.confirmTimeoutMs - Date.now()), catchUp);
@@ -599,6 +629,16 @@ export class Session {
     if (code === undefined) socket?.close();
     else socket?.close(code);
   }
+}
+
+/**
+ * @param {Connection} connection
+ * @param {Command} command
+ */
+function transmit(connection, command) {
+  command.firstSentOn ??= connection;
+  command.relayed = connection.unrecorded === true;
+  connection.socket?.send(command.relayed ? command.message.replace('"type":"command"', '"type":"relay"') : command.message);
 }
 
 /** @param {string | URL} address */

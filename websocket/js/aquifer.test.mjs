@@ -434,3 +434,24 @@ test("an unavailable session is retried every few seconds", (t) => {
     f.fire(1000, 5000);
   }
 });
+
+test("no command is repeated into or out of an unrecorded socket", (t) => {
+  const f = start(t, { allowUnrecorded: true, after: "7-3" });
+  assert.equal(f.socket.url.searchParams.get("on_store_failure"), "relay");
+  f.open();
+  f.session.send(1, "earlier");
+  f.reconnect();
+  f.session.send(1, "dropped");
+  const sent = [];
+  f.socket.send = (text) => sent.push(`${JSON.parse(text).type} ${JSON.parse(text).message_id}`);
+  f.receive(status("unrecorded", { stream_id: "2-0" }), { type: "command_relayed", message_id: "dropped" }, event("a", "2-2"));
+  f.session.send(1, "unconfirmed");
+  assert.deepEqual(sent, ["relay dropped", "relay unconfirmed"]);
+  f.drop();
+  f.session.send(1, "later");
+  f.fire();
+  f.open();
+  assert.equal(f.after(), "2-2");
+  assert.deepEqual(f.socket.sent, ["later"]);
+  assert.deepEqual(f.handled, ["maybe_executed earlier", "command_relayed dropped", "event a", "maybe_executed unconfirmed"]);
+});

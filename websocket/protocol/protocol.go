@@ -15,6 +15,9 @@ const (
 	// ParamOnGap set to OnGapMessage reports a replay gap on the socket instead of with status 409, which a browser cannot read.
 	ParamOnGap   = "on_gap"
 	OnGapMessage = "message"
+	// ParamOnStoreFailure set to OnStoreFailureRelay accepts StateUnrecorded.
+	ParamOnStoreFailure = "on_store_failure"
+	OnStoreFailureRelay = "relay"
 	// ParamHeartbeat set to "true" asks for messages of TypeHeartbeat.
 	ParamHeartbeat = "heartbeat"
 )
@@ -59,6 +62,9 @@ const (
 	// TypeLoss is a recorded marker: backend messages may be missing at this position. It has a stream_id and a reason. With a
 	// raw backend it also means that the connection and its state are gone.
 	TypeLoss Type = "loss"
+	// TypeRelay replaces TypeCommand after StateUnrecorded, and must never be resent. TypeCommandRelayed confirms it.
+	TypeRelay          Type = "relay"
+	TypeCommandRelayed Type = "command_relayed"
 	// TypeHeartbeat is the node's first message after ParamHeartbeat, and is repeated every 5 s. It is not recorded.
 	TypeHeartbeat Type = "heartbeat"
 )
@@ -75,6 +81,8 @@ const (
 	StateConnected      State = "connected"       // with generation
 	StateReconnecting   State = "reconnecting"    // with reason and retry_after_ms
 	StateServerDraining State = "server_draining" // with reason and retry_after_ms
+	// StateUnrecorded means that the socket records nothing more. Its stream_id becomes the client's cursor.
+	StateUnrecorded State = "unrecorded"
 )
 
 // Reason is the machine-readable cause in an error message, a status message or a close frame.

@@ -49,6 +49,13 @@ func (g *Gate) Do(ctx context.Context, call func(context.Context) error) error {
 	return err
 }
 
+// SinceSuccess returns the time since a call last succeeded.
+func (g *Gate) SinceSuccess() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return time.Since(g.succeededAt)
+}
+
 func (g *Gate) enter(ctx context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -81,6 +81,9 @@ func (m *Merge) StreamID(position protocol.Cursor) protocol.Cursor {
 // Replaying reports whether entries from before the handshake are yet to be read.
 func (m *Merge) Replaying() bool { return m.tail.Compare(m.replayEnd) < 0 }
 
+// Complete reports whether every known entry has been read.
+func (m *Merge) Complete() bool { return m.tail.Seq >= m.newest }
+
 // Bytes returns the size of the buffered entries.
 func (m *Merge) Bytes() int { return m.bytes }
 

@@ -155,6 +155,9 @@ func (b *backend) mustWait() bool {
 
 // clientsBehind reports whether so much is undelivered that the reader must stop.
 func (b *backend) clientsBehind() bool {
+	if b.bypass.Active() {
+		return b.client.NoticesFull()
+	}
 	unrecorded := b.recorder.UnrecordedEvents()
 	if b.backlog.NearTrimming(unrecorded.bytes) {
 		return true
@@ -187,6 +190,7 @@ func (b *backend) forward() bool {
 	}
 	written := b.outbox.Shift()
 	b.recorder.Forwarded(&written)
+	b.bypass.Forwarded(&written)
 	return true
 }
 

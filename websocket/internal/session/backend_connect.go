@@ -159,6 +159,9 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 		b.detach(err, failures+1)
 	})
 	b.recorder.Claim()
+	if b.bypass.Active() {
+		b.StartForwarding()
+	}
 	b.mon.Broadcast()
 }
 
@@ -177,11 +180,12 @@ func (b *backend) detach(err error, failures int) {
 	if closed, ok := errors.AsType[websocket.CloseError](err); ok && protocol.EndsSession(int(closed.Code)) {
 		b.life.End(backendClosed(closed.Code, closed.Reason))
 	}
-	b.mon.Unlock()
 	reason := protocol.ReasonBackendLost
 	if errors.Is(err, errBadMessage) {
 		reason = protocol.ReasonBackendProtocol
 	}
+	b.bypass.ReportLoss(reason)
+	b.mon.Unlock()
 	ticket := b.backOff(reason, reconnectDelay(failures, b.ReconnectMax, 0, rand.Float64()))
 	b.connect(ticket, failures)
 }

@@ -28,6 +28,7 @@ type client struct {
 	stale       bool          // the store has signalled an append before Start
 	delivering  bool          // the delivery worker runs
 	writing     int           // the size of the payload that is being written
+	noticeBytes int           // the payloads among the notices, which only the bypass sends
 	largePages  bool          // the next page of the transcript is likely to be large
 	unconfirmed []string      // the IDs whose maybe_executed was written
 	draining    bool
@@ -38,7 +39,11 @@ type client struct {
 func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcript.Bounds, onLeft func()) {
 	c.conn, c.onLeft = conn, onLeft
 	c.backlog.Deliver(after, 0)
-	c.merge = replay.New(after, bounds, maxQueueBytes)
+	if bounds == (transcript.Bounds{}) { // there is no transcript to replay
+		c.merge = new(replay.Merge)
+	} else {
+		c.merge = replay.New(after, bounds, maxQueueBytes)
+	}
 	c.largePages = bounds.Newest > after.Seq
 	if c.stale {
 		c.merge.Wake()
@@ -64,7 +69,7 @@ func (c *client) read() {
 }
 
 func (c *client) onMessage(kind websocket.MessageType, data []byte) {
-	e, err := parse(kind, data, (*protocol.Envelope).CheckClient)
+	e, err := parse(kind, data, checkCommand)
 	if err == nil && c.raw {
 		_, _, err = protocol.RawMessage(e.Payload)
 	}
@@ -77,7 +82,9 @@ func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	case c.life.Ending() || c.left: // the client gets no command_recorded, so it sends the command again on its next socket
 	case err != nil:
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
-	case c.draining:
+	case e.Type == protocol.TypeRelay && !c.bypass.Active():
+		c.reject(e.MessageID, protocol.ReasonInvalidMessage, `type must be "command" while the socket is recorded, got "relay"`)
+	case c.draining && !c.bypass.Active():
 		c.reject(e.MessageID, protocol.ReasonDraining, "the node is shutting down; send the command again after reconnecting")
 	default:
 		c.recorder.Enqueue(entryOf(transcript.FromClient, &e, 0))

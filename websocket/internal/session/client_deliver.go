@@ -16,6 +16,7 @@ func (c *client) Notify(e protocol.Envelope) {
 	}
 	if !c.left {
 		c.merge.Notify(e)
+		c.noticeBytes += len(e.Payload)
 		c.StartDelivery()
 	}
 }
@@ -50,7 +51,16 @@ func (c *client) ExpectLargePages() { c.largePages = true }
 func (c *client) Newest() protocol.Cursor { return c.merge.Newest() }
 
 // BufferedBytes returns the size of the entries that wait for the socket or are being written.
-func (c *client) BufferedBytes() int { return c.merge.Bytes() + c.writing }
+func (c *client) BufferedBytes() int { return c.merge.Bytes() + c.noticeBytes + c.writing }
+
+// NoticesFull reports whether an unrecorded backend must wait for the client. It leaves room for the confirmations of commands.
+func (c *client) NoticesFull() bool {
+	waiting := load{2 * c.merge.Notices(), c.noticeBytes}
+	return waiting.full() || waiting.crowds(c.EventMemory)
+}
+
+// UpToDate reports whether the client is connected and needs nothing more from the store.
+func (c *client) UpToDate() bool { return !c.left && c.merge.Complete() }
 
 // Wake delivers what another writer has appended. It may be called before Start.
 func (c *client) Wake() {
@@ -84,6 +94,9 @@ func (c *client) deliver() bool {
 	position := e.StreamID
 	e.StreamID = c.merge.StreamID(position)
 	c.writing = len(e.Payload)
+	if _, unrecorded := SpanOf(position); unrecorded {
+		c.noticeBytes -= c.writing
+	}
 	if c.merge.Ready() {
 		c.mon.Unlocked(func() { err = c.conn.SendMore(&e) })
 	} else {
@@ -94,7 +107,7 @@ func (c *client) deliver() bool {
 	case err != nil: // the reader takes what the client sent before, and then ends the session
 	case e.MovesCursor():
 		c.backlog.Deliver(position, len(e.Payload))
-	case e.Reason == protocol.ReasonMaybeExecuted:
+	case e.Reason == protocol.ReasonMaybeExecuted && !c.bypass.Active():
 		c.unconfirmed = append(c.unconfirmed, e.MessageID)
 	}
 	return err == nil
@@ -115,6 +128,9 @@ func (c *client) catchUp() bool {
 		g = c.Replays
 	}
 	page, err := c.readPage(g, request.After, c.ReadBatch)
+	if c.bypass.Active() {
+		return true
+	}
 	if err != nil {
 		c.recorder.Fail(err)
 		return false

@@ -17,6 +17,10 @@ type connections struct {
 	// Lost is a loss whose marker is left to the next backend connection.
 	Lost cause `json:"lost,omitzero"`
 
+	// Span is the last one that has its marker, which follows the stream ID BeforeSpan.
+	Span       Span            `json:"span,omitempty"`
+	BeforeSpan protocol.Cursor `json:"before_span,omitzero"`
+
 	// Holder is the writer that may connect to a raw backend. Term counts the holders.
 	Holder string `json:"holder,omitempty"`
 	Term   int    `json:"term,omitempty"`

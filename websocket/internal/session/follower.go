@@ -31,7 +31,7 @@ type follower struct {
 func (f *follower) Follow(ticket *scheduler.Ticket, host string) *scheduler.Ticket {
 	f.mon.Lock()
 	defer f.mon.Unlock()
-	for !f.life.Ending() && !f.holder.Active() {
+	for !f.life.Ending() && !f.holder.Active() && !f.bypass.Active() {
 		c := f.tracker.Current()
 		switch {
 		case c.BackendClose.Code != 0:
@@ -121,6 +121,9 @@ func (f *follower) takeOver(term, answered int) {
 			c.Lost = cause{Reason: protocol.ReasonRecordingInterrupted}
 		}
 		c.markLost()
-		*c = connections{Open: map[string]bool{}, Holder: f.writer, Term: term + 1, Asked: c.Asked, Answered: c.Asked, markers: c.markers}
+		*c = connections{
+			Open: map[string]bool{}, Holder: f.writer, Term: term + 1, Asked: c.Asked, Answered: c.Asked, markers: c.markers,
+			Span: c.Span, BeforeSpan: c.BeforeSpan,
+		}
 	})
 }

@@ -162,5 +162,11 @@ func (h *holder) Resign() {
 	})
 }
 
+// Abandon makes a holder an ordinary session, which ends with its client.
+func (h *holder) Abandon() {
+	h.active = false
+	h.Unregister()
+}
+
 // Unregister removes a finished session from the holders of this process. It does not need the monitor.
 func (h *holder) Unregister() { h.holders.CompareAndDelete(h.id, h) }

@@ -23,6 +23,15 @@ func parse(kind websocket.MessageType, data []byte, check func(*protocol.Envelop
 	return e, err
 }
 
+// checkCommand is CheckClient, and also accepts an unrecorded command.
+func checkCommand(e *protocol.Envelope) error {
+	command := *e
+	if command.Type == protocol.TypeRelay {
+		command.Type = protocol.TypeCommand
+	}
+	return command.CheckClient()
+}
+
 func entryOf(from transcript.Direction, e *protocol.Envelope, generation int64) transcript.Entry {
 	return transcript.Entry{
 		Direction: from, Type: e.Type, MessageID: e.MessageID, CausedBy: e.CausedBy, Payload: e.Payload,

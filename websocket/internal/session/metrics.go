@@ -12,6 +12,7 @@ import (
 type Metrics struct {
 	fromClient, fromBackend       prometheus.Counter
 	errors, dials, closes, losses *prometheus.CounterVec
+	unrecorded                    prometheus.Gauge
 	appendSeconds                 prometheus.Histogram
 }
 
@@ -36,6 +37,9 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		losses: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_websocket_losses_total", Help: "Loss markers that sessions have recorded, by reason.",
 		}, []string{"reason"}),
+		unrecorded: auto.NewGauge(prometheus.GaugeOpts{
+			Name: "aquifer_websocket_unrecorded", Help: "Sockets that are relayed without recording, because the store has failed.",
+		}),
 		appendSeconds: auto.NewHistogram(prometheus.HistogramOpts{
 			Name: "aquifer_websocket_append_duration_seconds", Help: "Time to record one batch of a session's messages.",
 			Buckets: []float64{.00025, .0005, .001, .0025, .005, .01, .025, .1, .25, 1, 5},

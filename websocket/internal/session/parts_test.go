@@ -11,7 +11,7 @@ import (
 
 // The parts share a package, so the compiler does not keep them out of each other's fields.
 func TestPartsUseOnlyCapitalizedNamesOfOtherParts(t *testing.T) {
-	parts := []string{"client", "backend", "recorder", "tracker", "holder", "follower", "outbox", "backlog", "mon", "life"}
+	parts := []string{"client", "backend", "recorder", "tracker", "holder", "follower", "bypass", "outbox", "backlog", "mon", "life"}
 	names, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)

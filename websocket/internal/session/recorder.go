@@ -36,6 +36,7 @@ type recorder struct {
 
 	recording bool // the worker runs
 	stopped   bool // nothing more is recorded
+	failed    bool // the worker is to start the bypass
 	claim     bool // a batch is due even if it is empty
 	claiming  bool // a batch that claims commands is in flight
 	deferred  bool // the last batch did not claim, because the outbox was full
@@ -65,6 +66,9 @@ func (r *recorder) Start(state transcript.State) {
 
 // Enqueue adds a received message to the inbox.
 func (r *recorder) Enqueue(e transcript.Entry) {
+	if r.bypass.Active() {
+		r.bypass.Relay(e)
+	}
 	if r.stopped {
 		return
 	}
@@ -116,6 +120,9 @@ func (r *recorder) due() bool {
 // record appends the inbox to the transcript as one batch and passes on what was recorded. It reports whether there may be more
 // to do.
 func (r *recorder) record() bool {
+	if r.failed && !r.stopped {
+		r.startBypass()
+	}
 	if r.stopped || !r.due() {
 		return false
 	}
@@ -145,8 +152,9 @@ func (r *recorder) record() bool {
 	}
 	r.claiming = false
 	if err != nil {
-		r.Fail(err)
-		return false
+		r.putBack(inbox, reported)
+		r.failBatch(b, err)
+		return true
 	}
 	r.newest = receipt.At(receipt.Newest)
 	if receipt.Conflict {
@@ -232,23 +240,3 @@ func (r *recorder) putBack(inbox []transcript.Entry, reported []string) {
 	r.inbox = slices.Concat(inbox, r.inbox)
 	r.reported = slices.Concat(reported, r.reported)
 }
-
-// Fail drops what is unrecorded and ends the session after an error of the store.
-func (r *recorder) Fail(err error) {
-	if r.life.Storing.Err() == nil {
-		r.Warn("websocket transcript unavailable", "error", err)
-	}
-	r.Stop(tryAgain(protocol.ReasonStoreUnavailable))
-}
-
-// Stop ends the session and leaves its backend connection without a recorded end.
-func (r *recorder) Stop(e ending) {
-	r.stopped = true
-	r.inbox = nil
-	r.writers.Delete(r.writer)
-	r.life.End(e)
-	r.mon.Broadcast()
-}
-
-// Stopped reports whether nothing more is recorded.
-func (r *recorder) Stopped() bool { return r.stopped }

@@ -72,7 +72,7 @@ func (r *recorder) Forwarded(e *transcript.Entry) {
 // Account brings the leases of the memory budget up to date with the session's queues.
 func (r *recorder) Account() {
 	commands, events := r.commands.bytes, r.events.bytes
-	if r.stopped {
+	if r.stopped && !r.bypass.Active() {
 		commands, events = 0, 0
 	} else if !r.backend.Connected() && commands > budget.FreeBytes {
 		commands -= r.outbox.Bytes() // A backend that stays away must not hold up the other sessions.

@@ -143,7 +143,7 @@ func (r *recorder) eventRecorded(e *transcript.Entry, o transcript.Outcome) {
 // LastEventID returns the ID of the last ack or event in the transcript, after which the backend resumes. It blocks.
 func (r *recorder) LastEventID() string {
 	if r.stopped {
-		return ""
+		return r.lastID
 	}
 	if err := r.findLastID(); err != nil {
 		r.Fail(err)

@@ -12,6 +12,7 @@
 //	tracker   stores which backend connections are open, and marks those that may have lost messages
 //	holder    keeps a raw backend's connection for followers and for a client that may return
 //	follower  uses another socket's connection to a raw backend
+//	bypass    relays both directions while the store is unavailable, if the client has asked for that
 //
 // The capitalized methods of a part are all that the others may use. One monitor guards all parts, because a recorded batch must
 // reach the client, the outbox and the stored state in one step. The caller of a capitalized method holds the monitor, unless
@@ -51,6 +52,9 @@ type Target struct {
 type Session struct {
 	// OnClientLeft is called when the client's socket is closed and the session continues. It must be set before Start.
 	OnClientLeft func()
+	// OnUnrecorded, if set before Start, lets the session continue without the store. It must not block, and returns a channel that
+	// is closed once MarkSpan has succeeded.
+	OnUnrecorded func(Span) (marked <-chan struct{})
 
 	env
 	client   *client
@@ -86,6 +90,7 @@ func (s *Session) connectParts(target Target) {
 	*r = recorder{env: e, client: c, backend: b, tracker: t, outbox: out, backlog: lag}
 	*t = tracker{env: e, backend: b, recorder: r, holder: h}
 	*h = holder{env: e, backend: b, recorder: r, tracker: t, backlog: lag}
+	s.bypass = &bypass{env: e, client: c, backend: b, recorder: r, holder: h, outbox: out}
 	s.client, s.backend, s.recorder, s.tracker, s.holder = c, b, r, t, h
 }
 
@@ -106,7 +111,7 @@ func (s *Session) NeedsTicket(state transcript.State) bool {
 }
 
 // Start serves conn from a cursor that state covers. The session takes over the ticket, which is nil unless NeedsTicket.
-// It calls done when both of its connections are closed and its goroutines have ended.
+// It calls done when both of its connections are closed and its goroutines have ended. With a zero state, it starts unrecorded.
 func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcript.State, ticket *scheduler.Ticket, done func()) {
 	s.mon.Lock()
 	defer s.mon.Unlock()
@@ -114,10 +119,18 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 		s.Discard()
 		done()
 	})
-	s.startRenewals(state.Epoch)
 	s.recorder.Start(state)
 	s.tracker.Start(state.Connections)
 	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)
+	s.bypass.Allow(s.OnUnrecorded)
+	if state.Bounds == (transcript.Bounds{}) {
+		s.bypass.Start(after)
+	} else {
+		s.startRenewals(state.Epoch)
+	}
+	if !after.IsZero() {
+		s.bypass.ReportLoss(protocol.ReasonStoreUnavailable) // in place of the replay
+	}
 	s.backend.Start(ticket)
 	if !s.raw {
 		s.client.ReportMaybeExecuted(state.Unanswered...)

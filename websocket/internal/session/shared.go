@@ -84,6 +84,7 @@ type env struct {
 	raw         bool
 	followsOnly bool // see Session.FollowsOnly
 	mon         monitor
+	bypass      *bypass
 	life        lifecycle
 }
 

@@ -40,6 +40,9 @@ func (t *tracker) IsOpen() bool { return t.open }
 
 // Edit queues a change for the next batch. After a conflict, change is called again with the newer state.
 func (t *tracker) Edit(change func(*connections)) {
+	if t.recorder.Stopped() {
+		return
+	}
 	t.edits = append(t.edits, change)
 	t.recorder.StartRecording()
 }

@@ -42,7 +42,7 @@ func (t *tracker) RecordFailedDial(unanswered bool) {
 // lost. It blocks.
 func (t *tracker) MarkEarlierLosses(resent bool) {
 	doubted := func() bool { return slices.Contains(slices.Collect(maps.Values(t.current.Open)), false) }
-	if !doubted() && t.current.Lost.Reason == "" {
+	if t.recorder.Stopped() || !doubted() && t.current.Lost.Reason == "" {
 		return
 	}
 	if t.SharedStore && !resent {

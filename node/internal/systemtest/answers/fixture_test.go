@@ -180,7 +180,7 @@ func (u *user) handle(e protocol.Envelope) error {
 		u.stall = 0
 	case e.Type == protocol.TypeLoss, e.Type == protocol.TypeError:
 		u.got.add(string(e.Reason))
-	case e.State == "unrecorded":
+	case e.State == protocol.StateUnrecorded:
 		u.got.add(string(e.State))
 	}
 	return nil

@@ -67,6 +67,9 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 		"shutdown timeout": {tokens: 999, timeout: 40, least: 25 * s, most: 32 * s},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && c.least > time.Minute {
+				t.Skip("simulates five minutes of a cluster")
+			}
 			run(t, func(t *testing.T, w *world) {
 				entry, owner, u := w.pair(func(cfg *node.Config) { cfg.ShutdownTimeoutSeconds = c.timeout })
 				u.ask(c.tokens, 3*s)

@@ -12,6 +12,7 @@ paths:
         - {name: session_id, in: query, required: true, description: At most 256 bytes., schema: {type: string}}
         - {name: after, in: query, description: The cursor to resume after., schema: {type: string, default: 0-0}}
         - {name: epoch, in: query, description: The epoch that the client last saw., schema: {type: string}}
+        - {name: on_store_failure, in: query, description: Accepts an unrecorded session while the store is unavailable., schema: {type: string, enum: [relay]}}
         - {name: on_gap, in: query, description: Reports a replay gap on the socket instead of with 409., schema: {type: string, enum: [message]}}
         - {name: heartbeat, in: query, description: Asks for a heartbeat every 5 s., schema: {type: string, enum: ["true"]}}
         - {name: parts, in: query, description: Asks for long messages in parts., schema: {type: string, enum: ["true"]}}

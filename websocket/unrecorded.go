@@ -1,0 +1,110 @@
+package websocket
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
+)
+
+const (
+	// relayWait is how long a handshake that may open unrecorded waits for a store that serves no other handshake either.
+	relayWait = 2 * time.Second
+	// markInterval is the time between two attempts to mark the spans.
+	markInterval = time.Second
+	// maxUnmarked is the number of spans at which no further socket opens unrecorded.
+	maxUnmarked = 100_000
+)
+
+// unmarkedSpans are the unrecorded spans that wait for their loss markers, even if their sockets have closed.
+type unmarkedSpans struct {
+	mu      sync.Mutex                    // guards the fields below
+	spans   map[sessionSpan]chan struct{} // each channel is closed with the marker
+	marking bool                          // markSpans runs
+}
+
+type sessionSpan struct {
+	session string
+	span    session.Span
+}
+
+func (u *unmarkedSpans) full() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.spans) >= maxUnmarked
+}
+
+// concernsDisk reports whether there is an overload that an unrecorded socket does not add to.
+func (o *Overload) concernsDisk() bool {
+	return o != nil && (o.Reason == "db_size" || o.Reason == "disk_full" || o.Reason == "disk_stalled")
+}
+
+// whileStoreResponds returns a context that ends when no handshake has succeeded for relayWait. A store that is only busy keeps it alive.
+func (s *Server) whileStoreResponds(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for left := relayWait; left > 0 && ctxtime.Sleep(ctx, left); {
+			left = relayWait - s.openings.SinceSuccess()
+		}
+	}()
+	return ctx, cancel
+}
+
+// markLater records a span's marker as soon as the store takes it, and then closes the channel.
+func (s *Server) markLater(key sessionSpan) <-chan struct{} {
+	u := &s.unmarked
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.marking {
+		u.marking, u.spans = true, map[sessionSpan]chan struct{}{}
+		go s.markSpans()
+	}
+	if u.spans[key] == nil {
+		u.spans[key] = make(chan struct{})
+	}
+	return u.spans[key]
+}
+
+// markSpans runs until all spans are marked, or the server has stopped.
+func (s *Server) markSpans() {
+	u := &s.unmarked
+	for more := true; more && ctxtime.Sleep(s.lifetime, markInterval); {
+		u.mu.Lock()
+		spans := maps.Clone(u.spans)
+		more = len(spans) > 0
+		u.marking = more
+		u.mu.Unlock()
+		if s.cfg.Admit == nil || !s.cfg.Admit().concernsDisk() {
+			s.markUntilFailure(spans)
+		}
+	}
+}
+
+func (s *Server) markUntilFailure(spans map[sessionSpan]chan struct{}) {
+	group, failed := errgroup.WithContext(s.lifetime)
+	group.SetLimit(minOpenings)
+	for key, marked := range spans {
+		if failed.Err() != nil {
+			break
+		}
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(s.lifetime, s.cfg.StoreTimeout)
+			defer cancel()
+			if _, _, err := s.shared.MarkSpan(ctx, key.session, key.span); err != nil {
+				return err
+			}
+			s.unmarked.mu.Lock()
+			defer s.unmarked.mu.Unlock()
+			delete(s.unmarked.spans, key)
+			close(marked)
+			return nil
+		})
+	}
+	_ = group.Wait() // the sessions have logged the outage
+}
