@@ -83,6 +83,7 @@ type Config struct {
 // Service is a node's part in the failover between regions. It is safe for concurrent use.
 type Service struct {
 	Config
+	startedAt  time.Time
 	giver      *handoff.Giver
 	doubts     chan struct{} // signalled when a handoff has left jobs in doubt
 	answers    expiring[question, answer]
@@ -102,7 +103,7 @@ type Service struct {
 // New returns a Service that contacts no node before Run.
 func New(c Config) (s *Service, err error) {
 	s = &Service{
-		Config: c, doubts: make(chan struct{}, 1), heardAt: make(map[string]time.Time), statuses: make(map[nodeName]status),
+		Config: c, startedAt: time.Now(), doubts: make(chan struct{}, 1), heardAt: make(map[string]time.Time), statuses: make(map[nodeName]status),
 		unheard: make(map[string]bool), noCopies: make(map[string]bool), waiting: make(map[string]obstacles),
 	}
 	s.giver, err = s.newGiver()

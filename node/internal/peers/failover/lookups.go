@@ -26,10 +26,10 @@ const (
 
 // searchable returns the other regions that can have jobs, and those of them that are silent.
 func (s *Service) searchable() (all, silent []string) {
-	responding := s.Router.Responding()
+	responding, known := s.Router.Responding(), s.silence()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for region := range s.heardAt {
+	for region := range known {
 		switch {
 		case len(responding[region]) > 0:
 			all = append(all, region)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -30,6 +31,9 @@ type orderGate struct {
 // failover always searches the copies.
 func (g orderGate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool) {
 	s := g.service
+	if s.awaitsFirstContact() {
+		return job.ID{}, false
+	}
 	spansRegions := s.automatic() && s.hasValkey() || s.Records.MovedWithin(s.QueuedTTL)
 	if !spansRegions {
 		return g.Peers.MayStart(ctx, first)
@@ -39,6 +43,12 @@ func (g orderGate) MayStart(ctx context.Context, first store.OrderEntry) (waitsF
 		return g.search(ctx, first)
 	}
 	return waitsFor, ok
+}
+
+// awaitsFirstContact reports whether a node that has just started cannot search the copies of a lost region yet.
+func (s *Service) awaitsFirstContact() bool {
+	starting := s.automatic() && s.Copies != nil && time.Since(s.startedAt) < 2*statusTTL
+	return starting && (!s.hasValkey() || s.Router.Responding() == nil)
 }
 
 func (g orderGate) search(ctx context.Context, first store.OrderEntry) (waitsFor job.ID, ok bool) {
