@@ -6,98 +6,128 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-
-	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// The indexes of the arguments that a retry changes.
-const (
-	argFlags  = 8
-	argSentAt = 14
-)
+// argSentAt is the index of the argument of append.lua by which an attempt becomes void.
+const argSentAt = 14
 
-// longestPermit is how long append.lua may skip its checks.
-const longestPermit = time.Second
+type writerID struct{ session, name string }
+
+// writer is what the store keeps between the appends of a writer that watches its transcript. Its one append in flight owns it.
+type writer struct {
+	session, channel string
+	cipher           cipher
+	keys             []string // those of common.lua, and the receipt
+	shard            *shard
+	permit           permit
+}
+
+func (s *Store) writerOf(id writerID) *writer {
+	if w, ok := s.writers.Load(id); ok {
+		return w.(*writer)
+	}
+	c := cipher{s.ring, transcript.KeyOf(id.session)}
+	keys := s.keysOf(c.key)
+	channel := channelOf(keys[0])
+	return &writer{session: id.session, channel: channel, cipher: c, keys: append(keys, keys[1]+":"+id.name), shard: s.shardOf(channel)}
+}
+
+// pending is a batch with what all its attempts have in common.
+type pending struct {
+	transcript.Batch
+	number      string
+	keepReceipt time.Duration
+	payloads    []string // as they are stored
+}
+
+func (s *Store) prepare(ctx context.Context, w *writer, b transcript.Batch) (a pending, err error) {
+	a = pending{Batch: b, number: unsigned(s.appends.Add(1)), keepReceipt: s.TTL(), payloads: make([]string, len(b.Entries))}
+	if deadline, ok := ctx.Deadline(); ok {
+		a.keepReceipt = min(s.TTL(), max(time.Until(deadline), 0)+receiptMargin)
+	}
+	for i := 0; i < len(b.Entries) && err == nil; i++ {
+		a.payloads[i], err = w.cipher.seal(payloadField(&b.Entries[i]), b.Entries[i].Payload)
+	}
+	return a, err
+}
+
+func (a *pending) appendEntry(args []string, i int) []string {
+	e := &a.Entries[i]
+	return append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, a.payloads[i], decimal(e.Generation), decimal(e.RecordedAt))
+}
 
 // Append implements transcript.Store. ctx should have a deadline, because the retries end only with it.
 func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
-	c := cipher{s.ring, transcript.KeyOf(session)}
-	keys := s.keysOf(c.key)
-	keys = append(keys, keys[1]+":"+b.Writer)
-	channel := channelOf(keys[0])
-	args, err := s.appendArgs(ctx, session, channel, c, b)
+	w := s.writerOf(writerID{session, b.Writer})
+	a, err := s.prepare(ctx, w, b)
 	if err != nil {
 		return transcript.Receipt{}, err
 	}
-	shard := s.shardOf(channel)
-	shard.expectEcho(channel, b)
-	reply, retried, err := s.send(ctx, call{script: s.append, keys: keys, args: args})
+	w.shard.expectEcho(w.channel, b)
+	c, next, routine := s.routineCall(w, &a)
+	if routine {
+		result, err := s.exec(ctx, c)
+		if err != nil {
+			defer w.shard.wakeAll(w.channel) // the echo may never come
+		} else if recorded, _ := result.AsBool(); recorded {
+			w.permit = next
+			return next.receipt, nil
+		}
+	}
+	if c, err = s.appendCall(w, &a, time.Now()); err != nil {
+		return transcript.Receipt{}, err
+	}
+	return s.send(ctx, w, c, len(b.Entries), next.receipt)
+}
+
+// send runs append.lua and takes its permit. It returns ifRoutine if routine.lua has recorded the batch and only its reply was lost.
+func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRoutine transcript.Receipt) (transcript.Receipt, error) {
+	start := time.Now()
+	w.permit = permit{}
+	reply, retried, err := s.do(ctx, c)
 	if retried || err != nil {
-		shard.wakeAll(channel) // the echo may never come
+		w.shard.wakeAll(w.channel) // the echo may never come
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return transcript.Receipt{}, fmt.Errorf("append to transcript: %w", err)
+	case len(reply) == 0:
+		return ifRoutine, nil
+	case len(reply) == 1: // the attempt was void only because Valkey's clock is ahead
+		serverNow, _ := reply[0].ToInt64()
+		c.args = slices.Clone(c.args) // an attempt may outlive its timeout
+		c.args[argSentAt] = decimal(serverNow)
+		return s.send(ctx, w, c, entries, ifRoutine)
 	}
-	r, short, err := decodeReceipt(reply, len(b.Entries), c)
+	r, short, err := decodeReceipt(reply, entries, w.cipher)
 	if short {
 		s.requestReclaim()
+	}
+	if err == nil {
+		w.permit = decodePermit(reply, r, start)
 	}
 	return r, err
 }
 
-// send is do for an append. Only the first attempt may be routine, because a failure may mean that Valkey has restarted.
-func (s *Store) send(ctx context.Context, c call) (reply []valkey.ValkeyMessage, retried bool, err error) {
-	reply, err = s.attempt(ctx, c)
-	if retried = err != nil; retried {
-		c.args = slices.Clone(c.args) // an attempt may outlive its timeout
-		c.args[argFlags] = strings.TrimSuffix(c.args[argFlags], "r")
-		reply, _, err = s.do(ctx, c)
-	}
-	for len(reply) == 1 {
-		serverNow, _ := reply[0].ToInt64() // the attempt was void only because Valkey's clock is ahead
-		c.args = slices.Clone(c.args)
-		c.args[argSentAt] = decimal(serverNow)
-		var again bool
-		reply, again, err = s.do(ctx, c)
-		retried = retried || again
-	}
-	return reply, retried, err
-}
-
-func (s *Store) appendArgs(ctx context.Context, session, channel string, c cipher, b transcript.Batch) ([]string, error) {
-	r := s.cfg.Retention
-	keepReceipt := r.TTL
-	if deadline, ok := ctx.Deadline(); ok {
-		keepReceipt = min(r.TTL, max(time.Until(deadline), 0)+receiptMargin)
-	}
-	now := time.Now().UnixMilli()
-	routine := b.Claim && (b.Swap == nil || b.Swap.Old == b.Swap.New) && now-s.failedAt.Load() > longestPermit.Milliseconds()
+func (s *Store) appendCall(w *writer, a *pending, at time.Time) (call, error) {
+	r, now := s.cfg.Retention, decimal(at.UnixMilli())
 	var flags []byte
-	for i, set := range [...]bool{b.Claim, b.Unique, b.MarkLoss, b.Swap != nil, b.Signals(), routine} {
+	for i, set := range [...]bool{a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals()} {
 		if set {
-			flags = append(flags, "cumwsr"[i])
+			flags = append(flags, "cumws"[i])
 		}
 	}
-	swap, err := c.swapArgs(session, b.Swap)
-	if err != nil {
-		return nil, err
+	swap, err := w.cipher.swapArgs(w.session, a.Swap)
+	args := append(make([]string, 0, 16+len(a.Reported)+7*len(a.Entries)),
+		a.number, now, decimal(r.TTL.Milliseconds()), decimal(a.keepReceipt.Milliseconds()),
+		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(a.Seen.Epoch), unsigned(a.Seen.Seq), string(flags),
+		w.channel, s.keyIDs, swap[0], swap[1], swap[2], now, strconv.Itoa(len(a.Reported)))
+	args = append(args, a.Reported...)
+	for i := range a.Entries {
+		args = a.appendEntry(args, i)
 	}
-	args := append(make([]string, 0, 16+len(b.Reported)+7*len(b.Entries)),
-		unsigned(s.appends.Add(1)), decimal(now), decimal(r.TTL.Milliseconds()), decimal(keepReceipt.Milliseconds()),
-		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(b.Seen.Epoch), unsigned(b.Seen.Seq), string(flags),
-		channel, s.keyIDs, swap[0], swap[1], swap[2], decimal(now), strconv.Itoa(len(b.Reported)))
-	args = append(args, b.Reported...)
-	for i := range b.Entries {
-		e := &b.Entries[i]
-		payload, err := c.seal(payloadField(e), e.Payload)
-		if err != nil {
-			return nil, err
-		}
-		args = append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, payload, decimal(e.Generation), decimal(e.RecordedAt))
-	}
-	return args, nil
+	return call{script: s.append, keys: w.keys, args: args}, err
 }

@@ -1,99 +1,228 @@
--- The start of the script that records a batch. Most batches end here. The others continue in append_checked.lua.
---
--- KEYS[6] is the writer's receipt: the number of its last append, the reply, and the permit. With it, a retry records nothing twice.
--- ARGV: the sixteen values of appendArgs, the reported IDs, and seven fields for each entry.
--- The flags: c claim, u unique, m mark a loss, w swap, s signal, r routine.
---
--- The reply is flat, because nested arrays are expensive:
---   1 to 5  the bounds
---   6       the connections
---   7       0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries
---   8, 9    the size limit, and 1 if memory is short
---   then    each entry's number, and 0 if it is new, 1 for a duplicate, or 2 for a duplicate of a claimed and unsettled command
---   then    each claimed command's number and ID
-local call, find, ARGV, KEYS = redis.call, string.find, ARGV, KEYS
-local number, now, flags = ARGV[1] + 0, ARGV[2] + 0, ARGV[9]
-local first_reported, first_entry = 17, 17 + ARGV[16]
-local small_batch = 1024
-
-local function add(stream, head, direction, kind, id, caused_by, payload, generation, recorded_at)
-  head.newest, head.bytes = head.newest + 1, head.bytes + entry_size(id, caused_by, payload)
-  call('XADD', stream, cursor(head.epoch, head.newest), 'direction', direction, 'type', kind, 'message_id', id,
-    'caused_by', caused_by, 'payload', payload, 'generation', generation, 'recorded_at', recorded_at)
+-- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
+-- They are followed by Valkey's maxmemory and the time at which INFO found half of it free, or 0. routine.lua leaves only the number.
+-- ARGV: the sixteen values below, the reported IDs, and seven fields for each entry.
+-- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short,
+-- the permit for routine.lua or 0}, or {} if routine.lua has recorded the batch.
+-- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
+-- Kind is 0 for a recorded entry, 1 for a duplicate, and 2 for a duplicate of a claimed and unsettled command.
+local number, now, ttl, receipt_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3], tonumber(ARGV[4])
+local max_entries, max_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
+local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9], ARGV[10], ARGV[11]
+local swap_salt, swap_old, swap_new, sent_at = ARGV[12], ARGV[13], ARGV[14], tonumber(ARGV[15])
+local first_reported, first_entry = 17, 17 + tonumber(ARGV[16])
+-- The flags: c claim, u unique, m mark a loss, w swap, s signal.
+local function flag(letter)
+  return string.find(flags, letter, 1, true) ~= nil
 end
+local claim, unique, swap = flag('c'), flag('u'), flag('w')
+-- pin_ms is how long a writer has to read the commands that it has claimed.
+local pin_ms = 30000
+-- In recheck_ms, a Valkey can record a few megabytes in batches of at most small_batch bytes.
+local recheck_ms, small_batch = 100, 1024
 
--- record adds the entries, settles the commands that they answer, and puts the outcomes into reply.
-local function record(stream, head, reply)
-  local commands, settled = KEYS[3], ''
-  local function settle(id)
-    if id ~= '' and id ~= settled then
-      local score = tonumber(call('ZSCORE', commands, id))
-      settled = score and id
-      if score and score < 0 then
-        call('ZADD', commands, -score, id)
-      end
-    end
+local previous = redis.call('GET', KEYS[6])
+local max, half_free_at = 0, 0
+if tonumber(previous) then
+  if tonumber(previous) >= number then
+    return {}
   end
-  for i = first_entry, #ARGV, 7 do
-    local is_command, kind, id = ARGV[i] == 'client', ARGV[i + 1], ARGV[i + 2]
-    local member = is_command and id or kind ~= 'loss' and find(flags, 'u') and '\255' .. kind .. id
-    local n = #reply
-    local known = member and tonumber(call('ZSCORE', commands, member))
-    if known then
-      reply[n + 1], reply[n + 2] = math.abs(known), (known < 0 and -known <= head.claimed) and 2 or 1
-    else
-      add(stream, head, unpack(ARGV, i, i + 6))
-      reply[n + 1], reply[n + 2] = head.newest, 0
-      if member then
-        call('ZADD', commands, is_command and -head.newest or head.newest, member)
-      end
-      if not is_command then
-        settle(ARGV[i + 3])
-        settle(kind == 'ack' and id or '')
-      end
-    end
-  end
-  for i = first_reported, first_entry - 1 do
-    settle(ARGV[i])
-  end
-end
-
-local incoming = 0
-for i = first_entry, #ARGV, 7 do
-  incoming = incoming + (ARGV[i + 1] == 'loss' and 0 or entry_size(ARGV[i + 2], ARGV[i + 3], ARGV[i + 4]))
-end
-
-local receipt = call('GET', KEYS[6])
-if receipt then
-  local previous_number, reply, permit = cmsgpack.unpack(receipt)
+elseif previous then
+  local previous_number, reply
+  previous_number, reply, max, half_free_at = cmsgpack.unpack(previous)
   if previous_number >= number then -- if it is higher, this is a delayed copy whose reply nobody reads
     return reply
   end
-  -- A permit lets small batches skip the checks of memory, size and TTL for a moment, while no other writer changes the transcript.
-  if permit and incoming <= small_batch and find(flags, 'r') then
-    local bytes, from, to, last_seq, swap_old, stream_key, indexed, shared_history, clock_lead = unpack(permit)
-    local stream, meta, epoch, oldest, newest = KEYS[stream_key], KEYS[stream_key + 1], reply[1], reply[2], reply[3]
-    local stored = call('HMGET', meta, 'epoch', 'newest', 'connections')
-    local permitted = from <= now and now < to and bytes + incoming <= reply[8] and newest + (#ARGV + 1 - first_entry) / 7 <= last_seq
-    local current = ARGV[7] + 0 == epoch and ARGV[8] + 0 == newest and ARGV[13] == swap_old
-    local unchanged = stored[1] == ARGV[7] and stored[2] == ARGV[8] and (stored[3] or '') == reply[6]
-    if permitted and current and unchanged and call('XLEN', stream) == newest + 1 - oldest
-      and (not shared_history or shared_history == history()) then
-      local head = {epoch = epoch, newest = newest, claimed = newest, bytes = bytes}
-      for i = #reply, 10, -1 do
-        reply[i] = nil
+end
+
+-- late_margin_ms is how long a receipt outlives the attempts of its batch: half of receiptMargin, unless the TTL is shorter.
+local late_margin_ms = math.min(30000, receipt_ttl / 2)
+
+-- An attempt is void before the receipt of its batch can have expired, both by the server's clock. The reply is that clock, with
+-- which a caller that still waits sends the batch again.
+local time = redis.pcall('TIME')
+local server_now = time.err and sent_at or time[1] * 1000 + math.floor(time[2] / 1000)
+if not previous and server_now > sent_at + receipt_ttl - late_margin_ms then
+  return {server_now}
+end
+local clock_lead = math.max(0, sent_at - server_now)
+
+local missing_key = check_keys(key_ids)
+if missing_key then
+  return missing_key
+end
+
+local head, last_epoch = load()
+local lost = head and (seen_epoch > head.epoch or seen_epoch == head.epoch and seen_seq > head.newest)
+if lost then
+  head, last_epoch = nil, head.epoch
+end
+head = head or start(math.max(now, last_epoch + 1, seen_epoch + 1), ttl)
+encrypt(head, key_ids)
+weigh(head)
+-- A writer reads the commands that it has claimed before it appends again.
+if head.pin and (head.pin_writer == KEYS[6] or now >= head.pin_until) then
+  head.pin = nil
+  redis.call('HDEL', meta, 'pin')
+end
+
+local function add(direction, kind, id, caused_by, payload, generation, recorded_at)
+  head.newest, head.bytes = head.newest + 1, head.bytes + entry_size(id, caused_by, payload)
+  redis.call('XADD', stream, cursor(head.epoch, head.newest), 'direction', direction, 'type', kind, 'message_id', id,
+    'caused_by', caused_by, 'payload', payload, 'generation', generation, 'recorded_at', recorded_at)
+end
+
+if lost and flag('m') then
+  add('backend', 'loss', '', '', '{"reason":"transcript_lost"}', 0, ARGV[2])
+  head.claimed = 1
+  save(head)
+  extend(ttl)
+end
+
+local incoming, queues = 0, false
+for i = first_entry, #ARGV, 7 do
+  if ARGV[i + 1] ~= 'loss' then
+    incoming, queues = incoming + entry_size(ARGV[i + 2], ARGV[i + 3], ARGV[i + 4]), queues or ARGV[i] == 'client' and not claim
+  end
+end
+
+-- INFO would be a sixth of an append's work, so small batches skip it for a moment after it has found half of maxmemory free.
+local used = 0
+if math.abs(now - half_free_at) >= recheck_ms or incoming > small_batch then
+  used, max = memory()
+  half_free_at = used <= max / 2 and now or 0
+end
+
+-- One transcript gets an eighth of maxmemory. In the last quarter it gets a small share of what is left before the last eighth.
+local tight = used > max * 3 / 4
+local limit = max > 0 and math.min(max_bytes, max / 8) or max_bytes
+limit = math.max(1, math.floor(tight and math.min(limit, (max * 7 / 8 - used) / 256) or limit))
+
+-- finish leaves a receipt even if nothing was applied, so that a delayed copy has the same result.
+local function finish(state, outcomes, claimed, permit)
+  local reply = {bounds(head), outcomes, claimed, head.connections, state, limit, used > max / 2 and 1 or 0, permit or 0}
+  -- A full Valkey rejects this only if the script has written nothing.
+  redis.pcall('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', receipt_ttl + clock_lead)
+  if state >= 2 then -- a delayed routine.lua must not record what the writer will send again
+    redis.call('HDEL', meta, 'permit')
+  end
+  if flag('s') or #claimed > 0 then -- the writer expects this, whatever becomes of the batch
+    redis.call('PUBLISH', channel, '')
+  end
+  return reply
+end
+
+-- Encrypted connections end with the digest of their plain form, because the same value encrypts differently each time.
+local function digest(connections)
+  return string.byte(connections) == 1 and string.sub(connections, -40) or redis.sha1hex(swap_salt .. connections)
+end
+if swap and swap_old ~= digest(head.connections) then
+  return finish(2, {}, {})
+end
+local swapped = swap and digest(swap_new) ~= swap_old
+
+local function make_room(bytes, keep, before)
+  trim(head, {
+    entries = max_entries, bytes = bytes, keep = math.min(keep, first_needed(head, now)), before = before, work = 2^20 + 2 * incoming,
+  })
+end
+
+local waiting = not claim and redis.call('ZCOUNT', commands, -head.newest, -head.claimed - 1) > 0
+if incoming > 0 and (tight or waiting and queues) then
+  if incoming <= limit then
+    make_room(limit - incoming, math.huge, tight and now - fresh_ms or math.huge)
+  end
+  if head.bytes + incoming > limit then
+    return finish(3, {}, {})
+  end
+end
+
+local function settle(id)
+  local score = id ~= '' and tonumber(redis.call('ZSCORE', commands, id))
+  if score and score < 0 then
+    redis.call('ZADD', commands, -score, id)
+  end
+end
+
+local claimed = claim and unsettled(head.claimed, head.newest) or {}
+local outcomes, newest_before = {}, head.newest
+for i = first_entry, #ARGV, 7 do
+  local direction, kind, id, caused_by = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
+  local member = direction == 'client' and id or unique and kind ~= 'loss' and '\255' .. kind .. id
+  local known = member and tonumber(redis.call('ZSCORE', commands, member))
+  if known then
+    outcomes[#outcomes + 1] = {math.abs(known), (known < 0 and -known <= head.claimed) and 2 or 1}
+  else
+    add(unpack(ARGV, i, i + 6))
+    outcomes[#outcomes + 1] = {head.newest, 0}
+    if direction == 'client' then
+      redis.call('ZADD', commands, -head.newest, id)
+    else
+      if member then
+        redis.call('ZADD', commands, head.newest, member)
       end
-      record(stream, head, reply)
-      if not indexed then -- the batch may have created the index
-        permit[7] = call('PEXPIRE', KEYS[3], ARGV[3]) == 1
-      end
-      reply[3], permit[1] = head.newest, head.bytes
-      call('HSET', meta, 'newest', head.newest, 'claimed', head.newest, 'bytes', head.bytes, 'weighed', cursor(epoch, head.newest))
-      call('SET', KEYS[6], cmsgpack.pack(number, reply, permit), 'PX', ARGV[4] + clock_lead)
-      if find(flags, 's') then
-        call('PUBLISH', ARGV[10], '')
-      end
-      return reply
+      settle(caused_by)
+      settle(kind == 'ack' and id or '')
     end
   end
 end
+for i = first_reported, first_entry - 1 do
+  settle(ARGV[i])
+end
+
+if head.newest == newest_before and #claimed == 0 and not swapped then
+  return finish(waiting and 1 or 0, outcomes, claimed)
+end
+if #claimed > 0 then
+  head.pin, head.pin_until = head.pin or claimed[1][1], now + pin_ms
+  redis.call('HSET', meta, 'pin', head.pin, 'pin_writer', KEYS[6], 'pin_until', head.pin_until)
+end
+if swap and swap_new ~= head.connections then
+  head.connections = swap_new
+  redis.call('HSET', meta, 'connections', swap_new)
+end
+local key_id = string.match(key_ids, '%x+')
+if encrypted and head.keys ~= key_id and not (waiting and string.find(head.keys, key_id, 1, true)) then
+  redis.call('HSET', meta, 'keys', waiting and head.keys .. ' ' .. key_id or key_id) -- queued commands need their keys
+end
+if claim then
+  head.claimed = head.newest
+end
+save(head)
+if head.newest == newest_before then
+  return finish(waiting and 1 or 0, outcomes, claimed)
+end
+
+-- After a restart or a failover, the data may be an older copy. See Bounds.Jumps.
+local current_history = history()
+if current_history ~= head.history then
+  if head.history ~= '' then
+    local previous, offset = tonumber(string.match(head.jumps, '%+(%d+)')) or 0, 1000 * (now - head.epoch)
+    if offset <= previous then -- the clock is behind, so any distant number is the best choice
+      offset = previous + 1000 * (1 + now % 1e6)
+    end
+    head.jumps = string.format('%d+%d ', newest_before + 1, offset) .. head.jumps
+  end
+  head.history = current_history
+  save_history(head)
+end
+
+local oldest = bounds(head)[2]
+if oldest > head.run_end then -- an earlier release has trimmed
+  extend_run(head, oldest)
+end
+-- Trimming in steps spares most appends the work.
+local most_entries = max_entries + math.min(max_entries / 8, 100)
+if head.bytes > limit or head.newest + 1 - oldest > most_entries then
+  make_room(limit - math.min(limit / 8, 2^16), newest_before + 1, math.huge)
+  oldest = bounds(head)[2]
+end
+extend(ttl)
+if not claim or #claimed > 0 or used > max / 2 then
+  return finish(waiting and 1 or 0, outcomes, claimed)
+end
+
+local permit_ms = math.min(ttl / 100, (max == 0 or max >= 2^28) and 10 * recheck_ms or recheck_ms)
+-- Another node's entries may be lost in a failover that this node does not notice, so it then checks the history each time.
+local shared = (redis.pcall('PUBSUB', 'NUMSUB', channel)[2] or 2) > 1
+redis.call('HSET', meta, 'permit', '')
+return finish(0, outcomes, claimed, {permit_ms, oldest - 1 + most_entries, shared and current_history or '', clock_lead, head.bytes})

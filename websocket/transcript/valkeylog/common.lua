@@ -13,6 +13,7 @@
 --            keys                         the IDs of the encryption keys that a writer must have
 --            renewed, renewed_at          the milliseconds that renewals have added to the TTL, and the cursor at which they did
 --            history, jumps, history_epoch  history() at the last entry, Bounds.Jumps, and their epoch. Earlier releases omit them
+--            permit                       exists while routine.lua may run
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
 -- KEYS[4]  the stream of an encrypted transcript
@@ -24,6 +25,16 @@ local placeholder = 'encrypted'
 local encrypted = redis.call('TYPE', stream).ok == 'string' and redis.call('GET', stream) == placeholder
 if encrypted then
   stream, meta = KEYS[4], KEYS[5]
+end
+
+local function cursor(epoch, seq)
+  return string.format('%d-%d', epoch, seq)
+end
+
+-- history returns the server's replication ID, which changes with each restart and failover. It is empty if the server denies INFO.
+local function history()
+  local info = redis.pcall('INFO', 'replication')
+  return type(info) == 'string' and string.match(info, 'master_replid:(%x+)') or ''
 end
 
 -- load returns the transcript's head, or nil and the highest epoch in use if there is no intact transcript.

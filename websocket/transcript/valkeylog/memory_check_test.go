@@ -3,31 +3,13 @@ package valkeylog
 import (
 	"strconv"
 	"testing"
-
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+	"time"
 )
 
 // limitAt appends an event with the clock at now, in milliseconds, and returns the size limit that the script applied.
 func limitAt(t *testing.T, s *Store, session string, now int64, text string) int64 {
 	t.Helper()
-	c := cipher{s.ring, transcript.KeyOf(session)}
-	keys := s.keysOf(c.key)
-	b, state := claim(event("e", text)), mustOpen(t, s, session)
-	b.Seen = state.At(state.Newest)
-	args, err := s.appendArgs(t.Context(), session, "channel", c, b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	args[1] = decimal(now)
-	reply, _, err := s.do(t.Context(), call{s.append, append(keys, keys[1]+":w"), args, 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, _, err := decodeReceipt(reply, 1, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r.MaxBytes
+	return mustSend(t, s, session, callAt(t, s, session, batch(event("e", text)), time.UnixMilli(now))).MaxBytes
 }
 
 // Each case doubles maxmemory between two appends, so the second one's limit shows whether it has checked the memory.

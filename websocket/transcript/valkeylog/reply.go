@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/valkey-io/valkey-go"
 
@@ -66,10 +67,7 @@ func (d *decoder) integer(text string) int64 {
 }
 
 func (d *decoder) bounds(m valkey.ValkeyMessage) transcript.Bounds {
-	return d.leadingBounds(d.exactly(5, d.list(m)))
-}
-
-func (d *decoder) leadingBounds(b []valkey.ValkeyMessage) transcript.Bounds {
+	b := d.exactly(5, d.list(m))
 	return transcript.Bounds{
 		Epoch: d.number(b[0]), Oldest: d.number(b[1]), Newest: d.number(b[2]), TrimmedCommands: d.number(b[3]), Jumps: d.text(b[4]),
 	}
@@ -117,30 +115,40 @@ func decodeState(reply []valkey.ValkeyMessage, c cipher) (transcript.State, erro
 // decodeReceipt also reports whether Valkey is short of memory.
 func decodeReceipt(reply []valkey.ValkeyMessage, entries int, c cipher) (r transcript.Receipt, short bool, err error) {
 	d := decoder{cipher: c}
-	const fixed = 9 // the elements before the pairs
-	reply = d.exactly(max(fixed, len(reply)), reply)
-	state, short := d.number(reply[6]), d.number(reply[8]) == 1
+	reply = d.exactly(8, reply)
+	state, short := d.number(reply[4]), d.number(reply[6]) == 1
 	if state == stateFull {
 		return r, short, fmt.Errorf("%w: Valkey is close to its maxmemory, or the session's queued commands fill its transcript", transcript.ErrFull)
 	}
-	r = transcript.Receipt{Bounds: d.leadingBounds(reply), Connections: d.connections(reply[5]), Conflict: state == stateConflict}
+	r = transcript.Receipt{Bounds: d.bounds(reply[0]), Connections: d.connections(reply[3]), Conflict: state == stateConflict}
 	if r.Conflict {
 		return r, short, d.err
 	}
 	r.Waiting = state == stateWaiting
-	if limit := d.number(reply[7]); limit < unlimited {
+	if limit := d.number(reply[5]); limit < unlimited {
 		r.MaxBytes = int64(limit)
 	}
 	r.Outcomes = make([]transcript.Outcome, entries)
-	pairs := d.exactly(max(2*entries, len(reply)-fixed), reply[fixed:])
-	for i := range r.Outcomes {
-		kind := d.number(pairs[2*i+1])
-		r.Outcomes[i] = transcript.Outcome{Seq: d.number(pairs[2*i]), Duplicate: kind != outcomeRecorded, Unanswered: kind == outcomeUnanswered}
+	for i, element := range d.exactly(entries, d.list(reply[1])) {
+		pair := d.exactly(2, d.list(element))
+		kind := d.number(pair[1])
+		r.Outcomes[i] = transcript.Outcome{Seq: d.number(pair[0]), Duplicate: kind != outcomeRecorded, Unanswered: kind == outcomeUnanswered}
 	}
-	for i := 2 * entries; i+1 < len(pairs); i += 2 {
-		r.Claimed = append(r.Claimed, transcript.Command{Cursor: r.At(d.number(pairs[i])), MessageID: d.text(pairs[i+1])})
-	}
+	r.Claimed = d.commands(reply[2], r.Bounds)
 	return r, short, d.err
+}
+
+// decodePermit returns the permit in a reply that decodeReceipt has accepted, if there is one.
+func decodePermit(reply []valkey.ValkeyMessage, r transcript.Receipt, sent time.Time) permit {
+	if !reply[7].IsArray() {
+		return permit{}
+	}
+	var d decoder
+	p := d.exactly(5, d.list(reply[7]))
+	return permit{
+		from: sent, until: sent.Add(time.Duration(d.number(p[0])) * time.Millisecond), lastSeq: d.number(p[1]), history: d.text(p[2]),
+		clockLead: time.Duration(d.number(p[3])) * time.Millisecond, bytes: int64(d.number(p[4])), connections: d.text(reply[3]), receipt: r,
+	}
 }
 
 func decodePage(reply []valkey.ValkeyMessage, c cipher) (transcript.Page, error) {

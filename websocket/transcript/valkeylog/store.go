@@ -17,6 +17,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,13 +33,9 @@ import (
 
 var (
 	//go:embed common.lua
-	headLua string
-	//go:embed entries.lua
-	entriesLua string
-	// commonLua starts every script but that of Append, which runs append.lua as early as it can.
-	commonLua = entriesLua + headLua
-	//go:embed append_checked.lua
-	appendCheckedLua string
+	commonLua string
+	//go:embed routine.lua
+	routineLua string
 	//go:embed open.lua
 	openLua string
 	//go:embed append.lua
@@ -88,9 +85,11 @@ type Store struct {
 	keyIDs                                 string
 	open, append, read, stat, trim, memory *valkey.Lua
 	renew                                  *valkey.Lua
+	routine                                *valkey.Lua
+	writers                                sync.Map // writerID to *writer
 	shards                                 []*shard
 	appends                                atomic.Uint64 // numbers the appends
-	failedAt                               atomic.Int64  // the Unix millisecond of the last failed attempt
+	failedAt                               atomic.Int64  // the Unix nanosecond of the last failed attempt
 	short                                  chan struct{} // signals that Valkey is short of memory
 	warnings                               ratelog.Limiter
 }
@@ -101,18 +100,14 @@ func New(cfg Config) *Store {
 	s := &Store{
 		cfg: cfg, ring: ring, keyIDs: keyIDs(ring), short: make(chan struct{}, 1),
 		open:   valkey.NewLuaScript(commonLua + memoryLua + openLua),
-		append: valkey.NewLuaScript(entriesLua + appendLua + headLua + memoryLua + trimLua + appendCheckedLua),
-		read:   valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
+		append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua), routine: valkey.NewLuaScript(routineLua),
+		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
 		trim: valkey.NewLuaScript(commonLua + trimLua + reclaimLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
 	}
 	for range cfg.Shards {
 		s.shards = append(s.shards, newShard(cfg.Link))
 	}
 	return s
-}
-
-func (s *Store) stream(session string) string {
-	return s.cfg.Prefix + transcript.KeyOf(session).String()
 }
 
 func channelOf(stream string) string { return stream + ":notify" }
@@ -151,8 +146,17 @@ func (s *Store) do(ctx context.Context, c call) (reply []valkey.ValkeyMessage, r
 	}
 }
 
-// attempt runs a script once. It hides a moving slot from the link's circuit breaker, which would fail the other sessions too.
+// attempt runs a script once, and returns the elements of its reply.
 func (s *Store) attempt(ctx context.Context, c call) ([]valkey.ValkeyMessage, error) {
+	result, err := s.exec(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return result.ToArray()
+}
+
+// exec runs a script once. It hides a moving slot from the link's circuit breaker, which would fail the other sessions too.
+func (s *Store) exec(ctx context.Context, c call) (valkey.ValkeyResult, error) {
 	result, err := link.Do(ctx, s.cfg.Link, func(ctx context.Context, client valkey.Client) (valkey.ValkeyResult, error) {
 		result := c.script.Exec(ctx, client, c.keys, c.args)
 		if hasCode(result.Error(), "TRYAGAIN") {
@@ -160,13 +164,10 @@ func (s *Store) attempt(ctx context.Context, c call) ([]valkey.ValkeyMessage, er
 		}
 		return result, result.Error()
 	})
-	if err != nil {
-		if ctx.Err() == nil {
-			s.failedAt.Store(time.Now().UnixMilli())
-		}
-		return nil, err
+	if err != nil && ctx.Err() == nil {
+		s.failedAt.Store(time.Now().UnixNano())
 	}
-	return result.ToArray()
+	return result, err
 }
 
 // hasCode reports whether err is an error reply that starts with code.

@@ -1,7 +1,13 @@
+-- entry_overhead approximates the bytes of an entry beside its IDs and payload.
+local entry_overhead = 64
 -- An entry stays for fresh_ms even if Valkey is short of memory, so that a client that keeps up receives it.
 local fresh_ms = 1000
 -- The IDs among the last known_ids entries outlive those entries, so that a command that is resent is not forwarded twice.
 local known_ids = 256
+
+local function entry_size(id, caused_by, payload)
+  return entry_overhead + #id + #caused_by + #payload
+end
 
 -- weigh sets head.bytes if an earlier release wrote the last entry.
 local function weigh(head)

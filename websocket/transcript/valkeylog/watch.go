@@ -37,10 +37,13 @@ func (s *Store) Run(ctx context.Context) error {
 // Watch implements transcript.Store. Every confirmed subscription wakes the watcher, which covers what was published while
 // there was none.
 func (s *Store) Watch(session, writer string, wake func()) (stop func()) {
-	channel, w := channelOf(s.stream(session)), &watcher{writer: writer, wake: wake}
-	sh := s.shardOf(channel)
+	id := writerID{session, writer}
+	state := s.writerOf(id)
+	s.writers.Store(id, state)
+	sh, channel, w := state.shard, state.channel, &watcher{writer: writer, wake: wake}
 	sh.edit(channel, func(list []*watcher) []*watcher { return append(list, w) })
 	return func() {
+		s.writers.Delete(id)
 		sh.edit(channel, func(list []*watcher) []*watcher {
 			return slices.DeleteFunc(list, func(other *watcher) bool { return other == w })
 		})
