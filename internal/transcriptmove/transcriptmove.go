@@ -23,7 +23,7 @@ const AbsenceLimit = 3 * time.Minute
 type Store interface {
 	// Find returns the copies that the store has of these transcripts, or has just given away.
 	Find(ctx context.Context, keys []transcript.Key) ([]Copy, error)
-	// List returns all unexpired transcripts.
+	// List returns all unexpired transcripts, in the order of their keys.
 	List(ctx context.Context) ([]Copy, error)
 	// Offer marks and reads the first transcripts of a list, and returns the rest. It skips those that are in use or offered to
 	// another node. If the last part is not complete, the rest begins with its continuation.

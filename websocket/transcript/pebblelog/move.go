@@ -5,6 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -65,34 +68,52 @@ func (m mover) Find(ctx context.Context, keys []transcript.Key) ([]transcriptmov
 
 // List implements transcriptmove.Store.
 func (m mover) List(ctx context.Context) (all []transcriptmove.Copy, _ error) {
-	for cursor, more := "", true; more; more = cursor != "" {
-		page, next, err := m.store.List(ctx, cursor, listPage)
+	if m.store.unused() {
+		return nil, nil
+	}
+	for from := []byte{prefixTranscript}; from != nil; {
+		page, err := callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (copyPage, error) { return m.listFrom(t, from) })
 		if err != nil {
 			return nil, err
 		}
-		if cursor = next; len(page) == 0 {
-			continue
-		}
-		copies, err := callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) ([]transcriptmove.Copy, error) { return m.describe(t, page) })
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, copies...)
+		all, from = append(all, page.copies...), page.next
 	}
 	return all, nil
 }
 
-func (m mover) describe(t *txn, page []transcript.Summary) (copies []transcriptmove.Copy, _ error) {
-	for _, s := range page {
-		h, err := t.headOf(s.Key)
-		if err != nil {
-			return nil, err
-		}
-		copies = append(copies, transcriptmove.Copy{
-			Version: h.version(), Key: s.Key, InUse: m.store.inUse(s.Key), Session: s.Session, Updated: s.Updated, OfferedTo: h.Move.OfferedTo,
-		})
+type copyPage struct {
+	copies []transcriptmove.Copy
+	next   []byte // nil at the end
+}
+
+// listFrom needs one seek for each transcript, because a stopping node lists them again and again.
+func (m mover) listFrom(t *txn, from []byte) (page copyPage, err error) {
+	it, err := t.batch.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{prefixTranscript + 1}})
+	if err != nil {
+		return page, err
 	}
-	return copies, nil
+	for examined, more := 0, it.First(); more && err == nil; examined++ {
+		s, h, id := sessionKey(it.Key()[1:]), head{}, []byte(nil)
+		if examined == listPage {
+			page.next = s.prefix(0)
+			break
+		}
+		for more = it.SeekGE(s.prefix(kindHead)); more && sessionKey(it.Key()[1:]) == s; more = it.Next() {
+			switch it.Key()[1+len(s)] {
+			case kindHead:
+				err = cbor.Unmarshal(it.Value(), &h)
+			case kindID:
+				err = errors.Join(err, cbor.Unmarshal(it.Value(), &id))
+			}
+		}
+		if key := transcript.Key(s); h.Expires > milliseconds(t.now) {
+			page.copies = append(page.copies, transcriptmove.Copy{
+				Version: h.version(), Key: key, InUse: m.store.inUse(key), Session: string(id), OfferedTo: h.Move.OfferedTo,
+				Updated: time.UnixMilli(int64(h.Expires)).Add(-t.retention.TTL),
+			})
+		}
+	}
+	return page, errors.Join(err, it.Close())
 }
 
 func (t *txn) headOf(key transcript.Key) (h head, _ error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 	"strings"
 	"sync"
@@ -45,16 +46,35 @@ func (s *Service) pass(ctx context.Context) (p pass, _ error) {
 	if len(all) == 0 {
 		return p, err
 	}
-	slices.SortFunc(all, func(a, b transcriptmove.Copy) int { return b.Updated.Compare(a.Updated) })
+	s.sortByUrgency(all)
 	var sending sync.WaitGroup
 	var moved atomic.Int64
 	for to, list := range s.assign(&p, all) {
-		sending.Go(func() { moved.Add(int64(s.send(ctx, to, list))) })
+		sending.Go(func() { moved.Add(int64(s.send(ctx, to, list, max(passTime, 2*p.listTime)))) })
 	}
 	sending.Wait()
 	p.moved = int(moved.Load())
 	p.left -= p.moved
 	return p, nil
+}
+
+// sortByUrgency puts the transcripts first that an earlier pass has found in use, because their clients are reconnecting, and then
+// the recent ones. Those of a similar age stay in the order of their keys, in which they are much faster to read.
+func (s *Service) sortByUrgency(all []transcriptmove.Copy) {
+	now, used := time.Now(), make(map[transcript.Key]bool)
+	for _, c := range all {
+		if c.InUse || s.wasInUse[c.Key] {
+			used[c.Key] = true
+		}
+	}
+	s.wasInUse = used
+	rank := func(c transcriptmove.Copy) int {
+		if used[c.Key] {
+			return -1
+		}
+		return bits.Len(uint(now.Sub(c.Updated).Abs() / time.Minute))
+	}
+	slices.SortStableFunc(all, func(a, b transcriptmove.Copy) int { return rank(a) - rank(b) })
 }
 
 // assign returns the transcripts for each receiver. One in another region has the name region=node.
@@ -87,13 +107,13 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	return "", ids
 }
 
-// send moves transcripts to one receiver for about passTime, or until a request fails. It returns their number.
-func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Position) (moved int) {
+// send moves transcripts to one receiver for about the given time, or until a request fails. It returns their number.
+func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Position, limit time.Duration) (moved int) {
 	if _, err := s.post(ctx, to, nil, memberTimeout); err != nil { // an offer to a node that is down would be in doubt
 		return 0
 	}
 	repeated := make(map[transcript.Key]bool)
-	for deadline := time.Now().Add(passTime); len(list) > 0; {
+	for deadline := time.Now().Add(limit); len(list) > 0; {
 		parts, rest, err := s.Store.Offer(ctx, to, list)
 		if err != nil || len(parts) == 0 {
 			break

@@ -15,6 +15,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // Config configures a Service.
@@ -41,9 +42,10 @@ type Service struct {
 	stopping         atomic.Bool
 	// receiving is held for reading while parts are stored, so that a node that is being emptied can wait for the last ones.
 	receiving sync.RWMutex
-	moving    chan struct{} // a one-slot semaphore that serializes the passes
-	left      atomic.Int64  // the transcripts that a region's drain has yet to move; -1 before its first pass
-	refused   atomic.Bool   // no node takes them
+	moving    chan struct{}           // a one-slot semaphore that serializes the passes
+	wasInUse  map[transcript.Key]bool // guarded by moving
+	left      atomic.Int64            // the transcripts that a region's drain has yet to move; -1 before its first pass
+	refused   atomic.Bool             // no node takes them
 }
 
 // New returns a Service, which contacts other nodes only for a handshake or a transcript.
