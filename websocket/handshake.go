@@ -2,9 +2,11 @@ package websocket
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
@@ -64,7 +66,8 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		if r.Context().Err() == nil {
 			s.shared.Warn("websocket transcript unavailable", "error", err)
 		}
-		if !q.relay || r.Context().Err() != nil || sess.FollowsOnly() || s.unmarked.full() {
+		leaving := sess.FollowsOnly() || errors.Is(err, transcriptmove.ErrMoving)
+		if !q.relay || leaving || r.Context().Err() != nil || s.unmarked.full() {
 			return false, unavailable("the transcript store is unavailable")
 		}
 	}

@@ -3,6 +3,8 @@ package websocket
 import (
 	"context"
 	"maps"
+	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -94,9 +96,7 @@ func (s *Server) markUntilFailure(spans map[sessionSpan]chan struct{}) {
 			break
 		}
 		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(s.lifetime, s.cfg.StoreTimeout)
-			defer cancel()
-			if _, _, err := s.shared.MarkSpan(ctx, key.session, key.span); err != nil {
+			if err := s.mark(key); err != nil {
 				return err
 			}
 			s.unmarked.mu.Lock()
@@ -107,4 +107,19 @@ func (s *Server) markUntilFailure(spans map[sessionSpan]chan struct{}) {
 		})
 	}
 	_ = group.Wait() // the sessions have logged the outage
+}
+
+// mark records a span's marker. If another node has the session by now, it leaves that to the client's next handshake, because a new
+// transcript here would supersede that node's.
+func (s *Server) mark(key sessionSpan) error {
+	ctx, cancel := context.WithTimeout(s.lifetime, s.cfg.StoreTimeout)
+	defer cancel()
+	if s.cfg.Cluster != nil {
+		handshake := &http.Request{URL: new(url.URL), Header: http.Header{}}
+		if owner, err := s.cfg.Cluster.Owner(handshake.WithContext(ctx), key.session); err != nil || owner != nil {
+			return err
+		}
+	}
+	_, _, err := s.shared.MarkSpan(ctx, key.session, key.span)
+	return err
 }

@@ -11,6 +11,7 @@ package transcriptmove
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -18,6 +19,9 @@ import (
 
 // AbsenceLimit is how long a session waits for a node that may have its transcript. After that, it starts a new one.
 const AbsenceLimit = 3 * time.Minute
+
+// ErrMoving is a store's error for a transcript that is offered, has just left or has partly arrived.
+var ErrMoving = errors.New("the transcript is moving to another node")
 
 // Store is a transcript store whose transcripts can move.
 type Store interface {

@@ -20,8 +20,6 @@ const (
 	listPage = 256
 )
 
-var errMoving = errors.New("the transcript is moving to another node")
-
 // move is the part of a head that package transcriptmove needs. The head of a transcript that has left or is arriving has expired,
 // so that all other code ignores it.
 type move struct {

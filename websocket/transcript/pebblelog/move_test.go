@@ -35,7 +35,7 @@ func wantStored(t *testing.T, to *Store, part transcriptmove.Part, room, want bo
 func wantClosed(t *testing.T, s *Store) {
 	t.Helper()
 	_, openErr := s.Open(t.Context(), "s")
-	if _, err := add(t, s, "s", "1"); !errors.Is(openErr, errMoving) || !errors.Is(err, errMoving) {
+	if _, err := add(t, s, "s", "1"); !errors.Is(openErr, transcriptmove.ErrMoving) || !errors.Is(err, transcriptmove.ErrMoving) {
 		t.Fatalf("Open returned %v and Append %v", openErr, err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -95,7 +96,7 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 	var result, none T
 	var refusal error // concerns only this operation
 	op := &operation{ctx: ctx, done: make(chan error, 1), apply: func(t *txn) (err error) {
-		if result, err = f(t, key); errors.Is(err, errMoving) {
+		if result, err = f(t, key); errors.Is(err, transcriptmove.ErrMoving) {
 			refusal, err = err, nil
 		}
 		return err

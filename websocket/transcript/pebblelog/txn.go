@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -98,7 +99,7 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 		return old, err
 	}
 	if old.isMoving(t.now) {
-		return old, errMoving
+		return old, transcriptmove.ErrMoving
 	}
 	if old.isWritable(t.now) && seen.Compare(old.bounds().At(old.Newest)) <= 0 {
 		return old, nil

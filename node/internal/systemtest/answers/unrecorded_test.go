@@ -3,12 +3,14 @@ package answers_test
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -19,10 +21,13 @@ import (
 // distantStore responds to nothing while its region is lost. It still applies the first such append.
 type distantStore struct {
 	transcript.Store
-	lost, applied atomic.Bool
+	lost, applied, moving atomic.Bool
 }
 
 func (s *distantStore) Open(ctx context.Context, session string) (transcript.State, error) {
+	if s.moving.Load() {
+		return transcript.State{}, transcriptmove.ErrMoving
+	}
 	if s.lost.Load() {
 		<-ctx.Done()
 		return transcript.State{}, ctx.Err()
@@ -155,4 +160,36 @@ func TestNodeOverItsDiskLimitRelaysOnlyIfTheOperatorAllowsIt(t *testing.T) {
 			u.expect(want...)
 		})
 	}
+}
+
+func TestMovingTranscriptIsNoOutage(t *testing.T) {
+	runOutage(t, func(w *world, store *distantStore, kind func(*client.Config)) {
+		store.moving.Store(true)
+		u := w.user("s", kind, prefersService).connect()
+		u.ask(1, 0)
+		store.moving.Store(false)
+		time.Sleep(3 * time.Second)
+		u.expect("0")
+	})
+}
+
+func TestMarkerStartsNoTranscriptForASessionOfAnotherNode(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		store := &distantStore{Store: w.sharedStore()}
+		var owner atomic.Pointer[websocket.Peer]
+		w.server("a.test", websocket.Config{Store: store, AllowUnrecorded: true, Cluster: &websocket.Cluster{
+			Owner: func(*http.Request, string) (*websocket.Peer, error) { return owner.Load(), nil },
+		}})
+		store.lost.Store(true)
+		u := w.user("s", prefersService).connect()
+		time.Sleep(5 * time.Second)
+		u.leave()
+		u.expect("unrecorded")
+		owner.Store(new(websocket.Peer))
+		store.lost.Store(false)
+		time.Sleep(20 * time.Second)
+		if page, err := store.Read(t.Context(), "s", u.Cursor(), 1); err != nil || page.Epoch != 0 {
+			t.Errorf("got %+v and %v, want no transcript", page, err)
+		}
+	})
 }
