@@ -35,17 +35,20 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if rejected != nil {
 		return rejected
 	}
+	var overload *Overload
 	if s.cfg.Admit != nil {
-		o := s.cfg.Admit()
-		q.diskFull = o.concernsDisk()
-		if o != nil && (!q.relay || !q.diskFull) {
-			return overloaded(o)
-		}
+		overload = s.cfg.Admit()
+	}
+	if q.diskFull = overload.concernsDisk(); overload != nil && !q.diskFull {
+		return overloaded(overload)
 	}
 	if s.cfg.Cluster != nil {
 		if local, rejected := s.route(w, r, q); !local {
 			return rejected
 		}
+	}
+	if q.diskFull && !q.relay { // a bridge needs no disk
+		return overloaded(overload)
 	}
 	target := session.Target{
 		URL: q.upstream.String(), Host: q.upstream.Host, Header: forwardedHeader(r.Header), Raw: q.raw, Subprotocols: q.subprotocols,

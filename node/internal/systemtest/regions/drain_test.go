@@ -182,3 +182,22 @@ func TestDrainRemembersACrashedGossipMemberThroughARestart(t *testing.T) {
 		})
 	})
 }
+
+func TestDrainWaitsForAReceiverWhoseDiskIsFull(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		id := w.submit(w.ams[0], "job", delayed)
+		if _, err := w.ams[0].Client().DrainRegion(t.Context(), "ams", false); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second) // ams has chosen iad, and sent nothing yet
+		w.iad[0].Disk.Resize(w.iad[0].Disk.Used())
+		if move := w.drain(false); move.Done || move.Left != 1 || !strings.Contains(move.Obstacles[0], "iad") {
+			t.Errorf("the drain ended with %+v", move)
+		}
+		w.iad[0].Disk.Resize(nodetest.DiskSize)
+		time.Sleep(20 * time.Second)
+		w.retire()
+		w.finish(id)
+		w.wantRuns(1)
+	})
+}

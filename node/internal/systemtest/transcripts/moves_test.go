@@ -135,3 +135,19 @@ func TestDrainReportsARegionThatTakesNoTranscripts(t *testing.T) {
 		chat.talk(ams)
 	})
 }
+
+func TestTranscriptsAvoidAPeerWhoseDiskIsFull(t *testing.T) {
+	run(t, func(_ *testing.T, w *world) {
+		nodes, chat := w.cluster("static", "", "a", "b", "c"), w.chatOf("old", "b", "c", "a")
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		chat.talk(a)
+		c.Stop()
+		c.Configure(func(c *node.Config) { c.DBMaxBytes = 1 })
+		c.Start()
+		time.Sleep(10 * time.Second)
+		b.Stop()
+		chat.recordedBy(a, a)
+		w.chatOf("new", "c", "b", "a").recordedBy(a, a)
+		chat.recordedBy(a, c)
+	})
+}
