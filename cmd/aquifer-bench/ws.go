@@ -29,7 +29,7 @@ type wsCmd struct {
 func (wsCmd) Help() string {
 	return `Measures the memory and CPU of idle sessions and the rate of recorded messages, for a node with each
 transcript store, through a route, which records nothing, and for a bare proxy on the same library.
-With --peer centrifugo, it compares the stores with Centrifugo, and also times how all sessions reconnect at once.
+It also times how all recorded sessions reconnect at once. With --peer centrifugo, that is the baseline.
 The stores run with the default limits, which --env can raise.
 The exit code is 1 only if the measurement failed, a session was closed, or a message was lost, repeated or reordered.`
 }
@@ -106,7 +106,7 @@ func (c *wsCmd) measureIdle(ctx context.Context, s *wsRig, result *wsResult) err
 		})
 	}
 	_, _, err = s.load.saturate(ctx, 0) // every session must have survived
-	if err == nil && c.Peer == wsCentrifugo {
+	if err == nil && s.load.sessions[0].epoch != "" { // the proxy has a history
 		result.Reconnect, err = c.measureReconnects(ctx, s)
 	}
 	return err

@@ -20,7 +20,7 @@ type wsResult struct {
 	Ratio     spread      `json:"to_baseline"`
 	ToBare    spread      `json:"to_bare,omitzero"` // Ratio, if the baseline is the bare proxy
 	CPUMicros spread      `json:"cpu_us_per_message"`
-	Reconnect wsReconnect `json:"reconnect,omitzero"` // only with Centrifugo
+	Reconnect wsReconnect `json:"reconnect,omitzero"` // only if the proxy records
 }
 
 // wsIdle is the memory that each idle session adds to a proxy, and the CPU use of all of them.
