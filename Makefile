@@ -288,7 +288,9 @@ e2e-realtime: build ## Run real WebSocket peers through routes and recorded sess
 	.ci/chromium
 	.ci/e2e-deps
 	env -i PATH="$$PATH" PYTHONPATH=e2e/rig .tools/e2e-venv/bin/python e2e/sdk/realtime.py bin/aquifer
-	go -C e2e test -v -count=1 -timeout 60m ./sessions -aquifer $(CURDIR)/bin/aquifer -python $(CURDIR)/.tools/e2e-venv/bin/python $(if $(SHORT),-kills 3)
+	.ci/conda $(CURDIR)/.tools/caddy caddy=2.11.2
+	go -C e2e test -v -count=1 -parallel 6 -timeout 60m ./sessions -aquifer $(CURDIR)/bin/aquifer -caddy $(CURDIR)/.tools/caddy/bin/caddy \
+		-python $(CURDIR)/.tools/e2e-venv/bin/python $(if $(SHORT),-kills 3)
 
 e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route; downloads a small model.
 	.ci/e2e-inference $(if $(LONG),--duration 180)

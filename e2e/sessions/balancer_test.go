@@ -19,6 +19,11 @@ type balancer struct {
 
 // start serves until the test ends, and returns the URL for clients.
 func (b *balancer) start(t *testing.T) string {
+	return serveTCP(t, func(client net.Conn) { b.relay(t, client) })
+}
+
+// serveTCP accepts connections until the test ends, and returns its address as a ws URL.
+func serveTCP(t *testing.T, serve func(net.Conn)) string {
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
@@ -28,7 +33,7 @@ func (b *balancer) start(t *testing.T) string {
 			if err != nil {
 				return
 			}
-			go b.relay(t, client)
+			go serve(client)
 		}
 	}()
 	return "ws://" + listener.Addr().String()

@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,12 +20,7 @@ import (
 func TestBrowserSessionsKeepTheirRawConnectionAcrossCuts(t *testing.T) {
 	const sessions, messages = 100, 200
 	withEachStore(t, func(t *testing.T, _ bool, env ...string) {
-		script, err := filepath.Abs("backend.py")
-		check(t, err)
-		backend := newServer(t, "backend", *python)
-		_, backendPort, _ := net.SplitHostPort(backend.addr)
-		backend.program.Args = []string{script, backendPort, strconv.Itoa(messages)}
-		backend.start(t)
+		backend := startPython(t, "backend.py", strconv.Itoa(messages))
 		site := serveSite(t)
 		nodes := startCluster(t, 3, append(env,
 			fmt.Sprint("AQUIFER_WS_HOLD_SECONDS=", patience.Seconds()), // on a busy machine, Chromium can take a minute to reconnect
@@ -57,11 +50,11 @@ func TestBrowserSessionsKeepTheirRawConnectionAcrossCuts(t *testing.T) {
 	})
 }
 
-// serveSite serves an empty page, the client and page.mjs, and returns their origin.
+// serveSite serves an empty page, the client and this folder's scripts, and returns their origin.
 func serveSite(t *testing.T) string {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<!doctype html>") })
-	mux.Handle("/page.mjs", http.FileServer(http.Dir(".")))
+	mux.Handle("/{script}", http.FileServer(http.Dir(".")))
 	mux.Handle("/websocket/js/", http.FileServer(http.Dir("../..")))
 	site := httptest.NewServer(mux)
 	t.Cleanup(site.Close)

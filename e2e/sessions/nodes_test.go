@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"net"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,8 +18,9 @@ import (
 )
 
 var (
-	binary = flag.String("aquifer", "", "absolute path of the binary; without it the tests are skipped")
-	python = flag.String("python", "", "absolute path of a Python that has the package websockets")
+	binary = flag.String("aquifer", os.Getenv("AQUIFER_BIN"), "absolute path of the binary; without it the tests are skipped") //nolint:forbidigo // not a setting of a node
+	python = flag.String("python", "", "absolute path of a Python that has the packages of ../requirements.txt")
+	caddy  = flag.String("caddy", "", "absolute path of Caddy; without it the chats are skipped")
 	kills  = flag.Int("kills", 50, "kills of the serving node for each store")
 )
 
@@ -65,19 +68,26 @@ func (s *server) start(t *testing.T) {
 	}))
 }
 
-// startCluster starts the members of a static cluster.
+// startCluster starts the members of a cluster, which is static unless env selects gossip.
 func startCluster(t *testing.T, size int, env ...string) (nodes []*server) {
-	var members []string
+	var members, seeds []string
 	for i := range size {
 		nodes = append(nodes, newServer(t, fmt.Sprint("node", i), *binary))
 		members = append(members, nodes[i].program.Name+"=http://"+nodes[i].addr)
+		seed, err := port.Take()
+		check(t, err)
+		seeds = append(seeds, seed)
 	}
-	for _, n := range nodes {
+	for i, n := range nodes {
 		n.program.Env = append([]string{
 			"AQUIFER_LISTEN=" + n.addr, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_PEER_SECRET=known-to-all-the-nodes",
-			"AQUIFER_CLUSTER_MEMBERS=" + strings.Join(members, ","), "AQUIFER_CLUSTER_SELF_ID=" + n.program.Name,
-			"AQUIFER_CLUSTER_SELF_ADDR=http://" + n.addr,
+			"AQUIFER_CLUSTER_SELF_ID=" + n.program.Name, "AQUIFER_CLUSTER_SELF_ADDR=http://" + n.addr,
 		}, env...)
+		if slices.Contains(env, "AQUIFER_CLUSTER_PROVIDER=gossip") {
+			n.program.Env = append(n.program.Env, "AQUIFER_CLUSTER_GOSSIP_BIND="+seeds[i], "AQUIFER_CLUSTER_JOIN="+strings.Join(seeds, ","))
+		} else {
+			n.program.Env = append(n.program.Env, "AQUIFER_CLUSTER_MEMBERS="+strings.Join(members, ","))
+		}
 		n.start(t)
 	}
 	return nodes

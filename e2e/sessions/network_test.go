@@ -1,0 +1,59 @@
+package sessions_test
+
+import (
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// network is a phone's connection to a site, as a TCP proxy.
+type network struct {
+	// A connection that began before the last change stays open, and carries nothing.
+	changes atomic.Int64
+	// offline refuses new connections.
+	offline atomic.Bool
+	// bytesPerSecond limits each direction of a connection, unless it is 0.
+	bytesPerSecond atomic.Int64
+}
+
+// start relays to addr until the test ends, and returns the URL for a client. With resets, the site sees a dead connection end.
+func (n *network) start(t *testing.T, addr string, resets bool) string {
+	return serveTCP(t, func(phone net.Conn) {
+		defer phone.Close()
+		if n.offline.Load() {
+			return
+		}
+		site, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
+		if err != nil {
+			return
+		}
+		defer site.Close()
+		began := n.changes.Load()
+		alive := func() bool { return n.changes.Load() == began }
+		go n.relay(site, phone, alive)
+		n.relay(phone, site, alive)
+		if resets {
+			_ = site.Close()
+		}
+		<-t.Context().Done()
+	})
+}
+
+func (n *network) relay(to, from net.Conn, alive func() bool) {
+	packet := make([]byte, 1400)
+	for {
+		size, err := from.Read(packet)
+		if !alive() {
+			return
+		}
+		if err != nil {
+			_ = to.Close()
+			return
+		}
+		if rate := n.bytesPerSecond.Load(); rate > 0 {
+			<-time.After(time.Duration(size) * time.Second / time.Duration(rate))
+		}
+		_, _ = to.Write(packet[:size]) // the other direction notices a failure
+	}
+}
