@@ -41,14 +41,13 @@ const (
 func (n *Node) addWebSockets(p *parts) error {
 	c := n.cfg.WebSocket
 	if !c.Enabled {
-		n.addTranscriptRoutes(p, transcriptStore{})
+		n.addTranscriptRoutes(p, transcriptStore{}, nil)
 		return nil
 	}
 	transcripts, err := n.newTranscriptStore(p.gate)
 	if err != nil {
 		return err
 	}
-	n.addTranscriptRoutes(p, transcripts)
 	cfg := websocket.Config{
 		Store: transcripts.store, Dial: guardedDial(p.egress), Admit: func() *websocket.Overload { return admitSocket(p.gate, transcripts.disk) },
 		AllowHost:       n.cfg.jobRules().AllowsHost,
@@ -75,6 +74,7 @@ func (n *Node) addWebSockets(p *parts) error {
 	if moves != nil {
 		n.addSessionMoves(p, moves, server)
 	}
+	n.addTranscriptRoutes(p, transcripts, server)
 	p.register(feature{
 		name:      "websocket",
 		configure: func(c *api.Config) { c.WebSocket = server },

@@ -24,6 +24,7 @@ import (
 type wsCommand struct {
 	Connect wsConnectCommand `cmd:"" help:"Open or resume a session: send each input line as a command and print what comes back."`
 	Export  wsExportCommand  `cmd:"" help:"Print a session's transcript as JSON lines."`
+	Delete  wsDeleteCommand  `cmd:"" help:"Delete a session's transcript."`
 }
 
 // wsConnectCommand is the interactive client.

@@ -20,8 +20,7 @@ type TranscriptQuery struct {
 // Transcript returns a transcript as JSON lines, which the caller must close. The transcript was cut unless the last line
 // has the kind "end". Transcript needs an admin token.
 func (c *Client) Transcript(ctx context.Context, t TranscriptQuery) (io.ReadCloser, error) {
-	query := queryOf(map[string]string{"session_id": t.SessionID, "key": t.Key, "after": t.After})
-	q := request{method: http.MethodGet, path: "/websocket/transcript", query: query}
+	q := t.request(http.MethodGet)
 	resp, err := c.send(ctx, q)
 	switch {
 	case err != nil:
@@ -34,4 +33,15 @@ func (c *Client) Transcript(ctx context.Context, t TranscriptQuery) (io.ReadClos
 		return resp.Body, nil
 	}
 	return nil, errors.Join(err, resp.Body.Close())
+}
+
+// DeleteTranscript deletes a transcript in the whole cluster. t.After must be empty. DeleteTranscript needs an admin token.
+func (c *Client) DeleteTranscript(ctx context.Context, t TranscriptQuery) error {
+	_, err := fetch[struct{}](ctx, c, t.request(http.MethodDelete))
+	return err
+}
+
+func (t TranscriptQuery) request(method string) request {
+	query := queryOf(map[string]string{"session_id": t.SessionID, "key": t.Key, "after": t.After})
+	return request{method: method, path: "/websocket/transcript", query: query}
 }

@@ -93,6 +93,12 @@ func (c *connections) encode() string {
 	return string(data)
 }
 
+// IsLive reports whether a transcript's Connections name a backend connection without a recorded end.
+func IsLive(stored string) bool {
+	c := decodeConnections(stored)
+	return len(c.Open) > 0 || c.Holder != ""
+}
+
 func decodeConnections(stored string) (c connections) {
 	if stored != "" && json.Unmarshal([]byte(stored), &c) != nil {
 		return connections{Lost: cause{Reason: protocol.ReasonRecordingInterrupted}}

@@ -56,3 +56,20 @@ func (s *session) listAll(c transcript.Catalog) map[transcript.Key]transcript.Su
 		}
 	}
 }
+
+func deletion(s *session) {
+	d, ok := s.store.(transcript.Deleter)
+	if !ok {
+		s.Skip("the store is no transcript.Deleter")
+	}
+	other, key := *s, transcript.KeyOf(s.id)
+	other.id += " other"
+	other.append(command("a"))
+	s.append(command("a"), event("b", ""))
+	for range 2 {
+		s.equal("the error of Delete", d.Delete(s.ctx, key), nil)
+	}
+	s.equal("the listed bounds", s.listAll(d)[key].Bounds, transcript.Bounds{})
+	s.equal("the outcomes of a deleted command", s.append(command("a")).Outcomes, []transcript.Outcome{{Seq: 1}})
+	s.equal("another session's queued commands", other.open().Queued, 1)
+}

@@ -41,6 +41,7 @@ func Run(t *testing.T, open Open) {
 		{"a cursor before trimmed commands is covered", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimmedCommands},
 		{"watchers are woken by other writers", lasting, watching},
 		{"a catalog lists and reads transcripts", lasting, catalog},
+		{"a transcript is deleted with its commands", lasting, deletion},
 		{"old entries are trimmed with their commands", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimming},
 		{"a transcript expires", transcript.Retention{MaxEntries: 10, TTL: time.Second}, expiry},
 	} {

@@ -3,7 +3,6 @@ package transcripts
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -27,13 +26,8 @@ func exportQueryOf(r *http.Request) (q exportQuery, err error) {
 		return q, err
 	}
 	q.session = params.Get("session_id")
-	q.key = transcript.KeyOf(q.session)
-	if key := params.Get("key"); (key == "") == (q.session == "") {
-		return q, errors.New("exactly one of session_id and key is required")
-	} else if key != "" {
-		if q.key, err = transcript.ParseKey(key); err != nil {
-			return q, err
-		}
+	if q.key, err = keyOf(params); err != nil {
+		return q, err
 	}
 	if q.after, err = protocol.ParseCursor(cmp.Or(params.Get("after"), "0-0")); err != nil {
 		return q, fmt.Errorf("after: %w", err)
@@ -75,7 +69,7 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 		rd.writeLines(w, r, found, q)
 	case rd.Peers != nil && !peersFirst && rd.Peers.ToTranscriptHolder(w, r, owner) != 0:
 	case q.after.IsZero():
-		httpjson.Error(w, http.StatusNotFound, "the session has no transcript; it may have expired")
+		httpjson.Error(w, http.StatusNotFound, noTranscript)
 	default:
 		httpjson.Error(w, http.StatusNotFound, fmt.Sprintf("the session has no transcript of epoch %d; it may have expired", q.after.Epoch))
 	}

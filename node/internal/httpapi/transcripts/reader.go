@@ -1,8 +1,9 @@
-// Package transcripts serves the routes through which an operator or a user lists WebSocket sessions and exports their transcripts.
+// Package transcripts serves the routes through which an operator or a user lists WebSocket sessions and exports or deletes transcripts.
 package transcripts
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -24,6 +25,8 @@ const callTimeout = 5 * time.Second
 // Peers reaches the other members of a cluster.
 type Peers interface {
 	PeerIDs() []string
+	// Vanished returns the IDs of former members that have crashed.
+	Vanished() []string
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 	SessionOwnerID(session string) string
 	// ToTranscriptHolder relays the first response of another member that is not a 404. It returns 0 if it wrote nothing.
@@ -34,6 +37,8 @@ type Peers interface {
 type Reader struct {
 	// Catalog is nil if WebSockets are disabled.
 	Catalog transcript.Catalog
+	// Delete deletes a transcript of the Catalog.
+	Delete func(context.Context, transcript.Key) (found bool, _ error)
 	// Peers and SelfID are set only if each member has its own Catalog. That Catalog must list in the order of the keys, with
 	// the last key that it examined as its cursor.
 	Peers  Peers
@@ -56,9 +61,12 @@ func (rd *Reader) Routes() []mux.Route {
 	routes := []mux.Route{
 		route("GET /websocket/sessions", mux.Admin, mux.UserInHandler, rd.list),
 		route("GET /websocket/transcript", mux.Admin, mux.UserSession, rd.export),
+		route("DELETE /websocket/transcript", mux.Admin, mux.NoUser, rd.serveDelete),
 	}
 	if rd.Peers != nil {
-		routes = append(routes, route("POST "+peerListPath, mux.Peer, mux.NoUser, rd.listForPeer))
+		routes = append(routes,
+			route("POST "+peerListPath, mux.Peer, mux.NoUser, rd.listForPeer),
+			route("POST "+peerDeletePath, mux.Peer, mux.NoUser, rd.deleteForPeer))
 	}
 	return routes
 }
@@ -81,6 +89,8 @@ func (rd *Reader) sessionOf(s transcript.Summary) session {
 		UpdatedAt: s.Updated.UnixMilli(), ExpiresAt: s.Expires.UnixMilli(),
 	}
 }
+
+const noTranscript = "the session has no transcript; it may have expired"
 
 // storeFailure is what a client sees of a store's error, which may name paths and addresses.
 const storeFailure = "the transcript store is unavailable"
@@ -115,6 +125,18 @@ func paramsOf(r *http.Request, known ...string) (url.Values, error) {
 		}
 	}
 	return params, nil
+}
+
+// keyOf returns the transcript that the parameter session_id or key selects.
+func keyOf(params url.Values) (transcript.Key, error) {
+	id, key := params.Get("session_id"), params.Get("key")
+	switch {
+	case (id == "") == (key == ""):
+		return transcript.Key{}, errors.New("exactly one of session_id and key is required")
+	case key != "":
+		return transcript.ParseKey(key)
+	}
+	return transcript.KeyOf(id), nil
 }
 
 // limitOf returns the parameter limit, or 0 if it is absent.

@@ -1,4 +1,4 @@
-# Reading the transcripts of WebSocket sessions. protocols.yaml has the handshake.
+# Reading and deleting the transcripts of WebSocket sessions. protocols.yaml has the handshake.
 paths:
   /websocket/sessions:
     get:
@@ -43,6 +43,29 @@ paths:
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/TranscriptLine"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteWebSocketTranscript
+      tags: [protocols]
+      summary: Delete a session's transcript
+      description: Exactly one of `session_id` and `key` is required. After a 503, a member may still have the transcript.
+      security: *admin
+      parameters:
+        - {name: session_id, in: query, schema: {type: string}}
+        - {name: key, in: query, description: The session's key in the list., schema: {type: string}}
+      responses:
+        "200":
+          description: The transcript is deleted. A connected session continues in a new one.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key]
+                properties:
+                  key: {type: string, description: The hexadecimal SHA-256 of the session ID.}
         "400": {$ref: "#/components/responses/Invalid"}
         "404": {$ref: "#/components/responses/NotFound"}
         "503": {$ref: "#/components/responses/Unavailable"}
