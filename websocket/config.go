@@ -149,4 +149,9 @@ type Health struct {
 	EffectiveConnectRPS    float64 `json:"effective_connect_rps"`
 	// Held counts the raw backends' connections that wait for a client to return.
 	Held int `json:"held"`
+
+	// These count since the start.
+	Reconnects int64 `json:"reconnects"`  // handshakes that resumed from a cursor
+	Gaps       int64 `json:"gaps"`        // handshakes that got a replay gap
+	CutAnswers int64 `json:"cut_answers"` // loss markers during an answer, or after a crash
 }

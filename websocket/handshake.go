@@ -97,6 +97,9 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		s.release(place)
 		return false, invalid(err)
 	}
+	if !q.after.IsZero() {
+		s.shared.Metrics.Reconnects.Add(1)
+	}
 	sess.OnClientLeft = func() { s.vacate(place) }
 	if q.relay {
 		sess.OnUnrecorded = func(span session.Span) <-chan struct{} { return s.markLater(sessionSpan{q.session, span}) }
@@ -141,6 +144,7 @@ func (q request) resume(b transcript.Bounds) (protocol.Cursor, bool) {
 }
 
 func (s *Server) reportGap(w http.ResponseWriter, r *http.Request, q request, gap protocol.Envelope) *rejection {
+	s.shared.Metrics.Gaps.Add(1)
 	if !q.gapMessage {
 		return conflict(gap)
 	}

@@ -118,14 +118,14 @@ func (s *Server) registerMetrics() {
 
 // Health returns the current state.
 func (s *Server) Health() Health {
-	stats := s.shared.Scheduler.Stats()
+	stats, counts := s.shared.Scheduler.Stats(), s.shared.Metrics
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return Health{
 		Enabled: true, Draining: s.phase != serving, Clients: len(s.clients) - s.holding, ActiveUpstreams: stats.Active, Waiting: stats.Waiting,
 		MaxClientConnections: s.cfg.MaxClients, MaxUpstreamConnections: s.cfg.MaxUpstreams, EffectiveMaxUpstreams: stats.EffectiveMax,
 		ConnectRPS: s.cfg.ConnectRPS, SlowStartRPS: s.cfg.SlowStartRPS, CurrentRampRPS: stats.RampRPS, EffectiveConnectRPS: stats.EffectiveRPS,
-		Held: s.shared.Held(),
+		Held: s.shared.Held(), Reconnects: counts.Reconnects.Load(), Gaps: counts.Gaps.Load(), CutAnswers: counts.CutAnswers.Load(),
 	}
 }
 

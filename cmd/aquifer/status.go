@@ -114,6 +114,10 @@ func (s nodeStatus) format(base string) string {
 		row("failures", "%s", formatFailures(stats))
 		row("webhooks", "%d pending", stats.PendingWebhooks)
 	}
+	if ws := s.Health.WebSocket; ws != (client.WebSockets{}) {
+		row("sessions", "%d connected, %d held; %s, %s, %s since the start", ws.Clients, ws.Held,
+			plural(int(ws.Reconnects), "reconnect"), plural(int(ws.Gaps), "gap"), plural(int(ws.CutAnswers), "cut answer"))
+	}
 	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
 	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
 	if c := s.Health.Cluster; c != nil {

@@ -20,8 +20,11 @@ func TestStatusShowsTheBindingLimit(t *testing.T) {
 		}
 	}
 	s := nodeStatus{
-		Health: client.Health{Status: "ok", Admission: client.Admission{MemoryMB: 40, MemoryLimitMB: 512, DBBytes: 3 << 20}},
-		Stats:  client.Stats{StartedAt: 1000, Time: 91_000, Backlog: 162, Accepted: 200},
+		Health: client.Health{
+			Status: "ok", Admission: client.Admission{MemoryMB: 40, MemoryLimitMB: 512, DBBytes: 3 << 20},
+			WebSocket: client.WebSockets{Clients: 12, Held: 3, Reconnects: 40, Gaps: 1, CutAnswers: 2},
+		},
+		Stats: client.Stats{StartedAt: 1000, Time: 91_000, Backlog: 162, Accepted: 200},
 		Targets: []client.Target{
 			target("idle.test", 0, client.Bottleneck{}, 0),
 			target("slow.test", 9, client.Bottleneck{Limit: "max_concurrent"}, 2000),
@@ -40,6 +43,7 @@ console   http://node/console/
 jobs      162 unfinished, 0 in flight, 0 delayed, 200 accepted since the start
 failures  0 failed jobs, 0 attempts with an error status or no response
 webhooks  0 pending
+sessions  12 connected, 3 held; 40 reconnects, 1 gap, 2 cut answers since the start
 memory    40 of 512 MB
 store     3 MB
 route     http://node/via/llm to https://llm.test

@@ -15,6 +15,7 @@ type Health struct {
 	Pools     *PoolsByID `json:"pools,omitzero"`   // nil for a node of a release without pools
 
 	Replication *Replication `json:"replication,omitzero"` // nil without replication
+	WebSocket   WebSockets   `json:"websocket,omitzero"`
 
 	L8Protocol  string `json:"l8_protocol,omitempty"`
 	L8PublicKey string `json:"l8_public_key,omitempty"` // Ed25519, in base64
@@ -33,6 +34,15 @@ type Admission struct {
 	MaxBodyBytes      int64 `json:"max_body_bytes"`
 	RetryAfterSeconds int64 `json:"retry_after_seconds"`
 	SyncLagMS         int64 `json:"sync_lag_ms"`
+}
+
+// WebSockets describes a node's recorded sessions. The last three fields count since its start.
+type WebSockets struct {
+	Clients    int   `json:"clients"`     // open sockets, including those from and to other members
+	Held       int   `json:"held"`        // connections to raw backends that wait for a client
+	Reconnects int64 `json:"reconnects"`  // handshakes that resumed from a cursor
+	Gaps       int64 `json:"gaps"`        // handshakes that got a replay gap
+	CutAnswers int64 `json:"cut_answers"` // loss markers during an answer, or after a crash
 }
 
 // Queues summarizes the tenant queues of all targets.

@@ -1,6 +1,10 @@
 package session
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
 
 // A backend does not say when its answer is complete, so the session infers that from the times of the messages.
 const (
@@ -22,6 +26,14 @@ func (b *backend) Silent() bool {
 // Answering reports whether the backend seems to be answering a recent command.
 func (b *backend) Answering() bool {
 	return b.Connected() && time.Since(b.commandAt) < recentCommand && !b.Silent()
+}
+
+// CountLoss counts a recorded marker, and the answer that it seems to have cut. After a crash, nothing shows that there was none.
+func (b *backend) CountLoss(reason protocol.Reason) {
+	b.Metrics.losses.WithLabelValues(string(reason)).Inc()
+	if reason == protocol.ReasonRecordingInterrupted || !b.commandAt.IsZero() && !b.Silent() {
+		b.Metrics.CutAnswers.Add(1)
+	}
 }
 
 // LastMessage returns the time of the backend's last message.

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"sync/atomic"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -10,6 +12,9 @@ import (
 
 // Metrics are the metrics of all sessions.
 type Metrics struct {
+	// These are reported by GET /health.
+	Reconnects, Gaps, CutAnswers atomic.Int64
+
 	fromClient, fromBackend       prometheus.Counter
 	errors, dials, closes, losses *prometheus.CounterVec
 	unrecorded                    prometheus.Gauge

@@ -98,7 +98,7 @@ func (r *recorder) publish(b transcript.Batch, receipt transcript.Receipt, claim
 		case e.Direction == transcript.FromClient:
 			r.commandRecorded(e, receipt.At(outcome.Seq), outcome, b.Claim)
 		case e.Type == protocol.TypeLoss:
-			r.Metrics.losses.WithLabelValues(string(e.Envelope().Reason)).Inc()
+			r.backend.CountLoss(e.Envelope().Reason)
 		default:
 			r.eventRecorded(e, outcome)
 		}

@@ -200,3 +200,22 @@ func TestLiveSessionContinuesAfterItsTranscriptIsDeleted(t *testing.T) {
 		s.dial(resume).until("replay_gap")
 	})
 }
+
+func TestHealthCountsReconnectsGapsAndCutAnswers(t *testing.T) {
+	atEachNode(t, func(s stage) {
+		c := s.dial("")
+		resume := c.converse("hello")
+		c.conn.CloseNow()
+		time.Sleep(2 * time.Minute)
+		c = s.dial(resume)
+		c.until("grace_expired") // long after the answer
+		c.send("crash")
+		c.until("backend_lost")
+		s.dial("after=1-1").until("replay_gap")
+		health, err := s.owner.Client().Health(s.Context())
+		s.check(err)
+		if want := (client.WebSockets{Clients: 1, Reconnects: 1, Gaps: 1, CutAnswers: 1}); health.WebSocket != want {
+			s.Errorf("got %+v, want %+v", health.WebSocket, want)
+		}
+	})
+}

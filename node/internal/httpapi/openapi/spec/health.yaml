@@ -196,3 +196,6 @@ components:
         current_ramp_rps: {type: number, format: double}
         effective_connect_rps: {type: number, format: double}
         held: {type: integer, description: Connections to raw backends that wait for a client to return.}
+        reconnects: {type: integer, format: int64, description: Handshakes that resumed from a cursor since the start.}
+        gaps: {type: integer, format: int64, description: Handshakes that got a replay gap.}
+        cut_answers: {type: integer, format: int64, description: "Loss markers that were recorded during an answer, or after a crash."}
