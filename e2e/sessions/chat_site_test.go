@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,12 +47,17 @@ type chat struct {
 	Failure   string `json:"failure"`
 }
 
+// starting serializes the starts of sites, which take most of their CPU time and would starve those that run.
+var starting sync.Mutex
+
 // startChatSite returns once all chats are connected.
 func startChatSite(t *testing.T, env ...string) *chatSite {
 	const chats = 9
 	if *binary == "" || *caddy == "" {
 		t.Skip("needs -aquifer and -caddy")
 	}
+	starting.Lock()
+	defer starting.Unlock()
 	backend, origin := startPython(t, "chat.py"), serveSite(t)
 	s := &chatSite{t: t, nodes: startCluster(t, 3, append(env,
 		"AQUIFER_WS_DEFAULT_UPSTREAM=ws://"+backend.addr+"/chat", "AQUIFER_WS_DEFAULT_UPSTREAM_PROTOCOL=raw", "AQUIFER_WS_ALLOWED_ORIGINS="+origin)...)}

@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"context"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -12,14 +13,18 @@ func (s *Store) Delete(ctx context.Context, key transcript.Key) error {
 	return err
 }
 
-// expireNow leaves only an expired head for the sweep, so that an immediate successor gets a higher epoch.
+// expireNow leaves only an expired head for the sweep, so that an immediate successor gets a higher epoch, and a repeated
+// offer does not bring the transcript back.
 func (t *txn) expireNow(s sessionKey) error {
 	var h head
 	if err := t.get(s.prefix(kindHead), &h); err != nil || h.Epoch == 0 {
 		return err
 	}
+	if h.isMoving(t.now) {
+		return transcriptmove.ErrMoving // the receiver may be about to get it
+	}
 	if err := t.remove(s); err != nil {
 		return err
 	}
-	return t.set(s.prefix(kindHead), &head{Epoch: h.Epoch})
+	return t.set(s.prefix(kindHead), &head{Epoch: h.Epoch, Move: move{Count: h.Move.Count}})
 }

@@ -33,13 +33,17 @@ func (rd *Reader) serveDelete(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	switch found, missed, err := rd.deleteEverywhere(ctx, key); {
+	found, missed, err := rd.deleteEverywhere(ctx, key)
+	if !found && len(missed) == 0 && err == nil { // it may have moved to a member that had already responded
+		found, missed, err = rd.deleteEverywhere(ctx, key)
+	}
+	switch {
 	case err != nil:
 		rd.storeFailed(w, r, err)
 	case len(missed) > 0:
 		w.Header().Set("Retry-After", "1")
 		httpjson.Error(w, http.StatusServiceUnavailable, fmt.Sprintf(
-			"the transcript may remain on members that are unavailable or run v0.8.0 or earlier: %s", strings.Join(missed, ", ")))
+			"the transcript may remain on members that are unavailable, are moving it, or run v0.8.0 or earlier: %s", strings.Join(missed, ", ")))
 	case !found:
 		httpjson.Error(w, http.StatusNotFound, noTranscript)
 	default:
