@@ -98,7 +98,8 @@ func (l *wsLoad) close() {
 // saturate runs round trips on every session, one at a time on each, for d. It returns the round trips
 // that were completed and the time they took.
 func (l *wsLoad) saturate(ctx context.Context, d time.Duration) (commands int64, took time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, d+wsStall)
+	const perBackendHandshake = time.Second / 20 // the default pace, to which a node falls back on a busy machine
+	ctx, cancel := context.WithTimeout(ctx, d+wsStall+time.Duration(len(l.sessions))*perBackendHandshake)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
 	var total atomic.Int64
