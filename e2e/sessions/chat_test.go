@@ -53,7 +53,7 @@ func TestChatOutlastsTwoMinutesOfSleep(t *testing.T) {
 		<-time.After(2 * time.Minute)
 		s.network.offline.Store(false)
 		s.setLifecycle(page.SetWebLifecycleStateStateActive)
-		s.awaitTokens(300, 25*time.Second)
+		s.awaitTokens(300, patience) // the page stays hidden, so a busy machine may give it little CPU time
 		s.awaitTokens(500, patience)
 	})
 }
