@@ -116,7 +116,7 @@ func (s *Server) open(ctx context.Context, q *request) (state transcript.State, 
 	}
 	if q.relay {
 		var cancel context.CancelFunc
-		ctx, cancel = s.whileStoreResponds(ctx)
+		ctx, cancel = s.whileStoreResponds(ctx, q.after)
 		defer cancel()
 	}
 	err = s.openings.Do(ctx, func(ctx context.Context) (err error) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
 const (
@@ -47,12 +48,17 @@ func (o *Overload) concernsDisk() bool {
 }
 
 // whileStoreResponds returns a context that ends when no handshake has succeeded for relayWait. A store that is only busy keeps it alive.
-func (s *Server) whileStoreResponds(ctx context.Context) (context.Context, context.CancelFunc) {
+// A client with a recorded cursor would lose its replay, so it waits as long as an open socket does.
+func (s *Server) whileStoreResponds(ctx context.Context, after protocol.Cursor) (context.Context, context.CancelFunc) {
+	wait := relayWait
+	if _, unrecorded := session.SpanOf(after); !unrecorded && !after.IsZero() {
+		wait = max(wait, s.cfg.StoreTimeout)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for left := relayWait; left > 0 && ctxtime.Sleep(ctx, left); {
-			left = relayWait - s.openings.SinceSuccess()
+		for left := wait; left > 0 && ctxtime.Sleep(ctx, left); {
+			left = wait - s.openings.SinceSuccess()
 		}
 	}()
 	return ctx, cancel

@@ -25,7 +25,7 @@ var ErrMoving = errors.New("the transcript is moving to another node")
 
 // Store is a transcript store whose transcripts can move.
 type Store interface {
-	// Find returns the copies that the store has of these transcripts, or has just given away.
+	// Find returns the copies that the store has of these transcripts, or has given away.
 	Find(ctx context.Context, keys []transcript.Key) ([]Copy, error)
 	// List returns all unexpired transcripts, in the order of their keys.
 	List(ctx context.Context) ([]Copy, error)
@@ -38,12 +38,25 @@ type Store interface {
 	Settle(ctx context.Context, stored map[transcript.Key]bool) error
 }
 
-// Version orders the copies of a session's transcripts. Only the highest counts.
-type Version struct{ Epoch, Moves uint64 }
+// Version identifies a copy. Within an epoch, only the copy with the most moves counts.
+//
+// A session can have transcripts of several epochs, because it starts a new one where the old one cannot be found.
+type Version struct {
+	Epoch, Moves uint64
+	// Updated is the time of the last message or of the start, in Unix milliseconds. A loss marker is no message.
+	Updated     int64
+	HasMessages bool
+}
 
-// Compare is like cmp.Compare.
+// Compare orders transcripts of different epochs by their worth to the session: one that has messages, and then the one written last.
 func (v Version) Compare(other Version) int {
-	return cmp.Or(cmp.Compare(v.Epoch, other.Epoch), cmp.Compare(v.Moves, other.Moves))
+	switch {
+	case v.HasMessages == other.HasMessages:
+		return cmp.Or(cmp.Compare(v.Updated, other.Updated), cmp.Compare(v.Epoch, other.Epoch))
+	case v.HasMessages:
+		return 1
+	}
+	return -1
 }
 
 // Copy describes a transcript on one node. The zero Copy means that there is none.
@@ -54,11 +67,12 @@ type Copy struct {
 	InUse bool
 	// Moving means that the copy is offered or has just left.
 	Moving bool
+	// Left means that the node only remembers having given the transcript away.
+	Left bool
 
 	// Only List sets these.
-	Session   string    `cbor:"-"`
-	Updated   time.Time `cbor:"-"`
-	OfferedTo string    `cbor:"-"`
+	Session   string `cbor:"-"`
+	OfferedTo string `cbor:"-"`
 }
 
 // Position is a transcript's next record to send. From is nil at the start.
@@ -76,6 +90,8 @@ type Part struct {
 	Records [][2][]byte // each key within the transcript, and its value
 	// Head is set in the last part.
 	Head []byte
+	// Final means that the sender is leaving. If the receiver has another epoch, it then keeps the better one, and otherwise refuses.
+	Final bool
 	// Repeated means that an earlier offer may have arrived.
 	Repeated bool `cbor:"-"`
 }

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,13 @@ func (t *Ticket) Hold(evict func()) {
 	})
 }
 
+// Touch notes a message on the slot's connection. A call on nil does nothing.
+func (t *Ticket) Touch(now time.Time) {
+	if t != nil {
+		t.usedAt.Store(now.UnixMilli())
+	}
+}
+
 // EndHold undoes Hold, even if that exceeds MaxActive. A call on nil does nothing.
 func (t *Ticket) EndHold() {
 	if t != nil {
@@ -36,11 +44,14 @@ func (t *Ticket) endHold() {
 	}
 }
 
-// evictHolds ends the oldest holds, as far as the waiters need their slots.
+// evictHolds ends the holds that have been quiet longest, as far as the waiters need their slots.
 func (b *backend) evictHolds(now time.Time) {
-	if now.Before(b.maxExpires) {
-		for i := range min(b.active+b.queue.Len()-b.max, len(b.held)) {
-			b.held[i].evict()
-		}
+	needed := min(b.active+b.queue.Len()-b.max, len(b.held))
+	if needed <= 0 || !now.Before(b.maxExpires) {
+		return
+	}
+	slices.SortStableFunc(b.held, func(x, y *Ticket) int { return cmp.Compare(x.usedAt.Load(), y.usedAt.Load()) })
+	for _, t := range b.held[:needed] {
+		t.evict()
 	}
 }

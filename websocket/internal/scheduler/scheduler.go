@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -57,6 +58,8 @@ type Scheduler struct {
 
 // Ticket is a place in the queue and then a slot, until Release.
 type Ticket struct {
+	usedAt atomic.Int64 // the last Touch, in Unix milliseconds
+
 	// Granted is closed when the holder may connect.
 	Granted chan struct{}
 	// Position holds the latest position that the holder has not received, counted from 1 within its backend.

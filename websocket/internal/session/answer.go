@@ -13,6 +13,8 @@ const (
 	// answerSilence ends an answer, and firstSilence the wait for its first message.
 	answerSilence = 10 * time.Second
 	firstSilence  = 30 * time.Second
+	// tickSilence ends an answer that outlasts recentCommand. It separates a stream of tokens from a feed that the command has subscribed to.
+	tickSilence = 500 * time.Millisecond
 )
 
 // Silent reports whether the backend has ended its answer, if there was one.
@@ -26,6 +28,11 @@ func (b *backend) Silent() bool {
 // Answering reports whether the backend seems to be answering a recent command.
 func (b *backend) Answering() bool {
 	return b.Connected() && time.Since(b.commandAt) < recentCommand && !b.Silent()
+}
+
+// Ticking reports whether the backend's messages seem to be periodic.
+func (b *backend) Ticking() bool {
+	return time.Since(b.commandAt) >= recentCommand && time.Since(b.messageAt) >= tickSilence
 }
 
 // CountLoss counts a recorded marker, and the answer that it seems to have cut. After a crash, nothing shows that there was none.
@@ -68,7 +75,7 @@ func (s *Session) FollowedElsewhere() bool {
 func (s *Session) RestartIfSilent() bool {
 	s.mon.Lock()
 	defer s.mon.Unlock()
-	if s.backend.Silent() && s.recorder.Idle() && !s.backend.Busy() {
+	if (s.backend.Silent() || s.backend.Ticking()) && s.recorder.Idle() && !s.backend.Busy() {
 		s.life.End(restarting)
 	}
 	return s.life.Ending()

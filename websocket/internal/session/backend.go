@@ -142,6 +142,7 @@ func (b *backend) onRawMessage(conn *socket.Conn, kind websocket.MessageType, da
 
 func (b *backend) enqueue(e *protocol.Envelope, generation int64) {
 	b.messageAt, b.commandSentLast = time.Now(), false
+	b.ticket.Touch(b.messageAt)
 	b.recorder.Enqueue(entryOf(transcript.FromBackend, e, generation))
 }
 
@@ -179,6 +180,7 @@ func (b *backend) forward() bool {
 	}
 	conn, e := b.conn, b.outbox.First().Envelope()
 	b.commandAt, b.commandSentLast = time.Now(), true
+	b.ticket.Touch(b.commandAt)
 	var err error
 	if b.raw {
 		b.mon.Unlocked(func() { err = sendRaw(conn, e.Payload) })

@@ -70,6 +70,11 @@ func (t *txn) record(s sessionKey, h *head, e *transcript.Entry, unique bool) (t
 		answered := e.Answers()
 		err = errors.Join(err, t.settle(s, h, answered[:]))
 	}
+	if e.Type == protocol.TypeLoss {
+		h.Markers, h.Quiet = h.Markers+1, t.now.UnixMilli()-t.versionOf(*h).Updated
+	} else {
+		h.Quiet = 0
+	}
 	t.jump(h)
 	h.Newest, h.Expires, h.Renewed = seq, t.expires(), 0
 	err = errors.Join(err, t.set(s.entry(seq), (*entry)(e)))

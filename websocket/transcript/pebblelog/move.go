@@ -28,10 +28,13 @@ type move struct {
 	Arriving  bool   `cbor:"3,keyasint,omitempty"`
 	// ClosedUntil is when a new transcript may replace this one, in Unix milliseconds.
 	ClosedUntil uint64 `cbor:"4,keyasint,omitempty"`
+	// LeftUntil is until when the store remembers a transcript that has left, so that its session is not taken for a new one.
+	LeftUntil uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-func (h head) version() transcriptmove.Version {
-	return transcriptmove.Version{Epoch: h.Epoch, Moves: h.Move.Count}
+func (t *txn) versionOf(h head) transcriptmove.Version {
+	updated := int64(h.Expires) - h.Renewed - h.Quiet - t.retention.TTL.Milliseconds()
+	return transcriptmove.Version{Epoch: h.Epoch, Moves: h.Move.Count, Updated: updated, HasMessages: h.Newest > h.Markers}
 }
 
 func (h head) isMoving(now time.Time) bool { return h.Move.ClosedUntil > milliseconds(now) }
@@ -56,8 +59,11 @@ func (m mover) Find(ctx context.Context, keys []transcript.Key) ([]transcriptmov
 			if err != nil {
 				return nil, err
 			}
-			if h.isWritable(t.now) || h.isMoving(t.now) && !h.Move.Arriving {
-				found = append(found, transcriptmove.Copy{Version: h.version(), Key: key, InUse: m.store.inUse(key), Moving: h.isMoving(t.now)})
+			left := h.Move.LeftUntil > milliseconds(t.now)
+			if left || h.isWritable(t.now) || h.isMoving(t.now) && !h.Move.Arriving {
+				found = append(found, transcriptmove.Copy{
+					Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Moving: h.isMoving(t.now), Left: left,
+				})
 			}
 		}
 		return found, nil
@@ -106,8 +112,7 @@ func (m mover) listFrom(t *txn, from []byte) (page copyPage, err error) {
 		}
 		if key := transcript.Key(s); h.Expires > milliseconds(t.now) {
 			page.copies = append(page.copies, transcriptmove.Copy{
-				Version: h.version(), Key: key, InUse: m.store.inUse(key), Session: string(id), OfferedTo: h.Move.OfferedTo,
-				Updated: time.UnixMilli(int64(h.Expires)).Add(-t.retention.TTL),
+				Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Session: string(id), OfferedTo: h.Move.OfferedTo,
 			})
 		}
 	}

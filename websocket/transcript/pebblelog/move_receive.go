@@ -26,12 +26,15 @@ func (m mover) Accept(ctx context.Context, parts []transcriptmove.Part, room boo
 // accept stores one part. All parts of one version come from the same records, so a repeated one does no harm.
 func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _ error) {
 	old, err := t.headOf(part.Key)
-	s, order := sessionKey(part.Key), old.version().Compare(part.Version)
-	continues := order == 0 && old.Move.Arriving
+	s, sameEpoch := sessionKey(part.Key), old.Epoch == part.Epoch
+	continues := sameEpoch && old.Move.Count == part.Moves && old.Move.Arriving
+	conflicts := !sameEpoch && old.Expires > milliseconds(t.now)
 	switch {
 	case err != nil:
 		return false, err
-	case order >= 0 && !continues:
+	case conflicts && !part.Final:
+		return false, nil
+	case conflicts && t.versionOf(old).Compare(part.Version) > 0, sameEpoch && old.Move.Count >= part.Moves && !continues:
 		return true, nil
 	case !room, !part.First && !continues, inUse && old.isWritable(t.now):
 		return false, nil

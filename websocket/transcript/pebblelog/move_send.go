@@ -47,7 +47,7 @@ func (o *offer) add(t *txn, at transcriptmove.Position, inUse bool) error {
 	}
 	s, sent := sessionKey(at.Key), h
 	sent.Move = move{Count: h.Move.Count + 1}
-	part := transcriptmove.Part{Version: sent.version(), Key: at.Key, First: first, Repeated: first && offered}
+	part := transcriptmove.Part{Version: t.versionOf(sent), Key: at.Key, First: first, Repeated: first && offered}
 	if first {
 		at.From = s.prefix(0)
 	}
@@ -101,7 +101,7 @@ func (t *txn) endOffer(s sessionKey, h head, stored bool) error {
 	case h.Move.OfferedTo == "":
 		return nil
 	case stored:
-		trace := head{Epoch: h.Epoch, Move: move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(traceTime))}}
+		trace := head{Epoch: h.Epoch, Move: move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(traceTime)), LeftUntil: t.expires()}}
 		return errors.Join(t.remove(s), t.set(s.prefix(kindHead), &trace))
 	}
 	h.Move = move{Count: h.Move.Count + 2} // above the offer, in case a delayed request still delivers that

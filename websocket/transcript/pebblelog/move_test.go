@@ -5,10 +5,13 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -109,4 +112,27 @@ func TestLateOfferNeverReplacesLaterEntries(t *testing.T) {
 	if r := mustAdd(t, to, "s", "4"); r.Newest != 4 {
 		t.Errorf("the transcript has %d of 4 entries", r.Newest)
 	}
+}
+
+func TestLateMarkerDoesNotMakeAnAbandonedTranscriptWin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
+		to, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
+		var want transcript.Receipt
+		for _, s := range []*Store{from, to, from} {
+			want = mustAdd(t, s, "s", "1")
+			time.Sleep(time.Second)
+		}
+		marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonGraceExpired}, time.Now())
+		if _, err := to.Append(t.Context(), "s", transcript.Batch{Entries: []transcript.Entry{marker}}); err != nil {
+			t.Fatal(err)
+		}
+		part := offerAll(t, from, "b")[0]
+		wantStored(t, to, part, true, false)
+		part.Final = true
+		wantStored(t, to, part, true, true)
+		if got, _ := to.Open(t.Context(), "s"); got.Bounds != want.Bounds {
+			t.Errorf("the receiver has %+v, want %+v", got.Bounds, want.Bounds)
+		}
+	})
 }

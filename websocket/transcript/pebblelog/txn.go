@@ -188,7 +188,7 @@ func (t *txn) sweep() (next time.Time, removed bool, err error) {
 		if err := errors.Join(t.get(s.prefix(kindHead), &h), t.batch.Delete(key, nil)); err != nil {
 			return false, err
 		}
-		if until := max(h.Expires, h.Move.ClosedUntil); until > now {
+		if until := max(h.Expires, h.Move.ClosedUntil, h.Move.LeftUntil); until > now {
 			dueAt(until)
 			return true, t.batch.Set(s.expiry(until), nil, nil)
 		}

@@ -192,10 +192,23 @@ if head.newest == newest_before then
   return finish(waiting and 1 or 0, outcomes, claimed)
 end
 
+-- predates_server reports whether the previous entry is older than the server's process. Earlier releases store no history.
+local function predates_server()
+  local info, id = redis.pcall('INFO', 'server'), cursor(head.epoch, newest_before)
+  local uptime = type(info) == 'string' and string.match(info, 'uptime_in_seconds:(%d+)')
+  local entry, written = redis.call('XRANGE', stream, id, id)[1], head.epoch
+  for i = 1, entry and #entry[2] or 0, 2 do
+    if entry[2][i] == 'recorded_at' then
+      written = math.max(written, tonumber(entry[2][i + 1]) or 0)
+    end
+  end
+  return uptime and written < now - 1000 * (uptime + 1)
+end
+
 -- After a restart or a failover, the data may be an older copy. See Bounds.Jumps.
 local current_history = history()
 if current_history ~= head.history then
-  if head.history ~= '' then
+  if head.history ~= '' or predates_server() then
     local previous, offset = tonumber(string.match(head.jumps, '%+(%d+)')) or 0, 1000 * (now - head.epoch)
     if offset <= previous then -- the clock is behind, so any distant number is the best choice
       offset = previous + 1000 * (1 + now % 1e6)

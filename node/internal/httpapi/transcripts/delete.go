@@ -63,10 +63,7 @@ func (rd *Reader) deleteEverywhere(ctx context.Context, key transcript.Key) (fou
 	for _, result := range results {
 		found = found || result.Found
 	}
-	if !found {
-		missed = append(missed, rd.Peers.Vanished()...)
-	}
-	return found, missed, nil
+	return found, append(missed, rd.Peers.Vanished()...), nil
 }
 
 func (rd *Reader) deleteForPeer(w http.ResponseWriter, r *http.Request) {

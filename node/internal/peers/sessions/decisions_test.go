@@ -41,7 +41,7 @@ func TestOfferOpensAgainOnlyIfItCannotHaveArrived(t *testing.T) {
 
 func TestUnfoundSessionGoesToAHomeOfAnEarlierRelease(t *testing.T) {
 	s := New(Config{NodeID: "new", Members: Alone{}, Regions: Alone{}, RestartTime: time.Second})
-	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}, "dead": {silentSince: time.Now().Add(-time.Minute)}}
+	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}, "dead": {silentSince: time.Now().Add(-time.Minute), departed: true}}
 	for i := range 20 {
 		h := handshake{session: strconv.Itoa(i), epoch: 1}
 		atOld := s.homeAmong([]string{"new", "old", "dead"}, h.session) == "old"
@@ -69,4 +69,23 @@ func TestStormSharesRoundsAndWaitsOnceForAFrozenMember(t *testing.T) {
 		}
 		time.Sleep(memberTimeout)
 	})
+}
+
+func TestClientKeepsItsEpochUnlessTheSessionWentOnInAHigherOne(t *testing.T) {
+	old := transcriptmove.Version{Epoch: 1, Updated: 10, HasMessages: true}
+	for name, c := range map[string]struct {
+		newer transcriptmove.Version
+		want  [3]uint64 // by the client's epoch
+	}{
+		"empty":     {transcriptmove.Version{Epoch: 2, Updated: 20}, [3]uint64{1, 1, 2}},
+		"abandoned": {transcriptmove.Version{Epoch: 2, Updated: 5, HasMessages: true}, [3]uint64{1, 1, 2}},
+		"in use":    {transcriptmove.Version{Epoch: 2, Updated: 20, HasMessages: true}, [3]uint64{2, 2, 2}},
+	} {
+		found := copies{1: {Copy: transcriptmove.Copy{Version: old}}, 2: {Copy: transcriptmove.Copy{Version: c.newer}}}
+		for epoch, want := range c.want {
+			if got := found.choose(uint64(epoch)).Epoch; got != want {
+				t.Errorf("%s: a client with the epoch %d gets %d, want %d", name, epoch, got, want)
+			}
+		}
+	}
 }

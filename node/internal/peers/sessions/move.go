@@ -103,7 +103,7 @@ func (s *Service) empty(ctx context.Context, closed <-chan struct{}) {
 	}
 }
 
-// announceEmptied is best effort. Without it, the new sessions whose home is this node wait for RestartTime.
+// announceEmptied is best effort. Without it, the new sessions whose home is this node wait as for a dead one.
 func (s *Service) announceEmptied(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()

@@ -72,7 +72,7 @@ func (s *Service) sortByUrgency(all []transcriptmove.Copy) {
 		if used[c.Key] {
 			return -1
 		}
-		return bits.Len(uint(now.Sub(c.Updated).Abs() / time.Minute))
+		return bits.Len(uint(now.Sub(time.UnixMilli(c.Updated)).Abs() / time.Minute))
 	}
 	slices.SortStableFunc(all, func(a, b transcriptmove.Copy) int { return rank(a) - rank(b) })
 }
@@ -100,7 +100,11 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	if region := s.Regions.DrainedTo(); region != "" {
 		return region + membership.RegionSeparator, s.regions.search()[region].Receivers
 	}
-	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 })
+	members := s.members.search()
+	if s.leaving() && len(members.where(func(a answer) bool { return a.earlier })) > 0 {
+		return "", nil // this may be a rollback, after which transcripts are found only at their homes
+	}
+	ids = members.where(func(a answer) bool { return len(a.Receivers) > 0 })
 	if !s.leaving() {
 		ids = append(ids, s.NodeID)
 	}
@@ -117,6 +121,9 @@ func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Pos
 		parts, rest, err := s.Store.Offer(ctx, to, list)
 		if err != nil || len(parts) == 0 {
 			break
+		}
+		for i := range parts {
+			parts[i].Final = s.leaving()
 		}
 		stored, err := s.post(ctx, to, parts, sendTimeout)
 		outcomes := outcomesOf(parts, stored, outbound.Unsent(err), repeated)

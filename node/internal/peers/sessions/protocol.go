@@ -1,7 +1,6 @@
 package sessions
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,23 +41,12 @@ type answer struct {
 	Incomplete bool
 
 	silentSince time.Time // zero if it has responded, or is known to have nothing
+	departed    bool      // it is no longer listed
 	earlier     bool      // it runs a release that finds a transcript only at its home
 }
 
 // answers holds the answer of each place.
 type answers map[string]answer
-
-// best returns the highest version of a transcript, and its place.
-func (all answers) best(key transcript.Key) (best transcriptmove.Copy, at string) {
-	for place, a := range all {
-		for _, c := range a.Copies {
-			if c.Key == key && cmp.Or(c.Compare(best.Version), cmp.Compare(place, at)) > 0 {
-				best, at = c, place
-			}
-		}
-	}
-	return best, at
-}
 
 // where returns the places whose answer matches.
 func (all answers) where(matches func(answer) bool) (places []string) {
@@ -149,7 +137,7 @@ func (s *Service) searchMembers(keys ...transcript.Key) answers {
 			leftAt = since
 		}
 		if _, asked := all[id]; !asked {
-			all[id] = answer{silentSince: leftAt}
+			all[id] = answer{silentSince: leftAt, departed: true}
 		}
 	}
 	return all

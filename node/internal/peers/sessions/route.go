@@ -13,7 +13,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -118,30 +117,35 @@ func (s *Service) awaitRoute(ctx context.Context, h handshake) (route, error) {
 
 // findRoute searches the members, and then the other regions if the transcript can be there.
 func (s *Service) findRoute(h handshake) (route, error) {
-	key := transcript.KeyOf(h.session)
+	key, found := transcript.KeyOf(h.session), make(copies)
 	members, regions := s.searchMembers(key), answers{}
-	near, member := members.best(key)
-	current := func(c transcriptmove.Copy) bool { return c.Epoch >= max(h.epoch, 1) }
-	servesHere := current(near) && !near.Moving
-	// A later epoch here means a gap, unless another region has the client's.
-	if (!servesHere || h.epoch != 0 && near.Epoch != h.epoch) && !h.inRegion && (h.epoch != 0 || s.Regions.Moved()) {
+	found.add(members, key, func(id string) route { return route{member: id} })
+	c := found.choose(h.epoch)
+	resumesHere := c.opens() && (h.epoch == 0 || c.Epoch == h.epoch)
+	if !resumesHere && !h.inRegion && (h.epoch != 0 || s.Regions.Moved()) {
 		regions = s.regions.search(key)
+		found.add(regions, key, func(region string) route { return route{region: region} })
+		c = found.choose(h.epoch)
 	}
-	switch far, region := regions.best(key); {
-	case current(far) && !far.Moving && (far.Compare(near.Version) > 0 || far.Epoch == h.epoch && near.Epoch != h.epoch):
-		return route{region: region}, nil
-	case servesHere:
-		return route{member: member, leaving: s.Moves && members[member].Leaving && !near.InUse}, nil
-	case current(near), current(far):
+	switch {
+	case c.opens():
+		c.leaving = s.Moves && members[c.member].Leaving && !c.InUse
+		return c.route, nil
+	case c.Moving:
 		return route{}, errMoving
 	}
-	return s.routeUnfound(h, members, regions)
+	h.epoch = cmp.Or(h.epoch, c.Epoch) // a session whose transcript has left a node is not new
+	to, err := s.routeUnfound(h, members, regions)
+	if other := found.best(); err == nil && other.opens() && !members[to.member].earlier {
+		return other.route, nil // for the gap
+	}
+	return to, err
 }
 
-// routeUnfound decides about a session whose transcript no place has reported. A client that resumes waits for every place that may
-// have it. Without a cursor the session is probably new, so it waits only for its home, and only for the time of a restart.
+// routeUnfound decides about a session whose transcript no place has reported. A known session waits for every place that may have
+// it. Any other is probably new, so it waits only for its home.
 func (s *Service) routeUnfound(h handshake, members, regions answers) (route, error) {
-	home := s.homeAmong(members.where(func(a answer) bool { return a.Records || time.Since(a.silentSince) < s.RestartTime }), h.session)
+	home := s.homeAmong(members.where(s.mayBeHome), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):
@@ -154,4 +158,11 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 		return route{region: drainedTo}, nil
 	}
 	return route{member: cmp.Or(home, s.NodeID)}, nil
+}
+
+func (s *Service) mayBeHome(a answer) bool {
+	if a.departed {
+		return time.Since(a.silentSince) < s.RestartTime
+	}
+	return a.Records || a.mayHideTranscripts()
 }

@@ -1,6 +1,6 @@
 // Package sessions keeps WebSocket sessions together with their Pebble transcripts, in a cluster and across regions.
 //
-// A handshake asks all members for the transcript (search.go), and goes to the one that has its highest version (route.go). A
+// A handshake asks all members for the transcript (search.go), and goes to the one that has it (copies.go, route.go). A
 // transcript that is not in use moves to its home, the member that ranks first for the session's ID among those that take transcripts
 // (move.go). That one rule empties a node that stops, refills it when it returns, and discards outdated copies. Package
 // transcriptmove describes a single move.
@@ -25,7 +25,7 @@ type Config struct {
 	// Members and Regions are Alone for a node that has none.
 	Members Members
 	Regions Regions
-	// RestartTime is how long a handshake without a cursor waits for the session's home.
+	// RestartTime is how long a handshake without a cursor waits for a session's home that has left the cluster.
 	RestartTime time.Duration
 
 	// Moves is false without a peer secret, because any client could then replace a transcript.

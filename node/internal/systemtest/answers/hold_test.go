@@ -68,6 +68,23 @@ func TestHoldsKeepNoClientWaiting(t *testing.T) {
 	}
 }
 
+func TestIdleHoldMakesWayBeforeAnOlderAnswer(t *testing.T) {
+	run(t, func(_ *testing.T, w *world) {
+		w.node("a")
+		limit := func(c *client.Config) { c.Upstream += "?max=2" }
+		answered, idle := w.user("answered", limit), w.user("idle", limit)
+		answered.connect().ask(50, 200*time.Millisecond)
+		answered.leave()
+		idle.connect().ask(1, 0)
+		idle.leave()
+		w.user("next", limit).connect().ask(1, 0)
+		time.Sleep(10 * time.Second)
+		answered.connect()
+		time.Sleep(time.Second)
+		answered.expect(tokens(50)...)
+	})
+}
+
 func TestSessionContinuesAfterItsBackendHasRefusedTheCredentials(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
 		w.node("a")

@@ -1,6 +1,7 @@
 package answers_test
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -57,13 +58,15 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 	for name, c := range map[string]struct {
 		tokens, timeout  int
 		alone            bool
+		interval         time.Duration
 		age, least, most time.Duration
 	}{
 		"complete answer":  {tokens: 1, timeout: 30, age: 10 * s, least: 5 * s, most: 7 * s},
 		"no answer yet":    {timeout: 30, least: 28 * s, most: 30 * s},
 		"only ticks":       {tokens: 999, timeout: 30, age: 120 * s, least: 5 * s, most: 7 * s},
+		"subscribed feed":  {tokens: 999, timeout: 30, age: 100 * s, least: 15 * s, most: 25 * s},
 		"no peer":          {tokens: 999, timeout: 30, alone: true, age: 10 * s, least: 5 * s, most: 7 * s},
-		"endless answer":   {tokens: 999, timeout: 30, least: 290 * s, most: 300 * s},
+		"endless answer":   {tokens: 999, interval: 400 * time.Millisecond, timeout: 30, least: 290 * s, most: 300 * s},
 		"shutdown timeout": {tokens: 999, timeout: 40, least: 25 * s, most: 32 * s},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +75,7 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 			}
 			run(t, func(t *testing.T, w *world) {
 				entry, owner, u := w.pair(func(cfg *node.Config) { cfg.ShutdownTimeoutSeconds = c.timeout })
-				u.ask(c.tokens, 3*s)
+				u.ask(c.tokens, cmp.Or(c.interval, 3*s))
 				if c.alone {
 					entry.Stop()
 				}

@@ -109,7 +109,7 @@ func TestNoCommandIsRepeatedIntoOrOutOfAnUnrecordedSocket(t *testing.T) {
 		for _, lost := range []bool{true, false} {
 			u.stall = 10 * time.Second // so the client misses the second confirmation
 			u.connect()
-			time.Sleep(3 * time.Second)
+			time.Sleep(6 * time.Second)
 			u.ask(1, time.Millisecond)
 			u.ask(2, time.Millisecond)
 			u.leave()

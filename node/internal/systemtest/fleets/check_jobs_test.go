@@ -71,7 +71,11 @@ func (c *checker) hadHealthyPeer(f *fault) bool {
 func (c *checker) checkFinality(events []event, submission event) {
 	region, stale := submission.key.region(), c.mayHaveStaleCopy(submission)
 	for _, cancelled := range filter(ofKind(events, cancelJob), event.ok) {
-		if slices.ContainsFunc(events, func(e event) bool { return e.kind == run && e.at > cancelled.end+0.3 || e.text == "completed" }) {
+		undoes := func(e event) bool {
+			lostOutcome := e.at < cancelled.at && c.wasNotCopied(e) // the cancellation has stopped the repeat
+			return e.kind == run && e.at > cancelled.end+0.3 || e.text == "completed" && !lostOutcome
+		}
+		if slices.ContainsFunc(events, undoes) {
 			heldInNetwork := c.faultsAt(region, submission.at, cancelled.end).include(unplug)
 			c.add(aboutJobs, "cancellation-undone", stale || heldInNetwork, withoutAudit(events))
 		}

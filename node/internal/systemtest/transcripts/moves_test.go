@@ -53,10 +53,10 @@ func TestDeadNodeCausesAWaitAndThenOneGap(t *testing.T) {
 		w.chatOf("lost", "b", "c", "a").dial(a, http.StatusServiceUnavailable) // a reloaded page must not replace the transcript
 		unrelated.talk(a, a)
 		time.Sleep(160 * time.Second)
-		w.chatOf("new", "b", "c", "a").talk(a)
 		lost.dial(a, http.StatusServiceUnavailable)
 		time.Sleep(20 * time.Second)
 		lost.dial(a, http.StatusConflict)
+		w.chatOf("new", "b", "c", "a").talk(a)
 		lost.cursor, lost.commands = "0-0", 0
 		lost.talk(a)
 		b.Start()
@@ -149,5 +149,40 @@ func TestTranscriptsAvoidAPeerWhoseDiskIsFull(t *testing.T) {
 		chat.recordedBy(a, a)
 		w.chatOf("new", "c", "b", "a").recordedBy(a, a)
 		chat.recordedBy(a, c)
+	})
+}
+
+func TestReloadedPageWaitsForATranscriptThatHasLeftItsHome(t *testing.T) {
+	run(t, func(_ *testing.T, w *world) {
+		nodes, chat := w.cluster("static", "", "a", "b"), w.chatOf("s", "a", "b")
+		chat.talk(nodes[0])
+		nodes[0].Stop()
+		nodes[1].Stop()
+		time.Sleep(10 * time.Minute)
+		nodes[0].Start()
+		time.Sleep(10 * time.Second)
+		w.chatOf("new", "a", "b").talk(nodes[0])
+		w.chatOf("s", "a", "b").dial(nodes[0], http.StatusServiceUnavailable)
+		nodes[1].Start()
+		time.Sleep(3 * time.Second)
+		chat.talk(nodes...)
+	})
+}
+
+func TestDrainKeepsTheTranscriptInWhichTheSessionWentOn(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		ams, iad := w.cluster("static", "ams", "ams")[0], w.cluster("static", "iad", "iad")[0]
+		stays, moves := w.chatOf("stays"), w.chatOf("moves")
+		stays.talk(iad)
+		w.chatOf("stays").talk(ams)
+		stays.talk(iad)
+		moves.talk(ams)
+		w.chatOf("moves").dial(iad, http.StatusSwitchingProtocols).CloseNow()
+		w.Until(30*time.Second, "the drain is done", func() bool {
+			move, err := iad.Client().DrainRegion(t.Context(), "ams", false)
+			return err == nil && move.Done
+		})
+		stays.talk(iad)
+		moves.talk(iad)
 	})
 }
