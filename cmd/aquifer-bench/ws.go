@@ -105,7 +105,7 @@ func (c *wsCmd) measureIdle(ctx context.Context, s *wsRig, result *wsResult) err
 			RSS: float64(m.rss-base.rss) / float64(n), Live: float64(m.live-base.live) / float64(n),
 		})
 	}
-	_, _, err = s.load.saturate(ctx, 0) // every session must have survived
+	_, _, err = s.load.saturate(ctx, 0)               // every session must have survived
 	if err == nil && s.load.sessions[0].epoch != "" { // the proxy has a history
 		result.Reconnect, err = c.measureReconnects(ctx, s)
 	}

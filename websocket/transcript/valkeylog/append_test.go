@@ -101,7 +101,7 @@ func TestRoutineAppendsSkipTheChecksWithTheSameResults(t *testing.T) {
 	for _, keys := range []string{"", strings.Repeat("k", 32)} {
 		server := valkeytest.Start(t)
 		s := startWith(t, server.URL(), transcript.Retention{MaxEntries: 80, MaxBytes: 9000, TTL: time.Hour}, keys)
-		defer s.Watch("routine", "w", func() {})()
+		t.Cleanup(s.Watch("routine", "w", func() {}))
 		var last transcript.Receipt
 		for _, session := range []string{"routine", "checked"} { // with the same epoch
 			last = mustAppend(t, s, session, transcript.Batch{Seen: protocol.Cursor{Epoch: 1 << 45}})

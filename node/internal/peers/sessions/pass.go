@@ -153,7 +153,7 @@ func outcomesOf(parts []transcriptmove.Part, stored []bool, unsent bool, repeate
 		switch {
 		case stored == nil && !mayHaveArrived:
 			outcomes[part.Key] = false
-		case stored != nil && (part.Last() || !stored[i]):
+		case i < len(stored) && (part.Last() || !stored[i]):
 			outcomes[part.Key] = stored[i]
 		}
 	}
