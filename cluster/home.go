@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Home returns the member that holds a key's data when that data is never handed off, such as a transcript on a node's disk.
+// Home returns the member that holds a key's data on its disk, unless that data has been handed off.
 //
 // Unlike Of, it does not fail over, because another member would not have the data. It returns the member even if it is draining
 // or unreachable. It returns an error if the member left the cluster within the prune TTL, because the member may be restarting.

@@ -113,8 +113,8 @@ type Config struct {
 	shutdownTimeoutSet bool `env:"-"`
 	// socketLimitSet does the same for WebSocket.MaxClientConnections.
 	socketLimitSet bool `env:"-"`
-	// holdSet does the same for WebSocket.HoldSeconds.
-	holdSet bool `env:"-"`
+	// holdSet and holdLimitSet do the same for WebSocket.HoldSeconds and WebSocket.HoldMaxSessions.
+	holdSet, holdLimitSet bool `env:"-"`
 	// membershipTimeoutSet and claimTimeoutSet do the same for Cluster.ValkeyTimeoutMS and Remote.TimeoutMS.
 	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.

@@ -235,7 +235,7 @@ type WebSocketConfig struct {
 	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"A backend's rate at the start and after a failed handshake; each successful one doubles it."`
 
 	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. Unless this is set, each message restarts the time, for up to 10 minutes."`
-	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Such connections above which one ends with its client."`
+	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Such connections above which one ends with its client. Unless this is set, it rises with the limit on client sockets."`
 	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"Messages recorded for an absent client at which the node stops reading from its backend."`
 }
 

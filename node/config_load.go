@@ -152,6 +152,7 @@ const (
 	holdVariable              = "AQUIFER_WS_HOLD_SECONDS"
 	membershipTimeoutVariable = "AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"
 	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
+	holdLimitVariable         = "AQUIFER_WS_HOLD_MAX_SESSIONS"
 	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
 )
 
@@ -162,6 +163,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.holdSet = vars[holdVariable] != ""
 	c.membershipTimeoutSet = vars[membershipTimeoutVariable] != ""
 	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
+	c.holdLimitSet = vars[holdLimitVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
 	c.Cluster.addSpareSecret()
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
@@ -220,6 +222,7 @@ func (c *Config) Print(w io.Writer) error {
 		holdVariable:              c.holdGrace() == 0,
 		membershipTimeoutVariable: !c.hasMembershipTimeout(),
 		claimTimeoutVariable:      !c.hasClaimTimeout(),
+		holdLimitVariable:         !c.hasHoldLimit(),
 		connectRateVariable:       c.connectRate() == 0,
 	} {
 		if unset {

@@ -58,10 +58,11 @@ func (n *Node) addWebSockets(p *parts) error {
 		HandshakeTimeout: seconds(c.HandshakeTimeoutSeconds), ReconnectMax: seconds(c.ReconnectMaxSeconds),
 		StoreTimeout: seconds(c.StoreRetrySeconds), PingInterval: seconds(c.PingIntervalSeconds),
 		DefaultUpstreamRaw: c.DefaultUpstreamProtocol == protocol.UpstreamRaw, SharedStore: transcripts.disk == nil,
-		AnswerDeadline: p.answerDeadline, HoldGrace: n.cfg.holdGrace(), MaxHeld: c.HoldMaxSessions, HoldBytes: c.HoldMaxBytes,
+		AnswerDeadline: p.answerDeadline, HoldGrace: n.cfg.holdGrace(), HoldBytes: c.HoldMaxBytes,
 		HoldEntries: max(c.StreamMaxEvents/2, 1), // leaves room for commands, and for messages that a dead socket has swallowed
 		Logger:      n.deps.Logger, Registerer: n.deps.Registry,
 	}
+	cfg.MaxHeld = n.cfg.maxHeld(cfg.MaxClients)
 	moves, routing := n.newSessionService(p, transcripts.disk)
 	cfg.Cluster = routing
 	if n.MemoryLimit() > 0 {
@@ -104,6 +105,20 @@ func (c *Config) holdGrace() time.Duration {
 		return 0
 	}
 	return cmp.Or(seconds(c.WebSocket.HoldSeconds), -1)
+}
+
+// hasHoldLimit reports whether the environment or the program has set WebSocket.HoldMaxSessions.
+func (c *Config) hasHoldLimit() bool {
+	const defaultSessions = 1000
+	return c.holdLimitSet || c.WebSocket.HoldMaxSessions != defaultSessions
+}
+
+// maxHeld allows a hold for every client by default, because a restart of the front door disconnects all at once.
+func (c *Config) maxHeld(clients int) int {
+	if c.hasHoldLimit() {
+		return c.WebSocket.HoldMaxSessions
+	}
+	return max(c.WebSocket.HoldMaxSessions, clients)
 }
 
 // answerDeadline gives the answers of raw backends as much time as the shutdown gives to calls.

@@ -14,7 +14,7 @@ type backend struct {
 	queue  list.List // of *Ticket
 	moved  bool      // positions have changed since they were announced
 	active int
-	held   []*Ticket // the active tickets without a client, oldest first
+	held   []*Ticket // the active tickets without a client
 	usedAt time.Time
 
 	ramp      float64

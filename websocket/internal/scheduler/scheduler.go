@@ -178,7 +178,7 @@ func (s *Scheduler) Succeeded(host string, took time.Duration) {
 		b := s.backendAt(host)
 		b.fastest = min(b.fastest, took)
 		rises := s.limits.RateRises && b.ramp == s.limits.ConnectRPS && took <= b.fastest+quickMargin
-		if rises && b.queue.Len() > 0 && s.active < s.limits.MaxActive && b.allowsUnpaced(time.Now()) {
+		if rises && b.queue.Len() > 0 && s.hasSlot() && b.allowsUnpaced(time.Now()) {
 			s.activate(b)
 		}
 		b.ramp = min(2*b.ramp, s.limits.ConnectRPS)
@@ -239,7 +239,7 @@ func (s *Scheduler) update(change func()) {
 // next returns the first backend that may get a grant now, or else how long it takes until there may be one.
 func (s *Scheduler) next(now time.Time) (_ *backend, wait time.Duration) {
 	wait = never
-	if s.waiting == 0 || s.active-s.held >= s.limits.MaxActive {
+	if s.waiting == 0 || !s.hasSlot() {
 		return nil, wait
 	}
 	if now.Before(s.nextGrant) {
@@ -262,6 +262,9 @@ func (s *Scheduler) grant(b *backend, now time.Time) {
 	b.lastGrant, b.lastRPS, b.stretch = now, b.ramp, 1+rand.Float64()/10
 	s.nextGrant = now.Add(b.interval(s.limits.ConnectRPS))
 }
+
+// hasSlot leaves out the holds, which must not keep a client waiting.
+func (s *Scheduler) hasSlot() bool { return s.active-s.held < s.limits.MaxActive }
 
 // activate gives a slot to a backend's first waiter.
 func (s *Scheduler) activate(b *backend) {

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// traceTime is how long a transcript that has left, or has partly arrived, keeps a new one from starting. It outlasts the handshakes
+	// closedTime is how long a transcript that has left, or has partly arrived, keeps a new one from starting. It outlasts the handshakes
 	// that another node has sent here.
-	traceTime = time.Minute
+	closedTime = time.Minute
 	// listPage bounds the transcripts of one operation, so that appends do not wait long behind it.
 	listPage = 256
 )

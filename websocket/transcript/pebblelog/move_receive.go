@@ -39,7 +39,7 @@ func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _
 	case !room, !part.First && !continues, inUse && old.isWritable(t.now):
 		return false, nil
 	}
-	h := head{Epoch: part.Epoch, Move: move{Count: part.Moves, Arriving: true, ClosedUntil: milliseconds(t.now.Add(traceTime))}}
+	h := head{Epoch: part.Epoch, Move: move{Count: part.Moves, Arriving: true, ClosedUntil: milliseconds(t.now.Add(closedTime))}}
 	if part.Last() {
 		h = head{}
 		if cbor.Unmarshal(part.Head, &h) != nil {

@@ -101,7 +101,7 @@ func (t *txn) endOffer(s sessionKey, h head, stored bool) error {
 	case h.Move.OfferedTo == "":
 		return nil
 	case stored:
-		trace := head{Epoch: h.Epoch, Move: move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(traceTime)), LeftUntil: t.expires()}}
+		trace := head{Epoch: h.Epoch, Move: move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(closedTime)), LeftUntil: t.expires()}}
 		return errors.Join(t.remove(s), t.set(s.prefix(kindHead), &trace))
 	}
 	h.Move = move{Count: h.Move.Count + 2} // above the offer, in case a delayed request still delivers that
