@@ -3,6 +3,8 @@
 // A Session reconnects with jittered backoff, resumes from its cursor, resends unrecorded commands under the same ID
 // and drops duplicates. It never skips messages silently: a replay gap ends it with a GapError, and where the node may
 // have missed backend messages, the handler gets a message of type "loss".
+//
+// ResumingWebSocket puts the standard WebSocket interface on a Session, for a site whose route has replay.
 
 const SUBPROTOCOL = "aqueduct.v1";
 const TOKEN_PREFIX = "aqueduct.token.";
@@ -26,6 +28,18 @@ const CATCH_UP_MS = 1000;
 // A timer that is this late shows such a pause.
 const LATE_TIMER_MS = 100;
 const WAKE_EVENTS = ["online", "visibilitychange"];
+
+// How long a ResumingWebSocket retries the node's temporary rejections, and failures of any kind.
+const PATIENCE_MS = { rejections: 30_000, failures: 600_000 };
+// A longer time between two failures means that the device has slept. Its network then needs a few attempts to return.
+const SLEEP_MS = 45_000;
+const MIN_ATTEMPTS = 5;
+const NEEDS_REPLAY = "its route needs replay: true, or aquifer proxy --replay";
+// The private option with which ResumingWebSocket adapts a Session to a site's port.
+const AT_SITE = Symbol("at a site");
+const SITE_OPTIONS = { [AT_SITE]: true, maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
+// A page may replace the global class with ResumingWebSocket.
+const NativeWebSocket = globalThis.WebSocket;
 
 const DEFAULTS = {
   minBackoffMs: 250,
@@ -93,7 +107,9 @@ export class RefusedError extends Error {
  */
 export function rawPayload(message) {
   if (typeof message === "string") return { $text: message };
-  return { $binary: btoa(Array.from(message, (byte) => String.fromCharCode(byte)).join("")) };
+  let binary = "";
+  for (let i = 0; i < message.length; i += 8192) binary += Reflect.apply(String.fromCharCode, null, message.slice(i, i + 8192));
+  return { $binary: btoa(binary) };
 }
 
 /**
@@ -105,7 +121,7 @@ export function rawPayload(message) {
 export function rawMessage(payload) {
   const { $text, $binary } = /** @type {{ $text?: unknown, $binary?: unknown }} */ (payload ?? {});
   const wrapped = Object.keys(payload ?? {}).length === 1;
-  if (wrapped && typeof $binary === "string") return Uint8Array.from(atob($binary), (char) => char.charCodeAt(0));
+  if (wrapped && typeof $binary === "string") return fromBase64($binary);
   return wrapped && typeof $text === "string" ? $text : JSON.stringify(payload);
 }
 
@@ -156,7 +172,8 @@ export function rawMessage(payload) {
  *
  * @typedef {{
  *   send(data: string): void,
- *   close(code?: number): void,
+ *   close(code?: number, reason?: string): void,
+ *   readonly protocol?: string,
  *   on?(name: "unexpected-response", listener: (request: unknown, response: Rejection) => void): unknown,
  * } & Record<"onopen" | "onmessage" | "onclose" | "onerror", ((event: never) => void) | null>} Socket
  */
@@ -170,6 +187,7 @@ export function rawMessage(payload) {
  * @property {Socket} [socket]
  * @property {boolean} [unrecorded]
  * @property {number} openedAt
+ * @property {boolean} [ready] Commands may be sent.
  * @property {boolean} healthy It has made progress, so the backoff starts over.
  * @property {number} notBefore The earliest next attempt that the node has asked for.
  * @property {string} failure Why the node gave up on the backend.
@@ -185,6 +203,7 @@ export class Session {
   /** @type {Options & typeof DEFAULTS} */
   #options;
   #hasConfirmTimeout; // the caller has set confirmTimeoutMs
+  #atSite; // the session belongs to a ResumingWebSocket
   #url;
   #protocol; // the subprotocol, or a list with the token, because a browser cannot set headers
   /** @type {NonNullable<Options["createSocket"]>} */
@@ -215,6 +234,7 @@ export class Session {
       if (!Number.isFinite(value) || value <= 0) throw new RangeError(`${name} must be a positive number, got ${value}`);
     }
     this.#hasConfirmTimeout = Boolean(options.confirmTimeoutMs);
+    this.#atSite = AT_SITE in options;
     checkId("sessionId", options.sessionId);
     this.#cursor = options.after ?? START;
     if (!/^\d+-\d+$/.test(this.#cursor)) throw new TypeError(`after must be <integer>-<integer>, got ${this.#cursor}`);
@@ -228,9 +248,7 @@ export class Session {
     const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
     const others = [...(token ? [TOKEN_PREFIX + base64url(token)] : []), ...(options.subprotocols ?? [])];
     this.#protocol = others.length > 0 ? [SUBPROTOCOL, ...others] : SUBPROTOCOL;
-    const Socket = options.WebSocket ?? globalThis.WebSocket;
-    if (!Socket && !options.createSocket) throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");
-    this.#createSocket = options.createSocket ?? ((url, protocol) => new Socket(url, protocol));
+    this.#createSocket = socketFactory(options, globalThis.WebSocket);
   }
 
   /** The position after the last ack, event or loss marker that the handler has processed. Pass it as `after` to resume later. */
@@ -282,7 +300,7 @@ export class Session {
     if (this.#pending.size >= maxPending) throw new RangeError(`${maxPending} commands are still unrecorded (maxPending)`);
     const command = { message };
     this.#pending.set(id, command);
-    if (this.#connection?.openedAt) {
+    if (this.#connection?.ready) {
       transmit(this.#connection, command);
       if (this.#pending.size === 1) this.#watchSilence(this.#connection);
     }
@@ -374,7 +392,8 @@ export class Session {
       // Node.js does not always follow a failed handshake with a close event.
       socket.onerror = guard(() => connection.openedAt || this.#closed(connection, 1006, ""));
       socket.on?.("unexpected-response", guard((_, response) => this.#rejected(connection, response)));
-      this.#expireIn(connection, this.#options.handshakeTimeoutMs, "no handshake");
+      // A site's first handshake may wait in the route's queue for minutes.
+      if (!this.#atSite || this.#cursor !== START) this.#expireIn(connection, this.#options.handshakeTimeoutMs, "no handshake");
     })();
   }
 
@@ -385,6 +404,7 @@ export class Session {
    */
   #sendPending(connection) {
     const { run, unrecorded } = connection;
+    connection.ready = true;
     for (const [id, command] of this.#pending) {
       if (command.relayed || (unrecorded && command.firstSentOn !== connection)) {
         this.#enqueue(() => {
@@ -399,7 +419,8 @@ export class Session {
   /** @param {Connection} connection */
   #opened(connection) {
     connection.openedAt = Date.now();
-    this.#sendPending(connection);
+    if (!this.#atSite) this.#sendPending(connection);
+    else if (connection.socket?.protocol !== SUBPROTOCOL) throw new Error(`the site did not select ${SUBPROTOCOL}: ${NEEDS_REPLAY}`);
     connection.silentSince = connection.openedAt;
     this.#watchSilence(connection);
   }
@@ -409,13 +430,17 @@ export class Session {
    * @param {string} text A message, or a part of one after "+", or its last part after "=".
    */
   #receiveText(connection, text) {
+    const parse = this.#atSite ? parseKeepingPayload : JSON.parse;
+    if (this.#atSite && !connection.heartbeats && !/^\{"type":"(heartbeat|error)"/.test(text)) {
+      throw new Error(`the site's first message is not from an Aquifer node: ${NEEDS_REPLAY}`);
+    }
     if (text.startsWith("+")) {
       connection.parts += text.slice(1);
     } else if (text.startsWith("=")) {
-      this.#receive(connection, JSON.parse(connection.parts + text.slice(1)));
+      this.#receive(connection, parse(connection.parts + text.slice(1)));
       connection.parts = "";
     } else {
-      const message = JSON.parse(text);
+      const message = parse(text);
       connection.heartbeats ||= message.type === "heartbeat";
       if (message.type !== "heartbeat") this.#receive(connection, message);
     }
@@ -429,7 +454,7 @@ export class Session {
    */
   #receive(connection, message) {
     const { run } = connection;
-    if (message.type === "ack" || message.type === "event" || message.type === "loss") {
+    if (["ack", "event", "loss", "command"].includes(message.type)) {
       const cursor = /** @type {string} */ (message.stream_id); // the handler may change the message
       if (isAfter(cursor, this.#cursor)) {
         this.#deliver(run, message, () => {
@@ -444,7 +469,7 @@ export class Session {
           if (this.#reported.size > MAX_REPORTS) this.#reported.delete(this.#reported.values().next().value);
         });
       }
-    } else if (message.type === "error" && message.reason === "backend_refused") {
+    } else if (message.type === "error" && message.reason === "backend_refused" && !this.#atSite) {
       this.#deliver(run, message, () => {
         throw new RefusedError(message.code ?? 0);
       });
@@ -464,7 +489,10 @@ export class Session {
       case "status unrecorded":
         this.#cursor = /** @type {string} */ (message.stream_id);
         connection.unrecorded = true;
-        this.#sendPending(connection); // the node has dropped them
+        if (connection.ready) this.#sendPending(connection); // the node has dropped them
+        break;
+      case "status connected":
+        if (!connection.ready) this.#sendPending(connection); // a site's commands must not pass a loss marker
         break;
       case "command_relayed":
       case "command_recorded":
@@ -475,6 +503,8 @@ export class Session {
         if (message.epoch && !this.#cursor.startsWith(`${message.epoch}-`)) this.#cursor = `${message.epoch}-0`;
         break;
       case "status server_draining":
+      case "error handshake_rejected":
+      case "error backend_refused":
         connection.notBefore = Date.now() + (message.retry_after_ms ?? 0);
         break;
       case "error replay_gap":
@@ -498,7 +528,7 @@ export class Session {
    * @param {string} reason
    */
   #closed(connection, code, reason) {
-    if (code === 1000 && !connection.failure) return this.close();
+    if (code === 1000 && !connection.failure && !this.#atSite) return this.close();
     const error = new CloseError(code, connection.failure || reason);
     if (endsSession(code) || code === 1009) throw error;
     if (!connection.openedAt) connection.notBefore = Date.now() + HIDDEN_RETRY_AFTER_MS;
@@ -511,7 +541,7 @@ export class Session {
    */
   #rejected(connection, { statusCode, headers }) {
     const error = new HandshakeError(statusCode);
-    if (statusCode !== 408 && statusCode !== 429 && statusCode < 500) throw error;
+    if (!isTemporary(statusCode)) throw error;
     const retryAfter = headers["retry-after"] ?? "";
     connection.notBefore = /^\d+$/.test(retryAfter) ? Date.now() + 1000 * Number(retryAfter) : Date.parse(retryAfter) || 0;
     this.#retry(connection, error, statusCode === 503 && retryAfter !== "");
@@ -632,6 +662,450 @@ export class Session {
 }
 
 /**
+ * @typedef {object} ResumingOptions
+ * @property {string} [session] Names the session, so that a reloaded page or another tab gets its history. A name needs a login.
+ * @property {boolean} [sent] Also dispatches what the user has sent through other sockets of the session, as events of type "sent".
+ * @property {string} [token] Authenticates the client to the node.
+ * @property {string | Iterable<string>} [protocols] Replaces the second argument, as with the standard class in Node.js.
+ * @property {Options["WebSocket"]} [WebSocket] The constructor to use instead of the global one.
+ * @property {Options["createSocket"]} [createSocket] Opens each socket, for example to add headers.
+ */
+
+/** @typedef {{ readonly code: number, readonly reason: string, readonly wasClean: boolean }} Closure */
+/** @typedef {{ open: Event, message: MessageEvent, sent: MessageEvent, error: Event, close: Event & Closure }} SocketEvents */
+
+/**
+ * The parameter of a method is compared loosely, so this type fits the declarations of both browsers and Node.js.
+ *
+ * @template {keyof SocketEvents} Type
+ * @typedef {{ handle(event: SocketEvents[Type]): unknown }["handle"]} Listener
+ */
+
+/**
+ * @typedef {{
+ *   addEventListener<Type extends keyof SocketEvents>(type: Type, listener: Listener<Type>, options?: Parameters<EventTarget["addEventListener"]>[2]): void,
+ *   removeEventListener<Type extends keyof SocketEvents>(type: Type, listener: Listener<Type>, options?: Parameters<EventTarget["removeEventListener"]>[2]): void,
+ * } & EventTarget} SocketTarget
+ */
+
+/** @type {new () => SocketTarget} */
+const SocketEventTarget = /** @type {never} */ (EventTarget);
+
+/**
+ * A WebSocket that survives a lost network. It stands for one connection to the site's backend, and closes like a
+ * standard socket when that connection or a message is lost.
+ */
+export class ResumingWebSocket extends SocketEventTarget {
+  /** @readonly */ static CONNECTING = /** @type {const} */ (0);
+  /** @readonly */ static OPEN = /** @type {const} */ (1);
+  /** @readonly */ static CLOSING = /** @type {const} */ (2);
+  /** @readonly */ static CLOSED = /** @type {const} */ (3);
+
+  #url;
+  #session;
+  /** @type {Socket | undefined} */
+  #socket; // the session's latest
+  /** @type {0 | 1 | 2 | 3} */
+  #readyState = this.CONNECTING;
+  #protocol = "";
+  /** @type {"blob" | "arraybuffer"} */
+  #binaryType = "blob";
+  /** @type {Map<string, unknown>} */
+  #handlers = new Map(); // the values of the on* properties
+  /** @type {Message[] | null} */
+  #history = []; // waits for the first status connected, and is null after it
+  #idPrefix = `${randomId()}-`; // marks this socket's own commands
+  #sendCount = 0;
+  /** @type {Map<string | undefined, number>} */
+  #unconfirmed = new Map(); // the sizes of messages by ID
+  #bufferedAmount = 0;
+  /** @type {Promise<void> | null} */
+  #reading = null; // the last message that waits for a Blob to be read
+  /** @type {Closure | null} */
+  #closing = null; // the arguments of close
+  #ended = false; // the session is over, although events may still wait
+  /** @type {Error | null} */
+  #rejection = null; // the current attempt's temporary rejection
+  /** @type {{ since: number, rejectedSince?: number, last: number, attempts: number } | null} */
+  #outage = null;
+
+  /**
+   * @param {string | URL} url The site's own WebSocket URL.
+   * @param {string | Iterable<string> | ResumingOptions} [protocols] The subprotocols, or the options if there are none.
+   * @param {ResumingOptions} [options]
+   */
+  constructor(url, protocols, options) {
+    super();
+    const hasProtocols = typeof protocols === "string" || Symbol.iterator in Object(protocols);
+    const all = /** @type {ResumingOptions} */ ({ ...(hasProtocols ? { protocols } : protocols), ...options });
+    const { session, sent, token = "" } = all;
+    const subprotocols = protocolList(all.protocols ?? []);
+    this.#url = siteUrl(url);
+    if (session !== undefined) checkId("session", session);
+    const sessionId = session ?? randomUuid();
+    const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_loss=close", "on_gap=message", "on_store_failure=relay"];
+    parameters.push("heartbeat=true", "parts=true", ...(session ? ["named=true"] : []), ...(sent ? ["commands=true"] : []));
+    // The parameters are appended as text, because URLSearchParams would encode the site's query again.
+    const { href } = this.#url;
+    const address = `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
+    const create = socketFactory(all, NativeWebSocket ?? globalThis.WebSocket);
+    /** @type {Options["createSocket"]} */
+    const createSocket = (_, protocol) => {
+      const { cursor } = this.#session;
+      this.#socket = create(cursor === START ? address : `${address}&aqueduct_after=${cursor}`, protocol);
+      return this.#socket;
+    };
+    const onRetry = (/** @type {Error} */ cause) => this.#checkPatience(cause);
+    this.#session = new Session({ ...SITE_OPTIONS, url: href, sessionId, token, subprotocols, createSocket, onRetry });
+    if (!session) globalThis.addEventListener?.("pagehide", this.#onPageHide);
+    this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
+  }
+
+  get CONNECTING() { return ResumingWebSocket.CONNECTING; }
+  get OPEN() { return ResumingWebSocket.OPEN; }
+  get CLOSING() { return ResumingWebSocket.CLOSING; }
+  get CLOSED() { return ResumingWebSocket.CLOSED; }
+
+  get url() { return this.#url.href; }
+  /** It stays OPEN during a reconnect. */
+  get readyState() { return this.#readyState; }
+  get protocol() { return this.#protocol; }
+  get extensions() { return ""; }
+  /** The bytes passed to send that the node has not confirmed. */
+  get bufferedAmount() { return this.#bufferedAmount; }
+  get binaryType() { return this.#binaryType; }
+  set binaryType(type) { if (type === "blob" || type === "arraybuffer") this.#binaryType = type; }
+
+  /** @type {Listener<"open"> | null} */
+  get onopen() { return this.#handler("open"); }
+  set onopen(handler) { this.#setHandler("open", handler); }
+  /** @type {Listener<"message"> | null} */
+  get onmessage() { return this.#handler("message"); }
+  set onmessage(handler) { this.#setHandler("message", handler); }
+  /** @type {Listener<"sent"> | null} */
+  get onsent() { return this.#handler("sent"); }
+  set onsent(handler) { this.#setHandler("sent", handler); }
+  /** @type {Listener<"error"> | null} */
+  get onerror() { return this.#handler("error"); }
+  set onerror(handler) { this.#setHandler("error", handler); }
+  /** @type {Listener<"close"> | null} */
+  get onclose() { return this.#handler("close"); }
+  set onclose(handler) { this.#setHandler("close", handler); }
+
+  /**
+   * Sends a message, also during a reconnect. The backend gets each message once, in order.
+   *
+   * @param {string | Blob | ArrayBufferLike | ArrayBufferView} data
+   */
+  send(data) {
+    if (this.#readyState === this.CONNECTING) throw new DOMException("send needs an open socket, but it is still connecting", "InvalidStateError");
+    const { size, payload } = outgoing(data);
+    this.#bufferedAmount += size;
+    if (this.#readyState !== this.OPEN || this.#ended) return;
+    const id = this.#idPrefix + ++this.#sendCount;
+    this.#unconfirmed.set(id, size);
+    if (!this.#reading && !(payload instanceof Promise)) return this.#submit(payload, id);
+    const reading = Promise.all([payload, this.#reading]).then(
+      ([read]) => {
+        if (this.#reading === reading) this.#reading = null;
+        this.#submit(read, id);
+      },
+      (error) => this.#fail(error),
+    );
+    this.#reading = reading;
+  }
+
+  /**
+   * Closes the socket once the node has confirmed all messages. A named session continues for its other sockets.
+   *
+   * @param {number} [code] 1000, or 3000 to 4999.
+   * @param {string} [reason] At most 123 bytes.
+   */
+  close(code, reason = "") {
+    const number = code === undefined ? (reason ? 1000 : 1005) : Math.round(code);
+    if (code !== undefined && number !== 1000 && !(number >= 3000 && number <= 4999)) {
+      throw new DOMException(`code must be 1000 or 3000 to 4999, got ${code}`, "InvalidAccessError");
+    }
+    if (byteLength(reason) > 123) throw new DOMException(`reason must have at most 123 bytes, got ${byteLength(reason)}`, "SyntaxError");
+    if (this.#readyState >= this.CLOSING) return;
+    const connecting = this.#readyState === this.CONNECTING;
+    this.#readyState = this.CLOSING;
+    this.#closing = { code: number, reason: String(reason), wasClean: true };
+    if (connecting) this.#leave(new Error("the socket was closed before it opened"));
+    else if (this.#unconfirmed.size === 0) this.#leave(this.#closing);
+  }
+
+  /**
+   * @param {unknown} payload
+   * @param {string} id
+   */
+  #submit(payload, id) {
+    try {
+      if (!this.#ended) this.#session.send(payload, id);
+    } catch (error) {
+      this.#log(/** @type {Error} */ (error));
+      this.#leave({ code: 1009, reason: "message too big", wasClean: true });
+    }
+  }
+
+  /**
+   * Handles a message of the session. An exception ends the socket.
+   *
+   * @param {Message} message
+   */
+  #receive(message) {
+    const { type, message_id: id } = message;
+    if (type === "error") {
+      this.#receiveError(message);
+    } else if (type === "loss") {
+      if (!this.#history) throw closeOrLoss(message); // an earlier marker belongs to an earlier connection
+    } else if (type === "status") {
+      if (message.state === "connected") this.#connected(message.subprotocol);
+    } else if (type === "command_recorded" || type === "command_relayed") {
+      this.#bufferedAmount -= this.#unconfirmed.get(id) ?? 0;
+      this.#unconfirmed.delete(id);
+      if (this.#closing && this.#unconfirmed.size === 0) this.#leave(this.#closing);
+    } else if (this.#history) {
+      this.#history.push(message);
+    } else {
+      this.#outage = null;
+      this.#queueMessage(message);
+    }
+  }
+
+  /** @param {Message} message */
+  #receiveError(message) {
+    const { reason, code = 0 } = message;
+    if (reason !== "handshake_rejected" && reason !== "backend_refused") {
+      throw reason === "invalid_message" ? this.#log(closeOrLoss(message)) : closeOrLoss(message);
+    }
+    const error = new Error(`${reason} with status ${code}${message.error ? `: ${message.error}` : ""}`);
+    if (code === 400 && !this.#history) this.#log(error);
+    if (!isTemporary(code) || (reason === "backend_refused" && this.#history)) throw error;
+    this.#rejection = error;
+  }
+
+  #connected(protocol = "") {
+    const history = this.#history;
+    this.#history = this.#outage = null;
+    if (!history) return;
+    queueTask(() => {
+      if (this.#readyState !== this.CONNECTING) return;
+      this.#readyState = this.OPEN;
+      this.#protocol = protocol;
+      this.dispatchEvent(new Event("open"));
+    });
+    for (const message of history) this.#queueMessage(message);
+  }
+
+  /** @param {Message} message An event or a command, with its payload as JSON text. */
+  #queueMessage({ type, message_id, payload }) {
+    if (type !== "event" && message_id?.startsWith(this.#idPrefix)) return;
+    const text = /** @type {string} */ (payload);
+    const content = /^\s*\{\s*"\$(text|binary)"/.test(text) ? rawMessage(JSON.parse(text)) : text;
+    queueTask(() => {
+      if (this.#readyState !== this.OPEN) return;
+      let data = typeof content === "string" ? content : /** @type {ArrayBuffer | Blob} */ (content.buffer);
+      if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
+      this.dispatchEvent(new MessageEvent(type === "event" ? "message" : "sent", { data, origin: this.#url.origin }));
+    });
+  }
+
+  /**
+   * Throws if the session should make no further attempt.
+   *
+   * @param {Error} cause
+   */
+  #checkPatience(cause) {
+    const rejection = this.#rejection ?? (cause instanceof CloseError && (cause.code === 1012 || cause.code === 1013) ? cause : null);
+    this.#rejection = null;
+    if (this.#history) {
+      // A browser reports a site without replay like an unreachable one.
+      if (!rejection) throw new Error(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
+      this.#history = [];
+      this.#session.rewind(); // the node does not dial the backend for a socket with a cursor
+    }
+    const now = Date.now();
+    this.#outage ??= { since: now, last: now, attempts: 0 };
+    const outage = this.#outage;
+    outage.attempts = now - outage.last > SLEEP_MS ? 1 : outage.attempts + 1;
+    outage.last = now;
+    outage.rejectedSince = rejection ? (outage.rejectedSince ?? now) : undefined;
+    const expired = now - (outage.rejectedSince ?? now) >= PATIENCE_MS.rejections || now - outage.since >= PATIENCE_MS.failures;
+    if (expired && (this.#history || outage.attempts >= MIN_ATTEMPTS)) {
+      throw new Error(`gave up after ${Math.round((now - outage.since) / 1000)} s: ${(rejection ?? cause).message}`);
+    }
+  }
+
+  // Without a close code, the node would hold the backend's connection for a page that cannot resume it.
+  #onPageHide = () => this.#leave({ code: 1001, reason: "", wasClean: true });
+
+  /**
+   * Ends the session from this side.
+   *
+   * @param {Closure | Error} outcome
+   */
+  #leave(outcome) {
+    if (this.#ended) return;
+    const { code = 1000, reason = "" } = this.#closing ?? {};
+    this.#socket?.close(code === 1005 ? 1000 : code, reason);
+    this.#end(outcome);
+  }
+
+  /** @param {Error} error */
+  #fail(error) {
+    if (this.#ended) return;
+    if (!(error instanceof CloseError)) return this.#end(this.#history ? this.#log(error) : error);
+    if (this.#history?.length) this.#connected(); // the backend's last words precede its close
+    this.#end({ code: error.code, reason: error.reason, wasClean: true });
+  }
+
+  /** @param {Closure | Error} outcome */
+  #end(outcome) {
+    this.#ended = true;
+    this.#session.close();
+    globalThis.removeEventListener?.("pagehide", this.#onPageHide);
+    const closure = "wasClean" in outcome ? outcome : { code: 1006, reason: "", wasClean: false };
+    if (!("wasClean" in outcome)) {
+      queueTask(() => {
+        this.#readyState = this.CLOSED;
+        this.dispatchEvent(Object.assign(new Event("error"), { error: outcome, message: outcome.message }));
+      });
+    }
+    queueTask(() => {
+      this.#readyState = this.CLOSED;
+      this.dispatchEvent(globalThis.CloseEvent ? new CloseEvent("close", closure) : Object.assign(new Event("close"), closure));
+    });
+  }
+
+  /** @param {Error} error */
+  #log(error) {
+    console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}`); // the query may be secret
+    return error;
+  }
+
+  /**
+   * @template {keyof SocketEvents} Type
+   * @param {Type} type
+   */
+  #handler(type) {
+    return /** @type {Listener<Type> | null} */ (this.#handlers.get(type) ?? null);
+  }
+
+  /**
+   * @param {keyof SocketEvents} type
+   * @param {unknown} handler
+   */
+  #setHandler(type, handler) {
+    if (!this.#handlers.has(type)) super.addEventListener(type, (event) => this.#handler(type)?.call(this, event));
+    this.#handlers.set(type, typeof handler === "function" ? handler : null);
+  }
+}
+
+/**
+ * Converts a loss marker or an error of the node to the exception that ends a ResumingWebSocket.
+ *
+ * @param {Message} message
+ */
+function closeOrLoss({ reason, code = 1005, error = "" }) {
+  return reason === "backend_closed" && code !== 1006 ? new CloseError(code, error) : new Error(error ? `${reason}: ${error}` : reason);
+}
+
+/**
+ * Returns the size and the payload of an argument of send. It copies a buffer, which the caller may reuse.
+ *
+ * @param {unknown} data
+ * @returns {{ size: number, payload: object | Promise<object> }}
+ */
+function outgoing(data) {
+  // Unlike instanceof, the tag also identifies an object of another frame.
+  const tag = Object.prototype.toString.call(data);
+  if (tag === "[object Blob]" || tag === "[object File]") {
+    const blob = /** @type {Blob} */ (data);
+    return { size: blob.size, payload: Promise.resolve(blob.arrayBuffer()).then((buffer) => rawPayload(new Uint8Array(buffer))) };
+  }
+  if (tag.endsWith("ArrayBuffer]")) return outgoing(new Uint8Array(/** @type {ArrayBuffer} */ (data)));
+  if (ArrayBuffer.isView(data)) {
+    return { size: data.byteLength, payload: rawPayload(new Uint8Array(data.buffer, data.byteOffset, data.byteLength)) };
+  }
+  const text = String(data).replace(/\p{Surrogate}/gu, "\ufffd");
+  return { size: byteLength(text), payload: rawPayload(text) };
+}
+
+/**
+ * Parses a message of the node, but leaves its payload as JSON text. Only the generation can follow the payload.
+ *
+ * @param {string} text
+ * @returns {Message}
+ */
+function parseKeepingPayload(text) {
+  const name = ',"payload":';
+  const start = text.indexOf(name);
+  if (start < 0) return JSON.parse(text);
+  const tail = /,"generation":\d+\}$/.exec(text.slice(-40))?.[0] ?? "}";
+  return { ...JSON.parse(text.slice(0, start) + tail), payload: text.slice(start + name.length, -tail.length) };
+}
+
+/** @type {(() => void)[]} */
+const queuedTasks = [];
+/** @type {MessageChannel | undefined} */
+let taskChannel;
+
+/**
+ * Runs task in a turn of its own, after the promise continuations of earlier tasks. A hidden tab would delay a timer.
+ *
+ * @param {() => void} task
+ */
+function queueTask(task) {
+  const { setImmediate } = /** @type {{ setImmediate?: (task: () => void) => void }} */ (globalThis);
+  if (setImmediate) return setImmediate(task); // a channel would keep Node.js running
+  if (!taskChannel) {
+    taskChannel = new MessageChannel();
+    taskChannel.port1.onmessage = () => queuedTasks.shift()?.();
+  }
+  queuedTasks.push(task);
+  taskChannel.port2.postMessage(null);
+}
+
+/**
+ * Resolves a URL as the standard constructor does.
+ *
+ * @param {string | URL} address
+ */
+function siteUrl(address) {
+  try {
+    const url = new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
+    url.protocol = url.protocol.replace("http", "ws");
+    if (/^wss?:$/.test(url.protocol) && !url.href.includes("#")) return url;
+  } catch {
+    // The error below covers a malformed URL too.
+  }
+  throw new DOMException(`url must be a ws, wss, http or https URL without a fragment, got ${address}`, "SyntaxError");
+}
+
+/** @param {string | Iterable<string>} protocols */
+function protocolList(protocols) {
+  const list = typeof protocols === "string" ? [protocols] : Array.from(protocols, String);
+  if (new Set(list).size < list.length || !list.every((name) => /^[\w!#$%&'*+.^`|~-]+$/.test(name))) {
+    throw new DOMException(`protocols must be distinct HTTP tokens, got ${JSON.stringify(list)}`, "SyntaxError");
+  }
+  return list;
+}
+
+/**
+ * @param {Pick<Options, "WebSocket" | "createSocket">} options
+ * @param {Options["WebSocket"]} standard The runtime's class.
+ * @returns {NonNullable<Options["createSocket"]>}
+ */
+function socketFactory(options, standard) {
+  if (options.createSocket) return options.createSocket;
+  const replaced = standard === ResumingWebSocket || standard?.prototype instanceof ResumingWebSocket;
+  const Socket = options.WebSocket ?? (replaced ? NativeWebSocket : standard);
+  if (!Socket) throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");
+  return (url, protocol) => new Socket(url, protocol);
+}
+
+/**
  * @param {Connection} connection
  * @param {Command} command
  */
@@ -666,6 +1140,11 @@ function endsSession(code) {
   return code === 1000 || (code >= 4000 && code <= 4999);
 }
 
+/** @param {number} status */
+function isTemporary(status) {
+  return status === 408 || status === 429 || status >= 500;
+}
+
 /**
  * @param {string} name
  * @param {unknown} id
@@ -682,6 +1161,14 @@ function base64url(ascii) {
   return btoa(ascii).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
+/** @param {string} base64 */
+function fromBase64(base64) {
+  const binary = atob(base64);
+  const bytes = new Uint8Array(binary.length);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
+  return bytes;
+}
+
 /** @param {string} text */
 function byteLength(text) {
   return new TextEncoder().encode(text).length;
@@ -690,4 +1177,8 @@ function byteLength(text) {
 // crypto.randomUUID is missing from pages without TLS.
 function randomId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+function randomUuid() {
+  return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/, (_, a, b, c, d, e) => `${a}-${b}-4${c}-${"89ab"[Number.parseInt(d, 16) % 4]}${e}-`);
 }

@@ -1,10 +1,16 @@
 // The WebSocket client is also copied into web pages as a single file, so its source is plain JavaScript outside this folder.
-export type { Message, Options as SessionOptions, Socket } from "../../../websocket/js/aquifer.mjs";
+export type {
+  Message,
+  Options as SessionOptions,
+  ResumingOptions as ResumingWebSocketOptions,
+  Socket,
+} from "../../../websocket/js/aquifer.mjs";
 export {
   CloseError,
   GapError,
   HandshakeError,
   RefusedError,
+  ResumingWebSocket,
   rawMessage,
   rawPayload,
   Session,

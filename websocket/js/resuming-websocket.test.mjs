@@ -1,0 +1,327 @@
+// Run with: node --test resuming-websocket.test.mjs
+
+import assert from "node:assert/strict";
+import { webcrypto } from "node:crypto";
+import { test } from "node:test";
+
+import { ResumingWebSocket } from "./aquifer.mjs";
+
+globalThis.crypto ??= webcrypto; // Debian 12 ships Node.js 18
+
+const status = (state, more) => ({ type: "status", state, ...more });
+const event = (n, payload) => `{"type":"event","message_id":"${n}","stream_id":"7-${n}","payload":${payload},"generation":1}`;
+const command = (n, id, payload) => ({ type: "command", message_id: id, stream_id: `7-${n}`, payload });
+const loss = (n, reason, more) => ({ type: "loss", stream_id: `7-${n}`, reason, ...more });
+const failed = (reason, code, error) => ({ type: "error", reason, error, code, retry_after_ms: 1000 });
+const ABNORMAL = ["error", "close 1006  false"];
+
+// start opens a socket to a fake node, with a clock that moves only to the session's next timer.
+function start(t, options = {}, url = "https://site/chat", protocols = undefined) {
+  let timer = null;
+  const f = { now: 1_000_000, sockets: [], seen: [], logged: [] };
+  t.mock.method(Date, "now", () => f.now);
+  t.mock.method(globalThis, "setTimeout", (callback, ms) => (timer = { callback, at: f.now + ms }));
+  t.mock.method(globalThis, "clearTimeout", (which) => {
+    if (which === timer) timer = null;
+  });
+  t.mock.method(console, "error", (line) => f.logged.push(line));
+  class FakeSocket {
+    sent = [];
+    protocol = "aqueduct.v1";
+    constructor(url, offered) {
+      Object.assign(this, { url, offered });
+      f.sockets.push(this);
+      f.socket = this;
+    }
+    send(text) { this.sent.push(JSON.parse(text)); }
+    close(...args) { this.closedWith ??= args; }
+  }
+  const all = { WebSocket: FakeSocket, ...options };
+  f.ws = protocols ? new ResumingWebSocket(url, protocols, all) : new ResumingWebSocket(url, all);
+  f.ws.onopen = f.ws.onerror = ({ type }) => f.seen.push(type);
+  f.ws.onmessage = ({ data }) => f.seen.push(data);
+  f.ws.onsent = ({ data }) => f.seen.push(`sent ${data}`);
+  f.ws.onclose = ({ code, reason, wasClean }) => f.seen.push(`close ${code} ${reason} ${wasClean}`);
+  f.events = async () => {
+    for (let i = 0; i < 3; i++) await new Promise(setImmediate);
+    return f.seen.splice(0);
+  };
+  f.receive = (...messages) => {
+    for (const m of messages) f.socket.onmessage({ data: typeof m === "string" ? m : JSON.stringify(m) });
+  };
+  f.replay = (...entries) => {
+    f.socket.onopen();
+    f.receive({ type: "heartbeat" }, status("replaying", { epoch: "7" }), ...entries, status("replay_complete", { epoch: "7" }));
+  };
+  f.connect = (...entries) => {
+    f.replay(...entries);
+    f.receive(status("connected", { subprotocol: protocols?.at(-1) }));
+    return f.events();
+  };
+  f.confirm = () => f.receive(...f.socket.sent.map(({ message_id }) => ({ type: "command_recorded", message_id })));
+  f.payloads = () => f.socket.sent.map(({ payload }) => payload);
+  f.drop = (code = 1006, reason = "") => f.socket.onclose({ code, reason });
+  f.reject = (message, code = 1013) => {
+    f.socket.onopen();
+    f.receive(message);
+    f.drop(code);
+  };
+  f.idle = () => timer === null;
+  f.fire = () => {
+    const { callback, at } = timer;
+    [f.now, timer] = [Math.max(f.now, at), null];
+    callback();
+  };
+  // Fails each attempt until the socket gives up, and returns the seconds that this took.
+  f.failUntilClosed = (fail) => {
+    const since = f.now;
+    for (fail(); !f.idle(); fail()) {
+      assert.ok(f.now - since < 3_600_000, "the socket never gives up");
+      f.fire();
+    }
+    return (f.now - since) / 1000;
+  };
+  return f;
+}
+
+test("the handshake keeps the site's URL, and adds a random UUID", async (t) => {
+  process.env.AQUIFER_TOKEN = "not for sites";
+  t.after(() => delete process.env.AQUIFER_TOKEN);
+  const f = start(t, {}, "http://site/?q=a%20b+c&flag", ["v1", "v2"]);
+  const [, id] = /session_id=([^&]*)/.exec(f.socket.url);
+  assert.match(id, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
+  const ours = `session_id=${id} on_loss=close on_gap=message on_store_failure=relay heartbeat=true parts=true`.split(" ");
+  assert.equal(f.socket.url, `ws://site/?q=a%20b+c&flag&aqueduct_${ours.join("&aqueduct_")}`);
+  assert.deepEqual(f.socket.offered, ["aqueduct.v1", "v1", "v2"]);
+  assert.deepEqual([f.ws.url, f.ws.readyState, f.ws.protocol], ["ws://site/?q=a%20b+c&flag", ResumingWebSocket.CONNECTING, ""]);
+  assert.ok(f.idle(), "the first handshake has a timeout");
+  await f.connect();
+  assert.deepEqual([f.ws.readyState, f.ws.protocol], [f.ws.OPEN, "v2"]);
+});
+
+test("arguments are checked as the standard class checks them", (t) => {
+  const { ws } = start(t);
+  for (const args of [["ftp://site"], ["ws://site/#"], ["no url"], ["ws://site", ["a", "a"]], ["ws://site", "a b"]]) {
+    assert.throws(() => new ResumingWebSocket(...args), { name: "SyntaxError" });
+  }
+  assert.throws(() => new ResumingWebSocket("ws://site", { session: "" }), /session must be/);
+  assert.throws(() => ws.send("early"), { name: "InvalidStateError" });
+  for (const code of [1001, 1005, 2999, 5000, null]) assert.throws(() => ws.close(code), { name: "InvalidAccessError" });
+  assert.throws(() => ws.close(1000, "é".repeat(62)), { name: "SyntaxError" });
+});
+
+test("the history follows the open event, without its markers and the socket's own messages", async (t) => {
+  const f = start(t, { session: "chat 42&", sent: true });
+  assert.match(f.socket.url, /\?aqueduct_session_id=chat%2042%26&.*&aqueduct_named=true&aqueduct_commands=true$/);
+  f.replay(command(1, "earlier", { $text: "question" }), event(2, '"answer"'), loss(3, "backend_closed", { code: 1000 }));
+  assert.deepEqual(await f.events(), []);
+  f.receive(status("connected"));
+  assert.deepEqual(await f.events(), ["open", "sent question", '"answer"']);
+  f.ws.send("own");
+  f.receive(command(4, f.socket.sent[0].message_id, { $text: "own" }), command(5, "other tab", { a: 1 }));
+  assert.deepEqual(await f.events(), ['sent {"a":1}']);
+});
+
+test("promise continuations run between two events", async (t) => {
+  const f = start(t);
+  f.ws.onmessage = null;
+  f.ws.addEventListener("open", async () => {
+    for (let i = 0; i < 20; i++) await null;
+    f.ws.onmessage = ({ data }) => f.seen.push(data);
+  });
+  assert.deepEqual(await f.connect(event(1, "1")), ["open", "1"]);
+});
+
+test("text arrives byte for byte, and bytes as the binary type", async (t) => {
+  const f = start(t);
+  await f.connect();
+  const texts = [' {"n": 12345678901234567890, "s":"\\u00e9"}\n', '{"a":1,"generation":2}', '{"\\u0024text":"x"}', '{"a":0,"payload":1}', "null"];
+  f.receive(...texts.map((text, i) => event(i + 1, text)), event(8, '{"$text":""}'));
+  f.receive(`+${event(9, "[1.0]").slice(0, 50)}`, { type: "heartbeat" }, `=${event(9, "[1.0]").slice(50)}`);
+  f.receive(event(10, '{"a":1,"generation":2}').replace(',"generation":1', ""));
+  assert.deepEqual(await f.events(), [...texts, "", "[1.0]", texts[1]]);
+  f.receive(event(11, '{"$binary":"AP8="}'));
+  const [blob] = await f.events();
+  f.ws.binaryType = "arraybuffer";
+  f.ws.binaryType = "unknown";
+  f.receive(event(12, '{"$binary":"AP8="}'));
+  assert.deepEqual([await blob.arrayBuffer(), ...(await f.events())], Array(2).fill(Uint8Array.of(0, 255).buffer));
+});
+
+test("send keeps the order behind a Blob, copies buffers, and close waits for it", async (t) => {
+  const f = start(t);
+  await f.connect();
+  const bytes = Uint8Array.of(1, 2, 3);
+  const blob = new Blob([bytes]);
+  for (const data of ["é\ud800", blob, bytes.buffer, new DataView(bytes.buffer, 1, 1), 7]) f.ws.send(data);
+  bytes.fill(0);
+  f.ws.close(3000, "bye");
+  assert.deepEqual([f.ws.bufferedAmount, f.ws.readyState], [13, f.ws.CLOSING]);
+  f.confirm();
+  while (f.socket.sent.length < 5) assert.deepEqual(await f.events(), []);
+  assert.deepEqual(f.payloads(), [{ $text: "é\ufffd" }, { $binary: "AQID" }, { $binary: "AQID" }, { $binary: "Ag==" }, { $text: "7" }]);
+  f.receive(event(1, '"after close"'));
+  assert.equal(f.socket.closedWith, undefined);
+  f.confirm();
+  assert.deepEqual([f.socket.closedWith, f.ws.bufferedAmount], [[3000, "bye"], 0]);
+  assert.deepEqual(await f.events(), ["close 3000 bye true"]);
+  f.ws.send("late");
+  assert.deepEqual([f.socket.sent.length, f.ws.readyState, f.idle()], [5, f.ws.CLOSED, true]);
+});
+
+test("send has no limit of 1,024 messages or 1 MiB", async (t) => {
+  const f = start(t);
+  await f.connect();
+  const large = Buffer.alloc(2 << 20, "\xff\x00abc", "latin1");
+  for (let i = 0; i < 1100; i++) f.ws.send(i ? "x" : large);
+  assert.deepEqual([f.socket.sent.length, f.payloads()[0].$binary === large.toString("base64")], [1100, true]);
+});
+
+test("close without a code ends the backend's connection, also before the open event", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.ws.close();
+  assert.deepEqual([f.socket.closedWith, await f.events()], [[1000, ""], ["close 1005  true"]]);
+  const g = start(t);
+  g.replay(event(1, "1"));
+  g.receive(status("connected"));
+  g.ws.close();
+  assert.deepEqual([g.socket.closedWith, await g.events(), g.logged], [[1000, ""], ABNORMAL, []]);
+});
+
+test("a reconnect is hidden, and resends only after the status connected", async (t) => {
+  const f = start(t);
+  await f.connect(event(1, "1"));
+  f.ws.send("a");
+  const [{ message_id }] = f.socket.sent;
+  f.drop();
+  f.ws.send("b");
+  f.fire();
+  assert.match(f.socket.url, /&aqueduct_after=7-1$/);
+  f.replay(event(1, "1"), event(2, "2"));
+  f.ws.send("c");
+  assert.deepEqual(f.socket.sent, []);
+  f.receive(status("connected"), status("connected"));
+  assert.deepEqual([f.payloads(), f.socket.sent[0].message_id], [[{ $text: "a" }, { $text: "b" }, { $text: "c" }], message_id]);
+  assert.deepEqual([await f.events(), f.ws.readyState], [["2"], f.ws.OPEN]);
+});
+
+test("messages are relayed while the store is down", async (t) => {
+  const f = start(t);
+  f.socket.onopen();
+  f.receive({ type: "heartbeat" }, status("unrecorded", { stream_id: "3-0" }), status("connected"));
+  assert.deepEqual(await f.events(), ["open"]);
+  f.ws.send("a");
+  f.receive({ type: "command_relayed", message_id: f.socket.sent[0].message_id });
+  assert.deepEqual([f.socket.sent[0].type, f.ws.bufferedAmount], ["relay", 0]);
+});
+
+for (const [name, end, want, logs = 0] of [
+  ["the backend's close frame", (f) => f.drop(1000, "done"), ["close 1000 done true"]],
+  ["the backend's own code", (f) => f.drop(4401, "login"), ["close 4401 login true"]],
+  ["a marker with the backend's code", (f) => f.receive(loss(2, "backend_closed", { code: 1011, error: "bug" })), ["close 1011 bug true"]],
+  ["a check that the backend closes", (f) => f.receive(failed("backend_closed", 1008, "no")), ["close 1008 no true"]],
+  ["another marker", (f) => f.receive(loss(2, "grace_expired")), ABNORMAL],
+  ["a gap", (f) => f.receive(failed("replay_gap")), ABNORMAL],
+  ["maybe_executed", (f) => f.receive(failed("maybe_executed")), ABNORMAL],
+  ["a refusal", (f) => f.receive(failed("backend_refused", 403)), ABNORMAL],
+  ["an invalid message", (f) => f.receive(failed("invalid_message")), ABNORMAL, 1],
+]) {
+  test(`${name} closes the socket after the remaining messages`, async (t) => {
+    const f = start(t);
+    await f.connect();
+    f.drop();
+    f.ws.send("must not reach another connection");
+    f.fire();
+    f.replay(event(1, "1"));
+    end(f);
+    assert.deepEqual([await f.events(), f.socket.sent, f.idle(), f.logged.length], [["1", ...want], [], true, logs]);
+  });
+}
+
+for (const [name, fail, reason] of [
+  ["a network failure", (f) => f.drop(), /could not connect.*replay: true/],
+  ["a 400", (f) => f.reject(failed("handshake_rejected", 400, "a name needs a login"), 4400), /400: a name needs a login/],
+  ["the backend's 503", (f) => f.reject(failed("backend_refused", 503)), /backend_refused with status 503/],
+  ["a backend's own greeting", (f) => f.reject("hello"), /first message.*replay: true/],
+  ["a backend's own subprotocol", (f) => Object.assign(f.socket, { protocol: "chat" }).onopen(), /did not select.*replay: true/],
+]) {
+  test(`${name} fails the first handshake at once, and is logged`, async (t) => {
+    const f = start(t, {}, "wss://site/chat?token=secret");
+    fail(f);
+    assert.deepEqual([await f.events(), f.idle(), f.logged.length], [ABNORMAL, true, 1]);
+    assert.match(f.logged[0], reason);
+    assert.doesNotMatch(f.logged[0], /secret/);
+  });
+}
+
+test("a retry before the open event starts again without a cursor", async (t) => {
+  const f = start(t, { session: "s" });
+  f.replay(event(1, "1"));
+  f.drop(1012);
+  f.fire();
+  assert.equal(f.socket.url, f.sockets[0].url);
+  assert.deepEqual(await f.connect(event(1, "1")), ["open", "1"]);
+});
+
+test("temporary rejections are retried for 30 s, and network failures for ten minutes", async (t) => {
+  for (const [opened, fail, seconds] of [
+    [false, (f) => f.reject(failed("handshake_rejected", 429)), 30],
+    [true, (f) => f.reject(failed("handshake_rejected", 503)), 30],
+    [true, (f) => f.reject(failed("backend_refused", 502)), 30],
+    [true, (f) => (f.sockets.length % 3 ? f.reject(failed("handshake_rejected", 503)) : f.drop()), 600],
+    [true, (f) => f.drop(), 600],
+    [true, (f) => f.fire(), 600],
+  ]) {
+    const f = start(t);
+    if (opened) {
+      await f.connect();
+      f.drop();
+      f.fire();
+    }
+    const took = f.failUntilClosed(() => fail(f));
+    assert.ok(took >= seconds - 1 && took < seconds * 1.2, `${fail} took ${took} s`);
+    assert.deepEqual(await f.events(), ABNORMAL);
+  }
+});
+
+test("a device that has slept gets several attempts, and a success renews the patience", async (t) => {
+  const f = start(t);
+  await f.connect();
+  for (let i = 0; i < 12; i++) {
+    f.drop();
+    if (i === 8) f.now += 3_600_000;
+    f.fire();
+  }
+  assert.deepEqual(await f.connect(event(1, "1")), ["1"]);
+  assert.ok(f.failUntilClosed(f.drop) >= 600);
+});
+
+test("leaving the page ends only an unnamed session", async (t) => {
+  const page = new EventTarget();
+  for (const name of ["addEventListener", "removeEventListener"]) {
+    globalThis[name] = page[name].bind(page);
+    t.after(() => delete globalThis[name]);
+  }
+  const [unnamed, named] = [start(t), start(t, { session: "s" })];
+  await Promise.all([unnamed.connect(), named.connect()]);
+  page.dispatchEvent(new Event("pagehide"));
+  assert.deepEqual([unnamed.socket.closedWith, named.socket.closedWith], [[1000, ""], undefined]);
+  assert.deepEqual(await unnamed.events(), ["close 1001  true"]);
+});
+
+test("a subclass can replace the global class", async (t) => {
+  const original = globalThis.WebSocket;
+  t.after(() => Object.assign(globalThis, { WebSocket: original }));
+  const urls = [];
+  globalThis.WebSocket = class {
+    constructor(url) { urls.push(new URL(url).pathname); }
+    close() {}
+  };
+  const loaded = await import("./aquifer.mjs?again");
+  globalThis.WebSocket = class extends loaded.ResumingWebSocket {};
+  new WebSocket("ws://site/chat").close();
+  const session = new loaded.Session({ url: "ws://node", sessionId: "s" });
+  await Promise.all([session.run(() => {}), session.close()]);
+  assert.deepEqual([urls, WebSocket.OPEN], [["/chat", "/websocket"], 1]);
+});
