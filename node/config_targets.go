@@ -93,6 +93,10 @@ type Route struct {
 	HealthPath string `json:",omitempty"`
 	// Sticky keeps each user with one backend while that is healthy.
 	Sticky bool `json:",omitempty"`
+	// Replay records the WebSockets at Listen whose clients ask for it. See docs/guides/replay.md.
+	Replay bool `json:",omitempty"`
+	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay.
+	LoginCookie string `json:",omitempty"`
 	// CA holds certificates in PEM, which replace the system's roots for the route's https backends.
 	CA string `json:",omitempty"`
 	// ServerName is the name in those backends' certificates, if that is not the host of their URLs.
@@ -128,6 +132,7 @@ func (c *Config) file() settings.File {
 		Targets: c.Targets.forPolicy(), Webhooks: c.Webhooks.forPolicy(),
 		Routes: convertValues(c.Routes, Route.forRouting), HasRegions: c.Regions.enabled(), Region: c.Regions.Self,
 		AttemptTimeout: c.AttemptTimeout(), RouteBodyBytes: c.routeBodyBytes(), Rules: c.jobRules(), Environment: c.environment,
+		NoWebSockets: !c.WebSocket.Enabled,
 	}
 }
 

@@ -76,6 +76,7 @@ func (n *Node) addWebSockets(p *parts) error {
 		n.addSessionMoves(p, moves, server)
 	}
 	n.addTranscriptRoutes(p, transcripts, server)
+	p.siteSessions = n.siteSessionLimits(p, transcripts, server)
 	p.register(feature{
 		name:      "websocket",
 		configure: func(c *api.Config) { c.WebSocket = server },
@@ -152,6 +153,7 @@ type transcriptStore struct {
 	usage  func() (disk, memory int64)                 // nil with Valkey
 	backup func(ctx context.Context, dir string) error // nil with Valkey
 	disk   *pebblelog.Store                            // nil with Valkey
+	valkey *valkeylog.Store                            // nil with Pebble
 }
 
 func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
@@ -181,7 +183,7 @@ func (n *Node) newTranscriptStore(gate *admit.Gate) (transcriptStore, error) {
 		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Logger: n.deps.Logger,
 		Keys: strings.Join(n.cfg.Replication.Keys, ","),
 	})
-	return transcriptStore{store: s, run: func(ctx context.Context) error {
+	return transcriptStore{store: s, valkey: s, run: func(ctx context.Context) error {
 		defer conn.Close()
 		return s.Run(ctx)
 	}}, nil

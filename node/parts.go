@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/api"
@@ -94,43 +95,44 @@ type parts struct {
 	deliveries      context.Context
 	abortDeliveries context.CancelFunc
 
-	policy      *targets.Policy
-	tracer      *tracing.Tracer // nil without tracing
-	egress      *egress.Client
-	reach       *reach.Monitor // nil without handoff
-	mover       *reach.Mover   // likewise
-	pools       *pool.Registry
-	shared      *idempotency.Shared // nil without a shared idempotency store
-	signer      *signing.Signer
-	schemas     *schema.Checker // nil without schema validation
-	hub         *events.Hub
-	gate        *admit.Gate
-	writesLag   atomic.Bool // a write has lasted for about the limit on the sync lag
-	metrics     *jobmetrics.Recorder
-	ledger      *usage.Ledger
-	users       *userlimit.Policy
-	holds       *handoff.Holds // nil without handoff
-	isolation   *isolation.Guard
-	fence       func() *fence.Fence // returns nil if no route restricts its users
-	revocations *revocation.List    // nil without tokens
-	records     *webrecords.Store   // store, with the web requests
-	payloads    *payload.Holder
-	prompts     placement.Prompts
-	webhooks    *queue.Queue
-	completion  *worker.Ending
-	clients     *relay.Clients
-	jobRunner   *runner.Jobs
-	jobs        *queue.Queue
-	scheduler   *agenda.Agenda
-	order       *ordering.Sequencer // nil if the store does not support order keys
-	canceller   *cancellation.Canceller
-	batches     *batches.Service
-	targets     *targets.Service
-	admission   *admission.Controller
-	regions     *redirect.Router  // nil without regions
-	listing     fleet.Listing     // the provider of regions
-	pins        redirect.Pins     // nil without regions
-	regionMoves *failover.Records // nil without regions
+	policy       *targets.Policy
+	tracer       *tracing.Tracer // nil without tracing
+	egress       *egress.Client
+	reach        *reach.Monitor // nil without handoff
+	mover        *reach.Mover   // likewise
+	pools        *pool.Registry
+	shared       *idempotency.Shared // nil without a shared idempotency store
+	signer       *signing.Signer
+	schemas      *schema.Checker // nil without schema validation
+	hub          *events.Hub
+	gate         *admit.Gate
+	writesLag    atomic.Bool // a write has lasted for about the limit on the sync lag
+	metrics      *jobmetrics.Recorder
+	ledger       *usage.Ledger
+	users        *userlimit.Policy
+	holds        *handoff.Holds // nil without handoff
+	isolation    *isolation.Guard
+	fence        func() *fence.Fence // returns nil if no route restricts its users
+	revocations  *revocation.List    // nil without tokens
+	records      *webrecords.Store   // store, with the web requests
+	payloads     *payload.Holder
+	prompts      placement.Prompts
+	siteSessions *sitesession.Limits // nil without WebSockets
+	webhooks     *queue.Queue
+	completion   *worker.Ending
+	clients      *relay.Clients
+	jobRunner    *runner.Jobs
+	jobs         *queue.Queue
+	scheduler    *agenda.Agenda
+	order        *ordering.Sequencer // nil if the store does not support order keys
+	canceller    *cancellation.Canceller
+	batches      *batches.Service
+	targets      *targets.Service
+	admission    *admission.Controller
+	regions      *redirect.Router  // nil without regions
+	listing      fleet.Listing     // the provider of regions
+	pins         redirect.Pins     // nil without regions
+	regionMoves  *failover.Records // nil without regions
 	// regionClient and regionSigner reach the nodes of other regions.
 	regionClient *egress.Client
 	regionSigner cluster.Seal

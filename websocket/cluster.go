@@ -3,10 +3,13 @@ package websocket
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/bridge"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -17,6 +20,8 @@ const (
 	headerHeldOnly = "X-Aquifer-Held-Only"
 	// searchTimeout bounds one such request, so that a node that is down does not use up the client's handshake.
 	searchTimeout = 2 * time.Second
+	// siteBridgeTimeout is the longest max_wait. The owner's handshake waits in the route's queue, and ends when the client leaves.
+	siteBridgeTimeout = time.Hour
 	// envelopeOverhead bounds what the owner adds to a backend's message, in bytes. A raw message also grows by up to the factor
 	// rawExpansion, when control characters are escaped.
 	envelopeOverhead = 4 << 10
@@ -24,35 +29,48 @@ const (
 )
 
 // route reports whether this node serves a session. If not, it bridges the client to the node that does.
-func (s *Server) route(w http.ResponseWriter, r *http.Request, q request) (local bool, _ *rejection) {
+func (s *Server) route(w http.ResponseWriter, r *http.Request, q *request) (local bool, _ *rejection) {
 	switch {
 	case q.raw && s.shared.Holds(q.session):
 		return true, nil
-	case r.Header.Get(headerHeldOnly) != "":
+	case q.site == nil && r.Header.Get(headerHeldOnly) != "":
 		return false, reject(http.StatusNotFound, "this node does not hold the session's backend connection")
 	}
-	holder := s.findHolder(r, q)
+	holder := s.findHolder(r, *q)
 	if holder == nil {
 		owner, err := s.cfg.Cluster.Owner(r, q.session)
+		if errors.Is(err, transcriptmove.ErrAbsent) && q.startsWithoutOwner() {
+			return true, nil
+		}
 		if err != nil {
 			return false, unavailable(err.Error())
 		}
 		if owner == nil {
 			return true, nil
 		}
-		return false, s.bridgeToOwner(w, r, q, owner)
+		return false, s.bridgeToOwner(w, r, *q, owner)
 	}
-	place, rejected := s.reserve()
+	place, rejected := s.reserve(*q, false)
 	if rejected != nil {
 		holder.Abort()
 		return false, rejected
 	}
-	return false, s.bridge(w, r, holder, place)
+	return false, s.bridge(w, r, *q, holder, place)
+}
+
+// startsWithoutOwner reports whether a site's visitor is served although the session's node is absent. A secret ID is new. A name may
+// have a history there, which a second transcript would supersede, so its socket is unrecorded.
+func (q *request) startsWithoutOwner() bool {
+	if q.site == nil || q.resumes() || q.site.named && !q.relay {
+		return false
+	}
+	q.storeUnusable = q.storeUnusable || q.site.named
+	return true
 }
 
 // findHolder returns a connection to the node that holds the backend connection of a raw session that is being resumed, or nil.
 func (s *Server) findHolder(r *http.Request, q request) *socket.Conn {
-	if !q.raw || q.after.IsZero() || s.cfg.Cluster.Others == nil {
+	if !q.raw || q.site != nil || q.after.IsZero() || s.cfg.Cluster.Others == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.HandshakeTimeout)
@@ -67,13 +85,16 @@ func (s *Server) findHolder(r *http.Request, q request) *socket.Conn {
 
 // bridgeToOwner completes the handshake with the owner first, because a client cannot be rejected after its upgrade.
 func (s *Server) bridgeToOwner(w http.ResponseWriter, r *http.Request, q request, peer *Peer) *rejection {
-	place, rejected := s.reserve()
+	place, rejected := s.reserve(q, false)
 	if rejected != nil {
 		return rejected
 	}
 	owner, resp, err := s.dialPeer(r, q, peer, false) //nolint:bodyclose // Dial closes it
+	if resp != nil && q.site != nil {
+		copyCookies(w.Header(), resp.Header)
+	}
 	if err == nil {
-		return s.bridge(w, r, owner, place)
+		return s.bridge(w, r, q, owner, place)
 	}
 	s.release(place)
 	if rejected := ownerRejection(resp); rejected != nil {
@@ -86,8 +107,8 @@ func (s *Server) bridgeToOwner(w http.ResponseWriter, r *http.Request, q request
 }
 
 // bridge upgrades the client and relays it to peer. It takes over peer and place.
-func (s *Server) bridge(w http.ResponseWriter, r *http.Request, peer *socket.Conn, place *slot) *rejection {
-	client, err := socket.Accept(w, r, s.options)
+func (s *Server) bridge(w http.ResponseWriter, r *http.Request, q request, peer *socket.Conn, place *slot) *rejection {
+	client, err := socket.Accept(w, r, q.clientOptions(s.options))
 	if err != nil {
 		peer.Abort()
 		s.release(place)
@@ -106,6 +127,9 @@ func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool)
 		header.Set(protocol.HeaderUpstreamProtocol, protocol.UpstreamRaw)
 		dialer.MaxMessageBytes *= rawExpansion
 	}
+	if q.site != nil {
+		header, dialer.MaxMessageBytes, timeout = q.site.PeerHeader(), q.site.MaxMessageBytes*rawExpansion, siteBridgeTimeout
+	}
 	dialer.MaxMessageBytes += envelopeOverhead
 	if heldOnly {
 		header.Set(headerHeldOnly, "true")
@@ -123,17 +147,14 @@ func ownerRejection(resp *http.Response) *rejection {
 	if resp == nil {
 		return nil
 	}
-	switch resp.StatusCode {
-	case http.StatusBadRequest, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable:
-	default:
-		return nil
-	}
 	r := reject(resp.StatusCode, "")
 	if json.NewDecoder(resp.Body).Decode(&r.body) != nil {
 		return nil
 	}
-	if wait := resp.Header.Get("Retry-After"); wait != "" {
-		r.with("Retry-After", wait)
+	concerning := []int{http.StatusBadRequest, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable}
+	if fromBackend := r.body.Code != 0; !fromBackend && !slices.Contains(concerning, resp.StatusCode) {
+		return nil
 	}
+	r.copyHeaders(resp.Header)
 	return r
 }

@@ -2,11 +2,10 @@ package websocket
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
@@ -16,10 +15,16 @@ import (
 
 // ServeHTTP performs the handshake and returns; the session continues in the background.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	status := http.StatusSwitchingProtocols
+	status, site := http.StatusSwitchingProtocols, sitesession.FromContext(r.Context())
 	if rejected := s.handshake(w, r); rejected != nil {
 		status = rejected.status
-		rejected.write(w)
+		onSocket := site != nil && r.URL.Query().Get(protocol.ParamOnGap) == protocol.OnGapMessage
+		if !onSocket || s.closeWith(w, r, rejected.message()) != nil {
+			rejected.write(w)
+		}
+	}
+	if site != nil {
+		site.Status = status
 	}
 	s.handshakes.WithLabelValues(strconv.Itoa(status)).Inc()
 }
@@ -39,22 +44,18 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if s.cfg.Admit != nil {
 		overload = s.cfg.Admit()
 	}
-	if q.diskFull = overload.concernsDisk(); overload != nil && !q.diskFull {
+	if q.storeUnusable = overload.concernsDisk(); overload != nil && !q.storeUnusable {
 		return overloaded(overload)
 	}
 	if s.cfg.Cluster != nil {
-		if local, rejected := s.route(w, r, q); !local {
+		if local, rejected := s.route(w, r, &q); !local {
 			return rejected
 		}
 	}
-	if q.diskFull && !q.relay { // a bridge needs no disk
+	if overload != nil && !q.relay { // a bridge needs no disk
 		return overloaded(overload)
 	}
-	target := session.Target{
-		URL: q.upstream.String(), Host: q.upstream.Host, Header: forwardedHeader(r.Header), Raw: q.raw, Subprotocols: q.subprotocols,
-	}
-	target.Header.Set(protocol.HeaderSessionID, q.session)
-	sess := session.New(s.shared, q.session, target)
+	sess := session.New(s.shared, q.session, s.target(r, q))
 	started, rejected := s.start(w, r, q, sess)
 	if !started {
 		sess.Discard()
@@ -64,13 +65,19 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 
 // start makes the checks that need the store or a slot, and upgrades.
 func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *session.Session) (started bool, _ *rejection) {
-	state, err := s.open(r.Context(), &q)
+	var state transcript.State
+	var rejected *rejection
+	var err error
+	if q.site == nil {
+		state, err = s.open(r.Context(), &q)
+	} else if state, rejected, err = s.openSite(w, r, &q, sess); rejected != nil {
+		return false, rejected
+	}
 	if err != nil {
 		if r.Context().Err() == nil {
 			s.shared.Warn("websocket transcript unavailable", "error", err)
 		}
-		leaving := sess.FollowsOnly() || errors.Is(err, transcriptmove.ErrMoving)
-		if !q.relay || leaving || r.Context().Err() != nil || s.unmarked.full() {
+		if !s.mayOpenUnrecorded(r, q, sess, err) {
 			return false, unavailable("the transcript store is unavailable")
 		}
 	}
@@ -80,7 +87,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	} else if !ok {
 		return false, s.reportGap(w, r, q, replayGap(state.Bounds))
 	}
-	place, rejected := s.reserveFor(sess.FollowsOnly())
+	place, rejected := s.reserve(q, sess.FollowsOnly())
 	if rejected != nil {
 		return false, rejected
 	}
@@ -101,9 +108,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		s.shared.Metrics.Reconnects.Add(1)
 	}
 	sess.OnClientLeft = func() { s.vacate(place) }
-	if q.relay {
-		sess.OnUnrecorded = func(span session.Span) <-chan struct{} { return s.markLater(sessionSpan{q.session, span}) }
-	}
+	sess.Resumes, sess.OnUnrecorded = q.resumes(), s.onUnrecorded(q)
 	sess.Start(client, after, state, ticket, func() { s.release(place) })
 	s.occupy(place, sess)
 	return true, nil
@@ -111,15 +116,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 
 // open reads the state of the transcript. If the client returns from an unrecorded span, it moves q's cursor before that span's marker.
 func (s *Server) open(ctx context.Context, q *request) (state transcript.State, err error) {
-	if q.diskFull {
-		return state, transcript.ErrFull
-	}
-	if q.relay {
-		var cancel context.CancelFunc
-		ctx, cancel = s.whileStoreResponds(ctx, q.after)
-		defer cancel()
-	}
-	err = s.openings.Do(ctx, func(ctx context.Context) (err error) {
+	err = s.callStore(ctx, *q, func(ctx context.Context) (err error) {
 		span, unrecorded := session.SpanOf(q.after)
 		if !unrecorded || !q.relay {
 			state, err = s.cfg.Store.Open(ctx, q.session)
@@ -132,6 +129,19 @@ func (s *Server) open(ctx context.Context, q *request) (state transcript.State, 
 		return err
 	})
 	return state, err
+}
+
+// callStore makes a handshake's call to the store.
+func (s *Server) callStore(ctx context.Context, q request, call func(context.Context) error) error {
+	if q.storeUnusable {
+		return transcript.ErrFull
+	}
+	if q.relay {
+		var cancel context.CancelFunc
+		ctx, cancel = s.whileStoreResponds(ctx, q.after)
+		defer cancel()
+	}
+	return s.openings.Do(ctx, call)
 }
 
 // resume returns the position after which the replay starts, and false if the client would miss something.
@@ -148,12 +158,20 @@ func (s *Server) reportGap(w http.ResponseWriter, r *http.Request, q request, ga
 	if !q.gapMessage {
 		return conflict(gap)
 	}
-	client, err := socket.Accept(w, r, s.options)
-	if err != nil {
+	if err := s.closeWith(w, r, gap); err != nil {
 		return invalid(err)
 	}
+	return nil
+}
+
+// closeWith upgrades a client only to send it an error, because a browser hides a handshake's response. It fails if the upgrade does.
+func (s *Server) closeWith(w http.ResponseWriter, r *http.Request, e protocol.Envelope) error {
+	client, err := socket.Accept(w, r, s.options)
+	if err != nil {
+		return err
+	}
 	client.Monitor(func() {}, client.Abort)
-	_ = client.Send(&gap) // a client that has left learns of the gap at its next handshake
-	client.Close(protocol.CloseReplayGap, string(protocol.ReasonReplayGap))
+	_ = client.Send(&e) // a client that has left gets the error at its next handshake
+	client.Close(closeFrameFor(e))
 	return nil
 }

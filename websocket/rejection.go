@@ -6,10 +6,15 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/coder/websocket"
+
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
+
+// reasonRejected is the reason of an error that stands for the node's own response to a site's handshake.
+const reasonRejected protocol.Reason = "handshake_rejected"
 
 // rejection is the response to a handshake that is not upgraded.
 type rejection struct {
@@ -25,6 +30,7 @@ type rejectionBody struct {
 	Current     int64  `json:"current,omitempty"`
 
 	Reason protocol.Reason  `json:"reason,omitempty"`
+	Code   int              `json:"code,omitempty"`
 	Epoch  string           `json:"epoch,omitempty"`
 	Oldest *protocol.Cursor `json:"oldest,omitempty"`
 	Newest *protocol.Cursor `json:"newest,omitempty"`
@@ -37,6 +43,15 @@ func reject(status int, detail string) *rejection {
 func (r *rejection) with(name, value string) *rejection {
 	r.header.Set(name, value)
 	return r
+}
+
+// copyHeaders adds the headers of another response that concern the client.
+func (r *rejection) copyHeaders(from http.Header) {
+	for _, name := range []string{"Retry-After", "Location", "Www-Authenticate"} {
+		if values := from[name]; values != nil {
+			r.header[name] = values
+		}
+	}
 }
 
 func invalid(err error) *rejection { return reject(http.StatusBadRequest, err.Error()) }
@@ -76,6 +91,36 @@ func conflict(gap protocol.Envelope) *rejection {
 	r := reject(http.StatusConflict, gap.Detail)
 	r.body.Reason, r.body.Epoch, r.body.Oldest, r.body.Newest = gap.Reason, gap.Epoch, &gap.Oldest, &gap.Newest
 	return r
+}
+
+// message returns the rejection as an error on a socket.
+func (r *rejection) message() protocol.Envelope {
+	b := r.body
+	e := protocol.Envelope{Type: protocol.TypeError, Reason: b.Reason, Detail: b.Error, Code: b.Code, Epoch: b.Epoch}
+	if b.Reason == "" {
+		e.Reason, e.Code = reasonRejected, r.status
+	}
+	if b.Oldest != nil && b.Newest != nil {
+		e.Oldest, e.Newest = *b.Oldest, *b.Newest
+	}
+	seconds, _ := strconv.ParseInt(r.header.Get("Retry-After"), 10, 32) // a date counts as none
+	e.RetryAfterMS = 1000 * seconds
+	return e
+}
+
+// closeFrameFor returns the close code and the reason that follow an error in place of a handshake's response.
+func closeFrameFor(e protocol.Envelope) (websocket.StatusCode, string) {
+	switch {
+	case e.Reason == protocol.ReasonReplayGap:
+		return protocol.CloseReplayGap, string(e.Reason)
+	case e.Reason == protocol.ReasonBackendClosed && protocol.EndsSession(e.Code):
+		return websocket.StatusCode(e.Code), e.Detail
+	case e.Reason == protocol.ReasonBackendClosed:
+		return protocol.CloseRefusedBase + http.StatusForbidden, string(e.Reason)
+	case e.Code >= http.StatusInternalServerError, e.Code == http.StatusTooManyRequests, e.Code == http.StatusRequestTimeout:
+		return protocol.CloseTryAgainLater, string((&protocol.Envelope{Reason: e.Reason}).AppendJSON(nil))
+	}
+	return websocket.StatusCode(protocol.CloseRefusedBase + e.Code), string(e.Reason)
 }
 
 func (r *rejection) write(w http.ResponseWriter) {

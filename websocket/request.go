@@ -12,24 +12,29 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
 // request is a valid handshake.
 type request struct {
-	session      string
-	after        protocol.Cursor
-	epoch        *uint64 // nil if not given
-	gapMessage   bool    // a replay gap is reported on the socket
-	heartbeats   bool
-	parts        bool // long messages are sent in parts
-	relay        bool // the session may be unrecorded
-	diskFull     bool // the store must not grow
-	upstream     *url.URL
-	raw          bool     // the backend does not speak aqueduct.v1
-	subprotocols []string // for a raw backend
+	session       string
+	after         protocol.Cursor
+	epoch         *uint64 // nil if not given
+	gapMessage    bool    // a replay gap is reported on the socket
+	heartbeats    bool
+	parts         bool // long messages are sent in parts
+	relay         bool // the session may be unrecorded
+	storeUnusable bool // the store must not grow, or the transcript is on an absent node
+	upstream      *url.URL
+	raw           bool         // the backend does not speak aqueduct.v1
+	subprotocols  []string     // for a raw backend
+	site          *siteRequest // nil at /websocket
 }
+
+// resumes reports whether the client has had a socket of this transcript.
+func (q request) resumes() bool { return !q.after.IsZero() || q.epoch != nil }
 
 func isUpgrade(r *http.Request) bool {
 	return r.Method == http.MethodGet &&
@@ -39,6 +44,9 @@ func isUpgrade(r *http.Request) bool {
 
 // parse validates what a handshake says.
 func (s *Server) parse(r *http.Request) (request, *rejection) {
+	if site := sitesession.FromContext(r.Context()); site != nil {
+		return parseSite(r, site)
+	}
 	offered := r.Header.Values("Sec-WebSocket-Protocol")
 	if !httpguts.HeaderValuesContainsToken(offered, protocol.Subprotocol) {
 		return request{}, invalid(fmt.Errorf("Sec-WebSocket-Protocol must include %s, got %.64q", protocol.Subprotocol, strings.Join(offered, ", ")))
@@ -132,6 +140,14 @@ func parseSwitch(params url.Values, name string) (bool, error) {
 // sessionOptions adds what the client has asked for. A bridge only relays heartbeats and parts, so that they test the whole path.
 func (q request) sessionOptions(o socket.Options) socket.Options {
 	o.Heartbeats, o.Parts = q.heartbeats, q.parts
+	return q.clientOptions(o)
+}
+
+// clientOptions applies a site's limit on messages, and allows for base64 and escapes.
+func (q request) clientOptions(o socket.Options) socket.Options {
+	if q.site != nil {
+		o.MaxMessageBytes = 2 * q.site.MaxMessageBytes
+	}
 	return o
 }
 

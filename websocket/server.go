@@ -45,6 +45,7 @@ type Server struct {
 	mu       sync.Mutex // guards the fields below
 	clients  map[*slot]struct{}
 	holding  int // slots whose client has left
+	atSites  int // the other slots that have a place at a route's port
 	phase    phase
 	graceEnd time.Time // of the shutdown
 }
@@ -56,6 +57,8 @@ type slot struct {
 	holding bool
 	// follower means that the session ends with a draining holder.
 	follower bool
+	// leaveSite frees the place at a route's port, whose limit replaces the ceiling. It is nil at /websocket, and once it has been called.
+	leaveSite func()
 }
 
 // relay is a session or a bridge.
@@ -129,20 +132,20 @@ func (s *Server) Health() Health {
 	}
 }
 
-// reserve takes a slot, which the caller must release.
-func (s *Server) reserve() (*slot, *rejection) { return s.reserveFor(false) }
-
-// reserveFor is reserve for a socket that may only follow a holder of this process.
-func (s *Server) reserveFor(follower bool) (*slot, *rejection) {
+// reserve takes a slot, which the caller must release. follower means that the socket may only follow a holder of this process.
+func (s *Server) reserve(q request, follower bool) (*slot, *rejection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.acceptsLocked(follower) {
 		return nil, drainingRejection()
 	}
-	if len(s.clients)-s.holding >= s.cfg.MaxClients {
+	c := &slot{follower: follower}
+	if q.site != nil {
+		c.leaveSite, q.site.Release = q.site.Release, nil
+		s.atSites++
+	} else if len(s.clients)-s.holding-s.atSites >= s.cfg.MaxClients {
 		return nil, atCeiling("websocket_clients", "the node has its maximum of client sockets", s.cfg.MaxClients)
 	}
-	c := &slot{follower: follower}
 	s.clients[c] = struct{}{}
 	return c, nil
 }
@@ -151,6 +154,7 @@ func (s *Server) release(c *slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.clients, c)
+	s.leaveSite(c)
 	if c.holding {
 		s.holding--
 	}
@@ -163,6 +167,16 @@ func (s *Server) vacate(c *slot) {
 	defer s.mu.Unlock()
 	c.holding = true
 	s.holding++
+	s.leaveSite(c)
+}
+
+// leaveSite frees a slot's place at a route's port, if it has one. s.mu is held.
+func (s *Server) leaveSite(c *slot) {
+	if c.leaveSite != nil {
+		c.leaveSite()
+		c.leaveSite = nil
+		s.atSites--
+	}
 }
 
 // occupy completes a handshake. One that has raced the shutdown is closed at once.

@@ -2,6 +2,7 @@ package websocket
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -45,6 +47,25 @@ func (u *unmarkedSpans) full() bool {
 // concernsDisk reports whether there is an overload that an unrecorded socket does not add to.
 func (o *Overload) concernsDisk() bool {
 	return o != nil && (o.Reason == "db_size" || o.Reason == "disk_full" || o.Reason == "disk_stalled")
+}
+
+// mayOpenUnrecorded reports whether a handshake continues after an error of the store.
+func (s *Server) mayOpenUnrecorded(r *http.Request, q request, sess *session.Session, err error) bool {
+	leaving := sess.FollowsOnly() || errors.Is(err, transcriptmove.ErrMoving)
+	return q.relay && !leaving && r.Context().Err() == nil && !s.unmarked.full()
+}
+
+// onUnrecorded returns Session.OnUnrecorded for a request.
+func (s *Server) onUnrecorded(q request) func(session.Span) <-chan struct{} {
+	switch {
+	case !q.relay:
+		return nil
+	case q.site != nil && q.site.oneConnection && !q.site.named:
+		// No other socket reads this transcript, and recording again would cost the page its backend connection.
+		return func(session.Span) <-chan struct{} { return nil }
+	}
+	id := q.session // the session must not keep the request's memory
+	return func(span session.Span) <-chan struct{} { return s.markLater(sessionSpan{id, span}) }
 }
 
 // whileStoreResponds returns a context that ends when no handshake has succeeded for relayWait. A store that is only busy keeps it alive.

@@ -34,6 +34,8 @@ type proxyCommand struct {
 	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
 	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
+	Replay        bool        `help:"Record the WebSockets of pages that use ResumingWebSocket, so that they survive a lost network."`
+	LoginCookie   nonEmpty    `placeholder:"NAME" help:"The cookie that holds a visitor's login. With --replay, named sessions need it."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000, localhost:3000 or unix:/run/app.sock."`
 }
 
@@ -56,6 +58,9 @@ func (c *proxyCommand) start(ctx context.Context, p *process, dir, apiPort strin
 		if c.Listen.receives(ctx, server) {
 			return nil, fail(exitUsage, "%s is the proxy's own address; choose another port with --listen", server.url.Redacted())
 		}
+	}
+	if c.LoginCookie != "" && !c.Replay {
+		return nil, fail(exitUsage, "--login-cookie needs --replay, got only --login-cookie %s", c.LoginCookie)
 	}
 	config, err := c.yaml()
 	if err != nil {
@@ -86,7 +91,12 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 		HealthPath    nonEmpty   `yaml:"health_path,omitempty"`
 		Sticky        bool       `yaml:"sticky,omitempty"`
 		API           nonEmpty   `yaml:"api,omitempty"`
-	}{API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath, Sticky: c.Sticky}
+		Replay        bool       `yaml:"replay,omitempty"`
+		LoginCookie   nonEmpty   `yaml:"login_cookie,omitempty"`
+	}{
+		API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath, Sticky: c.Sticky,
+		Replay: c.Replay, LoginCookie: c.LoginCookie,
+	}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
 	}
@@ -104,7 +114,7 @@ func explainProxyError(err error) error {
 	}
 	arguments := map[string]string{
 		"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api",
-		"trusted_proxies": "--trusted-proxies", "health_path": "--health-path",
+		"trusted_proxies": "--trusted-proxies", "health_path": "--health-path", "login_cookie": "--login-cookie",
 	}
 	var lines []string
 	for _, problem := range invalid.Problems {
@@ -164,6 +174,7 @@ func (*proxyCommand) examples() string {
   aquifer proxy http://gpu-1:8000 http://gpu-2:8000        balance two model servers
   aquifer proxy --max-concurrent 4 localhost:3000          further requests wait, fairly between clients
   aquifer proxy --listen :9000 localhost:3000              reachable from other machines
+  aquifer proxy --replay localhost:3000                    WebSockets resume after a lost network
 
 Clients change only the host and port, so leave a path such as /v1 or /mcp out of a server's URL.
 The node is temporary and ignores the settings in the environment. Its API and console are on port 8080,

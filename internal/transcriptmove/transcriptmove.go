@@ -23,6 +23,9 @@ const AbsenceLimit = 3 * time.Minute
 // ErrMoving is a store's error for a transcript that is offered, has just left or has partly arrived.
 var ErrMoving = errors.New("the transcript is moving to another node")
 
+// ErrAbsent completes the name of a node or a region for which a session has to wait.
+var ErrAbsent = errors.New("may have the session's transcript, but is unavailable and may be restarting")
+
 // Store is a transcript store whose transcripts can move.
 type Store interface {
 	// Find returns the copies that the store has of these transcripts, or has given away.

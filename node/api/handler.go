@@ -109,6 +109,9 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Via != nil && h.Regions != nil {
 		all = append(all, h.relayRoute(hop.Prefix, h.viaHop))
 	}
+	if h.Via != nil && h.WebSocket != nil {
+		all = append(all, h.sessionRoute())
+	}
 	if h.ViaSlot != nil {
 		all = append(all, h.slotRoute())
 	}

@@ -6,7 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/fairshare"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -15,22 +17,43 @@ const reasonSockets = "route_sockets"
 
 // sockets tracks the WebSockets of all routes from the arrival of their handshakes, including those that are forwarded.
 type sockets struct {
-	count    atomic.Int64    // against Config.MaxSockets
-	atPorts  atomic.Int64    // against Config.PortSockets, with the standing streams
+	count    atomic.Int64 // against Config.MaxSockets
+	atPorts  atomic.Int64 // against Config.PortSockets, with the standing streams
+	visitors fairshare.Counter
 	closing  context.Context // ends when the node closes its sockets
 	closeAll context.CancelFunc
 }
 
 // AdmitSocket counts a handshake against the limit on sockets. The returned context also ends with CloseSockets. Unless the error
-// is a fault, the caller must call done when the handshake has failed or the socket has ended.
-func (s *Service) AdmitSocket(ctx context.Context, atPort bool) (_ context.Context, done func(), err error) {
+// is a fault, the caller must call done when the handshake has failed or the socket has ended. visitor may be "", which has no share.
+func (s *Service) AdmitSocket(ctx context.Context, atPort bool, visitor string) (_ context.Context, done func(), err error) {
 	release, err := s.reserveSocket(atPort)
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithCancel(httpcopy.WithSocketMemory(ctx, s.cfg.SocketMemory))
+	if limit, count := s.socketLimit(atPort); !s.sockets.visitors.Take(visitor, limit-count) {
+		release()
+		return nil, nil, errTooManyOpen(reasonSockets, limit, fmt.Sprintf("%.64s has most of the node's %d WebSockets", visitor, limit))
+	}
+	ctx, cancel := context.WithCancel(s.WithSocketMemory(ctx))
 	stop := context.AfterFunc(s.sockets.closing, cancel)
-	return ctx, func() { stop(); cancel(); release() }, nil
+	return ctx, func() { stop(); cancel(); release(); s.sockets.visitors.Release(visitor) }, nil
+}
+
+// WithSocketMemory returns a context whose WebSocket charges its buffers to the node's budget.
+func (s *Service) WithSocketMemory(ctx context.Context) context.Context {
+	return httpcopy.WithSocketMemory(ctx, s.cfg.SocketMemory)
+}
+
+// SessionLimits returns Config.Sessions.
+func (s *Service) SessionLimits() *sitesession.Limits { return s.cfg.Sessions }
+
+// socketLimit returns the limit that reserveSocket applies, and its use.
+func (s *Service) socketLimit(atPort bool) (limit, count int) {
+	if atPort && s.cfg.PortSockets > 0 {
+		return s.cfg.PortSockets, int(s.sockets.atPorts.Load())
+	}
+	return s.cfg.MaxSockets, int(s.sockets.count.Load())
 }
 
 func (s *Service) reserveSocket(atPort bool) (release func(), err error) {

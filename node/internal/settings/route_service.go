@@ -30,6 +30,7 @@ func (f File) checkServices(prefix string, r *Report) {
 		path := prefix + RedactURL(name)
 		checkProxies(route, path, r)
 		checkTLS(route, path, r)
+		f.checkReplay(route, path, r)
 		r.Check(healthPath.MatchString(route.HealthPath), path+".health_path", healthPathRule, RedactURL(route.HealthPath))
 		if route.Anonymous {
 			r.Check(route.Listen != "", path+".anonymous", "false on a route without listen", true)
@@ -101,7 +102,7 @@ func localAddr(host string) netip.Addr {
 // formatService returns the keys for web services that a route sets, each after a comma.
 func formatService(r *routing.Route) (text string) {
 	if r.Listen != "" {
-		text += fmt.Sprintf(", listen: %q", r.Listen) + formatProxies(r)
+		text += fmt.Sprintf(", listen: %q", r.Listen) + formatProxies(r) + formatReplay(r)
 	}
 	if r.Anonymous {
 		text += ", anonymous: true"

@@ -36,6 +36,8 @@ type routeBlock struct {
 	API          string               `yaml:"api"`
 	HealthPath   string               `yaml:"health_path"`
 	Sticky       bool                 `yaml:"sticky"`
+	Replay       bool                 `yaml:"replay"`
+	LoginCookie  string               `yaml:"login_cookie"`
 	CAFile       string               `yaml:"ca_file"`
 	ServerName   string               `yaml:"server_name"`
 	apiKeyBlock  `yaml:",inline"`
@@ -61,6 +63,8 @@ var routeKeys = []key{
 	{"api", apiRule, "", normalizeWord},
 	{"health_path", healthPathRule, "", nil},
 	{"sticky", boolRule, "", normalizeBool},
+	{"replay", boolRule, "", normalizeBool},
+	{"login_cookie", loginCookieRule, "", nil},
 	{"ca_file", caFileRule, "", nil},
 	{"server_name", serverNameRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
@@ -108,6 +112,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.Backends = f.readBackends(b.Backends, path, r)
 		route.IsolateUsers, route.Users = b.IsolateUsers, readUsers(b.Users)
 		route.HealthPath, route.Sticky = b.HealthPath, b.Sticky
+		route.Replay, route.LoginCookie = b.Replay, strings.TrimSpace(b.LoginCookie)
 		route.CA, route.ServerName = f.readCA(b.CAFile, path+".ca_file", r), strings.TrimSpace(b.ServerName)
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))

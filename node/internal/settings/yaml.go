@@ -31,6 +31,7 @@ type File struct {
 	RouteBodyBytes int64         // the default of max_body
 	Rules          job.Rules     // the hosts that a route may have
 	HasRegions     bool          // the node is part of a fleet
+	NoWebSockets   bool          // the node records no sessions
 	Region         string        // the node's region, for {region} in a backend's URL
 
 	Environment *Environment // for api_key_env

@@ -29,6 +29,9 @@ func Size(e *transcript.Entry) int {
 
 // Merge yields the backend entries that follow a cursor, each once and in order, with notices in between.
 type Merge struct {
+	// Commands makes it yield the commands too.
+	Commands bool
+
 	limit   int             // bytes buffered at which live entries are dropped
 	tail    protocol.Cursor // the last entry accepted
 	newest  uint64          // the highest number known in tail's epoch
@@ -175,7 +178,7 @@ func (m *Merge) accept(entries []transcript.Entry) {
 			continue
 		}
 		m.tail = e.Cursor
-		if e.Direction == transcript.FromBackend {
+		if e.Direction == transcript.FromBackend || m.Commands {
 			m.entries = append(m.entries, *e)
 			m.bytes += Size(e)
 		}

@@ -10,7 +10,7 @@ import (
 // Hold marks a slot as that of a connection without a client, which does not count towards MaxActive. If a waiter needs the slot
 // within the backend's advertised limit, evict is called once, in a goroutine. A call on nil does nothing.
 func (t *Ticket) Hold(evict func()) {
-	if t == nil {
+	if !t.scheduled() {
 		return
 	}
 	t.scheduler.update(func() {
@@ -31,7 +31,7 @@ func (t *Ticket) Touch(now time.Time) {
 
 // EndHold undoes Hold, even if that exceeds MaxActive. A call on nil does nothing.
 func (t *Ticket) EndHold() {
-	if t != nil {
+	if t.scheduled() {
 		t.scheduler.update(t.endHold)
 	}
 }

@@ -138,9 +138,18 @@ func (s *Scheduler) dequeue(t *Ticket) {
 	}
 }
 
+// Unlimited returns a granted ticket that counts against nothing, for a connection that is paced elsewhere.
+func Unlimited() *Ticket {
+	t := &Ticket{Granted: make(chan struct{})}
+	close(t.Granted)
+	return t
+}
+
+func (t *Ticket) scheduled() bool { return t != nil && t.scheduler != nil }
+
 // Release gives up the place or the slot. Further calls do nothing, nor does a call on nil.
 func (t *Ticket) Release() {
-	if t == nil {
+	if !t.scheduled() {
 		return
 	}
 	s := t.scheduler

@@ -94,7 +94,7 @@ func (b *backend) read(conn *socket.Conn, generation int64) error {
 	for invalid == nil {
 		err := conn.Read(awaitMemory, use)
 		if errors.Is(err, websocket.ErrMessageTooBig) {
-			invalid = fmt.Errorf("a message must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES)", b.Dialer.MaxMessageBytes)
+			invalid = fmt.Errorf("a message must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES)", b.dialer().MaxMessageBytes)
 		} else if err != nil {
 			return err
 		}

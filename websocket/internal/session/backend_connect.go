@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -51,8 +52,9 @@ func (b *backend) connect(ticket *scheduler.Ticket, failures int) {
 				"; a plain WebSocket server needs "+protocol.HeaderUpstreamProtocol+": "+protocol.UpstreamRaw)
 		case b.Blocked(err):
 			b.giveUp(protocol.ReasonBackendBlocked, 0, "the node's egress rules forbid the backend's address")
-		case resp.refused():
-			b.giveUp(protocol.ReasonBackendRefused, resp.status, fmt.Sprintf("the backend responded with %d %s", resp.status, http.StatusText(resp.status)))
+		case resp.refused(), b.site.OneConnection:
+			status := cmp.Or(resp.status, http.StatusBadGateway)
+			b.giveUp(protocol.ReasonBackendRefused, status, fmt.Sprintf("the backend responded with %d %s", status, http.StatusText(status)))
 		}
 		failures++
 		retryAfter := parseRetryAfter(resp.header.Get("Retry-After"), time.Now())
@@ -104,7 +106,7 @@ func (b *backend) backOff(reason protocol.Reason, delay time.Duration) *schedule
 	if !elapsed {
 		return nil
 	}
-	return b.Scheduler.Join(b.target.Host)
+	return b.join(b.target.Host)
 }
 
 // reconnectDelay doubles from 1 s up to limit, is at least retryAfter, and is stretched by up to 10 %. jitter is in [0, 1).
@@ -185,6 +187,9 @@ func (b *backend) detach(err error, failures int) {
 		reason = protocol.ReasonBackendProtocol
 	}
 	b.bypass.ReportLoss(reason)
+	if b.site.OneConnection && !b.life.Ending() {
+		b.life.End(connectionLost)
+	}
 	b.mon.Unlock()
 	ticket := b.backOff(reason, reconnectDelay(failures, b.ReconnectMax, 0, rand.Float64()))
 	b.connect(ticket, failures)

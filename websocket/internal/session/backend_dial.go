@@ -33,6 +33,9 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		lastID = b.recorder.LastEventID()
 	}
 	b.mon.Unlock()
+	if b.atSite() {
+		return b.dialSite()
+	}
 	ctx, cancel := context.WithTimeout(b.life.Connecting, b.HandshakeTimeout)
 	defer cancel()
 	if lastID != "" {
@@ -58,20 +61,37 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 	}
 	if err == nil {
 		b.Scheduler.Succeeded(b.target.Host, time.Since(start))
-		b.Metrics.dials.WithLabelValues("connected").Inc()
+		b.Metrics.CountDial(true)
 		return conn, r, nil
 	}
 	if b.life.Connecting.Err() == nil {
 		if !r.refused() {
 			b.Scheduler.Failed(b.target.Host) // One client's bad credentials must not slow down the others.
 		}
-		b.Metrics.dials.WithLabelValues("failed").Inc()
+		b.Metrics.CountDial(false)
 		b.Warn("websocket backend handshake failed", "backend", b.target.Host, "error", err)
 	}
 	b.mon.Lock()
 	defer b.mon.Unlock()
 	b.tracker.RecordFailedDial(reached && resp == nil)
 	return nil, r, err
+}
+
+// dialSite is dial for a route, which has its own timeouts and reports its own failures.
+func (b *backend) dialSite() (_ *socket.Conn, r response, _ error) {
+	if d := b.adopted.Swap(nil); d != nil {
+		return d.conn, d.response, nil
+	}
+	conn, resp, err := b.site.Dialer.Dial(b.life.Connecting, b.target.URL, nil) //nolint:bodyclose // Dial closes it
+	if resp != nil {
+		r = response{resp.StatusCode, resp.Header}
+	}
+	if b.Metrics.CountDial(err == nil); err != nil {
+		b.mon.Lock()
+		defer b.mon.Unlock()
+		b.tracker.RecordFailedDial(false)
+	}
+	return conn, r, err
 }
 
 // parseRetryAfter reads seconds or an HTTP date. Anything else is 0.

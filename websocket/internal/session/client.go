@@ -44,6 +44,7 @@ func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcri
 	} else {
 		c.merge = replay.New(after, bounds, maxQueueBytes)
 	}
+	c.merge.Commands = c.site.Commands
 	c.largePages = bounds.Newest > after.Seq
 	if c.stale {
 		c.merge.Wake()
@@ -62,7 +63,7 @@ func (c *client) read() {
 	}
 	for {
 		if err := c.conn.Read(awaitMemory, c.onMessage); err != nil {
-			c.lockAndDrop(clientEnded(err))
+			c.lockAndDrop(c.site.clientEnded(err))
 			return
 		}
 	}

@@ -24,6 +24,7 @@ type follower struct {
 	backlog *backlog
 
 	announced int64 // the generation of the last status connected
+	attached  bool  // the client has used a backend connection of this session, through this socket or an earlier one
 }
 
 // Follow shares the holder's backend connection until there is no holder. It then makes this session the holder and returns
@@ -34,7 +35,7 @@ func (f *follower) Follow(ticket *scheduler.Ticket, host string) *scheduler.Tick
 	for !f.life.Ending() && !f.holder.Active() && !f.bypass.Active() {
 		c := f.tracker.Current()
 		switch {
-		case c.BackendClose.Code != 0:
+		case f.closedForGood(c):
 			f.life.End(backendClosed(websocket.StatusCode(c.BackendClose.Code), c.BackendClose.Detail))
 		case f.followsOnly && !f.isLocal(c.Holder):
 			f.life.End(restarting)
@@ -43,20 +44,31 @@ func (f *follower) Follow(ticket *scheduler.Ticket, host string) *scheduler.Tick
 		default:
 			ticket.Release()
 			ticket = nil
+			if c.BackendClose.Code == 0 {
+				f.dropAdopted()
+			}
 			answered := f.beat(c.Holder)
 			if !answered && !f.life.Ending() && !f.followsOnly && !f.isLocal(c.Holder) {
 				f.takeOver(c.Term, f.tracker.Current().Answered)
 			}
 		}
 	}
+	if f.site.OneConnection && f.attached && !f.life.Ending() {
+		f.life.End(connectionLost)
+	}
 	if f.life.Ending() {
 		ticket.Release()
 		return nil
 	}
 	if ticket == nil {
-		return f.Scheduler.Join(host)
+		return f.join(host)
 	}
 	return ticket
+}
+
+// closedForGood reports whether the backend has ended the session for this client.
+func (f *follower) closedForGood(c connections) bool {
+	return c.BackendClose.Code != 0 && (!f.site.Named || f.attached)
 }
 
 // holderGone reports whether there is no holder, or none that can still be alive.
@@ -90,7 +102,7 @@ func (f *follower) beat(holder string) bool {
 			return false
 		}
 		if c.Generation != 0 && c.Generation != f.announced {
-			f.announced = c.Generation
+			f.announced, f.attached = c.Generation, true
 			f.client.Notify(connectedStatus(c.Generation, c.Subprotocol))
 		}
 		return f.deliveredMuch(delivered, deliveredBytes)
@@ -114,8 +126,11 @@ func (f *follower) deliveredMuch(since protocol.Cursor, sinceBytes int64) bool {
 // connection and its state are gone, so its marker is recorded at once. It blocks.
 func (f *follower) takeOver(term, answered int) {
 	f.tracker.Commit(func(c *connections) {
-		if c.Term != term || c.Answered != answered || c.BackendClose.Code != 0 {
+		if c.Term != term || c.Answered != answered || f.closedForGood(*c) {
 			return
+		}
+		if c.BackendClose.Code != 0 {
+			c.Lost = c.BackendClose
 		}
 		if len(c.Open) > 0 {
 			c.Lost = cause{Reason: protocol.ReasonRecordingInterrupted}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -124,8 +125,13 @@ func (h *holder) setAway(away bool) {
 		return
 	}
 	if away {
-		held := h.held.Add(1)
-		away = held <= int64(h.MaxHeld) || h.Draining() // a drain dismisses all clients at once
+		left := h.MaxHeld - int(h.held.Add(1))
+		if h.Draining() { // a drain dismisses all clients at once
+			left = math.MaxInt
+		}
+		away = left >= 0 && h.holdShares.Take(h.site.Visitor, left)
+	} else {
+		h.holdShares.Release(h.site.Visitor)
 	}
 	if !away {
 		h.held.Add(-1)

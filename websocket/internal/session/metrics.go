@@ -57,3 +57,12 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	m.closes.WithLabelValues(string(protocol.ReasonStoreUnavailable))
 	return m
 }
+
+// CountDial counts a handshake at a backend.
+func (m *Metrics) CountDial(connected bool) {
+	if connected {
+		m.dials.WithLabelValues("connected").Inc()
+	} else {
+		m.dials.WithLabelValues("failed").Inc()
+	}
+}

@@ -31,6 +31,8 @@ type recorder struct {
 	events   load               // in the inbox or being recorded
 	queued   load               // commands that wait in the store for a backend; the bytes are those that this socket has received
 	queuedIn uint64             // their epoch
+	// staleUpTo is the last command that was meant for an earlier backend connection, and is dropped.
+	staleUpTo protocol.Cursor
 
 	commandLease, eventLease budget.Lease
 
@@ -62,6 +64,9 @@ func (r *recorder) Close() {
 // Start counts the commands that earlier sockets have left in the store.
 func (r *recorder) Start(state transcript.State) {
 	r.queued.count, r.queuedIn = state.Queued, state.Epoch
+	if r.site.OneConnection {
+		r.staleUpTo = state.At(state.Newest)
+	}
 }
 
 // Enqueue adds a received message to the inbox.
@@ -167,6 +172,7 @@ func (r *recorder) record() bool {
 			r.fullSince, r.retryAt = time.Time{}, time.Time{}
 		}
 		r.tracker.Stored(edits)
+		r.chargeVisitor(b.Entries, receipt)
 		r.updateQueued(b, receipt)
 		r.publish(b, receipt, claimed)
 	}

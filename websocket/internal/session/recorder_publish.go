@@ -86,8 +86,10 @@ func (r *recorder) publish(b transcript.Batch, receipt transcript.Receipt, claim
 	}
 	r.client.Publish(receipt.Bounds, b.Entries)
 	for i := range claimed {
-		r.commands.add(&claimed[i])
-		r.outbox.Add(&claimed[i])
+		if claimed[i].Cursor.Compare(r.staleUpTo) > 0 {
+			r.commands.add(&claimed[i])
+			r.outbox.Add(&claimed[i])
+		}
 		if r.raw {
 			r.reported = append(r.reported, claimed[i].MessageID)
 		}

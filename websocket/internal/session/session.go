@@ -46,12 +46,15 @@ type Target struct {
 	// Raw means that the backend does not speak aqueduct.v1. It is offered Subprotocols.
 	Raw          bool
 	Subprotocols []string
+	Site         Site
 }
 
 // Session is one client socket. Its exported methods are safe for concurrent use.
 type Session struct {
 	// OnClientLeft is called when the client's socket is closed and the session continues. It must be set before Start.
 	OnClientLeft func()
+	// Resumes means that the client has had an earlier socket. It must be set before Start.
+	Resumes bool
 	// OnUnrecorded, if set before Start, lets the session continue without the store. It must not block, and returns a channel that
 	// is closed once MarkSpan has succeeded.
 	OnUnrecorded func(Span) (marked <-chan struct{})
@@ -69,7 +72,7 @@ type Session struct {
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
 // The caller must call either Start or Discard.
 func New(shared *Shared, id string, target Target) *Session {
-	s := &Session{env: env{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw}}
+	s := &Session{env: env{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw, site: target.Site}}
 	if h := shared.holderOf(id); h != nil {
 		s.followsOnly = s.raw && h.Draining()
 	}
@@ -97,6 +100,7 @@ func (s *Session) connectParts(target Target) {
 // Discard releases a session that was not started.
 func (s *Session) Discard() {
 	s.unwatch()
+	s.dropAdopted()
 	s.recorder.Close()
 	s.holder.Unregister()
 	s.life.Cancel()
@@ -107,7 +111,7 @@ func (s *Session) Discard() {
 
 // NeedsTicket reports whether a session that starts from state will dial at once.
 func (s *Session) NeedsTicket(state transcript.State) bool {
-	return !s.raw || decodeConnections(state.Connections).Holder == ""
+	return !s.atSite() && (!s.raw || decodeConnections(state.Connections).Holder == "")
 }
 
 // Start serves conn from a cursor that state covers. The session takes over the ticket, which is nil unless NeedsTicket.
@@ -120,6 +124,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 		done()
 	})
 	s.recorder.Start(state)
+	s.backend.follower.attached = s.Resumes
 	s.tracker.Start(state.Connections)
 	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)
 	s.bypass.Allow(s.OnUnrecorded)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/fairshare"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/gate"
@@ -48,6 +49,7 @@ type Shared struct {
 	generation atomic.Int64
 	warnings   ratelog.Limiter
 	held       atomic.Int64
+	holdShares fairshare.Counter
 	writers    sync.Map // the set of writers that can record
 	holders    sync.Map // session ID to *holder
 }
@@ -82,7 +84,9 @@ type env struct {
 	*Shared
 	id, writer  string
 	raw         bool
-	followsOnly bool // see Session.FollowsOnly
+	site        Site
+	adopted     atomic.Pointer[dialed] // see Session.Adopt
+	followsOnly bool                   // see Session.FollowsOnly
 	mon         monitor
 	bypass      *bypass
 	life        lifecycle

@@ -64,11 +64,26 @@ func (s *Store) warn(message string, args ...any) {
 	}
 }
 
+// MaxMemory returns the sum of the primaries' maxmemory, which is 0 if they have none.
+func (s *Store) MaxMemory(ctx context.Context) (total int64, err error) {
+	servers, err := s.servers(ctx)
+	for server := range maps.Values(servers) {
+		_, maxMemory, err := s.memoryOf(ctx, server)
+		if err != nil {
+			return 0, err
+		}
+		total += maxMemory
+	}
+	return total, err
+}
+
+func (s *Store) servers(ctx context.Context) (map[string]valkey.Client, error) {
+	return link.Do(ctx, s.cfg.Link, func(_ context.Context, c valkey.Client) (map[string]valkey.Client, error) { return c.Nodes(), nil })
+}
+
 // reclaim makes one pass over each primary, and returns the bytes that it has freed.
 func (s *Store) reclaim(ctx context.Context) (freed int64, err error) {
-	servers, err := link.Do(ctx, s.cfg.Link, func(_ context.Context, c valkey.Client) (map[string]valkey.Client, error) {
-		return c.Nodes(), nil
-	})
+	servers, err := s.servers(ctx)
 	for server := range maps.Values(servers) {
 		n, failure := s.reclaimServer(ctx, server)
 		freed, err = freed+n, errors.Join(err, failure)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -38,6 +40,8 @@ type handshake struct {
 	epoch   uint64 // of the transcript that the client resumes, or 0
 	// inRegion means that another region has sent it, so it must not leave this one.
 	inRegion bool
+	// named means that a site's page has named the session, which a reload opens without a cursor in any region.
+	named bool
 }
 
 // route is a member or a region.
@@ -59,7 +63,9 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 	if err := s.Members.Settled(); err != nil {
 		return nil, err
 	}
-	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(r.URL.Query()), found == foundRegion})
+	params := r.URL.Query()
+	named := sitesession.FromContext(r.Context()) != nil && sitesession.IsNamed(params)
+	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(params), found == foundRegion, named})
 	switch {
 	case err != nil || to.member == s.NodeID:
 		return nil, err
@@ -101,7 +107,7 @@ func bridgeTo(peers Peers, id, found string) (*websocket.Peer, error) {
 }
 
 func unavailable(place string) error {
-	return fmt.Errorf("%s may have the session's transcript, but is unavailable and may be restarting", place)
+	return fmt.Errorf("%s %w", place, transcriptmove.ErrAbsent)
 }
 
 func (s *Service) awaitRoute(ctx context.Context, h handshake) (route, error) {
@@ -122,7 +128,7 @@ func (s *Service) findRoute(h handshake) (route, error) {
 	found.add(members, key, func(id string) route { return route{member: id} })
 	c := found.choose(h.epoch)
 	resumesHere := c.opens() && (h.epoch == 0 || c.Epoch == h.epoch)
-	if !resumesHere && !h.inRegion && (h.epoch != 0 || s.Regions.Moved()) {
+	if !resumesHere && !h.inRegion && (h.epoch != 0 || h.named || s.Regions.Moved()) {
 		regions = s.regions.search(key)
 		found.add(regions, key, func(region string) route { return route{region: region} })
 		c = found.choose(h.epoch)

@@ -38,6 +38,8 @@ type Config struct {
 	PlainHTTP     bool
 	HealthPath    string
 	Sticky        bool
+	Replay        bool
+	LoginCookie   string
 
 	TrustedProxies, UserHeader string
 	CA, ServerName             string

@@ -1,0 +1,135 @@
+// Package sitesession connects a route's port to the WebSocket session code. See docs/guides/replay.md.
+//
+// The node that has the visitor's connection decides who the visitor is, and turns the request into a handshake at PeerPath. Package
+// websocket serves that like one at /websocket, and may bridge it to another node. The Site in the request's context replaces
+// everything that a client of /websocket chooses for itself: the stored session ID and the backend.
+package sitesession
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+)
+
+const (
+	// PeerPath is where a node takes the handshakes that another has bridged. A node of an earlier release responds with 404.
+	PeerPath = "/internal/replay"
+	// ParamPrefix starts the names of the node's parameters at a site.
+	ParamPrefix = "aqueduct_"
+	// ParamNamed set to "true" makes a session ID a name, even if it is a random UUID.
+	ParamNamed = "named"
+
+	siteHeader = "X-Aquifer-Site"
+)
+
+// Site describes a visitor's handshake.
+type Site struct {
+	Route string
+	// Scope is the Hash of everything but the ID that a session belongs to. HasLogin reports whether that includes a login.
+	Scope    string
+	HasLogin bool
+	// Visitor is whose share of the limits the session takes. Unlike a cookie, a client cannot choose it.
+	Visitor string
+	// Target is the path under /via/ and the query of the request to the backend, and Header holds its end-to-end headers.
+	Target string
+	Header http.Header
+
+	// Each node sets the fields below for itself.
+	*Limits
+	// Dial returns a connection on which the route serves one WebSocket handshake for Target and Header.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Release frees the socket's place at the port. A session that keeps the socket takes it, and leaves nil.
+	Release func()
+	// Status is that of the response, once the handshake has been served.
+	Status int
+}
+
+// Limits apply to the sessions of all sites on a node.
+type Limits struct {
+	// MaxMessageBytes limits a backend's message, and half of a client's envelope.
+	MaxMessageBytes int64
+	Transcripts     *Ledger
+}
+
+type siteKey struct{}
+
+// NewContext returns the context of a site's handshake.
+func NewContext(ctx context.Context, s *Site) context.Context {
+	return context.WithValue(ctx, siteKey{}, s)
+}
+
+// FromContext returns the Site of a handshake, or nil at /websocket.
+func FromContext(ctx context.Context) *Site {
+	s, _ := ctx.Value(siteKey{}).(*Site)
+	return s
+}
+
+// PeerHeader returns the header that carries s to another node.
+func (s *Site) PeerHeader() http.Header {
+	fields := url.Values{"route": {s.Route}, "scope": {s.Scope}, "visitor": {s.Visitor}, "target": {s.Target}}
+	if s.HasLogin {
+		fields.Set("login", "true")
+	}
+	h := s.Header.Clone()
+	h.Set(siteHeader, fields.Encode())
+	return h
+}
+
+// FromPeer is the inverse of PeerHeader, but leaves Header to the caller.
+func FromPeer(h http.Header) *Site {
+	fields, _ := url.ParseQuery(h.Get(siteHeader)) // the caller rejects a Site without a route
+	return &Site{
+		Route: fields.Get("route"), Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
+		Target: fields.Get("target"),
+	}
+}
+
+// Hash returns a SHA-256 that differs for any two lists.
+func Hash(parts ...string) string {
+	h := sha256.New()
+	for _, part := range parts {
+		fmt.Fprintf(h, "%d:%s", len(part), part)
+	}
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+var randomUUID = regexp.MustCompile(`^(?i)[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
+
+// IsRandom reports whether an ID is a UUID of version 4.
+func IsRandom(id string) bool { return randomUUID.MatchString(id) }
+
+// IsNamed reports whether the parameters of a handshake, without their prefix, select a named session.
+func IsNamed(params url.Values) bool {
+	return params.Get(ParamNamed) != "" || !IsRandom(params.Get("session_id"))
+}
+
+// StoredID returns the ID of the transcript. It starts with a space, so /websocket rejects it, also in earlier releases. A name and
+// a secret ID never share a transcript, because only the sockets of a name are checked at the backend.
+func (s *Site) StoredID(id string, named bool) string {
+	return " " + s.Route + " " + Hash(s.Scope, id, fmt.Sprint(named))
+}
+
+// SplitQuery separates the node's parameters, without their prefix, from the site's own query, which it leaves byte for byte.
+func SplitQuery(raw string) (params url.Values, rest string) {
+	params = make(url.Values)
+	var theirs []string
+	for pair := range strings.SplitSeq(raw, "&") {
+		param, ours := strings.CutPrefix(pair, ParamPrefix)
+		if !ours {
+			theirs = append(theirs, pair)
+			continue
+		}
+		name, value, _ := strings.Cut(param, "=")
+		if decoded, err := url.QueryUnescape(value); err == nil { // dropping a malformed cursor would repeat the replay
+			value = decoded
+		}
+		params.Add(name, value)
+	}
+	return params, strings.Join(theirs, "&")
+}

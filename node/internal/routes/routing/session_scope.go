@@ -1,0 +1,49 @@
+package routing
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+)
+
+// VisitorOf returns whose share of the limits a socket at the route's port takes. tokenUser is the user of its token, or "". Cookies
+// and API keys do not count, because a client can make up any number of them.
+func (r *Route) VisitorOf(req *http.Request, tokenUser string) string {
+	if user := cmp.Or(tokenUser, r.proxyUser(req.Header)); user != "" {
+		return "user " + user
+	}
+	return r.Proxies.Visitor(req)
+}
+
+// SessionScope returns the hash of what a recorded session belongs to, and whether that includes a login. req has arrived at the
+// route's port, and h holds the headers that its backend gets. target is its path and query.
+func (r *Route) SessionScope(req *http.Request, h http.Header, target, tokenUser string) (scope string, hasLogin bool) {
+	user, cookie := r.proxyUser(h), cookieValues(h, r.LoginCookie)
+	joined := func(name string) string { return strings.Join(h[name], "\n") }
+	scope = sitesession.Hash(
+		r.Name, strings.ToLower(req.Host), joined("X-Forwarded-Host"), target, joined("Origin"), tokenUser, user, strings.Join(cookie, ";"),
+	)
+	return scope, tokenUser != "" || user != "" || len(cookie) > 0
+}
+
+// proxyUser returns the user that user_header names. The port has removed the header unless a trusted proxy has sent it.
+func (r *Route) proxyUser(h http.Header) string {
+	if users := h[r.UserHeader]; len(users) > 0 {
+		return users[len(users)-1] // a proxy may have appended its value to the visitor's
+	}
+	return ""
+}
+
+// cookieValues returns every value of a cookie that is not empty, because backends differ in which one they use. Unlike net/http,
+// it keeps values such as JSON, which browsers send.
+func cookieValues(h http.Header, name string) (values []string) {
+	for pair := range strings.SplitSeq(strings.Join(h["Cookie"], ";"), ";") {
+		key, value, _ := strings.Cut(pair, "=")
+		if value = strings.TrimSpace(value); name != "" && strings.TrimSpace(key) == name && value != "" && value != `""` {
+			values = append(values, value)
+		}
+	}
+	return values
+}

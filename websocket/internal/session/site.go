@@ -1,0 +1,95 @@
+package session
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/coder/websocket"
+
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// Site is how a session at a route's port differs from one at /websocket, which has the zero Site.
+type Site struct {
+	// Dialer replaces Shared.Dialer. It leads through the route, whose queue replaces the scheduler.
+	Dialer *socket.Dialer
+	// Visitor is whose share of the holds and of Transcripts the session takes.
+	Visitor     string
+	Transcripts *sitesession.Ledger
+	// Named means that a client's close frame leaves the backend connection to the other tabs, and that a socket without a cursor
+	// opens the session again after the backend has closed it.
+	Named bool
+	// OneConnection means that the socket ends with the backend connection that it has started on, as a direct one would.
+	OneConnection bool
+	// Commands means that the client gets the commands too.
+	Commands bool
+}
+
+// connectionLost ends a socket with Site.OneConnection, after its loss marker. The code tells any client not to reconnect.
+var connectionLost = ending{
+	cause: string(protocol.ReasonBackendLost), code: protocol.CloseRefusedBase + http.StatusBadGateway,
+	reason: string(protocol.ReasonBackendLost), flush: true,
+}
+
+// dialed is a backend connection that a handshake has opened.
+type dialed struct {
+	conn *socket.Conn
+	response
+}
+
+// Adopt gives the session a connection to use in place of its first dial. It closes the connection if it needs none.
+func (s *Session) Adopt(conn *socket.Conn, header http.Header) {
+	s.adopted.Store(&dialed{conn, response{http.StatusSwitchingProtocols, header}})
+}
+
+func (e *env) dropAdopted() {
+	if d := e.adopted.Swap(nil); d != nil {
+		go d.conn.Close(websocket.StatusNormalClosure, "")
+	}
+}
+
+func (e *env) atSite() bool { return e.site.Dialer != nil }
+
+func (e *env) dialer() socket.Dialer {
+	if e.atSite() {
+		return *e.site.Dialer
+	}
+	return e.Dialer
+}
+
+// join queues the session for a backend connection.
+func (e *env) join(host string) *scheduler.Ticket {
+	if e.atSite() {
+		return scheduler.Unlimited()
+	}
+	return e.Scheduler.Join(host)
+}
+
+// clientEnded is the function of that name with the rules of a site. A browser may also close with 3000 to 3999.
+func (s Site) clientEnded(err error) ending {
+	e := clientEnded(err)
+	if closed, ok := errors.AsType[websocket.CloseError](err); ok && s.Dialer != nil && closed.Code >= 3000 {
+		e.clientClose = &closed
+	}
+	if s.Named {
+		e.clientClose = nil
+	}
+	return e
+}
+
+// chargeVisitor counts a recorded batch against the visitor's share of the store.
+func (e *env) chargeVisitor(entries []transcript.Entry, r transcript.Receipt) {
+	if e.site.Transcripts == nil {
+		return
+	}
+	g := sitesession.Growth{Entries: int64(len(entries)), Retained: int64(r.Newest + 1 - r.Oldest), MaxBytes: r.MaxBytes}
+	for i := range entries {
+		g.Bytes += int64(replay.Size(&entries[i]))
+	}
+	e.site.Transcripts.Add(e.site.Visitor, e.id, g)
+}

@@ -1,0 +1,150 @@
+package websocket
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// loginCheckTime is how long a backend gets to close a socket that would read a named session. Many check the login only after
+// the upgrade.
+const loginCheckTime = 250 * time.Millisecond
+
+// siteRequest is what a handshake at a route's port adds to a request. See package sitesession.
+type siteRequest struct {
+	*sitesession.Site
+	named, oneConnection, commands bool
+}
+
+// parseSite is parse for a route's port.
+func parseSite(r *http.Request, site *sitesession.Site) (request, *rejection) {
+	q, err := parseQuery(r.URL.RawQuery)
+	params := r.URL.Query()
+	if err == nil {
+		q.site, err = parseSiteParams(params, site)
+	}
+	if err != nil {
+		return q, invalid(fmt.Errorf("%s%w", sitesession.ParamPrefix, err)) // each error starts with its parameter
+	}
+	q.session = site.StoredID(q.session, q.site.named)
+	q.raw, q.subprotocols = true, backendSubprotocols(r.Header.Values("Sec-WebSocket-Protocol"))
+	q.upstream = &url.URL{Scheme: "ws", Host: site.Route}
+	return q, nil
+}
+
+func parseSiteParams(params url.Values, site *sitesession.Site) (_ *siteRequest, err error) {
+	q := &siteRequest{Site: site, named: sitesession.IsNamed(params)}
+	if id := params.Get(protocol.ParamSessionID); !site.HasLogin && !sitesession.IsRandom(id) {
+		return nil, fmt.Errorf("session_id must be a random UUID, because the request has no login, got %.64q; a name needs a user token, "+
+			"the route's user_header, or the cookie that its login_cookie (--login-cookie) names", id)
+	}
+	onLoss := params.Get("on_loss")
+	if q.oneConnection = onLoss == "close"; onLoss != "" && !q.oneConnection {
+		return nil, fmt.Errorf(`on_loss must be "close" or absent, got %.64q`, onLoss)
+	}
+	if _, err = parseSwitch(params, sitesession.ParamNamed); err != nil {
+		return nil, err
+	}
+	q.commands, err = parseSwitch(params, "commands")
+	return q, err
+}
+
+// target returns the backend of a request.
+func (s *Server) target(r *http.Request, q request) session.Target {
+	t := session.Target{URL: q.upstream.String(), Host: q.upstream.Host, Raw: q.raw, Subprotocols: q.subprotocols}
+	if q.site == nil {
+		t.Header = forwardedHeader(r.Header)
+		t.Header.Set(protocol.HeaderSessionID, q.session)
+		return t
+	}
+	dialer := &socket.Dialer{Options: s.shared.Dialer.Options, DialContext: q.site.Dial, Raw: true, Subprotocols: q.subprotocols}
+	dialer.MaxMessageBytes = q.site.MaxMessageBytes
+	t.Site = session.Site{
+		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts,
+		Named: q.site.named, OneConnection: q.site.oneConnection, Commands: q.site.commands,
+	}
+	return t
+}
+
+// openSite is open for a site. It first asks the backend, unless the client resumes a session whose ID is a secret. An error of
+// the store is returned, as by open.
+func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, sess *session.Session) (transcript.State, *rejection, error) {
+	exists, err := s.exists(r.Context(), *q)
+	switch {
+	case err != nil && !s.mayOpenUnrecorded(r, *q, sess, err):
+		return transcript.State{}, nil, err
+	case err == nil && !exists && q.resumes():
+		s.shared.Metrics.Gaps.Add(1)
+		return transcript.State{}, conflict(replayGap(transcript.Bounds{})), nil
+	}
+	onlyGetsLoss := err != nil && q.resumes() && q.site.oneConnection
+	if (q.site.named || !exists) && !onlyGetsLoss {
+		if rejected := s.askBackend(w, r, *q, sess, exists); rejected != nil {
+			return transcript.State{}, rejected, nil
+		}
+	}
+	if err != nil {
+		return transcript.State{}, nil, err
+	}
+	state, err := s.open(r.Context(), q)
+	return state, nil, err
+}
+
+// exists reports whether a session has a transcript. Unlike open, it stores nothing.
+func (s *Server) exists(ctx context.Context, q request) (found bool, _ error) {
+	err := s.callStore(ctx, q, func(ctx context.Context) error {
+		page, err := s.cfg.Store.Read(ctx, q.session, protocol.Cursor{}, 1) // the cursor of another epoch gets no entries
+		found = page.Epoch != 0
+		return err
+	})
+	return found, err
+}
+
+// askBackend makes the client's handshake at the backend, and leaves the connection to sess. hasHistory means that the client
+// would read earlier messages.
+func (s *Server) askBackend(w http.ResponseWriter, r *http.Request, q request, sess *session.Session, hasHistory bool) *rejection {
+	t := s.target(r, q)
+	conn, resp, err := t.Site.Dialer.Dial(r.Context(), t.URL, nil) //nolint:bodyclose // Dial closes it
+	if resp != nil {
+		copyCookies(w.Header(), resp.Header)
+	}
+	s.shared.Metrics.CountDial(err == nil)
+	if err != nil {
+		return backendRefusal(resp)
+	}
+	if hasHistory {
+		if closed := conn.AwaitClose(loginCheckTime); closed != nil {
+			conn.Abort()
+			rejected := reject(http.StatusForbidden, closed.Reason)
+			rejected.body.Reason, rejected.body.Code = protocol.ReasonBackendClosed, int(closed.Code)
+			return rejected
+		}
+	}
+	sess.Adopt(conn, resp.Header)
+	return nil
+}
+
+func copyCookies(to, from http.Header) {
+	if cookies := from["Set-Cookie"]; cookies != nil {
+		to["Set-Cookie"] = cookies
+	}
+}
+
+// backendRefusal returns the rejection for a route's response other than an upgrade, which may be nil.
+func backendRefusal(resp *http.Response) *rejection {
+	rejected := reject(http.StatusBadGateway, "the backend did not complete the WebSocket handshake")
+	if resp != nil && resp.StatusCode >= http.StatusMultipleChoices {
+		rejected = reject(resp.StatusCode, "the backend responded with "+resp.Status)
+		rejected.copyHeaders(resp.Header)
+	}
+	rejected.body.Reason, rejected.body.Code = protocol.ReasonBackendRefused, rejected.status
+	return rejected
+}
