@@ -131,9 +131,11 @@ func (s *chatSite) awaitTokens(n int, limit time.Duration) []chat {
 	return s.await(fmt.Sprint(n, " tokens"), limit, func(c chat) bool { return c.Tokens >= n })
 }
 
-func (s *chatSite) awaitReady(n *server) {
-	check(s.t, n.Await(s.t.Context(), patience, func(context.Context) bool {
-		resp, err := http.Get("http://" + n.addr + "/ready")
+func (s *chatSite) awaitReady(n *server) { n.awaitReady(s.t) }
+
+func (s *server) awaitReady(t *testing.T) {
+	check(t, s.Await(t.Context(), patience, func(context.Context) bool {
+		resp, err := http.Get("http://" + s.addr + "/ready")
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	}))
 }

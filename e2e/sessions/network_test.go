@@ -1,6 +1,7 @@
 package sessions_test
 
 import (
+	"cmp"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,8 @@ type network struct {
 	offline atomic.Bool
 	// bytesPerSecond limits each direction of a connection, unless it is 0.
 	bytesPerSecond atomic.Int64
+	// movedTo, once it is set, replaces the address of the site.
+	movedTo atomic.Value
 }
 
 // start relays to addr until the test ends, and returns the URL for a client. With resets, the site sees a dead connection end.
@@ -24,7 +27,8 @@ func (n *network) start(t *testing.T, addr string, resets bool) string {
 		if n.offline.Load() {
 			return
 		}
-		site, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
+		moved, _ := n.movedTo.Load().(string)
+		site, err := new(net.Dialer).DialContext(t.Context(), "tcp", cmp.Or(moved, addr))
 		if err != nil {
 			return
 		}

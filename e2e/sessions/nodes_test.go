@@ -69,7 +69,16 @@ func (s *server) start(t *testing.T) {
 }
 
 // startCluster starts the members of a cluster, which is static unless env selects gossip.
-func startCluster(t *testing.T, size int, env ...string) (nodes []*server) {
+func startCluster(t *testing.T, size int, env ...string) []*server {
+	nodes := newCluster(t, size, env...)
+	for _, n := range nodes {
+		n.start(t)
+	}
+	return nodes
+}
+
+// newCluster is startCluster, but leaves the start to the caller.
+func newCluster(t *testing.T, size int, env ...string) (nodes []*server) {
 	var members, seeds []string
 	for i := range size {
 		nodes = append(nodes, newServer(t, fmt.Sprint("node", i), *binary))
@@ -88,7 +97,6 @@ func startCluster(t *testing.T, size int, env ...string) (nodes []*server) {
 		} else {
 			n.program.Env = append(n.program.Env, "AQUIFER_CLUSTER_MEMBERS="+strings.Join(members, ","))
 		}
-		n.start(t)
 	}
 	return nodes
 }

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/httppipe"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
@@ -30,12 +31,7 @@ func (h *handler) routeDialer(site *sitesession.Site) func(ctx context.Context, 
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}
-	return func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		// Serve returns after the one connection, which it leaves running.
-		_ = (&http.Server{Handler: http.HandlerFunc(serve)}).Serve(&oneConn{server, server.LocalAddr()}) //nolint:gosec // the client is this process
-		return client, nil
-	}
+	return func(context.Context, string, string) (net.Conn, error) { return httppipe.Dial(http.HandlerFunc(serve)), nil }
 }
 
 // connectSession is serveVia for a session's backend connection. That leads through the route's owner only if this node cannot make
@@ -81,20 +77,3 @@ func (w upgradeWatcher) WriteHeader(status int) {
 }
 
 func (w upgradeWatcher) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// oneConn is a listener with one connection.
-type oneConn struct {
-	conn net.Conn
-	addr net.Addr
-}
-
-func (l *oneConn) Accept() (net.Conn, error) {
-	conn := l.conn
-	if l.conn = nil; conn == nil {
-		return nil, net.ErrClosed
-	}
-	return conn, nil
-}
-
-func (l *oneConn) Close() error   { return nil }
-func (l *oneConn) Addr() net.Addr { return l.addr }

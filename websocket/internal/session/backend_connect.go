@@ -23,11 +23,11 @@ const stableTime = 5 * time.Second
 
 // Start begins to connect. The ticket is nil if the session follows another. The other methods in this file run in the goroutine
 // that dials, and take the monitor themselves.
-func (b *backend) Start(ticket *scheduler.Ticket) {
+func (b *backend) Start(ticket *scheduler.Ticket, resumes bool) {
 	b.dialing = true
 	b.mon.Spawn(func() {
 		if b.raw {
-			ticket = b.follower.Follow(ticket, b.target.Host)
+			ticket = b.follower.Follow(ticket, b.target.Host, resumes)
 		}
 		b.connect(ticket, 0)
 	})

@@ -124,7 +124,6 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 		done()
 	})
 	s.recorder.Start(state)
-	s.backend.follower.attached = s.Resumes
 	s.tracker.Start(state.Connections)
 	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)
 	s.bypass.Allow(s.OnUnrecorded)
@@ -136,7 +135,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 	if !after.IsZero() {
 		s.bypass.ReportLoss(protocol.ReasonStoreUnavailable) // in place of the replay
 	}
-	s.backend.Start(ticket)
+	s.backend.Start(ticket, s.Resumes)
 	if !s.raw {
 		s.client.ReportMaybeExecuted(state.Unanswered...)
 	}
