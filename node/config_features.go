@@ -206,7 +206,7 @@ func (r RegistryConfig) Interval() time.Duration { return seconds(r.IntervalSeco
 
 // WebSocketConfig configures GET /websocket.
 type WebSocketConfig struct {
-	Enabled                 bool     `section:"WebSocket" env:"AQUIFER_WS_ENABLED" envDefault:"true" doc:"Serves GET /websocket, see docs/guides/websockets.md; false makes it respond with 404."`
+	Enabled                 bool     `section:"WebSocket" env:"AQUIFER_WS_ENABLED" envDefault:"true" doc:"Serves GET /websocket, see docs/guides/websocket-gateway.md; false makes it respond with 404."`
 	DefaultUpstream         string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM" unit:"URL" secret:"url" doc:"ws:// or wss:// backend for handshakes without X-Aqueduct-Upstream-URL, which browsers cannot set."`
 	DefaultUpstreamProtocol string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM_PROTOCOL" envDefault:"aqueduct.v1" oneof:"aqueduct.v1,raw" doc:"What the default backend speaks; raw is any WebSocket server."`
 	AllowedOrigins          []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma list of origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`

@@ -93,7 +93,7 @@ type Route struct {
 	HealthPath string `json:",omitempty"`
 	// Sticky keeps each user with one backend while that is healthy.
 	Sticky bool `json:",omitempty"`
-	// Replay records the WebSockets at Listen whose clients ask for it. See docs/guides/replay.md.
+	// Replay records the WebSockets at Listen whose clients ask for it. See docs/guides/websockets.md.
 	Replay bool `json:",omitempty"`
 	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay.
 	LoginCookie string `json:",omitempty"`

@@ -24,7 +24,7 @@ var blockSchemas = map[string][]string{
 	"jobs.md":               {"WebhookPayload"},
 	"webhooks.md":           {"WebhookPayload", notAPI},
 	"websocket-protocol.md": {"ReplayGap"},
-	"websockets.md":         {"WebSocketHealth"},
+	"websocket-gateway.md":  {"WebSocketHealth"},
 
 	"control-plane.md": {notAPI},
 
