@@ -18,6 +18,9 @@ import (
 // the upgrade.
 const loginCheckTime = 250 * time.Millisecond
 
+// noPings is the ping interval towards a site's backend. A browser sends none, so a backend may read nothing while it works.
+const noPings = 10 * 365 * 24 * time.Hour
+
 // siteRequest is what a handshake at a route's port adds to a request. See package sitesession.
 type siteRequest struct {
 	*sitesession.Site
@@ -66,7 +69,7 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 		return t
 	}
 	dialer := &socket.Dialer{Options: s.shared.Dialer.Options, DialContext: q.site.Dial, Raw: true, Subprotocols: q.subprotocols}
-	dialer.MaxMessageBytes = q.site.MaxMessageBytes
+	dialer.MaxMessageBytes, dialer.PingInterval = q.site.MaxMessageBytes, noPings
 	t.Site = session.Site{
 		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts,
 		Named: q.site.named, OneConnection: q.site.oneConnection, Commands: q.site.commands,

@@ -17,7 +17,6 @@ class Chat(WebSocketHandler):
     async def on_message(self, message: str | bytes) -> None:
         question = json.loads(message)
         to = f"{self.get_cookie('login')} in {self.get_argument('room')}"
-        # Tornado reads nothing, not even a ping, until this method returns.
         for token in range(1, question["tokens"] + 1):
             await self.write_message({"id": question["id"], "token": token, "to": to})
             await asyncio.sleep(question["pause"])

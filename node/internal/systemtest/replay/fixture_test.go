@@ -73,7 +73,8 @@ func (w *world) expectReceived(want ...string) {
 	}
 }
 
-// backend echoes a message, except "count N", which gets a number each second, "size N", "close CODE" and "crash".
+// backend echoes a message, except "count N", which gets a number each second,
+// "think SECONDS", "size N", "close CODE" and "crash".
 func (w *world) backend(rw http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") == "" {
 		return
@@ -117,6 +118,9 @@ func (w *world) serveMessage(conn *websocket.Conn, login string) bool {
 		return false
 	case "close":
 		conn.Close(websocket.StatusCode(n), "bye")
+	case "think":
+		time.Sleep(time.Duration(n) * time.Second)
+		conn.Write(ctx, websocket.MessageText, data)
 	case "size":
 		conn.Write(ctx, websocket.MessageText, []byte(strings.Repeat("x", n)))
 	case "count":

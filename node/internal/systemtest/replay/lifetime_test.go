@@ -25,6 +25,14 @@ func TestAnswerOutlastsAnAbsenceOnOneBackendConnection(t *testing.T) {
 	})
 }
 
+func TestBackendMayIgnorePingsWhileItWorks(t *testing.T) {
+	run(t, func(w *world) {
+		b := w.open(w.Node("a", site()), visit{id: uuid(1)}).expect("connected")
+		b.send("think 110")
+		b.expect("nothing", "think 110")
+	})
+}
+
 func TestTabsShareANamedSession(t *testing.T) {
 	run(t, func(w *world) {
 		nodes, chat := w.cluster("a", "b"), visit{id: "chat-42", login: "ada"}
