@@ -107,9 +107,7 @@ export class RefusedError extends Error {
  */
 export function rawPayload(message) {
   if (typeof message === "string") return { $text: message };
-  let binary = "";
-  for (let i = 0; i < message.length; i += 8192) binary += Reflect.apply(String.fromCharCode, null, message.slice(i, i + 8192));
-  return { $binary: btoa(binary) };
+  return { $binary: toBase64(message) };
 }
 
 /**
@@ -1161,8 +1159,18 @@ function base64url(ascii) {
   return btoa(ascii).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
+/** @param {Uint8Array & { toBase64?(): string }} bytes */
+function toBase64(bytes) {
+  if (bytes.toBase64) return bytes.toBase64(); // newer runtimes have it, and it is ten times as fast
+  let binary = "";
+  for (let i = 0; i < bytes.length; i += 8192) binary += Reflect.apply(String.fromCharCode, null, bytes.slice(i, i + 8192));
+  return btoa(binary);
+}
+
 /** @param {string} base64 */
 function fromBase64(base64) {
+  const newer = /** @type {{ fromBase64?(base64: string): Uint8Array }} */ (Uint8Array);
+  if (newer.fromBase64) return newer.fromBase64(base64);
   const binary = atob(base64);
   const bytes = new Uint8Array(binary.length);
   for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
