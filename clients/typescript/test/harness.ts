@@ -13,6 +13,7 @@ import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { after, type TestContext } from "node:test";
 import type { Submission } from "aquifer-client";
+import { WebSocketServer } from "ws";
 
 export const TOKEN = "token-of-the-client-tests";
 export const SECRET = `whsec_${Buffer.alloc(32, 7).toString("base64")}`;
@@ -51,6 +52,23 @@ export async function aquifer(args: string[], env: Record<string, string> = {}, 
     });
     exited.then(() => reject(new Error(`aquifer exited:\n${log.join("\n")}`)), reject);
   });
+}
+
+/** Starts a WebSocket server, and a node with replay in front of it. The login is the cookie "sid". */
+export async function startSite(): Promise<{ site: string; backend: WebSocketServer }> {
+  const server = http.createServer((_, response) => response.end());
+  const backend = new WebSocketServer({ server });
+  const url = await listen(server);
+  after(() => {
+    for (const socket of backend.clients) socket.terminate();
+    server.close().closeAllConnections();
+  });
+  const free = net.createServer();
+  const site = await listen(free);
+  await once(free.close(), "close");
+  const route = `{url: "${url}", listen: "${new URL(site).host}", replay: true, login_cookie: sid}`;
+  await aquifer(["--config", "aquifer.yaml"], { AQUIFER_LISTEN: "127.0.0.1:0" }, `routes: {site: ${route}}\n`);
+  return { site, backend };
 }
 
 /** A request that the target has received. The test writes the response. */

@@ -1,17 +1,19 @@
 // Runs the README's examples, which .ci/client-typescript extracts into readme/, with local addresses in place of theirs.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { format } from "node:util";
 import { Client } from "aquifer-client";
-import { aquifer, SECRET, start } from "./harness.js";
+import { aquifer, SECRET, start, startSite } from "./harness.js";
 
 const sink = await aquifer(["sink", "--listen", "127.0.0.1:0"]);
 const { node, endpoint } = await start({
   AQUIFER_API_TOKENS: "",
   AQUIFER_WS_DEFAULT_UPSTREAM: sink.replace("http", "ws"),
 });
+const { site, backend } = await startSite();
 Object.assign(process.env, { OPENAI_API_KEY: "sk-test", WEBHOOK_SECRET: SECRET });
 const folder = new URL("readme/", import.meta.url);
 const remaining = new Set(readdirSync(folder));
@@ -65,6 +67,15 @@ test("Webhooks", async (t) => {
   const post = (body: string) => exports.POST(new Request(receiver.url, { method: "POST", headers, body }));
   assert.deepEqual([(await post(body)).status, (await post("{}")).status], [204, 401]);
   assert.deepEqual(output(), [`${job_id} completed`]);
+});
+
+test("Resume a site's WebSockets", async (t) => {
+  backend.on("connection", (socket) => socket.on("message", (data) => socket.send(`${data} back`)));
+  const { exports, output } = await run<{ socket: EventTarget }>(t, "Resume a site's WebSockets", {
+    "wss://chat.example.com": site,
+  });
+  await once(exports.socket, "close");
+  assert.deepEqual(output(), ["hello back"]);
 });
 
 test("WebSocket sessions", async (t) => {
