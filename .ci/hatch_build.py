@@ -58,10 +58,10 @@ class MetadataHook(MetadataHookInterface):
         target_platform()  # fails before the first use of sh
         metadata["version"] = subprocess.check_output(["sh", ROOT / ".ci" / "version"], text=True).strip()
         if PREBUILT:
-            metadata.update({"dependencies": [], "requires-python": ""})
+            metadata.update({"dependencies": [], "optional-dependencies": {}, "requires-python": ""})
         else:
             client = tomllib.loads((CLIENT / "pyproject.toml").read_text())["project"]
-            metadata.update({key: client[key] for key in ("dependencies", "requires-python")})
+            metadata.update({key: client[key] for key in ("dependencies", "optional-dependencies", "requires-python")})
 
 
 class BuildHook(BuildHookInterface):

@@ -58,6 +58,6 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: .ci/binary bin/aquifer
-      - run: pip install ./clients/python anthropic openai pytest
+      - run: pip install './clients/python[websockets]' anthropic openai pytest
       - run: AQUIFER_BIN=$GITHUB_WORKSPACE/bin/aquifer python -m pytest
         working-directory: clients/python

@@ -17,6 +17,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 import aquifer
 from blocking import BlockingClient
+from chat import Chat, run_chat
 from servers import PATIENCE, Proxy, Target, serve
 
 TOKEN = "token-of-the-python-tests-0123456789"
@@ -25,14 +26,22 @@ SECRET = "whsec_" + base64.b64encode(b"the secret of the python tests..").decode
 Connect = Callable[..., aquifer.Client]
 
 
-@contextmanager
-def run_node(directory: Path, target: Target, **settings: str) -> Iterator[int]:
-    """Start a node, and yield its port."""
+def site_route(chat: Chat, port: int) -> str:
+    return f'  site: {{url: "http://{chat.address}", listen: "127.0.0.1:{port}", replay: true, login_cookie: sid}}\n'
+
+
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+        return int(free.getsockname()[1])
+
+
+@contextmanager
+def run_node(directory: Path, target: Target, more_routes: str = "", **settings: str) -> Iterator[int]:
+    """Start a node, and yield its port."""
+    port = free_port()
     config = directory / "aquifer.yaml"
     routes = "".join(f'  {name}: {{url: "{target.url}"}}\n' for name in ("mock", "openai", "anthropic"))
-    config.write_text("defaults: {rps: 1000, max_concurrent: 100}\nroutes:\n" + routes)
+    config.write_text("defaults: {rps: 1000, max_concurrent: 100}\nroutes:\n" + routes + more_routes)
     env = {"AQUIFER_LISTEN": f"127.0.0.1:{port}", "AQUIFER_ALLOWED_URL_DOMAINS": "127.0.0.1"} | settings
     log = directory / "log"
     with (
@@ -79,6 +88,12 @@ def node_port(tmp_path_factory: pytest.TempPathFactory, shared_target: Target) -
     directory = tmp_path_factory.mktemp("node")
     with run_node(directory, shared_target, AQUIFER_API_TOKENS=TOKEN, AQUIFER_WEBHOOK_SECRET=SECRET) as port:
         yield port
+
+
+@pytest.fixture(scope="session")
+def chat() -> Iterator[Chat]:
+    with run_chat() as running:
+        yield running
 
 
 @pytest.fixture

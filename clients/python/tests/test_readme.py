@@ -4,12 +4,13 @@ from typing import Any
 
 import pytest
 
-from conftest import SECRET, run_node
+from chat import Chat
+from conftest import SECRET, free_port, run_node, site_route
 from servers import PATIENCE, Reply, Target, sse
 
 
 def test_examples_run(
-    tmp_path: Path, target: Target, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, target: Target, chat: Chat, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     readme = (Path(__file__).parent.parent / "README.md").read_text()
     code = "\n".join(re.findall(r"```python\n(.*?)```", readme, re.DOTALL))
@@ -18,7 +19,9 @@ def test_examples_run(
     events = [sse({"choices": [{"delta": {"content": "Hi!\n"}}]}), b"data: [DONE]\n\n"]
     target.replies.append(Reply(events, headers={"Content-Type": "text/event-stream"}))
     names: dict[str, Any] = {}
-    with run_node(tmp_path, target, AQUIFER_WEBHOOK_SECRET=SECRET) as port:
+    site = free_port()
+    code = code.replace("wss://chat.example.com", f"ws://127.0.0.1:{site}").replace("chat.internal", chat.address)
+    with run_node(tmp_path, target, site_route(chat, site), AQUIFER_WEBHOOK_SECRET=SECRET) as port:
         node = f"http://127.0.0.1:{port}"
         code = code.replace("http://localhost:8080", node).replace("https://api.example.com", target.url)
         exec(code, names)  # noqa: S102
@@ -28,5 +31,5 @@ def test_examples_run(
         hook = target.webhooks.get(timeout=PATIENCE)
     output = capsys.readouterr().out
     assert output.startswith('Hi!\ncompleted {"ok": true}\n' + "cancelled\n" * 3 + "200 application/json\n")
-    assert output.endswith("\ncompleted\n")
+    assert output.endswith("\ncompleted\nhello\nevent hello\n")
     assert [names["receive"](body, hook.headers) for body in (hook.body, b"{}")] == [204, 401]

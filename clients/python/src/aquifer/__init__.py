@@ -1,11 +1,13 @@
 """Client for Aquifer, a load balancer with a durable queue."""
 
 from ._client import AsyncClient, Client
-from ._errors import APIError, InvalidSignatureError, SkippedNodesError
+from ._errors import APIError, GapError, InvalidSignatureError, SessionError, SkippedNodesError
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
 from ._run import Run, RunOptions, run, start
 from ._schema import Attempt, Job, JobFilter, Progress, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._session import AsyncSession, Session
+from ._session_state import Message, SessionOptions
 from ._transport import AsyncResumingTransport, ResumingTransport
 from ._webhook import verify_webhook
 
@@ -14,19 +16,25 @@ __all__ = [
     "AsyncClient",
     "AsyncJobResponse",
     "AsyncResumingTransport",
+    "AsyncSession",
     "Attempt",
     "Client",
     "Event",
+    "GapError",
     "InvalidSignatureError",
     "Job",
     "JobFilter",
     "JobResponse",
+    "Message",
     "Progress",
     "Receipt",
     "Result",
     "ResumingTransport",
     "Run",
     "RunOptions",
+    "Session",
+    "SessionError",
+    "SessionOptions",
     "SkippedNodesError",
     "Submission",
     "Waiting",

@@ -1,4 +1,4 @@
-"""The package's exceptions. Connection errors are those of httpx2."""
+"""The package's exceptions. Connection errors are those of httpx2, and OSError in a WebSocket session."""
 
 from typing import Any
 
@@ -33,6 +33,27 @@ class SkippedNodesError(Exception):
         return "; ".join(f"the jobs of node {node} were skipped: {why}" for node, why in self.nodes.items())
 
 
+class SessionError(Exception):
+    """A WebSocket session has ended abnormally.
+
+    reason is the node's, such as backend_closed, backend_refused or grace_expired. code is the backend's close code or
+    HTTP status, if there is one.
+    """
+
+    def __init__(self, reason: str, message: str = "", code: int | None = None) -> None:
+        super().__init__(reason, message, code)
+        self.reason = reason
+        self.message = message
+        self.code = code
+
+    def __str__(self) -> str:
+        return self.reason + (f" ({self.code})" if self.code else "") + (f": {self.message}" if self.message else "")
+
+
+class GapError(SessionError):
+    """The transcript no longer holds everything after the cursor. Rebuild your state, and open a new session."""
+
+
 class InvalidSignatureError(Exception):
     """A webhook is unsigned, changed, too old or signed with another secret."""
 
@@ -51,6 +72,6 @@ def response_error(response: httpx2.Response) -> APIError:
     body = json_object(response)
     fallback = "the response is not from an Aquifer node" if response.is_success else response.reason_phrase
     wait = response.headers.get("Retry-After", "")
-    return APIError(
-        response.status_code, str(body.get("error") or fallback), body, int(wait) if wait.isdecimal() else None
-    )
+    error = body.get("error")
+    message = error.get("message") if isinstance(error, dict) else error  # a route's errors have the form of an SDK's
+    return APIError(response.status_code, str(message or fallback), body, int(wait) if wait.isdecimal() else None)
