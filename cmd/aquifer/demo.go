@@ -11,6 +11,7 @@ import (
 type demoCommand struct {
 	Console bool `xor:"demo" help:"Keep a node busy with model calls and jobs, and print the address of its web console."`
 	Fleet   bool `xor:"demo" help:"Run three regions of two nodes, and fail backends, nodes and regions with key presses."`
+	Replay  bool `xor:"demo" help:"Serve a page that streams an answer through a plain and a resuming WebSocket, and can cut the network."`
 }
 
 func (c demoCommand) Run(p *process) error {
@@ -22,6 +23,8 @@ func (c demoCommand) Run(p *process) error {
 				return err
 			}
 			return demo.Fleet(ctx, dir, []string{self, "demo-node"}, p.stdin, p.stdout)
+		case c.Replay:
+			return demo.Replay(ctx, dir, p.stdout)
 		case c.Console:
 			return demo.Console(ctx, dir, p.stdout)
 		default:
@@ -40,6 +43,8 @@ With --console, one user's coding agents fill two simulated GPU servers while an
 With --fleet, each of the six nodes is a process. The distances, backends and clients are simulated.
 Without a terminal, the demo fails a backend, a node and a region by itself. It ends with a report.
 It has no Valkey, so the jobs of a lost region wait until that region returns.
+
+With --replay, both sockets reach the same plain WebSocket backend through a route with replay.
 
 Try next: aquifer proxy --help
 `

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
+
+func TestReplayDemoReplaysAnAnswerAfterACut(t *testing.T) {
+	c := start(t, (*exec.Cmd).StdoutPipe, []string{"TMPDIR=" + emptyTemp(t)}, "demo", "--replay")
+	page := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(c.line("Open "))
+	if !strings.Contains(demoPage(t, page+"/aquifer.mjs"), "export class ResumingWebSocket") {
+		t.Error("the demo does not serve the client")
+	}
+	url := regexp.MustCompile(`ws://127\.0\.0\.1:\d+/chat`).FindString(demoPage(t, page)) + "?aqueduct_session_id=7b0c6f0e-3d52-4c1a-9e57-2f8a41d6b9c3"
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	dial := func() (*websocket.Conn, error) {
+		conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{Subprotocols: []string{protocol.Subprotocol}}) //nolint:bodyclose // Dial closes it
+		return conn, err
+	}
+	conn, err := dial()
+	if err == nil {
+		err = conn.Write(ctx, websocket.MessageText, []byte(`{"type":"command","message_id":"1","payload":"?"}`))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := nextDemoEvent(ctx, conn)
+
+	cutting, restore := context.WithCancel(ctx) // the cut ends with its request
+	defer restore()
+	cut, _ := http.NewRequestWithContext(cutting, http.MethodPost, page+"/cut", http.NoBody)
+	go http.DefaultClient.Do(cut) //nolint:errcheck,bodyclose // the test cancels it
+	for err == nil {
+		_, _, err = conn.Read(ctx)
+	}
+	if websocket.CloseStatus(err) != -1 {
+		t.Fatalf("the cut did not drop the connection: %v", err)
+	}
+	if _, err := dial(); err == nil {
+		t.Error("the cut did not refuse a new connection")
+	}
+	restore()
+	for conn, err = dial(); err != nil; conn, err = dial() {
+		if pause(ctx, 20*time.Millisecond) != nil {
+			t.Fatal(err)
+		}
+	}
+	defer conn.CloseNow()
+	if again := nextDemoEvent(ctx, conn); again != first || first != `{"$text":"An "}` {
+		t.Errorf("the answer began with %s, and its replay with %s", first, again)
+	}
+	c.signal(syscall.SIGINT)
+	if code := c.wait(); code != 130 {
+		t.Errorf("exit code %d, want 130", code)
+	}
+}
+
+// nextDemoEvent returns the payload of the next event, or the text of an error.
+func nextDemoEvent(ctx context.Context, conn *websocket.Conn) string {
+	for {
+		_, data, err := conn.Read(ctx)
+		if err != nil {
+			return err.Error()
+		}
+		if m, _ := protocol.Parse(data); m.Type == protocol.TypeEvent {
+			return string(m.Payload)
+		}
+	}
+}

@@ -1,0 +1,100 @@
+package demo
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/websocket/js"
+)
+
+const (
+	wordInterval = 120 * time.Millisecond
+	cutDuration  = 3 * time.Second
+)
+
+const replayIntro = `Open http://%s/
+The page streams one answer through a plain WebSocket and through a ResumingWebSocket.
+Cut the network while they stream. Press Ctrl-C to stop.
+`
+
+const replayAnswer = `An aquifer is a layer of rock, gravel or sand that holds water in its pores and cracks. Rain soaks into the ground,
+sinks until it meets a layer that it cannot pass, and collects there. The water keeps moving, but slowly: often less than a meter a day.
+Some of what a deep well draws today fell thousands of years ago. This slowness is what makes an aquifer useful. It takes in a storm
+within days and gives the water back over months, so springs and rivers keep flowing through a dry summer, long after the last rain.`
+
+//go:embed replay.html
+var replayPage string
+
+// Replay serves a page that compares a plain WebSocket with a resuming one, until ctx ends. It keeps its files in dir.
+func Replay(ctx context.Context, dir string, stdout io.Writer) (err error) {
+	backend, err := loopback.Serve(ctx, node.Deps{}, http.HandlerFunc(streamAnswer))
+	if err != nil {
+		return err
+	}
+	defer backend.Close()
+	n, err := startNode(ctx, dir, fmt.Sprintf("routes:\n  chat: {url: %q, listen: %q, replay: true}\n", "http://"+backend.Addr, loopback.FreePort))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, n.Stop()) }()
+	network, err := startRelay(ctx, n.RouteAddr("chat").String())
+	if err != nil {
+		return err
+	}
+	defer network.close()
+
+	// The page does not pass the relay, so its button works during a cut.
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", serveText("text/html", strings.Replace(replayPage, "RELAY_ADDRESS", network.listener.Addr().String(), 1)))
+	mux.HandleFunc("GET /aquifer.mjs", serveText("text/javascript", js.Source()))
+	mux.HandleFunc("POST /cut", func(_ http.ResponseWriter, r *http.Request) {
+		restore := network.cut()
+		defer restore()
+		ctxtime.Sleep(r.Context(), cutDuration)
+	})
+	page, err := loopback.Serve(ctx, node.Deps{}, mux)
+	if err != nil {
+		return err
+	}
+	defer page.Close()
+	fmt.Fprintf(stdout, replayIntro, page.Addr)
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func serveText(mediaType, text string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
+		fmt.Fprint(w, text)
+	}
+}
+
+// streamAnswer is a plain WebSocket backend. It responds to the first message word by word, and then closes.
+func streamAnswer(w http.ResponseWriter, r *http.Request) {
+	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // the page has another port
+	if err != nil {
+		return // Accept has sent the error
+	}
+	defer conn.CloseNow() //nolint:errcheck // the connection has ended already
+	if _, _, err := conn.Read(r.Context()); err != nil {
+		return
+	}
+	ctx := conn.CloseRead(r.Context())
+	for word := range strings.FieldsSeq(replayAnswer) {
+		if conn.Write(ctx, websocket.MessageText, []byte(word+" ")) != nil || !ctxtime.Sleep(ctx, wordInterval) {
+			return
+		}
+	}
+	_ = conn.Close(websocket.StatusNormalClosure, "") // fails only if the client has left
+}
