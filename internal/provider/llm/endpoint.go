@@ -40,6 +40,12 @@ func RunsModel(method, rawURL string, namesModel func() bool) bool {
 	}
 }
 
+// StartsWork reports whether a request that runs a model may create something that runs on at the server, such as an agent's run or a video.
+func StartsWork(rawURL string) bool {
+	_, action := splitAction(rawURL)
+	return action == "runs" || action == "submit_tool_outputs" || action == "interactions" || action == "generations"
+}
+
 // onlyNamesModel reports whether an endpoint of Ollama or llama.cpp concerns a model without running it.
 func onlyNamesModel(parent, action string) bool {
 	switch action {

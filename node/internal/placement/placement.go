@@ -88,7 +88,8 @@ type Call struct {
 	Priority job.Priority
 	// MayCross is set if the call may go to another region: it has not come from one, and its own route lists the pool's members.
 	MayCross bool
-	// Repeatable is set if the call may run twice: its method is safe, or it is a job that is retried after any failure.
+	// Repeatable is set if the call may run twice: its method is safe, it only asks a model for output, or it is a job that is retried
+	// after any failure.
 	Repeatable bool
 	// Crossed and Spilled are those of job.Call.
 	Crossed, Spilled bool
@@ -145,7 +146,6 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 		ID: s.Job.ID, Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
 		MayCross: MayCross(r), Plain: r.Call.IsPlain(), Web: r.Web, History: HistoryOf(&s.State), pools: pools,
 	}
-	c.Repeatable = !r.Relayed || r.Method == http.MethodGet || r.Method == http.MethodHead
 	if !c.Plain {
 		c.Endpoint = modelapi.Endpoint(r.URL)
 	}
@@ -164,6 +164,8 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 			c.StartBy = time.UnixMilli(r.Call.StartBy)
 		}
 	}
+	changesNothing := r.Method == http.MethodGet || r.Method == http.MethodHead || c.Comparable() && !llm.StartsWork(r.URL)
+	c.Repeatable = changesNothing || !r.Relayed
 	return c
 }
 
