@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -131,4 +132,76 @@ func TestStickyCookieKeepsSessionsWhenACopyJoinsOrAPageCrashes(t *testing.T) {
 			}
 		}
 	}, siteInFile(t, twoSites+"]"))
+}
+
+// visitAsNew sends ten visitors a second, and returns how many have failed and how many the first copy has served.
+func (s *stage) visitAsNew(visitors int) (failed, atFirst int) {
+	for i := range visitors {
+		if c := s.visitAs(fmt.Sprint("visitor-", i), fmt.Sprint("/page/", i)).wait(); c.status != http.StatusOK {
+			failed++
+		} else if c.body == "a" {
+			atFirst++
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return failed, atFirst
+}
+
+// failUnless serves a copy's name if works allows it. Otherwise it responds with the status, or closes the connection if that is 0.
+func failUnless(name string, status int, works func(*http.Request) bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case works(r):
+			fmt.Fprint(w, name)
+		case status == 0:
+			panic(http.ErrAbortHandler)
+		default:
+			w.WriteHeader(status)
+		}
+	}
+}
+
+const twoStickySites = "sticky: true, urls: [http://a.test, http://b.test]"
+
+func TestStickyVisitorsLeaveADeadCopyAndReturn(t *testing.T) {
+	for _, status := range []int{502, 503, 0} {
+		play(t, func(t *testing.T, s *stage) {
+			var repaired atomic.Bool
+			defer serveHTTP(t, s.Fleet, "a.test", failUnless("a", status, func(*http.Request) bool { return repaired.Load() }))()
+			defer s.serveSessions("b")()
+			if failed, _ := s.visitAsNew(30); failed > 1 {
+				t.Errorf("%d visitors have failed beside a copy with the status %d", failed, status)
+			}
+			s.wantBackendsUp(1)
+			repaired.Store(true)
+			time.Sleep(time.Second)
+			if failed, atFirst := s.visitAsNew(10); failed > 0 || atFirst == 0 {
+				t.Errorf("after the repair, %d visitors have failed and %d have returned", failed, atFirst)
+			}
+		}, siteInFile(t, twoStickySites))
+	}
+}
+
+func TestStickyVisitorsLeaveACopyThatServesOnlyItsRoot(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "a.test", failUnless("a", 503, func(r *http.Request) bool { return r.URL.Path == "/" }))()
+		defer s.serveSessions("b")()
+		s.visitAsNew(100)
+		if failed, _ := s.visitAsNew(30); failed > 2 { // the trials
+			t.Errorf("%d of 30 visitors have failed", failed)
+		}
+	}, siteInFile(t, twoStickySites))
+}
+
+func TestStickyVisitorsStayIfTheRootFailsAtEveryCopy(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		for _, name := range []string{"a", "b"} {
+			defer serveHTTP(t, s.Fleet, name+".test", failUnless(name, 502, func(r *http.Request) bool { return r.URL.Path != "/" }))()
+		}
+		for i := range 10 {
+			s.visitAs(fmt.Sprint("user-", i), "/").want(t, 502, "")
+			time.Sleep(time.Second)
+			s.wantBackendsUp(2)
+		}
+	}, siteInFile(t, twoStickySites))
 }

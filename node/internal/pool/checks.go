@@ -172,6 +172,8 @@ func (r *Registry) dueCheck(id string, p *pool, m *member, now time.Time) func(c
 		return func(ctx context.Context) { r.runProbe(ctx, pr) }
 	case m.suspicion.call != nil && !now.Before(m.suspicion.dueAt):
 		return r.confirmation(id, m, now)
+	case m.checks.rootSuspect && !now.Before(m.checks.rootDueAt):
+		return r.rootCheck(id, p, m, now)
 	case p.fetchDue(m, now):
 		c := newCheck(id, m, m.discovery.call)
 		m.discovery.call = nil

@@ -19,8 +19,11 @@ type checkState struct {
 	healthcheck.State
 	// unanswered holds the plain calls whose response has not begun.
 	unanswered map[*lease]struct{}
-	// failed is set while the member is down because of its health path. Successful calls do not end that.
+	// failed is set while the member is down because of its health path or its root. Successful calls do not end that.
 	failed bool
+	// rootSuspect is set if a rootCheck is wanted. It does not start before rootDueAt.
+	rootSuspect bool
+	rootDueAt   time.Time
 }
 
 // trackUnanswered adds a plain call to those that the checks protect. The caller holds Registry.mu.

@@ -66,8 +66,11 @@ func (p *pool) peersOf(m *member, now time.Time) (peers []*outlier.Backend) {
 
 // sampleTime returns the outlier.Sample.Took of a request, or 0 if it was rejected or is a matter for the circuit breaker.
 func (l *lease) sampleTime(out *dispatch.Outcome) time.Duration {
-	switch {
-	case out.Throttled, out.Status == http.StatusServiceUnavailable:
+	broke := out.Class == job.ConnClosed || out.Class == job.ConnReset
+	switch unavailable := out.Status == http.StatusServiceUnavailable; {
+	case l.pool.sticky && !out.Throttled && (unavailable || broke): // see keepsUsers
+		return outlier.Failed
+	case out.Throttled, unavailable:
 		return 0
 	case out.Status >= http.StatusInternalServerError:
 		return outlier.Failed

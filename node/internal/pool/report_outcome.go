@@ -88,6 +88,9 @@ func (l *lease) judge(f feedback, refusal modelapi.Refusal, out *dispatch.Outcom
 func (l *lease) record(f *feedback, out *dispatch.Outcome, now time.Time) (evict bool) {
 	l.recordForSubject(f, now)
 	l.recordForUser(f, now)
+	if f.keepsUsers {
+		l.suspectRoot()
+	}
 	if f.verdict == success {
 		l.member.hold.Respond()
 		l.pool.work.add(l.member, out.Took)
