@@ -3,6 +3,7 @@ package nodetest_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -78,6 +79,59 @@ func TestMisspelledHealthPathCausesOneWarning(t *testing.T) {
 		time.Sleep(time.Minute)
 		if lines := linesWith(s.node, "health_path gets"); len(lines) != 1 || a.refused.Load() != before {
 			t.Errorf("the log has %q, and %d more checks were refused", lines, a.refused.Load()-before)
+		}
+	})
+}
+
+func TestMaintenanceOfOneTenantMarksNoBackendDown(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *stage) {
+		var maintenance, draining atomic.Bool
+		for _, name := range []string{"a.test", "b.test"} {
+			defer serveHTTP(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.Host == name:
+					w.WriteHeader(http.StatusBadRequest)
+				case r.Host == "www.example":
+					w.WriteHeader(http.StatusMovedPermanently)
+				case r.Host == "shop.example" && maintenance.Load(), name == "a.test" && r.URL.Path == "/healthz" && draining.Load():
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+			})()
+		}
+		visit := func(host string) {
+			c := s.dialPort()
+			defer c.Close()
+			fmt.Fprintf(c, "GET / HTTP/1.1\r\nHost: %s\r\n\r\n", host)
+			c.next()
+		}
+		s.visitShop(5)
+		visit("blog.example")
+		s.visitShop(1)
+		maintenance.Store(true)
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			s.wantBackendsUp(2)
+		}
+		visit("www.example")
+		draining.Store(true)
+		time.Sleep(5 * time.Second)
+		s.wantBackendsUp(1)
+	})
+}
+
+func TestRefusedHealthCheckCausesAWarningBeforeTheFirstVisit(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test], health_path: /helthz}}`, func(t *testing.T, s *stage) {
+		a := &strictSite{name: "a"}
+		defer serveHTTP(t, s.Fleet, "a.test", a.serve)()
+		for a.refused.Load() < 4 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		if lines := linesWith(s.node, "health_path gets"); len(lines) != 1 || !strings.Contains(lines[0], "status=400") {
+			t.Fatalf("before a visit, the log has %q", lines)
+		}
+		s.visitShop(20)
+		if lines := linesWith(s.node, "health_path gets"); len(lines) != 2 || !strings.Contains(lines[1], "status=404") {
+			t.Errorf("after a visit, the log has %q", lines)
 		}
 	})
 }

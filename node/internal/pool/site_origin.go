@@ -15,12 +15,13 @@ import (
 
 // Many sites serve only their own host name, or redirect all that is not HTTPS. If a backend refuses or redirects a health request, the node
 // therefore tries the host and the scheme of a request that the site has served. It keeps them for all backends while they do better.
+// A host may be one tenant's, so a server error counts only if another host gets no page either.
 
 const (
 	// originRetry is how long an origin that has done no better is not tried again.
 	originRetry = 10 * time.Minute
-	// refusalsToWarn is how many health requests in a row must miss their page before the node warns.
-	refusalsToWarn = 5
+	// refusalsToWarn is how many health requests in a row must miss their page with one status before the node warns.
+	refusalsToWarn = 3
 )
 
 // origin is how a client addresses a site. The zero origin is the backend's own address.
@@ -28,19 +29,22 @@ type origin struct{ host, scheme string }
 
 // site is what the health requests to one target have in common.
 type site struct {
-	served atomic.Pointer[origin] // of the latest request that was served
+	served  atomic.Pointer[origin] // of the latest request that was served
+	earlier atomic.Pointer[origin] // of the latest one for another host
 
 	mu             sync.Mutex // guards the fields below
 	adopted, tried origin
 	triedAt        time.Time
 	ownRefused     bool // before any request was served
-	refusals       int  // in a row; it stays at refusalsToWarn
+	// refusals counts the latest requests that have all missed their page with the status refusedWith.
+	refusals, refusedWith int
+	warned                map[int]bool // by status
 }
 
 func (r *Registry) siteOf(target string) *site {
 	s, ok := r.sites.Load(target)
 	if !ok {
-		s, _ = r.sites.LoadOrStore(target, new(site))
+		s, _ = r.sites.LoadOrStore(target, &site{warned: make(map[int]bool)})
 	}
 	return s.(*site)
 }
@@ -50,6 +54,9 @@ func (r *Registry) NoteServed(target, host, scheme string) {
 	s := r.siteOf(target)
 	if latest := s.served.Load(); latest == nil || *latest != (origin{host, scheme}) {
 		s.served.Store(&origin{strings.Clone(host), strings.Clone(scheme)})
+		if latest != nil && latest.host != host {
+			s.earlier.Store(latest)
+		}
 	}
 }
 
@@ -60,6 +67,7 @@ const (
 	refusedOrigin reach = iota // a 400 or a 421, or a close without a response
 	missedPage                 // another 3xx or 4xx
 	unexplained                // no origin would change the result
+	failedPage                 // a 5xx
 	reachedPage
 )
 
@@ -70,7 +78,9 @@ func reachOf(out *dispatch.Outcome) reach {
 		return refusedOrigin
 	case status == 0, status == http.StatusTooManyRequests:
 		return unexplained
-	case status >= http.StatusMultipleChoices && status < http.StatusInternalServerError:
+	case status >= http.StatusInternalServerError:
+		return failedPage
+	case status >= http.StatusMultipleChoices:
 		return missedPage
 	}
 	return reachedPage
@@ -85,7 +95,7 @@ func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Ca
 		current = origin{}
 	}
 	out, sig := r.send(ctx, c, current.applyTo(request))
-	if reached := reachOf(&out); reached < unexplained && !keepsOwnHost {
+	if reached := reachOf(&out); reached != unexplained && reached != reachedPage && !keepsOwnHost {
 		if other, ok := s.alternative(current, reached, time.Now()); ok {
 			retried, retriedSig := r.send(ctx, c, other.applyTo(request))
 			if further := reachOf(&retried); further > reached && further != unexplained {
@@ -94,8 +104,12 @@ func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Ca
 			}
 		}
 	}
-	if request.URL != "" && out.Status != 0 && s.countRefusal(reachOf(&out) < unexplained) {
-		r.cfg.Logger.Warn("health_path gets a redirect or a client error, which counts as healthy; check its spelling and its access rules",
+	if request.URL != "" && out.Status != 0 && s.countRefusal(&out) {
+		advice := "check its spelling and its access rules"
+		if reachOf(&out) == refusedOrigin {
+			advice = "let the site accept the backend's address as a host, because checks lack the site's name until the first visit"
+		}
+		r.cfg.Logger.Warn("health_path gets a redirect or a client error, which counts as healthy; "+advice,
 			"target", c.target, "status", out.Status)
 	}
 	return out, sig
@@ -123,6 +137,9 @@ func (s *site) current() origin {
 // alternative returns the origin to try after a request has not reached its page: the latest that was served, or else the backend's own
 // address if the current origin was refused.
 func (s *site) alternative(current origin, reached reach, now time.Time) (other origin, ok bool) {
+	if reached == failedPage {
+		return s.otherTenant(current)
+	}
 	served := s.served.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,23 +159,34 @@ func (s *site) alternative(current origin, reached reach, now time.Time) (other 
 	return other, true
 }
 
+// otherTenant returns the latest origin that was served with another host than current. The backend's own address is no tenant's, so its
+// errors stand.
+func (s *site) otherTenant(current origin) (other origin, ok bool) {
+	for _, o := range [...]*origin{s.served.Load(), s.earlier.Load()} {
+		if o != nil && o.host != current.host && current != (origin{}) {
+			return *o, true
+		}
+	}
+	return other, false
+}
+
 func (s *site) adopt(o origin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.adopted, s.triedAt = o, time.Time{}
 }
 
-// countRefusal reports whether the node must warn now, which it does only once.
-func (s *site) countRefusal(refused bool) (warn bool) {
+// countRefusal reports whether the node must warn now, which it does once for each status.
+func (s *site) countRefusal(out *dispatch.Outcome) (warn bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.refusals == refusalsToWarn:
-		return false
-	case refused:
-		s.refusals++
-	default:
-		s.refusals = 0
+	if out.Status != s.refusedWith {
+		s.refusals, s.refusedWith = 0, out.Status
 	}
-	return s.refusals == refusalsToWarn
+	if reachOf(out) >= unexplained || s.warned[out.Status] {
+		return false
+	}
+	s.refusals++
+	s.warned[out.Status] = s.refusals == refusalsToWarn
+	return s.warned[out.Status]
 }
