@@ -131,7 +131,7 @@ func TestAcceptedConnectionIsServedAfterItsPortHasClosed(t *testing.T) {
 // slowSite has long polls, reports, exports and uploads of 12 s, downloads that begin after 2 s and end after 12 s, and sleepByPath.
 func slowSite(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case strings.HasPrefix(r.URL.Path, "/poll/"), r.URL.Path == "/report":
+	case strings.HasPrefix(r.URL.Path, "/poll/"), r.URL.Path == "/updates", r.URL.Path == "/report":
 		r.URL.Path = "/12s"
 	case r.URL.Path == "/export":
 		w.Header().Set("Content-Disposition", "attachment; filename=orders.csv")
@@ -194,7 +194,7 @@ func TestOnlyLongPollsEndEarly(t *testing.T) {
 		poll := s.keepCalling("GET", "/poll/%d")
 		others := []<-chan *viaCall{
 			s.keepCalling("POST", "/poll/%d"), s.keepCalling("GET", "/download"),
-			s.keepCalling("GET", "/export"), s.keepCalling("GET", "/report", "Authorization", "Bearer user-%d"),
+			s.keepCalling("GET", "/export"), s.keepCalling("GET", "/updates", "Authorization", "Bearer user-%d"),
 			s.keepCalling("GET", "/poll/%d", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "document", "Accept", "text/html"),
 		}
 		time.Sleep(11 * time.Second)
@@ -204,4 +204,14 @@ func TestOnlyLongPollsEndEarly(t *testing.T) {
 			(<-last).want(t, http.StatusOK, "done")
 		}
 	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 10}))
+}
+
+func TestRepeatedSlowReportFinishesAtAShutdown(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", slowSite)()
+		report := s.keepCalling("GET", "/report?page=%d")
+		time.Sleep(11 * time.Second)
+		s.node.Stop()
+		(<-report).want(t, http.StatusOK, "done")
+	}, smallSite)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -15,10 +16,19 @@ import (
 // pollTime is how long a response must take to begin for its request to count as a long poll.
 const pollTime = 5 * time.Second
 
+var (
+	// pollURL matches a URL that asks for a wait: in a segment of its path, in its last one, or in a parameter.
+	pollURL = regexp.MustCompile(`(?i)[/=_-](long)?poll(ing)?([/?&]|$)|/(events|(get)?updates|_?changes|sync|subscribe|listen)/?(\?|$)|` +
+		`[?&](wait|watch|timeout)\w*=`)
+	// noNews matches the body of a poll that has timed out: nothing, or little more than an empty list.
+	noNews = regexp.MustCompile(`^\s*(\{\}|null|[^\[]{0,64}\[\][^\[]{0,64})?\s*$`)
+)
+
 // longPolls lets a stopping node end the long polls that would keep it running behind closed ports.
 //
-// The node first waits for its older requests. If a script's GET then gets its whole response only after pollTime, and the same user
-// asks again, later GETs of that endpoint are long polls. The learned cost of a URL cannot show that, because a report takes just as long.
+// The node first waits for its older requests. If a script's GET then gets its whole response only after pollTime, looks like a poll, and
+// the same user asks again, later GETs of that endpoint are long polls. Timing alone cannot show that, because a report takes just as long
+// and may be repeated too.
 type longPolls struct {
 	waited    sync.Map // a set of slowRequest
 	endpoints sync.Map // a set of the results of pollEndpoint
@@ -58,9 +68,17 @@ func (r *webRequest) notePoll(began time.Time, resp *relay.Response) {
 	if endpoint == "" || time.Since(began) < pollTime {
 		return
 	}
-	if isDownload := strings.HasPrefix(resp.Header.Get("Content-Disposition"), "attachment"); !isDownload {
+	if looksLikePoll(r.request.URL, resp) {
 		r.service.polls.waited.Store(slowRequest{r.request.UserID, endpoint}, nil)
 	}
+}
+
+// looksLikePoll reports whether a slow request has probably waited for news, and not for the backend's work.
+func looksLikePoll(rawURL string, resp *relay.Response) bool {
+	if strings.HasPrefix(resp.Header.Get("Content-Disposition"), "attachment") {
+		return false
+	}
+	return pollURL.MatchString(rawURL) || resp.Stream == nil && noNews.Match(resp.Body)
 }
 
 // endsAsPoll reports whether EndLongPolls applies to the request.
