@@ -84,7 +84,11 @@ func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answ
 	}
 	w.metrics.attempt(d)
 	series := w.Ending.Metrics.Target(t.Entry.Lane.Target)
-	series.Attempted(&d.attempt)
+	if d.attempt.Error == job.Cancelled && s.Job.Relayed() {
+		series.Abandoned()
+	} else {
+		series.Attempted(&d.attempt)
+	}
 	w.logEnded(ctx, s.Job, &d.attempt)
 	if w.Ending.traces(s.Job) {
 		w.traceAttempt(run, d.attempt)

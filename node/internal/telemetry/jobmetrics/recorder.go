@@ -54,9 +54,10 @@ const (
 	completed = iota
 	failed
 	expired
+	abandoned
 )
 
-var outcomes = [...]string{completed: "completed", failed: "failed", expired: "expired"}
+var outcomes = [...]string{completed: "completed", failed: "failed", expired: "expired", abandoned: "abandoned"}
 
 const (
 	class2xx = iota
@@ -65,9 +66,12 @@ const (
 	class429
 	class5xx
 	classError
+	classAbandoned
 )
 
-var statusClasses = [...]string{class2xx: "2xx", class3xx: "3xx", class4xx: "4xx", class429: "429", class5xx: "5xx", classError: "error"}
+var statusClasses = [...]string{
+	class2xx: "2xx", class3xx: "3xx", class4xx: "4xx", class429: "429", class5xx: "5xx", classError: "error", classAbandoned: "abandoned",
+}
 
 // durationBuckets reach from a direct attempt to a day in the queue.
 var durationBuckets = []float64{0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600, 21600, 86400}
@@ -80,11 +84,11 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 	}
 	attempts := auto.NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_dispatch_attempts_total",
-		Help: "Attempts at a target, by status class: 2xx, 3xx, 4xx, 429, 5xx, or error if there was no response.",
+		Help: "Attempts at a target, by status class: 2xx, 3xx, 4xx, 429, 5xx, error if there was no response, or abandoned if a route's client left.",
 	}, []string{"target", "status_class"})
 	jobs := auto.NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_jobs_total",
-		Help: "Finished jobs of a target, by outcome: completed, failed or expired. A cancelled job counts as failed.",
+		Help: "Finished jobs of a target, by outcome: completed, failed, expired, or abandoned if a route's client left. Any other cancelled job counts as failed.",
 	}, []string{"target", "outcome"})
 	durations := auto.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "aquifer_job_duration_seconds", Buckets: durationBuckets,
@@ -135,6 +139,13 @@ func (t *Target) Attempted(a *job.Attempt) {
 	}
 }
 
+// Abandoned counts an attempt that has ended because its client left. That is no failure of the target.
+func (t *Target) Abandoned() {
+	if t != nil {
+		t.attempts[classAbandoned].Inc()
+	}
+}
+
 func statusClass(a *job.Attempt) int {
 	switch {
 	case a.Error != "" || a.Status == 0:
@@ -164,6 +175,8 @@ func (t *Target) Finished(j *job.Job, end *job.End) {
 		t.fairness.add(j.Request.UserID, end.At)
 	case end.Reason == string(job.DeadlineExceeded):
 		outcome = expired
+	case end.Reason == job.ReasonCancelled && j.Relayed():
+		outcome = abandoned
 	}
 	switch {
 	case outcome == completed:
