@@ -147,3 +147,74 @@ func TestEveryNodeReportsAnOperationAsAKind(t *testing.T) {
 		}
 	}, ownPort(node.Route{URLs: "http://web.test"}))
 }
+
+func TestVisitorWhoLeavesIsNoError(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 2}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+			<-r.Context().Done()
+			panic(http.ErrAbortHandler) // as Node.js closes the connection
+		})()
+		for _, patience := range []time.Duration{3 * time.Second, 3 * time.Second, time.Second / 2} { // the third leaves the queue
+			time.AfterFunc(patience, s.callPort("GET", "/events?since=7").hangUp)
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(2 * time.Minute)
+		metrics := s.startViaRequest("GET", "/metrics", "").wait().body
+		for line := range strings.Lines(metrics) {
+			alerts := strings.HasPrefix(line, `aquifer_jobs_total{outcome="failed"`) || strings.HasPrefix(line, "aquifer_route_gave_up_total") ||
+				strings.HasPrefix(line, `aquifer_dispatch_attempts_total{status_class="error"`)
+			if alerts && !strings.HasSuffix(line, " 0\n") {
+				t.Errorf("the metrics have %s", line)
+			}
+		}
+		if jobs := s.node.Gauge("aquifer_jobs_total"); jobs != 3 || !strings.Contains(metrics, `outcome="abandoned"`) {
+			t.Errorf("%v jobs are counted, or none as abandoned", jobs)
+		}
+	})
+}
+
+func (s *stage) wantSummary(want, unwanted string) {
+	s.t.Helper()
+	report, err := s.node.Client().Traffic(s.t.Context())
+	if err != nil || len(report.Routes) != 1 {
+		s.t.Fatalf("got %+v, %v", report, err)
+	}
+	if got := report.Routes[0].Summary; !strings.Contains(got, want) || strings.Contains(got, unwanted) {
+		s.t.Errorf("want %q without %q, got: %s", want, unwanted, got)
+	}
+}
+
+func TestSummaryFollowsAStallInsideTheBackend(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 4096}}`, func(t *testing.T, s *stage) {
+		stall := time.Now().Add(5 * time.Second)
+		defer serveHTTP(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) {
+			if time.Sleep(10 * time.Millisecond); time.Now().After(stall) {
+				time.Sleep(time.Until(stall.Add(30 * time.Second)))
+			}
+		})()
+		visit := func(seconds int) {
+			for range seconds {
+				s.callPort("GET", "/")
+				time.Sleep(time.Second)
+			}
+		}
+		visit(30)
+		s.wantSummary("requests at the backend", "keeps up")
+		visit(6)
+		s.wantSummary("inside the backend", "keeps up")
+		visit(10)
+		s.wantSummary("keeps up again", "overloaded")
+	})
+}
+
+func TestSummaryShowsARecoveryWithinSeconds(t *testing.T) {
+	play(t, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		for second := range 12 {
+			s.crawl(second)
+		}
+		s.wantSummary("is overloaded", "keeps up")
+		time.Sleep(12 * time.Second) // the last requests take 4 s
+		s.wantSummary("The last minute had 144 requests", "overloaded")
+	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 4, TrustedProxies: "0.0.0.0/0"}))
+}

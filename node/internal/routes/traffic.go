@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"net/http"
 	"strings"
 	"time"
 
@@ -33,7 +34,8 @@ func describeTraffic(route *routing.Route, q *job.Request) traffic.Request {
 // noteOutcome prepares the record of a request whose wait is over. Another node counts one that moves there.
 func (w *waiter) noteOutcome(ctx context.Context, res Result, err error) {
 	w.counts = !res.Movable && !res.Replayed
-	w.traffic.Wait = w.timingAt(time.Now()).Wait
+	timing := w.timingAt(time.Now())
+	w.traffic.Wait, w.traffic.Response = timing.Wait, timing.AtBackend
 	w.traffic.Left, w.traffic.Rejected = ctx.Err() != nil && res.Response == nil, res.rejected(err)
 }
 
@@ -53,6 +55,9 @@ func (w *waiter) recordTraffic(ctx context.Context, guest *queue.Guest) {
 		}
 	} else if w.call.URL.ID != 0 { // a plain call under /via/, or a web request that was rejected at once
 		q.Kind = s.cfg.Queue.KindOf(w.route.Target(), &w.call.URL)
+	}
+	if q.Left && q.Method == http.MethodGet && !q.Page && pollURL.MatchString(q.Target) { // a fixed limit recognizes no long poll
+		q.Work = 0
 	}
 	recorder := s.traffic.of(name)
 	kind, watch := recorder.Record(q, now)
@@ -96,8 +101,12 @@ func (s *Service) logOverload(name string, recorder *traffic.Recorder, change tr
 func (s *Service) Traffic() (reports []trafficwire.Route) {
 	waiting, inFlight := s.activeCalls()
 	for name, route := range s.Routes() {
-		report := s.traffic.of(name).Report(time.Now())
+		recorder, now := s.traffic.of(name), time.Now()
+		report := recorder.Report(now)
 		report.Name, report.Waiting, report.InFlight = name, len(waiting[name]), len(inFlight[name])
+		if report.Waiting == 0 && recorder.Recovered(report.InFlight, now) {
+			report.OverloadedSince = 0
+		}
 		if report.Total.Requests > 0 || report.Waiting+report.InFlight > 0 {
 			report.Limit = s.limitOf(route, report.Waiting > 0)
 			reports = append(reports, report)

@@ -17,6 +17,25 @@ type overload struct {
 	watched bool      // a call of Check is due
 	since   time.Time // zero unless the route is overloaded
 	before  int64     // the clients that had given up before it
+
+	endedAt, troubledAt time.Time // of the latest request, and of the latest troubled one
+}
+
+// note records the end of a request, and reports whether the caller must start to call Check.
+func (o *overload) note(c *trafficwire.Counts, now time.Time) (watch bool) {
+	if o.endedAt = now; troubled(c) > 0 {
+		watch, o.watched, o.troubledAt = !o.watched, true, now
+	}
+	return watch
+}
+
+// Recovered reports whether a route without waiting requests has had no trouble for CheckInterval. Check takes far longer to end an
+// overload, so that bursts do not fill the log. A backend that has requests must have finished one, or it may have stalled.
+func (r *Recorder) Recovered(inFlight int, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := &r.overload
+	return now.Sub(o.troubledAt) >= CheckInterval && (inFlight == 0 || now.Sub(o.endedAt) < CheckInterval)
 }
 
 // troubled counts the requests that were delayed, were rejected or have given up.

@@ -39,6 +39,7 @@ type Request struct {
 	Page            bool // it asks for a page, and not for an asset or data
 
 	Wait, Work time.Duration // in the queue, and at the backend
+	Response   time.Duration // at the backend, until the response began
 	Sent       bool
 	Left       bool // its client has left before the response
 	Rejected   bool
@@ -59,14 +60,17 @@ type Recorder struct {
 	lifetime trafficwire.Counts
 	labels   labels
 	overload overload
+
+	quick, quickPages quickRequests
 }
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
 func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
-	agent, counts := useragent.Name(q.UserAgent), q.counts()
+	agent := useragent.Name(q.UserAgent)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	label := r.labels.of(q)
+	counts := q.counts(r.backendWait(q, &label.own, now))
 	switch {
 	case q.Sent:
 		label.cost.add(counts.BackendSeconds)
@@ -83,13 +87,10 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 	for dimension, name := range [dimensions]string{label.text, q.User, agent, networkOf(q.User)} {
 		r.tables[dimension].add(name, &counts)
 	}
-	if troubled(&counts) > 0 && !r.overload.watched {
-		r.overload.watched, watch = true, true
-	}
-	return label.text, watch
+	return label.text, r.overload.note(&counts, now)
 }
 
-func (q *Request) counts() trafficwire.Counts {
+func (q *Request) counts(backendWait time.Duration) trafficwire.Counts {
 	c := trafficwire.Counts{Requests: 1, BackendSeconds: q.Work.Seconds()}
 	if q.Sent {
 		c.Sent = 1
@@ -99,8 +100,8 @@ func (q *Request) counts() trafficwire.Counts {
 		c.Rejected = 1
 	case q.Left && q.Wait+q.Work >= longWait:
 		c.GaveUp = 1
-	case q.Wait >= longWait:
-		c.Delayed, c.WaitSeconds = 1, q.Wait.Seconds()
+	case q.Wait+backendWait >= longWait:
+		c.Delayed, c.WaitSeconds, c.BackendWaitSeconds = 1, q.Wait.Seconds(), backendWait.Seconds()
 	default:
 		c.WaitSeconds = q.Wait.Seconds()
 	}

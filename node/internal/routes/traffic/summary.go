@@ -3,6 +3,7 @@ package traffic
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
 	"github.com/aquifer-fleet/aquifer/internal/useragent"
@@ -12,14 +13,16 @@ import (
 func summary(r *trafficwire.Route) string {
 	minute := &r.LastMinute
 	if r.OverloadedSince == 0 {
-		state := "keeps up"
-		if r.Waiting > 0 {
-			state = fmt.Sprintf("has %d waiting", r.Waiting)
+		text := fmt.Sprintf("%s %s. %s", r.Name, describeState(r, time.Now()), describeRequests(minute))
+		if cost := minute.MeanCost(); cost >= longWait.Seconds() {
+			text += fmt.Sprintf(" The backend took %.1f s for a request.", cost)
 		}
-		return fmt.Sprintf("%s %s. %s", r.Name, state, describeRequests(minute))
+		return text
 	}
 	load := fmt.Sprintf("%d requests wait", r.Waiting)
-	if r.Waiting == 0 {
+	if r.Waiting+r.InFlight == 0 {
+		load = "no request waits at this moment"
+	} else if r.Waiting == 0 {
 		load = fmt.Sprintf("%d requests are at the backend, and none waits at the node", r.InFlight)
 	}
 	if factor := minute.Demand() / minute.BackendSeconds; minute.BackendSeconds > 0 && factor >= 1.1 {
@@ -28,7 +31,8 @@ func summary(r *trafficwire.Route) string {
 	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
 	if v := &r.Visits; v.Requests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Browsers asked for %s: %s.", plural(v.Requests, "page"), describeOutcomes(v)))
-		if cost := v.MeanCost(); cost >= longWait.Seconds() { // a short wait alone would suggest that visitors fare well
+		// A short wait alone would suggest that visitors fare well.
+		if cost := (v.BackendSeconds - v.BackendWaitSeconds) / float64(max(v.Sent, 1)); cost >= longWait.Seconds() {
 			sentences = append(sentences, fmt.Sprintf("The backend took another %.1f s for such a page.", cost))
 		}
 	}
@@ -36,6 +40,26 @@ func summary(r *trafficwire.Route) string {
 		sentences = append(sentences, fmt.Sprintf("The top kind of request is %s, and the top client %s.", kind, client))
 	}
 	return strings.Join(sentences, " ")
+}
+
+// describeState describes a route that is not overloaded.
+func describeState(r *trafficwire.Route, now time.Time) string {
+	var latest trafficwire.Interval
+	if n := len(r.History); n > 0 && now.Sub(time.UnixMilli(r.History[n-1].Time)) < intervalTime+CheckInterval {
+		latest = r.History[n-1]
+	}
+	hasTrouble := func(c *trafficwire.Counts) bool { return float64(troubled(c)) > startShare*float64(c.Requests) }
+	switch {
+	case r.Waiting > 0:
+		return fmt.Sprintf("has %d waiting", r.Waiting)
+	case r.InFlight > 0 && latest.Requests == 0:
+		return fmt.Sprintf("has %s at the backend", plural(int64(r.InFlight), "request"))
+	case !hasTrouble(&r.LastMinute):
+		return "keeps up"
+	case latest.Requests > 0 && !hasTrouble(&latest.Counts):
+		return "keeps up again"
+	}
+	return "has had delays"
 }
 
 func describeLimit(l trafficwire.Limit) string {
@@ -65,11 +89,15 @@ func describeOutcomes(c *trafficwire.Counts) string {
 	if c.Rejected > 0 {
 		parts = append(parts, fmt.Sprintf("the node rejected %d", c.Rejected))
 	}
+	waited := fmt.Sprintf("waited %.2f s on average", c.MeanWait())
+	if c.BackendWaitSeconds > 0 {
+		waited = fmt.Sprintf("waited %.2f s at the node and about %.2f s inside the backend on average", c.MeanWait(), c.MeanBackendWait())
+	}
 	switch {
 	case len(parts) == 0:
-		return fmt.Sprintf("none gave up, and they waited %.2f s on average", c.MeanWait())
+		return "none gave up, and they " + waited
 	case c.GaveUp+c.Rejected < c.Requests:
-		parts = append(parts, fmt.Sprintf("and the others waited %.2f s on average", c.MeanWait()))
+		parts = append(parts, "and the others "+waited)
 	}
 	return strings.Join(parts, ", ")
 }
