@@ -109,8 +109,8 @@ func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Ca
 		if reachOf(&out) == refusedOrigin {
 			advice = "let the site accept the backend's address as a host, because checks lack the site's name until the first visit"
 		}
-		r.cfg.Logger.Warn("health_path gets a redirect or a client error, which counts as healthy; "+advice,
-			"target", c.target, "status", out.Status)
+		r.cfg.Logger.Warn("health_path gets a redirect or a client error, which counts as healthy",
+			"target", c.target, "status", out.Status, "advice", advice)
 	}
 	return out, sig
 }
