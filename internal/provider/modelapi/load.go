@@ -3,6 +3,7 @@ package modelapi
 import (
 	"bytes"
 	"math"
+	"regexp"
 	"strconv"
 
 	"github.com/go-json-experiment/json"
@@ -56,17 +57,26 @@ func readSlots(get func(path string) []byte) int {
 	return int(props.Slots)
 }
 
-// sumOfGauge adds up the lines of a gauge, of which a server has one for each engine.
+// partLabel matches the labels under which SGLang counts an engine's requests again: by priority, and for each GPU that shares in them.
+var partLabel = regexp.MustCompile(`\b(?:priority|tp_rank|pp_rank|moe_ep_rank)="[^"]*",?`)
+
+// sumOfGauge adds up a gauge over a server's engines. An engine's largest line is its total.
 func sumOfGauge(metrics []byte, name string) (sum int, found bool) {
+	totals := map[string]int{}
 	for line := range bytes.Lines(metrics) {
 		rest, ok := bytes.CutPrefix(line, []byte(name))
 		if !ok || bytes.IndexAny(rest, "{ ") != 0 {
 			continue
 		}
-		value, _, _ := bytes.Cut(bytes.TrimSpace(rest[bytes.LastIndexByte(rest, '}')+1:]), []byte(" ")) // a timestamp may follow
+		labelsEnd := bytes.LastIndexByte(rest, '}') + 1
+		value, _, _ := bytes.Cut(bytes.TrimSpace(rest[labelsEnd:]), []byte(" ")) // a timestamp may follow
 		if n, err := strconv.ParseFloat(string(value), 64); err == nil && n >= 0 && n <= math.MaxUint16 {
-			sum, found = sum+int(n), true
+			engine := string(bytes.Trim(partLabel.ReplaceAll(rest[:labelsEnd], nil), "{,}"))
+			totals[engine] = max(totals[engine], int(n))
 		}
 	}
-	return sum, found
+	for _, n := range totals {
+		sum += n
+	}
+	return sum, len(totals) > 0
 }

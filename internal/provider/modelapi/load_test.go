@@ -16,6 +16,13 @@ vllm:num_requests_waiting_by_reason{engine="0",reason="capacity"} 2.0`, want: Lo
 			metrics: "sglang:num_running_reqs{tp_rank=\"0\"} 12.0\nsglang:num_queue_reqs{tp_rank=\"0\"} 0.0\n",
 			want:    Load{Counted: true, Running: 12},
 		},
+		"SGLang with priorities and two engines of two GPUs": {metrics: `sglang:num_running_reqs{dp_rank="0",priority="",tp_rank="0"} 16.0
+sglang:num_running_reqs{dp_rank="0",priority="0",tp_rank="0"} 10.0
+sglang:num_running_reqs{dp_rank="0",priority="5",tp_rank="0"} 6.0
+sglang:num_running_reqs{dp_rank="0",priority="",tp_rank="1"} 16.0
+sglang:num_running_reqs{dp_rank="1",priority="",tp_rank="0"} 2.0
+sglang:num_queue_reqs{dp_rank="0",priority="0",tp_rank="0"} 3.0
+sglang:num_queue_reqs{dp_rank="0",priority="",tp_rank="0"} 3.0`, want: Load{Counted: true, Running: 18, Waiting: 3}},
 		"llama.cpp between two calls": {
 			metrics: "llamacpp:requests_processing 3\nllamacpp:requests_deferred 5\n", props: `{"total_slots":4}`,
 			want: Load{Counted: true, Running: 3, Waiting: 5, Slots: 4},

@@ -23,6 +23,11 @@ const (
 	minSpare = 3
 	// peakMemory is how long the most running requests count as the server's capacity.
 	peakMemory = time.Minute
+
+	// Counts agree with the node's own if they cover fullCoverage of its requests. A mean below partialCoverage shows several replicas.
+	fullCoverage, partialCoverage = 0.8, 0.65
+	// coverageReports is about how many reports that mean spans.
+	coverageReports = 4
 )
 
 // WithSpare returns the limit for a server that runs n requests. The spare ones keep it busy, and show whether it can run more.
@@ -42,6 +47,21 @@ type reports struct {
 	// peak is the most requests that the server has lately run. Fewer may run for a while, as long as others wait for a long prompt.
 	peak   int
 	peakAt time.Time
+
+	coverage float64 // moving average of the part of the node's requests that the counts cover; 0 before the first
+	lowered  int     // the limit before reports last lowered it, or 0
+}
+
+// agree records the coverage of a load, and reports whether this and the recent ones agree with the node's own count. One replica
+// behind another balancer can have most of the requests by chance, but not for long.
+func (r *reports) agree(load modelapi.Load, inFlight int) bool {
+	if load.Running == 0 { // the server has yet to count
+		return false
+	}
+	covered := min(float64(load.Running+load.Waiting)/float64(max(inFlight, 1)), 1)
+	r.coverage = cmp.Or(r.coverage, covered)
+	r.coverage += (covered - r.coverage) / coverageReports
+	return min(covered, r.coverage) >= fullCoverage
 }
 
 // wantsReports reports whether half of the limit is in use. That includes the queue which a doubling may have caused.
@@ -91,18 +111,26 @@ func (l *Limit) Report(load modelapi.Load, now time.Time) (next time.Duration) {
 
 // applyCounts doubles a limit whose requests all run, and removes the server's queue if they do not.
 func (l *Limit) applyCounts(load modelapi.Load, growing bool) {
-	limit := WithSpare(l.reports.peak)
+	r := &l.reports
+	limit := WithSpare(r.peak)
 	switch {
-	case l.reports.slots > 0:
-		limit = l.reports.slots
+	case r.slots > 0:
+		limit = r.slots
 	case load.Waiting == 0 && load.Running >= l.Value():
 		limit = 2 * load.Running
 	}
 	// Counts that omit many requests are old, or those of one replica behind another balancer. They can only show room.
-	complete := load.Running > 0 && 4*(load.Running+load.Waiting) >= 3*l.inFlight
+	complete := r.agree(load, l.inFlight)
+	if r.coverage < partialCoverage && l.last.waiting > 0 { // the limit rests on the queue of one replica
+		l.moveTo(max(r.lowered, l.baseValue()), finding{partial: true})
+		l.settled, r.lowered = false, 0
+	}
 	if load.Waiting == 0 || !complete || l.last.rejectedAt > 0 {
-		l.raiseTo(limit, finding{running: max(l.reports.peak, l.reports.slots)})
+		l.raiseTo(limit, finding{running: max(r.peak, r.slots)})
 		return
+	}
+	if limit < l.baseValue() {
+		r.lowered = l.baseValue()
 	}
 	l.moveTo(limit, finding{running: load.Running, waiting: load.Waiting})
 	l.plan.rest, l.settled = restWhenFull*(limit+minResponses), !growing

@@ -1,6 +1,7 @@
 package adaptive_test
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -109,5 +110,31 @@ func TestSearchKeepsStatedSlots(t *testing.T) {
 		if lowest != max(slots, 1) {
 			t.Errorf("with %d stated slots, the lowest limit was %d", slots, lowest)
 		}
+	}
+}
+
+// Each call and each report reaches one of two replicas by chance. The first report shows one that has all the calls.
+func TestOneReplicaDoesNotSetTheLimitOfTwo(t *testing.T) {
+	const slots, reports = 4, 1000
+	l, now, random := new(adaptive.Limit), time.Unix(1, 0), rand.New(rand.NewPCG(1, 1))
+	low := 0
+	for i := range reports {
+		var calls []adaptive.Ticket
+		here := 0
+		for range l.Value() {
+			if calls = append(calls, l.Start(now)); i == 0 || random.IntN(2) == 0 {
+				here++
+			}
+		}
+		l.Report(modelapi.Load{Counted: true, Running: min(here, slots), Waiting: max(here-slots, 0), Slots: slots}, now)
+		if l.Value() < 2*slots {
+			low++
+		}
+		for _, call := range calls {
+			l.Done(call, adaptive.Sample{}, now)
+		}
+	}
+	if low > reports/50 {
+		t.Errorf("the limit was below the slots of both after %d of %d reports: %s", low, reports, l.Explain())
 	}
 }
