@@ -22,6 +22,9 @@ import (
 
 // proxy serves POST /proxy. It relays the target's response or streams the job's events.
 func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
+	if _, fromNode := cluster.HopOf(r); !fromNode && !routing.AcceptsInterim(r, http.StatusEarlyHints) {
+		w = withoutHints{w}
+	}
 	w, done := socket.ResetOnAbort(untrustedWriter{w}, r)
 	defer done()
 	var got proxy.Result
@@ -61,6 +64,19 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 	}
 	defer got.Live.Close()
 	return h.proxyFallback(w, r, got)
+}
+
+// withoutHints drops 103 responses, both those of a local attempt and those that another node passes on.
+type withoutHints struct{ http.ResponseWriter }
+
+// Unwrap is for http.ResponseController.
+func (w withoutHints) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter.
+func (w withoutHints) WriteHeader(status int) {
+	if status != http.StatusEarlyHints {
+		w.ResponseWriter.WriteHeader(status)
+	}
 }
 
 // relay sends a target's response to the client of POST /proxy. A client that is too slow gets the result by webhook.

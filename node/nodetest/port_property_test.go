@@ -161,9 +161,14 @@ func (s *stage) compareWithDirect(backend string, firstSeed uint64) {
 	exchange := func(seed uint64, address string) string {
 		r := randomHTTP{rand.New(rand.NewPCG(seed, 1))}.request(address)
 		r.Header.Set("X-Seed", fmt.Sprint(seed))
+		if seed%2 == 0 { // only a browser gets a 103
+			r.Header.Set("Sec-Fetch-Mode", "navigate")
+		}
 		text := ""
 		trace := &httptrace.ClientTrace{Got1xxResponse: func(status int, h textproto.MIMEHeader) error {
-			text += fmt.Sprintln(status, h)
+			if status != http.StatusEarlyHints || seed%2 == 0 {
+				text += fmt.Sprintln(status, h)
+			}
 			return nil
 		}}
 		resp, err := transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))

@@ -48,7 +48,7 @@ func (c *chunkSource) serve(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("X-Checksum", "abc")
 }
 
-// read checks that a client gets the 103, each line before the next one is sent, and the trailer.
+// read checks that a program gets no 103 over HTTP/1.1, each line before the next one is sent, and the trailer.
 func (c *chunkSource) read(t *testing.T, client http.RoundTripper, url, job string) http.Header {
 	t.Helper()
 	var hint string
@@ -64,7 +64,7 @@ func (c *chunkSource) read(t *testing.T, client http.RoundTripper, url, job stri
 			t.Fatalf("line %d is %q and came after %d were sent", n, lines.Text(), c.sent.Load())
 		}
 	}
-	if lines.Err() != nil || n != 200 || hint == "" || resp.Trailer.Get("X-Checksum") != "abc" {
+	if lines.Err() != nil || n != 200 || hint != "" || resp.Trailer.Get("X-Checksum") != "abc" {
 		t.Errorf("got %d lines, the hint %q, the trailer %v and %v", n, hint, resp.Trailer, lines.Err())
 	}
 	return resp.Header

@@ -146,6 +146,27 @@ func TestInterimResponsesReachOnlyClientsThatCanTakeThem(t *testing.T) {
 	})
 }
 
+func TestEarlyHintsReachOnlyBrowsers(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://web.test]}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusEarlyHints)
+			fmt.Fprint(w, "page")
+		})()
+		const browser, proxy = "Sec-Fetch-Mode: navigate\r\n", "X-Forwarded-For: 192.0.2.7\r\n"
+		for header, want := range map[string]string{
+			"": "200 page", "User-Agent: Mozilla/5.0\r\n": "200 page", proxy + "Via: 1.1 Caddy\r\n": "200 page", browser + proxy: "200 page",
+			browser: "103 ", browser + proxy + "Via: 2.0 Caddy\r\n": "103 ",
+		} {
+			c := s.dialPort()
+			fmt.Fprintf(c, "GET / HTTP/1.1\r\nHost: site.test\r\n%s\r\n", header)
+			if got := c.next(); got != want {
+				t.Errorf("with %q, the first response is %q, want %q", header, got, want)
+			}
+			c.Close()
+		}
+	})
+}
+
 func TestSlowUploadFinishesButATrickleDoesNot(t *testing.T) {
 	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test}}`, func(t *testing.T, s *stage) {
 		defer serveHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {

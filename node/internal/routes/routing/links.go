@@ -68,7 +68,7 @@ func (w *LinkWriter) WriteHeader(status int) {
 	switch {
 	case status >= http.StatusOK && !w.proxied:
 		w.body = w.rewriterFor(status)
-	case passedOn && status < http.StatusOK && w.ToClient && !acceptsInterim(w.r):
+	case passedOn && status < http.StatusOK && w.ToClient && !AcceptsInterim(w.r, status):
 		return
 	}
 	if w.ToClient && status != http.StatusProcessing {
@@ -89,10 +89,17 @@ func (w *LinkWriter) rewriteHeader() {
 	}
 }
 
-// acceptsInterim reports whether a client can take an interim response. nginx takes one for the final response. It speaks only HTTP/1 to
+// AcceptsInterim reports whether a client can take an interim response. nginx takes one for the final response. It speaks only HTTP/1 to
 // its backends, and is among the proxies that do not name themselves in Via.
-func acceptsInterim(r *http.Request) bool {
-	return r.ProtoMajor > 1 || r.ProtoAtLeast(1, 1) && (!forwarded.ByProxy(r.Header) || r.Header["Via"] != nil)
+//
+// Python's http.client does the same. Only a browser that loads a page has a use for a 103, so no other client that may speak HTTP/1
+// gets one. User-Agent would not show that, because scripts copy it.
+func AcceptsInterim(r *http.Request, status int) bool {
+	byProxy := forwarded.ByProxy(r.Header)
+	if status == http.StatusEarlyHints && (r.ProtoMajor == 1 || byProxy) && r.Header.Get("Sec-Fetch-Mode") != "navigate" {
+		return false
+	}
+	return r.ProtoMajor > 1 || r.ProtoAtLeast(1, 1) && (!byProxy || r.Header["Via"] != nil)
 }
 
 // Write implements http.ResponseWriter.
