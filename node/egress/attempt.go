@@ -91,6 +91,9 @@ func (a *attempt) allowResend() bool {
 func (a *attempt) setConn(c *conn, reused bool) {
 	a.conn, a.reused = c, reused
 	a.sentBase, a.receivedBase = c.sent.Load(), c.received.Load()
+	if reused && c.name != nil {
+		c.name.used.Store(true)
+	}
 }
 
 // clearConn detaches the attempt from its connection.

@@ -33,6 +33,7 @@ type conn struct {
 	streams       atomic.Int64 // HTTP/2 streams started so far
 	openStreams   atomic.Int64 // HTTP/2 streams that are open
 	retired       atomic.Bool  // its address has left DNS
+	external      atomic.Bool  // a caller of Client.Dial sends its requests, and has called OnRetire
 	onRetire      atomic.Pointer[func()]
 }
 

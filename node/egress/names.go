@@ -6,12 +6,15 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
 // This file follows DNS. A connection that is kept alive would otherwise stay at an address for as long as its server does. The dialer
 // therefore looks up the names in use again, and retires the connections to addresses that have left. A retired connection finishes
 // its requests and gets no more. The next dial resolves the name and passes the guard like any other.
+//
+// A name is in use from its second request on, because the first has just resolved it. An idle connection causes no lookups.
 
 const (
 	// lookupInterval is the time between two lookups of a name. The resolver does not report a record's TTL.
@@ -20,8 +23,10 @@ const (
 	retireAfter = 3
 )
 
-// name is a host name in use. dialer.mu guards its fields.
+// name is a host name with recent connections. dialer.mu guards its fields, except used.
 type name struct {
+	used atomic.Bool // a request has dialed it again or reused a connection since the latest lookup
+
 	host      string
 	conns     map[*conn]int // how many lookups in a row have lacked the connection's address
 	addresses []netip.Addr  // of the latest successful lookup, or else of the first connection
@@ -41,20 +46,26 @@ func (d *dialer) follow(c *conn, host string) {
 		n = &name{host: host, conns: make(map[*conn]int), addresses: []netip.Addr{c.remoteIP()}}
 		n.timer = time.AfterFunc(lookupInterval, func() { d.refresh(n) })
 		d.names[host] = n
+	} else {
+		n.used.Store(true)
 	}
 	c.name, n.conns[c], n.dialedAt = n, 0, c.created
 }
 
-// refresh looks a name up, and retires connections. A failed lookup retires none.
+// refresh looks a name up if that is due, and retires connections. A failed lookup retires none.
 func (d *dialer) refresh(n *name) {
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
-	found, err := d.lookup(ctx, n.host)
-	cancel()
-	d.mu.Lock()
 	var gone []*conn
-	if n.failing = resolverFailed(err); err == nil && len(found) > 0 {
-		gone = n.update(found)
+	d.mu.Lock()
+	if n.used.Swap(false) || n.needsLookup() {
+		d.mu.Unlock()
+		ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+		found, err := d.lookup(ctx, n.host)
+		cancel()
+		d.mu.Lock()
+		if n.failing = resolverFailed(err); err == nil && len(found) > 0 {
+			gone = n.update(found)
+		}
 	}
 	if unused := len(n.conns) == 0 && start.Sub(n.dialedAt) >= idleConnTimeout; unused || d.closed {
 		delete(d.names, n.host)
@@ -65,6 +76,17 @@ func (d *dialer) refresh(n *name) {
 	for _, c := range gone {
 		c.retire()
 	}
+}
+
+// needsLookup reports whether a name must be looked up even without a request: the latest lookup has failed or has lacked a connection's
+// address, or the client cannot see a connection's requests.
+func (n *name) needsLookup() bool {
+	for c, misses := range n.conns {
+		if misses > 0 || c.external.Load() {
+			return true
+		}
+	}
+	return n.failing
 }
 
 // update records the result of a lookup, and returns the connections whose addresses have left.
@@ -130,7 +152,11 @@ func (c *conn) remoteIP() netip.Addr {
 }
 
 // OnRetire has f called after each lookup for as long as the connection is open and retired. f must keep further requests from it.
-func (c *conn) OnRetire(f func()) { c.onRetire.Store(&f) }
+// It is for the callers of Client.Dial, and keeps the connection's name in use.
+func (c *conn) OnRetire(f func()) {
+	c.onRetire.Store(&f)
+	c.external.Store(true)
+}
 
 func (c *conn) retire() {
 	c.retired.Store(true)

@@ -202,14 +202,49 @@ func TestNewAddressOfANamePassesTheGuard(t *testing.T) {
 	})
 }
 
-func TestUnusedNameIsNotLookedUp(t *testing.T) {
+func TestIdleConnectionCausesNoLookups(t *testing.T) {
 	eachZonePath(t, Config{}, func(t *testing.T, z *memZone, post func(string) (string, error)) {
-		steadily(t, time.Second, oldAddress, post)
-		time.Sleep(3 * time.Minute)
+		for requests := 1; requests <= 3; requests++ {
+			steadily(t, time.Millisecond, oldAddress, post)
+			time.Sleep(time.Minute)
+			if dials, lookups := z.counts(); lookups > dials+requests-1 {
+				t.Errorf("%d requests took %d connections and %d lookups", requests, dials, lookups)
+			}
+		}
 		_, before := z.counts()
 		time.Sleep(time.Hour)
 		if _, after := z.counts(); after != before {
-			t.Errorf("%d more lookups", after-before)
+			t.Errorf("%d more lookups in an hour without requests", after-before)
+		}
+	})
+}
+
+func TestQuietNameIsFollowedAfterItsNextRequest(t *testing.T) {
+	eachZonePath(t, Config{}, func(t *testing.T, z *memZone, post func(string) (string, error)) {
+		steadily(t, time.Millisecond, oldAddress, post)
+		z.point(newAddress)
+		time.Sleep(time.Minute)
+		steadily(t, time.Millisecond, "", post)
+		time.Sleep(16 * time.Second)
+		steadily(t, time.Second, newAddress, post)
+	})
+}
+
+func TestNameOfADialedConnectionStaysInUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		z, retired := &memZone{hosts: map[string]*memHost{}}, make(chan struct{})
+		z.point(oldAddress)
+		c, err := client(t, Config{Dial: z.dial, LookupIP: z.lookup}).Dial(t.Context(), "tcp", "moving.test:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer z.stops[0]()
+		c.(*conn).OnRetire(sync.OnceFunc(func() { close(retired) }))
+		z.point(newAddress)
+		select {
+		case <-retired:
+		case <-time.After(20 * time.Second):
+			t.Error("the connection was not retired")
 		}
 	})
 }

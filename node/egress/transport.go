@@ -92,7 +92,7 @@ func (t *tripContext) gotConn(info httptrace.GotConnInfo) {
 		a.setConn(c, info.Reused)
 		if c.name != nil && c.onRetire.Load() == nil && !a.request.WebSocket {
 			selector, host, used := a.client.transports, a.transportHost, a.transport
-			c.OnRetire(func() { selector.avoid(host, used) })
+			c.onRetire.Store(new(func() { selector.avoid(host, used) }))
 		}
 		if a.isHTTP2() {
 			a.openStream(c)
