@@ -58,9 +58,9 @@ func (a *attempt) send() (*http.Response, error) {
 			return nil, err
 		}
 	}
-	if to, ok := endpointOf(a.url); ok && !via.forward && !a.request.WebSocket && !a.client.pool.usesHTTP2(to) {
+	if to, ok := endpointOf(a.url); ok && !via.forward && !a.request.WebSocket {
 		a.transport = nil
-		if resp, err := a.exchange(to); !errors.Is(err, errUseHTTP2) {
+		if resp, err := a.sendHTTP1(to); !errors.Is(err, errUseHTTP2) {
 			return resp, err
 		}
 	}
@@ -69,6 +69,18 @@ func (a *attempt) send() (*http.Response, error) {
 	}
 	a.transport = a.client.transports.forHost(a.transportHost)
 	return a.roundTrip(via)
+}
+
+// sendHTTP1 sends the request through the connection pool, or returns errUseHTTP2.
+func (a *attempt) sendHTTP1(to endpoint) (resp *http.Response, err error) {
+	if err = errUseHTTP2; !a.client.pool.usesHTTP2(to) {
+		resp, err = a.exchange(to)
+	}
+	if errors.Is(err, errUseHTTP2) && a.needsOwnConn() {
+		to.onlyHTTP1 = true
+		return a.exchange(to)
+	}
+	return resp, err
 }
 
 func (a *attempt) repeatable() bool {

@@ -12,7 +12,7 @@
 // spends its time passing requests and responses between goroutines. The Transport serves WebSocket handshakes, hosts with
 // unusual names, and hosts that choose HTTP/2 in the pool's TLS handshake; it takes over that first connection. Both paths parse
 // responses with http.ReadResponse, except that the pool has a fast path for simple headers. The same tests cover both paths.
-// The frames of an HTTP/2 connection are written in batches; see writeBatcher.
+// The frames of an HTTP/2 connection are written in batches; see writeBatcher. Uploads to a site avoid HTTP/2; see needsOwnConn.
 //
 // The package does not retry failed attempts or limit rates, and has no notion of jobs. Only the request's deadline and its
 // context limit how long a response may take.

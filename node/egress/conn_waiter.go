@@ -95,7 +95,7 @@ func (h *hostConns) resolveAll(err error) {
 
 // dialFor opens a TLS connection for w. If the host, spelled as in the URL, chooses HTTP/2, the transport gets the connection.
 func (p *connPool) dialFor(ctx context.Context, w waiter, to endpoint, host string, transport *http.Transport) {
-	c, secure, err := p.dialTLS(ctx, to.address)
+	c, secure, err := p.dialTLS(ctx, to)
 	switch {
 	case err != nil:
 		p.resolve(to, w, grant{err: err})

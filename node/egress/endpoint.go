@@ -8,8 +8,9 @@ import (
 
 // endpoint identifies the pooled connections that a request may use.
 type endpoint struct {
-	address string // host:port in lower case
-	secure  bool   // the connections use TLS
+	address   string // host:port in lower case
+	secure    bool   // the connections use TLS
+	onlyHTTP1 bool   // their handshake does not offer HTTP/2
 }
 
 // endpointOf returns the endpoint of an http or https URL. It reports false if the host has unusual characters, which only

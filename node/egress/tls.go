@@ -11,29 +11,32 @@ import (
 	"golang.org/x/net/http2"
 )
 
+const alpnHTTP1 = "http/1.1"
+
 // poolTLSConfig returns the TLS configuration of the connection pool. It offers both protocols, so that the host chooses.
 func poolTLSConfig(base *tls.Config) *tls.Config {
-	const http1 = "http/1.1"
 	cfg := tlsConfig(base)
 	if !slices.Contains(cfg.NextProtos, http2.NextProtoTLS) {
 		cfg.NextProtos = slices.Concat([]string{http2.NextProtoTLS}, cfg.NextProtos)
 	}
-	if !slices.Contains(cfg.NextProtos, http1) {
-		cfg.NextProtos = slices.Concat(cfg.NextProtos, []string{http1})
+	if !slices.Contains(cfg.NextProtos, alpnHTTP1) {
+		cfg.NextProtos = slices.Concat(cfg.NextProtos, []string{alpnHTTP1})
 	}
 	return cfg
 }
 
-// dialTLS connects to address and completes the TLS handshake.
-func (p *connPool) dialTLS(ctx context.Context, address string) (*conn, *tls.Conn, error) {
-	c, err := p.dialer.dial(ctx, "tcp", address, p.dialer.proxyFor(address, "https"))
+// dialTLS connects to an endpoint and completes the TLS handshake. The error is errUseHTTP2 if the host refuses onlyHTTP1.
+func (p *connPool) dialTLS(ctx context.Context, to endpoint) (*conn, *tls.Conn, error) {
+	c, err := p.dialer.dial(ctx, "tcp", to.address, p.dialer.proxyFor(to.address, "https"))
 	if err != nil {
 		return nil, nil, err
 	}
-	cfg := p.tls
+	cfg := p.tls.Clone()
 	if cfg.ServerName == "" {
-		cfg = cfg.Clone()
-		cfg.ServerName, _, _ = net.SplitHostPort(address) // the dial has validated the address
+		cfg.ServerName, _, _ = net.SplitHostPort(to.address) // the dial has validated the address
+	}
+	if to.onlyHTTP1 {
+		cfg.NextProtos = []string{alpnHTTP1}
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.dialer.timeout)
 	defer cancel()
@@ -42,6 +45,8 @@ func (p *connPool) dialTLS(ctx context.Context, address string) (*conn, *tls.Con
 		_ = c.Close()
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = &net.OpError{Op: "TLS handshake", Net: "tcp", Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
+		} else if to.onlyHTTP1 {
+			err = errUseHTTP2
 		}
 		return nil, nil, err
 	}

@@ -160,11 +160,11 @@ func (a *attempt) httpRequest(ctx context.Context, header http.Header) *http.Req
 		r.Close = r.Close || slices.ContainsFunc(values, func(value string) bool { return authenticatesConn(name, value) })
 	}
 	if u := a.request.Upload; u != nil {
-		r.Body, r.ContentLength = u.Open(), u.Size()
+		r.Body, r.ContentLength = a.unevenly(u.Open()), u.Size()
 		body := r.Body
 		context.AfterFunc(ctx, func() { _ = body.Close() }) // a canceled round trip waits for its read
 	} else if a.request.bodySize() > 0 {
-		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(a.request.openBody()), nil }
+		r.GetBody = func() (io.ReadCloser, error) { return a.unevenly(io.NopCloser(a.request.openBody())), nil }
 		r.Body, _ = r.GetBody()
 		r.ContentLength = a.request.bodySize()
 	}
