@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -124,6 +124,9 @@ compile:
 	$(LAZY_GC) GOMAXPROCS=1 go -C e2e list -p $(CORES) -export -test $(E2E_PACKAGES) >/dev/null
 	$(MAKE) build
 
+compile-windows: ## Check that cmd/aquifer compiles for Windows.
+	$(LAZY_GC) GOOS=windows GOARCH=amd64 CGO_ENABLED=0 go build -o /dev/null ./cmd/aquifer
+
 test: deps compile ## Install what the tests need, and test the root module, e2e/ and the clients, without the long scenarios.
 	$(MAKE) --jobs 2 test-root test-others
 
@@ -198,7 +201,7 @@ release-check: ## Run what .ci/run leaves out: release-correctness, then release
 
 release-correctness: ## Check that nothing is lost, repeated or broken: all tests, races, fuzzing, real clients, kills, chaos and installation.
 	$(MAKE) -j1 e2e-sdk SHORT=1
-	$(MAKE) -j1 test-all lint docs compat e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
+	$(MAKE) -j1 test-all lint docs compat compile-windows e2e-services e2e-interop e2e-tools e2e-realtime e2e-batch-faults e2e-usage \
 		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-region-loss e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.

@@ -1,27 +1,18 @@
 // Package tempdir creates the directories of temporary nodes, and removes those that killed processes have left.
 //
 // A process holds a lock in its directory until it ends. The kernel releases that even after kill -9. A process ID would prove
-// nothing, because containers that share a volume have the same ones.
+// nothing, because containers that share a volume have the same ones. Only Unix has such locks, so other systems remove nothing.
 package tempdir
 
 import (
 	"errors"
-	"io/fs"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
-	"syscall"
-
-	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 )
-
-const lockName = "temporary-node.lock"
 
 // Dir is a temporary directory that is in use.
 type Dir struct {
 	Path string
-	lock *os.File
+	lock *os.File // nil without Unix
 }
 
 // New creates a directory in parent, whose name starts with prefix. First it removes this user's abandoned ones with that prefix.
@@ -42,56 +33,4 @@ func New(parent, prefix string) (*Dir, error) {
 func (d *Dir) Remove() error {
 	defer d.lock.Close()
 	return os.RemoveAll(d.Path)
-}
-
-// createLock gives the file its name only once it is locked, so that no other process finds it free.
-func createLock(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, "")
-	if err != nil {
-		return nil, err
-	}
-	if err = filelock.Lock(f); err == nil {
-		err = os.Rename(f.Name(), filepath.Join(dir, lockName))
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// removeAbandoned ignores errors, because they need not stop the caller, and the next start tries again.
-func removeAbandoned(parent, prefix string) {
-	entries, _ := os.ReadDir(parent)
-	for _, entry := range entries {
-		dir := filepath.Join(parent, entry.Name())
-		if isGenerated(entry.Name(), prefix) && isOwn(dir, fs.ModeDir) && isAbandoned(dir) {
-			_ = os.RemoveAll(dir)
-		}
-	}
-}
-
-// isGenerated reports whether os.MkdirTemp can have chosen the name. A user's own aquifer-proxy-data must stay.
-func isGenerated(name, prefix string) bool {
-	suffix, ok := strings.CutPrefix(name, prefix)
-	_, err := strconv.ParseUint(suffix, 10, 64)
-	return ok && err == nil
-}
-
-// isOwn reports whether path has the file type and belongs to this user. It does not follow a symbolic link.
-func isOwn(path string, fileType fs.FileMode) bool {
-	info, err := os.Lstat(path)
-	if err != nil {
-		return false
-	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && int(stat.Uid) == os.Geteuid() && info.Mode().Type() == fileType
-}
-
-// isAbandoned reports whether the directory has a lock file that no process holds.
-func isAbandoned(dir string) bool {
-	if lock := filepath.Join(dir, lockName); isOwn(lock, 0) {
-		f, err := filelock.Open(lock, filelock.TryLock)
-		return err == nil && f.Close() == nil
-	}
-	return isAbandonedOldProxy(dir)
 }
