@@ -195,6 +195,9 @@ func (d *Dispatcher) read(resp *http.Response, c *Call, mem reserver, o *Outcome
 	switch overflow := c.Overflow; {
 	case relayed:
 		err = d.readRelayed(resp, c, mem, o)
+	case c.borrows(resp) && d.isPoolable(resp):
+		err = d.readStart(resp, &tee{body: resp.Body, disconnected: true}, c, sink.Window, o)
+		_ = resp.Body.Close() // the outcome is known
 	case overflow != nil && resp.StatusCode < http.StatusBadRequest:
 		ctx := mem.ctx
 		divertAfter(resp, c.KeepBytes, func(rest io.Reader) error { return overflow(ctx, rest) })

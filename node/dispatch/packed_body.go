@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/s2"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
 )
 
 // packedBlockBytes is how much of a body is compressed at a time.
@@ -14,6 +16,7 @@ const packedBlockBytes = 4 << 10
 // their bytes, so this takes about a fifth of the memory.
 type packedBody struct {
 	room   int      // how many more bytes it keeps
+	plain  bool     // the body is a document, which ends soon, so tail has all of it in a pooled buffer
 	blocks [][]byte // each has packedBlockBytes, compressed
 	tail   []byte
 }
@@ -22,6 +25,10 @@ type packedBody struct {
 func (b *packedBody) add(p []byte) {
 	p = p[:min(len(p), b.room)]
 	b.room -= len(p)
+	if b.plain {
+		b.tail = buffers.Append(b.tail, p)
+		return
+	}
 	for len(p) > 0 {
 		n := min(len(p), packedBlockBytes-len(b.tail))
 		b.tail = append(slices.Grow(b.tail, packedBlockBytes-len(b.tail)), p[:n]...)
@@ -41,7 +48,7 @@ func pack(block []byte) []byte {
 	return slices.Clone(s2.Encode(buf[:], block)) //nolint:staticcheck // on arm64, its successor MinLZ would grow the stack
 }
 
-// bytes returns what was added.
+// bytes returns a copy of what was added.
 func (b *packedBody) bytes() ([]byte, error) {
 	packed := len(b.blocks) * packedBlockBytes
 	body := make([]byte, packed, packed+len(b.tail))

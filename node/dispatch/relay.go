@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
 	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -36,8 +37,8 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *
 	defer func() { _ = body.Close() }() // the outcome is known by then
 	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: c.Sink}
 	fitsWindow := 0 <= limit && limit <= sink.Window
-	if fitsWindow && resp.ContentLength < 0 && llm.FormatOf(resp.Header) != llm.Document {
-		return d.readEvents(src, int(limit), o)
+	if fitsWindow && (resp.ContentLength < 0 || resp.ContentLength > limit) {
+		return d.readStart(resp, src, c, int(limit), o)
 	}
 	resp.Body = src
 	if o.Body, o.Truncated, err = egress.ReadBody(resp, limit, mem.reserve); err != nil || !o.Truncated {
@@ -54,13 +55,35 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *
 	return nil
 }
 
-// readEvents reads an event stream, and keeps up to limit bytes in o. So few need no reservation of memory.
-func (d *Dispatcher) readEvents(src *tee, limit int, o *Outcome) error {
+// borrows reports whether the outcome's body may be a pooled buffer. That of an error can outlive its attempt.
+func (c *Call) borrows(resp *http.Response) bool {
+	return c.Sink != nil && c.Sink.BorrowsBody && resp.StatusCode < http.StatusBadRequest
+}
+
+// isPoolable reports whether a response states a length that suits one pooled buffer.
+func (d *Dispatcher) isPoolable(resp *http.Response) bool {
+	size := resp.ContentLength
+	return resp.Body != http.NoBody && buffers.Small < size && size <= sink.Window && (d.limit < 0 || size <= d.limit)
+}
+
+// readStart reads a whole body, and keeps up to limit bytes in o. So few need no reservation of memory.
+func (d *Dispatcher) readStart(resp *http.Response, src *tee, c *Call, limit int, o *Outcome) (err error) {
 	start := packedBody{room: limit + 1} // the last byte shows whether the body goes on
+	start.plain = resp.ContentLength >= 0 || llm.FormatOf(resp.Header) == llm.Document
+	if resp.ContentLength >= 0 {
+		src.expected = int(min(resp.ContentLength, sink.Window+1))
+		start.tail = buffers.Get(src.expected)
+	}
 	if err := src.drain(d.limit, &start); err != nil {
 		return err
 	}
-	body, err := start.bytes()
+	body := start.tail
+	if start.plain && c.borrows(resp) {
+		c.Sink.Lend(body)
+	} else {
+		body, err = start.bytes()
+		buffers.Free(start.tail)
+	}
 	o.Body, o.Truncated = job.Cut(body, limit)
 	return err
 }
@@ -71,6 +94,7 @@ type tee struct {
 	deadline     time.Time
 	body         io.Reader
 	attempt      *sink.Attempt
+	expected     int // the least that the body has, or 0
 	read         int64
 	disconnected bool // the client has disconnected
 }
@@ -97,14 +121,19 @@ func (t *tee) Read(p []byte) (int, error) {
 // Close leaves the body open for drain.
 func (*tee) Close() error { return nil }
 
-// drainBytes is the first size of drain's buffer. It suits the events of a stream, and grows for a download.
-const drainBytes = 1 << 10
+// drain's buffer has from eventBytes, which suits the events of a stream, to bulkBytes for a page or a download.
+const eventBytes, bulkBytes = 1 << 10, sink.Window / 2
 
 // drain reads the rest of the body, and adds it to kept. Once the client has disconnected and kept is full, it stops after limit
 // bytes in total, as the attempt of a queued job does.
 func (t *tee) drain(limit int64, kept *packedBody) error {
-	buf := make([]byte, drainBytes)
-	for kept.room > 0 || t.mayReadOn(limit) {
+	var buf []byte
+	defer func() { buffers.Free(buf) }()
+	for size := min(max(t.expected, eventBytes), bulkBytes); kept.room > 0 || t.mayReadOn(limit); {
+		if len(buf) != size {
+			buffers.Free(buf)
+			buf = buffers.Get(size)[:size]
+		}
 		n, err := t.Read(buf)
 		kept.add(buf[:n])
 		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off
@@ -113,8 +142,13 @@ func (t *tee) drain(limit int64, kept *packedBody) error {
 		if err != nil {
 			return err
 		}
-		if n == len(buf) && n < sink.Window/2 {
-			buf = make([]byte, 2*n)
+		switch {
+		case n == size && kept.plain:
+			size = bulkBytes
+		case n == size:
+			size = min(2*n, bulkBytes)
+		case n < eventBytes && kept.plain: // the document may be a slow stream
+			size = eventBytes
 		}
 	}
 	return nil

@@ -31,6 +31,8 @@ type Response struct {
 	Socket io.ReadWriteCloser
 	// Standing is the open body of a standing stream.
 	Standing io.ReadCloser
+
+	lender *sink.Attempt // if set, Write frees Body
 }
 
 // isFinal reports whether an attempt has got a complete response that is not retried.
@@ -160,6 +162,10 @@ func (resp *Response) Write(w http.ResponseWriter, r *http.Request, out *httpcop
 		out.End = time.Now().Add(wholeTimeout)
 		err = out.Send(resp.Body)
 		out.WriteTrailer(resp.Trailer)
+		if err == nil && resp.lender != nil { // after an error, an HTTP/2 server may still be writing the body
+			resp.Body = nil
+			resp.lender.FreeBody()
+		}
 	}
 	if err != nil {
 		out.Abort()

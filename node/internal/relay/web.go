@@ -16,16 +16,19 @@ type WebClient interface {
 }
 
 // WebAttempt carries the response of one attempt of a web request.
-type WebAttempt struct{ attempt }
+type WebAttempt struct {
+	attempt
+	reader *sink.Reader
+}
 
 // NewWebAttempt returns the attempt of a web request that is about to be sent. The caller must call End.
 func (c *Clients) NewWebAttempt(client WebClient) *WebAttempt {
-	a := &WebAttempt{attempt{spool: sink.NewSpool(min(c.cfg.ReadAheadBytes, webReadAhead), c.Budget)}}
-	reader := a.spool.Open()
+	a := &WebAttempt{attempt: attempt{spool: sink.NewSpool(min(c.cfg.ReadAheadBytes, webReadAhead), c.Budget)}}
+	a.reader = a.spool.Open()
 	a.sink = sink.New(a.spool, nil, func(_ sink.State, head *sink.Head) {
 		a.head = head
-		reader.AllowPauses(client)
-		client.Stream(head, a.streamTo(reader))
+		a.reader.AllowPauses(client)
+		client.Stream(head, a.streamTo(a.reader))
 	})
 	return a
 }
@@ -34,15 +37,23 @@ func (c *Clients) NewWebAttempt(client WebClient) *WebAttempt {
 func (a *WebAttempt) Sink() *sink.Attempt { return a.sink }
 
 // End ends the attempt's stream. If there is none, it returns the whole response, or nil if the client gets none from this attempt.
+// The caller must not use the answer's body afterwards.
 func (a *WebAttempt) End(answer *worker.Answer) *Response {
-	switch streamed := a.head != nil; {
+	streamed := a.head != nil
+	if !streamed {
+		a.reader.Close() // frees what the sink has held back
+	}
+	switch {
 	case streamed && isFinal(answer):
 		a.trailer = answer.Trailer
 		a.spool.End(nil)
 	case streamed:
 		a.spool.End(errBroken)
 	case isFinal(answer) && !answer.Truncated:
-		return takeResponse(answer)
+		resp := takeResponse(answer)
+		resp.lender = a.sink
+		return resp
 	}
+	a.sink.FreeBody()
 	return nil
 }

@@ -24,6 +24,7 @@ func (r *webRequest) OpenSink() *sink.Attempt {
 	r.attempt = r.service.cfg.Clients.NewWebAttempt(r)
 	to, permit, ended := r.attempt.Sink(), r.permit, make(chan struct{})
 	to.WebSocket, to.Transfer = r.client.WebSocket, r.client.Transfer
+	to.BorrowsBody = r.request.Call.IsAtPort() // its record has no body
 	stop := context.AfterFunc(r.ctx, func() { r.hangUpDuring(to, permit, ended) })
 	if r.service.isDraining() {
 		go r.watchPoll(to, ended)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
 )
 
 // State is what has been decided about an attempt. It changes at most once.
@@ -53,6 +54,8 @@ type Attempt struct {
 	WebSocket bool
 	// Transfer is also set before the exchange.
 	Transfer Transfer
+	// BorrowsBody is set before the exchange if only the client gets the outcome's body. That may then be pooled; see Lend.
+	BorrowsBody bool
 	// Client passes HangUp on to the backend of a web request.
 	Client hangup.Watch
 
@@ -76,6 +79,7 @@ type Attempt struct {
 	patient   bool   // see HoldUntilOutput
 	abandoned bool   // see Abandon
 	held      []byte // the body, while the state is Pending
+	lent      []byte // see Lend
 }
 
 // Rules are the terms of a direct attempt.
@@ -192,7 +196,7 @@ func (a *Attempt) hold(b []byte) bool {
 		a.stream()
 		return false
 	}
-	a.held = append(a.held, b...)
+	a.held = buffers.Append(a.held, b)
 	return true
 }
 
@@ -259,6 +263,21 @@ func (a *Attempt) stopTimer() {
 	if a.timer != nil {
 		a.timer.Stop()
 	}
+}
+
+// Lend records that the outcome's body is a pooled buffer.
+func (a *Attempt) Lend(body []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lent = body
+}
+
+// FreeBody frees the buffer of Lend. Nothing may use the outcome's body afterwards.
+func (a *Attempt) FreeBody() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	buffers.Free(a.lent)
+	a.lent = nil
 }
 
 // IsStreaming reports whether the state is Streaming.

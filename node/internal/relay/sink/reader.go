@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
 )
 
 // drainLimit is how long a client may take for the bytes that are left when the response has ended.
@@ -17,7 +19,7 @@ var ErrSlowClient = errors.New("relay: the client is too slow")
 // Reader reads a Spool from its first byte. One goroutine at a time may call Next.
 type Reader struct {
 	spool    *Spool
-	buf      []byte
+	buf      []byte // only Next may free it, because a write to the client can outlast Close
 	openedAt time.Time
 
 	// Spool.mu guards the following fields.
@@ -66,6 +68,7 @@ func (r *Reader) tryNext() ([]byte, error) {
 	case r.evicted, overdue && r.pauses == nil:
 		return nil, ErrSlowClient
 	case n <= 0:
+		r.buf = buffers.Free(r.buf) // a stream that waits keeps only a small buffer
 		if r.readable == nil {
 			r.readable = make(chan struct{}, 1)
 		}
@@ -80,7 +83,7 @@ func (r *Reader) tryNext() ([]byte, error) {
 	case !s.keep && len(s.readers) == 1 && n == int64(len(s.mem)): // saves a copy
 		r.buf, s.mem, s.base = s.mem, r.buf[:0], s.base+n
 	default:
-		r.buf = append(r.buf[:0], s.mem[r.offset-s.base:][:n]...)
+		r.buf = buffers.Append(r.buf[:0], s.mem[r.offset-s.base:][:n])
 	}
 	r.offset += n
 	s.trim()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
 )
 
 const (
@@ -135,7 +136,7 @@ func (s *Spool) tryWrite(p []byte, stalled bool) (bool, error) {
 		}
 		s.reserved += size
 	}
-	s.mem = append(s.mem, p...)
+	s.mem = buffers.Append(s.mem, p)
 	if s.total() == s.length {
 		s.held = size
 	}
@@ -184,11 +185,15 @@ func (s *Spool) trim() {
 	if 2*passed < int64(len(s.mem)) {
 		return
 	}
-	spare := s.mem[:0]
-	if cap(spare) > 2*Window || len(s.readers) == 0 {
-		spare = nil
+	switch rest := s.mem[passed:]; {
+	case len(rest) == 0:
+		s.mem = buffers.Free(s.mem)
+	case cap(s.mem) > 2*Window:
+		s.mem = buffers.Append(nil, rest)
+	default:
+		s.mem = append(s.mem[:0], rest...)
 	}
-	s.mem, s.base = append(spare, s.mem[passed:]...), s.base+passed
+	s.base += passed
 	excess := min(s.reserved, max(int64(len(s.mem))-Window, 0))
 	s.budget.Release(s.reserved - excess)
 	s.reserved = excess

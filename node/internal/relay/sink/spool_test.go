@@ -108,3 +108,18 @@ func TestSpoolReadsAheadOfAStalledClientWithinItsLimits(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitingStreamHoldsNoLargeBuffer(t *testing.T) {
+	b, r, _ := newTestSpool(-1, 0, 0)
+	for range 2 {
+		if err := b.write(t.Context(), make([]byte, Window/2), time.Time{}); err != nil {
+			t.Fatal(err)
+		}
+		if part, err := r.Next(t.Context()); len(part) != Window/2 {
+			t.Fatalf("got %d bytes and %v", len(part), err)
+		}
+	}
+	if _, _ = r.tryNext(); cap(b.mem)+cap(r.buf) > 0 {
+		t.Errorf("the spool holds %d bytes, and its reader %d", cap(b.mem), cap(r.buf))
+	}
+}
