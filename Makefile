@@ -232,6 +232,8 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	bin/aquifer-bench pace $(if $(LONG),,--quick)
 	bin/aquifer-bench proxy $(BENCH_SHORT)
 	$(BENCH_ROUTE) --web --sizes 1
+	.ci/conda $(CURDIR)/.tools/caddy caddy=2.11.2
+	PATH="$(CURDIR)/.tools/caddy/bin:$$PATH" bin/aquifer-bench route --web --peer caddy --sizes 30,300 $(BENCH_SHORT)
 	$(BENCH_ROUTE) --sizes 100,1000
 	$(BENCH_ROUTE) --streams $(if $(LONG),2000,200)
 	$(BENCH_ROUTE) --http2 --sizes 1

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http/httputil"
 	"slices"
 	"strconv"
 )
@@ -19,7 +20,7 @@ var errFraming = errors.New("message has no Content-Length framing")
 // until the next read.
 //
 // The harness shares CPUs with the system under test. net/http would cost about 55 µs per job, and this parser costs about a third of
-// that. It supports only Content-Length framing, which a job's request always uses.
+// that. A request must have Content-Length framing, which a job's request always uses.
 type message struct {
 	start   []byte // request or status line
 	body    []byte
@@ -51,13 +52,26 @@ func (m *message) read(r *bufio.Reader) error {
 		}
 	}
 	if m.chunked {
-		return errFraming
+		return m.readChunks(r)
 	}
 	m.body = slices.Grow(m.body[:0], m.length)[:m.length]
 	if _, err := io.ReadFull(r, m.body); err != nil {
 		return unexpected(err)
 	}
 	return nil
+}
+
+// readChunks reads the chunked body of a response without trailers.
+func (m *message) readChunks(r *bufio.Reader) error {
+	if !bytes.HasPrefix(m.start, []byte("HTTP/")) {
+		return errFraming
+	}
+	body := bytes.NewBuffer(m.body[:0])
+	_, err := body.ReadFrom(io.LimitReader(httputil.NewChunkedReader(r), maxBody))
+	if m.body = body.Bytes(); err == nil {
+		_, err = readLine(r)
+	}
+	return unexpected(err)
 }
 
 func (m *message) header(line []byte) error {

@@ -15,10 +15,10 @@ import (
 // routeCmd measures OpenAI chat calls or web requests through a named route against other proxies.
 type routeCmd struct {
 	nodeOptions
-	Peer     []string      `help:"The other proxies: go (the standard library's), haproxy, vllm-router, litellm or portkey." enum:"go,haproxy,vllm-router,litellm,portkey" default:"go"`
+	Peer     []string      `help:"The other proxies: go (the standard library's), haproxy, caddy, vllm-router, litellm or portkey." enum:"go,haproxy,caddy,vllm-router,litellm,portkey" default:"go"`
 	Only     string        `help:"Measure only the node or only the peers." enum:"both,node,peer" default:"both"`
 	C        int           `name:"c" help:"Clients, each with one call in flight." default:"64"`
-	Sizes    []int         `help:"Sizes of the request body in KB." default:"1,100,1000"`
+	Sizes    []int         `help:"Sizes of the request body in KB (default: 1,100,1000), or with --web of the page (default: 1,30,300)."`
 	Keys     int           `help:"API keys over which the calls are spread." default:"1"`
 	Streams  int           `help:"Measure this many concurrent event streams instead of calls."`
 	Events   int           `help:"Events a second in each stream." default:"50"`
@@ -33,8 +33,9 @@ type routeCmd struct {
 // Help returns the command's detailed help.
 func (routeCmd) Help() string {
 	return `Sends OpenAI chat calls through a route with default settings and through each peer, in alternating rounds.
-Reports the rate, latency, CPU time and memory of each. The goals apply to haproxy, vllm-router and --scale.
-haproxy must be in PATH. Run vllm-router, litellm and portkey under .ci/bench-peers.
+Reports the rate, latency, CPU time and memory of each. The goals apply to haproxy, caddy, vllm-router and --scale.
+With --web, a page of over 1 KB is also sent in chunks. haproxy and caddy must be in PATH.
+Run vllm-router, litellm and portkey under .ci/bench-peers.
 The exit code is 1 only if the measurement failed, a response was wrong or the node did not count the tokens.`
 }
 
@@ -55,6 +56,9 @@ func (c *routeCmd) Validate() error {
 	for i, peer := range c.Peer {
 		if slices.Contains(c.Peer[:i], peer) {
 			return fmt.Errorf("--peer names %s twice", peer)
+		}
+		if peer == caddy && !c.Web {
+			return errors.New("--peer caddy needs --web")
 		}
 		if _, isGateway := gateways[peer]; isGateway && (c.Streams > 0 || c.Keys > 1 || c.HTTP2 || c.Web) {
 			return fmt.Errorf("--peer %s cannot be combined with --streams, --keys, --http2 or --web", peer)
@@ -81,6 +85,7 @@ type routeWorkload struct {
 	Streams int  `json:"streams,omitzero"`
 	Events  int  `json:"events_per_second,omitzero"` // of each stream
 	Web     bool `json:"web,omitzero"`               // BodyKB is the size of a page
+	Chunked bool `json:"chunked,omitzero"`           // the page has no Content-Length
 }
 
 func (w routeWorkload) String() string {
@@ -90,6 +95,9 @@ func (w routeWorkload) String() string {
 	}
 	if w.Web {
 		name += " page"
+	}
+	if w.Chunked {
+		name += ", chunked"
 	}
 	if w.Keys > 1 {
 		name += fmt.Sprintf(", %d keys", w.Keys)
@@ -109,8 +117,15 @@ func (c *routeCmd) workloads() (list []routeWorkload) {
 	case c.Streams > 0:
 		return []routeWorkload{{BodyKB: 1, Keys: c.Keys, Streams: c.Streams, Events: c.Events}}
 	}
-	for _, size := range c.Sizes {
+	sizes := c.Sizes
+	if len(sizes) == 0 {
+		sizes = map[bool][]int{false: {1, 100, 1000}, true: {1, 30, 300}}[c.Web]
+	}
+	for _, size := range sizes {
 		list = append(list, routeWorkload{BodyKB: size, Keys: c.Keys, Web: c.Web})
+		if c.Web && size > 1 {
+			list = append(list, routeWorkload{BodyKB: size, Keys: c.Keys, Web: true, Chunked: true})
+		}
 	}
 	return list
 }
@@ -132,6 +147,9 @@ func (c *routeCmd) checkPeers() error {
 	for _, peer := range c.Peer {
 		if _, err := exec.LookPath(haproxy); peer == haproxy && err != nil {
 			return fmt.Errorf("--peer haproxy needs HAProxy (Debian installs it in /usr/sbin): %w", err)
+		}
+		if _, err := exec.LookPath(caddy); peer == caddy && err != nil {
+			return fmt.Errorf("--peer caddy needs Caddy: %w", err)
 		}
 		g, isGateway := gateways[peer]
 		if !isGateway {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 )
 
@@ -16,6 +17,17 @@ const pageRequest = "GET " + pagePath + " HTTP/1.1\r\nHost: %s\r\nUser-Agent: Mo
 // page returns the response to a web request.
 func page(size int) (http.Header, []byte) {
 	return http.Header{"Content-Type": {"text/html"}, "Content-Length": {strconv.Itoa(size)}}, bytes.Repeat([]byte{'x'}, size)
+}
+
+// inChunks encodes a page in chunks of 8 KB, as Tomcat and PHP do.
+func inChunks(page []byte) []byte {
+	var encoded bytes.Buffer
+	stream := chunkedStream(&encoded)
+	for chunk := range slices.Chunk(page, 8<<10) {
+		stream.send(chunk)
+	}
+	stream.end()
+	return encoded.Bytes()
 }
 
 // newPageCaller returns a caller that loads a page of the given size in place of a chat completion.

@@ -42,6 +42,8 @@ type routeFigures struct {
 	AloneP50  spread `json:"one_caller_p50_ms,omitzero"`
 	// NodeRatio compares the node with this contender, round by round: calls a second, or for streams, events per CPU second.
 	NodeRatio spread `json:"node_ratio,omitzero"`
+	// NodeCPURatio is the node's CPU time to this contender's, round by round.
+	NodeCPURatio spread `json:"node_cpu_ratio,omitzero"`
 }
 
 func summarizeRoute(w routeWorkload, samples map[string][]routeSample) routeSummary {
@@ -63,16 +65,17 @@ func summarizeRoute(w routeWorkload, samples map[string][]routeSample) routeSumm
 			return against(who, who, func(s, _ routeSample) float64 { return figure(s) })
 		}
 		sum.Contenders[who] = routeFigures{
-			Rate:      of(func(s routeSample) float64 { return s.rate }),
-			CPUMicros: of(func(s routeSample) float64 { return s.cpuMicros }),
-			PeakRSS:   of(func(s routeSample) float64 { return s.peakRSS }),
-			RSSEach:   of(func(s routeSample) float64 { return s.addedRSS / float64(units) }),
-			P50:       of(func(s routeSample) float64 { return s.latency.P50 }),
-			P99:       of(func(s routeSample) float64 { return s.latency.P99 }),
-			AddedP50:  against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P50 - direct.latency.P50 }),
-			AddedP99:  against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P99 - direct.latency.P99 }),
-			AloneP50:  of(func(s routeSample) float64 { return s.alone.P50 }),
-			NodeRatio: against(contenderNode, who, w.ratio),
+			Rate:         of(func(s routeSample) float64 { return s.rate }),
+			CPUMicros:    of(func(s routeSample) float64 { return s.cpuMicros }),
+			PeakRSS:      of(func(s routeSample) float64 { return s.peakRSS }),
+			RSSEach:      of(func(s routeSample) float64 { return s.addedRSS / float64(units) }),
+			P50:          of(func(s routeSample) float64 { return s.latency.P50 }),
+			P99:          of(func(s routeSample) float64 { return s.latency.P99 }),
+			AddedP50:     against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P50 - direct.latency.P50 }),
+			AddedP99:     against(who, contenderDirect, func(s, direct routeSample) float64 { return s.latency.P99 - direct.latency.P99 }),
+			AloneP50:     of(func(s routeSample) float64 { return s.alone.P50 }),
+			NodeRatio:    against(contenderNode, who, w.ratio),
+			NodeCPURatio: against(contenderNode, who, func(node, s routeSample) float64 { return quotient(node.cpuMicros, s.cpuMicros) }),
 		}
 	}
 	return sum
@@ -100,7 +103,10 @@ func peerChecks(list []routeSummary) (checks []check) {
 		var peer, figure string
 		var goal float64
 		switch {
-		case s.Web: // the goals are for chat calls
+		case s.Web:
+			if ratio := s.Contenders[caddy].NodeCPURatio.Median; ratio > 0 && s.BodyKB >= 30 {
+				checks = append(checks, atMost(s.String(), "CPU time to Caddy's", ratio, 1.5))
+			}
 			continue
 		case s.Streams > 0:
 			peer, figure, goal = haproxy, "events per CPU second to HAProxy's", 0.5

@@ -66,7 +66,7 @@ func (r *routeRig) startTarget(ctx context.Context, l *routeLoad, http2 bool) (e
 	args := []string{
 		fmt.Sprint("--body=", l.BodyKB*1000), fmt.Sprint("--streams=", l.Streams),
 		fmt.Sprint("--events=", l.Events), fmt.Sprint("--tokens=", l.outputTokens()), fmt.Sprint("--reencoded=", l.reencoded),
-		fmt.Sprint("--web=", l.Web),
+		fmt.Sprint("--web=", l.Web), fmt.Sprint("--chunked=", l.Chunked),
 	}
 	if http2 {
 		r.certificate = filepath.Join(r.servers.Dir, "certificate.pem")
@@ -111,6 +111,10 @@ func (r *routeRig) startSite(ctx context.Context) (addr string, err error) {
 func (r *routeRig) startPeer(ctx context.Context, peer string, clients int) (err error) {
 	if peer == haproxy {
 		r.proxy, err = r.servers.startHAProxy(ctx, []string{r.upstream}, r.certificate, clients)
+		return err
+	}
+	if peer == caddy {
+		r.proxy, err = r.servers.startCaddy(ctx, r.upstream)
 		return err
 	}
 	env := map[string]string{"SSL_CERT_FILE": r.certificate}

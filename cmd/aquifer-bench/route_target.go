@@ -26,6 +26,7 @@ type routeTargetCmd struct {
 	Events      int    `help:"Events a second in each stream."`
 	Reencoded   bool   `help:"Accept a body of up to twice the size, or a tenth less, because the proxy encodes it again."`
 	Web         bool   `help:"Serve a page of --body bytes instead."`
+	Chunked     bool   `help:"Send the page in chunks."`
 
 	opened chan chatStream
 }
@@ -77,8 +78,12 @@ func (c *routeTargetCmd) response() (http.Header, []byte) {
 // serveHTTP1 avoids net/http, because the target shares the CPUs with the proxy.
 func (c *routeTargetCmd) serveHTTP1(ln net.Listener) error {
 	header, body := c.response()
-	if c.Streams > 0 {
+	if c.Streams > 0 || c.Chunked {
 		header.Set("Transfer-Encoding", "chunked")
+	}
+	if c.Chunked {
+		header.Del("Content-Length")
+		body = inChunks(body)
 	}
 	response := bytes.NewBufferString("HTTP/1.1 200 OK\r\n")
 	if err := header.Write(response); err != nil {

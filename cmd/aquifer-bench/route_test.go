@@ -154,7 +154,7 @@ func TestRouteGoals(t *testing.T) {
 }
 
 func TestRouteRunsThroughThePeer(t *testing.T) {
-	for _, flags := range []string{"--sizes=1", "--sizes=1 --http2", "--streams=3", "--streams=3 --http2", "--sizes=1 --web"} {
+	for _, flags := range []string{"--sizes=1", "--sizes=1 --http2", "--streams=3", "--streams=3 --http2", "--sizes=30 --web"} {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			code, out, errs := bench(t, strings.Fields("route --only=peer --c=2 --rounds=1 --duration=100ms --json "+flags)...)
