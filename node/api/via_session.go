@@ -35,7 +35,7 @@ func (h *handler) viaSession(w http.ResponseWriter, r *http.Request, route *rout
 	tokenUser := auth.User(r.Context())
 	site := &sitesession.Site{Route: route.Name, Target: target.RequestURI(), Header: siteHeader(r.Header), Visitor: route.VisitorOf(r, tokenUser)}
 	site.Scope, site.HasLogin = route.SessionScope(r, site.Header, site.Target, tokenUser)
-	site.Header.Set("X-Aqueduct-User-Id", q.UserID)
+	site.Header.Set("X-Aqueduct-User-ID", q.UserID)
 
 	handshake := r.WithContext(r.Context())
 	handshake.URL = &url.URL{Path: sitesession.PeerPath, RawQuery: params.Encode()}
