@@ -31,7 +31,9 @@ func (h *handler) routeDialer(site *sitesession.Site) func(ctx context.Context, 
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}
-	return func(context.Context, string, string) (net.Conn, error) { return httppipe.Dial(http.HandlerFunc(serve)), nil }
+	return func(context.Context, string, string) (net.Conn, error) {
+		return httppipe.Dial(http.HandlerFunc(serve)), nil
+	}
 }
 
 // connectSession is serveVia for a session's backend connection. That leads through the route's owner only if this node cannot make
