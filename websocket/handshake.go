@@ -82,7 +82,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		}
 	}
 	after, ok := q.resume(state.Bounds)
-	if err != nil {
+	if err != nil || q.site != nil && q.site.shutOut {
 		after, state = q.after, transcript.State{}
 	} else if !ok {
 		return false, s.reportGap(w, r, q, replayGap(state.Bounds))

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/coder/websocket"
+
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
@@ -25,6 +27,8 @@ const noPings = 10 * 365 * 24 * time.Hour
 type siteRequest struct {
 	*sitesession.Site
 	named, oneConnection, commands bool
+	// shutOut means that the backend has closed the check, so the socket gets only that connection.
+	shutOut bool
 }
 
 // parseSite is parse for a route's port.
@@ -37,7 +41,7 @@ func parseSite(r *http.Request, site *sitesession.Site) (request, *rejection) {
 	if err != nil {
 		return q, invalid(fmt.Errorf("%s%w", sitesession.ParamPrefix, err)) // each error starts with its parameter
 	}
-	q.session = site.StoredID(q.session, q.site.named)
+	q.session = site.StoredID(params)
 	q.raw, q.subprotocols = true, backendSubprotocols(r.Header.Values("Sec-WebSocket-Protocol"))
 	q.upstream = &url.URL{Scheme: "ws", Host: site.Route}
 	return q, nil
@@ -78,7 +82,7 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 }
 
 // openSite is open for a site. It first asks the backend, unless the client resumes a session whose ID is a secret. An error of
-// the store is returned, as by open.
+// the store is returned, as by open. The state is zero if the client may not use the transcript.
 func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, sess *session.Session) (transcript.State, *rejection, error) {
 	exists, err := s.exists(r.Context(), *q)
 	switch {
@@ -94,7 +98,7 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 			return transcript.State{}, rejected, nil
 		}
 	}
-	if err != nil {
+	if err != nil || q.site.shutOut {
 		return transcript.State{}, nil, err
 	}
 	state, err := s.open(r.Context(), q)
@@ -123,13 +127,16 @@ func (s *Server) askBackend(w http.ResponseWriter, r *http.Request, q request, s
 	if err != nil {
 		return backendRefusal(resp)
 	}
+	var closed *websocket.CloseError
 	if hasHistory {
-		if closed := conn.AwaitClose(loginCheckTime); closed != nil {
-			conn.Abort()
-			rejected := reject(http.StatusForbidden, closed.Reason)
-			rejected.body.Reason, rejected.body.Code = protocol.ReasonBackendClosed, int(closed.Code)
-			return rejected
-		}
+		closed = conn.AwaitClose(loginCheckTime)
+	}
+	q.site.shutOut = closed != nil && q.relay && q.site.oneConnection && !q.resumes() && !sess.FollowsOnly()
+	if closed != nil && !q.site.shutOut {
+		conn.Abort()
+		rejected := reject(http.StatusForbidden, closed.Reason)
+		rejected.body.Reason, rejected.body.Code = protocol.ReasonBackendClosed, int(closed.Code)
+		return rejected
 	}
 	sess.Adopt(conn, resp.Header)
 	return nil

@@ -60,8 +60,8 @@ func (s *Server) onUnrecorded(q request) func(session.Span) <-chan struct{} {
 	switch {
 	case !q.relay:
 		return nil
-	case q.site != nil && q.site.oneConnection && !q.site.named:
-		// No other socket reads this transcript, and recording again would cost the page its backend connection.
+	case q.site != nil && q.site.oneConnection && (!q.site.named || q.site.shutOut):
+		// No other socket misses these messages, and recording again would cost the page its backend connection.
 		return func(session.Span) <-chan struct{} { return nil }
 	}
 	id := q.session // the session must not keep the request's memory

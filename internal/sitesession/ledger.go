@@ -18,7 +18,8 @@ const (
 )
 
 // Ledger estimates how much of the store each visitor takes, from what this process has recorded. Above the quota, it deletes that
-// visitor's own transcripts, those first that were written longest ago. Expired ones are among the first, so it needs no expiry.
+// visitor's own transcripts: the ended ones from the oldest, and only then the live ones from the largest, because an address may stand
+// for many people. Expired transcripts are among the first, so it needs no expiry.
 // It is safe for concurrent use once its fields are set.
 type Ledger struct {
 	// Quota returns the bytes that one visitor may take, and Delete deletes a transcript. Both may block.
@@ -41,6 +42,20 @@ type usage struct {
 	written, entries int64 // including what has been trimmed
 	bytes            int64
 	at               time.Time
+	live             bool
+}
+
+// compare orders transcripts for deletion.
+func (u usage) compare(other usage) int {
+	switch {
+	case u.live && other.live:
+		return cmp.Compare(other.bytes, u.bytes)
+	case u.live:
+		return 1
+	case other.live:
+		return -1
+	}
+	return u.at.Compare(other.at)
 }
 
 // Growth is an append to a transcript.
@@ -48,6 +63,8 @@ type Growth struct {
 	Bytes, Entries int64
 	// Retained is the number of entries in the transcript afterwards, and MaxBytes its size limit or 0.
 	Retained, MaxBytes int64
+	// Live means that the session has a backend connection.
+	Live bool
 }
 
 // Add counts an append. It does not block.
@@ -63,7 +80,7 @@ func (l *Ledger) Add(visitor, session string, g Growth) {
 		l.count++
 	}
 	a.bytes -= u.bytes
-	u.written, u.entries, u.at = u.written+g.Bytes, u.entries+g.Entries, time.Now()
+	u.written, u.entries, u.at, u.live = u.written+g.Bytes, u.entries+g.Entries, time.Now(), g.Live
 	u.bytes = transcriptOverhead + u.written/max(u.entries, 1)*min(g.Retained, u.entries)
 	u.bytes = min(u.bytes, cmp.Or(g.MaxBytes, u.bytes))
 	a.transcripts[session] = u
@@ -109,15 +126,15 @@ func (l *Ledger) enforce(a *account) {
 	}
 }
 
-// takeExcess removes and returns the transcripts above the quota. It spares the latest, which has a limit of its own. An empty result
+// takeExcess removes and returns the transcripts above the quota. It spares the last, which has a limit of its own. An empty result
 // ends the check.
 func (l *Ledger) takeExcess(a *account, quota int64) (excess []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	over := func() bool { return len(a.transcripts) > 1 && a.bytes > quota || len(a.transcripts) > maxTranscripts/2 }
 	if over() {
-		oldestFirst := func(x, y string) int { return a.transcripts[x].at.Compare(a.transcripts[y].at) }
-		for sessions := slices.SortedFunc(maps.Keys(a.transcripts), oldestFirst); over(); sessions = sessions[1:] {
+		order := func(x, y string) int { return a.transcripts[x].compare(a.transcripts[y]) }
+		for sessions := slices.SortedFunc(maps.Keys(a.transcripts), order); over(); sessions = sessions[1:] {
 			a.bytes -= a.transcripts[sessions[0]].bytes
 			delete(a.transcripts, sessions[0])
 			excess = append(excess, sessions[0])

@@ -111,8 +111,12 @@ func IsNamed(params url.Values) bool {
 
 // StoredID returns the ID of the transcript. It starts with a space, so /websocket rejects it, also in earlier releases. A name and
 // a secret ID never share a transcript, because only the sockets of a name are checked at the backend.
-func (s *Site) StoredID(id string, named bool) string {
-	return " " + s.Route + " " + Hash(s.Scope, id, fmt.Sprint(named))
+func (s *Site) StoredID(params url.Values) string {
+	var browser string
+	if !s.HasLogin { // a site that has forgotten login_cookie may name its sessions after UUIDs that its users share
+		browser = params.Get("client_key")
+	}
+	return " " + s.Route + " " + Hash(s.Scope, params.Get("session_id"), fmt.Sprint(IsNamed(params)), browser)
 }
 
 // SplitQuery separates the node's parameters, without their prefix, from the site's own query, which it leaves byte for byte.

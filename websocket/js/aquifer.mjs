@@ -79,6 +79,14 @@ export class CloseError extends Error {
   }
 }
 
+/** A site has accepted a handshake, but has sent no heartbeat. */
+class NoNodeError extends Error {
+  /** @param {string} silence */
+  constructor(silence) {
+    super(`${silence}: ${NEEDS_REPLAY}`);
+  }
+}
+
 /** A handshake got an HTTP response other than 101. Only the `ws` package reveals this. */
 export class HandshakeError extends Error {
   name = "HandshakeError";
@@ -579,7 +587,8 @@ export class Session {
     const left = Math.min(silentSince + limit - Date.now(), unconfirmed ? SILENCE_MS.unconfirmed : limit);
     const delay = Math.max(left, CATCH_UP_MS);
     const dueAt = Date.now() + delay;
-    const expire = () => this.#retry(connection, new Error(`no message from the node for ${Date.now() - silentSince} ms`));
+    const Silence = this.#atSite && !connection.heartbeats ? NoNodeError : Error;
+    const expire = () => this.#retry(connection, new Silence(`no message from the node for ${Date.now() - silentSince} ms`));
     this.#setTimer(delay, () => {
       const bytes = [...this.#pending.values()].reduce((sum, command) => sum + byteLength(command.message), 0);
       const upload = 1000 * Math.floor(bytes / UPLOAD_BYTES_PER_SECOND);
@@ -743,6 +752,7 @@ export class ResumingWebSocket extends SocketEventTarget {
     const sessionId = session ?? randomUuid();
     const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_loss=close", "on_gap=message", "on_store_failure=relay"];
     parameters.push("heartbeat=true", "parts=true", ...(session ? ["named=true"] : []), ...(sent ? ["commands=true"] : []));
+    if (session && /^[0-9a-f-]{36}$/i.test(session)) parameters.push(`client_key=${browserKey()}`);
     // The parameters are appended as text, because URLSearchParams would encode the site's query again.
     const { href } = this.#url;
     const address = `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
@@ -875,10 +885,9 @@ export class ResumingWebSocket extends SocketEventTarget {
   #receiveError(message) {
     const { reason, code = 0 } = message;
     if (reason !== "handshake_rejected" && reason !== "backend_refused") {
-      throw reason === "invalid_message" ? this.#log(closeOrLoss(message)) : closeOrLoss(message);
+      throw closeOrLoss(message);
     }
     const error = new Error(`${reason} with status ${code}${message.error ? `: ${message.error}` : ""}`);
-    if (code === 400 && !this.#history) this.#log(error);
     if (!isTemporary(code) || (reason === "backend_refused" && this.#history)) throw error;
     this.#rejection = error;
   }
@@ -915,10 +924,12 @@ export class ResumingWebSocket extends SocketEventTarget {
    * @param {Error} cause
    */
   #checkPatience(cause) {
-    const rejection = this.#rejection ?? (cause instanceof CloseError && (cause.code === 1012 || cause.code === 1013) ? cause : null);
+    const reachedSite = cause instanceof CloseError ? cause.code === 1012 || cause.code === 1013 : cause instanceof NoNodeError && !this.#history;
+    const rejection = this.#rejection ?? (reachedSite ? cause : null);
     this.#rejection = null;
     if (this.#history) {
       // A browser reports a site without replay like an unreachable one.
+      if (cause instanceof NoNodeError) throw cause;
       if (!rejection) throw new Error(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
       this.#history = [];
       this.#session.rewind(); // the node does not dial the backend for a socket with a cursor
@@ -935,8 +946,10 @@ export class ResumingWebSocket extends SocketEventTarget {
     }
   }
 
-  // Without a close code, the node would hold the backend's connection for a page that cannot resume it.
-  #onPageHide = () => this.#leave({ code: 1001, reason: "", wasClean: true });
+  // The node would otherwise hold the backend's connection for a page that cannot resume it. The socket stays open for the page's own listeners.
+  #onPageHide = () => {
+    if (this.#readyState === this.OPEN && !this.#outage) this.#socket?.send('{"type":"leaving"}');
+  };
 
   /**
    * Ends the session from this side.
@@ -953,7 +966,7 @@ export class ResumingWebSocket extends SocketEventTarget {
   /** @param {Error} error */
   #fail(error) {
     if (this.#ended) return;
-    if (!(error instanceof CloseError)) return this.#end(this.#history ? this.#log(error) : error);
+    if (!(error instanceof CloseError)) return this.#end(this.#log(error));
     if (this.#history?.length) this.#connected(); // the backend's last words precede its close
     this.#end({ code: error.code, reason: error.reason, wasClean: true });
   }
@@ -1063,6 +1076,17 @@ function queueTask(task) {
   }
   queuedTasks.push(task);
   taskChannel.port2.postMessage(null);
+}
+
+// Without a login, the node keeps a UUID's session to the browser that has this key, because other users may know that UUID.
+function browserKey() {
+  const name = "aquifer.client_key";
+  try {
+    if (!localStorage.getItem(name)) localStorage.setItem(name, randomId());
+    return localStorage.getItem(name);
+  } catch {
+    return ""; // Node.js, or a page that may store nothing
+  }
 }
 
 /**

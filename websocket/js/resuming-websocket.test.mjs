@@ -216,7 +216,7 @@ test("messages are relayed while the store is down", async (t) => {
   assert.deepEqual([f.socket.sent[0].type, f.ws.bufferedAmount], ["relay", 0]);
 });
 
-for (const [name, end, want, logs = 0] of [
+for (const [name, end, want] of [
   ["the backend's close frame", (f) => f.drop(1000, "done"), ["close 1000 done true"]],
   ["the backend's own code", (f) => f.drop(4401, "login"), ["close 4401 login true"]],
   ["a marker with the backend's code", (f) => f.receive(loss(2, "backend_closed", { code: 1011, error: "bug" })), ["close 1011 bug true"]],
@@ -225,7 +225,7 @@ for (const [name, end, want, logs = 0] of [
   ["a gap", (f) => f.receive(failed("replay_gap")), ABNORMAL],
   ["maybe_executed", (f) => f.receive(failed("maybe_executed")), ABNORMAL],
   ["a refusal", (f) => f.receive(failed("backend_refused", 403)), ABNORMAL],
-  ["an invalid message", (f) => f.receive(failed("invalid_message")), ABNORMAL, 1],
+  ["an invalid message", (f) => f.receive(failed("invalid_message")), ABNORMAL],
 ]) {
   test(`${name} closes the socket after the remaining messages`, async (t) => {
     const f = start(t);
@@ -235,7 +235,7 @@ for (const [name, end, want, logs = 0] of [
     f.fire();
     f.replay(event(1, "1"));
     end(f);
-    assert.deepEqual([await f.events(), f.socket.sent, f.idle(), f.logged.length], [["1", ...want], [], true, logs]);
+    assert.deepEqual([await f.events(), f.socket.sent, f.idle(), f.logged.length], [["1", ...want], [], true, Number(want === ABNORMAL)]);
   });
 }
 
@@ -306,8 +306,34 @@ test("leaving the page ends only an unnamed session", async (t) => {
   const [unnamed, named] = [start(t), start(t, { session: "s" })];
   await Promise.all([unnamed.connect(), named.connect()]);
   page.dispatchEvent(new Event("pagehide"));
-  assert.deepEqual([unnamed.socket.closedWith, named.socket.closedWith], [[1000, ""], undefined]);
-  assert.deepEqual(await unnamed.events(), ["close 1001  true"]);
+  unnamed.ws.send("draft"); // from the page's own listener
+  assert.deepEqual([unnamed.socket.sent.map(({ type }) => type), named.socket.sent], [["leaving", "command"], []]);
+});
+
+test("a site that has lost its replay closes the socket within minutes", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.drop();
+  f.fire();
+  const acceptsSilently = () => {
+    f.socket.onopen();
+    f.fire();
+  };
+  assert.ok(f.failUntilClosed(acceptsSilently) < 120);
+  assert.deepEqual(await f.events(), ABNORMAL);
+  assert.match(f.logged.join(), /needs replay/);
+});
+
+test("a name that is a UUID carries this browser's key", (t) => {
+  const stored = new Map();
+  const value = { getItem: (name) => stored.get(name) ?? null, setItem: (name, text) => stored.set(name, text) };
+  Object.defineProperty(globalThis, "localStorage", { value, configurable: true });
+  t.after(() => delete globalThis.localStorage);
+  const keyOf = (session) => new URL(start(t, { session }).socket.url).searchParams.get("aqueduct_client_key");
+  assert.deepEqual([keyOf("chat-42"), stored.size], [null, 0]);
+  const room = crypto.randomUUID();
+  assert.match(keyOf(room), /^[0-9a-f]{32}$/);
+  assert.equal(keyOf(room), keyOf(room));
 });
 
 test("a subclass can replace the global class", async (t) => {

@@ -179,14 +179,19 @@ func (b *backend) detach(err error, failures int) {
 	})
 	b.tracker.RecordEnd(err)
 	b.client.ReportMaybeExecuted(b.outbox.TakeUnanswered()...)
-	if closed, ok := errors.AsType[websocket.CloseError](err); ok && protocol.EndsSession(int(closed.Code)) {
+	closed, clean := errors.AsType[websocket.CloseError](err)
+	if clean && protocol.EndsSession(int(closed.Code)) {
 		b.life.End(backendClosed(closed.Code, closed.Reason))
 	}
 	reason := protocol.ReasonBackendLost
 	if errors.Is(err, errBadMessage) {
 		reason = protocol.ReasonBackendProtocol
 	}
-	b.bypass.ReportLoss(reason)
+	why := cause{Reason: reason}
+	if clean && b.raw {
+		why = cause{Reason: protocol.ReasonBackendClosed, Code: int(closed.Code), Detail: closed.Reason}
+	}
+	b.bypass.ReportLoss(why)
 	if b.site.OneConnection && !b.life.Ending() {
 		b.life.End(connectionLost)
 	}

@@ -92,9 +92,9 @@ func (p *bypass) Relay(e transcript.Entry) {
 }
 
 // ReportLoss sends a loss marker if the session is unrecorded.
-func (p *bypass) ReportLoss(reason protocol.Reason) {
+func (p *bypass) ReportLoss(why cause) {
 	if p.Active() {
-		p.Relay(transcript.Marker(protocol.Envelope{Reason: reason}, time.Now()))
+		p.Relay(why.marker())
 	}
 }
 

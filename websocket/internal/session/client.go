@@ -23,6 +23,8 @@ type client struct {
 	conn   *socket.Conn
 	onLeft func()
 
+	leaving bool // the client has sent typeLeaving; the reader owns it
+
 	// The monitor guards the fields below.
 	merge       *replay.Merge // nil before Start
 	stale       bool          // the store has signalled an append before Start
@@ -63,7 +65,7 @@ func (c *client) read() {
 	}
 	for {
 		if err := c.conn.Read(awaitMemory, c.onMessage); err != nil {
-			c.lockAndDrop(c.site.clientEnded(err))
+			c.lockAndDrop(c.site.clientEnded(err, c.leaving))
 			return
 		}
 	}
@@ -71,6 +73,10 @@ func (c *client) read() {
 
 func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	e, err := parse(kind, data, checkCommand)
+	if e.Type == typeLeaving && c.atSite() {
+		c.leaving = true
+		return
+	}
 	if err == nil && c.raw {
 		_, _, err = protocol.RawMessage(e.Payload)
 	}

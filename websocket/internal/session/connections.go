@@ -56,9 +56,13 @@ func (c cause) refusesCredentials() bool {
 	return response{status: c.Code - protocol.CloseRefusedBase}.refused()
 }
 
+func (c cause) marker() transcript.Entry {
+	return transcript.Marker(protocol.Envelope{Reason: c.Reason, Code: c.Code, Detail: c.Detail}, time.Now())
+}
+
 // mark records a loss marker.
 func (c *connections) mark(why cause) {
-	c.markers = append(c.markers, transcript.Marker(protocol.Envelope{Reason: why.Reason, Code: why.Code, Detail: why.Detail}, time.Now()))
+	c.markers = append(c.markers, why.marker())
 }
 
 // markLost records the pending marker, if there is one.

@@ -102,8 +102,8 @@ func (h *holder) Review() {
 	h.setAway(wait <= 0)
 	if h.away {
 		absence := min(time.Since(h.leftAt), time.Since(h.askedAt.Add(heartbeat)))
-		untilSilent := time.Until(h.backend.LastMessage().Add(h.HoldGrace))
-		wait = max(h.HoldGrace-absence, min(untilSilent, h.MaxHoldTime-absence))
+		untilSilent := time.Until(h.backend.LastMessage().Add(h.holdGrace()))
+		wait = max(h.holdGrace()-absence, min(untilSilent, h.MaxHoldTime-absence))
 	}
 	switch {
 	case wait > 0:

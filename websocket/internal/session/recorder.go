@@ -172,11 +172,11 @@ func (r *recorder) record() bool {
 			r.fullSince, r.retryAt = time.Time{}, time.Time{}
 		}
 		r.tracker.Stored(edits)
-		r.chargeVisitor(b.Entries, receipt)
 		r.updateQueued(b, receipt)
 		r.publish(b, receipt, claimed)
 	}
 	r.tracker.ObserveReceipt(b.Swap, receipt)
+	r.chargeVisitor(b.Entries, receipt, r.tracker.Current())
 	return true
 }
 

@@ -133,7 +133,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 		s.startRenewals(state.Epoch)
 	}
 	if !after.IsZero() {
-		s.bypass.ReportLoss(protocol.ReasonStoreUnavailable) // in place of the replay
+		s.bypass.ReportLoss(cause{Reason: protocol.ReasonStoreUnavailable}) // in place of the replay
 	}
 	s.backend.Start(ticket, s.Resumes)
 	if !s.raw {

@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -29,6 +30,10 @@ type Site struct {
 	// Commands means that the client gets the commands too.
 	Commands bool
 }
+
+// typeLeaving announces that a page unloads, so the end of its socket is final. The browser's close code, 1001, cannot show that,
+// because a proxy that reloads sends it too.
+const typeLeaving protocol.Type = "leaving"
 
 // connectionLost ends a socket with Site.OneConnection, after its loss marker. The code tells any client not to reconnect.
 var connectionLost = ending{
@@ -71,8 +76,11 @@ func (e *env) join(host string) *scheduler.Ticket {
 }
 
 // clientEnded is the function of that name with the rules of a site. A browser may also close with 3000 to 3999.
-func (s Site) clientEnded(err error) ending {
+func (s Site) clientEnded(err error, leaving bool) ending {
 	e := clientEnded(err)
+	if leaving && e.clientClose == nil {
+		e.clientClose = &websocket.CloseError{Code: websocket.StatusGoingAway}
+	}
 	if closed, ok := errors.AsType[websocket.CloseError](err); ok && s.Dialer != nil && closed.Code >= 3000 {
 		e.clientClose = &closed
 	}
@@ -82,12 +90,20 @@ func (s Site) clientEnded(err error) ending {
 	return e
 }
 
+// holdGrace is longer by default for a site's unnamed session. Its page announces its departure, and cannot recover from the history.
+func (e *env) holdGrace() time.Duration {
+	if e.atSite() && !e.site.Named && e.MaxHoldTime > 0 {
+		return max(e.HoldGrace, e.MaxHoldTime/2)
+	}
+	return e.HoldGrace
+}
+
 // chargeVisitor counts a recorded batch against the visitor's share of the store.
-func (e *env) chargeVisitor(entries []transcript.Entry, r transcript.Receipt) {
-	if e.site.Transcripts == nil {
+func (e *env) chargeVisitor(entries []transcript.Entry, r transcript.Receipt, c connections) {
+	if e.site.Transcripts == nil || r.Conflict {
 		return
 	}
-	g := sitesession.Growth{Entries: int64(len(entries)), Retained: int64(r.Newest + 1 - r.Oldest), MaxBytes: r.MaxBytes}
+	g := sitesession.Growth{Entries: int64(len(entries)), Retained: int64(r.Newest + 1 - r.Oldest), MaxBytes: r.MaxBytes, Live: c.Holder != ""}
 	for i := range entries {
 		g.Bytes += int64(replay.Size(&entries[i]))
 	}

@@ -51,6 +51,16 @@ func TestUnfoundSessionGoesToAHomeOfAnEarlierRelease(t *testing.T) {
 	}
 }
 
+func TestSiteSessionAvoidsAnEarlierRelease(t *testing.T) {
+	s := New(Config{NodeID: "new", Members: Alone{}, Regions: Alone{}})
+	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}}
+	for i := range 20 {
+		if to, err := s.routeUnfound(handshake{session: strconv.Itoa(i), atSite: true}, members, nil); to.member != "new" {
+			t.Errorf("session %d: got %+v and %v", i, to, err)
+		}
+	}
+}
+
 func TestStormSharesRoundsAndWaitsOnceForAFrozenMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var requests atomic.Int64

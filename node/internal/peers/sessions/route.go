@@ -40,6 +40,8 @@ type handshake struct {
 	epoch   uint64 // of the transcript that the client resumes, or 0
 	// inRegion means that another region has sent it, so it must not leave this one.
 	inRegion bool
+	// atSite means that it has arrived at a route's port, whose sessions an earlier release cannot serve.
+	atSite bool
 	// named means that a site's page has named the session, which a reload opens without a cursor in any region.
 	named bool
 }
@@ -64,8 +66,8 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 		return nil, err
 	}
 	params := r.URL.Query()
-	named := sitesession.FromContext(r.Context()) != nil && sitesession.IsNamed(params)
-	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(params), found == foundRegion, named})
+	atSite := sitesession.FromContext(r.Context()) != nil
+	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(params), found == foundRegion, atSite, atSite && sitesession.IsNamed(params)})
 	switch {
 	case err != nil || to.member == s.NodeID:
 		return nil, err
@@ -151,7 +153,7 @@ func (s *Service) findRoute(h handshake) (route, error) {
 // routeUnfound decides about a session whose transcript no place has reported. A known session waits for every place that may have
 // it. Any other is probably new, so it waits only for its home.
 func (s *Service) routeUnfound(h handshake, members, regions answers) (route, error) {
-	home := s.homeAmong(members.where(s.mayBeHome), h.session)
+	home := s.homeAmong(members.where(func(a answer) bool { return s.mayBeHome(a) && (!h.atSite || !a.earlier) }), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):

@@ -97,6 +97,9 @@ func (w *world) backend(rw http.ResponseWriter, r *http.Request) {
 	conn.SetReadLimit(-1)
 	if refusal != 0 {
 		time.Sleep(50 * time.Millisecond) // a lookup in the database
+		if r.URL.Query().Has("explain") {
+			conn.Write(w.t.Context(), websocket.MessageText, []byte("please log in"))
+		}
 		conn.Close(websocket.StatusCode(refusal), "log in")
 	}
 	for w.serveMessage(conn, login) {
@@ -106,7 +109,7 @@ func (w *world) backend(rw http.ResponseWriter, r *http.Request) {
 func (w *world) serveMessage(conn *websocket.Conn, login string) bool {
 	ctx := w.t.Context()
 	_, data, err := conn.Read(ctx)
-	if code := websocket.CloseStatus(err); code >= 3000 {
+	if code := websocket.CloseStatus(err); code >= 3000 || code == websocket.StatusGoingAway && login == "leaving" {
 		data = fmt.Append(nil, "closed ", int(code))
 	} else if err != nil {
 		return false

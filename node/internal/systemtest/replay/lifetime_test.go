@@ -110,6 +110,29 @@ func TestCloseCodeOfAPageReachesItsBackend(t *testing.T) {
 	})
 }
 
+func TestBackendLearnsAtOnceThatAPageHasUnloaded(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.Node("a", site())
+		b := w.open(n, visit{id: uuid(1), login: "leaving"}).expect("connected")
+		b.conn.Close(websocket.StatusGoingAway, "") // a proxy that reloads
+		b = b.resume(n).expect("connected")
+		w.check(b.conn.Write(w.t.Context(), websocket.MessageText, []byte(`{"type":"leaving"}`)))
+		b.send("draft")
+		b.conn.Close(websocket.StatusGoingAway, "")
+		w.expectReceived("leaving: draft", "leaving: closed 1001")
+	})
+}
+
+func TestQuietSocketOutlastsMinutesWithoutANetwork(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.Node("a", site())
+		b := w.open(n, visit{id: uuid(1)}).expect("connected")
+		b.conn.CloseNow()
+		time.Sleep(4 * time.Minute)
+		b.resume(n).expect("connected").say("back")
+	})
+}
+
 // Each node in turn is the route's owner, whose restart must not cut the connections of the others.
 func TestAnswersOutlastTheRestartOfAnyNode(t *testing.T) {
 	run(t, func(w *world) {

@@ -44,7 +44,7 @@ func TestOthersCannotReadOrDriveASessionAtAnyNode(t *testing.T) {
 func TestRevokedLoginReadsNothing(t *testing.T) {
 	run(t, func(w *world) {
 		nodes := w.cluster("a", "b", "c")
-		for _, v := range []visit{{id: "chat-42"}, {id: uuid(1), params: "aqueduct_named=true&aqueduct_on_gap=message"}} {
+		for _, v := range []visit{{id: "chat-42", params: "aqueduct_on_gap=message"}, {id: uuid(1), params: "aqueduct_named=true&aqueduct_on_gap=message"}} {
 			v.login = "ada"
 			w.revoke("ada", 0)
 			resumed := w.open(nodes[0], v).expect("connected").say("secret").visit
@@ -58,6 +58,31 @@ func TestRevokedLoginReadsNothing(t *testing.T) {
 		}
 		// Leaving out the parameter skips the check only for another transcript.
 		w.open(nodes[0], visit{id: uuid(1), login: "ada"}).expect("connected", "loss backend_closed 1008")
+	})
+}
+
+func TestPageThatIsClosedAfterTheUpgradeGetsOnlyWhatADirectSocketWould(t *testing.T) {
+	run(t, func(w *world) {
+		n, chat := w.Node("a", site()), visit{id: "chat-42", login: "ada", path: "/chat?explain"}
+		ada := w.open(n, chat).expect("connected").say("secret")
+		w.revoke("ada", int(websocket.StatusPolicyViolation))
+		w.open(n, chat).expect("unrecorded", "connected", "please log in", "loss backend_closed 1008", "close 4502")
+		ada.expect("nothing")
+	})
+}
+
+// A site that has forgotten login_cookie may name its sessions after rooms, whose UUIDs all members know.
+func TestUUIDWithoutALoginBelongsToItsBrowser(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.Node("a", site())
+		from := func(browser, login string) visit {
+			return visit{id: uuid(1), login: login, params: "aqueduct_named=true&aqueduct_client_key=" + browser}
+		}
+		w.open(n, from("first", "")).expect("connected").say("secret")
+		w.open(n, from("second", "")).expect("connected")
+		w.open(n, from("first", "")).expect("secret")
+		w.open(n, from("first", "ada")).expect("connected").say("on any device")
+		w.open(n, from("second", "ada")).expect("on any device")
 	})
 }
 

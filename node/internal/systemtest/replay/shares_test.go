@@ -49,6 +49,7 @@ func TestOneVisitorCannotFillTheStore(t *testing.T) {
 		n := w.Node("a", site(), func(c *node.Config) { c.DBMaxBytes = 32 << 20 })
 		chat := visit{id: "chat-42", login: "ada"}
 		w.open(n, chat).expect("connected").say("kept")
+		neighbour := w.open(n, visit{id: uuid(100), machine: "eve.test"}).expect("connected").say("hello")
 		for i := range 24 {
 			b := w.open(n, visit{id: uuid(i), login: strconv.Itoa(i), machine: "eve.test"}).expect("connected")
 			b.send("size 500000")
@@ -59,5 +60,6 @@ func TestOneVisitorCannotFillTheStore(t *testing.T) {
 			w.t.Errorf("%d transcripts of 0.5 MB are left, with a quota of 4 MB", got)
 		}
 		w.open(n, chat).expect("kept")
+		neighbour.say("still connected")
 	})
 }
