@@ -87,7 +87,7 @@ func TestViaRelaysThe503OfAFleetThatIsDown(t *testing.T) {
 
 func TestOnlyAModelCallThatChangesNothingMovesAfterABare503(t *testing.T) {
 	const prompt = `{"model":"m","input":"hello","messages":[{"role":"user","content":"hello"}]}`
-	for path, want := range map[string]int{"chat/completions": 200, "embeddings": 200, "threads/runs": 503} {
+	for path, want := range map[string]int{"chat/completions": 200, "embeddings": 200, "threads/runs": 503, "responses": 503, "messages": 503} {
 		playSpill(t, threeRegions(), func(t *testing.T, s *spillFleet) {
 			s.answer("ord", nodetest.Status(http.StatusServiceUnavailable))
 			s.answer("iad", nodetest.Status(http.StatusServiceUnavailable))

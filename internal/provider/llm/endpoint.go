@@ -40,10 +40,11 @@ func RunsModel(method, rawURL string, namesModel func() bool) bool {
 	}
 }
 
-// StartsWork reports whether a request that runs a model may create something that runs on at the server, such as an agent's run or a video.
+// StartsWork reports whether a request that runs a model may do more at the server, such as start an agent's run or a video.
+// Responses and Messages can call MCP tools there.
 func StartsWork(rawURL string) bool {
 	_, action := splitAction(rawURL)
-	return action == "runs" || action == "submit_tool_outputs" || action == "interactions" || action == "generations"
+	return slices.Contains([]string{"runs", "submit_tool_outputs", "interactions", "generations", "responses", "messages"}, action)
 }
 
 // onlyNamesModel reports whether an endpoint of Ollama or llama.cpp concerns a model without running it.
