@@ -58,6 +58,7 @@ func (a *attempt) send() (*http.Response, error) {
 			return nil, err
 		}
 	}
+	a.client.dialer.resume(a.url, via)
 	if to, ok := endpointOf(a.url); ok && !via.forward && !a.request.WebSocket {
 		a.transport = nil
 		if resp, err := a.sendHTTP1(to); !errors.Is(err, errUseHTTP2) {

@@ -40,6 +40,7 @@ type dialer struct {
 	batches sync.Pool // of *bytes.Buffer, so that an idle connection's writeBatcher holds no buffer
 
 	shortage atomic.Pointer[shortage] // the latest
+	paused   sync.Map                 // by host name, the func that starts its lookup; see resume
 
 	mu     sync.Mutex
 	conns  map[*conn]connEnds

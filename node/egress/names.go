@@ -1,11 +1,15 @@
 package egress
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -14,23 +18,28 @@ import (
 // therefore looks up the names in use again, and retires the connections to addresses that have left. A retired connection finishes
 // its requests and gets no more. The next dial resolves the name and passes the guard like any other.
 //
-// A name is in use from its second request on, because the first has just resolved it. An idle connection causes no lookups.
+// A name is in use from its second request on, because the first has just resolved it. An idle connection causes no lookups. The
+// first request after a pause makes up for them before it takes a connection.
 
 const (
 	// lookupInterval is the time between two lookups of a name. The resolver does not report a record's TTL.
 	lookupInterval = 5 * time.Second
 	// retireAfter is how many lookups in a row must lack a connection's address. Some names return another part of a large set each time.
 	retireAfter = 3
+	// maxLookupWait is how long requests wait for the lookup after a pause. A slower one takes effect when it ends.
+	maxLookupWait = 50 * time.Millisecond
 )
 
-// name is a host name with recent connections. dialer.mu guards its fields, except used.
+// name is a host name with recent connections. dialer.mu guards its fields, except the atomic ones.
 type name struct {
-	used atomic.Bool // a request has dialed it again or reused a connection since the latest lookup
+	used    atomic.Bool // a request has dialed it again or reused a connection since the latest lookup
+	resumed atomic.Bool // a request has caused a lookup, which replaces the next one
 
 	host      string
 	conns     map[*conn]int // how many lookups in a row have lacked the connection's address
 	addresses []netip.Addr  // of the latest successful lookup, or else of the first connection
 	failing   bool          // the resolver has failed at the latest lookup
+	skipped   int           // lookups left out since the latest; each counts as if it had the result of the next
 	dialedAt  time.Time
 	timer     *time.Timer
 }
@@ -49,34 +58,65 @@ func (d *dialer) follow(c *conn, host string) {
 	} else {
 		n.used.Store(true)
 	}
+	if len(n.conns) == 0 {
+		n.skipped = 0
+		d.paused.Delete(nameKey(host))
+	}
 	c.name, n.conns[c], n.dialedAt = n, 0, c.created
 }
 
-// refresh looks a name up if that is due, and retires connections. A failed lookup retires none.
+// refresh looks a name up if that is due, and otherwise counts its pause.
 func (d *dialer) refresh(n *name) {
 	start := time.Now()
-	var gone []*conn
 	d.mu.Lock()
-	if n.used.Swap(false) || n.needsLookup() {
+	defer d.mu.Unlock()
+	if resumed := n.resumed.Swap(false); n.used.Swap(false) && !resumed || n.needsLookup() {
 		d.mu.Unlock()
-		ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
-		found, err := d.lookup(ctx, n.host)
-		cancel()
+		d.lookUp(n)
 		d.mu.Lock()
-		if n.failing = resolverFailed(err); err == nil && len(found) > 0 {
-			gone = n.update(found)
-		}
+	} else if n.skipped++; len(n.conns) == 0 {
+		d.paused.Delete(nameKey(n.host)) // the next dial resolves it
+	} else if n.skipped == retireAfter {
+		d.paused.Store(nameKey(n.host), sync.OnceValue(func() context.Context {
+			n.resumed.Store(true)
+			wait, done := context.WithTimeout(d.ctx, maxLookupWait)
+			go func() { d.lookUp(n); done() }()
+			return wait
+		}))
 	}
 	if unused := len(n.conns) == 0 && start.Sub(n.dialedAt) >= idleConnTimeout; unused || d.closed {
 		delete(d.names, n.host)
 	} else {
 		n.timer.Reset(lookupInterval - time.Since(start))
 	}
+}
+
+// lookUp resolves a name, and retires connections. A failed lookup retires none.
+func (d *dialer) lookUp(n *name) {
+	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+	found, err := d.lookup(ctx, n.host)
+	cancel()
+	var gone []*conn
+	d.mu.Lock()
+	if n.failing = resolverFailed(err); err == nil && len(found) > 0 {
+		gone = n.update(found)
+	}
+	n.skipped = 0
 	d.mu.Unlock()
 	for _, c := range gone {
 		c.retire()
 	}
+	d.paused.Delete(nameKey(n.host))
 }
+
+// resume looks up the name that a request will connect to, if it has paused for long enough to have moved. Concurrent requests share the wait.
+func (d *dialer) resume(to *url.URL, via proxyHop) {
+	if lookUp, ok := d.paused.Load(nameKey(cmp.Or(via.proxy, to).Hostname())); ok {
+		<-lookUp.(func() context.Context)().Done()
+	}
+}
+
+func nameKey(host string) string { return strings.TrimSuffix(strings.ToLower(host), ".") }
 
 // needsLookup reports whether a name must be looked up even without a request: the latest lookup has failed or has lacked a connection's
 // address, or the client cannot see a connection's requests.
@@ -95,7 +135,7 @@ func (n *name) update(found []netip.Addr) (gone []*conn) {
 	for c := range n.conns {
 		remote := c.remoteIP()
 		listed := slices.ContainsFunc(found, func(ip netip.Addr) bool { return ip.WithZone("").Unmap() == remote })
-		if n.conns[c]++; listed && !c.retired.Load() {
+		if n.conns[c] += 1 + n.skipped; listed && !c.retired.Load() {
 			n.conns[c] = 0
 		}
 		if n.conns[c] >= retireAfter {

@@ -22,6 +22,7 @@ type memZone struct {
 
 	mu      sync.Mutex
 	answer  func() (address string, err error)
+	delay   time.Duration // of a lookup
 	hosts   map[string]*memHost
 	stops   []func()
 	dials   int
@@ -43,6 +44,10 @@ func (z *memZone) counts() (dials, lookups int) {
 }
 
 func (z *memZone) lookup(context.Context, string) ([]netip.Addr, error) {
+	z.mu.Lock()
+	delay := z.delay
+	z.mu.Unlock()
+	time.Sleep(delay)
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.lookups++
@@ -112,7 +117,11 @@ func eachZonePath(t *testing.T, cfg Config, test func(t *testing.T, z *memZone, 
 				c := client(t, cfg)
 				z.point(oldAddress)
 				test(t, z, func(path string) (string, error) {
-					_, body, err := fetch(t.Context(), c, request("POST", base+path, "x"))
+					r := request("POST", base+path, "x")
+					if path == "/safe" { // over HTTP/1.1, a POST avoids a connection that has long been idle
+						r = request("GET", base+path, "")
+					}
+					_, body, err := fetch(t.Context(), c, r)
 					return body, err
 				})
 				for _, stop := range z.stops {
@@ -219,14 +228,38 @@ func TestIdleConnectionCausesNoLookups(t *testing.T) {
 	})
 }
 
-func TestQuietNameIsFollowedAfterItsNextRequest(t *testing.T) {
+func TestQuietNameIsFollowedInTime(t *testing.T) {
 	eachZonePath(t, Config{}, func(t *testing.T, z *memZone, post func(string) (string, error)) {
-		steadily(t, time.Millisecond, oldAddress, post)
-		z.point(newAddress)
-		time.Sleep(time.Minute)
-		steadily(t, time.Millisecond, "", post)
-		time.Sleep(16 * time.Second)
-		steadily(t, time.Second, newAddress, post)
+		get := func(string) (string, error) { return post("/safe") }
+		from, to := oldAddress, newAddress
+		for _, pause := range []time.Duration{time.Minute, 21 * time.Second, 14 * time.Second, 9 * time.Second} {
+			z.point(from)
+			steadily(t, time.Millisecond, from, get)
+			z.point(to)
+			time.Sleep(pause)
+			steadily(t, 20*time.Second-pause, "", get)
+			steadily(t, time.Second, to, get)
+			from, to = to, from
+		}
+	})
+}
+
+func TestSparseCallerKeepsItsConnectionAndOutrunsASlowResolver(t *testing.T) {
+	eachZonePath(t, Config{}, func(t *testing.T, z *memZone, post func(string) (string, error)) {
+		for _, delay := range []time.Duration{0, 0, 3 * time.Second} {
+			z.mu.Lock()
+			z.delay = delay
+			z.mu.Unlock()
+			start := time.Now()
+			_, _ = post("/safe")
+			if _, err := post("/safe"); err != nil || time.Since(start) > min(delay, 50*time.Millisecond) {
+				t.Errorf("with a lookup of %v, two requests took %v: %v", delay, time.Since(start), err)
+			}
+			time.Sleep(31 * time.Second)
+		}
+		if dials, _ := z.counts(); dials != 1 {
+			t.Errorf("%d connections", dials)
+		}
 	})
 }
 
