@@ -57,7 +57,7 @@ func (p *connPool) enqueue(to endpoint, w waiter) bool {
 		return false
 	}
 	switch h := p.hostEntry(to); {
-	case !h.http2UsedAt.IsZero():
+	case time.Since(h.http2UsedAt) < idleConnTimeout: // nothing renews the refusal of onlyHTTP1
 		w <- grant{err: errUseHTTP2}
 	case len(h.idle) > 0:
 		w <- grant{conn: p.popIdle(h), idle: true}
@@ -97,6 +97,8 @@ func (h *hostConns) resolveAll(err error) {
 func (p *connPool) dialFor(ctx context.Context, w waiter, to endpoint, host string, transport *http.Transport) {
 	c, secure, err := p.dialTLS(ctx, to)
 	switch {
+	case errors.Is(err, errUseHTTP2):
+		p.markHTTP2(to)
 	case err != nil:
 		p.resolve(to, w, grant{err: err})
 	case secure.ConnectionState().NegotiatedProtocol == http2.NextProtoTLS:

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -89,5 +90,32 @@ func TestUploadToASiteAvoidsTheSharedConnection(t *testing.T) {
 				t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 			}
 		}
+	}
+}
+
+// Like nghttpd, the server completes a handshake without a protocol and then closes the connection. Tomcat also selects none, but serves it.
+func TestSiteThatClosesHTTP1ConnectionsKeepsHTTP2(t *testing.T) {
+	var handshakes atomic.Int64
+	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	srv.EnableHTTP2 = true
+	srv.Config.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			handshakes.Add(1)
+		} else if c.(*tls.Conn).ConnectionState().NegotiatedProtocol == "" {
+			_ = c.Close()
+		}
+	}
+	srv.StartTLS()
+	t.Cleanup(srv.Close)
+	to := client(t, Config{TLS: srv.Client().Transport.(*http.Transport).TLSClientConfig})
+	for range 5 {
+		r := request("POST", srv.URL, strings.Repeat("x", 4000))
+		r.HangUp, r.Cancel = new(hangup.Watch), ignoredHangUp{}
+		if status, _, err := fetch(t.Context(), to, r); status != 200 {
+			t.Errorf("status %d, error %v", status, err)
+		}
+	}
+	if handshakes.Load() != 2 {
+		t.Errorf("%d handshakes, want one for each protocol", handshakes.Load())
 	}
 }

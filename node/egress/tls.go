@@ -1,10 +1,13 @@
 package egress
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"slices"
 
@@ -50,7 +53,21 @@ func (p *connPool) dialTLS(ctx context.Context, to endpoint) (*conn, *tls.Conn, 
 		}
 		return nil, nil, err
 	}
+	if to.onlyHTTP1 && secure.ConnectionState().NegotiatedProtocol == "" && !servesHTTP1(ctx, secure, to.address) {
+		_ = c.Close()
+		return nil, nil, errUseHTTP2
+	}
 	return c, secure, nil
+}
+
+// servesHTTP1 reports whether a server that has selected no protocol responds to OPTIONS * and keeps the connection. Tomcat does so,
+// without calling its application. nghttpd completes the same handshake, and then closes the connection.
+func servesHTTP1(ctx context.Context, c *tls.Conn, host string) bool {
+	stop := context.AfterFunc(ctx, func() { _ = c.NetConn().Close() })
+	_, _ = io.WriteString(c, "OPTIONS * HTTP/1.1\r\nHost: "+host+"\r\n\r\n") // after a failure, the read fails too
+	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(c, readBufferBytes)), nil)
+	served := err == nil && !resp.Close && resp.Body.Close() == nil // Close reads the rest
+	return stop() && served
 }
 
 // healthyTLS reports whether an idle TLS connection with a socket is open and has no complete record of data to read. It reads
