@@ -24,8 +24,8 @@ sglang:num_running_reqs{dp_rank="1",priority="",tp_rank="0"} 2.0
 sglang:num_queue_reqs{dp_rank="0",priority="0",tp_rank="0"} 3.0
 sglang:num_queue_reqs{dp_rank="0",priority="",tp_rank="0"} 3.0`, want: Load{Counted: true, Running: 18, Waiting: 3}},
 		"llama.cpp between two calls": {
-			metrics: "llamacpp:requests_processing 3\nllamacpp:requests_deferred 5\n", props: `{"total_slots":4}`,
-			want: Load{Counted: true, Running: 3, Waiting: 5, Slots: 4},
+			metrics: "llamacpp:requests_processing 3\nllamacpp:requests_deferred 5\nllamacpp:n_decode_total 1.2e+06\n", props: `{"total_slots":4}`,
+			want: Load{Counted: true, Running: 3, Waiting: 5, Slots: 4, Progress: 1200000},
 		},
 		"llama.cpp without metrics": {props: `{"total_slots":4}`, want: Load{Slots: 4}},
 		"values that are no counts": {metrics: "vllm:num_requests_running{} NaN\nvllm:num_requests_waiting{} -1\nsglang:num_queue_reqs"},

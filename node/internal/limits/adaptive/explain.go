@@ -13,7 +13,7 @@ type finding struct {
 	raised     bool // the base comes from RaiseTo
 
 	running, waiting int  // as the backend has reported
-	partial          bool // its reports have turned out to omit many calls
+	replicas         bool // its reports come from several servers
 }
 
 // point is the result of one measurement.
@@ -43,8 +43,8 @@ func (f finding) String() string {
 		return fmt.Sprintf("the backend was overloaded with %d in flight", f.rejectedAt)
 	case f.raised:
 		return "the backend has run nearly that many calls at once"
-	case f.partial:
-		return "the backend reported only a part of the calls, as one of several replicas would"
+	case f.replicas:
+		return "the backend has several replicas behind one address"
 	case f.waiting > 0:
 		return fmt.Sprintf("the backend reported %d calls running and %d waiting", f.running, f.waiting)
 	case f.running > 0:

@@ -23,11 +23,8 @@ const (
 	minSpare = 3
 	// peakMemory is how long the most running requests count as the server's capacity.
 	peakMemory = time.Minute
-
-	// Counts agree with the node's own if they cover fullCoverage of its requests. A mean below partialCoverage shows several replicas.
-	fullCoverage, partialCoverage = 0.8, 0.65
-	// coverageReports is about how many reports that mean spans.
-	coverageReports = 4
+	// replicaMemory is how long a fall of the progress counter is evidence of several replicas.
+	replicaMemory = 10 * time.Minute
 )
 
 // WithSpare returns the limit for a server that runs n requests. The spare ones keep it busy, and show whether it can run more.
@@ -48,20 +45,18 @@ type reports struct {
 	peak   int
 	peakAt time.Time
 
-	coverage float64 // moving average of the part of the node's requests that the counts cover; 0 before the first
-	lowered  int     // the limit before reports last lowered it, or 0
+	progress int64        // of the latest report
+	fellAt   [2]time.Time // the last two times that it was lower than before, oldest first
 }
 
-// agree records the coverage of a load, and reports whether this and the recent ones agree with the node's own count. One replica
-// behind another balancer can have most of the requests by chance, but not for long.
-func (r *reports) agree(load modelapi.Load, inFlight int) bool {
-	if load.Running == 0 { // the server has yet to count
-		return false
+// fromReplicas records a load's progress, and reports whether several servers share the address. One server's counter falls only once, at
+// a restart. The counts cannot show replicas, because a balancer may pile all requests on one of them.
+func (r *reports) fromReplicas(load modelapi.Load, now time.Time) bool {
+	if load.Progress < r.progress {
+		r.fellAt = [2]time.Time{r.fellAt[1], now}
 	}
-	covered := min(float64(load.Running+load.Waiting)/float64(max(inFlight, 1)), 1)
-	r.coverage = cmp.Or(r.coverage, covered)
-	r.coverage += (covered - r.coverage) / coverageReports
-	return min(covered, r.coverage) >= fullCoverage
+	r.progress = load.Progress
+	return now.Sub(r.fellAt[0]) < replicaMemory
 }
 
 // wantsReports reports whether half of the limit is in use. That includes the queue which a doubling may have caused.
@@ -91,14 +86,18 @@ func (l *Limit) Report(load modelapi.Load, now time.Time) (next time.Duration) {
 	if !load.Counted {
 		l.raiseTo(load.Slots, finding{running: load.Slots})
 		r.retry = backoff.Next(r.retry, minReportRetry, maxReportRetry)
-		r.reading, r.retryAt = false, now.Add(r.retry)
+		r.reading, r.retryAt, r.progress = false, now.Add(r.retry), 0
 		return 0
 	}
 	growing := load.Running > r.peak+r.peak/8
 	if load.Running >= r.peak || now.Sub(r.peakAt) > peakMemory {
 		r.peak, r.peakAt = load.Running, now
 	}
-	l.applyCounts(load, growing)
+	if r.fromReplicas(load, now) && (load.Waiting > 0 || r.slots > 0) { // this replica's capacity is known, and there is at least one more
+		l.raiseTo(2*max(r.peak, r.slots), finding{replicas: true})
+	} else {
+		l.applyCounts(load, growing)
+	}
 	if growing || l.Value() > before+before/8 {
 		r.interval = 0
 	}
@@ -120,17 +119,10 @@ func (l *Limit) applyCounts(load modelapi.Load, growing bool) {
 		limit = 2 * load.Running
 	}
 	// Counts that omit many requests are old, or those of one replica behind another balancer. They can only show room.
-	complete := r.agree(load, l.inFlight)
-	if r.coverage < partialCoverage && l.last.waiting > 0 { // the limit rests on the queue of one replica
-		l.moveTo(max(r.lowered, l.baseValue()), finding{partial: true})
-		l.settled, r.lowered = false, 0
-	}
+	complete := load.Running > 0 && 4*(load.Running+load.Waiting) >= 3*l.inFlight
 	if load.Waiting == 0 || !complete || l.last.rejectedAt > 0 {
 		l.raiseTo(limit, finding{running: max(r.peak, r.slots)})
 		return
-	}
-	if limit < l.baseValue() {
-		r.lowered = l.baseValue()
 	}
 	l.moveTo(limit, finding{running: load.Running, waiting: load.Waiting})
 	l.plan.rest, l.settled = restWhenFull*(limit+minResponses), !growing

@@ -113,28 +113,49 @@ func TestSearchKeepsStatedSlots(t *testing.T) {
 	}
 }
 
-// Each call and each report reaches one of two replicas by chance. The first report shows one that has all the calls.
+// reportCalls fills the limit, and reports a llama.cpp server of four slots that has a share of the calls.
+func reportCalls(l *adaptive.Limit, share float64, progress int, now time.Time) {
+	var calls []adaptive.Ticket
+	for range l.Value() {
+		calls = append(calls, l.Start(now))
+	}
+	here := int(share * float64(len(calls)))
+	l.Report(modelapi.Load{Counted: true, Running: min(here, 4), Waiting: max(here-4, 0), Slots: 4, Progress: int64(progress)}, now)
+	for _, call := range calls {
+		l.Done(call, adaptive.Sample{}, now)
+	}
+}
+
+// Round robin can pile all calls on one replica for a long time, and most reports may come from that one. The first ones do here.
 func TestOneReplicaDoesNotSetTheLimitOfTwo(t *testing.T) {
-	const slots, reports = 4, 1000
 	l, now, random := new(adaptive.Limit), time.Unix(1, 0), rand.New(rand.NewPCG(1, 1))
-	low := 0
-	for i := range reports {
-		var calls []adaptive.Ticket
-		here := 0
-		for range l.Value() {
-			if calls = append(calls, l.Start(now)); i == 0 || random.IntN(2) == 0 {
-				here++
-			}
+	for i := range 4000 {
+		if share := min(0.5+random.Float64(), 1); i%20 == 19 {
+			reportCalls(l, 1-share, 1+i/2, now)
+		} else {
+			reportCalls(l, share, 100+i, now)
 		}
-		l.Report(modelapi.Load{Counted: true, Running: min(here, slots), Waiting: max(here-slots, 0), Slots: slots}, now)
-		if l.Value() < 2*slots {
-			low++
-		}
-		for _, call := range calls {
-			l.Done(call, adaptive.Sample{}, now)
+		if now = now.Add(time.Second / 2); i >= 40 && l.Value() != 8 {
+			t.Fatalf("after %d reports the limit is %d: %s", i, l.Value(), l.Explain())
 		}
 	}
-	if low > reports/50 {
-		t.Errorf("the limit was below the slots of both after %d of %d reports: %s", low, reports, l.Explain())
+	for i := range 1300 { // one replica is left
+		now = now.Add(time.Second / 2)
+		reportCalls(l, 1, 5000+i, now)
+	}
+	if l.Value() != 4 {
+		t.Errorf("with one replica left, the limit is %d: %s", l.Value(), l.Explain())
+	}
+}
+
+func TestRestartIsNoSecondReplica(t *testing.T) {
+	l, now := new(adaptive.Limit), time.Unix(1, 0)
+	for i := range 300 { // it restarts every 50 s, once too quickly for a report to fail
+		if now = now.Add(time.Second / 2); i == 200 {
+			l.Report(modelapi.Load{}, now)
+		}
+		if reportCalls(l, 1, 1+i%100, now); l.Value() != 4 {
+			t.Fatalf("after %d reports the limit is %d: %s", i, l.Value(), l.Explain())
+		}
 	}
 }
