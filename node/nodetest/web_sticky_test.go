@@ -172,6 +172,7 @@ func TestStickyVisitorsLeaveADeadCopyAndReturn(t *testing.T) {
 			if failed, _ := s.visitAsNew(30); failed > 1 {
 				t.Errorf("%d visitors have failed beside a copy with the status %d", failed, status)
 			}
+			time.Sleep(10 * time.Second)
 			s.wantBackendsUp(1)
 			repaired.Store(true)
 			time.Sleep(time.Second)
@@ -204,4 +205,45 @@ func TestStickyVisitorsStayIfTheRootFailsAtEveryCopy(t *testing.T) {
 			s.wantBackendsUp(2)
 		}
 	}, siteInFile(t, twoStickySites))
+}
+
+func TestStickySessionsMoveOnlyFromACopyThatStaysDead(t *testing.T) {
+	for name, c := range map[string]struct {
+		status int
+		works  func(r *http.Request, second int) bool
+		moved  bool
+	}{
+		"a restart":           {502, func(_ *http.Request, second int) bool { return second >= 8 }, false},
+		"a long overload":     {503, func(r *http.Request, second int) bool { return second >= 15 || second%5 == 4 && r.Method == "GET" }, false},
+		"a death":             {502, func(*http.Request, int) bool { return false }, true},
+		"a death behind root": {502, func(r *http.Request, _ int) bool { return r.URL.Path == "/" }, true},
+	} {
+		play(t, func(t *testing.T, s *stage) {
+			began := time.Now()
+			defer serveHTTP(t, s.Fleet, "a.test", func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/login" {
+					w.Header().Set("Set-Cookie", "session=1")
+				}
+				failUnless("a", c.status, func(r *http.Request) bool {
+					return r.URL.Path == "/login" || c.works(r, int(time.Since(began).Seconds()))
+				})(w, r)
+			})()
+			defer s.serveSessions("b")()
+			var cookies []string
+			for i := range 10 {
+				login := s.visitAs(fmt.Sprint("user-", i), "/login").wait()
+				ours, _, _ := strings.Cut(login.header.Values("Set-Cookie")[1], ";")
+				cookies = append(cookies, ours+"; home="+login.body[:1])
+			}
+			moved := false
+			for i := 0; time.Since(began) < 16*time.Second; i++ {
+				got := s.callPort("GET", fmt.Sprint("/page/", i), "X-Aqueduct-User-Id", fmt.Sprint("user-", i%10), "Cookie", cookies[i%10]).wait()
+				moved = moved || got.body == "b home=a"
+				time.Sleep(100 * time.Millisecond)
+			}
+			if moved != c.moved {
+				t.Errorf("after %s, moved is %t", name, moved)
+			}
+		}, siteInFile(t, twoStickySites))
+	}
 }

@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -38,6 +39,16 @@ func newCheck(pool string, m *member, call *sampleCall) *check {
 	return &check{
 		pool: pool, target: job.PoolTarget(pool), member: m, address: m.address, backend: m.backend, listPath: m.discovery.path, call: call,
 	}
+}
+
+// peerChecks returns checks of a few other local backends that are up. The caller holds Registry.mu.
+func (p *pool) peerChecks(id string, m *member, now time.Time) (peers []*check) {
+	for _, i := range rand.Perm(len(p.members)) {
+		if other := p.members[i]; other != m && other.isLocalBackend() && other.up(now) && len(peers) < maxPeers {
+			peers = append(peers, newCheck(id, other, nil))
+		}
+	}
+	return peers
 }
 
 // sampleCall is what a check borrows from a client's call. It is kept only in memory, and only until the check has succeeded.

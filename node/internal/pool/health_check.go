@@ -24,6 +24,8 @@ type checkState struct {
 	// rootSuspect is set if a rootCheck is wanted. It does not start before rootDueAt.
 	rootSuspect bool
 	rootDueAt   time.Time
+	// The failures of a sticky member since its latest success.
+	rootFailures, callFailures failureStreak
 }
 
 // trackUnanswered adds a plain call to those that the checks protect. The caller holds Registry.mu.

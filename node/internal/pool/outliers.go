@@ -114,7 +114,7 @@ func (p *pool) withoutFailing(members []*member, call *placement.Call, now time.
 	if p.outliers.Calm(now) || !p.comparesMembers(call) {
 		return members
 	}
-	return withoutAvoided(members, now, func(m *member) bool { return m.failing(now) })
+	return withoutAvoided(members, now, func(m *member) bool { return m.failing(now) && !m.holdsSession(call) })
 }
 
 // steer returns the members that a call prefers to its candidates, or nil. It waits for none of them, so a slow member still gets the

@@ -88,8 +88,8 @@ func (l *lease) judge(f feedback, refusal modelapi.Refusal, out *dispatch.Outcom
 func (l *lease) record(f *feedback, out *dispatch.Outcome, now time.Time) (evict bool) {
 	l.recordForSubject(f, now)
 	l.recordForUser(f, now)
-	if f.keepsUsers {
-		l.suspectRoot()
+	if l.pool.sticky {
+		l.recordSticky(f, out, now)
 	}
 	if f.verdict == success {
 		l.member.hold.Respond()

@@ -1,20 +1,32 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/healthcheck"
+	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/stickycookie"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
+
+// deadTime is how long a member must fail without a success before it loses the users whose cookie names it. A restart or a burst is shorter.
+const deadTime = 10 * time.Second
+
+// failureStreak is the time from the first to the latest of consecutive failures. The zero value has none.
+type failureStreak struct{ first, latest time.Time }
+
+func (s *failureStreak) add(now time.Time) { s.first, s.latest = cmp.Or(s.first, now), now }
+
+func (s *failureStreak) showsDeath() bool { return s.latest.Sub(s.first) >= deadTime }
 
 // setSticky records which pools have a route with sticky.
 func (r *Registry) setSticky(table routing.Table) {
@@ -29,8 +41,8 @@ func (r *Registry) setSticky(table routing.Table) {
 }
 
 // stickyCandidates narrows a call's candidates to the member of its user. Unlike a session, the user waits while that member is busy.
-// The user's cookie decides, or else a rendezvous hash, which gives the same result on every node. All candidates stay if no
-// local one works.
+// The user's cookie decides, or else a rendezvous hash, which gives the same result on every node. The hash avoids a member whose root
+// fails. All candidates stay if no local one works.
 func stickyCandidates(candidates []*member, want worker.Choice, now time.Time) []*member {
 	working := cheapest(filter(candidates, func(m *member) bool {
 		testable := !m.awaitsProbe() && !m.health.probing && m.health.cooldownLeft(now) == 0
@@ -44,6 +56,7 @@ func stickyCandidates(candidates []*member, want worker.Choice, now time.Time) [
 			working = named
 		}
 	}
+	working = filterOrAll(working, func(m *member) bool { return m.checks.rootFailures.first.IsZero() })
 	hash := fnv.New64a()
 	_, _ = hash.Write([]byte(want.Call.User))
 	user, best := hash.Sum64(), 0
@@ -70,36 +83,52 @@ func (l *lease) keepsUsers(f *feedback, out *dispatch.Outcome) bool {
 	return l.pool.sticky && isWeb && (f.verdict == failure || f.verdict == outage) && connected && !f.down && !f.abandoned
 }
 
-// suspectRoot asks for a rootCheck of a member without a health path. The caller holds Registry.mu.
-func (l *lease) suspectRoot() {
-	if m := l.member; m.static && m.backend.HealthPath == "" {
-		m.checks.rootSuspect = true
+// holdsSession reports whether a call's cookie names the member, and that has not failed for deadTime.
+func (m *member) holdsSession(call *placement.Call) bool {
+	return call.StickyCookie != "" && stickycookie.TagIn(call.StickyCookie) == m.tag && !m.checks.callFailures.showsDeath()
+}
+
+// recordSticky follows the failures of a sticky member, and asks for a rootCheck if it has no health path. The caller holds Registry.mu.
+func (l *lease) recordSticky(f *feedback, out *dispatch.Outcome, now time.Time) {
+	m, checks := l.member, &l.member.checks
+	if f.keepsUsers && m.static && m.backend.HealthPath == "" {
+		checks.rootSuspect = true
 		l.registry.wakeChecks()
+	}
+	switch {
+	case l.sampleTime(out) == outlier.Failed:
+		checks.callFailures.add(now)
+	case out.Status >= http.StatusOK && out.Status < http.StatusMultipleChoices: // a proxy may redirect without the application
+		checks.callFailures = failureStreak{}
+		if !checks.rootFailures.first.IsZero() {
+			checks.rootFailures = failureStreak{now, now}
+		}
 	}
 }
 
-// rootCheck returns a check that marks a member as down if its root fails twice while another member's works. A root that fails everywhere
-// is a broken page or a maintenance, and moves nobody. The caller holds r.mu.
+// rootCheck returns a check that repeats while a member's root fails and another member's works. After deadTime it marks the member as
+// down. A root that fails everywhere is a broken page or a maintenance, and moves nobody. The caller holds r.mu.
 func (r *Registry) rootCheck(id string, p *pool, m *member, started time.Time) func(context.Context) {
-	m.checks.rootSuspect, m.checks.rootDueAt = false, started.Add(minProbeInterval)
-	own := newCheck(id, m, nil)
-	var others []*check
-	for _, i := range rand.Perm(len(p.members)) {
-		if other := p.members[i]; other != m && other.isLocalBackend() && other.up(started) && len(others) < maxPeers {
-			others = append(others, newCheck(id, other, nil))
-		}
-	}
+	m.checks.rootSuspect, m.checks.rootDueAt = !m.checks.rootFailures.first.IsZero(), started.Add(minProbeInterval)
+	own, others := newCheck(id, m, nil), p.peerChecks(id, m, started)
 	return func(ctx context.Context) {
 		passes := func(c *check) bool { return r.checkHealth(ctx, c, listTimeout).OK() }
 		fails := func() bool { // a member that times out may only be busy
 			result := r.checkHealth(ctx, own, listTimeout)
 			return result == healthcheck.Failed || result == healthcheck.Unreachable
 		}
-		if len(others) == 0 || !fails() || !slices.ContainsFunc(others, passes) || !fails() {
-			return
-		}
+		failsAlone := len(others) > 0 && fails() && slices.ContainsFunc(others, passes)
 		r.finish(own, func(m *member, now time.Time) {
-			m.checks.failed = true
+			if !failsAlone || m.health.down() {
+				m.checks.rootFailures = failureStreak{}
+				return
+			}
+			if m.checks.rootFailures.add(now); !m.checks.rootFailures.showsDeath() {
+				m.checks.rootSuspect = true
+				time.AfterFunc(minProbeInterval, r.wakeChecks)
+				return
+			}
+			m.checks.failed, m.checks.rootFailures = true, failureStreak{}
 			m.health.fail(false, started, now)
 			r.scheduleProbe(m, failedCall{}, now)
 		})
