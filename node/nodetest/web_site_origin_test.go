@@ -135,3 +135,34 @@ func TestRefusedHealthCheckCausesAWarningBeforeTheFirstVisit(t *testing.T) {
 		}
 	})
 }
+
+func TestStaticHostDoesNotHideTheFailureOfOneCopy(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *stage) {
+		broken := map[string]*atomic.Bool{"a.test": {}, "b.test": {}}
+		for name, isBroken := range broken {
+			defer serveHTTP(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
+				if r.Host == name {
+					w.WriteHeader(http.StatusBadRequest)
+				} else if r.Host == "shop.example" && isBroken.Load() {
+					w.WriteHeader(http.StatusInternalServerError)
+				}
+			})()
+		}
+		s.visitShop(5)
+		c := s.dialPort()
+		defer c.Close()
+		fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: static.example\r\n\r\n")
+		c.next()
+		for _, step := range []struct {
+			a, b bool
+			up   float64
+		}{{true, false, 1}, {false, false, 2}, {true, true, 2}, {false, false, 2}, {false, true, 1}} {
+			broken["a.test"].Store(step.a)
+			broken["b.test"].Store(step.b)
+			time.Sleep(7 * time.Second)
+			if s.wantBackendsUp(step.up); !step.a && !step.b {
+				s.visitShop(1)
+			}
+		}
+	})
+}

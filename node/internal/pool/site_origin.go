@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,7 +16,7 @@ import (
 
 // Many sites serve only their own host name, or redirect all that is not HTTPS. If a backend refuses or redirects a health request, the node
 // therefore tries the host and the scheme of a request that the site has served. It keeps them for all backends while they do better.
-// A host may be one tenant's, so a server error counts only if another host gets no page either.
+// A host may be one tenant's, so a server error at all backends counts only if another host gets no page either.
 
 const (
 	// originRetry is how long an origin that has done no better is not tried again.
@@ -31,6 +32,8 @@ type origin struct{ host, scheme string }
 type site struct {
 	served  atomic.Pointer[origin] // of the latest request that was served
 	earlier atomic.Pointer[origin] // of the latest one for another host
+	// suspended is the origin that was replaced because of its server errors. It is adopted again once it is served.
+	suspended atomic.Pointer[origin]
 
 	mu             sync.Mutex // guards the fields below
 	adopted, tried origin
@@ -52,6 +55,9 @@ func (r *Registry) siteOf(target string) *site {
 // NoteServed records that a target has served a request with its client's host and scheme.
 func (r *Registry) NoteServed(target, host, scheme string) {
 	s := r.siteOf(target)
+	if o := s.suspended.Load(); o != nil && o.host == host && s.suspended.CompareAndSwap(o, nil) {
+		s.adopt(*o)
+	}
 	if latest := s.served.Load(); latest == nil || *latest != (origin{host, scheme}) {
 		s.served.Store(&origin{strings.Clone(host), strings.Clone(scheme)})
 		if latest != nil && latest.host != host {
@@ -90,17 +96,19 @@ func reachOf(out *dispatch.Outcome) reach {
 func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Call) (dispatch.Outcome, pace.Signal) {
 	s := r.siteOf(c.target)
 	current := s.current()
-	keepsOwnHost := !strings.HasPrefix(c.address, "http://") || c.backend.APIKey != "" || c.hop != nil
-	if keepsOwnHost {
+	if c.keepsOwnHost() {
 		current = origin{}
 	}
 	out, sig := r.send(ctx, c, current.applyTo(request))
-	if reached := reachOf(&out); reached != unexplained && reached != reachedPage && !keepsOwnHost {
-		if other, ok := s.alternative(current, reached, time.Now()); ok {
+	if reached := reachOf(&out); reached != unexplained && reached != reachedPage && !c.keepsOwnHost() {
+		other, ok := s.alternative(current, reached, time.Now())
+		if ok && (reached != failedPage || !r.passesAtPeer(ctx, c, current.applyTo(request))) {
 			retried, retriedSig := r.send(ctx, c, other.applyTo(request))
 			if further := reachOf(&retried); further > reached && further != unexplained {
 				out, sig = retried, retriedSig
-				s.adopt(other)
+				if s.adopt(other); reached == failedPage {
+					s.suspended.Store(&origin{current.host, current.scheme})
+				}
 			}
 		}
 	}
@@ -113,6 +121,26 @@ func (r *Registry) sendAsSite(ctx context.Context, c *check, request dispatch.Ca
 			"target", c.target, "status", out.Status, "advice", advice)
 	}
 	return out, sig
+}
+
+func (c *check) keepsOwnHost() bool {
+	return !strings.HasPrefix(c.address, "http://") || c.backend.APIKey != "" || c.hop != nil
+}
+
+// passesAtPeer reports whether another backend serves a health request, so that a failure is the fault of c's backend.
+func (r *Registry) passesAtPeer(ctx context.Context, c *check, request dispatch.Call) bool {
+	var peers []*check
+	r.update(c.pool, func(p *pool, now time.Time) { peers = p.peerChecks(c.pool, c.member, now) })
+	return slices.ContainsFunc(peers, func(peer *check) bool {
+		if peer.keepsOwnHost() {
+			return false
+		}
+		if request.URL != "" { // a health path is relative to the host
+			peer.address = job.TargetOf(peer.address)
+		}
+		out, _ := r.send(ctx, peer, request)
+		return reachOf(&out) == reachedPage
+	})
 }
 
 func (o origin) applyTo(request dispatch.Call) dispatch.Call {
