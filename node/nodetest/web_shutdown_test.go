@@ -168,12 +168,12 @@ func (s *stage) keepCalling(method, path string, headers ...string) <-chan *viaC
 }
 
 func TestLongPollsDoNotKeepThePortClosed(t *testing.T) {
-	for _, slots := range []int{0, 7} {
+	for slots, path := range map[int]string{0: "/poll/%d?wait=12", 7: "/poll/%d?wait=12", 8: "/12s?transport=polling&t=%d"} {
 		play(t, func(t *testing.T, s *stage) {
 			defer serveHTTP(t, s.Fleet, "web.test", slowSite)()
 			var polls []<-chan *viaCall
 			for range 3 {
-				polls = append(polls, s.keepCalling("GET", "/poll/%d?wait=12"))
+				polls = append(polls, s.keepCalling("GET", path))
 				time.Sleep(3 * time.Second)
 			}
 			if refused, stopped := s.stopUnderLoad(); stopped-refused > time.Second {

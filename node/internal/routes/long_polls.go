@@ -16,12 +16,15 @@ import (
 // pollTime is how long a response must take to begin for its request to count as a long poll.
 const pollTime = 5 * time.Second
 
+// maxNoNews is the size in bytes beyond which a body is a result.
+const maxNoNews = 256
+
 var (
 	// pollURL matches a URL that asks for a wait: in a segment of its path, in its last one, or in a parameter.
 	pollURL = regexp.MustCompile(`(?i)[/=_-](long)?poll(ing)?([/?&]|$)|/(events|(get)?updates|_?changes|sync|subscribe|listen)/?(\?|$)|` +
 		`[?&](wait|watch|timeout)\w*=`)
-	// noNews matches the body of a poll that has timed out: nothing, or little more than an empty list.
-	noNews = regexp.MustCompile(`^\s*(\{\}|null|[^\[]{0,64}\[\][^\[]{0,64})?\s*$`)
+	// noNews matches the body of a poll that has timed out: nothing, or JSON whose lists are all empty.
+	noNews = regexp.MustCompile(`^\s*(null|\[\s*\]|\{([^\[]|\[\s*\])*)?\s*$`)
 )
 
 // longPolls lets a stopping node end the long polls that would keep it running behind closed ports.
@@ -68,7 +71,7 @@ func (r *webRequest) notePoll(began time.Time, resp *relay.Response) {
 	if endpoint == "" || time.Since(began) < pollTime {
 		return
 	}
-	if looksLikePoll(r.request.URL, resp) {
+	if looksLikePoll(r.traffic.Target, resp) { // the request's own URL has lost its query
 		r.service.polls.waited.Store(slowRequest{r.request.UserID, endpoint}, nil)
 	}
 }
@@ -78,7 +81,8 @@ func looksLikePoll(rawURL string, resp *relay.Response) bool {
 	if strings.HasPrefix(resp.Header.Get("Content-Disposition"), "attachment") {
 		return false
 	}
-	return pollURL.MatchString(rawURL) || resp.Stream == nil && noNews.Match(resp.Body)
+	small, compressed := resp.Stream == nil && len(resp.Body) <= maxNoNews, resp.Header.Get("Content-Encoding") != ""
+	return pollURL.MatchString(rawURL) || small && (compressed || noNews.Match(resp.Body))
 }
 
 // endsAsPoll reports whether EndLongPolls applies to the request.
