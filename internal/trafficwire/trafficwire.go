@@ -62,14 +62,13 @@ type Counts struct {
 	Sent     int64 `json:"sent"`     // that have reached a backend
 	GaveUp   int64 `json:"gave_up"`  // whose client has left after at least a second without a response
 	Rejected int64 `json:"rejected"` // by the node, at one of its limits
-	// Delayed and WaitSeconds cover the other requests: those that have waited at least a second, at the node or inside a backend,
-	// and the sum of all waits at the node.
+	// Delayed and WaitSeconds cover the other requests: those that have waited at least a second, and the sum of all waits.
 	Delayed     int64   `json:"delayed"`
 	WaitSeconds float64 `json:"wait_seconds"`
 
 	BackendSeconds float64 `json:"backend_seconds"`
-	// BackendWaitSeconds estimates the part of BackendSeconds that the delayed requests have waited inside a backend.
-	BackendWaitSeconds float64 `json:"backend_wait_seconds,omitzero"`
+	// SlowestSeconds is the longest time that a backend took to begin a response. It leaves out model calls and known long polls.
+	SlowestSeconds float64 `json:"slowest_seconds,omitzero"`
 	// UnsentSeconds estimates the backend time of the requests that gave up or were rejected before they were sent.
 	UnsentSeconds float64 `json:"unsent_seconds"`
 }
@@ -83,7 +82,7 @@ func (c *Counts) Add(other *Counts) {
 	c.Delayed += other.Delayed
 	c.WaitSeconds += other.WaitSeconds
 	c.BackendSeconds += other.BackendSeconds
-	c.BackendWaitSeconds += other.BackendWaitSeconds
+	c.SlowestSeconds = max(c.SlowestSeconds, other.SlowestSeconds)
 	c.UnsentSeconds += other.UnsentSeconds
 }
 
@@ -96,9 +95,4 @@ func (c *Counts) MeanCost() float64 { return c.BackendSeconds / float64(max(c.Se
 // MeanWait returns the wait in seconds of a request that has neither given up nor been rejected.
 func (c *Counts) MeanWait() float64 {
 	return c.WaitSeconds / float64(max(c.Requests-c.GaveUp-c.Rejected, 1))
-}
-
-// MeanBackendWait is MeanWait for the wait inside a backend.
-func (c *Counts) MeanBackendWait() float64 {
-	return c.BackendWaitSeconds / float64(max(c.Requests-c.GaveUp-c.Rejected, 1))
 }

@@ -201,7 +201,7 @@ func TestSummaryFollowsAStallInsideTheBackend(t *testing.T) {
 		visit(30)
 		s.wantSummary("requests at the backend", "keeps up")
 		visit(6)
-		s.wantSummary("inside the backend", "keeps up")
+		s.wantSummary("and up to 30.0 s", "keeps up")
 		visit(10)
 		s.wantSummary("keeps up again", "overloaded")
 	})
@@ -217,4 +217,24 @@ func TestSummaryShowsARecoveryWithinSeconds(t *testing.T) {
 		time.Sleep(12 * time.Second) // the last requests take 4 s
 		s.wantSummary("The last minute had 144 requests", "overloaded")
 	}, ownPort(node.Route{URLs: "http://web.test", MaxConcurrent: 4, TrustedProxies: "0.0.0.0/0"}))
+}
+
+func TestSlowResponsesAloneAreNoOverload(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 4096}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+			cost, _ := time.ParseDuration(r.Header.Get("X-Cost"))
+			time.Sleep(cost)
+		})()
+		for _, cost := range []string{"50ms", "50ms", "4s"} {
+			for range 12 {
+				s.callPort("GET", "/panel", "X-Cost", cost)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		time.Sleep(10 * time.Second)
+		s.wantSummary("and up to 4.0 s", "overloaded")
+		if lines := linesWith(s.node, "overload started"); len(lines) > 0 {
+			t.Errorf("the log has %q", lines)
+		}
+	})
 }

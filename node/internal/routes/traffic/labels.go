@@ -42,7 +42,6 @@ type label struct {
 	text  string
 	users []string // up to publicUsers
 	cost  meanCost
-	own   ownTime
 }
 
 // of returns the label of a request's kind.

@@ -60,17 +60,14 @@ type Recorder struct {
 	lifetime trafficwire.Counts
 	labels   labels
 	overload overload
-
-	quick, quickPages quickRequests
 }
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
 func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
-	agent := useragent.Name(q.UserAgent)
+	agent, counts := useragent.Name(q.UserAgent), q.counts()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	label := r.labels.of(q)
-	counts := q.counts(r.backendWait(q, &label.own, now))
 	switch {
 	case q.Sent:
 		label.cost.add(counts.BackendSeconds)
@@ -90,18 +87,21 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 	return label.text, r.overload.note(&counts, now)
 }
 
-func (q *Request) counts(backendWait time.Duration) trafficwire.Counts {
+func (q *Request) counts() trafficwire.Counts {
 	c := trafficwire.Counts{Requests: 1, BackendSeconds: q.Work.Seconds()}
 	if q.Sent {
 		c.Sent = 1
+	}
+	if q.Kind != nil { // a model call is slow by nature
+		c.SlowestSeconds = min(q.Response, q.Work).Seconds()
 	}
 	switch {
 	case q.Rejected:
 		c.Rejected = 1
 	case q.Left && q.Wait+q.Work >= longWait:
 		c.GaveUp = 1
-	case q.Wait+backendWait >= longWait:
-		c.Delayed, c.WaitSeconds, c.BackendWaitSeconds = 1, q.Wait.Seconds(), backendWait.Seconds()
+	case q.Wait >= longWait:
+		c.Delayed, c.WaitSeconds = 1, q.Wait.Seconds()
 	default:
 		c.WaitSeconds = q.Wait.Seconds()
 	}

@@ -14,8 +14,8 @@ func summary(r *trafficwire.Route) string {
 	minute := &r.LastMinute
 	if r.OverloadedSince == 0 {
 		text := fmt.Sprintf("%s %s. %s", r.Name, describeState(r, time.Now()), describeRequests(minute))
-		if cost := minute.MeanCost(); cost >= longWait.Seconds() {
-			text += fmt.Sprintf(" The backend took %.1f s for a request.", cost)
+		if isSlow(minute) {
+			text += fmt.Sprintf(" The backend took %.2f s on average, and up to %.1f s.", minute.MeanCost(), minute.SlowestSeconds)
 		}
 		return text
 	}
@@ -31,8 +31,7 @@ func summary(r *trafficwire.Route) string {
 	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
 	if v := &r.Visits; v.Requests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Browsers asked for %s: %s.", plural(v.Requests, "page"), describeOutcomes(v)))
-		// A short wait alone would suggest that visitors fare well.
-		if cost := (v.BackendSeconds - v.BackendWaitSeconds) / float64(max(v.Sent, 1)); cost >= longWait.Seconds() {
+		if cost := v.MeanCost(); cost >= longWait.Seconds() { // a short wait alone would suggest that visitors fare well
 			sentences = append(sentences, fmt.Sprintf("The backend took another %.1f s for such a page.", cost))
 		}
 	}
@@ -41,6 +40,9 @@ func summary(r *trafficwire.Route) string {
 	}
 	return strings.Join(sentences, " ")
 }
+
+// isSlow reports whether a backend has responded so late that it may have a queue. The node cannot tell that from slow work or a long poll.
+func isSlow(c *trafficwire.Counts) bool { return c.SlowestSeconds >= 3*longWait.Seconds() }
 
 // describeState describes a route that is not overloaded.
 func describeState(r *trafficwire.Route, now time.Time) string {
@@ -54,10 +56,12 @@ func describeState(r *trafficwire.Route, now time.Time) string {
 		return fmt.Sprintf("has %d waiting", r.Waiting)
 	case r.InFlight > 0 && latest.Requests == 0:
 		return fmt.Sprintf("has %s at the backend", plural(int64(r.InFlight), "request"))
-	case !hasTrouble(&r.LastMinute):
+	case !hasTrouble(&r.LastMinute) && !isSlow(&r.LastMinute):
 		return "keeps up"
-	case latest.Requests > 0 && !hasTrouble(&latest.Counts):
+	case latest.Requests > 0 && !hasTrouble(&latest.Counts) && !isSlow(&latest.Counts):
 		return "keeps up again"
+	case !hasTrouble(&r.LastMinute):
+		return "has no queue at the node"
 	}
 	return "has had delays"
 }
@@ -90,8 +94,8 @@ func describeOutcomes(c *trafficwire.Counts) string {
 		parts = append(parts, fmt.Sprintf("the node rejected %d", c.Rejected))
 	}
 	waited := fmt.Sprintf("waited %.2f s on average", c.MeanWait())
-	if c.BackendWaitSeconds > 0 {
-		waited = fmt.Sprintf("waited %.2f s at the node and about %.2f s inside the backend on average", c.MeanWait(), c.MeanBackendWait())
+	if isSlow(c) {
+		waited = fmt.Sprintf("waited %.2f s at the node on average", c.MeanWait())
 	}
 	switch {
 	case len(parts) == 0:

@@ -56,10 +56,10 @@ components:
         sent: {type: integer, format: int64, description: Those that have reached a backend.}
         gave_up: {type: integer, format: int64, description: Those whose client has left after at least a second without a response.}
         rejected: {type: integer, format: int64, description: Those that the node has rejected at one of its limits.}
-        delayed: {type: integer, format: int64, description: "The other requests that have waited at least a second, at the node or inside a backend."}
-        wait_seconds: {type: number, format: double, description: The sum of the waits at the node of those that have neither given up nor been rejected.}
+        delayed: {type: integer, format: int64, description: The other requests that have waited at least a second.}
+        wait_seconds: {type: number, format: double, description: The sum of the waits of those that have neither given up nor been rejected.}
         backend_seconds: {type: number, format: double}
-        backend_wait_seconds: {type: number, format: double, description: The estimated part of `backend_seconds` that was a wait. Absent if it is 0.}
+        slowest_seconds: {type: number, format: double, description: The longest time that a backend took to begin a response. Absent if it is 0.}
         unsent_seconds: {type: number, format: double, description: The estimated backend time of those that were not sent.}
     TrafficRow:
       allOf:
