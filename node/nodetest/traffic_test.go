@@ -238,3 +238,19 @@ func TestSlowResponsesAloneAreNoOverload(t *testing.T) {
 		}
 	})
 }
+
+func TestVisitorWhoLeavesAnUnnamedPollDoesNotGiveUp(t *testing.T) {
+	playFile(t, `routes: {api: {listen: ":3000", url: http://web.test}}`, func(t *testing.T, s *stage) {
+		defer serveHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/" {
+				time.Sleep(20 * time.Second)
+			}
+		})()
+		for range 20 {
+			time.AfterFunc(3*time.Second, s.callPort("GET", "/messages").hangUp)
+			time.Sleep(time.Second)
+		}
+		time.Sleep(25 * time.Second)
+		s.wantSummary("20 requests: none gave up", "overloaded")
+	})
+}

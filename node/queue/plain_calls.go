@@ -286,7 +286,9 @@ func (t *target) endPlain(turn *Turn, s *pace.Signal, now time.Time) {
 		all.tree.End(&c.Call, 0, false, false, now)
 		return
 	}
-	c.work += result.Work
+	if !result.MayBePoll {
+		c.work += result.Work
+	}
 	served := s.Status >= http.StatusContinue && s.Status < http.StatusBadRequest
 	all.tree.End(&c.Call, t.plainCost(turn.place, result.Work), served, !turn.abandoned, now)
 	if served && !turn.abandoned {

@@ -57,6 +57,8 @@ type Result struct {
 	kinds.Measurement
 	// Work is the part of the duration that the call is thought to have cost the backend.
 	Work time.Duration
+	// MayBePoll is set if the client has left a call that looks like a long poll. Its Work counts, because it may be a slow page.
+	MayBePoll bool
 }
 
 // Describe sets what a backend's table knows about the call.

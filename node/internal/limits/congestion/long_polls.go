@@ -46,6 +46,13 @@ func (p *polls) finds(c *Call, now time.Time) bool {
 	return found
 }
 
+// mayBeLeftPoll reports whether an abandoned call has lingered as its kind does, without any sign of a queue.
+func (p *Plain) mayBeLeftPoll(c *Call) bool {
+	k := c.kind
+	lingered := c.Result.Took > pollTime && (k.usual == 0 || k.usual > pollTime) && !c.Computes && !k.polls.holdsWorker
+	return c.gone && lingered && !c.late && !p.suspect && p.limit.state == open && k.limit.state == open
+}
+
 // expose follows a late ping for which no other call has ended. If a supposed poll has ended since the given time, just before the ping's
 // response, that had a worker. expose returns its kind, or nil.
 func (p *polls) expose(since time.Time) *kindState {

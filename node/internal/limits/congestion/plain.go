@@ -200,6 +200,7 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 	c.Result = Result{Work: c.took(now)}
 	c.Result.Took, c.Result.Company = c.Result.Work, max(c.total, c.kin)
 	p.judge(c, o, now)
+	c.Result.MayBePoll = p.mayBeLeftPoll(c)
 	if limited := p.limit.state != open || c.kind.limit.state != open; c.late && !c.Result.Rebase && c.Result.Company > 1 {
 		c.Result.Waited = limited || c.lane == short
 	}
