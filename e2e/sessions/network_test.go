@@ -24,7 +24,9 @@ type network struct {
 func (n *network) start(t *testing.T, addr string, resets bool) string {
 	return serveTCP(t, func(phone net.Conn) {
 		defer phone.Close()
-		if n.offline.Load() {
+		// A connection begins with its first byte. Chromium opens spare ones, and a reload would wait on a dead one for good.
+		first := make([]byte, 1)
+		if _, err := phone.Read(first); err != nil || n.offline.Load() {
 			return
 		}
 		moved, _ := n.movedTo.Load().(string)
@@ -33,6 +35,7 @@ func (n *network) start(t *testing.T, addr string, resets bool) string {
 			return
 		}
 		defer site.Close()
+		_, _ = site.Write(first) // the relays notice a failure
 		began := n.changes.Load()
 		alive := func() bool { return n.changes.Load() == began }
 		go n.relay(site, phone, alive)
