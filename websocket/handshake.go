@@ -108,7 +108,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 		s.shared.Metrics.Reconnects.Add(1)
 	}
 	sess.OnClientLeft = func() { s.vacate(place) }
-	sess.Resumes, sess.OnUnrecorded = q.resumes(), s.onUnrecorded(q)
+	sess.Returning, sess.OnUnrecorded = q.resumes(), s.onUnrecorded(q)
 	sess.Start(client, after, state, ticket, func() { s.release(place) })
 	s.occupy(place, sess)
 	return true, nil

@@ -27,7 +27,7 @@ const noPings = 10 * 365 * 24 * time.Hour
 type siteRequest struct {
 	*sitesession.Site
 	named, oneConnection, commands bool
-	// shutOut means that the backend has closed the check, so the socket gets only that connection.
+	// shutOut means that the backend has closed the login check. The socket gets that connection's messages, and no history.
 	shutOut bool
 }
 

@@ -23,11 +23,11 @@ const stableTime = 5 * time.Second
 
 // Start begins to connect. The ticket is nil if the session follows another. The other methods in this file run in the goroutine
 // that dials, and take the monitor themselves.
-func (b *backend) Start(ticket *scheduler.Ticket, resumes bool) {
+func (b *backend) Start(ticket *scheduler.Ticket, returning bool) {
 	b.dialing = true
 	b.mon.Spawn(func() {
 		if b.raw {
-			ticket = b.follower.Follow(ticket, b.target.Host, resumes)
+			ticket = b.follower.Follow(ticket, b.target.Host, returning)
 		}
 		b.connect(ticket, 0)
 	})
@@ -189,7 +189,7 @@ func (b *backend) detach(err error, failures int) {
 	}
 	why := cause{Reason: reason}
 	if clean && b.raw {
-		why = cause{Reason: protocol.ReasonBackendClosed, Code: int(closed.Code), Detail: closed.Reason}
+		why = closedBy(closed)
 	}
 	b.bypass.ReportLoss(why)
 	if b.site.OneConnection && !b.life.Ending() {

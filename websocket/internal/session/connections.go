@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/coder/websocket"
+
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -54,6 +56,10 @@ type cause struct {
 // refusesCredentials reports whether the close code is 4401 or 4403, after which a client may return with other credentials.
 func (c cause) refusesCredentials() bool {
 	return response{status: c.Code - protocol.CloseRefusedBase}.refused()
+}
+
+func closedBy(frame websocket.CloseError) cause {
+	return cause{Reason: protocol.ReasonBackendClosed, Code: int(frame.Code), Detail: frame.Reason}
 }
 
 func (c cause) marker() transcript.Entry {

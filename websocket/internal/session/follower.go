@@ -29,10 +29,10 @@ type follower struct {
 
 // Follow shares the holder's backend connection until there is no holder. It then makes this session the holder and returns
 // a ticket for host, or nil if the session has ended. The given ticket may be nil. The caller must not hold the monitor.
-func (f *follower) Follow(ticket *scheduler.Ticket, host string, resumes bool) *scheduler.Ticket {
+func (f *follower) Follow(ticket *scheduler.Ticket, host string, returning bool) *scheduler.Ticket {
 	f.mon.Lock()
 	defer f.mon.Unlock()
-	f.attached = resumes
+	f.attached = returning
 	for !f.life.Ending() && !f.holder.Active() && !f.bypass.Active() {
 		c := f.tracker.Current()
 		switch {

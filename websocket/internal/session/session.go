@@ -53,8 +53,8 @@ type Target struct {
 type Session struct {
 	// OnClientLeft is called when the client's socket is closed and the session continues. It must be set before Start.
 	OnClientLeft func()
-	// Resumes means that the client has had an earlier socket. It must be set before Start.
-	Resumes bool
+	// Returning means that the client has had an earlier socket. It must be set before Start.
+	Returning bool
 	// OnUnrecorded, if set before Start, lets the session continue without the store. It must not block, and returns a channel that
 	// is closed once MarkSpan has succeeded.
 	OnUnrecorded func(Span) (marked <-chan struct{})
@@ -135,7 +135,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 	if !after.IsZero() {
 		s.bypass.ReportLoss(cause{Reason: protocol.ReasonStoreUnavailable}) // in place of the replay
 	}
-	s.backend.Start(ticket, s.Resumes)
+	s.backend.Start(ticket, s.Returning)
 	if !s.raw {
 		s.client.ReportMaybeExecuted(state.Unanswered...)
 	}

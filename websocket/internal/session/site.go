@@ -75,7 +75,8 @@ func (e *env) join(host string) *scheduler.Ticket {
 	return e.Scheduler.Join(host)
 }
 
-// clientEnded is the function of that name with the rules of a site. A browser may also close with 3000 to 3999.
+// clientEnded returns the ending for a read error. A site's backend must get each close that it would get directly, which includes 3000
+// to 3999, unless other tabs may still use its connection.
 func (s Site) clientEnded(err error, leaving bool) ending {
 	e := clientEnded(err)
 	if leaving && e.clientClose == nil {

@@ -65,7 +65,7 @@ func (t *tracker) RecordEnd(err error) {
 	case t.raw && t.life.Ending():
 		why.Reason = t.life.FirstCause()
 	case clean:
-		why = cause{Reason: protocol.ReasonBackendClosed, Code: int(closed.Code), Detail: closed.Reason}
+		why = closedBy(closed)
 	case errors.Is(err, errBadMessage):
 		why = cause{Reason: protocol.ReasonBackendProtocol, Detail: err.Error()}
 	}
