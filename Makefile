@@ -151,7 +151,7 @@ RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -cpu 1 -tags pebb
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
 RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
-	./node/internal/{limits/{lending,targets},pool,relay/...,routes,upload} ./cluster ./websocket/{client,internal/...}
+	./node/internal/{limits/{lending,targets},pool,routes,routes/relay/...,web/upload} ./cluster ./websocket/{client,internal/...}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
 race: PACKAGES = $(CORES)
@@ -249,7 +249,7 @@ bench-overload: build ## Overload a simulated service directly, behind HAProxy a
 	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
 
 bench-sites: ## Play generated sites directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3, DISGUISE=1, CONTENDER=fifo, ONLY=Puma and VERBOSE=1.
-	go test -c -vet=off -o bin/sites.test ./node/internal/sites
+	go test -c -vet=off -o bin/sites.test ./node/internal/systemtest/sites
 	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
 		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) -only="$(ONLY)" | grep --line-buffered -vx PASS
 
@@ -261,7 +261,7 @@ bench-fleets: ## Play generated fleets through faults, and list the broken promi
 		$(VERBOSE:%=-verbose=%) $(HISTORY:%=-history=%)
 
 bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
-	go test -c -vet=off -o bin/sites.test ./node/internal/sites
+	go test -c -vet=off -o bin/sites.test ./node/internal/systemtest/sites
 	GOGC=400 bin/sites.test -test.run '^TestBenchModels$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) \
 		$(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/adapterhost"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/adapterhost"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 
 // addAdapters registers each adapter of Deps.Adapters as a feature.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/backup"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // checkpointer is a store that can copy itself while it is in use.

@@ -10,10 +10,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/drain"
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/load"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 

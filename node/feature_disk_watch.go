@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/diskstall"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
 )
 
 // backgroundSyncGrace is how long a busy disk may take for a sync that no call waits for.

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/aquifer-fleet/aquifer/internal/private"
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/downtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/downtime"
 )
 
 // downtimeFile holds the downtime.History of a node with routes.

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/drift"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // addDriftMonitor registers the comparison of the node's configuration with those of the other members.

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

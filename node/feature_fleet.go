@@ -9,10 +9,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet/diagnosis"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 
 // addFleet registers the routes under /fleet. A node without regions serves them too, because it may have a cluster.

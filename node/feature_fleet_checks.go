@@ -12,8 +12,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet/census"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet/diagnosis"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 )
 
 // checks returns this node's part of GET /fleet/health.

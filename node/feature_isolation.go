@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

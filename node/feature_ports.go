@@ -5,9 +5,9 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // RouteAddr returns the address of the port that a route has opened for Route.Listen, or nil if there is none.

@@ -8,8 +8,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // addReload registers POST /reload, and the check for a renewed certificate.

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/schema"
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/signing"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/schema"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 	"github.com/aquifer-fleet/aquifer/node/worker"

@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/traffic"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 )
 
 // addTrafficReport registers GET /traffic, which asks the other members for their part.

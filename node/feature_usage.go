@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // addUserLoads makes the limits of users cover the calls that run on other members and in other regions.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // Handler returns the HTTP handler of the node's API, the same that the API port serves. It may be called before Run.

@@ -23,12 +23,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/registry"
 )
 

@@ -25,6 +25,40 @@ const (
 
 const module = "github.com/aquifer-fleet/aquifer/"
 
+// subjects lists the folders of node/internal. Among them, a package may import its own folder and those before it.
+var subjects = []string{
+	"transport", "limits", "telemetry", "web", "models", "jobs", "routes", "pool", "batches", "peers", "httpapi", "settings", "systemtest",
+}
+
+// subjectOf returns the folder of node/internal that has the package, or "" if the package is elsewhere.
+func subjectOf(name string) string {
+	rest, internal := strings.CutPrefix(name, "node/internal/")
+	if !internal {
+		return ""
+	}
+	subject, _, _ := strings.Cut(rest, "/")
+	return subject
+}
+
+func TestSubjectsImportOnlyEarlierOnes(t *testing.T) {
+	for _, p := range packages(t) {
+		subject := subjectOf(p.name)
+		if subject == "" {
+			continue
+		}
+		position := slices.Index(subjects, subject)
+		if position < 0 {
+			t.Errorf("%s belongs in one of the folders %v", p.name, subjects)
+			continue
+		}
+		for _, imported := range p.imports {
+			if slices.Contains(subjects[position+1:], subjectOf(imported)) {
+				t.Errorf("%s must not import %s, because %s comes before %s", p.name, imported, subject, subjectOf(imported))
+			}
+		}
+	}
+}
+
 // layers lists the parts of the module from the bottom up. A package may import its own part and those before it. The longest
 // prefix decides which part a package is in.
 var layers = [][]string{
@@ -32,28 +66,30 @@ var layers = [][]string{
 	{"cluster", "registry", "websocket", "internal/valkeyscript/slottest", "internal/transcriptmove"},
 	{"redirect"},
 	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
-		"node/internal/tempfile", "node/internal/httpapi", "node/internal/l8/l8crypto", "node/internal/l8/discovery", "node/internal/l8/replay",
-		"node/internal/fence", "node/internal/hangup", "node/internal/issuers", "node/internal/waitreason", "node/internal/peers/exchange",
+		"node/internal/transport", "node/internal/httpapi", "node/internal/web/hangup", "node/internal/models/issuers",
+		"node/internal/jobs/l8/l8crypto", "node/internal/jobs/l8/discovery", "node/internal/jobs/l8/replay",
 		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath",
-		"node/internal/limits/congestion", "node/internal/limits/abandoned",
-		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/callclass"},
+		"node/internal/limits/congestion", "node/internal/limits/abandoned", "node/internal/limits/waitreason",
+		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/limits/callclass"},
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
-	{"node/internal/placement", "node/internal/promptcache", "node/internal/refusals", "node/internal/stall", "node/internal/oldnodes",
-		"node/internal/limits/userlimit", "node/internal/progress", "node/internal/isolation/mark", "node/internal/forwarded",
-		"node/internal/residency", "node/internal/upload", "node/internal/stickycookie"},
+	{"node/internal/routes/placement", "node/internal/peers/oldnodes", "node/internal/limits/userlimit", "node/internal/jobs/progress",
+		"node/internal/models/promptcache", "node/internal/models/refusals", "node/internal/models/stall", "node/internal/models/residency",
+		"node/internal/models/isolation/mark", "node/internal/web/forwarded", "node/internal/web/upload", "node/internal/web/stickycookie"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
-		"node/internal/usage", "node/internal/revocation", "node/internal/webrecords"},
-	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/relay/sink",
-		"node/internal/relay/buffers"},
-	{"node/worker", "node/internal/isolation", "node/internal/payload", "node/internal/limits/pauses"},
-	{"node/proxy", "node/internal/relay", "node/internal/routes", "node/internal/httpapi/auth", "node/internal/httpapi/transcripts"},
+		"node/internal/routes/revocation", "node/internal/web/webrecords"},
+	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/routes/relay/sink",
+		"node/internal/routes/relay/buffers"},
+	{"node/worker", "node/internal/models/isolation", "node/internal/jobs/payload", "node/internal/limits/pauses"},
+	{"node/proxy", "node/internal/routes", "node/internal/models/socketmeter", "node/internal/web/traffic", "node/internal/httpapi/auth",
+		"node/internal/httpapi/transcripts"},
 	{"node/internal/batches", "node/internal/httpapi/batchapi", "node/internal/httpapi/users"},
 	{"node/api", "node/adapter"},
-	{"node/internal"},
+	{"node/internal", "node/internal/transport/outbound", "node/internal/telemetry/load", "node/internal/httpapi/adapterhost",
+		"node/internal/httpapi/agentrpc", "node/internal/httpapi/fleet"},
 	{"node/internal/settings"},
 	{"node"},
 	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
-	{"cmd", "internal/harness", "node/internal/sites", "node/internal/systemtest"},
+	{"cmd", "internal/harness", "node/internal/systemtest"},
 }
 
 func layerOf(name string) (layer int) {
@@ -124,7 +160,8 @@ func TestPackageNamesAndDocs(t *testing.T) {
 		if p.doc == "" {
 			t.Errorf("%s has no package comment", p.name)
 		}
-		for part := range strings.SplitSeq(p.name, "/") {
+		// The folder node/internal/models is about calls to language models, and is no package.
+		for part := range strings.SplitSeq(strings.TrimPrefix(p.name, "node/internal/models/"), "/") {
 			if slices.Contains([]string{"util", "utils", "common", "helper", "helpers", "types", "models", "manager"}, part) {
 				t.Errorf("%s: name the package for what it does", p.name)
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 const adaToken = "the-user-token-of-ada"

@@ -16,7 +16,7 @@ import (
 	sdklog "github.com/a2aproject/a2a-go/v2/log"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 )
 
 // keepAliveInterval keeps proxies from closing the stream of a task that waits in a long queue.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

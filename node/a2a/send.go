@@ -9,7 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 )
 
 // maxContextIDBytes keeps task IDs short.

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

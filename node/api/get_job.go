@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
-	"github.com/aquifer-fleet/aquifer/node/internal/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

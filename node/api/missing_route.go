@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // missingRoute returns the HTTP route for an SDK whose base URL lacks /via/NAME. The error names the routes, so it requires a token,

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 const (

@@ -1,7 +1,7 @@
 package api
 
 import (
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

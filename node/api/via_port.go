@@ -4,9 +4,9 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // checkPortMark returns the request to serve for one with forwarded.Header. A client under /via/ cannot set that header, because it

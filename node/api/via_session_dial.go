@@ -12,8 +12,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httppipe"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // routeDialer returns site.Dial. A session reaches its backend as a client of the route, over a pipe, so that everything applies that

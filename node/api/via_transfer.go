@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 )
 
 // watchUpload returns a request that also ends if its upload breaks off. body may be nil. The caller must call end.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
 type noReadAhead struct{}

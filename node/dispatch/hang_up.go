@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 // hangUp returns the watch of a web request whose hang-up is passed on, or nil.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
 // errRejected stops the reading of a body that has turned out to be a rejection.

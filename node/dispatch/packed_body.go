@@ -6,7 +6,7 @@ import (
 
 	"github.com/klauspost/compress/s2"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/buffers"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/buffers"
 )
 
 // packedBlockBytes is how much of a body is compressed at a time.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 )
 
 // transfer is the exchange of a call with a sink.Transfer. It has a context and a timer of its own in place of a deadline, because its

@@ -33,7 +33,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 )
 
 // Config configures a Client. The zero value is usable.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 // exchange is one request and response on a pooled HTTP/1.1 connection. It also serves as the response's Body. The caller's

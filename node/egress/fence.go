@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 )
 
 // checkFence checks a host:port against a fence, which may be nil, as far as that is possible without a connection.

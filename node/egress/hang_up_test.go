@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 func watched(method, url, body string, w *hangup.Watch) Request {

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 // The server keeps the default window and returns each frame's credit, as Tomcat does.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 )
 
 // pin makes the connections to a host go to one of its addresses. See Request.Address.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 // workerHost gives each connection a worker until it is closed. A request takes the time in its query.

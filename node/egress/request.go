@@ -16,7 +16,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sends"
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 )
 
 // Request is an outgoing HTTP request. Do does not modify it.

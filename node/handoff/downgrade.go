@@ -3,7 +3,7 @@ package handoff
 import (
 	"errors"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/oldnodes"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/oldnodes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

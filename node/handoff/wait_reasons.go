@@ -3,7 +3,7 @@ package handoff
 import (
 	"encoding/base64"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

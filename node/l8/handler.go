@@ -9,7 +9,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 )
 
 // maxChallengeBytes limits the body of a challenge, which normally has about 300 bytes.

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 )
 
 // KeySource returns the public keys of the trusted senders. refresh is true if a delivery names a key that the previous call did

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/l8crypto"
-	"github.com/aquifer-fleet/aquifer/node/internal/l8/replay"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/replay"
 )
 
 // Config configures a Receiver.

@@ -16,8 +16,8 @@ import (
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/agents/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 )
 
 const (

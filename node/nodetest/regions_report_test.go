@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 

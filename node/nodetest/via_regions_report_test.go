@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
 )
 
 func TestFleetReportsTheCallsThatOtherRegionsHaveServed(t *testing.T) {

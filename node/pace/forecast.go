@@ -6,7 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 // Bottleneck is the limit that delays a backlog the longest. The zero Bottleneck means that no job waits.

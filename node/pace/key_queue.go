@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 // apiKey is a quota's owner at a metered target, with the flows that wait for it. Its quota.State decides when they may start.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 // One plain call may take a hundred times as long as another. While slots are scarce, it therefore costs the time for which it holds

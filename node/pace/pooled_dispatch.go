@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 // A job with a Price.Pooled also waits for a backend. It does so as the head of its key, so that the backends of one model are

@@ -6,7 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/patience"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 // Target decides when a target gets its next dispatch and which flow gets it. It combines a Budget with a fair queue. A flow

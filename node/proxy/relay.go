@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
 
 // Relay is a target's response on its way to the client.

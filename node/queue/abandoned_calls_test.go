@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )

@@ -3,7 +3,7 @@ package queue
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 

@@ -3,7 +3,7 @@ package queue
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // startPings sends the pings of the target's adaptive limit for as long as one is due. A pool does the same for its members. The caller

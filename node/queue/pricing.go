@@ -7,9 +7,9 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )

@@ -13,8 +13,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )

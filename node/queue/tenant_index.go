@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )

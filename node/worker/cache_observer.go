@@ -5,8 +5,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // cacheObserver returns the observer of the run's current request, or nil if nothing follows its prompt.

@@ -3,8 +3,8 @@ package worker
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/progress"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

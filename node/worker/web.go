@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/internal/hangup"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"

@@ -19,8 +19,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation"
-	"github.com/aquifer-fleet/aquifer/node/internal/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"

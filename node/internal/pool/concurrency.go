@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/keymask"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/keymask"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/healthcheck"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/healthcheck"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

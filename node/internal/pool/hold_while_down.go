@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/residency"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/residency"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )

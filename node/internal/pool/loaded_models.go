@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/residency"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/residency"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 

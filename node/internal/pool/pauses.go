@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // This file connects the members to package pauses, which decides which of them are paused.

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/stall"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
-	"github.com/aquifer-fleet/aquifer/node/internal/stall"
-	"github.com/aquifer-fleet/aquifer/node/internal/stickycookie"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/stickycookie"
 )
 
 // pool holds the members of one pool, sorted by ID. Picking a member takes linear time.

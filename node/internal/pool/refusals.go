@@ -7,8 +7,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
-	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/refusals"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // This file connects the members to package refusals, which has the policy.

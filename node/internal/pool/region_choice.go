@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // A call goes to another region in one of two ways:

@@ -7,7 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/stall"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/stall"
 )
 
 // This file connects the members to package stall, which has the policy. Only inference servers are watched, because a provider would

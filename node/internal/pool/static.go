@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
-	"github.com/aquifer-fleet/aquifer/node/internal/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 

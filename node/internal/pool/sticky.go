@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/healthcheck"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/pool/healthcheck"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/stickycookie"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/stickycookie"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )

@@ -3,7 +3,7 @@ package routes
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 )
 

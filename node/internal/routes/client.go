@@ -9,11 +9,11 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // Client is what a request says about its sender, above all how long that waits.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
-	"github.com/aquifer-fleet/aquifer/node/internal/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // checkHold reports whether the call waits under hold_while_down. Such a call may wait that much longer than max_wait, also

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
 
 func TestPollIsKnownByItsURLOrItsEmptyResponse(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/issuers"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

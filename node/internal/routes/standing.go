@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/traffic"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"

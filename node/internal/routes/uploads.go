@@ -6,7 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/payload"
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/traffic"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

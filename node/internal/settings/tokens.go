@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // minTokenBytes is the length below which a token gets a warning.

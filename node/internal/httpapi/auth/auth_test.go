@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // echo responds with the request's headers.

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 

@@ -3,8 +3,8 @@ package auth
 import (
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // exemptAdmin returns an admitted request to a route with isolate_users, marked if it has an admin token. On a node without tokens,

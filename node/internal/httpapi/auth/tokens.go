@@ -3,8 +3,8 @@ package auth
 import (
 	"crypto/sha256"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // Role is what a token allows.

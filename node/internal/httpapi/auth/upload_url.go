@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // Google's resumable upload starts with a request that returns a URL. The SDK sends the file there without its API key, and so without

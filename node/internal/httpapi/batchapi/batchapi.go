@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 )
 
 // API holds the dependencies of the handlers. It is immutable.

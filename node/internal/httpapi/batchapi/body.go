@@ -12,7 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 )
 
 // A transfer may take any time, but the client must send or take each chunkBytes within chunkTimeout.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 const prefix = "/console/"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // The headers of clients, separated by "|". A browser sends no more than these to a plain HTTP origin that is not loopback.

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 //go:embed spec/*.yaml

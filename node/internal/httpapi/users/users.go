@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 const (

@@ -1,6 +1,6 @@
 package targets
 
-import "github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+import "github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 
 // HoldReason returns why Held reports true for a host.
 func (p *Policy) HoldReason(host string) waitreason.Reason {

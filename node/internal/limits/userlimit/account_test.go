@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

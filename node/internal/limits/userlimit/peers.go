@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
 // One node starts all calls of a user, but a restart moves that role while calls still run. Members therefore exchange their running

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
 // tokens_per_day covers the fleet, and a call may run for minutes before its tokens are counted. A node therefore asks each other region

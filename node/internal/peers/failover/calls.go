@@ -6,9 +6,9 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 // ask sends a JSON request to a member or a region, which has askTimeout to respond.

@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/job"

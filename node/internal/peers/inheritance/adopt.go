@@ -8,8 +8,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/mux"
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

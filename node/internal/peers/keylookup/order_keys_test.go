@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 
 // transport returns the transport of all requests to peers.

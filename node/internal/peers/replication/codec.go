@@ -11,7 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/oldnodes"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/oldnodes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

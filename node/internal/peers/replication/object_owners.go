@@ -7,7 +7,7 @@ import (
 	"encoding/hex"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
 )
 
 // ownersScript returns the epoch, and each wanted record or "". Its arguments are a new epoch, the number of wanted objects, those

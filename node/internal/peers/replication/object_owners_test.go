@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/owners"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
-	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
 )
 
 // The fixtures of the releases, and the addresses in their jobs.

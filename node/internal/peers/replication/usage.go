@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 )
 
 // usageVersionsScript returns "DAY WRITER VERSION" for each writer of the days in a range.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 )
 
 // staleUsageScript takes a day, a writer and a key's prefix. It returns the ID and the value of each row without that prefix.

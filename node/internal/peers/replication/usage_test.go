@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 )
 
 func TestUsageOutlastsADiskOrValkeysData(t *testing.T) {

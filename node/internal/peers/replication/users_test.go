@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
-	"github.com/aquifer-fleet/aquifer/node/internal/revocation"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
 )
 
 // oneWrite ends KeepCopy after its first write.

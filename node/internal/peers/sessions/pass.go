@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 

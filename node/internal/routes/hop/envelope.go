@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // Handler is the outermost handler of a node. It moves the requests for a route under /via/NAME.

@@ -14,8 +14,8 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // Set holds the open ports of a node's routes. It is safe for concurrent use.

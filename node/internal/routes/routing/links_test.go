@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
 // rewritten returns a response header as the client of r gets it from the route "api" to https://api.test/v1.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

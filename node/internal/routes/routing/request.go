@@ -14,8 +14,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/isolation/mark"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
-	"github.com/aquifer-fleet/aquifer/node/internal/callclass"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

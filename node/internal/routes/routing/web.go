@@ -10,9 +10,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
-	"github.com/aquifer-fleet/aquifer/node/internal/forwarded"
-	"github.com/aquifer-fleet/aquifer/node/internal/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/internal/upload"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

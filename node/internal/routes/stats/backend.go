@@ -3,7 +3,7 @@ package stats
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

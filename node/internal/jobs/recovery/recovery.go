@@ -1,0 +1,154 @@
+// Package recovery restores the queues from the store when a node starts.
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// Config names the store to read and the queues to fill.
+type Config struct {
+	Store          store.Store
+	Jobs, Webhooks *queue.Queue
+	// FailedTTL is how long a job is kept if recovery has to fail it.
+	FailedTTL time.Duration
+	// Tracer records the jobs that recovery fails. It is nil if tracing is off.
+	Tracer worker.Tracer
+	// Finished is called for each job that recovery fails. It may be nil.
+	Finished func(s job.Snapshot)
+}
+
+// Counts reports what Run found.
+type Counts struct {
+	Interrupted int // attempts that were in flight when the previous process ended
+	Jobs        int // queued jobs
+	Webhooks    int // queued webhook deliveries
+	Retries     int // jobs and deliveries that wait for a retry
+	Delayed     int // jobs that wait for their execute_after; they are in no queue
+}
+
+// Run recovers the work that the previous process left. It must finish before the node serves requests or starts any job.
+func Run(ctx context.Context, c Config) (Counts, error) {
+	var found Counts
+	var err error
+	if found.Interrupted, err = c.closeInterrupted(ctx); err != nil {
+		return found, fmt.Errorf("recover interrupted attempts: %w", err)
+	}
+	if found.Jobs, err = c.restoreQueue(ctx, job.Calls, c.Jobs); err != nil {
+		return found, fmt.Errorf("recover queued jobs: %w", err)
+	}
+	if found.Webhooks, err = c.restoreQueue(ctx, job.Deliveries, c.Webhooks); err != nil {
+		return found, fmt.Errorf("recover pending webhooks: %w", err)
+	}
+	if found.Retries, found.Delayed, err = c.restoreRetries(ctx); err != nil {
+		return found, fmt.Errorf("recover retries: %w", err)
+	}
+	return found, nil
+}
+
+// closeInterrupted records each interrupted attempt as a crash and returns their number. The jobs keep their queue
+// positions, so they run again without a backoff. An unreadable job is left unchanged.
+func (c Config) closeInterrupted(ctx context.Context) (int, error) {
+	open, err := c.Store.Interrupted(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range open {
+		if err := c.recordCrash(ctx, i); err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
+			return 0, err
+		}
+	}
+	return len(open), nil
+}
+
+// AfterCrash returns a job's state after a crash has interrupted its attempt a. The job fails if it has no attempts left or has
+// crashed too often, and is then kept for failedTTL.
+func AfterCrash(s job.Snapshot, a job.Attempt, failedTTL time.Duration) job.State {
+	next := s.State.Interrupt(a)
+	if next.Crashes >= worker.MaxCrashes || next.Tried >= s.Job.AttemptsAllowed(next) {
+		next, _ = next.Finish(s.Job.WithRetention(job.End{
+			Status: job.Failed, At: time.Now().UnixMilli(), Keep: failedTTL.Milliseconds(), Reason: string(job.CrashedWorker),
+		}))
+	}
+	return next
+}
+
+// ForAdoption returns another process's job in the form in which it is stored. An open attempt, which began at startedAt, counts as
+// interrupted, as it does after a restart.
+func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, startedAt int64, failedTTL time.Duration) store.Handed {
+	if !h.State.Phase().Ended() && h.State.Open() {
+		h.State = AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: startedAt}, failedTTL)
+		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
+			h.Webhook = job.Webhook{State: job.WebhookPending}
+		}
+	}
+	if !h.Finished() && h.Job.RedriveOf.IsZero() {
+		// The key was accepted again meanwhile. Both jobs were acknowledged, so both are kept. A rerun needs no key.
+		if rival, err := local.Find(ctx, h.Job.Request.Key().Hash()); err == nil && rival.ID != h.Job.ID {
+			h.Job.RedriveOf = rival.ID
+		}
+	}
+	return h
+}
+
+// recordCrash closes one interrupted attempt.
+func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
+	s, err := c.Store.Get(ctx, i.Entry.ID)
+	if err != nil {
+		return err
+	}
+	end := AfterCrash(s, job.Attempt{Number: i.Attempt, StartedAt: i.StartedAt}, c.FailedTTL)
+	switch {
+	case s.State.Phase().Ended():
+		return nil
+	case !end.Phase().Ended():
+		return c.Store.Record(ctx, s.Job.ID, end)
+	}
+	_, err = c.Store.Finish(ctx, payload.ForBatchLine(store.Finish{Job: s.Job, Next: end}))
+	if err == nil && c.Finished != nil {
+		c.Finished(job.Snapshot{Job: s.Job, State: end})
+	}
+	if err == nil && s.Job.Trace != nil && c.Tracer != nil {
+		c.Tracer.JobEnded(job.Snapshot{Job: s.Job, State: end}, true)
+	}
+	return err
+}
+
+func (c Config) restoreQueue(ctx context.Context, kind job.Line, q *queue.Queue) (int, error) {
+	n := 0
+	for e, err := range c.Store.Waiting(ctx, kind) {
+		if err != nil {
+			return n, err
+		}
+		q.Restore(e)
+		n++
+	}
+	return n, nil
+}
+
+func (c Config) restoreRetries(ctx context.Context) (retries, delayed int, _ error) {
+	_, delays := c.Store.(store.Delayer)
+	for d, err := range c.Store.Pending(ctx) {
+		switch {
+		case err != nil:
+			return retries, delayed, err
+		case d.Delayed && delays:
+			delayed++
+			continue
+		case d.Kind == store.DueDelivery:
+			c.Webhooks.RestoreWaiting(d.Lane, d.ID)
+		default:
+			c.Jobs.RestoreWaiting(d.Lane, d.ID)
+		}
+		retries++
+	}
+	return retries, delayed, nil
+}

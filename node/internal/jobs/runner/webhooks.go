@@ -1,0 +1,138 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/crashpoint"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/webhook"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// Webhooks runs the attempts of the webhook queue.
+type Webhooks struct {
+	// Attempts is the context of all attempts. Cancelling it aborts those in flight.
+	Attempts context.Context
+	NodeID   string
+	Payloads Payloads
+	// Holds keeps a delivery from being attempted and handed off at the same time. It is nil without handoff.
+	Holds     *handoff.Holds
+	Deliverer *webhook.Deliverer
+	// Suspends reports whether it has suspended a delivery in its queue, instead of letting it start.
+	Suspends func(job.Entry) bool
+	// Wake notifies the scheduler of a retry that is due at the given time.
+	Wake func(at time.Time)
+}
+
+// Run implements queue.Runner. A delivery that panics is marked as failed and can be redriven.
+func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) {
+	if w.Suspends(permit.Entry) {
+		return queue.Unsent
+	}
+	if !w.Holds.Enter(permit.Entry.ID) {
+		return queue.Waits
+	}
+	defer w.Holds.Free(permit.Entry.ID)
+	defer func() {
+		if cause := recover(); cause != nil {
+			w.Deliverer.Abandon(w.Attempts, permit.Entry.ID, cause)
+			v = queue.Ended
+		}
+	}()
+	lease, ok := w.Payloads.reserve(w.Attempts, permit)
+	defer lease.End()
+	if !ok {
+		return queue.Waits
+	}
+	outcome, due := w.Deliverer.Deliver(lease, webhook.Turn{
+		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release,
+		Headers: dispatch.Headers(dispatch.Identity{NodeID: w.NodeID}, worker.LoadOf(permit)),
+	})
+	switch outcome {
+	case webhook.Postponed:
+		w.Wake(due)
+		return queue.Waits
+	case webhook.Unsent:
+		return queue.Unsent
+	case webhook.Owed: // the node is stopping, and the delivery stays pending for the next process
+		return queue.Waits
+	default:
+		crashpoint.Reach(crashpoint.Settled)
+		return queue.Ended
+	}
+}
+
+// Payloads wraps the store so that the payloads that deliveries read count against a memory budget.
+type Payloads struct {
+	store.Store
+	Memory *dispatch.Room
+	// MaxBytes is the size of the largest payload. It is reserved for a payload of unknown length.
+	MaxBytes int64
+}
+
+// reserve reserves memory for a delivery's payload before the payload is read. Only a truncated result has a separate
+// payload. reserve releases the permit and returns false if ctx ends first.
+func (p Payloads) reserve(ctx context.Context, permit *queue.Turn) (*dispatch.Lease, bool) {
+	l := p.Memory.Lease(ctx)
+	if permit.Held == nil {
+		if s, err := p.Get(ctx, permit.Entry.ID); err == nil { // after an error, the deliverer repeats the read and handles it
+			permit.Held = &s
+		}
+	}
+	if permit.Held == nil || permit.Held.State.Result == nil || !permit.Held.State.Result.Truncated {
+		return l, true
+	}
+	if l.Take(ctx, cmp.Or(permit.Held.State.Result.Length, p.MaxBytes)) != nil {
+		permit.Release(pace.Signal{})
+		return l, false
+	}
+	return l, true
+}
+
+// Payload reads a payload and shrinks the reservation to its size.
+func (p Payloads) Payload(ctx context.Context, id job.ID) ([]byte, error) {
+	body, err := p.Store.Payload(ctx, id)
+	dispatch.LeaseOf(ctx).Keep(int64(len(body)))
+	return body, err
+}
+
+// WebhookSender implements webhook.Sender with a dispatcher.
+type WebhookSender struct {
+	Dispatcher *dispatch.Dispatcher
+	Signer     *signing.Signer
+	// Timeout returns the attempt timeout for a receiver.
+	Timeout func(host string) time.Duration
+	// Confine returns the context for a call that has Confined set.
+	Confine func(context.Context) context.Context
+}
+
+// Send signs a delivery and makes one attempt.
+func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook.Reply) {
+	if c.Confined {
+		ctx = s.Confine(ctx)
+	}
+	origin := job.TargetOf(c.URL)
+	timeout := s.Timeout(job.Lane{Target: origin}.Host())
+	err := s.Signer.Deliver(ctx, signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}, func(signature []job.Header, body []byte) int {
+		out, _ := s.Dispatcher.Do(ctx, dispatch.Call{
+			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Body: body, Timeout: timeout,
+		})
+		crashpoint.Reach(crashpoint.Delivered)
+		reply = webhook.Reply{Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body}
+		return out.Status
+	})
+	if err != nil { // the signer has logged the cause
+		return webhook.Reply{Class: job.Internal}
+	}
+	return reply
+}

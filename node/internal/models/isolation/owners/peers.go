@@ -1,0 +1,144 @@
+package owners
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+)
+
+// A node sends its new records to each peer every second, and all its records to a process that it has not seen before. A record thus
+// outlasts its node. A node that lacks a record asks its peers, because a client may use an ID at once.
+
+// PeerPath is the route of those messages.
+const PeerPath = "/internal/cluster/object-owners"
+
+const (
+	shareTimeout = 10 * time.Second
+	askTimeout   = 2 * time.Second
+	// maxUnsent bounds the memory for a peer that is down. Beyond it, the peer gets all records again.
+	maxUnsent = 16 * pageSize
+)
+
+// message is a request or a response. A response has the records that the request has wanted.
+type message struct {
+	Records Records `cbor:"1,keyasint,omitempty"`
+	Wanted  []Key   `cbor:"2,keyasint,omitempty"`
+	Process string  `cbor:"3,keyasint,omitempty"` // the responder's
+}
+
+// peer is what a member may lack.
+type peer struct {
+	process string // the one that has got the records so far, or "" to start again
+	from    []byte // the next stored record to send, or nil
+	unsent  Records
+}
+
+func (p *peer) add(object Key, r Record) {
+	if p.unsent == nil || len(p.unsent) >= maxUnsent {
+		p.process, p.unsent = "", Records{}
+	}
+	p.unsent[object] = r
+}
+
+// Syncer shares a Table with the other members. It is safe for concurrent use.
+type Syncer struct {
+	exchange.Rounds[peer]
+	table   *Table
+	copies  Copies
+	process string
+}
+
+// NewSyncer returns a Syncer, which sends records only while enabled returns true. Call it before t is used. Either peers or
+// copies may be nil.
+func NewSyncer(t *Table, peers exchange.Peers, copies Copies, enabled func() bool) *Syncer {
+	s := &Syncer{table: t, copies: copies, process: rand.Text()}
+	if copies != nil {
+		peers = withCopies{peers}
+	}
+	s.Rounds = exchange.Rounds[peer]{Peers: peers, Enabled: enabled, Update: s.update}
+	t.peers = s.States
+	return s
+}
+
+func (s *Syncer) update(ctx context.Context, id string, p *peer) {
+	for more := true; more; {
+		more = s.sendPage(ctx, id, p)
+	}
+}
+
+// sendPage sends one message, and reports whether another should follow at once. An empty one detects a new process, whose disk may
+// be empty. The next round repeats a message that fails.
+func (s *Syncer) sendPage(ctx context.Context, id string, p *peer) (more bool) {
+	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+	defer cancel()
+	t, records := s.table, Records{}
+	var next []byte
+	var err error
+	if p.from != nil { // only this goroutine uses it
+		if records, next, err = t.read(ctx, p.from, pageSize/2); err != nil {
+			return false
+		}
+	}
+	t.mu.Lock()
+	for k, r := range p.unsent {
+		if len(records) == pageSize {
+			break
+		}
+		records[k] = r
+	}
+	t.mu.Unlock()
+	response, err := s.send(ctx, id, message{Records: records})
+	if err != nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(p.unsent, func(k Key, r Record) bool { return records[k] == r })
+	if p.from = next; p.process != response.Process {
+		p.process, p.from = response.Process, firstKey()
+		p.unsent = maps.Clone(t.unsaved) // the pages have all other records
+	}
+	return p.from != nil || len(records) == pageSize
+}
+
+// Ask returns the records that the reachable peers have of some objects.
+func (s *Syncer) Ask(ctx context.Context, objects []Key) Records {
+	var running sync.WaitGroup
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards found
+	found := Records{}
+	for _, id := range s.Peers.PeerIDs() {
+		running.Go(func() {
+			for wanted := range slices.Chunk(objects, pageSize) {
+				response, _ := s.send(ctx, id, message{Wanted: wanted}) // the other peers have copies
+				mu.Lock()
+				maps.DeleteFunc(response.Records, func(k Key, r Record) bool { return r.At < found[k].At })
+				if maps.Copy(found, response.Records); len(found) == len(objects) {
+					cancel()
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	running.Wait()
+	return found
+}
+
+// ServeHTTP serves PeerPath.
+func (s *Syncer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx := r.Context()
+	exchange.Serve(w, r, func(request message) (message, error) {
+		found, err := s.table.Get(ctx, request.Wanted...)
+		if err == nil {
+			err = s.table.merge(ctx, request.Records)
+		}
+		return message{Records: found, Process: s.process}, err
+	})
+}
