@@ -112,11 +112,15 @@ linters:
     rules:
       # Tests may create their own HTTP clients and panic on impossible states. They may also sleep inside
       # testing/synctest bubbles, where sleeping takes no real time. TestSleeps checks that.
-      - path: (_test\.go|^(node/(nodetest|store/storetest)|cluster/(clustertest|valkey/valkeytest))/.*)$
+      - path: (_test\.go|^(node/(nodetest|store/storetest|internal/systemtest/fixture)|cluster/(clustertest|valkey/valkeytest))/.*)$
         linters: [forbidigo]
         text: "egress|return an error|deaf"
-      - path: (_test\.go|^(node/(nodetest|store/storetest)|cluster/(clustertest|valkey/valkeytest))/.*)$
+      - path: (_test\.go|^(node/(nodetest|store/storetest|internal/systemtest/fixture)|cluster/(clustertest|valkey/valkeytest))/.*)$
         linters: [unparam, noctx, bodyclose, errcheck, errorlint, durationcheck, usestdlibvars]
+      # Other packages' tests call these helpers, so most of them are exported. Like any test helper, one needs no comment if its name is clear.
+      - path: ^node/internal/systemtest/fixture/
+        linters: [revive]
+        text: "^exported: "
       # The types of system call fields differ between platforms.
       - path: _(unix|linux|darwin|other)\.go$
         linters: [unconvert]

@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -100,6 +100,8 @@ $(GOTESTSUM):
 	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 	mv .tools/gotestsum $@
 
+SYSTEMTEST := node/internal/systemtest
+
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
 LARGE_MODULES := cockroachdb/pebble|modernc.org/sqlite|valkey-io/valkey-go|xuri/excelize|superfly/fly-go
 QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '$(LARGE_MODULES)' | sed -n 's/\.test .*//p'
@@ -107,7 +109,7 @@ QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '
 quick: $(GOTESTSUM) ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
 	packages=$$($(QUICK_PACKAGES)); $(GO_TEST) -short $$packages
 ifdef RUN
-	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./node/nodetest ./node ./cmd/aquifer
+	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./$(SYSTEMTEST)/... ./node ./cmd/aquifer
 endif
 
 # These packages of e2e/ import OpenAI's SDK for Go, which takes three minutes of CPU time to compile.
@@ -130,13 +132,20 @@ compile-windows: ## Check that cmd/aquifer compiles for Windows.
 test: deps compile ## Install what the tests need, and test the root module, e2e/ and the clients, without the long scenarios.
 	$(MAKE) --jobs 2 test-root test-others
 
+test-subject: $(GOTESTSUM) ## Test whole nodes on one SUBJECT: jobs, models, web, fleet, websockets, batches or storage.
+	$(if $(wildcard $(SYSTEMTEST)/$(SUBJECT)/*_test.go),,$(error SUBJECT must be a folder of $(SYSTEMTEST), such as web, and is "$(SUBJECT)"))
+	.ci/valkey
+	$(GO_TEST) -parallel $(PACKAGES) -short -skip '$(LONG_TESTS)' ./$(SYSTEMTEST)/$(SUBJECT)/...
+
 test-all: ## Run make test with the long scenarios and those in a browser, and with all others at their full size.
 	.ci/chromium
 	$(MAKE) test TEST_FLAGS= E2E_PACKAGES=./...
 
 # The slowest packages start first, so that none of them runs alone at the end.
+SLOWEST = ./$(SYSTEMTEST)/{fleet,models,jobs,web}
+
 test-root: $(GOTESTSUM)
-	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) ./node/nodetest ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...
+	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) $(SLOWEST) ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...
 
 test-others: $(GOTESTSUM)
 	cd e2e && $(GO_TEST) $(TEST_FLAGS) $(E2E_PACKAGES)
@@ -162,7 +171,7 @@ ifdef SHORT
 	$(RACE) -short $(RACE_PACKAGES)
 else
 	.ci/chromium
-	$(RACE) $(if $(LONG),,-short) ./node/nodetest ./... # the slowest package starts first
+	$(RACE) $(if $(LONG),,-short) $(SLOWEST) ./...
 	cd e2e && $(RACE) ./console
 endif
 	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
@@ -249,19 +258,19 @@ bench-overload: build ## Overload a simulated service directly, behind HAProxy a
 	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
 
 bench-sites: ## Play generated sites directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3, DISGUISE=1, CONTENDER=fifo, ONLY=Puma and VERBOSE=1.
-	go test -c -vet=off -o bin/sites.test ./node/internal/systemtest/sites
+	go test -c -vet=off -o bin/sites.test ./$(SYSTEMTEST)/sites
 	GOGC=400 bin/sites.test -test.run '^TestBench$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) $(CONTENDER:%=-contender=%) \
 		$(DISGUISE:%=-disguise=%) $(VERBOSE:%=-verbose=%) -only="$(ONLY)" | grep --line-buffered -vx PASS
 
 bench-fleets: ## Play generated fleets through faults, and list the broken promises; takes SEEDS=1-100, FLEET, FAULTS, SINGLE=all, VERBOSE=1 and HISTORY=1; needs Linux and a C compiler.
 	.ci/valkey
-	go test -c -vet=off -tags fleets -ldflags '-w -checklinkname=0' -o bin/fleets.test ./node/internal/systemtest/fleets
-	$(CC) -shared -fPIC -o bin/fleets.test.so node/internal/systemtest/fleets/testdata/clock.c
+	go test -c -vet=off -tags fleets -ldflags '-w -checklinkname=0' -o bin/fleets.test ./$(SYSTEMTEST)/fleets
+	$(CC) -shared -fPIC -o bin/fleets.test.so $(SYSTEMTEST)/fleets/testdata/clock.c
 	bin/fleets.test -test.run '^TestBench$$' -seeds="$(SEEDS)" -fleet="$(FLEET)" -faults="$(FAULTS)" -single="$(SINGLE)" \
 		$(VERBOSE:%=-verbose=%) $(HISTORY:%=-history=%)
 
 bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
-	go test -c -vet=off -o bin/sites.test ./node/internal/systemtest/sites
+	go test -c -vet=off -o bin/sites.test ./$(SYSTEMTEST)/sites
 	GOGC=400 bin/sites.test -test.run '^TestBenchModels$$' -- $(SEEDS:%=-seeds=%) $(NODES:%=-nodes=%) \
 		$(VERBOSE:%=-verbose=%) | grep --line-buffered -vx PASS
 

@@ -18,7 +18,7 @@ func TestBatchContinuesTheFilesOfV070(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV080(t *testing.T) { checkReleasedBatchFiles(t, "v0.8.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
-	archive, err := zip.OpenReader("../../node/nodetest/testdata/released/" + release + "/command.zip")
+	archive, err := zip.OpenReader("../../node/internal/systemtest/storage/testdata/released/" + release + "/command.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

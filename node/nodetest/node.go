@@ -186,6 +186,9 @@ func (n *Node) Kill(by Death) {
 // Configure changes the configuration for the next Start.
 func (n *Node) Configure(edit func(*node.Config)) { edit(&n.cfg) }
 
+// ReloadFile does what SIGHUP does: the running node reads its YAML file again.
+func (n *Node) ReloadFile() error { return n.current().node.Reload() }
+
 // URL returns the node's base URL.
 func (n *Node) URL() string { return "http://" + n.Machine.name }
 

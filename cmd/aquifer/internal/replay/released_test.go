@@ -25,7 +25,7 @@ func TestFileOfV060IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.
 func TestFileOfV070IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.7.0.responses") }
 func TestFileOfV080IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.8.0.responses") }
 
-// The scripts under node/nodetest/testdata/released made these files with real runs. They must never change.
+// The scripts under node/internal/systemtest/storage/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -11,7 +11,7 @@ const (
 	// shortPatience applies without evidence of a rate limit. It lets a call's first retries pass, which are due after about 0.5,
 	// 1.5 and 3.5 s. With it, the SDK workload unknown-429 gets its error after 9.2 s, and after 1.4 s without a node.
 	shortPatience = 6 * time.Second
-	// longPatience outlasts a window of one minute, as TestViaOutlastsAWindowThatStatesNoWait in package nodetest requires.
+	// longPatience outlasts a window of one minute, as TestViaOutlastsAWindowThatStatesNoWait in systemtest/models requires.
 	longPatience = 70 * time.Second
 )
 

@@ -1,0 +1,160 @@
+package jobs_test
+
+import (
+	"flag"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// narrow raises the response size limit so that the memory budget fits only one such response.
+func narrow(c *node.Config) {
+	c.MemoryLimitMB, c.MaxResponseBytes = 8000, 1<<30
+	c.ShutdownTimeoutSeconds = 10
+}
+
+// submitHog submits a job to a new target that announces a huge response and sends only its start.
+func submitHog(s *fixture.Stage) (*nodetest.Server, string) {
+	s.T.Helper()
+	hog := s.Fleet.Target("hog.test")
+	hog.Reply(nodetest.Text(strings.Repeat("x", 200_000)).Announce(1 << 40).HangAfter(150_000))
+	id := s.Submit(fixture.To(hog.URL("/")), fixture.Timeout(time.Minute))
+	s.Until(time.Second, "memory taken", func() bool { return s.Node.Gauge("aquifer_large_bodies_bytes") > 0 })
+	return hog, id
+}
+
+// A response that exceeds the free memory budget waits, and is neither failed nor retried. Small responses overtake it.
+func TestLargeResponseWaitsForMemory(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		hog, first := submitHog(s)
+		body := strings.Repeat("y", egress.ModestBody)
+		s.Target.Reply(nodetest.Text(body))
+		start := time.Now()
+		second := s.Submit()
+		s.Until(time.Second, "waiting", func() bool { return s.Node.Gauge("aquifer_large_bodies_waiting") == 1 })
+		fixture.WantStory(t, s.Settled(s.Submit(fixture.To(s.Fleet.Target("small.test").URL("/")))), "completed 200: 200; delivered after 1")
+		if waited := time.Since(start); waited > 10*time.Second {
+			t.Errorf("a small response waited for %v", waited)
+		}
+		hog.Reply(nodetest.Text("done"))
+		fixture.WantStory(t, s.Settled(second), "completed 200: 200; delivered after 1")
+		fixture.WantStory(t, s.Settled(first), "completed 200: timeout 200; delivered after 1")
+		if n := len(s.Target.Requests()); n != 1 {
+			t.Errorf("the target was asked %d times", n)
+		}
+		if d := s.Receiver.Of(second); len(d) != 1 || string(d[0].Message.Bytes()) != body {
+			t.Errorf("%d deliveries", len(d))
+		}
+	}, narrow)
+}
+
+// A shutdown does not wait for the memory budget.
+func TestStopWhileAResponseWaitsForMemory(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		hog, first := submitHog(s)
+		s.Target.Reply(nodetest.Text(strings.Repeat("y", egress.ModestBody)))
+		second := s.Submit()
+		s.Until(time.Second, "waiting", func() bool { return s.Node.Gauge("aquifer_large_bodies_waiting") == 1 })
+		s.Node.KeepsWork = true
+		if took := s.Node.Stop(); took > 10*time.Second {
+			t.Errorf("stopping took %v", took)
+		}
+		s.Node.KeepsWork = false
+		hog.Reply(nodetest.Text("done"))
+		s.Node.Start()
+		for _, id := range []string{first, second} {
+			fixture.WantStory(t, s.Settled(id), "completed 200: crashed_worker 200; delivered after 1")
+		}
+	}, narrow)
+}
+
+// playTight is Play with a memory limit that fits one 13 MB payload at a time. The limit counts all memory of the process, also
+// what earlier tests have left. So the test runs in a process of its own.
+func playTight(t *testing.T, scene func(t *testing.T, s *fixture.Stage), edit ...func(*node.Config)) {
+	t.Helper()
+	only := "^" + t.Name() + "$"
+	if flag.Lookup("test.run").Value.String() == only {
+		fixture.Play(t, scene, append(edit, func(c *node.Config) { c.MemoryLimitMB, c.MaxResponseBytes = 400, 16<<20 })...)
+		return
+	}
+	out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run", only, "-test.cpu", "1", "-test.v").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+		t.Errorf("in its own process: %v\n%s", err, out)
+	}
+}
+
+// A webhook whose payload exceeds the free memory budget waits until another delivery releases it.
+func TestLargeDeliveriesWaitForMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("results of 13 MB are slow under the race detector")
+	}
+	playTight(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Text(strings.Repeat("y", 13<<20)))
+		s.Receiver.Reply(nodetest.Status(http.StatusServiceUnavailable), nodetest.Status(http.StatusOK).Late(time.Second))
+		var ids []string
+		for range 3 {
+			ids = append(ids, s.Submit())
+		}
+		for _, id := range ids {
+			if j := s.Settled(id); j.Webhook.State != job.WebhookDelivered {
+				t.Errorf("job went %s", fixture.Story(j))
+			}
+		}
+	}, fixture.Takes(100, 3))
+}
+
+// Webhooks that have waited long for memory are paced again instead of leaving in a burst.
+func TestLargeDeliveriesStayPaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("results of 13 MB are slow under the race detector")
+	}
+	playTight(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Text(strings.Repeat("y", 13<<20)))
+		s.Receiver.Reply(nodetest.Status(http.StatusOK).Late(12*time.Second), nodetest.Status(http.StatusOK))
+		var ids []string
+		for range 4 {
+			ids = append(ids, s.Submit())
+		}
+		for _, id := range ids {
+			if j := s.Settled(id); j.Webhook.State != job.WebhookDelivered || j.Webhook.Attempts != 1 {
+				t.Errorf("job went %s", fixture.Story(j))
+			}
+		}
+		requests := s.Receiver.Requests()
+		for i := 1; i < len(requests); i++ {
+			if d := requests[i].At.Sub(requests[i-1].At); d < 3900*time.Millisecond {
+				t.Errorf("deliveries %d and %d left in %v", i-1, i, d)
+			}
+		}
+	}, fixture.Takes(100, 4), func(c *node.Config) { c.Webhooks.Default.RPS = 0.25 })
+}
+
+// A hanging receiver does not use up the memory budget of other receivers.
+func TestLargeDeliveriesBesideAReceiverThatHangs(t *testing.T) {
+	playTight(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Text(strings.Repeat("y", 1<<20)))
+		hangs := s.Fleet.Receiver("hangs.test")
+		hangs.Reply(nodetest.Status(http.StatusOK).Late(time.Minute), nodetest.Status(http.StatusOK))
+		for range 3 {
+			s.Submit(func(sub *client.Submission) { sub.WebhookURL = hangs.URL("/") })
+		}
+		s.Until(time.Second, "a delivery that hangs", func() bool { return len(hangs.Requests()) > 0 })
+		from := time.Now()
+		for range 3 {
+			s.Settled(s.Submit())
+		}
+		if took := time.Since(from); took > 10*time.Second {
+			t.Errorf("deliveries to another receiver took %v", took)
+		}
+	}, fixture.Takes(100, 3))
+}
