@@ -197,8 +197,9 @@ lint-others:
 $(GOLANGCI_LINT):
 	$(LAZY_GC) .ci/golangci-lint $(GOLANGCI_LINT_DIR) $(GOLANGCI_LINT_VERSION)
 
-compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release.
-	for commit in $(if $(SHORT),,$(EARLIER)) $(RELEASED); do $(LAZY_GC) .ci/compat $(APIDIFF) $$commit; done
+compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release, or if a machinery package has gained a name.
+	for commit in $(if $(SHORT),,$(EARLIER)); do $(LAZY_GC) .ci/compat $(APIDIFF) $$commit; done
+	$(LAZY_GC) .ci/compat $(APIDIFF) $(RELEASED) .ci/machinery-names
 
 $(APIDIFF):
 	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
