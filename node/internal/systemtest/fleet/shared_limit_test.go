@@ -122,7 +122,7 @@ func TestSharedLimitIsReported(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Load(r.Nodes[0], 5)
 		got := r.TargetView()
-		if got.Shared == nil || *got.Shared != (fixture.ShownShare{3, 30, 2}) || got.RPS.Configured != 10 || got.RPS.Effective != 10 ||
+		if got.Shared == nil || *got.Shared != (fixture.ShownShare{Nodes: 3, RPS: 30, MaxConcurrent: 2}) || got.RPS.Configured != 10 || got.RPS.Effective != 10 ||
 			got.MaxConcurrent.Configured != 1 {
 			t.Errorf("shown as %+v, shared %+v", got, got.Shared)
 		}
@@ -157,7 +157,7 @@ func TestSharedLimitOfASingleNode(t *testing.T) {
 		if n := s.Between(3 * time.Second); n < 88 || n > 92 {
 			t.Errorf("%d calls in 3 s at 30 a second", n)
 		}
-		if got := s.TargetView(); got.Shared == nil || *got.Shared != (fixture.ShownShare{1, 30, 30}) || got.RPS.Configured != 30 {
+		if got := s.TargetView(); got.Shared == nil || *got.Shared != (fixture.ShownShare{Nodes: 1, RPS: 30, MaxConcurrent: 30}) || got.RPS.Configured != 30 {
 			t.Errorf("shown as %+v", got)
 		}
 	}, fixture.Shares(30, 30))

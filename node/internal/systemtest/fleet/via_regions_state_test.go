@@ -40,7 +40,7 @@ func TestViaResumesAStreamFromAnotherRegion(t *testing.T) {
 func TestViaCarriesAWebSocketToAnotherRegion(t *testing.T) {
 	fixture.PlaySpill(t, []string{"ord", "iad"}, func(t *testing.T, s *fixture.SpillFleet) {
 		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", http.HandlerFunc(fixture.EchoSocket))()
-		client := fixture.WSStage{&fixture.WSBackend{T: t}, s.Transport("client.test")}
+		client := fixture.WSStage{WSBackend: &fixture.WSBackend{T: t}, Transport: s.Transport("client.test")}
 		conn, header := client.OpenViaSocket(s.Node)
 		defer conn.CloseNow()
 		time.Sleep(time.Minute)

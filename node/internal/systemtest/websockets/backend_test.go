@@ -143,7 +143,7 @@ func TestWebSocketPingsFindVanishedPeers(t *testing.T) {
 		t.Skip("opens a thousand sessions")
 	}
 	fixture.RunWS(t, func(c *node.Config) { c.WebSocket.SlowStartRPS = 20 }, func(t *testing.T, f *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
-		staying := fixture.WSStage{s.WSBackend, f.Transport("staying.test")}
+		staying := fixture.WSStage{WSBackend: s.WSBackend, Transport: f.Transport("staying.test")}
 		survivor, _ := staying.Open(n.URL(), "session_id=staying")
 		var last protocol.Envelope
 		for i := range 999 {

@@ -151,7 +151,7 @@ func TestWebSocketRawClientReturnsWhileItsOldSocketLooksOpen(t *testing.T) {
 		_, backend := s.Open(n.URL(), "session_id=s", wsRaw)
 		f.Net.Cut(n.Machine, f.Net.Machine("client.test"))
 		backend.Send("a")
-		moved := fixture.WSStage{s.WSBackend, f.Transport("moved.test")}
+		moved := fixture.WSStage{WSBackend: s.WSBackend, Transport: f.Transport("moved.test")}
 		client := moved.Dial(n.URL(), "session_id=s", wsRaw)
 		client.Until("event 1")
 		time.Sleep(time.Hour)
