@@ -44,7 +44,8 @@ func storeWithSessions(t *testing.T) string {
 // browseSessions reads the sessions of storeWithSessions.
 func (p page) browseSessions() {
 	p.t.Helper()
-	p.inspect("websockets", "#/websockets", "Backend connections", "of at most 1,000", markup, "47 trimmed", "Key ", "2 sessions")
+	// The default limit depends on the machine's memory and file descriptors.
+	p.inspect("websockets", "#/websockets", "Backend connections", "of at most ", markup, "47 trimmed", "Key ", "2 sessions")
 	p.press(fmt.Sprintf(`a[href*="%s"]`, transcript.KeyOf(markup)))
 	p.see("The store has trimmed 47 earlier messages", "100 of 104 messages", `[9007199254740993,"\u{202e}"]`)
 	p.press("footer a") // Newer

@@ -170,8 +170,9 @@ func TestWebSocketReconnectStormIsPaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("opens a thousand sessions")
 	}
-	fixture.RunWS(t, nil, func(t *testing.T, f *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
-		const clients, rps = 1000, 20
+	const clients, rps = 1000, 25
+	setRate := func(c *node.Config) { c.WebSocket.ConnectRPS = rps } // quick handshakes may exceed the default
+	fixture.RunWS(t, setRate, func(t *testing.T, f *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
 		for round := range 2 {
 			for i := range clients {
 				client, _ := s.Try(n.URL(), "session_id="+strconv.Itoa(i))
