@@ -115,7 +115,12 @@ func (r *flyRun) deploy(ctx context.Context, apiClient string, options ...string
 	if err := os.WriteFile(filepath.Join(r.fleet.dir, "secrets.env"), secrets, 0o600); err != nil {
 		return err
 	}
-	return r.fleet.runRecipe(ctx, r.Script, append(options, "--config", "routes.yaml", "--secrets", "secrets.env")...)
+	err := r.fleet.runRecipe(ctx, r.Script, append(options, "--config", "routes.yaml", "--secrets", "secrets.env")...)
+	// A stopping node records a raw backend's answer to its end, and the feeds of redeploy never end.
+	for _, m := range r.fleet.members() {
+		m.Env["AQUIFER_SHUTDOWN_TIMEOUT_SECONDS"] = "20"
+	}
+	return err
 }
 
 // runRecipe runs the script, and gives the nodes its settings for their next start.
