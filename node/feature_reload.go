@@ -14,15 +14,15 @@ import (
 
 // addReload registers POST /reload, and the check for a renewed certificate.
 func (n *Node) addReload(p *parts) {
-	route := mux.Route{Pattern: "POST /reload", Access: mux.Admin, Handler: http.HandlerFunc(n.serveReload)}
+	route := mux.Route{Pattern: "POST /reload", Access: mux.Admin, Handler: fleet.WithForce(n.serveReload)}
 	p.register(feature{name: "reload", routes: []mux.Route{route}})
 	if n.cfg.TLS.enabled() {
 		p.register(feature{name: "certificate", run: n.watchCertificate})
 	}
 }
 
-func (n *Node) serveReload(w http.ResponseWriter, r *http.Request) {
-	result, err := n.reloadAndReport(fleet.Forced(r))
+func (n *Node) serveReload(w http.ResponseWriter, r *http.Request, force bool) {
+	result, err := n.reloadAndReport(force)
 	switch {
 	case errors.Is(err, errStarting):
 		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())

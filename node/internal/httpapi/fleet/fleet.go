@@ -93,8 +93,8 @@ func (s *Service) Routes() []mux.Route {
 		{Pattern: "GET /fleet/health", Access: mux.API, Handler: http.HandlerFunc(s.serveHealth)},
 		{Pattern: "GET " + regionPath, Access: mux.Peer, Handler: http.HandlerFunc(region)},
 		{Pattern: "GET " + nodePath, Access: mux.Peer, Handler: http.HandlerFunc(node)},
-		{Pattern: "POST /fleet/reload", Access: mux.Admin, Handler: http.HandlerFunc(s.serveReload)},
-		{Pattern: "POST " + regionReloadPath, Access: mux.Peer, Handler: http.HandlerFunc(s.serveRegionReload)},
+		{Pattern: "POST /fleet/reload", Access: mux.Admin, Handler: WithForce(s.serveReload)},
+		{Pattern: "POST " + regionReloadPath, Access: mux.Peer, Handler: WithForce(s.serveRegionReload)},
 	}
 }
 

@@ -27,14 +27,23 @@ const (
 	regionReloadTimeout = nodeReloadTimeout + 3*time.Second
 )
 
-// Forced reports whether a request for a reload skips the check of the backends.
-func Forced(r *http.Request) bool { return r.URL.Query().Get("force") == "true" }
+// WithForce passes a reload's parameter force, which skips the check of the backends, to serve. It rejects an invalid value.
+func WithForce(serve func(w http.ResponseWriter, r *http.Request, force bool)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		text := cmp.Or(r.URL.Query().Get("force"), "false")
+		force, err := strconv.ParseBool(text)
+		if err != nil {
+			httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("force must be true or false, got %.64q", text))
+			return
+		}
+		serve(w, r, force)
+	}
+}
 
 func forceQuery(force bool) string { return "?force=" + strconv.FormatBool(force) }
 
-func (s *Service) serveReload(w http.ResponseWriter, r *http.Request) {
+func (s *Service) serveReload(w http.ResponseWriter, r *http.Request, force bool) {
 	ctx := context.WithoutCancel(r.Context()) // a hang-up must not leave half of the fleet behind
-	force := Forced(r)
 	var status redirect.Status
 	if s.Regions != nil {
 		status = s.Regions.Status()
@@ -60,8 +69,8 @@ func (s *Service) serveReload(w http.ResponseWriter, r *http.Request) {
 	httpjson.Write(w, http.StatusOK, client.FleetReload{Nodes: nodes})
 }
 
-func (s *Service) serveRegionReload(w http.ResponseWriter, r *http.Request) {
-	httpjson.Write(w, http.StatusOK, s.reloadCluster(context.WithoutCancel(r.Context()), Forced(r)))
+func (s *Service) serveRegionReload(w http.ResponseWriter, r *http.Request, force bool) {
+	httpjson.Write(w, http.StatusOK, s.reloadCluster(context.WithoutCancel(r.Context()), force))
 }
 
 // reloadCluster reloads this node and the other members.

@@ -80,6 +80,11 @@ func TestWrongFileKeepsEveryRegionOpenAndRevokesTokens(t *testing.T) {
 				t.Errorf("the revoked token in %s: %d", name, status)
 			}
 		}
+		for _, path := range []string{"/reload", "/fleet/reload"} {
+			if status, body := post("http://ord.test"+path+"?force=yes", kept); status != 400 || !strings.Contains(body, "force must be true or false") {
+				t.Errorf("%s?force=yes: %d %s", path, status, body)
+			}
+		}
 		if _, body := post("http://ord.test/fleet/reload?force=true", kept); strings.Count(body, `"config"`) != len(regions) {
 			t.Errorf("not every region applied a forced reload: %s", body)
 		}
