@@ -25,7 +25,7 @@ func TestReplayDemoReplaysAnAnswerAfterACut(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	dial := func() (*websocket.Conn, error) {
-		conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{Subprotocols: []string{protocol.Subprotocol}}) //nolint:bodyclose // Dial closes it
+		conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{Subprotocols: []string{protocol.Subprotocol}})
 		return conn, err
 	}
 	conn, err := dial()
@@ -40,7 +40,7 @@ func TestReplayDemoReplaysAnAnswerAfterACut(t *testing.T) {
 	cutting, restore := context.WithCancel(ctx) // the cut ends with its request
 	defer restore()
 	cut, _ := http.NewRequestWithContext(cutting, http.MethodPost, page+"/cut", http.NoBody)
-	go http.DefaultClient.Do(cut) //nolint:errcheck,bodyclose // the test cancels it
+	go http.DefaultClient.Do(cut) // the test cancels it
 	for err == nil {
 		_, _, err = conn.Read(ctx)
 	}

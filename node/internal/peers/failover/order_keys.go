@@ -77,7 +77,7 @@ func (s *Service) findOrdered(ctx context.Context, q keylookup.OrderQuery) (foun
 		}
 		atNodes, err := ask[ordering.Part](ctx, s.regions(), region, orderPath, q)
 		if err != nil && (!s.involved(region, settleTime) || s.silence()[region] > settleTime) {
-			return part, nil //nolint:nilerr // as within a cluster, order keys wait only briefly for a node that is down
+			return part, nil // as within a cluster, order keys wait only briefly for a node that is down
 		}
 		part.Add(atNodes)
 		return part, err
