@@ -101,6 +101,7 @@ $(GOTESTSUM):
 	mv .tools/gotestsum $@
 
 SYSTEMTEST := node/internal/systemtest
+SUBJECTS   := jobs models web fleet websockets batches storage
 
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
 LARGE_MODULES := cockroachdb/pebble|modernc.org/sqlite|valkey-io/valkey-go|xuri/excelize|superfly/fly-go
@@ -109,7 +110,7 @@ QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '
 quick: $(GOTESTSUM) ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
 	packages=$$($(QUICK_PACKAGES)); $(GO_TEST) -short $$packages
 ifdef RUN
-	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' ./$(SYSTEMTEST)/... ./node ./cmd/aquifer
+	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' $(SUBJECTS:%=./$(SYSTEMTEST)/%) ./node ./cmd/aquifer
 endif
 
 # These packages of e2e/ import OpenAI's SDK for Go, which takes three minutes of CPU time to compile.
@@ -133,9 +134,9 @@ test: deps compile ## Install what the tests need, and test the root module, e2e
 	$(MAKE) --jobs 2 test-root test-others
 
 test-subject: $(GOTESTSUM) ## Test whole nodes on one SUBJECT: jobs, models, web, fleet, websockets, batches or storage.
-	$(if $(wildcard $(SYSTEMTEST)/$(SUBJECT)/*_test.go),,$(error SUBJECT must be a folder of $(SYSTEMTEST), such as web, and is "$(SUBJECT)"))
+	$(if $(filter $(SUBJECTS),$(SUBJECT)),,$(error SUBJECT must be one of $(SUBJECTS); got "$(SUBJECT)"))
 	.ci/valkey
-	$(GO_TEST) -parallel $(PACKAGES) -short -skip '$(LONG_TESTS)' ./$(SYSTEMTEST)/$(SUBJECT)/...
+	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) ./$(SYSTEMTEST)/$(SUBJECT)/...
 
 test-all: ## Run make test with the long scenarios and those in a browser, and with all others at their full size.
 	.ci/chromium

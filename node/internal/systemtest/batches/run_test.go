@@ -42,7 +42,7 @@ func TestBatchContinuesAfterACrash(t *testing.T) {
 }
 
 func TestBatchFollowsARollingRestart(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Answer(fixture.EchoAfter(2 * time.Second))
 		for _, n := range r.Nodes {
 			n.Stop()

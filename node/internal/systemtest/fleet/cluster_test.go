@@ -23,7 +23,7 @@ func settledAt(r *fixture.Cluster, n *nodetest.Node, id string) client.Job {
 
 // Whichever node receives them, a tenant's jobs run on one node. Every node can look up every job.
 func TestClusterActsAsOneService(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		var ids []string
 		for i := range 60 {
 			ids = append(ids, r.SubmitAt(r.Nodes[i%3], r.Submission(fixture.Labelled(fmt.Sprint("user-", i%12), i))))
@@ -53,7 +53,7 @@ func TestClusterActsAsOneService(t *testing.T) {
 
 // A node logs its member ID.
 func TestNodeLogsItsMemberID(t *testing.T) {
-	fixture.Providers(t, 2, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 2, func(t *testing.T, r *fixture.Cluster) {
 		want := fmt.Sprintf("node_id=node-1 cluster=%s member=node-1 member_address=http://node-1.test", strings.TrimPrefix(t.Name(), "TestNodeLogsItsMemberID/"))
 		if log := strings.Join(r.Nodes[1].Log(), "\n"); !strings.Contains(log, want) {
 			t.Errorf("no %q in\n%s", want, log)
@@ -63,7 +63,7 @@ func TestNodeLogsItsMemberID(t *testing.T) {
 
 // A key that is submitted to all nodes at once creates one job.
 func TestKeyIsDeduplicatedAcrossACluster(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		sub := r.Submission(fixture.User("everywhere"))
 		seen := make(chan string, 30)
 		for i := range 30 {
@@ -82,7 +82,7 @@ func TestKeyIsDeduplicatedAcrossACluster(t *testing.T) {
 
 // A client can stream a job's events through any node.
 func TestStreamThroughAnotherNode(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Reply(nodetest.Text("done").Late(5 * time.Second))
 		id := r.SubmitAt(r.Nodes[0], r.Submission())
 		for _, n := range r.Nodes {
@@ -105,7 +105,7 @@ func TestStreamThroughAnotherNode(t *testing.T) {
 func TestClusterSurvivesANodeCrash(t *testing.T) {
 	for _, by := range fixture.Deaths() {
 		t.Run(by.String(), func(t *testing.T) {
-			fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+			fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 				r.Target.Reply(nodetest.Text("done").Late(3 * time.Second))
 				var ids []string
 				add := func(n *nodetest.Node) {
@@ -134,7 +134,7 @@ func TestClusterSurvivesANodeCrash(t *testing.T) {
 
 // Nodes restart one after another while the others receive jobs. No submission is rejected and no job is lost.
 func TestRollingRestartLosesNoJob(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		ids := roll(r, func(*node.Config) {})
 		r.Idle()
 		for _, id := range ids {

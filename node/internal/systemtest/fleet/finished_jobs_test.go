@@ -55,7 +55,7 @@ func knows(r *fixture.Cluster, n *nodetest.Node, jobs []finishedJob) {
 }
 
 func TestFinishedJobsOutliveANodeThatLeaves(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		jobs := finish(r, 60)
 		r.Nodes[1].Stop()
 		knows(r, r.Nodes[0], jobs)
@@ -78,7 +78,7 @@ func TestFinishedJobsOutliveANodeThatLeaves(t *testing.T) {
 
 // A node that returns owns its tenants again, so it must still know their keys.
 func TestKeysOfFinishedJobsSurviveRollingRestarts(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		jobs := finish(r, 30)
 		for i := range 6 {
 			n := r.Nodes[i%3]
@@ -192,7 +192,7 @@ func TestARedeliveryIsHandedToANodeThatHasACopy(t *testing.T) {
 }
 
 func TestAWholeClusterStopsWithoutWaitingForTheDeadline(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		jobs := finish(r, 30)
 		start := time.Now()
 		for _, n := range r.Nodes {

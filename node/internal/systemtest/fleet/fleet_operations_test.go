@@ -176,7 +176,7 @@ func TestPauseFollowsAServerThatRegionsShare(t *testing.T) {
 	shared := func(c *node.Config) {
 		switch c.Regions.Self {
 		case "iad":
-			fixture.Listing(node.Backend{Name: "borrowed", URL: "http://gpu-ord.test/v1"})(c)
+			fixture.RouteWith(node.Backend{Name: "borrowed", URL: "http://gpu-ord.test/v1"})(c)
 		case "fra":
 			c.Routes = map[string]node.Route{"api": {URL: "http://gpu-ord.test"}}
 		}

@@ -28,7 +28,7 @@ func TestHandoffKeepsAJobThatAStreamMayConfirm(t *testing.T) {
 		start := time.Now()
 		leaving.Leave()
 		<-time.After(5 * time.Second) // the response has arrived and waits for the client
-		if got := fixture.Names(st.Rest()); !strings.HasSuffix(got, "completed") {
+		if got := fixture.EventNames(st.Rest()); !strings.HasSuffix(got, "completed") {
 			t.Errorf("the stream sent %q", got)
 		}
 		leaving.Left(start)
@@ -180,7 +180,7 @@ func runOnce(r *fixture.Cluster, ids []string) {
 
 // A job that was handed to a node that then crashed is never reported as not found, however long that node is down.
 func TestJobHandedToACrashedNodeIsNotReportedMissing(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Reply(nodetest.Status(503).With("Retry-After", "3600"))
 		first := r.Nodes[0]
 		id := r.SubmitAt(first, r.Submission(fixture.User(r.TenantOf(first))))
@@ -219,7 +219,7 @@ func TestJobHandedToACrashedNodeIsNotReportedMissing(t *testing.T) {
 // A node leaves while its link to one peer is cut. The batch for that peer arrives late, when the node has restarted and resends
 // it.
 func TestHandoffAcrossACutLink(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		leaving, ids := r.Nodes[1], held(r)
 		r.Net.Cut(leaving.Machine, r.Nodes[2].Machine)
 		leaving.KeepsWork = true
@@ -233,7 +233,7 @@ func TestHandoffAcrossACutLink(t *testing.T) {
 
 // A leaving node hands its unfinished jobs to the next owners of their tenants. No job waits for its return, and none runs twice.
 func TestLeavingNodeHandsOffItsJobs(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Reply(nodetest.Text("done").Late(2 * time.Second))
 		var ids []string
 		for i := range 300 {

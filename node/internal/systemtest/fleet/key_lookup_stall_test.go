@@ -68,7 +68,7 @@ func TestEveryKindOfSubmissionGets503WhileItsKeyIsUnknown(t *testing.T) {
 }
 
 func TestStalledPeerDoesNotDelayOtherTenants(t *testing.T) {
-	fixture.Providers(t, 2, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 2, func(t *testing.T, r *fixture.Cluster) {
 		var tenants []string
 		for i := 0; len(tenants) < 20; i++ {
 			if o, err := r.Node.Client().Owner(t.Context(), fmt.Sprint("new-", i)); err == nil && o.Local {

@@ -156,7 +156,7 @@ func holdKey(r *fixture.Cluster, via http.RoundTripper, key string) (holder, oth
 }
 
 func TestOrderKeyWaitsAMinuteForACrashedMember(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		via := r.Transport("clients.test")
 		holder, other := holdKey(r, via, "held")
 		holder.Kill(nodetest.ProcessDeath)
@@ -177,7 +177,7 @@ func TestOrderKeyWaitsAMinuteForACrashedMember(t *testing.T) {
 }
 
 func TestOrderKeyDoesNotWaitForAMemberThatHandedItOff(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		via := r.Transport("clients.test")
 		holder, other := holdKey(r, via, "held")
 		holder.Stop()

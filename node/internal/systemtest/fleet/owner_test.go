@@ -10,7 +10,7 @@ import (
 
 // All nodes report the same owner for a tenant, and that node runs the tenant's jobs.
 func TestEveryNodeNamesTheOwner(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		named := map[string]string{}
 		for i := range 12 {
 			tenant := fmt.Sprint("user-", i)

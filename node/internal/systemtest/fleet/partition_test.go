@@ -29,7 +29,7 @@ func waitForMembers(r *fixture.Cluster, members int) {
 // One node is partitioned from the others and then rejoins. Both sides accept jobs meanwhile, every accepted job finishes, and
 // afterwards each tenant has one owner again.
 func TestClusterSurvivesAPartition(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		var ids []string
 		add := func(round, users int) {
 			for i := range users {

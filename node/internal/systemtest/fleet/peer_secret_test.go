@@ -44,7 +44,7 @@ const (
 // A node with a different secret is a member, but the others reject its signatures. It accepts no jobs, reports why, and does not
 // keep others from accepting them. One peer that accepts its signature is enough for it to serve.
 func TestNodeWithAnotherSecretAcceptsNoJobs(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		odd, others := r.Nodes[2], r.Nodes[:2]
 		restarted(r, odd, wrong)
 		for range 200 {
@@ -94,7 +94,7 @@ func TestNodeWithAnotherSecretAcceptsNoJobs(t *testing.T) {
 
 // A node with the wrong secret that starts first serves until another node rejects its signature.
 func TestNodeWithAnotherSecretStartsFirst(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		for _, n := range r.Nodes {
 			n.Stop()
 		}
@@ -111,7 +111,7 @@ func TestNodeWithAnotherSecretStartsFirst(t *testing.T) {
 // Of two nodes that reject each other, the one that was there first keeps serving. If they start together or meet later, exactly
 // one does.
 func TestTwoNodesWithDifferentSecrets(t *testing.T) {
-	fixture.Providers(t, 2, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 2, func(t *testing.T, r *fixture.Cluster) {
 		for i, n := range r.Nodes {
 			restarted(r, n, wrong)
 			stays := r.Nodes[1-i]
@@ -158,7 +158,7 @@ func TestTwoNodesWithDifferentSecrets(t *testing.T) {
 
 // Two halves of a cluster with different secrets both keep serving, because each node has a peer that accepts its signature.
 func TestTwoHalvesWithDifferentSecrets(t *testing.T) {
-	fixture.Providers(t, 4, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 4, func(t *testing.T, r *fixture.Cluster) {
 		restarted(r, r.Nodes[2], shared, wrong)
 		restarted(r, r.Nodes[3], wrong)
 		restarted(r, r.Nodes[2], wrong)

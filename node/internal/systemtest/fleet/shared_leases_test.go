@@ -19,7 +19,7 @@ func awaitShares(r *fixture.Cluster) {
 	for _, n := range r.Nodes {
 		n.KeepsWork = true
 	}
-	<-time.After(fixture.Learning)
+	<-time.After(fixture.SharesKnownAfter)
 }
 
 // wantRate checks that node n sent at least the given number of requests a second.

@@ -16,7 +16,7 @@ func TestSharedLimitHoldsWhileANodeIsPartitioned(t *testing.T) {
 	for _, provider := range []string{"static", "gossip"} {
 		t.Run(provider, func(t *testing.T) {
 			fixture.RunCluster(t, provider, 3, func(t *testing.T, r *fixture.Cluster) {
-				<-time.After(fixture.Learning)
+				<-time.After(fixture.SharesKnownAfter)
 				for _, n := range r.Nodes {
 					r.Load(n, 900)
 				}
@@ -47,7 +47,7 @@ func TestSharedLimitHoldsWhileMembershipChanges(t *testing.T) {
 		if w := r.Watch(time.Second); w.Most > 3 {
 			t.Errorf("%d calls in a second before the nodes know each other", w.Most)
 		}
-		<-time.After(fixture.Learning)
+		<-time.After(fixture.SharesKnownAfter)
 		a, b, c := r.Nodes[0], r.Nodes[1], r.Nodes[2]
 		b.Kill(nodetest.ProcessDeath)
 		w := r.Watch(20 * time.Second)
@@ -95,7 +95,7 @@ func waitForSharers(r *fixture.Cluster, n *nodetest.Node, nodes int) {
 // In a lasting partition, the majority side divides the whole limit among its own nodes. The minority side does not.
 func TestSharedLimitInALongPartition(t *testing.T) {
 	fixture.RunCluster(t, "gossip", 3, func(t *testing.T, r *fixture.Cluster) {
-		<-time.After(fixture.Learning)
+		<-time.After(fixture.SharesKnownAfter)
 		for _, n := range r.Nodes {
 			r.Load(n, 1)
 			waitForSharers(r, n, 3)

@@ -26,7 +26,7 @@ func servedByHTTP(c *node.Config) {
 func TestViaResumesAStreamFromAnotherRegion(t *testing.T) {
 	fixture.PlaySpill(t, []string{"ord", "iad"}, func(t *testing.T, s *fixture.SpillFleet) {
 		const event = "data: x\n\n"
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 5, time.Second))()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 5, time.Second))()
 		first := s.StartVia()
 		time.Sleep(1500 * time.Millisecond)
 		if first.HangUp(); first.Wait().Body != event+event {
@@ -39,7 +39,7 @@ func TestViaResumesAStreamFromAnotherRegion(t *testing.T) {
 
 func TestViaCarriesAWebSocketToAnotherRegion(t *testing.T) {
 	fixture.PlaySpill(t, []string{"ord", "iad"}, func(t *testing.T, s *fixture.SpillFleet) {
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", http.HandlerFunc(fixture.EchoSocket))()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", http.HandlerFunc(fixture.EchoSocket))()
 		client := fixture.WSStage{WSBackend: &fixture.WSBackend{T: t}, Transport: s.Transport("client.test")}
 		conn, header := client.OpenViaSocket(s.Node)
 		defer conn.CloseNow()

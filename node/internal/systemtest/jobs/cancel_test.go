@@ -74,7 +74,7 @@ func TestCancelCutsAnOpenAttempt(t *testing.T) {
 					t.Errorf("the attempts are %+v", j.Attempts)
 				}
 				rest := events.Rest()
-				if got := fixture.Names(rest); !strings.HasSuffix(got, "dispatching failed") || !strings.Contains(rest[len(rest)-1].Data, `"cancelled"`) {
+				if got := fixture.EventNames(rest); !strings.HasSuffix(got, "dispatching failed") || !strings.Contains(rest[len(rest)-1].Data, `"cancelled"`) {
 					t.Errorf("the stream sent %+v", rest)
 				}
 				wantCancelled(s, id, "failed 0: cancelled")

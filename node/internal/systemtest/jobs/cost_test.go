@@ -209,7 +209,7 @@ func TestInvalidCostIsRejected(t *testing.T) {
 
 func TestSharedCostBudgetIsDividedBetweenNodes(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
-		<-time.After(fixture.Learning)
+		<-time.After(fixture.SharesKnownAfter)
 		for _, n := range r.Nodes {
 			r.Load(n, 100)
 		}

@@ -183,5 +183,5 @@ func TestOrderKeyHoldsWhileACallMovesBetweenBackends(t *testing.T) {
 		if len(postedTo(busy)) == 0 {
 			t.Error("no call has moved")
 		}
-	}, fixture.Listing(node.Backend{URL: "http://busy.test"}, node.Backend{URL: "http://target.test", SpillAfter: time.Second}))
+	}, fixture.RouteWith(node.Backend{URL: "http://busy.test"}, node.Backend{URL: "http://target.test", SpillAfter: time.Second}))
 }

@@ -235,7 +235,7 @@ func TestPoolAddressesPassTheEgressGuard(t *testing.T) {
 }
 
 func TestClusterStaysWithinAPoolMembersCapacity(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		time.Sleep(10 * time.Second) // until every node has counted the others
 		member := r.PoolMember("m", 30)
 		for _, n := range r.Nodes {

@@ -23,7 +23,7 @@ func TestProxyWithAKnownKey(t *testing.T) {
 		go func() { first <- s.CallWith(body) }()
 		<-time.After(time.Second)
 		r := s.CallWith(body)
-		if got := fixture.Names(r.Events()); got != "queued dispatching completed" {
+		if got := fixture.EventNames(r.Events()); got != "queued dispatching completed" {
 			t.Errorf("during the attempt the stream sent %q", got)
 		}
 		if r := <-first; r.Body != "do\xffne" {
@@ -67,7 +67,7 @@ func TestProxyWithASharedKey(t *testing.T) {
 		if leader.Field("completed", "body") != `"done"` || follower.Field("completed", "body") != `"done"` || leader.ID() != follower.ID() {
 			t.Errorf("got %s and %s", leader.Body, follower.Body)
 		}
-		if got := fixture.Names(follower.Events()); got != "queued dispatching completed" {
+		if got := fixture.EventNames(follower.Events()); got != "queued dispatching completed" {
 			t.Errorf("the follower got %q", got)
 		}
 	}, func(c *node.Config) { c.SharedIdempotencyEnabled = true })
@@ -209,7 +209,7 @@ func TestProxyAttemptInterruptedByShutdownIsResumed(t *testing.T) {
 		<-time.After(time.Second)
 		s.Node.Stop()
 		r := <-open
-		if got := fixture.Names(r.Events()); got != "proxy_fallback queued retrying closing" {
+		if got := fixture.EventNames(r.Events()); got != "proxy_fallback queued retrying closing" {
 			t.Errorf("the client got %q", got)
 		}
 		s.Node.KeepsWork = false
@@ -220,7 +220,7 @@ func TestProxyAttemptInterruptedByShutdownIsResumed(t *testing.T) {
 
 // Whichever node receives a /proxy request, the request, the response and the stream pass through the tenant's owner.
 func TestProxyGoesThroughTheTenantsOwner(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		owner := map[string]string{}
 		for i := range 18 {
 			tenant := fmt.Sprint("user-", i%6)

@@ -77,7 +77,7 @@ func openProxy(s *fixture.Stage, job string) *http.Response {
 func TestProxyRelaysEachChunkAtOnce(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		var source chunkSource
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", source.serve)()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", source.serve)()
 		source.read(t, s.Transport("caller.test"), s.Node.URL()+"/proxy", fixture.CallOf(s.Submission(fixture.To("http://llm.test/"))))
 		j := s.Settled(onlyJob(s).JobID)
 		if fixture.WantStory(t, j, "completed 200: 200; skipped"); !strings.HasSuffix(j.Result.Body, "198\n199\n") || source.requests.Load() != 1 {
@@ -89,7 +89,7 @@ func TestProxyRelaysEachChunkAtOnce(t *testing.T) {
 func TestProxyRelaysEachChunkThroughAForwardAndAHop(t *testing.T) {
 	fixture.InRegions(t, []string{"ord-1", "ord-2", "iad-1", "iad-2"}, nil, func(t *testing.T, g *fixture.Regional) {
 		var source chunkSource
-		defer fixture.ServeHTTP(t, g.Fleet, "llm.test", func(w http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, g.Fleet, "llm.test", func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(r.Header.Get("X-Aqueduct-Node-Id"), "ord") {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return

@@ -180,7 +180,7 @@ func TestProxyObeysLimitsSetByTheTarget(t *testing.T) {
 			if r := <-done; r.Body == "done" {
 				direct++
 			} else {
-				s.FellBack(r, "domain_degraded", fixture.Names(r.Events()))
+				s.FellBack(r, "domain_degraded", fixture.EventNames(r.Events()))
 			}
 		}
 		if most := s.Target.MostOpen(); direct != 2 || most != 2 {

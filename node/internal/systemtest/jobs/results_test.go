@@ -40,7 +40,7 @@ func TestResultByKey(t *testing.T) {
 
 // Every node of a cluster serves a job's result by key.
 func TestResultByKeyInACluster(t *testing.T) {
-	fixture.Providers(t, 3, func(t *testing.T, r *fixture.Cluster) {
+	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Reply(nodetest.Text("done"))
 		id := r.SubmitAt(r.Nodes[0], r.Submission())
 		r.Idle()

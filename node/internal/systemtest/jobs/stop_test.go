@@ -44,7 +44,7 @@ func TestStopFinishesTheBacklog(t *testing.T) {
 		if took := s.Node.Left(start); took < 7*time.Second || took > 9*time.Second {
 			t.Errorf("stopping took %v, want the time of two calls after another", took)
 		}
-		if got := fixture.Names(st.Rest()); !strings.HasSuffix(got, "dispatching completed") {
+		if got := fixture.EventNames(st.Rest()); !strings.HasSuffix(got, "dispatching completed") {
 			t.Errorf("the stream sent %q", got)
 		}
 		if n := len(s.Target.Requests()); n != 4 {
@@ -148,7 +148,7 @@ func TestStopAtTheDeadlineLeavesJobsOnDisk(t *testing.T) {
 		if took := s.Node.Stop(); took < 5*time.Second || took > 10*time.Second {
 			t.Errorf("stopping took %v, want no more than its 10 s", took)
 		}
-		if got := fixture.Names(st.Rest()); !strings.HasPrefix(got, "queued dispatching") || !strings.HasSuffix(got, "closing") {
+		if got := fixture.EventNames(st.Rest()); !strings.HasPrefix(got, "queued dispatching") || !strings.HasSuffix(got, "closing") {
 			t.Errorf("the stream sent %q", got)
 		}
 		s.Node.KeepsWork = false

@@ -23,7 +23,7 @@ func TestStreamEndsWithTheTerminalEvent(t *testing.T) {
 		st := s.Open(id)
 		defer st.Close()
 		list := st.Rest()
-		if got := fixture.Names(list); got != "queued dispatching retrying dispatching completed" {
+		if got := fixture.EventNames(list); got != "queued dispatching retrying dispatching completed" {
 			t.Errorf("the stream sent %q", got)
 		}
 		for i, id := range []string{"1", "2", "3", "4", "6"} {
@@ -56,7 +56,7 @@ func TestResumeFromATrimmedEventReportsAGap(t *testing.T) {
 				t.Errorf("%s process: last %+v", process, last)
 			}
 			st = s.Open(id, "Last-Event-ID", "139")
-			if got := fixture.Names(st.Rest()); got != "dispatching retrying dispatching failed" {
+			if got := fixture.EventNames(st.Rest()); got != "dispatching retrying dispatching failed" {
 				t.Errorf("%s process: the retained events are %q", process, got)
 			}
 			st.Close()
@@ -88,13 +88,13 @@ func TestIdleStreamSendsHeartbeatsAndCloses(t *testing.T) {
 			t.Errorf("the stream lived %v", life)
 		}
 		end := list[len(list)-1]
-		if list[0].Retry == "" || fixture.Names(list) != "queued dispatching closing" || end.Retry == "" || end.ID != "2" || !strings.Contains(end.Data, "life_limit") {
-			t.Errorf("got %q, at the end %+v", fixture.Names(list), end)
+		if list[0].Retry == "" || fixture.EventNames(list) != "queued dispatching closing" || end.Retry == "" || end.ID != "2" || !strings.Contains(end.Data, "life_limit") {
+			t.Errorf("got %q, at the end %+v", fixture.EventNames(list), end)
 		}
 		again := s.Open(id, "Last-Event-ID", end.ID)
 		defer again.Close()
 		<-time.After(10 * time.Minute)
-		if got := fixture.Names(again.Rest()); got != "completed" {
+		if got := fixture.EventNames(again.Rest()); got != "completed" {
 			t.Errorf("the resumed stream sent %q", got)
 		}
 	}, func(c *node.Config) { c.StreamMaxSeconds = 600 })
@@ -183,7 +183,7 @@ func TestStopWithManyStreams(t *testing.T) {
 			streams.Go(func() {
 				st := s.Open(ids[i%len(ids)])
 				defer st.Close()
-				told[i] = fixture.Names(st.Rest())
+				told[i] = fixture.EventNames(st.Rest())
 			})
 		}
 		ends := make([]client.Event, len(ids))

@@ -17,7 +17,7 @@ func TestBackendsRPMAddUpInACluster(t *testing.T) {
 		if took := fixture.Slowest(t, calls); took < 19*time.Second || took > 23*time.Second || a.served.Load() > 21 {
 			t.Errorf("60 calls at 180 a minute took %v, and the slower backend got %d", took, a.served.Load())
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", RPM: 60}, node.Backend{URL: "http://b.test", RPM: 120}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", RPM: 60}, node.Backend{URL: "http://b.test", RPM: 120}))
 }
 
 func TestBackendTPMCountsReportedTokens(t *testing.T) {
@@ -27,7 +27,7 @@ func TestBackendTPMCountsReportedTokens(t *testing.T) {
 		if took := fixture.Slowest(t, s.StartChats(21, "m")); took < 20*time.Second || took > 22*time.Second {
 			t.Errorf("21 calls of 1000 tokens took %v", took)
 		}
-	}, fixture.Listing(node.Backend{URL: "http://target.test", TPM: 60_000}))
+	}, fixture.RouteWith(node.Backend{URL: "http://target.test", TPM: 60_000}))
 }
 
 func TestUsersOfDifferentModelsShareABackendsRPM(t *testing.T) {
@@ -38,5 +38,5 @@ func TestUsersOfDifferentModelsShareABackendsRPM(t *testing.T) {
 		if a, b := fixture.Slowest(t, ada), fixture.Slowest(t, bob); (a - b).Abs() > 4*time.Second {
 			t.Errorf("equal backlogs took %v and %v", a, b)
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", RPM: 60}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", RPM: 60}))
 }

@@ -62,7 +62,7 @@ func TestBackendDrainsOnEveryNode(t *testing.T) {
 		for _, c := range r.StartChats(8, "m") {
 			c.Want(t, 200, "a.test")
 		}
-	}, fixture.Listing(backendA, backendB))
+	}, fixture.RouteWith(backendA, backendB))
 }
 
 func TestCallWaitsOnlyIfItNeedsAPausedBackend(t *testing.T) {
@@ -85,7 +85,7 @@ func TestCallWaitsOnlyIfItNeedsAPausedBackend(t *testing.T) {
 				t.Errorf("a call took %v", took)
 			}
 		}
-	}, fixture.Listing(backendA, expensive))
+	}, fixture.RouteWith(backendA, expensive))
 }
 
 func TestUnknownModelDoesNotWaitForAPausedBackend(t *testing.T) {
@@ -98,7 +98,7 @@ func TestUnknownModelDoesNotWaitForAPausedBackend(t *testing.T) {
 				t.Errorf("the error took %v", took)
 			}
 		}
-	}, fixture.Listing(backendA, backendB))
+	}, fixture.RouteWith(backendA, backendB))
 }
 
 func TestRouteNameWinsOverBackendName(t *testing.T) {
@@ -109,7 +109,7 @@ func TestRouteNameWinsOverBackendName(t *testing.T) {
 		if got, err := s.Node.Client().SetPaused(t.Context(), "api", "api", true); len(got.Backends) != 1 {
 			t.Errorf("within the route: got %+v, %v", got, err)
 		}
-	}, fixture.Listing(node.Backend{Name: "api", URL: "http://target.test"}))
+	}, fixture.RouteWith(node.Backend{Name: "api", URL: "http://target.test"}))
 }
 
 func TestRouteIsPausedOnEveryNode(t *testing.T) {
@@ -135,5 +135,5 @@ func TestRouteIsPausedOnEveryNode(t *testing.T) {
 		for _, c := range calls {
 			c.Want(t, 200, "a.test")
 		}
-	}, fixture.Listing(backendA))
+	}, fixture.RouteWith(backendA))
 }

@@ -127,5 +127,5 @@ func TestBackendsNeededAddsUpOverACluster(t *testing.T) {
 			t.Errorf("the nodes need %v, want a little more than 1.25", got)
 		}
 		fixture.WantAllServed(t, calls)
-	}, fixture.Backends(12), fixture.HoldsFor(5*time.Minute), func(c *node.Config) { c.Targets.Default.Timeout = time.Minute })
+	}, fixture.RouteWithTwoURLs(12), fixture.HoldsFor(5*time.Minute), func(c *node.Config) { c.Targets.Default.Timeout = time.Minute })
 }

@@ -17,7 +17,7 @@ func TestRevocationClosesTheUsersEventStreams(t *testing.T) {
 	s := newTeamStage(t)
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
 		s.Stage = r.Stage
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, r.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			fmt.Fprint(w, "data: hello\n\n")
 			http.NewResponseController(w).Flush()

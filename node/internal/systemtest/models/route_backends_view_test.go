@@ -154,7 +154,7 @@ func TestHealthListsARoutesBackendsWithoutTheirURLs(t *testing.T) {
 		if !strings.Contains(body, `"id":"backend-2"`) || strings.Contains(body, "a.test") || strings.Contains(body, "b.test") {
 			t.Errorf("got %s", body)
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestRoutesPredictTheDrainFromTheQuotasOfAllBackends(t *testing.T) {

@@ -50,7 +50,7 @@ func startReasoning(s *fixture.Stage, sealed, text string) *fixture.ViaCall {
 
 var (
 	unheardOfRefusal = nodetest.Status(400).Body(`{"error":{"message":"Not ours."}}`)
-	twoAccounts      = fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"})
+	twoAccounts      = fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"})
 )
 
 func TestViaKeepsReasoningAtItsAccountAfterASpillAndARestart(t *testing.T) {
@@ -78,7 +78,7 @@ func TestViaKeepsReasoningAtItsAccountAfterASpillAndARestart(t *testing.T) {
 		if first, second := turn(), turn(); first == 0 || first > 2*12 || second != 0 {
 			t.Errorf("after a restart, %d and then %d calls went to another account", first, second)
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "key-a", MaxConcurrent: 1},
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "key-a", MaxConcurrent: 1},
 		node.Backend{URL: "http://b.test", APIKey: "key-b", MaxConcurrent: 1},
 		node.Backend{URL: "http://c.test", APIKey: "key-c", SpillAfter: 2 * time.Second}))
 }
@@ -137,7 +137,7 @@ func TestViaNeverLooksForAResponseAtOllama(t *testing.T) {
 			}
 			respond("resp_a1").Want(t, 200, "sealeda")
 			respond("resp_z1").Want(t, 400, "Not ours")
-		}, fixture.Listing(node.Backend{URL: "http://ollama.test", Models: models},
+		}, fixture.RouteWith(node.Backend{URL: "http://ollama.test", Models: models},
 			node.Backend{URL: "http://a.test", APIKey: "key-a", SpillAfter: 10 * time.Second}))
 	}
 }

@@ -88,7 +88,7 @@ func TestViaUsesUnequalQuotasInTheLeastTime(t *testing.T) {
 				if took > least*11/10 || rejected > 15 {
 					t.Errorf("300 calls took %v with %d rejections; the least time is %v", took, rejected, least)
 				}
-			}, fixture.Listing(node.Backend{URL: "http://k0.test", APIKey: "key-0"}, node.Backend{URL: "http://k1.test", APIKey: "key-1"},
+			}, fixture.RouteWith(node.Backend{URL: "http://k0.test", APIKey: "key-0"}, node.Backend{URL: "http://k1.test", APIKey: "key-1"},
 				node.Backend{URL: "http://k2.test", APIKey: "key-2"}))
 		})
 	}
@@ -102,7 +102,7 @@ func TestViaLearnsTheQuotasOfASlowModelFromFewRejections(t *testing.T) {
 		if took := fixture.Slowest(t, s.StartChats(100, "m")); took > 24*time.Second || small.refused.Load() > 2 {
 			t.Errorf("calls of 20 s took %v, with %d rejections", took, small.refused.Load())
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"}))
 }
 
 func TestViaSharesTheBackendsQuotasBetweenUsers(t *testing.T) {
@@ -115,7 +115,7 @@ func TestViaSharesTheBackendsQuotasBetweenUsers(t *testing.T) {
 			t.Errorf("5 calls took %v with half of 1 call a second", took)
 		}
 		fixture.WantAllServed(t, heavy)
-	}, fixture.Listing(node.Backend{URL: "http://a.test"}, node.Backend{URL: "http://b.test"}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test"}, node.Backend{URL: "http://b.test"}))
 }
 
 func TestViaBacklogOfOneModelDelaysNoOther(t *testing.T) {
@@ -129,7 +129,7 @@ func TestViaBacklogOfOneModelDelaysNoOther(t *testing.T) {
 			t.Errorf("the backlog took %v; %d and %d calls served", took, large.served.Load(), small.served.Load())
 		}
 		s.StartChats(1, "other")[0].Want(t, 404, "large, small")
-	}, fixture.Listing(node.Backend{URL: "http://a.test", MaxConcurrent: 2, Models: map[string]string{"large": "large"}},
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", MaxConcurrent: 2, Models: map[string]string{"large": "large"}},
 		node.Backend{URL: "http://b.test", MaxConcurrent: 2, Models: map[string]string{"small": "small"}}))
 }
 
@@ -158,7 +158,7 @@ func TestViaLearnsModelsFromRefusals(t *testing.T) {
 	})
 }
 
-var cheapAndExpensive = fixture.Listing(node.Backend{URL: "http://cheap.test", MaxConcurrent: 2}, node.Backend{URL: "http://expensive.test", SpillAfter: 5 * time.Second})
+var cheapAndExpensive = fixture.RouteWith(node.Backend{URL: "http://cheap.test", MaxConcurrent: 2}, node.Backend{URL: "http://expensive.test", SpillAfter: 5 * time.Second})
 
 func TestViaSpillsOnlyWhatWouldWaitTooLong(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
@@ -268,7 +268,7 @@ func TestViaFindsTheBackendOfAPreviousResponse(t *testing.T) {
 				t.Errorf("the error for an unknown ID took %v", call.Took)
 			}
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", MaxConcurrent: 2}, node.Backend{URL: "http://b.test", MaxConcurrent: 2},
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", MaxConcurrent: 2}, node.Backend{URL: "http://b.test", MaxConcurrent: 2},
 		node.Backend{URL: "http://c.test", MaxConcurrent: 2}))
 }
 
@@ -290,7 +290,7 @@ func TestViaCallsThatWaitForTheirIssuerDelayNoOthers(t *testing.T) {
 		for _, c := range bound {
 			c.Want(t, 200, id[:len("resp_a")])
 		}
-	}, fixture.Listing(node.Backend{URL: "http://a.test", MaxConcurrent: 1}, node.Backend{URL: "http://b.test", MaxConcurrent: 1}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test", MaxConcurrent: 1}, node.Backend{URL: "http://b.test", MaxConcurrent: 1}))
 }
 
 func TestViaAvoidsABackendWhoseKeyIsRefused(t *testing.T) {
@@ -326,6 +326,6 @@ func TestViaAvoidsABackendWhoseKeyIsRefused(t *testing.T) {
 			aRefuses.Store(false)
 			time.Sleep(time.Minute)
 			fixture.WantAllServed(t, s.StartChats(5, "m"))
-		}, fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"}))
+		}, fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"}))
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func gpuAndPaid() func(*node.Config) {
-	return fixture.Listing(node.Backend{URL: "http://gpu.test"}, node.Backend{URL: "http://paid.test", SpillAfter: time.Minute})
+	return fixture.RouteWith(node.Backend{URL: "http://gpu.test"}, node.Backend{URL: "http://paid.test", SpillAfter: time.Minute})
 }
 
 func TestViaMovesACallToABackendThatHasItsEndpoint(t *testing.T) {

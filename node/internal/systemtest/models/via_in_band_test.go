@@ -96,7 +96,7 @@ func TestViaRetriesARejectionInsideA200(t *testing.T) {
 		for _, headers := range [][]string{nil, {"Idempotency-Key", "k"}} {
 			t.Run(name, func(t *testing.T) {
 				fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-					defer fixture.ServeHTTP(t, s.Fleet, "llm.test", firstThen(rejection, streamOf(longOpening, tokenEvent, closingEvent)))()
+					defer fixture.StartServer(t, s.Fleet, "llm.test", firstThen(rejection, streamOf(longOpening, tokenEvent, closingEvent)))()
 					if c := s.AskModel("m", headers...).Want(t, 200, ""); c.Body != longOpening+tokenEvent+closingEvent {
 						t.Errorf("got %d bytes: %.100q", len(c.Body), c.Body)
 					}
@@ -111,7 +111,7 @@ func TestViaGivesUpWithTheRejectionThatA200StandsFor(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		rejection := streamOf(openingEvent, limitEvent)
 		rejection.gzip = true
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", rejection.ServeHTTP)()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", rejection.ServeHTTP)()
 		c := s.AskModel("m").Want(t, 429, limitError)
 		if c.Header.Get("Content-Type") != "application/json" || c.Header.Get("Content-Encoding") != "" {
 			t.Errorf("the headers are %v", c.Header)
@@ -134,7 +134,7 @@ func TestViaPassesOnALaterErrorAndCountsIt(t *testing.T) {
 		streamOf(openingEvent, tokenEvent, limitEvent), slow, streamOf(`data: {"error":"bad prompt"}` + "\n\n"), streamOf(openingEvent, tokenEvent),
 	} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "llm.test", stream.ServeHTTP)()
+			defer fixture.StartServer(t, s.Fleet, "llm.test", stream.ServeHTTP)()
 			s.AskModel("m").Want(t, 200, strings.Join(stream.parts, ""))
 			wantRouteCounts(s, 1, 0)
 		}, routeToStream)
@@ -154,7 +154,7 @@ func TestViaHoldsOnlyTheOpeningOfAModelsStream(t *testing.T) {
 		"no model API":     {`{"text":"Hi"}`, streamOf(openingEvent, limitEvent), 10 * time.Millisecond},
 	} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "llm.test", c.stream.ServeHTTP)()
+			defer fixture.StartServer(t, s.Fleet, "llm.test", c.stream.ServeHTTP)()
 			req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, s.Node.URL()+"/via/api/messages", strings.NewReader(c.body))
 			start := time.Now()
 			resp, err := s.Transport("caller.test").RoundTrip(req)
@@ -188,13 +188,13 @@ func TestViaMovesACallThatABackendRejectsInsideA200(t *testing.T) {
 	for _, headers := range [][]string{nil, {"Idempotency-Key", "k"}} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 			both := firstThen(streamOf(openingEvent, limitEvent), streamOf(tokenEvent))
-			defer fixture.ServeHTTP(t, s.Fleet, "a.test", both)()
-			defer fixture.ServeHTTP(t, s.Fleet, "b.test", both)()
+			defer fixture.StartServer(t, s.Fleet, "a.test", both)()
+			defer fixture.StartServer(t, s.Fleet, "b.test", both)()
 			c := s.AskModel("m", headers...).Want(t, 200, "")
 			if attempts := len(s.Get(c.ID()).Attempts); c.Body != tokenEvent || attempts != 1 {
 				t.Errorf("got %q after %d attempts", c.Body, attempts)
 			}
-		}, fixture.Backends(0))
+		}, fixture.RouteWithTwoURLs(0))
 	}
 }
 
@@ -203,8 +203,8 @@ func TestViaAvoidsABackendThatHangsAfterItsHeaders(t *testing.T) {
 		"headers": {`{"model":"m"}`, ""}, "opening events": {`{"model":"m"}`, openingEvent},
 	} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "a.test", modelStream{parts: []string{c.sent}, pause: time.Hour}.ServeHTTP)()
-			defer fixture.ServeHTTP(t, s.Fleet, "b.test", streamOf(tokenEvent).ServeHTTP)()
+			defer fixture.StartServer(t, s.Fleet, "a.test", modelStream{parts: []string{c.sent}, pause: time.Hour}.ServeHTTP)()
+			defer fixture.StartServer(t, s.Fleet, "b.test", streamOf(tokenEvent).ServeHTTP)()
 			hung := 0
 			for range 16 {
 				call := s.StartViaRequest(http.MethodPost, "/via/api/chat", c.request)
@@ -219,7 +219,7 @@ func TestViaAvoidsABackendThatHangsAfterItsHeaders(t *testing.T) {
 			if hung != 1 {
 				t.Errorf("%s: %d of 16 calls hung, want 1", name, hung)
 			}
-		}, fixture.Backends(0))
+		}, fixture.RouteWithTwoURLs(0))
 	}
 }
 

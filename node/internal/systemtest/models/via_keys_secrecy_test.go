@@ -45,7 +45,7 @@ func TestBackendKeyAndTokenAreNeverShown(t *testing.T) {
 				shown := fmt.Sprint(c.Header, c.Body, s.Node.Log())
 				job := "/jobs/" + c.ID()
 				for _, path := range []string{job, job + "/response", "/jobs", "/routes", "/pools", "/targets", "/health", "/stats", "/metrics"} {
-					got := s.StartViaRequest("GET", path, "", "X-Aqueduct-Token", fixture.TestToken).Wait()
+					got := s.StartViaRequest("GET", path, "", "X-Aqueduct-Token", fixture.APIToken).Wait()
 					shown += fmt.Sprint(got.Header, got.Body)
 				}
 				for _, secret := range []string{"PLANTED", fixture.AdasToken} {
@@ -53,7 +53,7 @@ func TestBackendKeyAndTokenAreNeverShown(t *testing.T) {
 						t.Errorf("%s is shown in %.300s", secret, shown[max(at-200, 0):])
 					}
 				}
-			}, fixture.KeyedRoute(), fixture.WithUserTokens, func(c *node.Config) { c.Auth.AdminTokens = []string{fixture.TestToken} })
+			}, fixture.KeyedRoute(), fixture.WithUserTokens, func(c *node.Config) { c.Auth.AdminTokens = []string{fixture.APIToken} })
 		})
 	}
 }
@@ -100,7 +100,7 @@ func TestModelListIsFetchedWithTheBackendKey(t *testing.T) {
 			if sent := fmt.Sprint(s.Target.Requests()); strings.Contains(list.Body, "PLANTED") || strings.Contains(sent, fixture.AdasToken) {
 				t.Errorf("the client got %s, and the backend %s", list.Body, sent)
 			}
-		}, fixture.WithUserTokens, fixture.Listing(
+		}, fixture.WithUserTokens, fixture.RouteWith(
 			node.Backend{URL: "http://target.test", APIKey: fixture.PlantedKey}, node.Backend{URL: "http://receiver.test", Models: map[string]string{"n": "n"}}))
 	}
 }

@@ -168,10 +168,10 @@ func TestUsersShareTheQuotaOfAKeyFairly(t *testing.T) {
 		if bob.Took > 4*time.Second {
 			t.Errorf("Bob has waited %v behind Ada's calls", bob.Took)
 		}
-		if rows := s.StartViaRequest("GET", "/routes", "", "X-Aqueduct-Token", fixture.TestToken).Want(t, 200, "").Body; strings.Count(rows, `"model":"/chat"`) != 1 {
+		if rows := s.StartViaRequest("GET", "/routes", "", "X-Aqueduct-Token", fixture.APIToken).Want(t, 200, "").Body; strings.Count(rows, `"model":"/chat"`) != 1 {
 			t.Errorf("the calls do not share one row: %s", rows)
 		}
-	}, fixture.KeyedRoute(func(b *node.Backend) { b.MaxConcurrent = 1 }), fixture.WithUserTokens, func(c *node.Config) { c.Auth.AdminTokens = []string{fixture.TestToken} })
+	}, fixture.KeyedRoute(func(b *node.Backend) { b.MaxConcurrent = 1 }), fixture.WithUserTokens, func(c *node.Config) { c.Auth.AdminTokens = []string{fixture.APIToken} })
 }
 
 func TestReloadReadsKeyFiles(t *testing.T) {

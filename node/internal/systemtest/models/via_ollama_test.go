@@ -65,7 +65,7 @@ func playOllama(t *testing.T, test func(*testing.T, *fixture.Stage)) {
 		s.Fleet.Target("b.test").Answer((&ollamaServer{models: []string{"m", "n", "emb"}, loaded: "n"}).respond)
 		time.Sleep(5 * time.Second)
 		test(t, s)
-	}, fixture.Listing(node.Backend{URL: "http://a.test"}, node.Backend{URL: "http://b.test"}))
+	}, fixture.RouteWith(node.Backend{URL: "http://a.test"}, node.Backend{URL: "http://b.test"}))
 }
 
 func callOllama(s *fixture.Stage, method, path, body string) *fixture.ViaCall {

@@ -45,7 +45,7 @@ func TestViaUsesTheThroughputOfUnequalBackends(t *testing.T) {
 		if share < 0.85 || max(fast.MostOpen(), slow.MostOpen()) > 4*12 {
 			t.Error("want at least 0.85, and the backlog in the node")
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaFailsOnlyTheCallsThatAKilledBackendHadStarted(t *testing.T) {
@@ -85,7 +85,7 @@ func TestViaFailsOnlyTheCallsThatAKilledBackendHadStarted(t *testing.T) {
 		if c := s.StartVia().Want(t, http.StatusBadGateway, "connect_refused"); c.Took > 15*time.Second {
 			t.Errorf("without a backend, the error took %v", c.Took)
 		}
-	}, fixture.Backends(4))
+	}, fixture.RouteWithTwoURLs(4))
 }
 
 func TestViaMovesOnlyCallsThatABackendHasNotExecuted(t *testing.T) {
@@ -123,7 +123,7 @@ func TestViaMovesOnlyCallsThatABackendHasNotExecuted(t *testing.T) {
 		if moved := s.Node.Gauge("aquifer_pool_failovers_total"); sent.Load() != 9 || moved != 3 {
 			t.Errorf("the backends got %d calls, of which %v had moved; want 9 and 3", sent.Load(), moved)
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaKeepsAConversationAtOneBackend(t *testing.T) {
@@ -163,7 +163,7 @@ func TestViaKeepsAConversationAtOneBackend(t *testing.T) {
 		if first.Wait().Body == second.Wait().Body || second.Took > 1100*time.Millisecond {
 			t.Errorf("a call waited %v for its full backend", second.Took)
 		}
-	}, fixture.Backends(1))
+	}, fixture.RouteWithTwoURLs(1))
 }
 
 func TestViaToAPoolAppendsThePathAndRewritesLinks(t *testing.T) {
@@ -236,7 +236,7 @@ func TestViaKeepsBackendsBusyThatRejectBeyondTheirCapacity(t *testing.T) {
 		if took := time.Since(start); took > 23*time.Second {
 			t.Errorf("work of 20 s took %v", took)
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaAsyncCallToBackendsIsHandedOff(t *testing.T) {
@@ -249,7 +249,7 @@ func TestViaAsyncCallToBackendsIsHandedOff(t *testing.T) {
 		if j := r.Ended(id); j.Status != job.Completed || a.Requests()[0].Path != "/v1/chat?n=1" {
 			t.Errorf("job %+v", j)
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaWebSocketReachesTheBackendThatIsUp(t *testing.T) {
@@ -280,12 +280,12 @@ func TestViaAvoidsABackendThatHangs(t *testing.T) {
 		preferred[name].Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Text(name) })
 		time.Sleep(10 * time.Second)
 		s.StartVia("X-Session-Id", "s").Want(t, 200, name)
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaServesOtherKeysWhileBackendsThrottleOne(t *testing.T) {
 	one := func(c *node.Config) { c.Routes = map[string]node.Route{"api": {URLs: "http://a.test/v1"}} }
-	for _, routes := range []func(*node.Config){one, fixture.Backends(0)} {
+	for _, routes := range []func(*node.Config){one, fixture.RouteWithTwoURLs(0)} {
 		for _, rejection := range []nodetest.Reply{nodetest.Status(429), nodetest.Status(429).With("Retry-After", "60")} {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 				for _, name := range []string{"a.test", "b.test"} {

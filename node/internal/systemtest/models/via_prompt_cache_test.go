@@ -219,11 +219,11 @@ func TestViaKeepsAShortConversationAtOneServer(t *testing.T) {
 			}
 			before = after
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func twoKeys() func(*node.Config) {
-	return fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"})
+	return fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "key-a"}, node.Backend{URL: "http://b.test", APIKey: "key-b"})
 }
 
 func TestViaLongConversationWaitsForItsAPIKey(t *testing.T) {
@@ -300,7 +300,7 @@ func TestViaNamedSessionKeepsItsBackendThroughARestart(t *testing.T) {
 		if after := turn(2); !slices.Equal(before, after) || !slices.Contains(before, "a.test") || !slices.Contains(before, "b.test") {
 			t.Errorf("the sessions went to %v, and then to %v", before, after)
 		}
-	}, fixture.Backends(0))
+	}, fixture.RouteWithTwoURLs(0))
 }
 
 func TestViaServerWithAnAPIKeyKeepsAuto(t *testing.T) {
@@ -317,7 +317,7 @@ func TestViaServerWithAnAPIKeyKeepsAuto(t *testing.T) {
 				t.Errorf("with the models %v, a light user waited %v", models, light.Took)
 			}
 			fixture.WantAllServed(t, heavy)
-		}, fixture.Listing(node.Backend{URL: "http://a.test", APIKey: "k", Models: models}))
+		}, fixture.RouteWith(node.Backend{URL: "http://a.test", APIKey: "k", Models: models}))
 	}
 }
 

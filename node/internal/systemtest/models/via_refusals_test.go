@@ -19,7 +19,7 @@ func keyedBackends(n int) func(*node.Config) {
 	for i := range n {
 		backends = append(backends, node.Backend{URL: fmt.Sprintf("http://k%d.test", i), APIKey: fmt.Sprint("key-", i)})
 	}
-	return fixture.Listing(backends...)
+	return fixture.RouteWith(backends...)
 }
 
 // refusesIf refuses the requests that pass a test, and leaves the others to next, which may be nil.

@@ -66,7 +66,7 @@ func TestViaTreatsASharedQuotaAsOne(t *testing.T) {
 				if shared := strings.Count(log, "share one quota") > strings.Count(log, "quotas are separate"); shared != tt.wantShared {
 					t.Errorf("the log reports a shared quota: %t", shared)
 				}
-			}, fixture.Listing(backends...))
+			}, fixture.RouteWith(backends...))
 		})
 	}
 }

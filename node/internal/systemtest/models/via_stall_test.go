@@ -50,7 +50,7 @@ func onPost(reply nodetest.Reply) refuser {
 	return func(r nodetest.Request) (nodetest.Reply, bool) { return reply, r.Method == http.MethodPost }
 }
 
-var twoServers = fixture.Listing(node.Backend{URL: "http://a.test", MaxConcurrent: 8}, node.Backend{URL: "http://b.test", MaxConcurrent: 8})
+var twoServers = fixture.RouteWith(node.Backend{URL: "http://a.test", MaxConcurrent: 8}, node.Backend{URL: "http://b.test", MaxConcurrent: 8})
 
 func TestViaMovesTheCallsOfAStalledServer(t *testing.T) {
 	headers := "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -106,7 +106,7 @@ func TestViaWatchesAServerWithConfiguredModels(t *testing.T) {
 			if took := fixture.Slowest(t, startStreams(s, 16, true)); took > 30*time.Second {
 				t.Errorf("max_concurrent %d: the calls took %v", limit, took)
 			}
-		}, fixture.Listing(node.Backend{URL: "http://a.test", Models: models, MaxConcurrent: limit},
+		}, fixture.RouteWith(node.Backend{URL: "http://a.test", Models: models, MaxConcurrent: limit},
 			node.Backend{URL: "http://b.test", Models: models, MaxConcurrent: limit}))
 	}
 }

@@ -16,7 +16,7 @@ func routeToStream(c *node.Config) { c.Routes = map[string]node.Route{"api": {UR
 func TestViaStreamReservesNoMemoryForItsStoredStart(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		event := "data: " + strings.Repeat("x", 10_000) + "\n\n"
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 20, time.Second))()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 20, time.Second))()
 		call := s.StartVia()
 		time.Sleep(15 * time.Second)
 		if reserved := s.Node.Gauge("aquifer_large_bodies_bytes"); reserved != 0 {
@@ -32,7 +32,7 @@ func TestViaStreamReservesNoMemoryForItsStoredStart(t *testing.T) {
 func TestViaStreamOutlastsPausesLongerThanTheWriteTimeout(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		const event = "data: x\n\n"
-		defer fixture.ServeHTTP(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 3, 15*time.Second))()
+		defer fixture.StartServer(t, s.Fleet, "llm.test", fixture.StreamEvents(event, 3, 15*time.Second))()
 		s.StartVia().Want(t, http.StatusOK, strings.Repeat(event, 3))
 	}, routeToStream)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func ownAndPaid() func(*node.Config) {
-	return fixture.Listing(node.Backend{URL: "http://own.test"}, node.Backend{URL: "http://paid.test", SpillAfter: time.Minute})
+	return fixture.RouteWith(node.Backend{URL: "http://own.test"}, node.Backend{URL: "http://paid.test", SpillAfter: time.Minute})
 }
 
 func TestOneUsersFailuresDivertNoOtherUser(t *testing.T) {

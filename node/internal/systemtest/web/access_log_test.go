@@ -32,7 +32,7 @@ func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
 		name := []string{"web.test", "http://web.test"}[i]
 		yaml := `routes: {api: {listen: ":3000", max_concurrent: 1, timeout: 5, trusted_proxies: [0.0.0.0/0], ` + backend + `}}`
 		fixture.PlayFile(t, yaml, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "web.test", sleepByPath)()
+			defer fixture.StartServer(t, s.Fleet, "web.test", sleepByPath)()
 			s.CallPort("GET", "/3s?token=secret", "X-Forwarded-For", "192.0.2.7")
 			time.Sleep(time.Second)
 			gone := s.CallPort("GET", "/a%0Ab;session=secret")
@@ -55,7 +55,7 @@ func TestAccessLogShowsWhereTheTimeWent(t *testing.T) {
 
 func TestAccessLogLinksAForwardedRequest(t *testing.T) {
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", sleepByPath)()
 		owner := r.EnterBesideOwner()
 		c := r.CallPort("GET", "/2s").Want(t, 200, "done")
 		wantAccessLine(t, r.Node, "path=/2s duration_ms=2000 job_id="+c.ID())

@@ -61,7 +61,7 @@ func serveLogins() http.HandlerFunc {
 func TestStrangerInheritsNoLoginOfAConnection(t *testing.T) {
 	for _, backend := range oneServerAndPool {
 		fixture.PlayFile(t, `routes: {api: {listen: ":3000", `+backend+`}}`, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "web.test", serveLogins())()
+			defer fixture.StartServer(t, s.Fleet, "web.test", serveLogins())()
 			ada, proxy, stranger := dialPort(s), dialPort(s), dialPort(s)
 			const forwarded = "X-Forwarded-For: 192.0.2.7\r\n"
 			s.Submit(func(job *client.Submission) {
@@ -97,7 +97,7 @@ func TestIdleConnectionOfATrustedProxyOutlastsTenMinutes(t *testing.T) {
 		s.Node.Stop()
 		s.Node.Descriptors = 4096
 		s.Node.Start()
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", serveLogins())()
+		defer fixture.StartServer(t, s.Fleet, "web.test", serveLogins())()
 		proxy, visitor := dialPort(s), dialPort(s)
 		defer proxy.Close()
 		defer visitor.Close()
@@ -114,7 +114,7 @@ func TestIdleConnectionOfATrustedProxyOutlastsTenMinutes(t *testing.T) {
 func TestInterimResponsesReachOnlyClientsThatCanTakeThem(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://web.test]}}`, func(t *testing.T, s *fixture.Stage) {
 		crashes := 0
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodHead {
 				return
 			}
@@ -149,7 +149,7 @@ func TestInterimResponsesReachOnlyClientsThatCanTakeThem(t *testing.T) {
 
 func TestEarlyHintsReachOnlyBrowsers(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://web.test]}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, _ *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusEarlyHints)
 			fmt.Fprint(w, "page")
 		})()
@@ -170,7 +170,7 @@ func TestEarlyHintsReachOnlyBrowsers(t *testing.T) {
 
 func TestSlowUploadFinishesButATrickleDoesNot(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
 			n, _ := io.Copy(io.Discard, r.Body)
 			fmt.Fprint(w, n)
 		})()

@@ -63,7 +63,7 @@ func playExports(t *testing.T, keys string, scene func(*testing.T, *fixture.Stag
 		t.Run(route, func(t *testing.T) {
 			fixture.PlayFile(t, `routes: {api: {listen: ":3000", `+keys+route+`}}`, func(t *testing.T, s *fixture.Stage) {
 				b := new(exportService)
-				defer fixture.ServeHTTP(t, s.Fleet, "web.test", b.serve)()
+				defer fixture.StartServer(t, s.Fleet, "web.test", b.serve)()
 				scene(t, s, b)
 			})
 		})
@@ -106,7 +106,7 @@ func TestLimitHoldsForWorkThatOutlastsItsConnection(t *testing.T) {
 func TestLimitHoldsForWorkThatOutlastsItsConnectionInACluster(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 		b := new(exportService)
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", b.serve)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", b.serve)()
 		time.Sleep(10 * time.Second) // until the nodes have counted each other
 		r.EnterBesideOwner()
 		wantFourExportsAtOnce(r.Stage, b)

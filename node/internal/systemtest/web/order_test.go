@@ -32,8 +32,8 @@ func playOrdered(t *testing.T, settings string, scene func(t *testing.T, s *fixt
 				time.Sleep(30 * orderedTime)
 			}
 		})
-		defer fixture.ServeHTTP(t, s.Fleet, "a.test", backend)()
-		defer fixture.ServeHTTP(t, s.Fleet, "b.test", backend)()
+		defer fixture.StartServer(t, s.Fleet, "a.test", backend)()
+		defer fixture.StartServer(t, s.Fleet, "b.test", backend)()
 		scene(t, s, func() []string {
 			mu.Lock()
 			defer mu.Unlock()

@@ -38,7 +38,7 @@ func (p *probedSite) serve(w http.ResponseWriter, r *http.Request) {
 // servePrivately serves web.test at a private address.
 func servePrivately(s *fixture.Stage, h http.HandlerFunc) (stop func()) {
 	s.Net.MachineAt("web.test", "10.0.0.1")
-	return fixture.ServeHTTP(s.T, s.Fleet, "web.test", h)
+	return fixture.StartServer(s.T, s.Fleet, "web.test", h)
 }
 
 // burstAtPort sends 60 calls at once, and returns how long they took.
@@ -70,7 +70,7 @@ func TestAutoProbesOnlyWhereItMay(t *testing.T) {
 		fixture.PlayFile(t, `routes: {api: {listen: ":3000", api: http, `+route+`}}`, func(t *testing.T, s *fixture.Stage) {
 			var site probedSite
 			defer servePrivately(s, site.serve)()
-			defer fixture.ServeHTTP(t, s.Fleet, "public.test", site.serve)()
+			defer fixture.StartServer(t, s.Fleet, "public.test", site.serve)()
 			took := burstAtPort(s, "/wait")
 			heads, checks := site.heads.Load(), site.checks.Load()
 			if took > want.within || min(heads, 3) != want.heads || min(checks, 3) != want.checks {

@@ -144,7 +144,7 @@ func describeMessage(start string, h http.Header, body io.Reader, changed ...str
 // compareWithDirect sends random requests to a backend and to the port of the stage's node, and checks that both ends see the same.
 func compareWithDirect(s *fixture.Stage, backend string, firstSeed uint64) {
 	seen := make(chan string, 100)
-	defer fixture.ServeHTTP(s.T, s.Fleet, backend, func(w http.ResponseWriter, r *http.Request) {
+	defer fixture.StartServer(s.T, s.Fleet, backend, func(w http.ResponseWriter, r *http.Request) {
 		seed, err := strconv.ParseUint(r.Header.Get("X-Seed"), 10, 64)
 		if err != nil { // a health check
 			return

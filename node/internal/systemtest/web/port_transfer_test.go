@@ -48,7 +48,7 @@ func playService(t *testing.T, route string, scene func(*testing.T, *fixture.Sta
 	t.Helper()
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", max_concurrent: 1, `+route+`}}`, func(t *testing.T, s *fixture.Stage) {
 		b := new(webService)
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", b.serve)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", b.serve)()
 		scene(t, s, b)
 	}, edit...)
 }
@@ -89,7 +89,7 @@ func TestStandingStreamHasNoSlotAndNoTimeout(t *testing.T) {
 
 func TestNodeThatRelaysAStandingStreamStopsPromptly(t *testing.T) {
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", new(webService).serve)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", new(webService).serve)()
 		r.EnterBesideOwner()
 		stream := r.CallPort("GET", "/events")
 		r.CallPort("GET", "/").Want(t, 200, "")
@@ -146,7 +146,7 @@ func TestSlowBodyOfUnknownLengthStreams(t *testing.T) {
 func TestDrainingNodeMovesUnsentUploads(t *testing.T) {
 	const size = 2 << 20
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", new(webService).serve)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", new(webService).serve)()
 		r.Node = r.EnterBesideOwner()
 		base := "http://" + r.RoutePort()
 		upload := func(size int) *fixture.ViaCall {
@@ -174,7 +174,7 @@ func TestDrainingNodeMovesUnsentUploads(t *testing.T) {
 
 func TestUploadBesideABusyOwnerGetsASlot(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, r.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			time.Sleep(time.Second)
 		})()

@@ -71,7 +71,7 @@ func TestSingleNodeServesItsSiteUntilItStops(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-				defer fixture.ServeHTTP(t, s.Fleet, "web.test", sleepByPath)()
+				defer fixture.StartServer(t, s.Fleet, "web.test", sleepByPath)()
 				older := s.CallPort("GET", c.older)
 				if c.newer != "" {
 					time.AfterFunc(8*time.Second, func() { s.CallPort("GET", c.newer).Want(t, 200, "done") })
@@ -90,7 +90,7 @@ func TestSingleNodeServesItsSiteUntilItStops(t *testing.T) {
 func TestMemberServesItsSiteUntilABalancerHasNoticed(t *testing.T) {
 	for _, stopsOwner := range []bool{false, true} {
 		fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-			defer fixture.ServeHTTP(t, r.Fleet, "web.test", sleepByPath)()
+			defer fixture.StartServer(t, r.Fleet, "web.test", sleepByPath)()
 			other := r.EnterBesideOwner()
 			if stopsOwner {
 				r.Node, other = other, r.Node
@@ -110,7 +110,7 @@ func TestMemberServesItsSiteUntilABalancerHasNoticed(t *testing.T) {
 
 func TestAcceptedConnectionIsServedAfterItsPortHasClosed(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", sleepByPath)()
 		visitor, start := s.Net.Machine("visitor.test").Process(), time.Now()
 		conn, err := visitor.Dial(t.Context(), "tcp", s.RoutePort())
 		if err != nil {
@@ -171,7 +171,7 @@ func keepCalling(s *fixture.Stage, method, path string, headers ...string) <-cha
 func TestLongPollsDoNotKeepThePortClosed(t *testing.T) {
 	for slots, path := range map[int]string{0: "/poll/%d?wait=12", 7: "/poll/%d?wait=12", 8: "/12s?transport=polling&t=%d"} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-			defer fixture.ServeHTTP(t, s.Fleet, "web.test", slowSite)()
+			defer fixture.StartServer(t, s.Fleet, "web.test", slowSite)()
 			var polls []<-chan *fixture.ViaCall
 			for range 3 {
 				polls = append(polls, keepCalling(s, "GET", path))
@@ -191,7 +191,7 @@ func TestLongPollsDoNotKeepThePortClosed(t *testing.T) {
 
 func TestOnlyLongPollsEndEarly(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", slowSite)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", slowSite)()
 		poll := keepCalling(s, "GET", "/poll/%d")
 		others := []<-chan *fixture.ViaCall{
 			keepCalling(s, "POST", "/poll/%d"), keepCalling(s, "GET", "/download"),
@@ -209,7 +209,7 @@ func TestOnlyLongPollsEndEarly(t *testing.T) {
 
 func TestRepeatedSlowReportFinishesAtAShutdown(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", slowSite)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", slowSite)()
 		report := keepCalling(s, "GET", "/report?page=%d")
 		time.Sleep(11 * time.Second)
 		s.Node.Stop()

@@ -53,8 +53,8 @@ func TestHealthChecksAdoptTheHostAndSchemeOfTheSite(t *testing.T) {
 	for _, closes := range []bool{false, true} {
 		fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *fixture.Stage) {
 			a, b := &strictSite{name: "a", closes: closes}, &strictSite{name: "b", closes: closes}
-			defer fixture.ServeHTTP(t, s.Fleet, "a.test", a.serve)()
-			defer fixture.ServeHTTP(t, s.Fleet, "b.test", b.serve)()
+			defer fixture.StartServer(t, s.Fleet, "a.test", a.serve)()
+			defer fixture.StartServer(t, s.Fleet, "b.test", b.serve)()
 			time.Sleep(5 * time.Second)
 			visitShop(s, 1)
 			before := a.refused.Load() + b.refused.Load()
@@ -74,7 +74,7 @@ func TestHealthChecksAdoptTheHostAndSchemeOfTheSite(t *testing.T) {
 func TestMisspelledHealthPathCausesOneWarning(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test], health_path: /helthz}}`, func(t *testing.T, s *fixture.Stage) {
 		a := &strictSite{name: "a"}
-		defer fixture.ServeHTTP(t, s.Fleet, "a.test", a.serve)()
+		defer fixture.StartServer(t, s.Fleet, "a.test", a.serve)()
 		visitShop(s, 2)
 		time.Sleep(5 * time.Second)
 		before := a.refused.Load()
@@ -89,7 +89,7 @@ func TestMaintenanceOfOneTenantMarksNoBackendDown(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *fixture.Stage) {
 		var maintenance, draining atomic.Bool
 		for _, name := range []string{"a.test", "b.test"} {
-			defer fixture.ServeHTTP(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
+			defer fixture.StartServer(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
 				switch {
 				case r.Host == name:
 					w.WriteHeader(http.StatusBadRequest)
@@ -124,7 +124,7 @@ func TestMaintenanceOfOneTenantMarksNoBackendDown(t *testing.T) {
 func TestRefusedHealthCheckCausesAWarningBeforeTheFirstVisit(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test], health_path: /helthz}}`, func(t *testing.T, s *fixture.Stage) {
 		a := &strictSite{name: "a"}
-		defer fixture.ServeHTTP(t, s.Fleet, "a.test", a.serve)()
+		defer fixture.StartServer(t, s.Fleet, "a.test", a.serve)()
 		for a.refused.Load() < 4 {
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -142,7 +142,7 @@ func TestStaticHostDoesNotHideTheFailureOfOneCopy(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://a.test, http://b.test], health_path: /healthz}}`, func(t *testing.T, s *fixture.Stage) {
 		broken := map[string]*atomic.Bool{"a.test": {}, "b.test": {}}
 		for name, isBroken := range broken {
-			defer fixture.ServeHTTP(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
+			defer fixture.StartServer(t, s.Fleet, name, func(w http.ResponseWriter, r *http.Request) {
 				if r.Host == name {
 					w.WriteHeader(http.StatusBadRequest)
 				} else if r.Host == "shop.example" && isBroken.Load() {

@@ -91,7 +91,7 @@ func TestOverlappingCallsOfAStickyUserReturnTogetherAfterACrash(t *testing.T) {
 
 // serveSessions starts a copy that sets a cookie at /login, and responds with its name and the request's cookies.
 func serveSessions(s *fixture.Stage, name string) (stop func()) {
-	return fixture.ServeHTTP(s.T, s.Fleet, name+".test", func(w http.ResponseWriter, r *http.Request) {
+	return fixture.StartServer(s.T, s.Fleet, name+".test", func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/login":
 			w.Header().Set("Set-Cookie", "session=1")
@@ -168,7 +168,7 @@ func TestStickyVisitorsLeaveADeadCopyAndReturn(t *testing.T) {
 	for _, status := range []int{502, 503, 0} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 			var repaired atomic.Bool
-			defer fixture.ServeHTTP(t, s.Fleet, "a.test", failUnless("a", status, func(*http.Request) bool { return repaired.Load() }))()
+			defer fixture.StartServer(t, s.Fleet, "a.test", failUnless("a", status, func(*http.Request) bool { return repaired.Load() }))()
 			defer serveSessions(s, "b")()
 			if failed, _ := visitAsNew(s, 30); failed > 1 {
 				t.Errorf("%d visitors have failed beside a copy with the status %d", failed, status)
@@ -186,7 +186,7 @@ func TestStickyVisitorsLeaveADeadCopyAndReturn(t *testing.T) {
 
 func TestStickyVisitorsLeaveACopyThatServesOnlyItsRoot(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "a.test", failUnless("a", 503, func(r *http.Request) bool { return r.URL.Path == "/" }))()
+		defer fixture.StartServer(t, s.Fleet, "a.test", failUnless("a", 503, func(r *http.Request) bool { return r.URL.Path == "/" }))()
 		defer serveSessions(s, "b")()
 		visitAsNew(s, 100)
 		if failed, _ := visitAsNew(s, 30); failed > 2 { // the trials
@@ -198,7 +198,7 @@ func TestStickyVisitorsLeaveACopyThatServesOnlyItsRoot(t *testing.T) {
 func TestStickyVisitorsStayIfTheRootFailsAtEveryCopy(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		for _, name := range []string{"a", "b"} {
-			defer fixture.ServeHTTP(t, s.Fleet, name+".test", failUnless(name, 502, func(r *http.Request) bool { return r.URL.Path != "/" }))()
+			defer fixture.StartServer(t, s.Fleet, name+".test", failUnless(name, 502, func(r *http.Request) bool { return r.URL.Path != "/" }))()
 		}
 		for i := range 10 {
 			visitAs(s, fmt.Sprint("user-", i), "/").Want(t, 502, "")
@@ -221,7 +221,7 @@ func TestStickySessionsMoveOnlyFromACopyThatStaysDead(t *testing.T) {
 	} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 			began := time.Now()
-			defer fixture.ServeHTTP(t, s.Fleet, "a.test", func(w http.ResponseWriter, r *http.Request) {
+			defer fixture.StartServer(t, s.Fleet, "a.test", func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/login" {
 					w.Header().Set("Set-Cookie", "session=1")
 				}

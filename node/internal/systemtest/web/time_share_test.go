@@ -150,8 +150,8 @@ func TestTimeShareIgnoresLongPolls(t *testing.T) {
 func TestTimeShareAtASessionsServer(t *testing.T) {
 	const file = `routes: {api: {api: http, max_concurrent: 4, urls: ["http://a.test", "http://b.test"]}}`
 	fixture.PlayFile(t, file, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "a.test", fourWorkers("a"))()
-		defer fixture.ServeHTTP(t, s.Fleet, "b.test", fourWorkers("b"))()
+		defer fixture.StartServer(t, s.Fleet, "a.test", fourWorkers("a"))()
+		defer fixture.StartServer(t, s.Fleet, "b.test", fourWorkers("b"))()
 		session := s.StartViaRequest("POST", "/via/api/login", "").Want(t, 200, "").Header.Get("Mcp-Session-Id")
 		wantPromptPages(s, 5*time.Second, 30*time.Second, "Mcp-Session-Id", session)
 	})
@@ -161,7 +161,7 @@ func TestTimeShareInACluster(t *testing.T) {
 	for _, route := range []node.Route{{URL: "http://web.test"}, {URLs: "http://web.test", MaxConcurrent: 4}} {
 		route.PlainHTTP = true
 		fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
-			defer fixture.ServeHTTP(t, r.Fleet, "web.test", fourWorkers(""))()
+			defer fixture.StartServer(t, r.Fleet, "web.test", fourWorkers(""))()
 			time.Sleep(10 * time.Second) // until the nodes have counted each other
 			r.EnterBesideOwner()
 			wantPromptPages(r.Stage, 10*time.Second, 30*time.Second)
@@ -174,7 +174,7 @@ func TestTimeShareInACluster(t *testing.T) {
 
 func TestTimeShareInAnotherRegion(t *testing.T) {
 	fixture.PlaySpill(t, []string{"ord", "iad"}, func(t *testing.T, s *fixture.SpillFleet) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", fourWorkers(""))()
+		defer fixture.StartServer(t, s.Fleet, "web.test", fourWorkers(""))()
 		time.Sleep(time.Minute)
 		wantPromptPages(s.Stage, 10*time.Second, 30*time.Second)
 	}, func(c *node.Config) {

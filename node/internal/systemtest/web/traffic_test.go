@@ -34,7 +34,7 @@ func linesWith(n *nodetest.Node, text string) (lines []string) {
 
 func TestEveryNodeReportsAnOverloadAndTheOwnerLogsIt(t *testing.T) {
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", sleepByPath)()
 		owner := r.EnterBesideOwner()
 		var lines []string
 		collect := func() { lines = slices.Compact(append(lines, linesWith(owner, "top_client=")...)) } // the log keeps only its end
@@ -73,7 +73,7 @@ func TestEveryNodeReportsAnOverloadAndTheOwnerLogsIt(t *testing.T) {
 
 func TestAutomaticLimitOfAPoolIsNotCalledConfigured(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", urls: [http://web.test]}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", sleepByPath)()
 		s.CallPort("GET", "/1s").Want(t, 200, "done")
 		targets, err := s.Node.Client().Targets(t.Context())
 		if err != nil || targets[0].MaxConcurrent.Source != "auto" {
@@ -88,7 +88,7 @@ func TestAutomaticLimitOfAPoolIsNotCalledConfigured(t *testing.T) {
 
 func TestPlainCallsUnderViaHaveKinds(t *testing.T) {
 	fixture.PlayFile(t, `routes: {one: {url: http://web.test}, pool: {urls: [http://web.test]}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) })()
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) })()
 		for range 20 {
 			s.Send("GET", "/via/one/search", nil, nil)
 			s.Send("GET", "/via/pool/search", nil, nil)
@@ -107,7 +107,7 @@ func TestPlainCallsUnderViaHaveKinds(t *testing.T) {
 
 func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test, timeout: 5}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(w, "the start")
 			_ = http.NewResponseController(w).Flush()
 			if r.URL.Path == "/crash" {
@@ -136,7 +136,7 @@ func TestAccessLogNamesWhoBrokeAResponse(t *testing.T) {
 
 func TestEveryNodeReportsAnOperationAsAKind(t *testing.T) {
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		defer fixture.ServeHTTP(t, r.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, r.Fleet, "web.test", sleepByPath)()
 		owner := r.EnterBesideOwner()
 		r.StartViaRequest("POST", "/via/api/3s", `{"query":"query Cart { cart }"}`).Wait()
 		time.Sleep(time.Second)
@@ -151,7 +151,7 @@ func TestEveryNodeReportsAnOperationAsAKind(t *testing.T) {
 
 func TestVisitorWhoLeavesIsNoError(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 2}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
 			<-r.Context().Done()
 			panic(http.ErrAbortHandler) // as Node.js closes the connection
 		})()
@@ -188,7 +188,7 @@ func wantSummary(s *fixture.Stage, want, unwanted string) {
 func TestSummaryFollowsAStallInsideTheBackend(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 4096}}`, func(t *testing.T, s *fixture.Stage) {
 		stall := time.Now().Add(5 * time.Second)
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(http.ResponseWriter, *http.Request) {
 			if time.Sleep(10 * time.Millisecond); time.Now().After(stall) {
 				time.Sleep(time.Until(stall.Add(30 * time.Second)))
 			}
@@ -210,7 +210,7 @@ func TestSummaryFollowsAStallInsideTheBackend(t *testing.T) {
 
 func TestSummaryShowsARecoveryWithinSeconds(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", sleepByPath)()
+		defer fixture.StartServer(t, s.Fleet, "web.test", sleepByPath)()
 		for second := range 12 {
 			crawl(s, second)
 		}
@@ -222,7 +222,7 @@ func TestSummaryShowsARecoveryWithinSeconds(t *testing.T) {
 
 func TestSlowResponsesAloneAreNoOverload(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test, max_concurrent: 4096}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
 			cost, _ := time.ParseDuration(r.Header.Get("X-Cost"))
 			time.Sleep(cost)
 		})()
@@ -242,7 +242,7 @@ func TestSlowResponsesAloneAreNoOverload(t *testing.T) {
 
 func TestVisitorWhoLeavesAnUnnamedPollDoesNotGiveUp(t *testing.T) {
 	fixture.PlayFile(t, `routes: {api: {listen: ":3000", url: http://web.test}}`, func(t *testing.T, s *fixture.Stage) {
-		defer fixture.ServeHTTP(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
+		defer fixture.StartServer(t, s.Fleet, "web.test", func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/" {
 				time.Sleep(20 * time.Second)
 			}

@@ -39,7 +39,7 @@ func checkBodyLinks(t *testing.T, s *fixture.Stage) {
 func TestViaRewritesLinksInBodies(t *testing.T) {
 	t.Run("url", func(t *testing.T) { fixture.Play(t, checkBodyLinks, fixture.Route(0)) })
 	t.Run("pool", func(t *testing.T) {
-		fixture.Play(t, checkBodyLinks, fixture.Listing(node.Backend{URL: "http://target.test/v1"}))
+		fixture.Play(t, checkBodyLinks, fixture.RouteWith(node.Backend{URL: "http://target.test/v1"}))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {

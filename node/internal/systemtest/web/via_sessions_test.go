@@ -74,7 +74,7 @@ func TestSessionStaysWithItsServerThroughARestart(t *testing.T) {
 			s.Node.Start()
 			wantSessionsServed(s, sessions[1:])
 			sendInSession(s, "invented", rpcPing).Want(t, refusal, "")
-		}, fixture.Backends(2))
+		}, fixture.RouteWithTwoURLs(2))
 	}
 }
 
@@ -94,7 +94,7 @@ func TestSessionOfAStoppedServerIsNotFound(t *testing.T) {
 			s.Node.Stop()
 			s.Node.Start()
 		}
-	}, fixture.Backends(2))
+	}, fixture.RouteWithTwoURLs(2))
 }
 
 func TestSessionSurvivesAChangeOfOwner(t *testing.T) {
@@ -106,7 +106,7 @@ func TestSessionSurvivesAChangeOfOwner(t *testing.T) {
 		sessions := openSessions(r.Stage, 6)
 		owner.Stop()
 		wantSessionsServed(r.Stage, sessions)
-	}, fixture.Backends(6))
+	}, fixture.RouteWithTwoURLs(6))
 }
 
 func TestSessionIsFoundInAnotherRegion(t *testing.T) {

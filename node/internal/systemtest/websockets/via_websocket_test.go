@@ -242,7 +242,7 @@ func TestViaChecksABrowsersHandshakeAndHidesItsCredentials(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		b, seen := fixture.NewWSStage(t, s.Fleet), make(chan http.Header, 2)
 		b.Respond(nil, func(w http.ResponseWriter, r *http.Request) { seen <- maps.Clone(r.Header); fixture.EchoSocket(w, r) })
-		token, allowed := protocol.TokenSubprotocolPrefix+base64.RawURLEncoding.EncodeToString([]byte(fixture.TestToken)), fixture.WSHeader("Origin", "https://app.test")
+		token, allowed := protocol.TokenSubprotocolPrefix+base64.RawURLEncoding.EncodeToString([]byte(fixture.APIToken)), fixture.WSHeader("Origin", "https://app.test")
 		if _, resp := b.ViaSocket(t.Context(), s.Node, allowed); resp.Status != 401 {
 			t.Errorf("without a token: %+v", resp)
 		}
@@ -256,7 +256,7 @@ func TestViaChecksABrowsersHandshakeAndHidesItsCredentials(t *testing.T) {
 		if got := (<-seen)["Sec-Websocket-Protocol"]; conn.Subprotocol() != "chat" || !slices.Equal(got, []string{"chat, api-key.sk-secret"}) {
 			t.Errorf("the client got %q, and the backend %q", conn.Subprotocol(), got)
 		}
-		status, _, job := s.Send(http.MethodGet, "/jobs/"+header.Get("X-Aqueduct-Job-Id"), nil, map[string]string{"X-Aqueduct-Token": fixture.TestToken})
+		status, _, job := s.Send(http.MethodGet, "/jobs/"+header.Get("X-Aqueduct-Job-Id"), nil, map[string]string{"X-Aqueduct-Token": fixture.APIToken})
 		if status != 200 || strings.Contains(job, "sk-secret") {
 			t.Errorf("the job is %d %s", status, job)
 		}
