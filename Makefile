@@ -110,7 +110,7 @@ QUICK_PACKAGES = go list -test -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '
 quick: $(GOTESTSUM) ## Test the packages that need no store; RUN=PATTERN adds the matching tests of whole nodes and of the command line.
 	packages=$$($(QUICK_PACKAGES)); $(GO_TEST) -short $$packages
 ifdef RUN
-	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' $(SUBJECTS:%=./$(SYSTEMTEST)/%) ./node ./cmd/aquifer
+	$(GO_TEST) -parallel $(PACKAGES) -run '$(value RUN)' $(SUBJECTS:%=./$(SYSTEMTEST)/%/...) ./node ./cmd/aquifer
 endif
 
 # These packages of e2e/ import OpenAI's SDK for Go, which takes three minutes of CPU time to compile.
