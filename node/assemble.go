@@ -155,14 +155,16 @@ func (n *Node) addPipeline(p *parts) error {
 	}
 	importer, _ := p.local.(webrecords.Importer)
 	p.records = webrecords.New(p.isolation.Owners.Wrap(p.store), importer)
-	p.webhooks = n.newQueue(p, queue.Config{Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings})
+	p.webhooks = n.newQueue(p, queue.Config{
+		Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings, DefaultHold: p.policy.ReceiverHold,
+	})
 	p.payloads = payload.New(p.records, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
 	p.jobRunner = n.newJobRunner(p)
 	p.users = n.newUserPolicy(p)
 	p.jobs = n.newQueue(p, queue.Config{
 		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.policy.Held, Pools: p.pools,
-		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Users: p.users, Draining: n.draining.Load,
+		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Users: p.users, Draining: n.draining.Load, DefaultHold: p.policy.TargetHold,
 	})
 	p.scheduler = agenda.New(agenda.Config{
 		Store: p.store, Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Reserve: p.jobs.Reserve, Sweep: sweepInterval, Logger: n.deps.Logger,
@@ -172,6 +174,10 @@ func (n *Node) addPipeline(p *parts) error {
 		Store: p.store, Worker: p.jobRunner.Worker, Scheduler: p.scheduler, Holds: p.holds, Attempts: p.attempts, CancelWeb: p.records.Cancel,
 	}
 	p.targets = targets.NewService(p.policy, p.jobs, p.webhooks)
+	p.targets.Resumed = func(ctx context.Context, host string) error {
+		p.pools.EndWaits(host)
+		return p.scheduler.RetryNow(ctx, p.store, host)
+	}
 	p.admission = &admission.Controller{
 		Gate: p.gate, Jobs: p.jobs, Webhooks: p.webhooks,
 		MaxPending: n.cfg.Pacing.MaxPendingPerUpstream, MaxPendingWebhooks: n.cfg.Pacing.MaxPendingWebhooks,

@@ -22,9 +22,10 @@ type Target struct {
 	Metering      pace.Metering // cost budget, weights and learned limits; ignored for webhook receivers
 	TenantHints   bool          // a rate or concurrency hint limits only the tenant that received it
 	Adaptive      bool          // find the least concurrency that gives full throughput; MaxConcurrent is the maximum
-	HoldWhileDown time.Duration // how long work waits, without using retries, for a target that is down; ignored for webhook receivers
+	HoldWhileDown time.Duration // how long work waits, without using retries, for a target that is down; for a receiver, the time of the default hold
 	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
 	AwaitRestart  bool          // if HoldWhileDown is 0, work waits 30 s for a target that has responded before
+	NoDefaultHold bool          // if HoldWhileDown is 0, queued work does not wait an hour for a host that is down
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers.

@@ -40,6 +40,7 @@ func (n *Node) checks(ctx context.Context, p *parts, table *census.Table) diagno
 			c.Setting = "AQUIFER_FLY_REGIONS"
 		}
 	}
+	c.Outages = p.targets.Outages(self.ID)
 	p.diagnoseCopies(&c.Findings)
 	if held := p.heldJobs(); held > 0 {
 		c.Faultf("%s holds back the jobs of its store's former node (%d). Send it POST /cluster/held/adopt if that node is gone, "+

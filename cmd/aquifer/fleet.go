@@ -43,6 +43,7 @@ func formatFleet(health client.FleetHealth) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, as seen from %s\n\n", plural(len(health.Faults), "fault"), printable(health.SeenFrom))
 	printFindings(&b, "FAULT", health.Faults)
+	printFindings(&b, "DOWN", health.Outages)
 	printFindings(&b, "notice", health.Notices)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "REGION\tNODE\tSTATE\tJOBS\tVERSION")
@@ -73,13 +74,13 @@ func printFindings(b *strings.Builder, label string, findings []string) {
 	}
 }
 
-// readFaults returns the fleet's faults, or none if the token or the node's release does not provide them.
-func readFaults(ctx context.Context, node *client.Client) ([]string, error) {
+// readFaults returns the fleet's faults and outages, or none if the token or the node's release does not provide them.
+func readFaults(ctx context.Context, node *client.Client) (faults, outages []string, _ error) {
 	health, err := node.FleetHealth(ctx)
 	if isForbidden(err) || errors.Is(err, client.ErrForeign) {
-		return nil, nil
+		return nil, nil, nil
 	}
-	return health.Faults, err
+	return health.Faults, health.Outages, err
 }
 
 func (*fleetCommand) examples() string {
@@ -89,6 +90,7 @@ func (*fleetCommand) examples() string {
 
 The node asks all others, in every region, and responds within four seconds. A fault needs your
 attention, and makes the exit code 1. A notice describes a state that may be intended.
+DOWN names a target or a webhook receiver whose work waits for it.
 JOBS counts unfinished jobs and pending webhooks. For a node that is down, it is the last known number.
 
 Try next: aquifer status

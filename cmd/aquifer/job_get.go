@@ -124,6 +124,9 @@ func formatRequest(j client.Job) string {
 
 func formatWaiting(w *client.Waiting, reason string) string {
 	text := "for " + printable(cmp.Or(reason, w.For))
+	if w.DownSince != 0 {
+		text += fmt.Sprintf(" (since %s; jobs begin to fail at %s)", formatDate(w.DownSince), formatDate(w.HeldUntil))
+	}
 	if w.WaitsFor != "" {
 		text += ", behind job " + printable(w.WaitsFor)
 	}

@@ -36,8 +36,9 @@ type nodeStatus struct {
 	Routes   []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 	// Traffic covers the cluster. It is zero without an admin token, and with --user.
 	Traffic client.TrafficReport `json:"traffic,omitzero"`
-	// Faults covers the fleet. It is empty with a user token.
-	Faults []string `json:"faults,omitempty"`
+	// Faults and Outages cover the fleet. They are empty with a user token.
+	Faults  []string `json:"faults,omitempty"`
+	Outages []string `json:"outages,omitempty"`
 }
 
 func (c *statusCommand) Run(p *process, node *client.Client) error {
@@ -67,7 +68,7 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 		s.Targets, err = node.Targets(ctx)
 	}
 	if err == nil {
-		s.Faults, err = readFaults(ctx, node)
+		s.Faults, s.Outages, err = readFaults(ctx, node)
 	}
 	if isForbidden(err) {
 		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
@@ -95,6 +96,7 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 func (s nodeStatus) format(base string) string {
 	var b strings.Builder
 	printFindings(&b, "FAULT", s.Faults)
+	printFindings(&b, "DOWN", s.Outages)
 	printTraffic(&b, s.Traffic)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)

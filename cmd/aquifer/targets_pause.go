@@ -40,9 +40,12 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 	switch unseen := len(list.Targets) == 0 || list.Targets[0].Target == ""; {
 	case unseen && len(list.Backends) > 0:
 		list.Targets = nil
-	case unseen && route == "":
+	case unseen && route == "" && list.PendingWebhooks == 0:
 		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so only future jobs "+
 			"to that host are affected; aquifer status lists the names\n", printable(name))
+	}
+	if list.PendingWebhooks > 0 {
+		fmt.Fprintf(p.stderr, "resumed %s to %s\n", plural(list.PendingWebhooks, "webhook"), printable(name))
 	}
 	if err := f.printList(p, list); err != nil || !f.Fleet {
 		return list, err
@@ -209,5 +212,8 @@ func (*resumeCommand) examples() string {
 	return `Examples:
   aquifer targets resume api.example.com
   aquifer targets resume gpu-2
+
+It also ends the waits that a target or a webhook receiver has asked for with Retry-After, and sends
+the scheduled retries at the host's pace.
 `
 }

@@ -96,6 +96,17 @@ groups:
           description: These jobs wait until a node has their key in AQUIFER_REPLICATION_KEYS.
   - name: aquifer-jobs
     rules:
+      - alert: AquiferTargetDown
+        expr: min by (job, line, target) (aquifer_target_held_until_timestamp_seconds > 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.target }} is down
+            {{- with printf "min(aquifer_target_down_since_timestamp_seconds{line=%q,target=%q} > 0)" $labels.line $labels.target | query }}
+            since {{ . | first | value | humanizeTimestamp }}{{ end }}.
+            Its {{ $labels.line }} wait, and begin to fail at {{ $value | humanizeTimestamp }}.
+          description: Start the host. If that takes longer, aquifer targets pause keeps its jobs, and hold_while_down under webhooks its deliveries.
       - alert: AquiferTargetStalled
         expr: >-
           sum by (job, target) (aquifer_backlog_jobs) > 0

@@ -17,6 +17,8 @@ type Health struct {
 type Findings struct {
 	Faults  []string `json:"faults"`
 	Notices []string `json:"notices"` // states that may be intended
+	// Outages are the targets and receivers for which work waits. They are no faults of the fleet, because clients choose those hosts.
+	Outages []string `json:"outages,omitempty"`
 }
 
 // Faultf adds a fault, unless f has an equal one.

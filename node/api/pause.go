@@ -28,6 +28,9 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 		err = fault.New(fault.Invalid, "with the scope fleet, the target must be a route or a backend, got %.200q", host)
 	}
 	if err == nil && host != "" {
+		if receivers, ok := h.Targets.(interface{ PendingWebhooks(host string) int }); ok && !paused {
+			list.PendingWebhooks = receivers.PendingWebhooks(host)
+		}
 		err = h.Targets.Pause(r.Context(), host, paused)
 		list.Targets = append(list.Targets, h.Targets.Target(host)...)
 	}

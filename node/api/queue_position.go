@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -13,6 +14,7 @@ type Standing struct {
 	ETA      time.Duration // estimated time until dispatch
 	For      string        // the reason, shown as waiting.for; see docs/guides/jobs.md
 	Since    time.Time     // zero if not known
+	Held     hold.Period   // zero unless the target is down
 }
 
 // etaMS returns the estimated time until dispatch in milliseconds, or nil if there is no estimate.
@@ -26,11 +28,13 @@ func (s Standing) etaMS() *int64 {
 
 // waiting is the JSON form of why a job waits and when it may run.
 type waiting struct {
-	For      string `json:"for"`
-	Position int    `json:"position,omitempty"` // absent while the job is not in its queue
-	ETAMS    *int64 `json:"eta_ms,omitempty"`   // absent if there is no estimate
-	Since    int64  `json:"since"`
-	WaitsFor string `json:"waits_for,omitempty"` // the first unfinished job of its order key
+	For       string `json:"for"`
+	Position  int    `json:"position,omitempty"` // absent while the job is not in its queue
+	ETAMS     *int64 `json:"eta_ms,omitempty"`   // absent if there is no estimate
+	Since     int64  `json:"since"`
+	WaitsFor  string `json:"waits_for,omitempty"` // the first unfinished job of its order key
+	DownSince int64  `json:"down_since,omitzero"`
+	HeldUntil int64  `json:"held_until,omitzero"`
 }
 
 // The reasons for waiting that this package sets or checks.
@@ -39,7 +43,7 @@ const (
 	forRetryAfter  = "retry_after"  // the target chose the retry delay
 	forNotReady    = "not_ready"    // the target is paused or the node is not ready, so there is no ETA
 	forPoolEmpty   = "pool_empty"   // the pool has no members, so there is no ETA
-	forTargetDown  = "target_down"  // the job waits under hold_while_down, so there is no ETA
+	forTargetDown  = "target_down"  // the target is down, so there is no ETA
 	forPromptCache = "prompt_cache" // later calls pass the held call, so its position gives no ETA
 )
 
@@ -66,6 +70,9 @@ func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
 	w := &waiting{For: at.For, Position: at.Position, ETAMS: at.etaMS(), Since: at.Since.UnixMilli()}
 	if at.Since.IsZero() {
 		w.Since = s.Job.CreatedAt
+	}
+	if at.For == forTargetDown {
+		w.DownSince, w.HeldUntil = at.Held.Since.UnixMilli(), at.Held.Until.UnixMilli()
 	}
 	return w
 }

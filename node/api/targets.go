@@ -107,6 +107,8 @@ type targetList struct {
 	Targets []Target `json:"targets"`
 	Scope   string   `json:"scope,omitempty"` // of a pause or a resume
 	pauses.Status
+
+	PendingWebhooks int `json:"pending_webhooks,omitzero"` // before a resume
 }
 
 // target serves GET /targets/{host}.

@@ -68,6 +68,9 @@ type Waiting struct {
 	Since    int64  `json:"since"`             // Unix ms
 	// WaitsFor is the ID of the first unfinished job with the same order key, if For is "order".
 	WaitsFor string `json:"waits_for,omitzero"`
+	// DownSince is when the target went down, and HeldUntil when its jobs begin to fail, if For is "target_down". Both are Unix ms.
+	DownSince int64 `json:"down_since,omitzero"`
+	HeldUntil int64 `json:"held_until,omitzero"`
 }
 
 // Attempt is one request to the target.

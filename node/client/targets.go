@@ -87,6 +87,8 @@ type TargetList struct {
 	OtherRegions []RegionBackend `json:"other_regions,omitzero"`
 	// Scope is "fleet" after SetPausedInFleet, unless the node runs an earlier release and has changed only its own region.
 	Scope string `json:"scope,omitzero"`
+	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.
+	PendingWebhooks int `json:"pending_webhooks,omitzero"`
 }
 
 // RegionBackend is the state of another region's backends at the server of the backend with PoolID and Name. State is unknown if

@@ -78,9 +78,16 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 		}
 		work[i].State.Attempts = releasedAttempts(h.State.Attempts)
 		work[i].State.WaitReason = waitreason.None
-		work[i].Webhook.LastLocation = "" // v0.4.0 would reject the field
+		work[i].Webhook = releasedWebhook(h.Webhook)
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work, HasPoolJobs: pooled})
+}
+
+// releasedWebhook returns w without the fields that an earlier release would reject. It keeps the number of retries that are left.
+func releasedWebhook(w job.Webhook) job.Webhook {
+	w.Attempts -= w.Uncharged
+	w.LastLocation, w.Uncharged, w.DownSince = "", 0, 0
+	return w
 }
 
 // releasedAttempts returns a copy of attempts without their token counts and wait reasons. An earlier release would reject them,

@@ -24,6 +24,7 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 	if s.DirectOnly || s.Reroute != nil && s.Reroute() {
 		return nil, Load{}, ErrNotDirect
 	}
+	j.Direct = s.Proxied
 	place, joined := in.Calls.Join(j.Lane(), j.ID)
 	load := Load{ActiveQueues: joined.ActiveLanes, UpstreamBacklog: joined.TargetBacklog, QueueBacklog: joined.LaneBacklog}
 	if j.Request.BatchLine != nil { // its batch limits how many lines are queued
@@ -61,7 +62,10 @@ var ErrNotDirect = errors.New("intake: no direct attempt is possible now")
 // dies before sending, so a job without retries is always stored as queued.
 func storeAsStarted(j *job.Job, place *queue.Place) bool {
 	mayStart := j.Request.MaxRetries != 0 && !j.Expired(time.Now())
-	return mayStart && (j.Direct || place.Expect())
+	if j.Direct { // a store would record any attempt of such a job as direct
+		return mayStart && place.IsDirect()
+	}
+	return mayStart && place.Expect()
 }
 
 // startOrEnqueue starts a stored job immediately if possible, and enqueues it otherwise. It reports whether the job got a
@@ -73,7 +77,7 @@ func (in *Intake) startOrEnqueue(ctx context.Context, s Submission, held *job.Sn
 		s.Stored(j)
 	}
 	defer in.Wake(time.UnixMilli(j.Deadline))
-	meantToStart := j.Direct || held.State.Open()
+	meantToStart := j.Direct && place.IsDirect() || held.State.Open()
 	mayStart := meantToStart && !j.Expired(time.Now())
 	if mayStart && place.Start(e, held, s.Direct) {
 		return j.Direct

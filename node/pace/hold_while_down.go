@@ -29,11 +29,16 @@ func (b *Budget) Hold(s Signal, now time.Time) (_ Signal, held bool) {
 }
 
 // Holding reports whether work waits because the target is down.
-func (b *Budget) Holding(now time.Time) bool {
+func (b *Budget) Holding(now time.Time) bool { return b.outage.Holds(b.holdTime(), now) }
+
+// HoldPeriod returns the time for which Holding is true, or zero if it is false.
+func (b *Budget) HoldPeriod(now time.Time) hold.Period { return b.outage.Period(b.holdTime(), now) }
+
+func (b *Budget) holdTime() time.Duration {
 	if b.awaitsRestart() {
-		return b.outage.Holds(hold.RestartTime, now)
+		return hold.RestartTime
 	}
-	return b.outage.Holds(b.settings.HoldWhileDown, now)
+	return b.settings.HoldWhileDown
 }
 
 func (b *Budget) awaitsRestart() bool {

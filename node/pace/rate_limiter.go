@@ -75,6 +75,9 @@ func (b *Budget) Take(now time.Time) {
 	b.starts.Take(b.usableRate(), now)
 }
 
+// Refund gives back the rate that Take has used for a dispatch whose job will not ask again soon. Depart still enforces the limit.
+func (b *Budget) Refund() { b.starts.Level = max(b.starts.Level-1, 0) }
+
 // Depart reports whether a started dispatch may send its request now, and if so counts the request. Dispatches start at the
 // rate limit, but without this second check, requests that stalled after starting would all be sent in one burst.
 func (b *Budget) Depart(now time.Time) bool {

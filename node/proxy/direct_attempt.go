@@ -27,6 +27,7 @@ const maxHints = 8
 // client disconnects. After a disconnect the attempt continues, and its result is stored and delivered.
 func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	c := newDirectCall(p)
+	s.Proxied = true
 	if skipReason(s.Request) == Degraded {
 		s.Direct = c
 	}

@@ -154,5 +154,8 @@ func (t *target) requeueUnsent(turn *Turn) {
 		p.tenantQueue.readInvalid = true
 	}
 	t.enqueue(turn.place)
+	if turn.heldWork != nil {
+		t.holdForOutage(turn.place, *turn.heldWork, now)
+	}
 	t.schedule(now)
 }

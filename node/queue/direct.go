@@ -58,3 +58,6 @@ func (t *target) cancelDirect(p *Place) {
 	t.q.counts.inFlight.Add(-1)
 	t.pace.Budget().Done(pace.Signal{}, time.Now())
 }
+
+// IsDirect reports whether an open reservation came from Direct.
+func (p *Place) IsDirect() bool { return p.direct }

@@ -42,7 +42,7 @@
 // job is in exactly one of four states:
 //
 //   - reserved: about to be stored or to rejoin its tenant queue (Reserve, Resume)
-//   - in the window of its tenant queue, suspended beside it (SetSuspended, prompt_holds.go), or in the tree of plain calls
+//   - in the window of its tenant queue, suspended beside it (SetSuspended, prompt_holds.go, outage.go), or in the tree of plain calls
 //   - running: it holds a permit
 //   - only on disk: after the window of its tenant queue, or scheduled for a retry after its Runner returned Waits
 //

@@ -20,6 +20,7 @@ type collector struct {
 	q *Queue
 
 	rps, configuredRPS, slots, configuredSlots, backlog, inFlight *prometheus.Desc
+	downSince, heldUntil                                          *prometheus.Desc
 
 	tenantBacklog *prometheus.Desc // nil if tenant metrics are disabled
 }
@@ -37,6 +38,8 @@ func newCollector(q *Queue) *collector {
 		configuredSlots: of("target_max_concurrent_configured", "target", "Configured concurrency limit of a target."),
 		backlog:         of("target_backlog", "target", "Unfinished jobs or deliveries of a target."),
 		inFlight:        of("target_in_flight", "target", "Requests in flight to a target."),
+		downSince:       of("target_down_since_timestamp_seconds", "target", "When a target went down, while its work waits for it. Otherwise 0."),
+		heldUntil:       of("target_held_until_timestamp_seconds", "target", "When the waiting work of a target that is down begins to fail. Otherwise 0."),
 	}
 	if q.cfg.TenantMetrics {
 		c.tenantBacklog = of("tenant_backlog", "tenant", "Unfinished jobs or deliveries of a tenant, for the 1,000 largest backlogs.")
@@ -46,7 +49,7 @@ func newCollector(q *Queue) *collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range [...]*prometheus.Desc{c.rps, c.configuredRPS, c.slots, c.configuredSlots, c.backlog, c.inFlight} {
+	for _, d := range [...]*prometheus.Desc{c.rps, c.configuredRPS, c.slots, c.configuredSlots, c.backlog, c.inFlight, c.downSince, c.heldUntil} {
 		out <- d
 	}
 	if c.tenantBacklog != nil {
@@ -68,6 +71,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		gauge(c.configuredSlots, v.Limits.MaxConcurrent.Configured)
 		gauge(c.backlog, float64(v.Backlog))
 		gauge(c.inFlight, float64(v.InFlight))
+		gauge(c.downSince, float64(max(v.Held.Since.Unix(), 0)))
+		gauge(c.heldUntil, float64(max(v.Held.Until.Unix(), 0)))
 	}
 	if c.tenantBacklog != nil {
 		c.collectTenants(out)

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -50,7 +51,8 @@ type Turn struct {
 	released  bool   // guarded by the target's lock
 	abandoned bool   // likewise
 
-	heldWhileDown bool // set by Release
+	heldWhileDown bool       // set by Release
+	heldWork      *hold.Work // set if MayAttempt has returned false
 }
 
 // Load returns the load at the time the permit was issued, including this job.
@@ -82,6 +84,7 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}
 	}
+	t.noteResponse(&s)
 	s, turn.heldWhileDown = t.pace.Budget().Hold(s, now)
 	if opened := t.returnSlot(turn, s, now); opened != pace.BreakerClosed {
 		t.q.counts.metrics.trips.WithLabelValues(opened.String()).Inc()
@@ -100,6 +103,10 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 
 func (t *target) markReleased(turn *Turn, now time.Time) {
 	turn.released, turn.place.turn = true, nil
+	if t.outage.active.Load() {
+		t.outage.End(turn.Entry.ID, now)
+		t.outageChanged(now)
+	}
 	if turn.abandoned {
 		t.pace.CountAbandoned(turn.slot, -1, now)
 	}

@@ -63,12 +63,12 @@ func (q *Queue) ahead(e job.Entry) (n int, after job.Order, ok bool) {
 		return len(l.window) + p.plain.Position(MaxPosition), 0, true
 	case p != nil && p.state == suspended:
 		n, _ = slices.BinarySearchFunc(l.window, p.order, func(other *Place, o job.Order) int { return cmp.Compare(other.order, o) })
-		return n, 0, true
+		return n + l.heldAhead(p.order), 0, true
 	case p != nil:
 		n = slices.Index(l.window, p)
-		return max(n, 0), 0, n >= 0
+		return max(n, 0) + l.heldAhead(p.order), 0, n >= 0
 	default:
-		return len(l.window), l.high, l.more && e.Order > l.high
+		return len(l.window) + int(l.heldForOutage), l.high, l.more && e.Order > l.high
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
@@ -36,6 +37,8 @@ type Config struct {
 	Paused func(host string) bool
 	// PauseReason, unless nil, names the cause of a pause. Locks are held.
 	PauseReason func(host string) waitreason.Reason
+	// DefaultHold, unless nil, returns how a host's work waits out an outage. The queue calls it together with Settings.
+	DefaultHold func(host string) hold.Default
 	// Draining, unless nil, reports whether the node is shutting down, which is final. No line of a batch starts then.
 	Draining func() bool
 	// CountTenants makes the queue track each tenant's backlog across all targets.
@@ -149,6 +152,13 @@ func (q *Queue) Reconfigure(renew func(host string) bool) {
 }
 
 func (q *Queue) paused(host string) bool { return q.cfg.Paused != nil && q.cfg.Paused(host) }
+
+func (q *Queue) defaultHold(host string) hold.Default {
+	if q.cfg.DefaultHold == nil {
+		return hold.Default{}
+	}
+	return q.cfg.DefaultHold(host)
+}
 
 // each calls do for every target in sequence.
 func (q *Queue) each(do func(*target)) {

@@ -13,7 +13,7 @@ const maxReadBackoff = 30 * time.Second
 
 // maybeRefill schedules a store read for a tenant queue whose window is half empty and that may have more entries on disk.
 func (t *target) maybeRefill(l *tenantQueue) {
-	runsLow := l.more && len(l.window) <= t.q.cfg.Window/2
+	runsLow := l.more && l.windowLen() <= t.q.cfg.Window/2
 	if !runsLow || l.refilling {
 		return
 	}

@@ -32,11 +32,17 @@ func (t *target) suspend(id job.ID, p *Place) {
 		t.suspended = make(map[job.ID]bool)
 	}
 	t.suspended[id] = true
-	switch {
-	case p == nil:
-	case p.state == waiting:
+	if p != nil {
+		t.takeOut(p)
+	}
+}
+
+// takeOut suspends a job if it waits in its window or in the tree of plain calls.
+func (t *target) takeOut(p *Place) {
+	switch p.state {
+	case waiting:
 		t.setAside(p)
-	case p.state == ordering:
+	case ordering:
 		t.leaveTree(p)
 		p.state = suspended
 	}

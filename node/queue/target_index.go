@@ -56,6 +56,7 @@ func (q *Queue) addTarget(name string) *target {
 		pace: pace.NewTarget[*tenantQueue](settings), settings: settings, paused: paused,
 		tenantQueues: map[uint64]*tenantQueue{}, present: map[job.ID]*Place{},
 	}
+	t.outage.Default = q.defaultHold(host)
 	t.metered.Store(settings.Metering.Enabled())
 	t.adaptive.Store(settings.Adaptive)
 	q.targets[name] = t

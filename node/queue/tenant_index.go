@@ -96,6 +96,11 @@ func (t *target) branches(yield func(*tenantQueue) bool) {
 	}
 }
 
+// flows yields the flow of each branch.
+func (t *target) flows(yield func(*pace.Flow[*tenantQueue]) bool) {
+	t.branches(func(l *tenantQueue) bool { return yield(l.flow()) })
+}
+
 // queueFor returns the queue with the given name, and creates it if needed.
 func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 	l := t.findQueue(tenant)

@@ -31,6 +31,8 @@ type tenantQueue struct {
 	inTree  int32 // jobs in the tree of plain calls
 	retries int32 // jobs in the window with Place.retry
 
+	heldForOutage int32 // jobs in target.outage
+
 	holdsCalls  bool // a client waits for each job, so the window has no limit
 	more        bool // entries above high may exist only on disk
 	dirty       bool // an entry was left on disk since the reader cleared this

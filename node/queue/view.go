@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -21,6 +22,8 @@ type View struct {
 	Lanes    int // tenant queues with unfinished jobs
 	// LastUsed is when a request last started or ended, or zero if none has.
 	LastUsed time.Time
+	// Held is zero unless work waits because the target is down.
+	Held hold.Period
 }
 
 // LaneView is a snapshot of a tenant queue, with all its priorities.
@@ -58,7 +61,7 @@ func (t *target) view(now time.Time) View {
 	b := t.pace.Budget()
 	return View{
 		Target: t.name, Paused: t.paused, Limits: b.Limits(now), Meter: t.pace.MeterView(now), Breaker: *b.Breaker(),
-		Backlog: t.backlog, InFlight: b.InFlight(), Lanes: t.active, LastUsed: b.LastUsed(),
+		Backlog: t.backlog, InFlight: b.InFlight(), Lanes: t.active, LastUsed: b.LastUsed(), Held: t.heldPeriod(now),
 	}
 }
 

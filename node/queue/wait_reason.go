@@ -22,6 +22,9 @@ func (q *Queue) WaitReason(lane job.Lane, id job.ID, since time.Time) (current, 
 		return waitreason.None, waitreason.None
 	}
 	current, longest = t.currentReason(l), waitreason.Since(t.pace.Waits, l.flow().Waits, since, now)
+	if !l.holdsCalls && t.outage.latest.Overlap(since, now) > now.Sub(since)/2 {
+		longest = waitreason.TargetDown
+	}
 	if t.isHeld(id) && !t.paused {
 		current = waitreason.PromptCache
 	}
@@ -43,6 +46,9 @@ func (p *Place) heldFor(now time.Time) time.Duration {
 func (t *target) currentReason(l *tenantQueue) waitreason.Reason {
 	if t.q.run.Load() == nil {
 		return t.stopReason()
+	}
+	if t.outage.active.Load() && !t.paused && !l.holdsCalls {
+		return waitreason.TargetDown
 	}
 	return waitreason.Current(t.pace.Waits, l.flow().Waits)
 }

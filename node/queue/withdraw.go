@@ -38,8 +38,10 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 		}
 		return true
 	case p.state == suspended:
+		t.leaveOutage(p)
 		p.takeSnapshot()
 		p.state = withdrawn
+		t.maybeRefill(l)
 		return true
 	case p.state == waiting:
 		first := l.next() == p

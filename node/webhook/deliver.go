@@ -96,6 +96,8 @@ type Turn struct {
 	// Release frees the receiver's concurrency slot and passes on the pacing signal from the response. Deliver calls it exactly
 	// once.
 	Release func(pace.Signal)
+	// ReportFailure is queue.Turn.ReportFailure. It may be nil.
+	ReportFailure func(*job.Snapshot, pace.Signal, job.ErrorClass) (since time.Time, free bool)
 }
 
 // Outcome is the result of a call to Deliver.
@@ -136,11 +138,28 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	var next job.Webhook
 	now := time.Now()
 	next, signal = d.Policy.next(s, reply, now, rand.Float64())
+	if signal.Failed && t.ReportFailure != nil {
+		next = t.duringOutage(s, next, signal, reply)
+	}
 	if next.State == job.WebhookFailed && d.Mover != nil && d.Mover.Spares(ctx, job.Deliveries, t.Entry, next.LastError) {
 		next.State, next.DueAt = job.WebhookPending, time.Now().Add(pace.MinBackoff).UnixMilli()
 	}
 	d.log(ctx, t.Entry, next, now.Sub(began))
 	return d.settle(ctx, t.Entry, s.Job, next)
+}
+
+// duringOutage reports a failed attempt, and returns next as it is if the receiver is not down.
+func (t *Turn) duringOutage(s job.Snapshot, next job.Webhook, signal pace.Signal, r Reply) job.Webhook {
+	signal.Unreachable = r.Unreachable
+	since, free := t.ReportFailure(&s, signal, r.Class)
+	if !since.IsZero() {
+		next.DownSince = since.UnixMilli()
+	}
+	if free {
+		next.Uncharged++
+		next.State, next.DueAt = job.WebhookPending, time.Now().Add(pace.MinBackoff).UnixMilli()
+	}
+	return next
 }
 
 // Abandon marks a delivery as failed after its attempt panicked with the given cause.

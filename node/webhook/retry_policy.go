@@ -28,6 +28,8 @@ type Reply struct {
 	Class  job.ErrorClass // why the response is missing or incomplete; empty otherwise
 	Header http.Header    // the response headers
 	Body   []byte         // the start of the response's body
+	// Unreachable is set if the attempt failed to connect.
+	Unreachable bool
 }
 
 // verdict is the classification of a reply.
@@ -66,20 +68,20 @@ func (p Policy) next(s job.Snapshot, r Reply, now time.Time, jitter float64) (jo
 	signal.RetryAfter = signal.RetryAfter.UpTo(p.RetryAfterMax)
 	signal.Repeated = s.Webhook.Attempts > 0
 	delays := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}
-	due := now.Add(delays.Delay(s.Webhook.Attempts, signal.RetryAfter, jitter))
+	due := now.Add(delays.Delay(s.Webhook.Attempts-s.Webhook.Uncharged, signal.RetryAfter, jitter))
 	w := s.Webhook
 	w.Attempts++
 	w.LastStatus, w.LastError, w.LastLocation = r.Status, "", locationOf(r)
 	if r.Status == 0 {
 		w.LastError = r.Class
 	}
-	w.Order, w.DueAt = 0, 0
+	w.Order, w.DueAt, w.DownSince = 0, 0, 0
 	switch {
 	case v == delivered:
 		w.State, w.DeliveredAt = job.WebhookDelivered, now.UnixMilli()
 	case v == rejected:
 		w.State = job.WebhookRejected
-	case v == unreachable || !s.MayRetryWebhook(w.Attempts, p.MaxAttempts, due):
+	case v == unreachable || !s.MayRetryWebhook(w.Attempts-w.Uncharged, p.MaxAttempts, due):
 		w.State = job.WebhookFailed
 	default:
 		w.State, w.DueAt = job.WebhookPending, due.UnixMilli()

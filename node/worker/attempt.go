@@ -55,7 +55,7 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 		return w.Policy.held(run.Snapshot, run.outcome, run.signal.RetryAfter).byMember(run.member)
 	}
 	d := run.mode.decide(run, state)
-	if d.end != nil && w.isSpared(run) {
+	if run.uncharged || d.end != nil && w.isSpared(run) {
 		d = newDecision(run.Snapshot, run.outcome, pace.RetryAfter{}).withReason(run.outcome)
 		d.state.Uncharged++
 		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)

@@ -48,6 +48,8 @@ type runState struct {
 	request calls.Request
 	stalled bool // the pool has ended the request, because its member had stalled
 
+	uncharged bool // the attempt has not connected during an outage, and uses no retry
+
 	attemptSends sends.Count // see sends
 }
 

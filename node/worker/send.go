@@ -32,6 +32,9 @@ func (w *Worker) send(run *jobRun) sink.State {
 	state := run.sink.Settle()
 	dispatch.LeaseOf(run).Keep(int64(cap(run.outcome.Body))) // frees the memory that the response does not need
 	feedback.HungUp = run.sink.Interrupted()
+	if run.signal.Failed {
+		w.reportFailure(run, feedback)
+	}
 	run.turn.Release(*feedback)
 	crashpoint.Reach(crashpoint.Answered)
 	return state

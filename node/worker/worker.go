@@ -149,6 +149,9 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 	if run.mode == nil {
 		return w.discardTentative(ctx, run)
 	}
+	if w.awaitsTarget(run) {
+		return w.returnPermit(ctx, run)
+	}
 	if run.Job.Request.BatchLine != nil && w.ReserveResult != nil {
 		release, ok := w.ReserveResult(ctx, run.Job)
 		if !ok {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // This file connects the members to package pauses, which decides which of them are paused.
@@ -45,6 +46,23 @@ func (r *Registry) SetPaused(paused func(pauses.Backend) bool) {
 		r.update(id, func(p *pool, _ time.Time) {
 			for _, m := range p.members {
 				r.applyPause(id, m)
+			}
+		})
+	}
+}
+
+// EndWaits ends the pauses that members have asked for. host is that of a pool, or of members.
+func (r *Registry) EndWaits(host string) {
+	for _, id := range r.ids() {
+		r.update(id, func(p *pool, _ time.Time) {
+			for _, m := range p.members {
+				if at := (job.Lane{Target: job.TargetOf(m.address)}).Host(); host != at && host != job.PoolHost(id) {
+					continue
+				}
+				m.pausedUntil = time.Time{}
+				for _, q := range m.quotas.byKey {
+					q.Resume()
+				}
 			}
 		})
 	}

@@ -51,7 +51,10 @@ func (f *File) setLimits(d document) {
 	}
 	receiver := func(host block) targets.Target {
 		t := limits(host, d.Webhooks)
-		t.Metering, t.HoldWhileDown = pace.Metering{}, 0
+		t.Metering = pace.Metering{}
+		if d.Webhooks.HoldWhileDown == nil { // the time in which a backend starts is no limit for a receiver
+			t.HoldWhileDown = 0
+		}
 		return t
 	}
 	f.Targets = targets.Targets{Default: limits(), Hosts: map[string]targets.Target{}}
@@ -83,7 +86,7 @@ func (b block) applyTo(t targets.Target) targets.Target {
 		t.Timeout = clampedSeconds(*b.Timeout)
 	}
 	if b.HoldWhileDown != nil {
-		t.HoldWhileDown = clampedSeconds(*b.HoldWhileDown)
+		t.HoldWhileDown, t.NoDefaultHold = clampedSeconds(*b.HoldWhileDown), *b.HoldWhileDown == 0
 	}
 	if b.ShareBy != nil {
 		t.ShareByUse = *b.ShareBy == shareByUse
@@ -118,9 +121,6 @@ func (d document) check(r *Report) {
 	d.Webhooks.check("webhooks", r)
 	if b := d.Webhooks; b.Cost != nil || b.CostPerMinute != nil || b.Weights != nil || b.LearnLimits != nil {
 		r.AddError("webhooks", errors.New("tpm, cost, cost_per_minute, weights and learn_limits apply to targets only"))
-	}
-	if d.Webhooks.HoldWhileDown != nil {
-		r.AddError("webhooks", errors.New("hold_while_down applies to targets only"))
 	}
 	first := map[string]string{} // the first key of each host
 	for _, e := range d.entries() {

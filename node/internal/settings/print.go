@@ -89,7 +89,7 @@ func formatTarget(t targets.Target) string {
 	optional(len(weights) > 0, "weights", "{"+strings.Join(weights, ", ")+"}")
 	optional(t.Metering.LearnLimits, "learn_limits", "true")
 	optional(t.TenantHints, "hint_scope", hintScopeTenant)
-	optional(t.HoldWhileDown > 0, "hold_while_down", formatFloat(t.HoldWhileDown.Seconds()))
+	optional(t.HoldWhileDown > 0 || t.NoDefaultHold, "hold_while_down", formatFloat(t.HoldWhileDown.Seconds()))
 	return text + "}"
 }
 

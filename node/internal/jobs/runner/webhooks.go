@@ -54,8 +54,11 @@ func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) 
 	if !ok {
 		return queue.Waits
 	}
+	if permit.Held != nil && !permit.MayAttempt(permit.Held) {
+		return queue.Unsent
+	}
 	outcome, due := w.Deliverer.Deliver(lease, webhook.Turn{
-		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release,
+		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release, ReportFailure: permit.ReportFailure,
 		Headers: dispatch.Headers(dispatch.Identity{NodeID: w.NodeID}, worker.LoadOf(permit)),
 	})
 	switch outcome {
@@ -124,11 +127,11 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 	origin := job.TargetOf(c.URL)
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())
 	err := s.Signer.Deliver(ctx, signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}, func(signature []job.Header, body []byte) int {
-		out, _ := s.Dispatcher.Do(ctx, dispatch.Call{
+		out, signal := s.Dispatcher.Do(ctx, dispatch.Call{
 			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Body: body, Timeout: timeout,
 		})
 		crashpoint.Reach(crashpoint.Delivered)
-		reply = webhook.Reply{Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body}
+		reply = webhook.Reply{Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body, Unreachable: signal.Unreachable}
 		return out.Status
 	})
 	if err != nil { // the signer has logged the cause

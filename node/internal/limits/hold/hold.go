@@ -1,5 +1,6 @@
 // Package hold implements hold_while_down: how long work waits for a target that is down, and at which rate it is sent during
-// and after the outage. The package has no clock, lock or goroutine.
+// and after the outage. A State is the outage of a target for all its work. An Outage adds the default for queued jobs and webhooks, which
+// also covers a proxy's errors. The package has no clock, lock or goroutine.
 package hold
 
 import "time"
@@ -29,6 +30,14 @@ type State struct {
 // Holds reports whether the target is down and has been so for less than limit.
 func (s *State) Holds(limit time.Duration, now time.Time) bool {
 	return !s.since.IsZero() && now.Sub(s.since) < limit
+}
+
+// Period returns the current hold.
+func (s *State) Period(limit time.Duration, now time.Time) Period {
+	if !s.Holds(limit, now) {
+		return Period{}
+	}
+	return Period{s.since, s.since.Add(limit)}
 }
 
 // Active reports whether the target is down, or its rate is still limited after an outage.

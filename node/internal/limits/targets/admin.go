@@ -75,7 +75,7 @@ func (s *Service) view(host string, v queue.View) api.Target {
 	if s.policy.Paused(host) {
 		t.State = "paused"
 	}
-	if reason := s.waitReason(host, v.Target); reason != "" {
+	if reason := s.waitReason(host, &v); reason != "" {
 		t.RPS.Effective, t.RPS.Source = 0, reason
 		if t.Bottleneck != nil {
 			t.Bottleneck, t.DrainMS = &api.Bottleneck{Limit: reason}, 0
@@ -142,6 +142,7 @@ func queueView(l queue.LaneView) api.QueueView {
 // QueuePosition returns a job's position in its tenant queue. It returns false if the job is not waiting.
 func (s *Service) QueuePosition(ctx context.Context, e job.Entry) (api.Standing, bool, error) {
 	at, ok, err := s.jobs.Standing(ctx, e)
-	why := cmp.Or(s.waitReason(e.Lane.Host(), e.Lane.Target), at.For.String())
-	return api.Standing{Position: at.Position, ETA: at.ETA, For: why, Since: at.Since}, ok, err
+	v, _, _ := s.jobs.View(e.Lane.Target, 0)
+	why := cmp.Or(s.waitReason(e.Lane.Host(), &v), at.For.String())
+	return api.Standing{Position: at.Position, ETA: at.ETA, For: why, Since: at.Since, Held: v.Held}, ok, err
 }

@@ -1,13 +1,18 @@
 package targets
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// targetDown is the reason for a wait under hold_while_down, as the API shows it.
+// targetDown is the reason for a wait for a target that is down, as the API shows it.
 const targetDown = "target_down"
 
 // HoldWhileDown returns how long work waits for a host that is down.
@@ -15,6 +20,37 @@ func (p *Policy) HoldWhileDown(host string) time.Duration {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.targets.For(host).HoldWhileDown
+}
+
+// TargetHold returns the default hold of a target. An explicit hold_while_down replaces it.
+func (p *Policy) TargetHold(host string) hold.Default {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if t := p.targets.For(host); t.HoldWhileDown > 0 || t.NoDefaultHold {
+		return hold.Default{}
+	}
+	return hold.Default{Limit: hold.DefaultTime, Named: p.targets.names(host)}
+}
+
+// ReceiverHold returns the hold of a webhook receiver.
+func (p *Policy) ReceiverHold(host string) hold.Default {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	t := p.webhooks.For(host)
+	if t.HoldWhileDown == 0 && t.NoDefaultHold {
+		return hold.Default{}
+	}
+	return hold.Default{Limit: cmp.Or(t.HoldWhileDown, hold.DefaultTime), Named: p.webhooks.names(host) || p.targets.names(host)}
+}
+
+// names reports whether a host has an entry of its own. A wildcard would also match a mistyped name.
+func (t Targets) names(host string) (ok bool) {
+	if id, isPool := job.PoolOfHost(host); isPool {
+		_, ok = t.Pools[id]
+	} else {
+		_, ok = t.Hosts[job.HostOf(host)]
+	}
+	return ok
 }
 
 // Hold returns the hold_while_down of a target, and whether its work is held now. A pool without members counts as down.
@@ -25,11 +61,11 @@ func (s *Service) Hold(target string) (limit time.Duration, holding bool) {
 }
 
 // waitReason returns why no job of a target can start, or "" if only its limits delay them.
-func (s *Service) waitReason(host, target string) string {
+func (s *Service) waitReason(host string, v *queue.View) string {
 	if reason := s.policy.poolHold(host); reason != "" {
 		return reason
 	}
-	if s.jobs.Holding(target) {
+	if !v.Held.Since.IsZero() {
 		return targetDown
 	}
 	return ""
@@ -48,4 +84,26 @@ func (p *Policy) ScalableTargets() (targets []string) {
 		}
 	}
 	return targets
+}
+
+// maxListedOutages caps the targets, and the receivers, that a node reports as down.
+const maxListedOutages = 5
+
+// Outages returns a sentence for each host whose work waits at the given node, the largest backlogs first.
+func (s *Service) Outages(node string) []string {
+	return append(outagesOf(s.jobs, "jobs", node), outagesOf(s.webhooks, "webhooks", node)...)
+}
+
+func outagesOf(q *queue.Queue, work, node string) (outages []string) {
+	const clock = "15:04:05 MST"
+	down := slices.DeleteFunc(q.Views(), func(v queue.View) bool { return v.Held.Since.IsZero() })
+	slices.SortStableFunc(down, func(a, b queue.View) int { return cmp.Compare(b.Backlog, a.Backlog) })
+	for _, v := range down[:min(len(down), maxListedOutages)] {
+		outages = append(outages, fmt.Sprintf("%s has been down since %s. Its %s (%d) wait at %s, and begin to fail at %s.",
+			v.Target, v.Held.Since.UTC().Format(clock), work, v.Backlog, node, v.Held.Until.UTC().Format(clock)))
+	}
+	if len(down) > maxListedOutages {
+		outages = append(outages, fmt.Sprintf("In all, %s wait at %s for %d hosts that are down.", work, node, len(down)))
+	}
+	return outages
 }

@@ -1,9 +1,16 @@
 package targets
 
-import "github.com/aquifer-fleet/aquifer/node/queue"
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/node/queue"
+)
 
 // Service changes a Policy and applies each change to the queues. It implements api.Targets and is safe for concurrent use.
 type Service struct {
+	// Resumed, unless nil, ends a host's waits outside the queues. It must be set before the first Pause.
+	Resumed func(ctx context.Context, host string) error
+
 	policy         *Policy
 	jobs, webhooks *queue.Queue
 

@@ -72,6 +72,7 @@ func (d *diagnosis) checkNodes() {
 		for _, text := range n.Notices {
 			d.Noticef("%s", text)
 		}
+		d.Outages = append(d.Outages, n.Outages...)
 	}
 }
 

@@ -36,6 +36,7 @@ components:
         seen_from: {type: string, description: The ID of the node that responds.}
         faults: {type: array, items: {type: string}, description: What is wrong and what to do. The wording may change.}
         notices: {type: array, items: {type: string}, description: States that may be intended.}
+        outages: {type: array, items: {type: string}, description: The targets and receivers that are down while work waits for them.}
         regions: {type: array, items: {$ref: "#/components/schemas/FleetHealthRegion"}}
     FleetHealthRegion:
       type: object

@@ -270,6 +270,8 @@ components:
         position: {type: integer, description: "The position in the tenant's queue: 1 is next, and 1000 means 1000 or more."}
         eta_ms: {type: integer, format: int64, description: The estimated time until the job is sent.}
         waits_for: {type: string, description: "With `order`, the ID of the first unfinished job with the same order key."}
+        down_since: {type: integer, format: int64, description: "With `target_down`, when the target went down."}
+        held_until: {type: integer, format: int64, description: "With `target_down`, when the target's jobs begin to fail."}
         since: {type: integer, format: int64}
     Attempt:
       type: object

@@ -109,6 +109,7 @@ components:
         backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
         missing_nodes: {type: array, description: The nodes that have not confirmed the state of `backends`., items: {type: string}}
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
+        pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         scope: {type: string, enum: [fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
     RegionBackend:
       type: object

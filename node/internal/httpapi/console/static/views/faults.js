@@ -1,20 +1,22 @@
-// The faults of the fleet, as aquifer fleet shows them.
+// The faults of the fleet and the outages of its targets, as aquifer fleet shows them.
 
 import { get } from "../api.js";
 import { code, notice } from "../components.js";
 import { maskURLs } from "../secrets.js";
 
 const refreshMS = 10_000;
-let faults = [];
+let health = {};
 let askedAt = 0;
 
 /** Updates the faults in the background, because the node waits for all others. */
 export function refreshFaults() {
   if (Date.now() - askedAt < refreshMS) return;
   askedAt = Date.now();
-  get("fleet/health").then((health) => { faults = health.faults; }, () => { faults = []; });
+  get("fleet/health").then((got) => { health = got; }, () => { health = {}; });
 }
 
 const withCommands = (text) => text.split("`").map((part, i) => (i % 2 ? code(part) : part));
 
-export const faultNotices = () => faults.map((text) => notice("bad", "Fault:", withCommands(maskURLs(text))));
+const notices = (label, texts = []) => texts.map((text) => notice("bad", label, withCommands(maskURLs(text))));
+
+export const faultNotices = () => [...notices("Fault:", health.faults), ...notices("Down:", health.outages)];

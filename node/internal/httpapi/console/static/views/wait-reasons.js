@@ -6,7 +6,7 @@ const explanations = {
   paused: "The target is paused, or all of its backends are.",
   not_ready: "The node is starting or stopping.",
   pool_empty: "The job's pool has no members.",
-  target_down: "The target is down, and hold_while_down keeps its jobs waiting.",
+  target_down: "The target is down, and its jobs wait for it.",
   rps: "Requests arrive faster than the target's rate allows.",
   max_concurrent: "Earlier requests use all slots of the target or its backends.",
   cost_per_minute: "The target's budget of tokens or cost for each minute is spent.",

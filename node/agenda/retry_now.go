@@ -1,0 +1,31 @@
+package agenda
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// RetryNow returns the scheduled retries of a host's jobs and webhooks to their queues. Delayed jobs keep their times.
+func (a *Agenda) RetryNow(ctx context.Context, lanes store.Lanes, host string) error {
+	var retries []store.Due // collected first, because a retry that fails again must not be found again
+	now := time.Now().UnixMilli()
+	for d, err := range lanes.Pending(ctx) {
+		if err != nil {
+			return err
+		}
+		if isRetry := !d.Delayed && d.At != job.ParkedDueAt; isRetry && d.At > now && d.Lane.Host() == host {
+			retries = append(retries, d)
+		}
+	}
+	for batch := range slices.Chunk(retries, dueBatch) {
+		if _, failed := a.processAll(ctx, batch); failed > 0 {
+			return fmt.Errorf("the store has failed to queue %d retries", failed)
+		}
+	}
+	return ctx.Err()
+}

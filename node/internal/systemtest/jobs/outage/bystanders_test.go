@@ -1,0 +1,153 @@
+package outage_test
+
+import (
+	"flag"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "first seed of TestGeneratedFaultsDelayNoBystander")
+	seeds     = flag.Uint64("seeds", 10, "number of its workloads")
+)
+
+// workload is traffic to a host that works, of which a part fails.
+type workload struct {
+	seed         uint64
+	fault        string
+	share        float64 // of the jobs that have the fault
+	users, slots int
+	rps          float64
+	gap, latency time.Duration
+}
+
+func generate(seed uint64) workload {
+	r := rand.New(rand.NewPCG(seed, 0))
+	return workload{
+		seed: seed, fault: []string{"poison", "user", "path", "port", "flaky"}[seed%5], share: []float64{0.1, 0.5, 0.9}[r.IntN(3)],
+		users: []int{1, 3, 20}[r.IntN(3)], slots: []int{1, 10}[r.IntN(2)], rps: []float64{2, 50}[r.IntN(2)],
+		gap: []time.Duration{0, time.Second, 20 * time.Second}[r.IntN(3)], latency: []time.Duration{0, 3 * time.Second}[r.IntN(2)],
+	}
+}
+
+func (w workload) answer(r nodetest.Request) nodetest.Reply {
+	draw := rand.New(rand.NewPCG(w.seed, uint64(crc32.ChecksumIEEE([]byte(r.Path+"#"+r.Header.Get("X-Aqueduct-Attempt")))))).Float64()
+	if string(r.Body) == "bad" || w.fault == "flaky" && draw < w.share/2 && strings.Contains(r.Path, "items") {
+		return nodetest.Status(502)
+	}
+	return nodetest.Status(200).Late(w.latency)
+}
+
+// spoil gives a job the workload's fault.
+func (w workload) spoil(sub *client.Submission) {
+	sub.Body = []byte("bad")
+	switch w.fault {
+	case "user":
+		sub.UserID = "spoiled"
+	case "path":
+		sub.URL += "/export"
+	case "port":
+		sub.URL = "http://target.test:81/"
+	}
+}
+
+// run returns the mean time of the jobs that have completed, and their number.
+func (w workload) run(t *testing.T, edit ...func(*node.Config)) (mean time.Duration, completed int) {
+	play(t, func(_ *testing.T, s *fixture.Stage) {
+		s.Target.Answer(w.answer)
+		r := rand.New(rand.NewPCG(w.seed, 1))
+		var ids []string
+		for i := range 100 {
+			job := []func(*client.Submission){
+				fixture.NoWebhook, fixture.User(fmt.Sprint(r.IntN(w.users))), fixture.To(s.Target.URL(fmt.Sprint("/items/", i))),
+			}
+			if w.fault != "flaky" && r.Float64() < w.share {
+				s.Submit(append(job, w.spoil)...)
+			} else {
+				ids = append(ids, s.Submit(job...))
+			}
+			time.Sleep(time.Duration(r.ExpFloat64() * float64(w.gap)))
+		}
+		for _, id := range ids {
+			if j := s.Ended(id); j.Status == "completed" {
+				mean += time.Duration(j.Progress.ElapsedMS) * time.Millisecond
+				completed++
+			}
+		}
+	}, append(edit, fixture.Takes(w.rps, w.slots))...)
+	return mean / time.Duration(max(completed, 1)), completed
+}
+
+func TestGeneratedFaultsDelayNoBystander(t *testing.T) {
+	for i := range *seeds {
+		w := generate(*firstSeed + i)
+		base, baseCompleted := w.run(t, withoutHold)
+		got, completed := w.run(t)
+		report := t.Logf
+		if got > base+base/10+250*time.Millisecond || completed < baseCompleted {
+			report = t.Errorf
+		}
+		report("%+v: %d jobs take %v, and without the hold %d take %v", w, completed, got, baseCompleted, base)
+	}
+}
+
+func TestPoisonJobAndMistypedPortFailQuickly(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		badGateway(s.Target)
+		for _, url := range []string{s.Target.URL("/"), "http://target.test:81/", "http://traget.test/"} {
+			if j := s.Ended(s.Submit(fixture.To(url))); len(j.Attempts) != 5 || j.Progress.ElapsedMS > 17_000 {
+				t.Errorf("%s went %q in %d ms", url, fixture.Story(j), j.Progress.ElapsedMS)
+			}
+		}
+	})
+}
+
+func TestRetryOfAnotherUserGetsATrialBesideABacklogThatFails(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Answer(func(r nodetest.Request) nodetest.Reply {
+			if r.Header.Get("X-Tenant") == "bob" && r.Header.Get("X-Aqueduct-Attempt") != "1" {
+				return nodetest.Status(200)
+			}
+			return nodetest.Status(502)
+		})
+		submit(s, 400, 2)
+		time.Sleep(2 * time.Minute)
+		within(t, 10*time.Second, "the retry", func() { wantDelivered(t, s, []string{s.Submit(fixture.Labelled("bob", 0))}) })
+	})
+}
+
+func TestHungDeliveriesLetOneOfAnotherUserPass(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		isSlow := func(r nodetest.Request) bool { return r.Path == "/slow" }
+		s.Receiver.Answer(func(r nodetest.Request) nodetest.Reply {
+			if isSlow(r) {
+				return nodetest.Status(200).Late(100 * time.Second)
+			}
+			return nodetest.Status(200).Late(time.Second)
+		})
+		toSlow := func(sub *client.Submission) { sub.WebhookURL = s.Receiver.URL("/slow") }
+		slow := []string{s.Submit(toSlow), s.Submit(toSlow)}
+		time.Sleep(2 * time.Second)
+		others := submit(s, 3, 3)
+		if time.Sleep(7 * time.Second); s.Receiver.MostOpen() != 1 {
+			t.Errorf("the limit was exceeded before 10 s")
+		}
+		within(t, 6*time.Second, "the other users' webhooks", func() { wantDelivered(t, s, others) })
+		if sent := s.Receiver.Requests(); s.Receiver.MostOpen() != 2 || slices.ContainsFunc(sent[2:], isSlow) {
+			t.Errorf("the receiver has had %d requests, %d at once", len(sent), s.Receiver.MostOpen())
+		}
+		for _, id := range slow {
+			fixture.WantStory(t, s.Settled(id), "completed 200: 200; delivered after 1")
+		}
+	}, fixture.Takes(2, 1))
+}

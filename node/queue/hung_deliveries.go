@@ -1,0 +1,31 @@
+package queue
+
+import "time"
+
+const (
+	// hungAfter is the time after which a delivery counts as abandoned, so that another tenant may use the extra slot. That opens a
+	// second later. The delivery keeps its own slot until its timeout.
+	hungAfter = 9 * time.Second
+	// minHungCheckGap spaces the searches, which visit every delivery in memory.
+	minHungCheckGap = time.Second
+)
+
+// checkHung marks the deliveries that hang, at a receiver whose slots are all taken.
+func (t *target) checkHung(now time.Time) {
+	if !now.Before(t.hungCheckAt) {
+		next := hungAfter
+		for _, p := range t.present {
+			if p.turn == nil || p.turn.abandoned {
+				continue
+			}
+			if left := hungAfter - now.Sub(p.turn.slot.Started()); left > 0 {
+				next = min(next, left)
+				continue
+			}
+			p.turn.abandoned, next = true, 0
+			t.pace.CountAbandoned(p.turn.slot, +1, now)
+		}
+		t.hungCheckAt = now.Add(max(next, minHungCheckGap))
+	}
+	t.arm(now, t.hungCheckAt.Sub(now))
+}
