@@ -155,8 +155,9 @@ func (n *Node) addPipeline(p *parts) error {
 	}
 	importer, _ := p.local.(webrecords.Importer)
 	p.records = webrecords.New(p.isolation.Owners.Wrap(p.store), importer)
+	p.hookRunner = n.newWebhookRunner(p)
 	p.webhooks = n.newQueue(p, queue.Config{
-		Line: job.Deliveries, Runner: n.newWebhookRunner(p), Settings: p.policy.ReceiverSettings, DefaultHold: p.policy.ReceiverHold,
+		Line: job.Deliveries, Runner: p.hookRunner, Settings: p.policy.ReceiverSettings, DefaultHold: p.policy.ReceiverHold,
 	})
 	p.payloads = payload.New(p.records, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)

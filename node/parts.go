@@ -122,6 +122,7 @@ type parts struct {
 	completion   *worker.Ending
 	clients      *relay.Clients
 	jobRunner    *runner.Jobs
+	hookRunner   *runner.Webhooks
 	jobs         *queue.Queue
 	scheduler    *agenda.Agenda
 	order        *ordering.Sequencer // nil if the store does not support order keys

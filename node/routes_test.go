@@ -100,7 +100,7 @@ func TestEveryRouteChecksTokens(t *testing.T) {
 		}
 	}
 	for _, pattern := range []string{
-		"GET /backup", "POST /reload", "GET /jobs", "POST /jobs/redrive", "POST /jobs/cancel",
+		"GET /backup", "POST /reload", "GET /jobs", "POST /jobs/redrive", "POST /jobs/cancel", "POST /webhooks/redrive",
 		"POST /targets/{host}/pause", "POST /targets/{host}/resume", "PUT /targets/{host}/limits",
 		"POST /pools/{pool}/members", "DELETE /pools/{pool}/members/{member}",
 	} {

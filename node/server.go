@@ -37,7 +37,7 @@ func (n *Node) addServer(p *parts) error {
 		Intake: in, Proxy: direct, Internal: n.allowsPeerFields, Jobs: p.records, Hub: p.hub, Cancel: p.canceller.Cancel,
 		Results: idempotency.NewReader(p.store, p.shared, n.cfg.Remote.ResultMaxBytes), Targets: p.targets, Standing: p.targets.QueuePosition,
 		Draining: n.draining.Load, Ready: p.ready, ReadyForSites: p.readyForSites,
-		Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress,
+		Health: p.health, RetryAfter: p.gate.RetryAfter, Live: p.liveProgress, Webhooks: p.newWebhookControl(in),
 		Batches: &batchapi.API{Service: p.batches, TempDir: n.tempDir(), Memory: p.gate},
 		Metrics: promhttp.HandlerFor(n.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   n.cfg.jobRules(), MaxBodyBytes: n.cfg.MaxBodyBytes, Memory: p.gate, StreamLife: n.cfg.StreamMax(),

@@ -9,9 +9,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// cancelCommand cancels one job, or all unfinished jobs that match a filter.
+// cancelCommand cancels one job, or all unfinished jobs that match a filter. With --webhook pending, it drops webhooks instead.
 type cancelCommand struct {
 	ID     *nonEmpty   `arg:"" optional:"" name:"id" help:"Id of one job."`
 	All    bool        `group:"Unfinished jobs, instead of an id:" help:"All unfinished jobs."`
@@ -21,6 +22,9 @@ type cancelCommand struct {
 }
 
 func (c *cancelCommand) Run(p *process, node *client.Client) error {
+	if c.ID != nil && !c.All && c.Filter == (filterFlags{Hook: nonEmpty(job.WebhookPending), Local: c.Filter.Local}) {
+		return c.dropWebhook(p, node, string(*c.ID))
+	}
 	if filtered := c.All || c.Filter.narrows(); filtered == (c.ID != nil) {
 		return fail(exitUsage, "give either a job id or a filter, such as --user or --all\nSee aquifer job cancel --help.")
 	}
@@ -46,14 +50,28 @@ func (c *cancelCommand) cancelMatching(p *process, node *client.Client) error {
 		return err
 	}
 	q.All = c.All
-	ids := node.CancelMatching(context.Background(), q)
-	return c.explainFilter(printAll(p.stderr, "cancelled", ids, func(id string) error {
-		if c.JSON {
-			return printJSON(p.stdout, map[string]string{"job_id": id})
-		}
-		_, err := fmt.Fprintln(p.stdout, id)
-		return err
-	}))
+	noun, verb, webhooks := "job", "cancelled", 0
+	if q.Webhook == job.WebhookPending {
+		noun, verb = "webhook", "dropped"
+	}
+	ids := node.CancelMatchingFunc(context.Background(), q, func(n int) { webhooks += n })
+	err = printAll(p.stderr, noun, verb, ids, printJobID(p.stdout, c.JSON))
+	if webhooks > 0 {
+		_, _ = fmt.Fprintf(p.stderr, "%s queued; to drop those still pending, give the same filter to: aquifer job cancel --webhook pending --reason cancelled\n",
+			plural(webhooks, "webhook"))
+	}
+	return c.explainFilter(err)
+}
+
+func (c *cancelCommand) dropWebhook(p *process, node *client.Client, id string) error {
+	err := node.CancelWebhook(context.Background(), id)
+	switch rejection, _ := errors.AsType[*fault.Error](err); {
+	case fault.Is(err, fault.Conflict):
+		return fail(exitFailed, "%s", rejection.Detail)
+	case err != nil:
+		return c.explainWebhooks(err)
+	}
+	return printJobID(p.stdout, c.JSON)(id)
 }
 
 func (*cancelCommand) examples() string {
@@ -61,8 +79,10 @@ func (*cancelCommand) examples() string {
   aquifer job cancel ID
   aquifer job cancel --user alice --since 10m
   aquifer job cancel --target api.example.com --key-prefix import-7-
+  aquifer job cancel --webhook pending --receiver old.example.com
 
 Cancelling a job twice is harmless. The exit code is 1 if the job had already finished.
 A filter prints the ids of the cancelled jobs. To preview it, give it to aquifer job list --status queued.
+With --webhook pending, the command cancels no job. It drops the pending webhooks of an id or a filter.
 `
 }

@@ -25,6 +25,7 @@ type filterFlags struct {
 	KeyPrefix      nonEmpty       `help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
 	OrderKey       nonEmpty       `help:"Only jobs with this order key." placeholder:"TEXT"`
 	Hook           nonEmpty       `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
+	Receiver       nonEmpty       `help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
 	Since          *time.Duration `help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
 	Local          bool           `help:"Only jobs of the node that --server names, not of its whole cluster."`
 }
@@ -37,7 +38,7 @@ func (f filterFlags) query() (client.Query, error) {
 	q := client.Query{
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
 		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
-		Scope: client.ScopeCluster,
+		Receiver: string(f.Receiver), Scope: client.ScopeCluster,
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():
@@ -71,13 +72,13 @@ func withScopeFallback[T any](stderr io.Writer, q client.Query, run func(client.
 	}
 }
 
-// printAll prints the results of a cancellation or a redrive by filter, and then their number with verb. It waits out temporary
-// rejections.
-func printAll[T any](stderr io.Writer, verb string, results iter.Seq2[T, error], show func(T) error) error {
+// printAll prints the results of a cancellation or a redrive by filter, and then their number with noun and verb. It waits out
+// temporary rejections.
+func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, error], show func(T) error) error {
 	count := 0
 	for result, err := range results {
 		if rejection, ok := temporary(err); ok {
-			_, _ = fmt.Fprintf(stderr, "%s %s; waiting %s: %s\n", plural(count, "job"), verb, retryWait(rejection), printable(rejection.Detail))
+			_, _ = fmt.Fprintf(stderr, "%s %s; waiting %s: %s\n", plural(count, noun), verb, retryWait(rejection), printable(rejection.Detail))
 			<-time.After(retryWait(rejection))
 			continue
 		}
@@ -86,13 +87,13 @@ func printAll[T any](stderr io.Writer, verb string, results iter.Seq2[T, error],
 		}
 		if err != nil {
 			if count > 0 {
-				_, _ = fmt.Fprintf(stderr, "%s %s so far\n", plural(count, "job"), verb)
+				_, _ = fmt.Fprintf(stderr, "%s %s so far\n", plural(count, noun), verb)
 			}
 			return err
 		}
 		count++
 	}
-	_, err := fmt.Fprintf(stderr, "%s %s\n", plural(count, "job"), verb)
+	_, err := fmt.Fprintf(stderr, "%s %s\n", plural(count, noun), verb)
 	return err
 }
 
@@ -104,5 +105,27 @@ func (f nodeFlags) explainFilter(err error) error {
 	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
 		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.Server)
 	}
+	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "receiver"`) {
+		return fail(exitUsage, "the node at %s runs an older release, which cannot drop webhooks or select them by receiver", f.Server)
+	}
 	return f.explain(err)
+}
+
+// explainWebhooks is explainFilter for a route about webhooks, which an older release lacks.
+func (f nodeFlags) explainWebhooks(err error) error {
+	if errors.Is(err, client.ErrForeign) {
+		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", f.Server, err)
+	}
+	return f.explainFilter(err)
+}
+
+// printJobID returns a function that prints a job's ID on a line.
+func printJobID(stdout io.Writer, asJSON bool) func(id string) error {
+	return func(id string) error {
+		if asJSON {
+			return printJSON(stdout, map[string]string{"job_id": id})
+		}
+		_, err := fmt.Fprintln(stdout, id)
+		return err
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // redriveCommand runs one finished job again, or all that match a filter.
@@ -18,6 +19,7 @@ type redriveCommand struct {
 	Filter        filterFlags `embed:"" group:"Finished jobs, instead of an id:"`
 	Header        []string    `sep:"none" help:"Header to set in the new jobs, such as a new Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	WebhookHeader []string    `sep:"none" help:"Header to set in their webhooks. May be repeated." placeholder:"'NAME: VALUE'"`
+	WebhookOnly   bool        `help:"Send the webhooks again, and run no job. A filter needs --webhook."`
 	JSON          bool        `name:"json" help:"Print each new job's receipt as a line of JSON."`
 	nodeFlags
 }
@@ -32,6 +34,9 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	}
 	if changes.WebhookHeaders, err = parseHeaderFlag("--webhook-header", c.WebhookHeader); err != nil {
 		return err
+	}
+	if c.WebhookOnly {
+		return c.redeliver(p, node, changes.WebhookHeaders)
 	}
 	if c.ID == nil {
 		return c.redriveMatching(p, node, changes)
@@ -48,10 +53,34 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 	if err != nil {
 		return err
 	}
+	if q.Webhook.Owable() || q.Webhook == job.WebhookPending {
+		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
+	}
 	receipts := withScopeFallback(p.stderr, q, func(q client.Query) iter.Seq2[client.Receipt, error] {
 		return node.RedriveMatching(context.Background(), q, changes)
 	})
-	return c.explainFilter(printAll(p.stderr, "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) }))
+	return c.explainFilter(printAll(p.stderr, "job", "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) }))
+}
+
+func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[string]string) error {
+	show := printJobID(p.stdout, c.JSON)
+	q, err := c.Filter.query()
+	switch {
+	case err != nil:
+		return err
+	case len(c.Header) > 0:
+		return fail(exitUsage, "--header cannot be combined with --webhook-only, which runs no job; use --webhook-header")
+	case c.ID != nil:
+		if err := node.RedriveWebhookWith(context.Background(), string(*c.ID), headers); err != nil {
+			return c.explain(err)
+		}
+		return show(string(*c.ID))
+	case q.Webhook == "":
+		return fail(exitUsage, "--webhook-only with a filter needs a state, such as --webhook rejected or --webhook failed")
+	case len(headers) > 0 && q.Receiver == "":
+		return fail(exitUsage, "--webhook-header with a filter needs --receiver HOST, so that no other receiver gets the header")
+	}
+	return c.explainWebhooks(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
 }
 
 func (c *redriveCommand) print(p *process, r client.Receipt) error {
@@ -77,6 +106,7 @@ func (*redriveCommand) examples() string {
   aquifer job redrive --target api.example.com --since 1h
   aquifer job redrive --user alice --reason 'upstream returned 5'
   aquifer job redrive --response-status 401 --header 'Authorization: Bearer ...'
+  aquifer job redrive --webhook-only --webhook rejected --receiver app.example.com
 
 The ids of the new jobs are written to standard output. A filter skips jobs that were redriven before,
 so the command can be run again. Without --status or --response-status, it selects only failed jobs.

@@ -96,6 +96,12 @@ func (a *Agenda) Unpark(ctx context.Context, j *job.Job) error {
 	return a.requeue(ctx, a.Calls, d, &job.Snapshot{Job: j})
 }
 
+// RequeueDelivery moves a webhook delivery into its tenant queue before its retry is due. The caller must have locked the job before
+// reading s.
+func (a *Agenda) RequeueDelivery(ctx context.Context, s job.Snapshot) error {
+	return a.requeue(ctx, a.Deliveries, store.Due{At: s.Webhook.DueAt, Kind: store.DueDelivery, ID: s.Job.ID, Lane: s.Job.WebhookLane()}, nil)
+}
+
 // requeue moves a job or webhook delivery that is due into its tenant queue. held saves the worker a read, and may be nil.
 func (a *Agenda) requeue(ctx context.Context, line Line, d store.Due, held *job.Snapshot) error {
 	reserve, delayed := line.Resume, d.Delayed && a.Delayed != nil

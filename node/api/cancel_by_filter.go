@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/url"
@@ -19,11 +20,15 @@ const cancelParallelism = 64
 // cancelPage is the response to POST /jobs/cancel. An empty page may still have a cursor.
 type cancelPage struct {
 	Cancelled []string `json:"cancelled"`
+	// WebhooksQueued counts the webhooks that report these cancellations.
+	WebhooksQueued int `json:"webhooks_queued,omitzero"`
 	pageEnd
 }
 
 // cancelByFilter serves POST /jobs/cancel, which cancels one page of the unfinished jobs that match a filter. If a job cannot be
 // cancelled now, the cursor leads to that job, or its rejection is the response if no other job was cancelled.
+//
+// With webhook=pending, it drops the pending webhooks of finished jobs instead.
 func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 	filter, err := cancelFilterOf(r)
 	if err != nil {
@@ -33,11 +38,15 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	outcomes := h.cancelAll(r, found.jobs)
-	cancelled := []string{}
+	drops := filter.query.Webhook == job.WebhookPending
+	outcomes := h.cancelAll(r, found.jobs, drops)
+	cancelled, webhooks := []string{}, 0
 	for i, o := range outcomes {
 		if o.status == http.StatusOK {
 			cancelled = append(cancelled, found.jobs[i].summary.JobID)
+			if !drops && found.jobs[i].summary.WebhookURL != "" {
+				webhooks++
+			}
 		}
 	}
 	rejected := slices.IndexFunc(outcomes, func(o jobOutcome) bool { return o.status != http.StatusOK && !o.movedOn() })
@@ -47,11 +56,15 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 		}
 		found.next = cursorAt(found.jobs[rejected].id)
 	}
-	return writeJSON(w, http.StatusOK, cancelPage{cancelled, found.end()})
+	return writeJSON(w, http.StatusOK, cancelPage{cancelled, webhooks, found.end()})
 }
 
 // cancelAll cancels the parked jobs first, because the end of the job ahead of them would start them.
-func (h *handler) cancelAll(r *http.Request, jobs []selected) []jobOutcome {
+func (h *handler) cancelAll(r *http.Request, jobs []selected, drops bool) []jobOutcome {
+	action, serve := "cancel", lookup.cancel
+	if drops {
+		action, serve = "webhook/cancel?webhook=pending", lookup.dropWebhook
+	}
 	outcomes := make([]jobOutcome, len(jobs))
 	for _, parked := range []bool{true, false} {
 		var group errgroup.Group
@@ -61,7 +74,7 @@ func (h *handler) cancelAll(r *http.Request, jobs []selected) []jobOutcome {
 				continue
 			}
 			group.Go(func() error {
-				outcomes[i] = h.actOnJob(r, j.id, "cancel", lookup.cancel)
+				outcomes[i] = h.actOnJob(r, j.id, action, serve)
 				return nil
 			})
 		}
@@ -90,21 +103,38 @@ func cancelFilterOf(r *http.Request) (jobFilter, error) {
 		params.Set("user_id", user)
 	}
 	params.Del("all")
-	params.Set("status", string(job.Queued))
+	if dropsWebhooks(params) {
+		params.Set("receiver", cmp.Or(params.Get("receiver"), anyReceiver))
+	} else {
+		params.Set("status", string(job.Queued))
+	}
 	return filterOf(params, maxLimit, scopeCluster)
 }
 
-// checkCancelParams rejects a filter that selects no unfinished job, or that selects all of them without saying so.
+func dropsWebhooks(params url.Values) bool {
+	return params.Get("webhook") == string(job.WebhookPending)
+}
+
+// checkCancelParams rejects a filter that selects nothing to cancel, or that selects everything without saying so.
 func checkCancelParams(params url.Values) error {
 	all, err := flagParam(params, "all")
-	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key"}
+	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key", "receiver"}
+	narrows := func(name string) bool {
+		return params.Has(name) && (name != "receiver" || params.Get(name) != anyReceiver)
+	}
+	drops, what := dropsWebhooks(params), "unfinished job"
+	if drops {
+		narrowing, what = append(narrowing, "reason"), "pending webhook"
+	}
 	switch status := job.Status(params.Get("status")); {
 	case err != nil:
 		return err
-	case status != "" && status != job.Queued:
+	case drops && status == job.Queued:
+		return fault.New(fault.Invalid, "status must be completed, failed or absent, because only finished jobs have webhooks, got %q", status)
+	case !drops && status != "" && status != job.Queued:
 		return fault.New(fault.Invalid, "status must be queued or absent, because only unfinished jobs can be cancelled, got %q", status)
-	case !all && !slices.ContainsFunc(narrowing, params.Has):
-		return fault.New(fault.Invalid, "a cancellation needs one of %v, or all=true to cancel every unfinished job", narrowing)
+	case !all && !slices.ContainsFunc(narrowing, narrows):
+		return fault.New(fault.Invalid, "a cancellation needs one of %v, or all=true to cancel every %s", narrowing, what)
 	}
 	return nil
 }

@@ -80,6 +80,8 @@ type Config struct {
 	// Cancel cancels a job of this node and returns the job. For a job that has finished in another way, Cancel returns the job
 	// and a Conflict fault. If Cancel is nil, cancellations are rejected.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// Webhooks drops and redelivers the webhooks of this node. If nil, only Intake redelivers them.
+	Webhooks webhookControl
 	// Results looks up results by idempotency key.
 	Results Results
 	// Advertise records a submission by a user and returns the submission rate, in jobs per second, to advertise to that

@@ -14,6 +14,7 @@
 //	GET  /results                     get the result for an idempotency key
 //	POST /jobs/{id}/redrive           run a finished job again: 201
 //	POST /jobs/{id}/webhook/redrive   deliver a finished job's result again: 202
+//	POST /jobs/{id}/webhook/cancel    drop a pending delivery: 200
 //	GET  /batches, /batches/{id}      list and get batches; see package batchapi for the related routes
 //	GET  /cluster/owner               get the node that owns a user's jobs
 //	POST /cluster/takeover/{node}     move the jobs of a dead node to the other nodes

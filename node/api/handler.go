@@ -42,6 +42,8 @@ func Routes(c Config) []mux.Route {
 	redrive.AdminIf = mux.ListsAllUsers
 	cancel := h.forUsers("POST /jobs/cancel", mux.UserInHandler, h.cancelByFilter)
 	cancel.AdminIf = mux.ListsAllUsers
+	redeliver := h.forUsers("POST /webhooks/redrive", mux.UserParam, h.redeliverByFilter)
+	redeliver.AdminIf = mux.ListsAllUsers
 	list := h.forUsers("GET /jobs", mux.UserParam, h.list)
 	list.AdminIf = mux.ListsAllUsers
 	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
@@ -55,13 +57,15 @@ func Routes(c Config) []mux.Route {
 		h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch),
 		redrive,
 		cancel,
+		redeliver,
 		proxy,
 		list,
 		h.aboutJob("GET /jobs/{id}", lookup.getJob),
 		stream,
 		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
 		h.forUsers("POST /jobs/{id}/redrive", mux.UserInHandler, h.onlyOwnJob(h.redrive)),
-		h.aboutJob("POST /jobs/{id}/webhook/redrive", lookup.redeliver),
+		h.forUsers("POST /jobs/{id}/webhook/redrive", mux.UserInHandler, h.onlyOwnJob(h.redeliver)),
+		h.aboutJob("POST /jobs/{id}/webhook/cancel", lookup.dropWebhook),
 		h.forUsers("GET /results", mux.UserParam, h.withSecondLookup(lookup.result)),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),
@@ -93,6 +97,7 @@ func (h *handler) peerRoutes() []mux.Route {
 		h.declare("POST "+HeadersPrefix+"/jobs", mux.Peer, h.submit),
 		h.declare("POST "+HeadersPrefix+"/proxy", mux.Peer, h.proxy),
 		h.declare("POST "+HeadersPrefix+"/jobs/{id}/redrive", mux.Peer, h.redrive),
+		h.declare("POST "+HeadersPrefix+"/jobs/{id}/webhook/redrive", mux.Peer, h.redeliver),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
 	}
 }

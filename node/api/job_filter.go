@@ -25,6 +25,10 @@ const (
 	scopeCluster = "cluster"
 )
 
+// anyReceiver selects the jobs that have a webhook. A filter that changes pending webhooks always has a receiver. A peer whose release
+// cannot change them rejects that parameter, and is reported as skipped.
+const anyReceiver = "*"
+
 // minUnixMS separates Unix milliseconds from Unix seconds. It is in 1973 as the former and in the year 5138 as the latter.
 const minUnixMS = 100_000_000_000
 
@@ -32,7 +36,7 @@ const minUnixMS = 100_000_000_000
 func filterParams() []string {
 	return []string{
 		"user_id", "status", "target", "webhook", "response_status", "reason", "key_prefix", "since", "until", "redrivable",
-		"order_key", "scope", "limit", "cursor",
+		"order_key", "receiver", "scope", "limit", "cursor",
 	}
 }
 
@@ -52,6 +56,7 @@ type conditions struct {
 	reason, keyPrefix    string // prefixes of the failure reason and of the idempotency key
 	since, until         int64  // bounds of the time at which the job got its status, in Unix ms; 0 for none
 	orderKey             string
+	receiver             string // the host of the webhook URL, or anyReceiver
 	redrivable           bool
 }
 
@@ -137,6 +142,11 @@ func conditionsOf(params url.Values) (c conditions, err error) {
 	if c.until, err = timeParam(params, "until"); err != nil {
 		return c, err
 	}
+	if c.receiver = params.Get("receiver"); c.receiver != "" && c.receiver != anyReceiver {
+		if c.receiver, err = targetHost("receiver", c.receiver); err != nil {
+			return c, err
+		}
+	}
 	c.redrivable, err = flagParam(params, "redrivable")
 	return c, err
 }
@@ -183,8 +193,13 @@ func (c conditions) match(s job.Snapshot) bool {
 		strings.HasPrefix(s.State.Reason, c.reason) &&
 		strings.HasPrefix(shownKey(&s.Job.Request), c.keyPrefix) &&
 		(c.orderKey == "" || c.orderKey == s.Job.Request.OrderKey) &&
+		c.matchesReceiver(s.Job) &&
 		changedAt >= c.since && (c.until == 0 || changedAt < c.until) &&
 		(!c.redrivable || c.mayRedrive(s))
+}
+
+func (c conditions) matchesReceiver(j *job.Job) bool {
+	return c.receiver == "" || j.HasWebhook() && (c.receiver == anyReceiver || c.receiver == j.WebhookLane().Host())
 }
 
 // mayRedrive reports whether a redrive by filter may rerun a job. A cancelled job qualifies only if the filter names its reason.

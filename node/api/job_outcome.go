@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -13,10 +14,11 @@ type jobOutcome struct {
 }
 
 // actOnJob serves POST /jobs/{id}/action on behalf of r. The job takes the path of a client's request, which finds its node even
-// during a handoff.
+// during a handoff. action may have a query string.
 func (h *handler) actOnJob(r *http.Request, id job.ID, action string, serve func(lookup, http.ResponseWriter, *http.Request) int) jobOutcome {
+	action, query, _ := strings.Cut(action, "?")
 	single := withPath(r, "/jobs/"+id.String()+"/"+action)
-	single.URL.RawQuery, single.Body, single.GetBody = "", http.NoBody, nil
+	single.URL.RawQuery, single.Body, single.GetBody = query, http.NoBody, nil
 	single.SetPathValue("id", id.String())
 	w := &bufferedResponse{header: make(http.Header)}
 	return jobOutcome{h.withSecondLookup(serve)(w, single), w}

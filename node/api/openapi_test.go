@@ -58,8 +58,9 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 	schemas := openAPISchemas(t)
 	for name, bodies := range map[string][]any{
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
-		"Receipt": {receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {redelivery{}},
-		"Job": {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
+		"Receipt": {receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
+		"RedeliveryPage": {redeliveryPage{}},
+		"Job":            {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
 		"PoolList": {PoolList{}}, "Registration": {Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
 		"Readiness": {readiness{}}, "Stats": {Stats{}}, "StatsHistory": {statsSamples{}},

@@ -38,28 +38,3 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 	}
 	return h.accepted(w, r, got)
 }
-
-// redelivery is the response to a webhook redrive.
-type redelivery struct {
-	JobID   string `json:"job_id"`
-	Webhook struct {
-		State job.WebhookState `json:"state"`
-	} `json:"webhook"`
-}
-
-// redeliver serves POST /jobs/{id}/webhook/redrive, which makes a finished job's webhook pending again.
-func (h lookup) redeliver(w http.ResponseWriter, r *http.Request) int {
-	if err := h.drainingFault(); err != nil {
-		return h.fail(w, r, err)
-	}
-	id, err := idOf(r)
-	if err != nil {
-		return h.fail(w, r, err)
-	}
-	if err := h.Intake.Redeliver(r.Context(), id); err != nil {
-		return h.forwardJobLookup(w, r, id, err)
-	}
-	body := redelivery{JobID: id.String()}
-	body.Webhook.State = job.WebhookPending
-	return writeJSON(w, http.StatusAccepted, body)
-}

@@ -106,10 +106,9 @@ func (c *Client) RedriveWith(ctx context.Context, id string, changes HeaderChang
 	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive", body: changes.body()})
 }
 
-// RedriveWebhook schedules another delivery of a finished job's result to its webhook.
+// RedriveWebhook schedules another delivery of a finished job's result to its webhook, or ends the backoff of a pending one.
 func (c *Client) RedriveWebhook(ctx context.Context, id string) error {
-	_, err := c.call(ctx, request{method: http.MethodPost, path: pathOf(id) + "/webhook/redrive"}, &struct{}{})
-	return err
+	return c.RedriveWebhookWith(ctx, id, nil)
 }
 
 func (c *Client) receipt(ctx context.Context, q request) (Receipt, error) {

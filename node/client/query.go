@@ -42,6 +42,8 @@ type Query struct {
 	Scope string
 	// All confirms that CancelMatching may cancel every unfinished job. Without it, the node rejects a query that selects them all.
 	All bool
+	// Receiver is the host[:port] of the webhook URL.
+	Receiver string
 }
 
 // params returns the query string for a route. It omits the route's default scope, because a v0.3.0 node rejects that parameter.
@@ -50,7 +52,7 @@ func (q Query) params(routeScope string) url.Values {
 		q.Scope = ""
 	}
 	params := queryOf(map[string]string{
-		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook),
+		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook), "receiver": q.Receiver,
 		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "order_key": q.OrderKey, "scope": q.Scope,
 	})
 	for name, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
@@ -86,16 +88,28 @@ func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
 	return untilError(paginate(ctx, c, list, func(p page) []Job { return p.Jobs }))
 }
 
-// CancelMatching cancels the unfinished jobs that match q as the caller iterates, and yields their IDs.
+// CancelMatching cancels the unfinished jobs that match q as the caller iterates, and yields their IDs. If q.Webhook is
+// job.WebhookPending, it drops the pending webhooks of finished jobs instead.
 //
 // After a fault of kind Overloaded, Draining or Unavailable, the caller may wait for its RetryAfter and continue, which sends the
 // request again. Other errors end the iteration. A new call is always safe.
 func (c *Client) CancelMatching(ctx context.Context, q Query) iter.Seq2[string, error] {
+	return c.CancelMatchingFunc(ctx, q, func(int) {})
+}
+
+// CancelMatchingFunc is CancelMatching, and calls queued for each page with the number of webhooks that report its cancellations.
+func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(webhooks int)) iter.Seq2[string, error] {
+	if q.Webhook == job.WebhookPending {
+		q.Receiver = cmp.Or(q.Receiver, "*") // an older release rejects this, and would otherwise report that nothing matches
+	}
 	params := q.params(ScopeCluster)
 	if q.All {
 		params.Set("all", "true")
 	}
-	return paginate(ctx, c, request{method: http.MethodPost, path: "/jobs/cancel", query: params}, func(p page) []string { return p.Cancelled })
+	return paginate(ctx, c, request{method: http.MethodPost, path: "/jobs/cancel", query: params}, func(p page) []string {
+		queued(p.Webhooks)
+		return p.Cancelled
+	})
 }
 
 // RedriveMatching redrives the finished jobs that match q as the caller iterates, and yields the receipts of the new jobs. Without
@@ -112,6 +126,8 @@ type page struct {
 	Jobs         []Job     `json:"jobs"`
 	Cancelled    []string  `json:"cancelled"`
 	Redriven     []Receipt `json:"redriven"`
+	Queued       []string  `json:"queued"`
+	Webhooks     int       `json:"webhooks_queued"`
 	NextCursor   string    `json:"next_cursor"`
 	SkippedNodes []struct {
 		NodeID string `json:"node_id"`
@@ -119,7 +135,9 @@ type page struct {
 	} `json:"skipped_nodes"`
 }
 
-func (p *page) valid() bool { return p.Jobs != nil || p.Cancelled != nil || p.Redriven != nil }
+func (p *page) valid() bool {
+	return p.Jobs != nil || p.Cancelled != nil || p.Redriven != nil || p.Queued != nil
+}
 
 // paginate yields the items of each page. If the caller continues after a temporary rejection, it requests the
 // same page again.

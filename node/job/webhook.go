@@ -9,7 +9,7 @@ const (
 	WebhookPending   WebhookState = "pending"   // not delivered yet; attempts continue
 	WebhookDelivered WebhookState = "delivered" // the receiver accepted it
 	WebhookRejected  WebhookState = "rejected"  // the receiver rejected it permanently
-	WebhookFailed    WebhookState = "failed"    // every attempt failed; it can be redriven
+	WebhookFailed    WebhookState = "failed"    // every attempt failed, or it was dropped; it can be redriven
 	WebhookSkipped   WebhookState = "skipped"   // a client already got the result, from a stream or in a response
 )
 

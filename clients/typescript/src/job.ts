@@ -52,7 +52,10 @@ export interface JobFilter {
   /** A prefix of the idempotency key. */
   key_prefix?: string;
   order_key?: string | number;
+  /** With "pending", a cancellation drops webhooks instead. */
   webhook?: WebhookStatus["state"];
+  /** `host` or `host:port`, as in the webhook URL. */
+  receiver?: string;
   /** Bounds of the time at which a job finished or, while it is unfinished, was accepted. */
   since?: number;
   until?: number;

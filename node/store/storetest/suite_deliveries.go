@@ -14,6 +14,7 @@ func deliveryTests() map[string]func(*harness) {
 		"Deliveries/stale":                   deliveryStale,
 		"Deliveries/redelivery":              redelivery,
 		"Deliveries/known after reopening":   deliveryReopen,
+		"Deliveries/new headers":             deliveryRewrite,
 	}
 }
 
@@ -93,4 +94,22 @@ func deliveryReopen(h *harness) {
 	h.reopen()
 	h.settle(plain.ID)
 	h.settle(waits.ID)
+}
+
+// deliveryRewrite does nothing for a store that is no store.Rewriter.
+func deliveryRewrite(h *harness) {
+	rewriter, ok := h.s.(store.Rewriter)
+	if !ok {
+		return
+	}
+	h.is(rewriter.Rewrite(h.ctx, h.add().Job), store.ErrStale)
+	h.is(rewriter.Rewrite(h.ctx, h.job()), store.ErrNotFound)
+	w, _ := h.done()
+	before, j := h.get(w.ID), *w.Job
+	j.Request.WebhookHeaders = []job.Header{{Name: "Authorization", Value: "new"}}
+	h.ok(rewriter.Rewrite(h.ctx, &j))
+	h.equal(h.get(w.ID).Job, &j)
+	h.reopen()
+	h.equal(h.get(w.ID), job.Snapshot{Job: &j, State: before.State, Webhook: before.Webhook})
+	h.settle(w.ID)
 }

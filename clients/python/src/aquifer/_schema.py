@@ -44,7 +44,8 @@ class JobFilter(TypedDict, total=False):
     reason: str  # a prefix
     key_prefix: str
     order_key: str | int
-    webhook: str
+    webhook: str  # with "pending", a cancellation drops webhooks instead
+    receiver: str  # the host of the webhook URL
     since: int
     until: int
     scope: Literal["cluster", "node"]  # the default is cluster

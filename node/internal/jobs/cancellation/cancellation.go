@@ -1,4 +1,4 @@
-// Package cancellation ends a job at a client's request.
+// Package cancellation ends a job at a client's request. It also drops and redelivers webhooks, which have the same owners.
 //
 // An unfinished job has one owner at a time: the worker during an attempt, the scheduler while it handles a due retry or deadline,
 // or a handoff. A Canceller asks the worker to end a running job, and ends a waiting job itself. Between those states, such as
@@ -141,15 +141,23 @@ func (c *Canceller) try(ctx context.Context, id job.ID, reason string, abort fun
 }
 
 // finishWaiting ends a job that has no open attempt. It returns false if the job has started meanwhile.
-func (c *Canceller) finishWaiting(s job.Snapshot, reason string) (bool, error) {
+func (c *Canceller) finishWaiting(s job.Snapshot, reason string) (removed bool, err error) {
+	err = c.withHold(s.Job.ID, func() error {
+		removed, err = c.Scheduler.Remove(s, func() error { return c.Worker.Cancel(c.Attempts, s, reason) })
+		return unavailable(err)
+	})
+	return removed, err
+}
+
+// withHold holds a job back from the handoff while it calls change.
+func (c *Canceller) withHold(id job.ID, change func() error) error {
 	c.finishing.Add(1)
 	defer c.finishing.Add(-1)
-	if !c.Holds.Enter(s.Job.ID) {
-		return false, fault.New(fault.Draining, "the node is draining")
+	if !c.Holds.Enter(id) {
+		return fault.New(fault.Draining, "the node is draining")
 	}
-	defer c.Holds.Free(s.Job.ID)
-	removed, err := c.Scheduler.Remove(s, func() error { return c.Worker.Cancel(c.Attempts, s, reason) })
-	return removed, unavailable(err)
+	defer c.Holds.Free(id)
+	return change()
 }
 
 // offered reports whether a peer may have the job. The store has offers only during a handoff and after an interrupted one.

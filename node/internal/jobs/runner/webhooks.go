@@ -32,6 +32,8 @@ type Webhooks struct {
 	Suspends func(job.Entry) bool
 	// Wake notifies the scheduler of a retry that is due at the given time.
 	Wake func(at time.Time)
+
+	inFlight inFlight
 }
 
 // Run implements queue.Runner. A delivery that panics is marked as failed and can be redriven.
@@ -49,10 +51,12 @@ func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) 
 			v = queue.Ended
 		}
 	}()
-	lease, ok := w.Payloads.reserve(w.Attempts, permit)
+	a := w.inFlight.begin(w.Attempts, permit.Entry.ID)
+	defer w.inFlight.end(permit.Entry.ID, a)
+	lease, ok := w.Payloads.reserve(a.Context, permit)
 	defer lease.End()
 	if !ok {
-		return queue.Waits
+		return w.interrupted(a, permit.Entry.ID)
 	}
 	if permit.Held != nil && !permit.MayAttempt(permit.Held) {
 		return queue.Unsent
@@ -67,8 +71,8 @@ func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) 
 		return queue.Waits
 	case webhook.Unsent:
 		return queue.Unsent
-	case webhook.Owed: // the node is stopping, and the delivery stays pending for the next process
-		return queue.Waits
+	case webhook.Owed:
+		return w.interrupted(a, permit.Entry.ID)
 	default:
 		crashpoint.Reach(crashpoint.Settled)
 		return queue.Ended

@@ -79,6 +79,9 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 	switch path.Base(r.URL.Path) {
 	case "cancel":
 		call.Feature = "cancellation"
+		if strings.HasSuffix(r.URL.Path, "/webhook/cancel") {
+			call.Feature = "dropping a webhook"
+		}
 	case "response":
 		call.Feature, call.ExtraWait = "resumable responses", relay.MaxWait
 	}

@@ -82,14 +82,14 @@ func (r *Replicator) updateAll(ctx context.Context, ids iter.Seq2[job.ID, error]
 			return err
 		}
 		if batch = append(batch, id); len(batch) == batchJobs {
-			if err := r.update(ctx, batch); err != nil {
+			if err := r.refresh(ctx, batch); err != nil {
 				return err
 			}
 			sent.Add(batchJobs)
 			batch = batch[:0]
 		}
 	}
-	return r.update(ctx, batch)
+	return r.refresh(ctx, batch)
 }
 
 // deleteStrays deletes the held copies whose jobs have left the local store, such as those that expired during an outage.

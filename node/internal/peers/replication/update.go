@@ -188,7 +188,7 @@ func (r *Replicator) exclusively(ctx context.Context, f func() error) error {
 	}
 }
 
-// writeCopies applies opSet or opPut to jobs, in batches. The caller must hold the semaphore.
+// writeCopies applies opSet, opPut or opRefresh to jobs, in batches. The caller must hold the semaphore.
 func (r *Replicator) writeCopies(ctx context.Context, op string, ids []job.ID) error {
 	for len(ids) > 0 {
 		var batch []write
@@ -219,6 +219,9 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 	}
 	s, err := r.cfg.Local.Get(ctx, id)
 	h := store.Handed{Job: s.Job, State: s.State, Webhook: s.Webhook}
+	if err == nil && op == opRefresh {
+		op = refreshOp(s)
+	}
 	if err == nil && h.Finished() && (s.Job.Request.BatchLine != nil || s.Job.IsRecord()) {
 		op = opPut // its end has removed the credentials from the job
 	}

@@ -17,6 +17,7 @@ import (
 // jobRequests are the method and the end of the path of each request about a job.
 var jobRequests = [][2]string{
 	{"GET", ""}, {"GET", "/stream"}, {"GET", "/response"}, {"POST", "/cancel"}, {"POST", "/redrive"}, {"POST", "/webhook/redrive"},
+	{"POST", "/webhook/cancel"},
 }
 
 func TestUserTokenReachesOnlyItsOwnJobsThroughAnyNode(t *testing.T) {

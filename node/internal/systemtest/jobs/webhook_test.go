@@ -142,14 +142,14 @@ func TestExhaustedWebhookCanBeRedriven(t *testing.T) {
 	}
 }
 
-// Redriving a pending webhook is a conflict, and redriving that of an unknown job is not found.
+// Redriving a webhook in flight is a conflict, and redriving that of an unknown job is not found.
 func TestRedriveOfADelivery(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		s.Receiver.Reply(nodetest.Status(503))
+		s.Receiver.Reply(nodetest.Status(204).Late(5 * time.Second))
 		id := s.Submit()
-		s.Ended(id)
+		<-time.After(time.Second)
 		if err := s.Node.Client().RedriveWebhook(t.Context(), id); !fault.Is(err, fault.Conflict) {
-			t.Errorf("redrive of an unsettled delivery: %v", err)
+			t.Errorf("redrive of a delivery in flight: %v", err)
 		}
 		s.Settled(id)
 		const nobody = "00000000000000000000000000000000"

@@ -1,5 +1,7 @@
 // Calls the node's HTTP API, with the token that the operator entered in this tab.
 
+import { plural } from "./format.js";
+
 const tokenKey = "aquifer.token";
 const timeoutMS = 15_000;
 const base = new URL("..", import.meta.url); // relative, so that a proxy may serve the node under a path prefix
@@ -28,9 +30,29 @@ export function query(parameters) {
 
 export const get = (path, parameters = {}) => request("GET", path + query(parameters));
 export const getText = (path, parameters) => request("GET", path + query(parameters), undefined, "text");
-export const post = (path) => request("POST", path);
+export const post = (path, body) => request("POST", path, JSON.stringify(body));
 export const put = (path, body) => request("PUT", path, JSON.stringify(body));
 export const remove = (path) => request("DELETE", path);
+
+/** Posts a filter until its last page, and returns the number of items in the pages' lists with noun, such as "2 webhooks". */
+export async function postPages(path, filter, list, noun, body) {
+  const skipped = new Set();
+  let done = 0;
+  let cursor;
+  try {
+    do {
+      const page = await post(path + query({ ...filter, cursor }), body);
+      done += page[list].length;
+      for (const node of page.skipped_nodes ?? []) skipped.add(`node ${node.node_id} was skipped: ${node.error}`);
+      cursor = page.next_cursor;
+    } while (cursor);
+    if (skipped.size > 0) throw new APIError(0, [...skipped].join("; "));
+  } catch (error) {
+    if (done > 0) error.message = `Stopped after ${plural(done, noun)}: ${error.message}`;
+    throw error;
+  }
+  return plural(done, noun);
+}
 
 export const openStream = (path, signal) => fetch(apiURL(path), { headers: tokenHeader(), cache: "no-store", signal });
 

@@ -38,6 +38,7 @@ paths:
         - {$ref: "#/components/parameters/TargetFilter"}
         - {$ref: "#/components/parameters/StatusFilter"}
         - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ReceiverFilter"}
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
@@ -61,12 +62,15 @@ paths:
       operationId: cancelJobs
       tags: [jobs]
       summary: Cancel the unfinished jobs that match a filter
-      description: Without `user_id`, the request needs an admin token or a user token.
+      description: >-
+        With `webhook=pending`, it drops the pending webhooks of finished jobs instead.
+        Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
         - {$ref: "#/components/parameters/StatusFilter"}
         - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ReceiverFilter"}
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
@@ -152,6 +156,7 @@ components:
       schema: {type: string, pattern: "^[1-9]([0-9]{2}|[xX]{2})$"}
     ReasonFilter: {name: reason, in: query, description: Selects the jobs whose failure reason starts with this text., schema: {type: string, minLength: 1}}
     KeyPrefixFilter: {name: key_prefix, in: query, description: Selects the jobs whose idempotency key starts with this text., schema: {type: string, minLength: 1}}
+    ReceiverFilter: {name: receiver, in: query, description: "The `host` or `host:port` of the webhook URL, or `*` for any.", schema: {type: string, minLength: 1}}
     OrderKeyFilter: {name: order_key, in: query, description: Selects the jobs with this order key., schema: {type: string, minLength: 1}}
     Since:
       name: since
@@ -197,6 +202,7 @@ components:
       required: [cancelled]
       properties:
         cancelled: {type: array, items: {$ref: "#/components/schemas/JobID"}}
+        webhooks_queued: {type: integer, description: The number of webhooks that report these cancellations.}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
     SkippedNodes:

@@ -38,6 +38,7 @@ paths:
         - {$ref: "#/components/parameters/TargetFilter"}
         - {$ref: "#/components/parameters/StatusFilter"}
         - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ReceiverFilter"}
         - {$ref: "#/components/parameters/ResponseStatusFilter"}
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}

@@ -1,20 +1,74 @@
-# The webhook that a node posts when a job finishes, and its redelivery.
+# The webhook that a node posts when a job finishes, its redelivery and its cancellation.
 paths:
   /jobs/{id}/webhook/redrive:
     post:
       operationId: redeliverWebhook
       tags: [jobs]
       summary: Redeliver a finished job's webhook
+      description: A pending webhook skips its backoff, and one in flight gets 409.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
+      requestBody: {$ref: "#/components/requestBodies/WebhookHeaderChanges"}
       responses:
         "202":
           description: The webhook is pending again.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Redelivery"}
+        "400": {$ref: "#/components/responses/Invalid"}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
+  /jobs/{id}/webhook/cancel:
+    post:
+      operationId: cancelWebhook
+      tags: [jobs]
+      summary: Drop a pending webhook
+      parameters:
+        - {$ref: "#/components/parameters/JobID"}
+      responses:
+        "200":
+          description: The webhook is failed.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Redelivery"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
+  /webhooks/redrive:
+    post:
+      operationId: redeliverWebhooks
+      tags: [jobs]
+      summary: Redeliver the webhooks that match a filter
+      description: >-
+        The default scope is the cluster. New headers require one host as `receiver`.
+        Without `user_id`, the request needs an admin token or a user token.
+      parameters:
+        - {name: webhook, in: query, required: true, schema: {type: string, enum: [rejected, failed, pending, delivered, skipped]}}
+        - {$ref: "#/components/parameters/ReceiverFilter"}
+        - {$ref: "#/components/parameters/UserFilter"}
+        - {$ref: "#/components/parameters/TargetFilter"}
+        - {$ref: "#/components/parameters/StatusFilter"}
+        - {$ref: "#/components/parameters/ResponseStatusFilter"}
+        - {$ref: "#/components/parameters/ReasonFilter"}
+        - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/Since"}
+        - {$ref: "#/components/parameters/Until"}
+        - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Scope"}
+        - {$ref: "#/components/parameters/Cursor"}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+      requestBody: {$ref: "#/components/requestBodies/WebhookHeaderChanges"}
+      responses:
+        "200":
+          description: One page of jobs whose webhooks are queued. An empty page may still have a cursor.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/RedeliveryPage"}
+        "400": {$ref: "#/components/responses/Invalid"}
         "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
 webhooks:
@@ -40,6 +94,17 @@ webhooks:
         2XX: {description: The webhook is delivered.}
         default: {description: "The node retries after 404, 408, 425, 429 and 5xx. Any other status ends the delivery."}
 components:
+  requestBodies:
+    WebhookHeaderChanges:
+      description: Headers to set in the webhook. Each replaces the header of the same name.
+      content:
+        application/json:
+          schema:
+            type: [object, "null"]
+            additionalProperties: false
+            properties:
+              webhook_headers: {$ref: "#/components/schemas/SubmittedHeaders"}
+          example: {webhook_headers: {Authorization: Bearer 7c1e}}
   schemas:
     WebhookState:
       type: string
@@ -65,6 +130,14 @@ components:
           required: [state]
           properties:
             state: {$ref: "#/components/schemas/WebhookState"}
+        headers_replaced: {type: boolean, description: Present if the node has stored new headers.}
+    RedeliveryPage:
+      type: object
+      required: [queued]
+      properties:
+        queued: {type: array, items: {$ref: "#/components/schemas/JobID"}}
+        next_cursor: {type: string, description: Absent on the last page.}
+        skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
     WebhookPayload:
       type: object
       description: The response fields are absent if the node ended the job, for example at its deadline.

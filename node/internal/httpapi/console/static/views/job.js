@@ -1,6 +1,6 @@
 // The page of one job: why it waits, its attempts and its result, with cancel and redrive.
 
-import { actionButton, openDialog } from "../actions.js";
+import { openDialog } from "../actions.js";
 import { get, post } from "../api.js";
 import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
@@ -10,6 +10,7 @@ import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
 import { destination, isFinished, statusBadge, statusCode } from "./job-summary.js";
 import { explainReason } from "./wait-reasons.js";
+import { webhookButtons } from "./webhook-actions.js";
 
 const maxPosition = 1000; // stands for every later position too
 
@@ -99,8 +100,7 @@ function buttons(job) {
   };
   const dialog = isFinished(job) ? redrive : cancel;
   return [
-    ["failed", "rejected"].includes(job.webhook.state) &&
-      actionButton("Redeliver webhook", () => post(`${path}/webhook/redrive`).then(() => "The webhook is pending again.")),
+    ...webhookButtons(job),
     (dialog === cancel || !job.request_withheld) && h("button", { class: dialog.danger && "danger", onclick: () => openDialog(dialog) }, dialog.submit),
   ];
 }

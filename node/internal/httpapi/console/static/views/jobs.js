@@ -1,7 +1,7 @@
 // The jobs page: a filtered list, newest first.
 
 import { openDialog } from "../actions.js";
-import { get, post, query } from "../api.js";
+import { get, postPages } from "../api.js";
 import { actions, badge, card, choice, code, empty, field, filters, heading, link, missingNodes, muted, note, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { ago, count, elapsed, plural, time } from "../format.js";
@@ -10,6 +10,7 @@ import { samples } from "../samples.js";
 import { maskURLs } from "../secrets.js";
 import { destination, isFinished, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
+import { webhookListButtons } from "./webhook-actions.js";
 
 const pageSize = 50;
 const largestPage = 200;
@@ -68,6 +69,7 @@ async function search(parameters) {
 export function view(data, { parameters, stats }) {
   return [
     heading(title, `The jobs and calls ${data.clustered ? "of all nodes" : "on this node"}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
+      ...webhookListButtons(parameters),
       h("button", { onclick: () => redriveFailed(parameters) }, "Redrive failed jobs"),
       h("button", { onclick: openByID }, "Open by ID")),
     missingNodes(data.skipped),
@@ -142,24 +144,8 @@ function redriveFailed({ user_id: user, target, order_key: orderKey }) {
       field("Order key", { name: "order_key", value: orderKey, placeholder: "any" }),
     ],
     submit: "Redrive",
-    action: redriveAll,
+    action: async (filter) => `Created ${await postPages("jobs/redrive", filter, "redriven", "new job")}.`,
   });
-}
-
-async function redriveAll(filter) {
-  let redriven = 0;
-  let cursor;
-  try {
-    do {
-      const page = await post(`jobs/redrive${query({ ...filter, cursor })}`);
-      redriven += page.redriven.length;
-      cursor = page.next_cursor;
-    } while (cursor);
-  } catch (error) {
-    if (redriven > 0) error.message = `Stopped after ${plural(redriven, "job")}: ${error.message}`;
-    throw error;
-  }
-  return `Created ${plural(redriven, "new job")}.`;
 }
 
 function openByID() {

@@ -1,0 +1,30 @@
+package replication
+
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// opRefresh stands for the result of refreshOp, and never reaches Valkey.
+const opRefresh = "refresh"
+
+// refreshOp returns opPut for an undelivered webhook with headers, which a redelivery may have replaced.
+func refreshOp(s job.Snapshot) string {
+	if len(s.Job.Request.WebhookHeaders) > 0 && (s.Webhook.State == job.WebhookPending || s.Webhook.State.Owable()) {
+		return opPut
+	}
+	return opSet
+}
+
+// refresh is update for jobs whose copies may have missed a Recopy.
+func (r *Replicator) refresh(ctx context.Context, ids []job.ID) error {
+	return r.exclusively(ctx, func() error { return r.writeCopies(ctx, opRefresh, ids) })
+}
+
+// Recopy writes the whole copy of a job whose webhook is redelivered. If Valkey is unreachable, it leaves that to a resync.
+func (r *Replicator) Recopy(ctx context.Context, id job.ID) {
+	if !r.state().reachable() || r.exclusively(ctx, func() error { return r.writeCopies(ctx, opPut, []job.ID{id}) }) != nil {
+		r.resync.due.Store(true)
+	}
+}

@@ -1,0 +1,37 @@
+package replication_test
+
+import (
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+func TestNewWebhookHeadersAndDropsReachTheCopy(t *testing.T) {
+	for name, outage := range map[string]bool{"at once": false, "after an outage and a restart": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.receiverDown.Store(true)
+			a := w.start("a")
+			id := a.submit(w.job("ada", "hooked"), "replicated")
+			w.until("the copy has the payload", func() bool { return w.field(id, "payload") != "" })
+			if outage {
+				a.cable.cut()
+			}
+			w.until("no attempt is in flight", func() bool { return a.RedriveWebhookWith(t.Context(), id, map[string]string{"X-Hook": "new"}) == nil })
+			if err := a.CancelWebhook(t.Context(), id); err != nil {
+				t.Fatal(err)
+			}
+			if outage {
+				a.die()
+				a.run()
+				w.until("the drop is copied", func() bool { return w.field(id, "finished") == "1" })
+			}
+			a.die()
+
+			w.receiverDown.Store(false)
+			if got := w.start("a").awaitJob(id, job.Completed, job.WebhookFailed); got.WebhookHeaders["X-Hook"] != "new" {
+				t.Errorf("the restored headers are %v", got.WebhookHeaders)
+			}
+		})
+	}
+}
