@@ -73,6 +73,7 @@ func (n *Node) buildSteps(ctx context.Context, port string) []func(*parts) error
 		n.addOrderKeys,
 		n.addGauges,
 		n.addDiskWatch,
+		n.addRetention,
 		n.addBackendsNeeded,
 		func(p *parts) error { return n.addRegions(ctx, p) },
 		func(p *parts) error { return n.addCluster(ctx, p) },

@@ -154,6 +154,8 @@ const (
 	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
 	holdLimitVariable         = "AQUIFER_WS_HOLD_MAX_SESSIONS"
 	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
+	completedTTLVariable      = "AQUIFER_COMPLETED_TTL_SECONDS"
+	failedTTLVariable         = "AQUIFER_FAILED_TTL_SECONDS"
 )
 
 // complete fills in the defaults that depend on other variables or on the machine.
@@ -165,6 +167,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
 	c.holdLimitSet = vars[holdLimitVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
+	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
 	c.Cluster.addSpareSecret()
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)
@@ -224,6 +227,8 @@ func (c *Config) Print(w io.Writer) error {
 		claimTimeoutVariable:      !c.hasClaimTimeout(),
 		holdLimitVariable:         !c.hasHoldLimit(),
 		connectRateVariable:       c.connectRate() == 0,
+		completedTTLVariable:      !c.hasCompletedTTL(),
+		failedTTLVariable:         !c.hasFailedTTL(),
 	} {
 		if unset {
 			text = strings.Replace(text, "\n"+name, "\n# "+name, 1)

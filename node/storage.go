@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,6 +23,8 @@ type StoreOptions struct {
 	Path string
 	// Ledger is true in drain mode. The store must then keep the ledger that store.Ledger describes.
 	Ledger bool
+	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected. See store.Transitions.
+	FailedTTL time.Duration
 	// Logger and Registerer are the node's own, and never nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -31,7 +34,7 @@ type StoreOptions struct {
 func (n *Node) openStore(ctx context.Context) (store.Store, error) {
 	if n.deps.OpenStore != nil {
 		s, err := n.deps.OpenStore(ctx, StoreOptions{
-			Path: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, Logger: n.deps.Logger, Registerer: n.deps.Registry,
+			Path: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
@@ -44,7 +47,8 @@ func (n *Node) openStore(ctx context.Context) (store.Store, error) {
 	c := n.cfg.Pebble
 	s, err := pebblestore.Open(ctx, pebblestore.Options{
 		Dir: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FS: n.deps.FS, FlushInterval: c.FlushInterval(), SyncInterval: c.WALSyncInterval(),
-		CacheBytes: n.cacheBytes(), MaxBytes: n.dbLimit(), MaxOpenFiles: n.storeFiles(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		CacheBytes: n.cacheBytes(), MaxBytes: n.dbLimit(), MaxOpenFiles: n.storeFiles(), FailedTTL: n.cfg.FailedTTL(),
+		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)
@@ -70,7 +74,7 @@ func (n *Node) openSQLite(ctx context.Context) (store.Store, error) {
 	}
 	s, err := sqlitestore.Open(ctx, sqlitestore.Options{
 		Path: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FlushInterval: n.cfg.Pebble.FlushInterval(), CacheBytes: n.cacheBytes(),
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)

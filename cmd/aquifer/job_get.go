@@ -130,7 +130,10 @@ func formatWaiting(w *client.Waiting, reason string) string {
 	if w.WaitsFor != "" {
 		text += ", behind job " + printable(w.WaitsFor)
 	}
-	if w.Position > 0 {
+	const maxPosition = 1000 // stands for every later position too
+	if w.Position == maxPosition {
+		text += fmt.Sprintf(", %d or later in its queue", w.Position)
+	} else if w.Position > 0 {
 		text += fmt.Sprintf(", %d in its queue", w.Position)
 	}
 	if w.ETAMS > 0 {

@@ -51,6 +51,7 @@ func TestGetShowsWaitReason(t *testing.T) {
 	for waiting, want := range map[string]string{
 		`{"for":"rate","position":3,"eta_ms":1540,"since":1}`: "for rate, 3 in its queue, its turn is in about 1.5s",
 		`{"for":"not_ready","position":1,"since":1}`:          "for not_ready, 1 in its queue",
+		`{"for":"rate","position":1000,"since":1}`:            "for rate, 1000 or later in its queue",
 		`{"for":"backoff","eta_ms":900,"since":1}`:            "for backoff, its turn is in about 900ms",
 		`{"for":"order","waits_for":"6","since":1}`:           "for order, behind job 6",
 	} {

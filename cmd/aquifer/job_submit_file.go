@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -39,6 +41,7 @@ type fileSubmitter struct {
 	nextLine                       int // every earlier line has its final result
 	reported                       time.Time
 	lastWarnings                   string // a mistake in every job is printed once
+	explainedBacklog               bool
 }
 
 // submitFile submits the jobs in --file.
@@ -140,6 +143,7 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 		for i, r := range results {
 			if rejection, ok := temporary(r.Err); ok {
 				again = append(again, batch[i])
+				f.explainBacklog(batch[i], rejection)
 				if soonest == nil || rejection.RetryAfter < soonest.RetryAfter {
 					soonest = rejection
 				}
@@ -155,6 +159,21 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 		}
 	}
 	return nil
+}
+
+// explainBacklog names the settings that apply when a target's backlog first rejects a job.
+func (f *fileSubmitter) explainBacklog(j fileJob, rejection *fault.Error) {
+	l := rejection.Limit
+	if f.explainedBacklog || l == nil || l.Reason != admit.UpstreamQueue && l.Reason != admit.QueueFairShare {
+		return
+	}
+	f.explainedBacklog = true
+	host := "HOST" // a job for a pool names none
+	if u, err := url.Parse(j.URL); err == nil && u.Host != "" {
+		host = u.Host
+	}
+	fmt.Fprintf(f.stderr, "The target's backlog is full, so further jobs are accepted only as fast as it is served: by default 2 a second, one at a time.\n"+
+		"%s\nTo queue more jobs at once, raise the node's AQUIFER_MAX_PENDING_PER_UPSTREAM.\n", paceAdvice(host))
 }
 
 // submitHalves submits a batch that exceeds the node's body limit. The second half waits for the retries of the first, so that no job

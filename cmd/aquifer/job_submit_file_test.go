@@ -39,7 +39,7 @@ func (n *busyNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case n.known[key]:
 			results = append(results, fmt.Sprintf(`{"http_status":200,"response":{"job_id":%q,"duplicate":true}}`, key))
 		case len(n.known) >= room:
-			results = append(results, `{"http_status":429,"retry_after_seconds":3,"response":{"error":"backlog"}}`)
+			results = append(results, `{"http_status":429,"retry_after_seconds":3,"response":{"error":"backlog","limit_reason":"upstream_queue"}}`)
 		default:
 			n.known[key] = true
 			results = append(results, fmt.Sprintf(`{"http_status":201,"response":{"job_id":%q}}`, key))
@@ -70,6 +70,11 @@ func TestFileSubmissionWaitsSplitsAndResumes(t *testing.T) {
 		first, err := submit(0)
 		if err == nil || first.nextLine != 1101 {
 			t.Fatalf("the first run stopped at line %d with %v", first.nextLine, err)
+		}
+		for _, advice := range []string{"targets limit target.test --rps N --max-concurrent N", "AQUIFER_MAX_PENDING_PER_UPSTREAM"} {
+			if strings.Count(stderr.String(), advice) != 1 {
+				t.Errorf("want %q once in:\n%s", advice, &stderr)
+			}
 		}
 		second, err := submit(first.nextLine)
 		if err != nil || second.duplicates != 50 || second.accepted != 50 || len(node.known) != lines {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -95,7 +96,22 @@ func printTargets(out io.Writer, targets []client.Target) error {
 		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.State), t.Backlog,
 			t.InFlight, t.MaxConcurrent.Effective, rate, source, formatDrain(t.DrainMS, t.Bottleneck))
 	}
+	if i := slices.IndexFunc(targets, waitsLongAtDefaults); i >= 0 {
+		fmt.Fprintf(w, "\nA default limit delays these jobs. %s\n", paceAdvice(targets[i].Host))
+	}
 	return w.Flush()
+}
+
+// waitsLongAtDefaults reports whether a default limit makes a target's backlog last for more than ten minutes.
+func waitsLongAtDefaults(t client.Target) bool {
+	_, source := formatLimit(t)
+	return strings.HasSuffix(source, "(default)") && t.DrainMS > (10*time.Minute).Milliseconds()
+}
+
+// paceAdvice names both limits of a host, because raising one leaves the other in force.
+func paceAdvice(host string) string {
+	return "If the target allows it, raise rps and max_concurrent in the YAML file, or run:\n" +
+		"  aquifer targets limit " + printable(host) + " --rps N --max-concurrent N"
 }
 
 // unlimitedRPS is the rate that the node reports for a pool without a rate limit.
@@ -137,9 +153,11 @@ func formatLimit(t client.Target) (rate, source string) {
 	}
 }
 
-// formatSource returns where a limit comes from. The node reports an override as configured.
+// formatSource returns where a limit comes from. The node reports a default and an override as configured.
 func formatSource(l client.Limit, overridden bool, until int64) string {
 	switch {
+	case l.Source == "configured" && l.Default:
+		return "default"
 	case l.Source != "configured" || !overridden:
 		return printable(l.Source)
 	case until == 0:

@@ -62,6 +62,7 @@ type Limit struct {
 	Since      int64    `json:"since,omitempty"`   // when the header was last received
 	Stale      bool     `json:"stale,omitempty"`   // the header is so old that the limit is rising again
 	Reason     string   `json:"reason,omitempty"`  // the measurement behind max_concurrent: auto
+	Default    bool     `json:"default,omitempty"` // the limit has its built-in value and no override
 }
 
 // CostBudget is the state of a target's cost_per_minute.

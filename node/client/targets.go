@@ -32,6 +32,7 @@ type Limit struct {
 	Since      int64    `json:"since,omitzero"`   // when the header was last received
 	Stale      bool     `json:"stale,omitzero"`   // the header is so old that the limit is rising again
 	Reason     string   `json:"reason,omitzero"`  // the measurement behind max_concurrent: auto
+	Default    bool     `json:"default,omitzero"` // the limit has its built-in value and no override
 }
 
 // Override is an operator's pause or limits of a host.

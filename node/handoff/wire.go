@@ -86,7 +86,7 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 // releasedWebhook returns w without the fields that an earlier release would reject. It keeps the number of retries that are left.
 func releasedWebhook(w job.Webhook) job.Webhook {
 	w.Attempts -= w.Uncharged
-	w.LastLocation, w.Uncharged, w.DownSince = "", 0, 0
+	w.LastLocation, w.FailedAt, w.Uncharged, w.DownSince = "", 0, 0, 0
 	return w
 }
 

@@ -26,13 +26,14 @@ func TestTokenCountsStayOffTheWire(t *testing.T) {
 	}
 }
 
-func TestWebhookLocationStaysOffTheWire(t *testing.T) {
+func TestNewerWebhookFieldsStayOffTheWire(t *testing.T) {
 	c, err := newCodec()
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := c.encodeBatch([]store.Handed{{Job: new(job.Job), Webhook: job.Webhook{LastLocation: "/moved"}}})
-	if err != nil || bytes.Contains(b, []byte("/moved")) {
+	b, err := c.encodeBatch([]store.Handed{{Job: new(job.Job), Webhook: job.Webhook{LastLocation: "/moved", FailedAt: 1}}})
+	plain, _ := c.encodeBatch([]store.Handed{{Job: new(job.Job)}})
+	if err != nil || !bytes.Equal(b, plain) {
 		t.Errorf("the batch %q has a field that v0.4.0 rejects: %v", b, err)
 	}
 }

@@ -54,7 +54,8 @@ type State struct {
 	EndedAt int64   `cbor:"7,keyasint,omitempty"` // Unix ms; 0 until the job ends
 	Reason  string  `cbor:"8,keyasint,omitempty"` // why the job failed
 	Result  *Result `cbor:"9,keyasint,omitempty"` // nil if no attempt got a response
-	// ExpiresAt is when the retention of the finished job ends, in Unix ms. It is 0 until the job ends.
+	// ExpiresAt is when the retention of the finished job ends, in Unix ms. It is 0 until the job ends. The store extends it
+	// if the job's webhook fails or is rejected.
 	ExpiresAt int64 `cbor:"10,keyasint,omitempty"`
 	// Direct is set if the first attempt was a direct one. That attempt does not count against Request.MaxRetries.
 	Direct bool `cbor:"11,keyasint,omitempty"`

@@ -44,6 +44,8 @@ type Webhook struct {
 	Uncharged int `cbor:"20,keyasint,omitempty"`
 	// DownSince is the start of the receiver's outage in which the last attempt failed, in Unix ms, or 0.
 	DownSince int64 `cbor:"21,keyasint,omitempty"`
+	// FailedAt is when the delivery failed or was rejected, in Unix ms, or 0 if that is unknown. The store sets it.
+	FailedAt int64 `cbor:"9,keyasint,omitempty"`
 }
 
 // Phase returns the state, WebhookNone for the zero Webhook.

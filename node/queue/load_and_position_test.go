@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -123,6 +124,39 @@ func TestPositionFarBehind(t *testing.T) {
 				t.Errorf("entry %d: %+v, %v, %v", i, n, ok, err)
 			}
 		}
+	})
+}
+
+func TestEstimateCountsTheJobsBeyondTheLargestPosition(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newFixture(Config{Settings: settings(1, 1), Window: 4, Runner: runner(endAll)})
+		l := laneOf("api", 1)
+		for i := range 4000 {
+			q.Restore(q.disk.insert(l, id(100_000+i)))
+		}
+		for i := range 20_000 { // a gap in the sequence numbers
+			q.disk.insert(laneOf("other", 1), id(200_000+i))
+		}
+		q.add(l, 2000)
+		entries := slices.Clone(q.disk.lanes[l])
+		want := func(i int, wait time.Duration) {
+			t.Helper()
+			if s, _, err := q.Standing(t.Context(), entries[i]); err != nil || (s.ETA-wait).Abs() > rangeJobs*time.Second {
+				t.Errorf("job %d: %+v, %v; want about %v", i, s, err, wait)
+			}
+		}
+		want(3000, 3000*time.Second)
+		want(5999, 5999*time.Second)
+		for _, e := range entries[3500:4500] {
+			q.Withdraw(e)
+			q.disk.remove(e)
+			q.Gone(l, e.ID)
+		}
+		want(3000, 3000*time.Second)
+		want(5999, 4999*time.Second)
+		defer q.start(t)()
+		<-time.After(500 * time.Second)
+		want(5999, 4499*time.Second)
 	})
 }
 

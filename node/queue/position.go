@@ -15,7 +15,7 @@ type Standing struct {
 	// Position is the job's position in its tenant queue, starting at 1. It includes the tenant's jobs of other priorities that
 	// start first. MaxPosition means that position or any later one.
 	Position int
-	// ETA is the estimated time until the job starts, based on the current rate and fair queueing.
+	// ETA is the estimated time until the job starts, based on the current rate and fair queueing. MaxPosition does not cap it.
 	ETA time.Duration
 	// For is the main reason for the wait.
 	For pace.Reason
@@ -40,7 +40,7 @@ func (q *Queue) Standing(ctx context.Context, e job.Entry) (Standing, bool, erro
 		}
 		n += more
 	}
-	s, ok := q.estimate(e, min(n, MaxPosition-1))
+	s, ok := q.estimate(e, n)
 	return s, ok, nil
 }
 
@@ -84,6 +84,9 @@ func (q *Queue) estimate(e job.Entry, n int) (Standing, bool) {
 	l := t.findQueue(e.Lane.Tenant)
 	if l == nil {
 		return Standing{}, false
+	}
+	if n >= MaxPosition-1 && e.Order > l.high { // the count on disk has stopped early
+		n = max(n, len(l.window)+l.onDisk.before(e.Order))
 	}
 	n = l.aheadInOrder(e.ID, n, time.Now())
 	first, considered := l.otherPriorities(n)

@@ -103,8 +103,9 @@ func (t *target) refill(l *tenantQueue, entries []job.Entry, limit int) {
 		}
 		l.high = max(l.high, e.Order)
 	}
+	l.onDisk = l.onDisk[l.onDisk.find(l.high):]
 	if len(entries) < limit && !l.dirty {
-		l.more = false
+		l.more, l.onDisk = false, nil
 	}
 	l.removed, l.refilling = nil, false
 	t.requestPrices(l)

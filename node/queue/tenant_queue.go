@@ -19,6 +19,7 @@ type tenantQueue struct {
 	group   *tenantGroup            // nil until the tenant has a second queue
 	window  []*Place                // the waiting jobs that are in memory, sorted by order
 	high    job.Order               // the highest order that has been in memory
+	onDisk  diskCounts              // the entries above high
 
 	promoted *Place             // starts before the older jobs of the window; may be nil
 	patience *patience.Estimate // nil until a client has given up

@@ -25,6 +25,7 @@ func (q *Queue) Withdraw(e job.Entry) bool {
 	onlyOnDisk := l.more && e.Order > l.high
 	switch {
 	case p == nil && onlyOnDisk:
+		l.onDisk.remove(e.Order)
 		t.track(&Place{tenantQueue: l, id: e.ID, order: e.Order, state: withdrawn})
 		return true
 	case p == nil || p.order != e.Order:

@@ -189,7 +189,8 @@ type Transitions interface {
 	// Postpone moves a pending webhook delivery from its tenant queue to the retry schedule, where it waits until next.DueAt.
 	Postpone(ctx context.Context, e job.Entry, next job.Webhook) error
 	// Settle gives a pending webhook delivery its final state and removes it from its queue or the retry schedule. It deletes the
-	// payload, unless the delivery failed or was rejected and may therefore be redelivered.
+	// payload, unless the delivery failed or was rejected and may therefore be redelivered. In that case, a store that was opened
+	// with a FailedTTL also sets Webhook.FailedAt, and extends State.ExpiresAt to at least that long from now.
 	Settle(ctx context.Context, id job.ID, next job.Webhook) error
 	// Owe queues a redelivery: it resets the webhook delivery of an ended job and puts it at the tail of its tenant queue. It
 	// returns ErrStale unless the delivery has a final state.

@@ -14,7 +14,7 @@ import (
 )
 
 // The limits of a target if the file sets none.
-const defaultRPS, defaultMaxConcurrent = 2, 1
+const defaultRPS, defaultMaxConcurrent = targets.DefaultRPS, targets.DefaultMaxConcurrent
 
 // hostEntry is one entry under upstreams or targets.
 type hostEntry struct {

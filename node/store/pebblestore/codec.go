@@ -23,6 +23,12 @@ type attempt struct {
 	Unqueued  bool  `cbor:"4,keyasint,omitempty"`
 }
 
+// stateSummary is a part of job.State that is cheap to decode.
+type stateSummary struct {
+	Status    job.Status `cbor:"1,keyasint"`
+	ExpiresAt int64      `cbor:"10,keyasint"`
+}
+
 // codec encodes and decodes records. It is safe for concurrent use.
 type codec struct {
 	enc cbor.UserBufferEncMode

@@ -233,8 +233,8 @@ func (s *Store) snapshot(id job.ID) (job.Snapshot, error) {
 }
 
 // readState reads a job's state and webhook delivery. It returns store.ErrNotFound if the job has expired. It reads the state
-// first: an ended state is final, so the delivery that is read next is consistent with it. Without a state record it returns the
-// zero state, even if the job does not exist.
+// first: an ended state is final except for its expiry, so the delivery that is read next is consistent with it. Without a state
+// record it returns the zero state, even if the job does not exist.
 func (s *Store) readState(id job.ID) (state job.State, webhook job.Webhook, err error) {
 	order, err := s.getRecord(kindState, id, &state)
 	if errors.Is(err, store.ErrNotFound) {
@@ -245,10 +245,23 @@ func (s *Store) readState(id job.ID) (state job.State, webhook job.Webhook, err 
 		return state, job.Webhook{}, err
 	}
 	webhook, err = s.readWebhook(id, state, order)
+	if webhook.State == job.WebhookPending && s.expiryChanged(id, state.ExpiresAt) {
+		return s.readState(id) // a concurrent Settle has stored the delivery under the new expiry
+	}
 	if err == nil && webhook.State != job.WebhookPending && state.ExpiresAt <= time.Now().UnixMilli() {
 		return state, webhook, store.ErrNotFound
 	}
 	return state, webhook, err
+}
+
+// expiryChanged reports whether a job's expiry has been extended since the caller read it.
+func (s *Store) expiryChanged(id job.ID, expiresAt int64) bool {
+	if !s.extended.Load() {
+		return false
+	}
+	var now stateSummary
+	_, err := s.getRecord(kindState, id, &now)
+	return err == nil && now.ExpiresAt > expiresAt
 }
 
 // readWebhook reads the webhook delivery of an ended job. first is the sequence number to use if the delivery was never attempted.

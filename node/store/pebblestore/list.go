@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
 const (
@@ -18,6 +19,8 @@ const (
 	maxListScan = 1000
 	// maxListBytes is how many body bytes one List call reads before it ends the page. The page can exceed it by at most one job.
 	maxListBytes = 4 << 20
+	// maxSkippedBytes is how many bytes of keys and states one List call reads to skip jobs by their status.
+	maxSkippedBytes = 16 << 20
 )
 
 // List returns a page of jobs, newest first. It implements store.Jobs.
@@ -36,12 +39,24 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		return store.Page{}, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	looked, bytes, last := 0, 0, job.ID{}
+	states, err := s.iterate([]byte{kindState})
+	if err != nil {
+		return store.Page{}, err
+	}
+	defer func() { err = errors.Join(err, states.Close()) }()
+	if listing.OnlyEnded(q) {
+		states.Last()
+	}
+	looked, bytes, skipped, last := 0, 0, 0, job.ID{}
 	for id := range s.newestFirst(it, unwritten) {
-		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes
-		if looked > 0 && (full || ctx.Err() != nil) {
+		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes || skipped >= maxSkippedBytes
+		if looked+skipped > 0 && (full || ctx.Err() != nil) {
 			page.Next = last
 			return page, context.Cause(ctx)
+		}
+		if skip, size := s.skipByStatus(states, q, id); skip {
+			skipped, last = skipped+idLen+size, id
+			continue
 		}
 		snapshot, err := s.snapshot(id)
 		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
@@ -56,6 +71,26 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		}
 	}
 	return page, it.Error()
+}
+
+// skipByStatus reports whether a job's status excludes it from a query for ended jobs, and returns the size of its state record.
+// It moves states backward to that record, so the IDs of successive calls must descend.
+func (s *Store) skipByStatus(states *pebble.Iterator, q store.Query, id job.ID) (skip bool, size int) {
+	if !listing.OnlyEnded(q) {
+		return false, 0
+	}
+	key := appendID(make([]byte, 0, 2+idLen), kindState, id)
+	above := func() bool { return states.Valid() && slices.Compare(states.Key(), key) > 0 }
+	if above() && states.Prev() && above() { // one step is usually enough, and cheaper than a seek
+		states.SeekLT(append(key, 0))
+	}
+	if !states.Valid() || !slices.Equal(states.Key(), key) {
+		return true, 0
+	}
+	var state stateSummary
+	_, err := s.codec.decode(states.Value(), &state) // snapshot reports a corrupt record
+	matches := state.Status.Ended() && (q.Status == "" || q.Status == state.Status)
+	return err == nil && !matches, len(states.Value())
 }
 
 // newestFirst merges the job IDs of an iterator with others, which are in ascending order. It yields each ID once.
@@ -93,6 +128,9 @@ func bodyBytes(x job.Snapshot) int {
 // listIterator returns an iterator over the candidate jobs of a query. Each key ends in a job ID.
 func (s *Store) listIterator(q store.Query) (*pebble.Iterator, error) {
 	prefix := []byte{kindJob}
+	if listing.OnlyEnded(q) { // every ended job has a state record, and most queued jobs have none
+		prefix = []byte{kindState}
+	}
 	if q.UserID != "" {
 		hash := sha256.Sum256([]byte(q.UserID))
 		prefix = append([]byte{kindUser}, hash[:16]...)

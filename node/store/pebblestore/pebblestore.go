@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -50,6 +51,8 @@ type Options struct {
 	MaxBytes int64
 	// MaxOpenFiles is a soft limit on the files that the store keeps open. Zero means 1,000.
 	MaxOpenFiles int
+	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected.
+	FailedTTL time.Duration
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs
@@ -97,6 +100,10 @@ type Store struct {
 	background sync.WaitGroup // goroutines of the file system layer below Pebble
 
 	usage usage
+
+	failedTTL time.Duration
+	// extended is set before the first extension of a job's expiry. Until then, readState need not check for one.
+	extended atomic.Bool
 }
 
 // Open opens the store in o.Dir, or creates an empty one. If the disk has no free space at all, Open waits for space until ctx
@@ -113,7 +120,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		keyLocks: newKeyedMutex[job.KeyHash](closing), jobLocks: newKeyedMutex[job.ID](closing),
 		attempts: newAttempts(), offers: newOffers(), queuedJobs: new(entryCache), queuedWebhooks: new(entryCache),
 		reads: newReadGate(), corrupt: newCorruptRecords(o.Logger), ledger: ledger{enabled: o.Ledger},
-		reclaimer: newReclaimer(),
+		reclaimer: newReclaimer(), failedTTL: o.FailedTTL,
 	}
 	err = s.openVolume(ctx, o)
 	if err == nil {

@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"context"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -26,6 +27,10 @@ func (s *Store) Postpone(ctx context.Context, e job.Entry, next job.Webhook) err
 func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 	_, err := s.transition(ctx, id, func(c *change) (func(job.Order), error) {
 		expiresAt, err := s.dequeueDelivery(c, id, next.State.Owable())
+		if err == nil && next.State.Owable() && s.failedTTL > 0 {
+			next.FailedAt = time.Now().UnixMilli()
+			expiresAt, err = s.extendExpiry(c, id, next.FailedAt+s.failedTTL.Milliseconds())
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -35,6 +40,18 @@ func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 			s.setRecord(c, appendTimed(buf[:0], kindExpiry, expiresAt, id), &next, 0)
 	})
 	return err
+}
+
+// extendExpiry keeps an ended job at least until the given time, and returns its expiry. The job must not be in the expiry index.
+func (s *Store) extendExpiry(c *change, id job.ID, until int64) (int64, error) {
+	var state job.State
+	order, err := s.getRecord(kindState, id, &state)
+	if err != nil || state.ExpiresAt >= until {
+		return state.ExpiresAt, err
+	}
+	s.extended.Store(true)
+	state.ExpiresAt = until
+	return until, s.setRecord(c, appendID(nil, kindState, id), &state, order)
 }
 
 // dequeueDelivery removes a pending webhook delivery from its queue or the retry schedule. It also deletes the payload unless

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
@@ -16,6 +17,8 @@ const (
 	maxListScan = 1000
 	// maxListBytes is how many body bytes one List call reads before it ends the page.
 	maxListBytes = 4 << 20
+	// maxListSkip is how many queued jobs one List call skips in a search for ended ones. Writes wait meanwhile.
+	maxListSkip = 10_000
 )
 
 // Insert adds a job at the tail of its tenant queue. It implements store.Jobs.
@@ -141,14 +144,15 @@ func (s *Store) Payload(ctx context.Context, id job.ID) ([]byte, error) {
 // List returns a page of jobs in descending order of their IDs. It implements store.Jobs.
 func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err error) {
 	scan := q.Limit + maxListScan
-	ids, err := read(ctx, s, func(db *database) ([]job.ID, error) { return db.listIDs(q, scan+1) })
+	found, err := read(ctx, s, func(db *database) (candidates, error) { return db.listCandidates(q, scan+1) })
 	if err != nil {
 		return store.Page{}, err
 	}
+	page.Next = found.next
 	size := 0
-	for i, id := range ids {
+	for i, id := range found.ids {
 		if i > 0 && (len(page.Jobs) >= q.Limit || i == scan || size >= maxListBytes) {
-			page.Next = ids[i-1]
+			page.Next = found.ids[i-1]
 			break
 		}
 		x, err := s.Get(ctx, id)
@@ -169,14 +173,30 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 	return page, nil
 }
 
-func (db *database) listIDs(q store.Query, limit int) ([]job.ID, error) {
+// candidates are the jobs that may match a query, newest first.
+type candidates struct {
+	ids  []job.ID
+	next job.ID // where maxListSkip has ended the search, or zero
+}
+
+func (db *database) listCandidates(q store.Query, limit int) (c candidates, err error) {
 	bound := q.UpperBound()
 	before := bound[:]
 	if bound.IsZero() {
 		before = bytes.Repeat([]byte{0xff}, len(q.Before)+1) // sorts after every ID
 	}
-	if q.UserID == "" {
-		return selectAll(db, idColumn, `SELECT id FROM jobs WHERE id < ? ORDER BY id DESC LIMIT ?`, before, limit)
+	from, args := `FROM jobs WHERE id < ?`, []any{before}
+	if q.UserID != "" {
+		from, args = from+` AND user_id = ?`, append(args, q.UserID)
 	}
-	return selectAll(db, idColumn, `SELECT id FROM jobs WHERE user_id = ? AND id < ? ORDER BY id DESC LIMIT ?`, q.UserID, before, limit)
+	if listing.OnlyEnded(q) {
+		err = db.get([]any{fixedBlob(c.next[:])}, `SELECT id `+from+` ORDER BY id DESC LIMIT 1 OFFSET ?`, append(args, maxListSkip)...)
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return c, err
+		}
+		from += ` AND id >= ? AND (SELECT line FROM states WHERE states.id = jobs.id) IS NOT ?`
+		args = append(args, c.next[:], int64(job.Calls))
+	}
+	c.ids, err = selectAll(db, idColumn, `SELECT id `+from+` ORDER BY id DESC LIMIT ?`, append(args, limit)...)
+	return c, err
 }

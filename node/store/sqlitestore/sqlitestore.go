@@ -35,6 +35,8 @@ type Options struct {
 	FlushInterval time.Duration
 	// CacheBytes is the size of SQLite's page cache. Zero means 64 MiB.
 	CacheBytes int64
+	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected.
+	FailedTTL time.Duration
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs

@@ -154,10 +154,14 @@ func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 		}
 		r.Webhook = next
 		r.Webhook.Order, r.Webhook.DueAt = 0, 0
-		if next.State.Owable() {
-			return nil
+		if !next.State.Owable() {
+			return db.setPayload(id, nil)
 		}
-		return db.setPayload(id, nil)
+		if ttl := s.options.FailedTTL; ttl > 0 {
+			r.Webhook.FailedAt = time.Now().UnixMilli()
+			r.State.ExpiresAt = max(r.State.ExpiresAt, r.Webhook.FailedAt+ttl.Milliseconds())
+		}
+		return nil
 	})
 	return err
 }

@@ -65,6 +65,7 @@ func (s *Service) view(host string, v queue.View) api.Target {
 		Backlog: v.Backlog, InFlight: v.InFlight, ActiveQueues: v.Lanes,
 		CostBudget: costBudgetView(v.Meter), LearnLimits: v.Meter.LearnLimits, DelayedKeys: v.Meter.DelayedKeys,
 	}
+	t.RPS.Default, t.MaxConcurrent.Default = s.policy.atDefaults(host)
 	if slots := &t.MaxConcurrent; slots.Source == pace.SourceConfigured && s.policy.hasAutomaticLimit(host, slots.Effective) {
 		slots.Source = pace.SourceAuto
 	}

@@ -10,9 +10,13 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
+
+// DefaultRPS and DefaultMaxConcurrent are the limits of a host if the YAML file sets none.
+const DefaultRPS, DefaultMaxConcurrent = 2, 1
 
 // RouteRPS is the rate limit of a route's host if the YAML file sets none.
 const RouteRPS = 10_000
@@ -106,6 +110,18 @@ func (p *Policy) Unlimited(host string) bool {
 	defaultRate := t.Metering.StartRPS > 0 && (t.RPS == RouteRPS || t.RPS >= defaultPoolRPS)
 	paced := t.Metering.CostPerMinute > 0 || t.TenantHints || t.SlowStart
 	return defaultRate && !paced && t.MaxConcurrent == pace.RouteMaxConcurrent && p.overrides[host].At(time.Now()).Empty()
+}
+
+// atDefaults reports which limits of a host have their built-in values and no override.
+func (p *Policy) atDefaults(host string) (rps, maxConcurrent bool) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	t, o := p.targets.For(host), p.overrides[host].At(time.Now())
+	rps, maxConcurrent = t.RPS == DefaultRPS, t.MaxConcurrent == DefaultMaxConcurrent
+	if _, isPool := job.PoolOfHost(host); isPool || t.Metering.StartRPS > 0 { // pools and routes have other defaults
+		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, false
+	}
+	return rps && o.RPS == 0, maxConcurrent && o.MaxConcurrent == 0
 }
 
 // Paused reports whether an operator has paused the host.

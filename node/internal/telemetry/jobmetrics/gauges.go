@@ -12,18 +12,22 @@ import (
 type gauges struct {
 	targets *labelCache[Target]
 	views   func() []queue.View
+	jobs    prometheus.Collector
 
 	queues, backlog, rate, fairness *prometheus.Desc
 }
 
 // Gauges returns the collector of the per-target gauges, whose label values match those of the Recorder's counters. views
 // returns the targets of the job queue.
+//
+// It also collects aquifer_jobs_total, so that the first scrape with a target's backlog has those series at 0. An alert on their
+// increase would otherwise miss the first jobs.
 func (r *Recorder) Gauges(views func() []queue.View) prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"target"}, nil)
 	}
 	return &gauges{
-		targets: r.targets, views: views,
+		targets: r.targets, views: views, jobs: r.jobs,
 		queues:   desc("aquifer_active_queues", "Tenant queues of a target that have unfinished jobs."),
 		backlog:  desc("aquifer_backlog_jobs", "Unfinished jobs of a target, excluding delayed jobs."),
 		rate:     desc("aquifer_flow_rate_rps", "Current rate limit of a target's jobs, per second. 0 for a paused target and for a pool without an available member."),
@@ -33,6 +37,7 @@ func (r *Recorder) Gauges(views func() []queue.View) prometheus.Collector {
 
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(out chan<- *prometheus.Desc) {
+	g.jobs.Describe(out)
 	for _, d := range [...]*prometheus.Desc{g.queues, g.backlog, g.rate, g.fairness} {
 		out <- d
 	}
@@ -55,6 +60,7 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		}
 		loads[label] = l
 	}
+	g.jobs.Collect(out) // the loop above has created the series
 	for label, l := range loads {
 		gauge(g.queues, l.queues, label)
 		gauge(g.backlog, l.backlog, label)

@@ -17,6 +17,7 @@ import (
 // Recorder holds the metrics of a node's jobs. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
 	totals  totals
+	jobs    *prometheus.CounterVec // collected by Gauges
 	targets *labelCache[Target]
 	tenants *labelCache[tenant] // nil without tenant labels
 }
@@ -76,7 +77,7 @@ var statusClasses = [...]string{
 // durationBuckets reach from a direct attempt to a day in the queue.
 var durationBuckets = []float64{0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600, 21600, 86400}
 
-// New registers the metrics with r. tenantLabels adds the per-tenant metrics.
+// New registers the metrics with r, except those of Gauges. tenantLabels adds the per-tenant metrics.
 func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 	auto, m := promauto.With(r), new(Recorder)
 	if tenantLabels {
@@ -86,7 +87,7 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 		Name: "aquifer_dispatch_attempts_total",
 		Help: "Attempts at a target, by status class: 2xx, 3xx, 4xx, 429, 5xx, error if there was no response, or abandoned if a route's client left.",
 	}, []string{"target", "status_class"})
-	jobs := auto.NewCounterVec(prometheus.CounterOpts{
+	m.jobs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_jobs_total",
 		Help: "Finished jobs of a target, by outcome: completed, failed, expired, or abandoned if a route's client left. Any other cancelled job counts as failed.",
 	}, []string{"target", "outcome"})
@@ -100,7 +101,7 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 			t.attempts[i] = attempts.WithLabelValues(label, class)
 		}
 		for i, outcome := range outcomes {
-			t.jobs[i] = jobs.WithLabelValues(label, outcome)
+			t.jobs[i] = m.jobs.WithLabelValues(label, outcome)
 			t.durations[i] = sync.OnceValue(func() prometheus.Observer { return durations.WithLabelValues(label, outcome) })
 		}
 		return t

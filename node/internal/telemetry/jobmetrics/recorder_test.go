@@ -121,3 +121,22 @@ func BenchmarkRecordJob(b *testing.B) {
 		record()
 	}
 }
+
+func TestFirstScrapeOfABacklogHasItsOutcomesAtZero(t *testing.T) {
+	for range 20 { // a registry runs its collectors in a random order
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(New(registry, false).Gauges(func() []queue.View { return []queue.View{{Target: "http://api", Backlog: 1}} }))
+		families, err := registry.Gather()
+		zeros := 0
+		for _, f := range families {
+			for _, m := range f.GetMetric() {
+				if f.GetName() == "aquifer_jobs_total" && m.GetCounter().GetValue() == 0 {
+					zeros++
+				}
+			}
+		}
+		if err != nil || zeros != len(outcomes) {
+			t.Fatalf("%d series are 0, want %d: %v", zeros, len(outcomes), err)
+		}
+	}
+}

@@ -158,7 +158,8 @@ components:
       required: [effective, configured, source]
       properties:
         effective: {type: number, format: double, description: The limit that applies now.}
-        configured: {type: number, format: double, description: The limit from the file or from an override.}
+        configured: {type: number, format: double, description: "The limit from the file or from an override, or the default."}
+        default: {type: boolean, description: The limit has its built-in value and no override.}
         source: {type: string, description: "What set the effective limit: `configured`, `slow start`, `auto`, a response header, `target_down`, or `pool_empty`, `paused` or `retry_after` for a pool without an available member."}
         learned: {type: number, format: double, description: The value of the response header.}
         since: {type: integer, format: int64, description: When the target last sent the header.}

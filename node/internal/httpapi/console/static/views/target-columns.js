@@ -32,7 +32,8 @@ function paceSource({ target, rps, ordered, shared }) {
   if (rps.source !== "configured") return rps.stale ? `${rps.source}, expired` : rps.source;
   if (ordered?.rps) return "override";
   if (target?.startsWith("pool:")) return "pool";
-  return shared?.nodes ? `shared by ${plural(shared.nodes, "node")}` : "configured";
+  if (shared?.nodes) return `shared by ${plural(shared.nodes, "node")}`;
+  return rps.default ? "default" : "configured";
 }
 
 /** Shows the limit that binds now, and otherwise the target's rate with the limits that can keep it lower. */
