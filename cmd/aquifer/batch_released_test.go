@@ -16,6 +16,7 @@ func TestBatchContinuesTheFilesOfV050(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV060(t *testing.T) { checkReleasedBatchFiles(t, "v0.6.0") }
 func TestBatchContinuesTheFilesOfV070(t *testing.T) { checkReleasedBatchFiles(t, "v0.7.0") }
 func TestBatchContinuesTheFilesOfV080(t *testing.T) { checkReleasedBatchFiles(t, "v0.8.0") }
+func TestBatchContinuesTheFilesOfV090(t *testing.T) { checkReleasedBatchFiles(t, "v0.9.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
 	archive, err := zip.OpenReader("../../node/internal/systemtest/storage/testdata/released/" + release + "/command.zip")

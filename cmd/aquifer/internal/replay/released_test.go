@@ -24,6 +24,7 @@ func TestFileOfV050IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.
 func TestFileOfV060IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.6.0.responses") }
 func TestFileOfV070IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.7.0.responses") }
 func TestFileOfV080IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.8.0.responses") }
+func TestFileOfV090IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.9.0.responses") }
 
 // The scripts under node/internal/systemtest/storage/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {

@@ -25,6 +25,7 @@ const (
 	fixturesV060     = "testdata/v0.6.0/"
 	fixturesV070     = "testdata/v0.7.0/"
 	fixturesV080     = "testdata/v0.8.0/"
+	fixturesV090     = "testdata/v0.9.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -46,9 +47,14 @@ func TestCopiesOfV080AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV080, "first", "second", "third")
 }
 
+func TestCopiesOfV090AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV090, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
 func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
+func TestCopiedUsersOfV090CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV090) }
 
 func checkReleasedUsers(t *testing.T, fixtures string) {
 	w := worldWithCopies(t, fixtures)
@@ -106,6 +112,10 @@ func TestBackupsOfV070RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV080RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV080, "first", "second", "third")
+}
+
+func TestBackupsOfV090RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV090, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
