@@ -103,6 +103,12 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 		left, err := r.leftRegion(ctx, j.ID)
 		confirmed = !left && err == nil
 	}
+	if confirmed && r.cfg.Region != "" {
+		// deleteIfElsewhere may have run since the cancellation. It deletes the job before the entry in the taken list, so this check
+		// must come last.
+		_, err := r.cfg.Local.Get(ctx, j.ID)
+		confirmed = err == nil
+	}
 	if confirmed {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 	"testing"
@@ -8,6 +9,9 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Under load, a write is nearly always in flight when a renewal finds that Valkey's replicas are back.
@@ -42,6 +46,34 @@ func TestFirstNodeOnAnEmptyValkeyStillClaimsKeys(t *testing.T) {
 		server.Do("FLUSHALL")
 		if err := r.renew(t.Context()); err != nil || r.lease.view.Load().alone() != want {
 			t.Errorf("error %v, view %+v; want alone to be %t", err, r.lease.view.Load(), want)
+		}
+	}
+}
+
+type emptyStore struct{ Local }
+
+func (emptyStore) Get(context.Context, job.ID) (job.Snapshot, error) {
+	return job.Snapshot{}, store.ErrNotFound
+}
+
+// A returning node may drop a job that another region has taken between its cancellation and the confirmation.
+func TestCancellationOfADroppedJobIsNotConfirmed(t *testing.T) {
+	server, dropped := valkeytest.Start(t), new(job.Job)
+	r, err := New(Config{
+		Local: emptyStore{}, Target: link.Target{URL: server.URL()}, NodeID: "a", Region: "ams", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	taken := r.prefix + "taken:a"
+	for _, command := range [][]string{{"HSET", taken, dropped.ID.String(), "2"}, {"DEL", taken}} {
+		server.Do(command...)
+		if err := r.renew(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.ConfirmCancelled(t.Context(), dropped); !fault.Is(err, fault.Unavailable) {
+			t.Errorf("after %s on the taken list, the confirmation returned %v", command[0], err)
 		}
 	}
 }
