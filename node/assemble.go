@@ -141,6 +141,7 @@ func (n *Node) addEgress(p *parts) (err error) {
 	if p.egress, err = egress.New(cfg); err != nil {
 		return fmt.Errorf("egress: %w", err)
 	}
+	p.sendLimit = n.newSendLimiter(p)
 	return nil
 }
 
@@ -241,7 +242,8 @@ func (n *Node) newWebhookRunner(p *parts) *runner.Webhooks {
 	deliverer.Mover = p
 	return &runner.Webhooks{
 		Attempts: p.deliveries, NodeID: n.cfg.NodeID, Payloads: payloads, Holds: p.holds, Deliverer: deliverer, Wake: p.wakeScheduler,
-		Suspends: func(e job.Entry) bool { return p.mayBeInOtherRegion(p.deliveries, p.webhooks, e.Lane, e.ID) },
+		Suspends:  func(e job.Entry) bool { return p.mayBeInOtherRegion(p.deliveries, p.webhooks, e.Lane, e.ID) },
+		SendLimit: p.sendLimit,
 	}
 }
 
@@ -268,7 +270,7 @@ func (n *Node) newJobRunner(p *parts) *runner.Jobs {
 		Ending: p.completion, Wake: p.wakeScheduler, StoreRest: p.storeRest, ReserveResult: p.reserveResult, NodeID: n.cfg.NodeID,
 		Sender:  p.watchSchemas(dispatch.New(dispatch.Config{Client: p.egress, MaxResponseBytes: n.cfg.MaxResponseBytes})),
 		Timeout: p.policy.TargetTimeout, DirectTimeout: n.cfg.Proxy.DirectTimeout(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
-		Confine: p.confine, Revoked: p.isRevoked,
+		Confine: p.confine, Revoked: p.isRevoked, SendLimit: p.sendLimit,
 		Policy: worker.Policy{
 			BackoffMax: n.cfg.RetryMaxBackoff(), RetryAfterMax: n.cfg.RetryAfterMax(),
 			CompletedTTL: n.cfg.CompletedTTL(), FailedTTL: n.cfg.FailedTTL(), ResultMaxBytes: int(n.cfg.ResultMaxBytes),

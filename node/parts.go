@@ -47,6 +47,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/webrecords"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -121,6 +122,7 @@ type parts struct {
 	webhooks     *queue.Queue
 	completion   *worker.Ending
 	clients      *relay.Clients
+	sendLimit    *sendlimit.Limiter // nil without Deps.Descriptors
 	jobRunner    *runner.Jobs
 	hookRunner   *runner.Webhooks
 	jobs         *queue.Queue

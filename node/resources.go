@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -34,6 +35,8 @@ const (
 	storeFilesDivisor = 16
 	// Clients leave baseReserve descriptors and a quarter of all, up to maxReserve, to the store, the pools, jobs and peers.
 	baseReserve, maxReserve = 128, 16384
+	// Jobs and webhooks leave baseSendReserve descriptors and an eighth of all, up to maxSendReserve, to the store, peers and new clients.
+	baseSendReserve, maxSendReserve = 64, 4096
 	// socketBytes is the memory that a route's WebSocket or standing stream is assumed to need.
 	socketBytes = 100 << 10
 	// minDescriptors is the least that a busy node needs. Each attempt, client connection and stream uses a descriptor.
@@ -110,6 +113,18 @@ func (n *Node) newConnLimiter() *connlimit.Limiter {
 	}
 	all := int64(min(n.deps.Descriptors, math.MaxInt32))
 	return connlimit.New(all-min(baseReserve+all/4, maxReserve), n.deps.Logger)
+}
+
+// newSendLimiter returns nil if the limit on open files is unknown.
+func (n *Node) newSendLimiter(p *parts) *sendlimit.Limiter {
+	if n.deps.Descriptors == 0 {
+		return nil
+	}
+	all := int(min(n.deps.Descriptors, math.MaxInt32))
+	return &sendlimit.Limiter{
+		Budget: all - min(baseSendReserve+all/8, maxSendReserve, all/2), Logger: n.deps.Logger,
+		Conns: func() int { return n.conns.Conns() + p.egress.Conns() }, CloseIdle: p.egress.CloseIdleHTTP2,
+	}
 }
 
 // portSockets returns how many WebSockets and standing streams fit the descriptors and half of the memory. It returns 0 if the

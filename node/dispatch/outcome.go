@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -139,5 +140,10 @@ func (o Outcome) unreachable() bool {
 
 // failedLocally reports whether the attempt failed within the node, and so carries no feedback for the rate limiter.
 func (o Outcome) failedLocally() bool {
-	return o.Class == job.Internal || o.Class == job.BlockedTarget || errors.Is(o.Err, errNoMemory)
+	return o.Class == job.Internal || o.Class == job.BlockedTarget || errors.Is(o.Err, errNoMemory) || o.NoSocket()
+}
+
+// NoSocket reports whether nothing was sent, because the node had no file descriptor or memory for a socket.
+func (o Outcome) NoSocket() bool {
+	return o.Err != nil && !o.MaybeExecuted && dialerr.Shortage(o.Err) != nil
 }

@@ -23,6 +23,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -194,6 +195,24 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 		}
 		drain(resp)
 		a.request, a.url = next, to
+	}
+}
+
+// Conns returns the number of open connections, idle or not.
+func (c *Client) Conns() int {
+	c.dialer.mu.Lock()
+	defer c.dialer.mu.Unlock()
+	return len(c.dialer.conns)
+}
+
+// CloseIdleHTTP2 closes the idle HTTP/2 connections, which Config.MaxIdleConns does not limit.
+func (c *Client) CloseIdleHTTP2() {
+	c.transports.closeIdle()
+	c.pinned.mu.Lock()
+	pinned := maps.Clone(c.pinned.clients)
+	c.pinned.mu.Unlock()
+	for _, own := range pinned {
+		own.transports.closeIdle()
 	}
 }
 

@@ -41,6 +41,7 @@ type dialer struct {
 
 	shortage atomic.Pointer[shortage] // the latest
 	paused   sync.Map                 // by host name, the func that starts its lookup; see resume
+	lookups  chan struct{}            // a semaphore for lookUp, whose sockets no attempt has reserved
 
 	mu     sync.Mutex
 	conns  map[*conn]connEnds
@@ -56,6 +57,7 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 		proxy:      cfg.Proxy,
 		watch:      cfg.WatchDial,
 		lookup:     cfg.LookupIP,
+		lookups:    make(chan struct{}, max(cfg.MaxIdleConns/4, 1)),
 		names:      make(map[string]*name),
 		timeout:    cfg.DialTimeout,
 		metrics:    m,
@@ -99,8 +101,9 @@ func (d *dialer) dial(ctx context.Context, network, address string, via proxyHop
 	return d.track(c, address, host)
 }
 
-// connect returns a connection and the host at its other end, which may be a proxy or a pinned address.
-func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop) (c net.Conn, peer string, err error) {
+// connect returns a connection and the host at its other end, which may be a proxy or a pinned address. It calls exhausted
+// whenever it must wait for a socket.
+func (d *dialer) connect(ctx context.Context, network, address string, via proxyHop, exhausted func(error)) (c net.Conn, peer string, err error) {
 	if p, _ := ctx.Value(pinKey{}).(pin); p.server != nil && p.server.Socket != "" {
 		c, err = d.connectSocket(ctx, p.server.Socket)
 		return c, "", err
@@ -133,6 +136,7 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 		if reason == nil {
 			return c, to, err
 		}
+		exhausted(err)
 		d.shortage.Store(&shortage{at: time.Now(), err: reason})
 		if !ctxtime.Sleep(ctx, exhaustedPause) {
 			return nil, "", errors.Join(ctx.Err(), err)

@@ -204,3 +204,15 @@ func TestOversizedHeaderIsNotBlamedOnAnotherStream(t *testing.T) {
 		t.Errorf("cause %v: %v", e.Cause, e)
 	}
 }
+
+func TestIdleHTTP2ConnectionIsCountedUntilItIsClosed(t *testing.T) {
+	c, url := http2Server(t, func(http.ResponseWriter, *http.Request) {})
+	if _, _, err := fetch(t.Context(), c, request("GET", url, "")); err != nil || c.Conns() != 1 {
+		t.Fatalf("%d connections are open: %v", c.Conns(), err)
+	}
+	for deadline := time.Now().Add(30 * time.Second); c.Conns() > 0; c.CloseIdleHTTP2() { // the stream ends after its response
+		if time.Now().After(deadline) {
+			t.Fatal("the connection is still open")
+		}
+	}
+}

@@ -93,9 +93,11 @@ func (d *dialer) refresh(n *name) {
 
 // lookUp resolves a name, and retires connections. A failed lookup retires none.
 func (d *dialer) lookUp(n *name) {
+	d.lookups <- struct{}{}
 	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
 	found, err := d.lookup(ctx, n.host)
 	cancel()
+	<-d.lookups
 	var gone []*conn
 	d.mu.Lock()
 	if n.failing = resolverFailed(err); err == nil && len(found) > 0 {

@@ -281,3 +281,23 @@ func TestNameOfADialedConnectionStaysInUse(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowResolverGetsFewLookupsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		started := make(chan struct{}, 100)
+		c := client(t, Config{MaxIdleConns: 64, LookupIP: func(context.Context, string) ([]netip.Addr, error) {
+			started <- struct{}{}
+			time.Sleep(time.Second)
+			return nil, nil
+		}})
+		for range 100 {
+			go c.dialer.lookUp(new(name))
+		}
+		synctest.Wait()
+		atOnce := len(started)
+		time.Sleep(time.Minute)
+		if atOnce != 16 || len(started) != 100 {
+			t.Errorf("%d lookups ran at once, and %d in all", atOnce, len(started))
+		}
+	})
+}

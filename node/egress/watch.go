@@ -3,6 +3,7 @@ package egress
 import (
 	"context"
 	"net"
+	"sync"
 
 	"github.com/aquifer-fleet/aquifer/internal/unsent"
 )
@@ -10,13 +11,15 @@ import (
 // connectWatched is connect under Config.WatchDial.
 func (d *dialer) connectWatched(ctx context.Context, network, address string, via proxyHop) (net.Conn, string, error) {
 	if d.watch == nil || via.forward { // the address is then the proxy's
-		return d.connect(ctx, network, address, via)
+		return d.connect(ctx, network, address, via, func(error) {})
 	}
 	watched, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	done := d.watch(watched, address, abort)
-	c, peer, err := d.connect(watched, network, address, via)
-	done(err)
+	var once sync.Once
+	end := func(err error) { once.Do(func() { done(err) }) }
+	c, peer, err := d.connect(watched, network, address, via, end) // a wait for a socket must not look like a silent host
+	end(err)
 	if err != nil && watched.Err() != nil && ctx.Err() == nil {
 		err = context.Cause(watched)
 	}

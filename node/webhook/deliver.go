@@ -111,7 +111,7 @@ const (
 	// Owed means that the delivery is still pending because the process is stopping. Nothing was recorded, and the next process
 	// sends it.
 	Owed
-	// Unsent means that Turn.Depart returned false. The delivery stays in its queue and needs another permit.
+	// Unsent means that Turn.Depart returned false, or that the node had no socket. The delivery stays in its queue and needs another permit.
 	Unsent
 )
 
@@ -134,6 +134,9 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	reply := d.send(ctx, call, s)
 	if reply.Status == 0 && ctx.Err() != nil {
 		return Owed, time.Time{}
+	}
+	if reply.NoSocket {
+		return Unsent, time.Time{}
 	}
 	var next job.Webhook
 	now := time.Now()

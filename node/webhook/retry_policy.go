@@ -30,6 +30,8 @@ type Reply struct {
 	Body   []byte         // the start of the response's body
 	// Unreachable is set if the attempt failed to connect.
 	Unreachable bool
+	// NoSocket means that the node could not open a socket. Such an attempt does not count.
+	NoSocket bool
 }
 
 // verdict is the classification of a reply.

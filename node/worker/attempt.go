@@ -55,7 +55,8 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 		return w.Policy.held(run.Snapshot, run.outcome, run.signal.RetryAfter).byMember(run.member)
 	}
 	d := run.mode.decide(run, state)
-	if run.uncharged || d.end != nil && w.isSpared(run) {
+	free := run.uncharged || run.outcome.NoSocket() && run.inBackground()
+	if free || d.end != nil && w.isSpared(run) {
 		d = newDecision(run.Snapshot, run.outcome, pace.RetryAfter{}).withReason(run.outcome)
 		d.state.Uncharged++
 		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)

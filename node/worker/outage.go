@@ -4,9 +4,7 @@ import "github.com/aquifer-fleet/aquifer/node/pace"
 
 // clientWaits reports whether a client waits for the job's response, through a route or POST /proxy. Such a job is not held by default.
 func (w *Worker) clientWaits(run *jobRun) bool {
-	_, direct := run.mode.(directMode)
-	j := run.Job
-	return direct || j.Relayed() || j.Direct && w.Ending.Listeners.Listening(j.ID)
+	return !run.inBackground() || run.Job.Direct && w.Ending.Listeners.Listening(run.Job.ID)
 }
 
 // awaitsTarget reports whether a job must not start, because its target is down. One that is cancelled goes on, to end.

@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -63,6 +64,8 @@ type Config struct {
 	Duplicates interface {
 		MayStart(ctx context.Context, s job.Snapshot) bool
 	}
+	// SendLimit keeps the attempts within the node's file descriptors. It may be nil.
+	SendLimit *sendlimit.Limiter
 	// Pools is required if a job has a pool.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.
@@ -159,7 +162,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 		}
 		defer release()
 	}
-	return w.beginAndSend(ctx, run, answer)
+	return w.admitAndSend(ctx, run, answer)
 }
 
 // awaitsDuplicate reports whether a job from the queue must not start yet. One that is expired or cancelled goes on, to end.

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -18,6 +19,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/webhook"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
+
+// maxSocketWait is how long a delivery waits for a file descriptor before it returns to its queue.
+const maxSocketWait = time.Hour
 
 // Webhooks runs the attempts of the webhook queue.
 type Webhooks struct {
@@ -30,6 +34,8 @@ type Webhooks struct {
 	Deliverer *webhook.Deliverer
 	// Suspends reports whether it has suspended a delivery in its queue, instead of letting it start.
 	Suspends func(job.Entry) bool
+	// SendLimit may be nil.
+	SendLimit *sendlimit.Limiter
 	// Wake notifies the scheduler of a retry that is due at the given time.
 	Wake func(at time.Time)
 
@@ -53,7 +59,22 @@ func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) 
 	}()
 	a := w.inFlight.begin(w.Attempts, permit.Entry.ID)
 	defer w.inFlight.end(permit.Entry.ID, a)
-	lease, ok := w.Payloads.reserve(a.Context, permit)
+	socket, ok := w.SendLimit.Acquire(a.Context, permit.Entry.Lane.Target, time.Now().Add(maxSocketWait))
+	if ok {
+		defer func() { w.SendLimit.Release(socket, v == queue.Ended) }()
+	}
+	switch {
+	case !ok && a.Err() != nil:
+		return w.interrupted(a, permit.Entry.ID)
+	case !ok, socket.Waited && w.Suspends(permit.Entry):
+		return queue.Unsent
+	}
+	return w.deliver(socket.Context, a, permit)
+}
+
+// deliver makes the attempt, unless the receiver is down.
+func (w *Webhooks) deliver(ctx context.Context, a *attempt, permit *queue.Turn) queue.Verdict {
+	lease, ok := w.Payloads.reserve(ctx, permit)
 	defer lease.End()
 	if !ok {
 		return w.interrupted(a, permit.Entry.ID)
@@ -135,7 +156,9 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Body: body, Timeout: timeout,
 		})
 		crashpoint.Reach(crashpoint.Delivered)
-		reply = webhook.Reply{Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body, Unreachable: signal.Unreachable}
+		reply = webhook.Reply{
+			Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body, Unreachable: signal.Unreachable, NoSocket: out.NoSocket(),
+		}
 		return out.Status
 	})
 	if err != nil { // the signer has logged the cause

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -136,8 +137,9 @@ func (m *Monitor) dial(ctx context.Context, address string) error {
 	return err
 }
 
-// unreachable reports whether a dial has failed for another reason than the egress guard, which no peer may bypass.
+// unreachable reports whether a dial has failed for another reason than the egress guard, which no peer may bypass, or this
+// machine's lack of sockets.
 func unreachable(err error) bool {
 	_, blocked := errors.AsType[*egress.BlockedError](err)
-	return err != nil && !blocked
+	return err != nil && !blocked && dialerr.Shortage(err) == nil
 }

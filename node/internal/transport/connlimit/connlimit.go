@@ -52,6 +52,9 @@ func New(descriptors int64, logger *slog.Logger) *Limiter {
 // MaxSockets returns how many connections may stay open for good, and still leave room for other visitors. l must not be nil.
 func (l *Limiter) MaxSockets() int64 { return l.keepAliveConns }
 
+// Conns returns the number of open connections. l must not be nil.
+func (l *Limiter) Conns() int { return int(l.conns.Load()) }
+
 // acquire counts a new connection as soon as there are fewer than limit. It fails if closed is closed first.
 func (l *Limiter) acquire(limit int64, closed <-chan struct{}) error {
 	for {
