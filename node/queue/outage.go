@@ -187,8 +187,12 @@ func (q *Queue) EndWaits(host string) {
 		now := time.Now()
 		t.pace.EndPauses(t.flows, now)
 		t.wakeHolds()
-		t.outage.TryNow(now)
-		t.outageChanged(now)
-		t.schedule(now)
+		t.tryNow(now)
 	})
+}
+
+func (t *target) tryNow(now time.Time) {
+	t.outage.TryNow(now)
+	t.outageChanged(now)
+	t.schedule(now)
 }

@@ -17,7 +17,7 @@ type Webhooks struct {
 	Queue interface {
 		Withdraw(e job.Entry) bool
 		Gone(lane job.Lane, id job.ID)
-		Uncache(lane job.Lane, id job.ID) bool
+		Redriven(lane job.Lane, id job.ID) bool
 	}
 	Runner interface {
 		Running(id job.ID) bool
@@ -83,12 +83,13 @@ func (w *Webhooks) Redeliver(ctx context.Context, id job.ID, edit func(*job.Requ
 			}
 			edit = nil
 		}
+		readsStore := w.Queue.Redriven(s.Job.WebhookLane(), id)
 		switch {
 		case !pending:
 			return w.Requeue(ctx, id)
 		case s.Webhook.DueAt != 0:
 			return notRecorded(w.EndBackoff(ctx, s))
-		case !w.Queue.Uncache(s.Job.WebhookLane(), id):
+		case !readsStore:
 			return errChanging
 		}
 		// A whole attempt may have used the old headers since s was read.

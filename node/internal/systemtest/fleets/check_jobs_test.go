@@ -21,12 +21,11 @@ func (c *checker) checkJob(events []event) {
 	}
 	sent, workload := tries[0].at, tries[0].key.workload()
 	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(wipe)
-	mayFail := mayBeLost || c.mayExhaustRetries(tries[0])
 	switch {
 	case workload != cancelledJobs && len(runs) == 0:
-		c.add(aboutJobs, "never-ran", mayFail, story)
+		c.add(aboutJobs, "never-ran", mayBeLost, story)
 	case workload != meteredJobs && len(ofKind(events, webhook)) == 0:
-		c.add(aboutJobs, "no-webhook", mayFail, story)
+		c.add(aboutJobs, "no-webhook", mayBeLost, story)
 	case workload == delayedJobs && runs[0].at < sent+jobDelay-0.01:
 		c.add(aboutJobs, "early", false, story)
 	case workload == plainJobs && sent > c.healed+calm && runs[0].at > sent+4:
@@ -37,34 +36,11 @@ func (c *checker) checkJob(events []event) {
 	}
 	for _, e := range ofKind(events, auditJob) {
 		if failed := e.text == "failed"; e.text != "completed" && (!failed || workload != cancelledJobs) {
-			c.add(aboutJobs, "no-result", mayBeLost || failed && mayFail, e, story)
+			c.add(aboutJobs, "no-result", mayBeLost, e, story)
 			break
 		}
 	}
 	c.checkFinality(filter(events, func(e event) bool { return e.id == acks[0].id }), tries[0])
-}
-
-// mayExhaustRetries reports whether a job's node may have lost its egress while it had no healthy peer to move the job to.
-func (c *checker) mayExhaustRetries(submission event) bool {
-	region := submission.key.region()
-	return slices.ContainsFunc(c.faultsAt(region, submission.at, c.healed), func(f *fault) bool {
-		return f.kind == egress && !c.hadHealthyPeer(f)
-	})
-}
-
-// hadHealthyPeer reports whether the node of a fault could reach a peer without any fault for all its length.
-func (c *checker) hadHealthyPeer(f *fault) bool {
-	if c.faultsAt(f.place, f.at, f.end).include(partitions...) {
-		return false
-	}
-	for i := range c.sizes[regionOf(f.place)] {
-		peer := nodeName(regionOf(f.place), i)
-		own := filter(c.faultsAt(peer, f.at, f.end), func(other *fault) bool { return other.place == peer })
-		if own == nil && !c.faultsAt(peer, 0, f.end).include(leave) {
-			return true
-		}
-	}
-	return false
 }
 
 // checkFinality checks that the events of one job ID undo neither its cancellation nor its final state.

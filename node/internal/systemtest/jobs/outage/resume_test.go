@@ -52,3 +52,19 @@ func TestResumeTriesAHostThatIsDown(t *testing.T) {
 		within(t, 5*time.Second, "the jobs", func() { wantDelivered(t, s, ids) })
 	})
 }
+
+func TestHeldWebhooksCanBeDroppedAndRedriven(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		end := badGateway(s.Receiver.Server)
+		ids := submit(s, 3, 1)
+		time.Sleep(55 * time.Minute)
+		end()
+		s.Override(http.MethodPost, "/jobs/"+ids[0]+"/webhook/cancel", "")
+		s.Ask(http.MethodPost, "/jobs/"+ids[1]+"/webhook/redrive", "")
+		within(t, 5*time.Second, "the redelivery", func() { wantDelivered(t, s, ids[1:2]) })
+		wantDelivered(t, s, ids[2:])
+		if state := s.Get(ids[0]).Webhook.State; state != "failed" {
+			t.Errorf("the dropped webhook is %s", state)
+		}
+	})
+}
