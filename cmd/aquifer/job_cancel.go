@@ -83,6 +83,7 @@ func (*cancelCommand) examples() string {
 
 Cancelling a job twice is harmless. The exit code is 1 if the job had already finished.
 A filter prints the ids of the cancelled jobs. To preview it, give it to aquifer job list --status queued.
-With --webhook pending, the command cancels no job. It drops the pending webhooks of an id or a filter.
+With --webhook pending, the command cancels no job. It drops the pending webhooks of an id or a filter,
+which aquifer job list --webhook pending shows.
 `
 }

@@ -40,7 +40,7 @@ type Webhook struct {
 	DueAt int64 `cbor:"7,keyasint,omitempty"`
 	// LastLocation is where the last attempt was redirected to, without credentials and query.
 	LastLocation string `cbor:"8,keyasint,omitempty"`
-	// Uncharged is the number of attempts that did not connect while the receiver was down. They use no retry.
+	// Uncharged is the number of attempts that have used no retry, such as those that did not connect during an outage.
 	Uncharged int `cbor:"20,keyasint,omitempty"`
 	// DownSince is the start of the receiver's outage in which the last attempt failed, in Unix ms, or 0.
 	DownSince int64 `cbor:"21,keyasint,omitempty"`

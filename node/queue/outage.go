@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -55,9 +56,13 @@ func (t *Turn) MayAttempt(s *job.Snapshot) bool {
 }
 
 // ReportFailure records the failure of an attempt that MayAttempt has allowed, before Release. If the work now waits for its target,
-// ReportFailure returns the start of the outage, and whether the attempt is free because it did not connect.
+// ReportFailure returns the start of the outage. An attempt is free if it did not connect then, or was rejected for exceeding the limit.
 func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorClass) (since time.Time, free bool) {
 	target := t.place.tenantQueue.target
+	if t.beyondLimit && isBusy(sig.Status) {
+		target.keepLimit()
+		return time.Time{}, true
+	}
 	o, line, failure := &target.outage, target.q.cfg.Line, failureOf(&sig, class)
 	if failure == hold.Inconclusive || !hasDefaultRetries(line, s.Job) {
 		return time.Time{}, false
@@ -72,9 +77,9 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 }
 
 // noteResponse ends the outage if any attempt, even a waiting client's, has got the server's own response.
-func (t *target) noteResponse(s *pace.Signal) {
+func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
 	if s.Status != 0 && !isUnavailable(s) {
-		t.outage.Respond()
+		t.outage.Respond(cmp.Or(turn.slot.Started(), now))
 	}
 }
 

@@ -54,13 +54,15 @@ func earlierOutage(line job.Line, s *job.Snapshot) (since time.Time, last hold.F
 		return time.Time{}, hold.Inconclusive
 	}
 	attempts := s.State.Attempts
-	first := slices.IndexFunc(attempts, func(a job.Attempt) bool { return a.WaitReason == waitreason.TargetDown })
+	first := slices.IndexFunc(attempts, hasWaited)
 	if first < 0 {
 		return time.Time{}, hold.Inconclusive
 	}
 	latest := &attempts[len(attempts)-1]
 	return time.UnixMilli(attempts[first].StartedAt), recordedFailure(latest.Status, latest.Error)
 }
+
+func hasWaited(a job.Attempt) bool { return a.WaitReason == waitreason.TargetDown }
 
 // workOf describes a job or its webhook, without an attempt that is open.
 func workOf(line job.Line, e job.Entry, s *job.Snapshot) hold.Work {
@@ -73,10 +75,17 @@ func workOf(line job.Line, e job.Entry, s *job.Snapshot) hold.Work {
 		tried--
 	}
 	spare := max(allowed-tried-1, 0)
-	return hold.Work{
+	w := hold.Work{
 		ID: e.ID, User: job.TenantOfUser(r.UserID).Name().Owner, Path: pathHash(url), Order: uint64(e.Order),
 		Tried: tried > 0, Used: max(retries-spare, 0), Spare: spare,
 	}
+	if line == job.Calls {
+		w.Deadline = time.UnixMilli(s.Job.Deadline)
+		if attempts := s.State.Attempts; len(attempts) > 0 && !slices.ContainsFunc(attempts, hasWaited) {
+			w.FailingSince = time.UnixMilli(attempts[0].StartedAt)
+		}
+	}
+	return w
 }
 
 // pathHash identifies a URL without its query.

@@ -52,6 +52,7 @@ type Turn struct {
 	abandoned bool   // likewise
 
 	heldWhileDown bool       // set by Release
+	beyondLimit   bool       // a delivery has started beside hung ones
 	heldWork      *hold.Work // set if MayAttempt has returned false
 }
 
@@ -84,7 +85,7 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}
 	}
-	t.noteResponse(&s)
+	t.noteResponse(turn, &s, now)
 	s, turn.heldWhileDown = t.pace.Budget().Hold(s, now)
 	if opened := t.returnSlot(turn, s, now); opened != pace.BreakerClosed {
 		t.q.counts.metrics.trips.WithLabelValues(opened.String()).Inc()

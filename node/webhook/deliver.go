@@ -141,8 +141,8 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	var next job.Webhook
 	now := time.Now()
 	next, signal = d.Policy.next(s, reply, now, rand.Float64())
-	if signal.Failed && t.ReportFailure != nil {
-		next = t.duringOutage(s, next, signal, reply)
+	if next.State != job.WebhookDelivered && t.ReportFailure != nil {
+		next = t.afterFailure(s, next, signal, reply)
 	}
 	if next.State == job.WebhookFailed && d.Mover != nil && d.Mover.Spares(ctx, job.Deliveries, t.Entry, next.LastError) {
 		next.State, next.DueAt = job.WebhookPending, time.Now().Add(pace.MinBackoff).UnixMilli()
@@ -151,8 +151,8 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	return d.settle(ctx, t.Entry, s.Job, next)
 }
 
-// duringOutage reports a failed attempt, and returns next as it is if the receiver is not down.
-func (t *Turn) duringOutage(s job.Snapshot, next job.Webhook, signal pace.Signal, r Reply) job.Webhook {
+// afterFailure reports a failed attempt to the queue, and changes next if the receiver is down or the attempt is free.
+func (t *Turn) afterFailure(s job.Snapshot, next job.Webhook, signal pace.Signal, r Reply) job.Webhook {
 	signal.Unreachable = r.Unreachable
 	since, free := t.ReportFailure(&s, signal, r.Class)
 	if !since.IsZero() {

@@ -91,7 +91,7 @@ func (d document) with(other document) document {
 
 // mergeConfigs returns the YAML file for the commands' files. For a key that several set, the last wins.
 func mergeConfigs(configs []string) ([]byte, error) {
-	var merged document
+	merged := document{}
 	for _, text := range configs {
 		var d document
 		if err := yaml.Unmarshal([]byte(text), &d); err != nil {
@@ -102,6 +102,10 @@ func mergeConfigs(configs []string) ([]byte, error) {
 	routes := merged.section("routes")
 	for name := range routes {
 		routes[name] = routeDefaults.with(routes.section(name))
+	}
+	// A person waits for the command, and can continue a batch later. Its lines must fail, so that it stops and names the error.
+	if defaults := merged.section("defaults"); defaults != nil || merged["defaults"] == nil {
+		merged["defaults"] = document{"holdwhiledown": 0}.with(defaults.respelled())
 	}
 	return yaml.Marshal(merged)
 }

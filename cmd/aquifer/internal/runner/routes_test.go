@@ -89,6 +89,17 @@ func TestTheFileAndTheLatestFlagsSetTheLimits(t *testing.T) {
 	}
 }
 
+func TestCommandWaitsOutNoOutageUnlessItsFileSaysSo(t *testing.T) {
+	for file, want := range map[string]any{"{}": 0, "defaults: {hold_while_down: 5m}": "5m"} {
+		text, err := mergeConfigs([]string{file})
+		var merged document
+		_ = yaml.Unmarshal(text, &merged)
+		if err != nil || !maps.Equal(merged.section("defaults"), document{"holdwhiledown": want}) {
+			t.Errorf("%s: %v:\n%s", file, err, text)
+		}
+	}
+}
+
 func TestRouteWithSeveralBackends(t *testing.T) {
 	t.Chdir(t.TempDir())
 	_ = os.WriteFile("a.yaml", []byte(`routes:

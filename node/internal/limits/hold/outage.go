@@ -42,6 +42,9 @@ type Work struct {
 	Tried      bool   // it has had an attempt
 	Used       int    // attempts that have counted against its retries
 	Spare      int    // attempts that it has left before its last
+
+	FailingSince time.Time // the start of its first attempt; zero if that is unknown, or if it has waited for the host since
+	Deadline     time.Time // zero if it has none
 }
 
 // Outage is the default hold of one host. It decides when the host is down, and keeps the work that waits for it, as items of type T.
@@ -49,10 +52,10 @@ type Work struct {
 type Outage[T comparable] struct {
 	Default
 
-	state     State
-	responded bool
-	jobs      [][16]byte // the first severalJobs that have failed since the last response
-	trials    trials
+	state  State
+	upAt   time.Time  // the start of the latest attempt that has got a response; zero if none has
+	jobs   [][16]byte // the first severalJobs that have failed since the last response
+	trials trials
 
 	held  map[T]Work
 	spare int // the sum of Work.Spare in held
@@ -77,11 +80,12 @@ func (o *Outage[T]) Period(now time.Time) Period { return o.state.Period(o.Limit
 
 // Fail records the failure of an attempt that began at started.
 func (o *Outage[T]) Fail(w Work, f Failure, started, now time.Time) {
-	known := o.responded || (o.Named || o.Holds(now)) && f != BadHandshake
+	known := !o.upAt.IsZero() || (o.Named || o.Holds(now)) && f != BadHandshake
 	if !known || f == Inconclusive {
 		return
 	}
-	if len(o.jobs) < severalJobs && !slices.Contains(o.jobs, w.ID) {
+	ownFault := !w.FailingSince.IsZero() && w.FailingSince.Before(o.upAt) // the host has served other work meanwhile
+	if !ownFault && len(o.jobs) < severalJobs && !slices.Contains(o.jobs, w.ID) {
 		o.jobs = append(o.jobs, w.ID)
 	}
 	down := f.Unsent() || len(o.jobs) == severalJobs || o.Holds(now)
@@ -94,7 +98,7 @@ func (o *Outage[T]) Fail(w Work, f Failure, started, now time.Time) {
 // Recall continues an outage that work has met before a restart or at another node, unless the host has responded to this process.
 // f is the failure of its last attempt.
 func (o *Outage[T]) Recall(w Work, f Failure, since, now time.Time) {
-	if o.responded || f == Inconclusive || now.Sub(since) >= o.Limit {
+	if !o.upAt.IsZero() || f == Inconclusive || now.Sub(since) >= o.Limit {
 		return
 	}
 	if !o.state.Active() {
@@ -104,10 +108,10 @@ func (o *Outage[T]) Recall(w Work, f Failure, since, now time.Time) {
 	o.trials.suspect(w)
 }
 
-// Respond records a response that is no Failure, which ends the outage.
-func (o *Outage[T]) Respond() {
-	o.responded = true
-	if o.jobs != nil || o.state.Active() {
+// Respond records a response that is no Failure, to an attempt that began at started. It ends the outage.
+func (o *Outage[T]) Respond(started time.Time) {
+	o.upAt = ratemath.Later(o.upAt, started)
+	if o.jobs != nil || o.trials.users != nil {
 		o.state, o.jobs, o.trials = State{}, nil, trials{}
 	}
 }

@@ -24,6 +24,8 @@ const (
 	maxTrialWait = 10 * time.Second
 	// offerTime is how long a trial is reserved for the item from Next, whose tenant may be throttled.
 	offerTime = time.Second
+	// lastChance is how long before its deadline work stops waiting. It covers the backoff of the default retries.
+	lastChance = 20 * time.Second
 )
 
 // trials is the history of an outage's attempts.
@@ -93,13 +95,20 @@ func falseFirst(a, b bool) int {
 type schedule struct{ unused, used, last time.Time }
 
 func (s *schedule) of(w *Work) time.Time {
-	switch {
-	case w.Spare == 0:
-		return s.last
-	case w.Used > 0:
-		return s.used
+	due := s.unused
+	if w.Spare == 0 {
+		due = s.last
+	} else if w.Used > 0 {
+		due = s.used
 	}
-	return s.unused
+	if w.nearsDeadline(due) {
+		return w.Deadline.Add(-lastChance)
+	}
+	return due
+}
+
+func (w *Work) nearsDeadline(at time.Time) bool {
+	return !w.Deadline.IsZero() && w.Deadline.Sub(at) <= lastChance
 }
 
 // schedule plans the next trial, for work that has the given spare attempts in all.
@@ -144,12 +153,16 @@ func earlier(a, b time.Time) time.Time {
 // Admit reports whether work may be sent now. If so, the caller must call End after the attempt, and otherwise Add.
 func (o *Outage[T]) Admit(w Work, now time.Time) bool {
 	t := &o.trials
-	if !o.Holds(now) || t.mayBeUnaffected(w) {
+	offered := w.ID == t.offered
+	if offered {
+		t.offered, t.offeredAt = [16]byte{}, time.Time{}
+	}
+	if !o.Holds(now) || t.mayBeUnaffected(w) || w.nearsDeadline(now) {
 		return true
 	}
 	s := o.schedule(o.spare + w.Spare)
 	due := s.of(&w)
-	if othersWait := len(o.held) > 0 || !t.offeredAt.IsZero(); othersWait && w.ID != t.offered {
+	if othersWait := len(o.held) > 0 || !t.offeredAt.IsZero(); othersWait && !offered {
 		due = due.Add(offerTime)
 	}
 	if now.Before(due) {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,4 +151,37 @@ func TestHungDeliveriesLetOneOfAnotherUserPass(t *testing.T) {
 			fixture.WantStory(t, s.Settled(id), "completed 200: 200; delivered after 1")
 		}
 	}, fixture.Takes(2, 1))
+}
+
+func TestSlowReceiverThatRejectsTheExtraDeliveryLosesNone(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		var busyUntil atomic.Int64
+		s.Receiver.Answer(func(r nodetest.Request) nodetest.Reply {
+			if r.At.UnixNano() < busyUntil.Load() {
+				return nodetest.Status(409)
+			}
+			busyUntil.Store(r.At.Add(15 * time.Second).UnixNano())
+			return nodetest.Status(200).Late(15 * time.Second)
+		})
+		before := len(s.Receiver.Requests())
+		wantDelivered(t, s, submit(s, 6, 6))
+		if sent := len(s.Receiver.Requests()) - before; sent != 7 {
+			t.Errorf("six webhooks took %d requests, want one more", sent)
+		}
+	}, fixture.Takes(2, 1))
+}
+
+func TestPoisonJobsAtTheEndOfABacklogAreNoOutage(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		w := workload{fault: "poison"}
+		s.Target.Answer(w.answer)
+		var poison []string
+		for range 4 {
+			poison = append(poison, s.Submit(w.spoil))
+			s.Submit()
+		}
+		for _, id := range poison {
+			within(t, 20*time.Second, "a poison job", func() { s.Ended(id) })
+		}
+	})
 }

@@ -92,6 +92,17 @@ func TestFewJobsSpreadTheirRetriesOverTheHour(t *testing.T) {
 	}
 }
 
+func TestHeldJobsUseTheirRetriesBeforeTheirDeadline(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		end := badGateway(s.Target)
+		inTime := func(sub *client.Submission) { sub.ExecuteBefore = time.Now().Add(20 * time.Minute).UnixMilli() }
+		ids := []string{s.Submit(inTime), s.Submit(inTime), s.Submit(inTime)}
+		time.Sleep(19 * time.Minute)
+		end()
+		wantDelivered(t, s, ids)
+	})
+}
+
 func TestWorkFailsAfterTheHour(t *testing.T) {
 	eachCommonFault(t, func(t *testing.T, begin fault) {
 		play(t, func(t *testing.T, s *fixture.Stage) {
