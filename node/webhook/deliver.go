@@ -96,8 +96,10 @@ type Turn struct {
 	// Release frees the receiver's concurrency slot and passes on the pacing signal from the response. Deliver calls it exactly
 	// once.
 	Release func(pace.Signal)
-	// ReportFailure is queue.Turn.ReportFailure. It may be nil.
-	ReportFailure func(*job.Snapshot, pace.Signal, job.ErrorClass) (since time.Time, free bool)
+	// Failures is the queue.Turn. It may be nil.
+	Failures interface {
+		ReportFailure(*job.Snapshot, pace.Signal, job.ErrorClass) (since time.Time, free bool)
+	}
 }
 
 // Outcome is the result of a call to Deliver.
@@ -141,7 +143,7 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	var next job.Webhook
 	now := time.Now()
 	next, signal = d.Policy.next(s, reply, now, rand.Float64())
-	if next.State != job.WebhookDelivered && t.ReportFailure != nil {
+	if next.State != job.WebhookDelivered && t.Failures != nil {
 		next = t.afterFailure(s, next, signal, reply)
 	}
 	if next.State == job.WebhookFailed && d.Mover != nil && d.Mover.Spares(ctx, job.Deliveries, t.Entry, next.LastError) {
@@ -154,7 +156,7 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 // afterFailure reports a failed attempt to the queue, and changes next if the receiver is down or the attempt is free.
 func (t *Turn) afterFailure(s job.Snapshot, next job.Webhook, signal pace.Signal, r Reply) job.Webhook {
 	signal.Unreachable = r.Unreachable
-	since, free := t.ReportFailure(&s, signal, r.Class)
+	since, free := t.Failures.ReportFailure(&s, signal, r.Class)
 	if !since.IsZero() {
 		next.DownSince = since.UnixMilli()
 	}

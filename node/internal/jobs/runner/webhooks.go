@@ -83,7 +83,7 @@ func (w *Webhooks) deliver(ctx context.Context, a *attempt, permit *queue.Turn) 
 		return queue.Unsent
 	}
 	outcome, due := w.Deliverer.Deliver(lease, webhook.Turn{
-		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release, ReportFailure: permit.ReportFailure,
+		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release, Failures: permit,
 		Headers: dispatch.Headers(dispatch.Identity{NodeID: w.NodeID}, worker.LoadOf(permit)),
 	})
 	switch outcome {

@@ -86,16 +86,15 @@ func TestPausedTargetGetsNoRequests(t *testing.T) {
 	}
 }
 
-// A pause does not reset the limits that a target has set for a tenant. A limit override does.
-func TestPauseKeepsTheTargetsOwnLimits(t *testing.T) {
+// Another host's resume does not end the wait that a target has set for a tenant. A limit override does.
+func TestOnlyATargetsOwnOverrideEndsItsWait(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Target.Reply(nodetest.Status(429).With("Retry-After", "600"), nodetest.Text("done"))
 		s.Submit()
 		s.Submit()
 		<-time.After(time.Second)
-		s.Override(http.MethodPost, "/targets/target.test/pause", "")
-		s.Override(http.MethodPost, "/targets/target.test/pause", "")
-		s.Override(http.MethodPost, "/targets/target.test/resume", "")
+		s.Override(http.MethodPost, "/targets/other.test/pause", "")
+		s.Override(http.MethodPost, "/targets/other.test/resume", "")
 		<-time.After(5 * time.Minute)
 		if n := s.Calls(); n != 1 {
 			t.Errorf("%d calls though the target wanted no more for ten minutes", n)
