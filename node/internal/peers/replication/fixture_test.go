@@ -77,13 +77,16 @@ func newWorld(t *testing.T, valkeyArgs ...string) *world {
 	return w
 }
 
-// dial connects the addresses in the released fixtures to the test's servers.
+// dial connects the addresses in the released fixtures to the test's servers. Nothing leaves the machine.
 func (w *world) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	switch address {
 	case releasedTarget, publicTarget:
 		address = w.target.Listener.Addr().String()
 	case releasedReceiver:
 		address = w.receiver.Listener.Addr().String()
+	}
+	if host, _, _ := net.SplitHostPort(address); network != "unix" && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		return nil, fmt.Errorf("the test dials only loopback addresses, got %s", address)
 	}
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
