@@ -166,7 +166,7 @@ func (n *Node) addPipeline(p *parts) error {
 	p.jobRunner = n.newJobRunner(p)
 	p.users = n.newUserPolicy(p)
 	p.jobs = n.newQueue(p, queue.Config{
-		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.policy.Held, Pools: p.pools,
+		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.holdsJobs, Pools: p.pools,
 		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Users: p.users, Draining: n.draining.Load, DefaultHold: p.policy.TargetHold,
 	})
 	p.scheduler = agenda.New(agenda.Config{

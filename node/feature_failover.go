@@ -35,8 +35,15 @@ func (n *Node) addFailover(p *parts) (err error) {
 		Departed: p.departed,
 		Taker:    p.taker, Holds: p.holds, Scheduler: p.scheduler, Unreachable: &reach.Mover{Monitor: p.regionReach, Queues: p.queueViews},
 		HasClient: p.clients.HasWaiter, Paused: p.policy.Paused, HeldJobs: p.heldJobs, LookupIP: n.deps.LookupIP, Logger: n.deps.Logger,
-		Ready: func() error { return cmp.Or(p.failover.CheckDrained(), n.checkDraining(), p.ready()) },
-		Lacks: func(route, pool string) string { return n.lacks(p, route, pool) },
+		Ready:        func() error { return cmp.Or(p.failover.CheckDrained(), n.checkDraining(), p.ready()) },
+		Lacks:        func(route, pool string) string { return n.lacks(p, route, pool) },
+		PausedOnlyIn: func(region, host string) bool { return p.pauses.PausedOnlyIn(region, host) },
+		RouteTarget: func(name string) string {
+			if route := n.currentRoutes()[name]; route != nil {
+				return route.Target()
+			}
+			return ""
+		},
 		RoutingKey: func(j *job.Job) string {
 			return membership.RoutingKey(j, p.ownedTarget(n.currentRoutes()[batches.RouteOf(j)]))
 		},

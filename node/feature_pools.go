@@ -50,14 +50,18 @@ func (n *Node) addBackendsNeeded(p *parts) error {
 	return n.deps.Registry.Register(needed)
 }
 
-// addBackendPauses registers the pauses of backends. It must be added after the cluster.
+// addBackendPauses registers the pauses of backends, routes and hosts. It must be added after the cluster.
 func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 	cfg := pauses.Config{Pools: p.pools, Hosts: p.targets, Store: p.store, Logger: n.deps.Logger}
+	cfg.Released = func() { p.jobs.Reconfigure(nil) }
 	if p.cluster != nil {
-		cfg.Peers = p.cluster
+		cfg.Peers, cfg.Away = p.cluster, p.cluster.Vanished
 	}
 	if p.regions != nil {
-		cfg.Regions, cfg.RouteHosts = exchange.Regions{Router: p.regions}, n.routeHosts
+		cfg.Regions, cfg.RouteHosts, cfg.Region = exchange.Regions{Router: p.regions}, n.routeHosts, n.cfg.Regions.Self
+		cfg.MayTakeOver = func(region string) bool {
+			return p.failover != nil && p.replicator != nil && p.regionMoves.Successor(region) == ""
+		}
 	}
 	service, err := pauses.Load(ctx, cfg)
 	if err != nil {
@@ -70,9 +74,16 @@ func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 	if p.regions != nil {
 		f.routes = append(f.routes, mux.Route{Pattern: "POST " + pauses.RegionPath, Access: mux.Peer, Handler: http.HandlerFunc(service.ServeRegion)})
 	}
+	if !service.Alone() {
+		f.routes = append(f.routes, mux.Route{Pattern: "POST " + pauses.BroadcastPath, Access: mux.Peer, Handler: http.HandlerFunc(service.ServeBroadcast)})
+	}
+	p.pauses = service
 	p.register(f)
 	return nil
 }
+
+// holdsJobs reports whether the job queue must send nothing to a host.
+func (p *parts) holdsJobs(host string) bool { return p.policy.Held(host) || p.pauses.Holds(host) }
 
 // routeHosts returns the hosts of the routes that have no pool.
 func (n *Node) routeHosts() (hosts []string) {

@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/runner"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
@@ -131,6 +132,7 @@ type parts struct {
 	canceller    *cancellation.Canceller
 	batches      *batches.Service
 	targets      *targets.Service
+	pauses       *pauses.Service
 	admission    *admission.Controller
 	regions      *redirect.Router  // nil without regions
 	listing      fleet.Listing     // the provider of regions

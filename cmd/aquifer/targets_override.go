@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -30,6 +31,7 @@ type limitCommand struct {
 	MaxConcurrent *int           `xor:"concurrent" placeholder:"N" help:"Requests in flight."`
 	For           *time.Duration `xor:"for" placeholder:"TIME" help:"Remove the override after this long, such as 30m (default: never)."`
 	Clear         bool           `xor:"rps,concurrent,for" help:"Remove the override."`
+	Fleet         bool           `help:"Give each running node of every region this override."`
 	Host          nonEmpty       `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
 	targetFlags
 }
@@ -50,15 +52,28 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	}
 	ctx := context.Background()
 	host := resolveRoute(ctx, remote, string(c.Host))
-	targets, err := remote.LimitTarget(ctx, host, limits)
+	scope := ""
+	if c.Fleet {
+		scope = client.ScopeFleet
+	}
+	list, err := remote.LimitTargetIn(ctx, scope, host, limits)
 	if err != nil {
 		return c.explain(err)
 	}
 	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
-	if len(targets) == 0 || targets[0].Target == "" {
+	if len(list.Targets) == 0 || list.Targets[0].Target == "" {
 		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
 	}
-	return c.print(p.stdout, targets)
+	if list.OnlyThisNode {
+		fmt.Fprintln(p.stderr, "aquifer: warning: other nodes send too, and keep their limits; add --fleet to change those of each node")
+	}
+	if err := c.print(p.stdout, list.Targets); err != nil {
+		return err
+	}
+	if list.Scope != scope {
+		return errors.New("the node runs an earlier release, which has ignored --fleet; repeat the command at each node without it")
+	}
+	return checkConfirmed(list)
 }
 
 func (*limitCommand) examples() string {
@@ -68,7 +83,7 @@ func (*limitCommand) examples() string {
   aquifer targets limit api.example.com --clear
 
 Each command replaces the host's earlier override, so a limit that it omits returns to the configured one.
-An override survives restarts and applies only to the node at --server. With tokens, it needs an
-admin token.
+An override survives restarts and applies only to the node at --server. With --fleet, each node gets the
+whole limit, so three nodes may send three times as much. With tokens, it needs an admin token.
 `
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,16 +11,21 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // drainPollInterval is how often pause --wait reads the requests in flight.
 const drainPollInterval = 500 * time.Millisecond
 
+// wholeHost is the name under which a node lists the pause of a host or a route among the backends.
+const wholeHost = "all calls"
+
 // pauseFlags are common to pause and resume.
 type pauseFlags struct {
 	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT] as in a job's URL, or pool@ID."`
 	Route nonEmpty `placeholder:"ROUTE" help:"Look for the backend only in this route."`
-	Fleet bool     `xor:"regions" help:"Include the other regions' backends at the same address."`
+	Fleet bool     `xor:"regions" help:"Include the other regions: the host, or their backends at the same address."`
+	Node  bool     `xor:"regions" help:"Change a host only on the node at --server."`
 	targetFlags
 }
 
@@ -29,28 +35,63 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 	if host := resolveRoute(ctx, remote, name); route == "" && host != name {
 		name, route = host, name
 	}
-	setPaused := remote.SetPaused
-	if f.Fleet {
-		setPaused = remote.SetPausedInFleet
-	}
-	list, err := setPaused(ctx, name, route, paused)
+	list, err := f.send(ctx, remote, name, route, paused)
 	if err != nil {
 		return list, f.explain(err)
 	}
+	shown := list
+	shown.MissingNodes = nil // checkNodes reports them
+	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == wholeHost && route == "" })
 	switch unseen := len(list.Targets) == 0 || list.Targets[0].Target == ""; {
-	case unseen && len(list.Backends) > 0:
-		list.Targets = nil
+	case unseen && len(shown.Backends) > 0:
+		shown.Targets = nil
 	case unseen && route == "" && list.PendingWebhooks == 0:
-		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so only future jobs "+
-			"to that host are affected; aquifer status lists the names\n", printable(name))
+		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so check the spelling; "+
+			"aquifer status lists the names\n", printable(name))
 	}
 	if list.PendingWebhooks > 0 {
 		fmt.Fprintf(p.stderr, "resumed %s to %s\n", plural(list.PendingWebhooks, "webhook"), printable(name))
 	}
-	if err := f.printList(p, list); err != nil || !f.Fleet {
+	if list.OnlyThisNode && !f.Node {
+		fmt.Fprintf(p.stderr, "aquifer: warning: %s is another server at each node, so its pause covers only this one\n", printable(name))
+	}
+	if err := f.printList(p, shown); err != nil || !f.Fleet {
 		return list, err
 	}
 	return list, reportFleetChange(p, list)
+}
+
+// send requests the change. An earlier release knows only the scope fleet, and is then asked for its default.
+func (f pauseFlags) send(ctx context.Context, remote *client.Client, name, route string, paused bool) (client.TargetList, error) {
+	scope := client.ScopeRegion
+	if f.Fleet {
+		scope = client.ScopeFleet
+	} else if f.Node {
+		scope = client.ScopeNode
+	}
+	list, err := remote.SetPausedIn(ctx, scope, name, route, paused)
+	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), "scope must be fleet or absent") {
+		return remote.SetPaused(ctx, name, route, paused)
+	}
+	return list, err
+}
+
+// checkNodes returns an error if a node of the region may have missed a change.
+func (f pauseFlags) checkNodes(remote *client.Client, list client.TargetList) error {
+	if list.Scope == "" && len(list.Backends) == 0 && !f.Node {
+		if h, err := remote.Health(context.Background()); err != nil || h.Cluster != nil {
+			return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
+		}
+	}
+	return checkConfirmed(list)
+}
+
+func checkConfirmed(list client.TargetList) error {
+	if len(list.MissingNodes) == 0 {
+		return nil
+	}
+	return fmt.Errorf("not confirmed by %s; the other nodes have the change, so repeat the command once all are back or upgraded",
+		printable(strings.Join(list.MissingNodes, ", ")))
 }
 
 // reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
@@ -114,9 +155,16 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 		return err
 	}
 	if c.Wait {
-		return c.wait(p, remote, paused)
+		err = c.wait(p, remote, paused)
 	}
-	if warning := checkRegions(paused, paused); warning != nil && !c.Local {
+	if err = cmp.Or(err, c.checkNodes(remote, paused)); err != nil || c.Local {
+		return err
+	}
+	if slices.ContainsFunc(paused.OtherRegions, func(r client.RegionBackend) bool { return r.Name == wholeHost && r.State == "unknown" }) {
+		return fmt.Errorf("paused in this region, but not confirmed by %s, which may use the same server or take over the jobs; "+
+			"--local ignores other regions", regionsIn("unknown", paused, paused))
+	}
+	if warning := checkRegions(paused, paused); warning != nil && !c.Wait {
 		fmt.Fprintln(p.stderr, "aquifer: warning:", warning)
 	}
 	return nil
@@ -183,6 +231,9 @@ func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 	// The node follows other regions only while a backend is paused. The list serves a warning, so its error does not stop the resume.
 	before, _ := remote.ListTargets(context.Background())
 	resumed, err := c.set(p, remote, false)
+	if err == nil {
+		err = c.checkNodes(remote, resumed)
+	}
 	if err != nil || c.Fleet {
 		return err
 	}
@@ -201,8 +252,9 @@ func (*pauseCommand) examples() string {
   aquifer targets pause 10.0.0.7:8000
 
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
-A route's name wins over a backend's. A backend or a route is paused in the cluster, and a host only on
-the node at --server. A pause survives restarts. With tokens, it needs an admin token.
+A route's name wins over a backend's. A pause covers the region's cluster, and that of a loopback host
+only the node at --server. It survives restarts. With tokens, it needs an admin token.
+The exit code is 1 if a node has not confirmed the pause.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
 If another region sends to the same address, --wait fails without --fleet or --local.
 `

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -58,5 +59,30 @@ func TestPauseAndResumeReportTheRegionsThatTheyReach(t *testing.T) {
 func TestNodeConfirmsTheScopeOfAPause(t *testing.T) {
 	if got := invoke("", "targets", "pause", "api.test", "--fleet", "--server", serve(t).url); got.code != exitDone {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestOverrideFailsUnlessAllHaveConfirmedIt(t *testing.T) {
+	const (
+		host   = `"pool_id": "api.test", "name": "all calls"`
+		node   = `"missing_nodes": ["ams-2"]`
+		region = `"other_regions": [{"region": "ams", "state": "unknown", ` + host + `}]`
+	)
+	for _, c := range []struct {
+		command, lacks string
+		fails          bool
+	}{
+		{"pause", node, true}, {"resume", node, true}, {"limit --clear --fleet", node, true},
+		{"pause", region, true}, {"resume --fleet", region, true}, {"pause --local", region, false},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"targets": [], "scope": %q, "backends": [{%s}], %s}`, r.FormValue("scope"), host, c.lacks)
+		}))
+		got := invoke("", strings.Fields("targets "+c.command+" api.test --server "+server.URL)...)
+		server.Close()
+		if failed := got.code == 1; failed != c.fails || strings.Contains(got.stderr, "ams") != c.fails {
+			t.Errorf("%s with %s: got %+v", c.command, c.lacks, got)
+		}
 	}
 }

@@ -16,40 +16,96 @@ func (h *handler) pause(w http.ResponseWriter, r *http.Request) int { return h.s
 // resume serves POST /targets/{host}/resume.
 func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, false) }
 
+// The scopes of an override, besides scopeNode.
+const scopeRegion, scopeFleet = "region", "fleet"
+
+func overrideScope(r *http.Request) (string, error) {
+	scope := r.URL.Query().Get("scope")
+	if !slices.Contains([]string{"", scopeNode, scopeRegion, scopeFleet}, scope) {
+		return "", fault.New(fault.Invalid, "scope must be node, region, fleet or absent, got %.64q", scope)
+	}
+	return scope, nil
+}
+
+// pauseRequest is a pause or a resume of a host, of backends, or of both.
+type pauseRequest struct {
+	host, scope string
+	backends    pauses.Selection
+	paused      bool
+	isRoute     bool // the request names the host by its route, which stands for other servers in other regions
+}
+
 func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
-	host, backends, err := h.resolvePause(r)
-	list := targetList{Targets: []Target{}, Scope: r.URL.Query().Get("scope")}
-	switch scope := list.Scope; {
-	case scope != "" && scope != "fleet":
-		err = fault.New(fault.Invalid, "scope must be fleet or absent, got %.64q", scope)
-	case !backends.Empty():
-		list.Status, err = h.setBackends(r.Context(), backends, paused, scope == "fleet")
-	case err == nil && scope == "fleet" && h.Regions != nil:
-		err = fault.New(fault.Invalid, "with the scope fleet, the target must be a route or a backend, got %.200q", host)
-	}
-	if err == nil && host != "" {
-		if receivers, ok := h.Targets.(interface{ PendingWebhooks(host string) int }); ok && !paused {
-			list.PendingWebhooks = receivers.PendingWebhooks(host)
-		}
-		err = h.Targets.Pause(r.Context(), host, paused)
-		list.Targets = append(list.Targets, h.Targets.Target(host)...)
-	}
+	q, err := h.readPause(r, paused)
 	if err != nil {
 		return h.fail(w, r, err)
+	}
+	list := targetList{Targets: []Target{}, Scope: q.scope}
+	if receivers, ok := h.Targets.(interface{ PendingWebhooks(host string) int }); ok && !paused && q.host != "" {
+		list.PendingWebhooks = receivers.PendingWebhooks(q.host)
+	}
+	if list.Status, err = h.applyPause(r.Context(), q); err != nil {
+		return h.fail(w, r, err)
+	}
+	if q.host != "" {
+		list.Targets = append(list.Targets, h.Targets.Target(q.host)...)
+		list.OnlyThisNode = list.Backends == nil && h.Pauses.OthersSend()
 	}
 	return writeJSON(w, http.StatusOK, list)
 }
 
-// setBackends pauses or resumes backends in the cluster, and with fleet also those of other regions at the same servers.
-func (h *handler) setBackends(ctx context.Context, backends pauses.Selection, paused, fleet bool) (pauses.Status, error) {
-	var others []pauses.RegionView
-	if fleet { // first, so that the states that Set collects are those after the change
-		others = h.Pauses.SetInRegions(ctx, backends, paused)
+func (h *handler) readPause(r *http.Request, paused bool) (q pauseRequest, err error) {
+	if q.scope, err = overrideScope(r); err != nil {
+		return q, err
 	}
-	err := h.Pauses.Set(ctx, backends, paused)
-	status := h.Pauses.Status(backends)
-	if fleet {
-		status.OtherRegions = others
+	name := r.PathValue("host")
+	q.host, q.backends, err = h.resolvePause(r)
+	named, _ := hostOf(r) // "" unless the name is a host
+	q.paused, q.isRoute = paused, q.host != named || r.URL.Query().Has("route")
+	switch {
+	case err != nil:
+	case q.scope == scopeFleet && h.Regions != nil && q.backends.Empty() && !h.Pauses.Shares(q.host):
+		err = fault.New(fault.Invalid, "with the scope fleet, the target must not be a loopback host, got %.200q", name)
+	case q.scope != scopeNode || q.backends.Empty():
+	case q.host == "":
+		err = fault.New(fault.Invalid, "with the scope node, the target must be a host or a route, got the backend %.200q", name)
+	case !paused && !h.Pauses.WithPausedRoute(pauses.Selection{}, q.host).Empty():
+		err = fault.New(fault.Invalid, "scope must be region or fleet, because %s is paused in the whole region, got %q", q.host, q.scope)
+	case q.backends.ByAddress:
+		err = fault.New(fault.Invalid, "with the scope node, the target must not be the address of a backend, got %.200q", name)
+	default:
+		q.backends = pauses.Selection{}
+	}
+	return q, err
+}
+
+func (h *handler) applyPause(ctx context.Context, q pauseRequest) (status pauses.Status, err error) {
+	fleet := q.scope == scopeFleet
+	wide := (fleet || q.scope == scopeRegion) && !h.Pauses.Alone()
+	var others []pauses.RegionView
+	if fleet && !q.backends.Empty() { // first, so that the states that Set collects are those after the change
+		others = h.Pauses.SetInRegions(ctx, q.backends, q.paused)
+	}
+	switch {
+	case wide && h.Pauses.Shares(q.host) && !(fleet && q.isRoute):
+		if q.paused { // a host beyond the limit on overrides must get no record
+			err = h.Targets.Pause(ctx, q.host, true)
+		}
+		if err == nil {
+			status, err = h.Pauses.SetHost(ctx, q.host, q.backends, q.paused, fleet)
+		}
+		status.OtherRegions = pauses.MergeViews(status.OtherRegions, others)
+		return status, err
+	case !q.backends.Empty():
+		err = h.Pauses.Set(ctx, q.backends, q.paused)
+		if status = h.Pauses.Status(q.backends); fleet {
+			status.OtherRegions = others
+		}
+	case wide && !q.paused:
+		status.MissingNodes = h.Pauses.Broadcast(ctx, q.host, nil, false)
+	}
+	if err == nil && q.host != "" {
+		err = h.Targets.Pause(ctx, q.host, q.paused)
 	}
 	return status, err
 }

@@ -22,6 +22,7 @@ import (
 
 // proxy serves POST /proxy. It relays the target's response or streams the job's events.
 func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
+	h.Pauses.AwaitJoin(r.Context())
 	if _, fromNode := cluster.HopOf(r); !fromNode && !routing.AcceptsInterim(r, http.StatusEarlyHints) {
 		w = withoutHints{w}
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -106,10 +107,11 @@ type QueueView struct {
 
 type targetList struct {
 	Targets []Target `json:"targets"`
-	Scope   string   `json:"scope,omitempty"` // of a pause or a resume
+	Scope   string   `json:"scope,omitempty"` // of a change
 	pauses.Status
 
-	PendingWebhooks int `json:"pending_webhooks,omitzero"` // before a resume
+	PendingWebhooks int  `json:"pending_webhooks,omitzero"` // before a resume
+	OnlyThisNode    bool `json:"only_this_node,omitzero"`   // there are other nodes, which a change does not cover
 }
 
 // target serves GET /targets/{host}.
@@ -140,20 +142,23 @@ func targetHost(field, name string) (string, error) {
 	return job.HostOf(name), nil
 }
 
-// applyOverride calls apply for the host in the path and responds with the new state of the host's targets.
-func (h *handler) applyOverride(w http.ResponseWriter, r *http.Request, apply func(host string) error) int {
+// applyLimits overrides the limits of the host in the path, and responds with the new state of its targets.
+func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Override) int {
 	host, err := hostOf(r)
-	if err == nil {
-		err = apply(host)
+	scope, scopeErr := overrideScope(r)
+	if err = cmp.Or(err, scopeErr); err == nil {
+		err = h.Targets.Limit(r.Context(), host, o)
 	}
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	found := h.Targets.Target(host)
-	if found == nil { // the override was cleared, and the host has no known target
-		found = []Target{}
+	list := targetList{Targets: append([]Target{}, h.Targets.Target(host)...), Scope: scope}
+	if scope == "" || scope == scopeNode || h.Pauses.Alone() {
+		list.OnlyThisNode = h.Pauses.OthersSend()
+	} else {
+		list.MissingNodes = h.Pauses.Broadcast(r.Context(), host, &o, scope == scopeFleet)
 	}
-	return writeJSON(w, http.StatusOK, targetList{Targets: found})
+	return writeJSON(w, http.StatusOK, list)
 }
 
 // limits is the body of PUT /targets/{host}/limits. An absent field is not overridden.
@@ -187,7 +192,7 @@ func (h *handler) setLimits(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	return h.applyOverride(w, r, func(host string) error { return h.Targets.Limit(r.Context(), host, l.override(time.Now())) })
+	return h.applyLimits(w, r, l.override(time.Now()))
 }
 
 // parseLimits parses the body strictly. If it ignored a misspelled field, the request would clear the current override.

@@ -71,6 +71,18 @@ func (c *Client) LimitTarget(ctx context.Context, host string, l TargetLimits) (
 	return c.targets(ctx, request{method: http.MethodPut, path: targetPath(host) + "/limits", body: l})
 }
 
+// The scopes of SetPausedIn and LimitTargetIn, besides ScopeNode.
+const (
+	ScopeRegion = "region" // every node of the cluster
+	ScopeFleet  = "fleet"  // every node of every region
+)
+
+// LimitTargetIn is LimitTarget for each running node of a scope.
+func (c *Client) LimitTargetIn(ctx context.Context, scope, host string, l TargetLimits) (TargetList, error) {
+	query := queryOf(map[string]string{"scope": scope})
+	return fetch[TargetList](ctx, c, request{method: http.MethodPut, path: targetPath(host) + "/limits", query: query, body: l})
+}
+
 func targetPath(host string) string { return "/targets/" + url.PathEscape(host) }
 
 func (c *Client) targets(ctx context.Context, q request) ([]Target, error) {
@@ -82,11 +94,13 @@ func (c *Client) targets(ctx context.Context, q request) ([]Target, error) {
 type TargetList struct {
 	Targets  []Target       `json:"targets"`
 	Backends []BackendState `json:"backends,omitzero"`
-	// MissingNodes have not confirmed the state of Backends.
+	// MissingNodes have not confirmed a change, or the state of Backends.
 	MissingNodes []string `json:"missing_nodes,omitzero"`
 	// OtherRegions lists the regions that have a backend at the server of one of Backends, or have not responded.
 	OtherRegions []RegionBackend `json:"other_regions,omitzero"`
-	// Scope is "fleet" after SetPausedInFleet, unless the node runs an earlier release and has changed only its own region.
+	// OnlyThisNode is set if there are other nodes, which a change does not cover.
+	OnlyThisNode bool `json:"only_this_node,omitzero"`
+	// Scope repeats the scope of a change, unless the node runs an earlier release and has ignored it.
 	Scope string `json:"scope,omitzero"`
 	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.
 	PendingWebhooks int `json:"pending_webhooks,omitzero"`
@@ -117,15 +131,17 @@ func (c *Client) ListTargets(ctx context.Context) (TargetList, error) {
 // SetPaused pauses or resumes a route, a host, or the backends with a name or address. route, unless it is "", restricts the
 // backends to those of one route. A change to a backend applies to the whole cluster.
 func (c *Client) SetPaused(ctx context.Context, name, route string, paused bool) (TargetList, error) {
-	return c.setPaused(ctx, name, map[string]string{"route": route}, paused)
+	return c.SetPausedIn(ctx, "", name, route, paused)
 }
 
-// SetPausedInFleet is SetPaused that also covers the other regions' backends at the same servers.
+// SetPausedInFleet is SetPaused that also covers the other regions: a host, or their backends at the same servers.
 func (c *Client) SetPausedInFleet(ctx context.Context, name, route string, paused bool) (TargetList, error) {
-	return c.setPaused(ctx, name, map[string]string{"route": route, "scope": "fleet"}, paused)
+	return c.SetPausedIn(ctx, ScopeFleet, name, route, paused)
 }
 
-func (c *Client) setPaused(ctx context.Context, name string, params map[string]string, paused bool) (TargetList, error) {
+// SetPausedIn is SetPaused for a scope. The change is confirmed if the list has no MissingNodes, and none of its OtherRegions is unknown.
+func (c *Client) SetPausedIn(ctx context.Context, scope, name, route string, paused bool) (TargetList, error) {
+	params := map[string]string{"route": route, "scope": scope}
 	q := request{method: http.MethodPost, path: targetPath(name) + "/resume", query: queryOf(params)}
 	if paused {
 		q.path = targetPath(name) + "/pause"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
@@ -38,11 +38,13 @@ func (s *Service) Run(ctx context.Context) error {
 	s.join(ctx)
 	for {
 		var tick <-chan time.Time
-		if current := s.current(); len(current) > 0 {
-			if slices.ContainsFunc(s.members(current), current.paused) {
-				s.exchange(ctx)
-				s.refreshRegions(ctx)
-			}
+		current := s.current()
+		paused := current.pauseAnyHost() || slices.ContainsFunc(s.cfg.Pools.Members(), current.paused)
+		s.release(ctx, (paused || s.uninformed.Load()) && s.exchange(ctx))
+		if paused {
+			s.refreshRegions(ctx)
+		}
+		if len(current) > 0 || s.uninformed.Load() {
 			_ = s.save(ctx, exchangeInterval) // the next round tries again
 			tick = time.After(exchangeInterval)
 		}
@@ -55,30 +57,10 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 }
 
-// join gets the changes that the node has missed, and then lets the pools send.
-func (s *Service) join(ctx context.Context) {
-	if s.cfg.Peers == nil {
-		return
-	}
-	if len(s.cfg.Pools.Members()) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
-		defer cancel()
-		for ctx.Err() == nil && s.cfg.Peers.Ready() != nil {
-			ctxtime.Sleep(ctx, readyInterval)
-		}
-		s.exchange(ctx)
-	}
-	_ = s.applyRoutes(ctx) // Run tries again
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.joining = false
-	s.apply()
-}
-
-// exchange sends the records to all peers, and merges theirs.
-func (s *Service) exchange(ctx context.Context) {
-	if s.cfg.Peers == nil {
-		return
+// exchange sends the records to all peers, and merges theirs. It reports whether there was a peer to ask.
+func (s *Service) exchange(ctx context.Context) (asked bool) {
+	if s.cfg.Peers == nil || ctx.Err() != nil {
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
@@ -93,12 +75,23 @@ func (s *Service) exchange(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reported, s.reports, s.missing = sent, responses, missing
+	return len(responses)+len(missing) > 0
+}
+
+// withAway returns the members that have not responded, together with the nodes that could not be asked.
+func (s *Service) withAway(missing []string) []string {
+	if s.cfg.Away == nil {
+		return missing
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing, s.cfg.Away()))))
 }
 
 // ServeHTTP responds to a peer's exchange.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func(request message) (message, error) {
-		s.merge(request.Records)
+		if s.merge(request.Records); s.uninformed.Load() {
+			chans.Notify(s.changed)
+		}
 		if err := s.applyRoutes(r.Context()); err != nil {
 			return message{}, err
 		}

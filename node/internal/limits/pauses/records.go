@@ -1,4 +1,4 @@
-// Package pauses holds the backends and routes that an operator has paused, for a whole cluster.
+// Package pauses holds the backends, routes and hosts that an operator has paused, for a whole cluster.
 //
 // Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
 // them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a
@@ -81,7 +81,7 @@ func (b Backend) server() string {
 
 func isLoopback(hostPort string) bool {
 	host := (&url.URL{Host: hostPort}).Hostname()
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return strings.HasSuffix("."+host, ".localhost") || net.ParseIP(host).IsLoopback()
 }
 
 // record is a pause or a resume.
@@ -114,7 +114,8 @@ func (rs records) nextTime(now time.Time) int64 {
 	return at
 }
 
-// with returns the later records of two sets. Beyond maxRecords, it drops the oldest that apply to none of the backends.
+// with returns the later records of two sets. Beyond maxRecords, it drops the oldest that apply to none of the backends and
+// pause no host.
 func (rs records) with(others records, backends []Backend) records {
 	merged := make(records, len(rs))
 	maps.Copy(merged, rs)
@@ -125,6 +126,7 @@ func (rs records) with(others records, backends []Backend) records {
 		return merged
 	}
 	unused := maps.Clone(merged)
+	maps.DeleteFunc(unused, pausesHost)
 	for _, b := range backends {
 		delete(unused, b.key())
 		delete(unused, b.entryKey())

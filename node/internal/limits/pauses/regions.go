@@ -27,12 +27,23 @@ type Regions interface {
 	exchange.Peers
 	// Host returns the host[:port] of a node of a region.
 	Host(region string) string
+	AllAsleep() bool
 }
 
 // RegionView is the state of another region's backends at the server of one of this region's.
 type RegionView struct {
 	Region string `json:"region"`
 	View          // Pool and Name are those in this region; State may also be unknown
+}
+
+// MergeViews adds to views those of more that are about another region or backend.
+func MergeViews(views, more []RegionView) []RegionView {
+	for _, m := range more {
+		if !slices.ContainsFunc(views, func(v RegionView) bool { return v.Region == m.Region && v.Pool == m.Pool && v.Name == m.Name }) {
+			views = append(views, m)
+		}
+	}
+	return views
 }
 
 // regionMessage is a request to another region, or its response.
@@ -45,6 +56,10 @@ type regionMessage struct {
 	Paused *bool `cbor:"3,keyasint,omitempty"`
 	// Views is the response, for each key of Servers that the region has backends for.
 	Views map[string]View `cbor:"4,keyasint,omitempty"`
+
+	// A request without Servers exchanges Records, and asks for the Views of Hosts. With Paused, the response waits for all members.
+	Records records  `cbor:"5,keyasint,omitempty"`
+	Hosts   []string `cbor:"6,keyasint,omitempty"`
 }
 
 // SetInRegions pauses or resumes the other regions' backends at the selected servers, and returns their states.
@@ -135,6 +150,9 @@ func (s *Service) sendersFor(request regionMessage) map[string][]Backend {
 // ServeRegion serves RegionPath.
 func (s *Service) ServeRegion(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func(request regionMessage) (response regionMessage, err error) {
+		if len(request.Servers) == 0 {
+			return s.serveHosts(r.Context(), request)
+		}
 		var sel Selection
 		for _, b := range slices.Concat(slices.Collect(maps.Values(s.sendersFor(request)))...) {
 			sel.keys = append(sel.keys, b.key())
@@ -181,7 +199,7 @@ type regionReports struct {
 // refreshRegions asks the other regions about the paused backends.
 func (s *Service) refreshRegions(ctx context.Context) {
 	reports := regionReports{about: s.current(), askedAt: time.Now()}
-	reports.views = s.askRegions(ctx, reports.about, nil)
+	reports.views = MergeViews(s.refreshHosts(ctx, reports.about), s.askRegions(ctx, reports.about, nil))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !reports.askedAt.Before(s.regions.askedAt) {

@@ -5,27 +5,35 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Any member may schedule a route, so a cluster shares the pause of a route too. Its record is that of a Backend whose Pool is the
-// route's host. A node applies it to that host's override when it stores the record.
+// route's host. A node applies it to that host's override when it stores the record. The pause of any other host in a region
+// has the same record.
 
 // wholeRoute is the Name of such a Backend. No real one has a space in its name.
 const wholeRoute = "all calls"
 
-// Hosts pauses hosts on this node.
+// Hosts overrides hosts on this node.
 type Hosts interface {
 	Pause(ctx context.Context, host string, paused bool) error
 	PauseState(host string) (paused bool, inFlight int)
+	Limit(ctx context.Context, host string, limits store.Override) error
+	EndWaits(ctx context.Context, host string) error
 }
 
 func routeKey(host string) string { return Backend{Pool: host, Name: wholeRoute}.key() }
 
 func routeHost(key string) (host string, ok bool) { return strings.CutSuffix(key, "/"+wholeRoute) }
 
+// Alone reports whether the node has neither a cluster nor other regions. s may be nil.
+func (s *Service) Alone() bool { return s == nil || s.cfg.Peers == nil && s.cfg.Regions == nil }
+
 // SelectRoute selects the route to a host. Without a cluster or regions, the host's own override is enough.
 func (s *Service) SelectRoute(host string) Selection {
-	if s.cfg.Peers == nil && s.cfg.Regions == nil {
+	if s.Alone() {
 		return s.WithPausedRoute(Selection{}, host)
 	}
 	return Selection{keys: []string{routeKey(host)}}
@@ -58,11 +66,14 @@ func (s *Service) routeTo(host string) Backend {
 // applyRoutes waits until the records of routes are in effect on this node.
 func (s *Service) applyRoutes(ctx context.Context) error {
 	for key, r := range s.current() {
-		if host, ok := routeHost(key); ok {
-			if paused, _ := s.cfg.Hosts.PauseState(host); paused != r.Paused {
-				return s.save(ctx, exchangeTimeout)
-			}
+		if _, ok := routeHost(key); ok && !s.isApplied(key, r) {
+			return s.save(ctx, exchangeTimeout)
 		}
 	}
 	return nil
+}
+
+func (s *Service) isApplied(key string, r record) bool {
+	applied, _ := s.applied.Load(key)
+	return applied == r
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -32,15 +33,28 @@ type Config struct {
 	// Regions is nil without regions. RouteHosts returns the hosts of the routes that have no pool.
 	Regions    Regions
 	RouteHosts func() []string
+	Region     string
+	// MayTakeOver reports whether another region could get this one's jobs from their copies.
+	MayTakeOver func(region string) bool
+
+	// Away returns the nodes that have dropped out of the cluster, and may only be cut off. It is nil without a cluster.
+	Away func() []string
+	// Released is called when Holds may have stopped returning true.
+	Released func()
 }
 
 // Service pauses and resumes backends. It is safe for concurrent use.
 type Service struct {
 	cfg     Config
 	changed chan struct{} // capacity 1; wakes Run
+	joined  chan struct{} // closed at the end of join
 
-	saving chan struct{} // a one-slot semaphore that guards stored
-	stored records
+	saving  chan struct{} // a one-slot semaphore that guards stored
+	stored  records
+	applied sync.Map // the record that each host's override has last followed, by key
+
+	// starting is set during join, uninformed until the node has the records of its peers, and held once Holds has returned true.
+	starting, uninformed, held atomic.Bool
 
 	mu       sync.Mutex // guards the fields below; lock it before the registry
 	records  records
@@ -58,9 +72,14 @@ func Load(ctx context.Context, c Config) (*Service, error) {
 		return nil, err
 	}
 	s := &Service{
-		cfg: c, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1),
+		cfg: c, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1), joined: make(chan struct{}),
 		stored: stored, records: maps.Clone(stored), joining: c.Peers != nil,
 	}
+	for key, r := range stored {
+		s.applied.Store(key, r)
+	}
+	s.starting.Store(!s.Alone())
+	s.uninformed.Store(c.Peers != nil)
 	s.apply()
 	return s, nil
 }
@@ -84,7 +103,8 @@ func (s *Service) current() records {
 func (s *Service) merge(others records) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	merged := s.records.with(others, s.members(s.records))
+	merged := s.records.with(others, s.cfg.Pools.Members())
+	merged.applyFleet(s.cfg.Region)
 	if maps.Equal(merged, s.records) {
 		return
 	}

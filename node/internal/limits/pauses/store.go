@@ -64,10 +64,11 @@ func (s *Service) writeChanges(ctx context.Context) error {
 		if r == s.stored[key] {
 			continue
 		}
-		if host, ok := routeHost(key); ok {
+		if host, ok := routeHost(key); ok && !s.isApplied(key, r) {
 			if err := s.cfg.Hosts.Pause(ctx, host, r.Paused); err != nil {
 				return err
 			}
+			s.applied.Store(key, r)
 		}
 		// A store deletes an override without a pause or a limit. The limit, which nothing reads, keeps a resume stored.
 		o := store.Override{Paused: r.Paused, SetAt: r.At, MaxConcurrent: 1}
@@ -84,6 +85,7 @@ func (s *Service) writeChanges(ctx context.Context) error {
 			return err
 		}
 		delete(s.stored, key)
+		s.applied.Delete(key)
 	}
 	return nil
 }

@@ -10,13 +10,17 @@ import (
 )
 
 // Pause pauses or resumes the targets at a host. A paused target still accepts jobs, but the job queue sends none of them.
-// The pause is stored as an override, so it survives a restart. A resume also ends the waits that the host has asked for, as a
-// target or as a receiver.
+// The pause is stored as an override, so it survives a restart. A resume also calls EndWaits.
 func (s *Service) Pause(ctx context.Context, host string, paused bool) error {
 	err := s.submit(ctx, update{host: host, edit: func(o *store.Override) { o.Paused = paused }})
 	if err != nil || paused {
 		return err
 	}
+	return s.EndWaits(ctx, host)
+}
+
+// EndWaits ends the waits that a host has asked for, as a target or as a receiver.
+func (s *Service) EndWaits(ctx context.Context, host string) error {
 	s.jobs.EndWaits(host)
 	s.webhooks.EndWaits(host)
 	if s.Resumed == nil {

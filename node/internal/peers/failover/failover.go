@@ -72,6 +72,10 @@ type Config struct {
 	HasClient func(job.ID) bool
 	// Paused reports whether an operator has paused a host or a pool.
 	Paused func(host string) bool
+	// PausedOnlyIn reports whether one is paused in another region, and not in this one.
+	PausedOnlyIn func(region, host string) bool
+	// RouteTarget returns the target of a route, or "" if the node lacks it.
+	RouteTarget func(route string) string
 	// HeldJobs counts the jobs of the store's former node.
 	HeldJobs func() int
 	// Transcripts is sessions.Service.DrainProgress. It is nil without Pebble transcripts.

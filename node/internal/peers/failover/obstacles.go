@@ -107,7 +107,11 @@ func (s *Service) answer(ctx context.Context, q question) (a answer, err error) 
 }
 
 // needs is what the remaining work of a job needs in its new region.
-type needs struct{ route, pool, host, webhookHost string }
+type needs struct {
+	route, pool, host, webhookHost string
+	// In a takeover, the job's target must not be paused in the lost region.
+	lostRegion, target string
+}
 
 func needsOf(q *job.Request) needs {
 	n := needs{route: q.Route, pool: q.PoolID, webhookHost: hostOf(q.WebhookURL)}
@@ -142,6 +146,9 @@ const withAll = "\x00"
 
 // obstacle returns why work cannot move to a region, and the remedy. It returns "" if it can.
 func (s *Service) obstacle(ctx context.Context, n needs, to string, limit scope) string {
+	if host := (job.Lane{Target: n.target}).Host(); host != "" && s.PausedOnlyIn(n.lostRegion, host) {
+		return fmt.Sprintf("%s is paused in %s. Pause it in %s too, or run `aquifer targets resume %[1]s --fleet`", host, n.lostRegion, to)
+	}
 	if n.route != "" || n.pool != "" {
 		switch a, err := s.answer(ctx, question{Region: to, Route: n.route, Pool: n.pool}); {
 		case err != nil:

@@ -141,6 +141,11 @@ func (t *takeover) moves(ctx context.Context, h store.Handed, pass int, limit sc
 		return false
 	}
 	n := needsOfWork(h)
+	if n.lostRegion = t.region; isRunningBatch(h) {
+		n.target = t.service.RouteTarget(n.route)
+	} else if !h.State.Phase().Ended() {
+		n.target = h.Job.Request.Target()
+	}
 	why := t.service.obstacle(ctx, n, t.service.Region, limit)
 	if why != "" && pass == batchPass {
 		t.waiting.add(why, 1)

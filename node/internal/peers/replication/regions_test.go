@@ -188,3 +188,16 @@ func TestDrainWaitsUntilItsOldCopiesAreDeleted(t *testing.T) {
 		t.Error("ams has left a copy")
 	}
 }
+
+func TestTakeoverLeavesTheJobsThatTheirRegionHasPaused(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	f.must(f.ams.SetPausedIn(t.Context(), client.ScopeRegion, "192.0.2.1", "", true))
+	id := f.ams.submit(f.publicJob("job"), "replicated")
+	f.ams.die()
+	if move := f.takeOver(true); move.Left != 1 || !strings.Contains(move.Obstacles[0], "192.0.2.1 is paused in ams") {
+		t.Errorf("got %+v", move)
+	}
+	f.must(f.iad.SetPausedInFleet(t.Context(), "192.0.2.1", "", false))
+	f.takeOver(false)
+	f.iad.awaitJob(id, job.Completed, job.WebhookNone)
+}

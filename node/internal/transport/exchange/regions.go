@@ -29,6 +29,9 @@ func (g Regions) PeerIDs() (names []string) {
 	return names
 }
 
+// AllAsleep reports whether discovery has found no node of another region.
+func (g Regions) AllAsleep() bool { return g.Router.Responding() != nil && len(g.PeerIDs()) == 0 }
+
 // Post tries the responding nodes of a region in turn, because one may have stopped or may run an earlier release.
 func (g Regions) Post(ctx context.Context, region, path string, body []byte) (response []byte, err error) {
 	nodes := g.Router.Responding()[region]

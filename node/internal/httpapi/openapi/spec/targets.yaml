@@ -68,6 +68,7 @@ paths:
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
+        - {$ref: "#/components/parameters/PauseScope"}
       requestBody:
         required: true
         content:
@@ -78,7 +79,13 @@ paths:
 components:
   parameters:
     BackendRoute: {name: route, in: query, description: Restricts the backends to those of this route., schema: {type: string}}
-    PauseScope: {name: scope, in: query, description: Includes the other regions' backends at the same servers., schema: {type: string, enum: [fleet]}}
+    PauseScope:
+      name: scope
+      in: query
+      description: >-
+        The nodes that the change covers. The default is `node`, and `region` for the pause of a route or a backend. For those, `fleet`
+        includes the other regions' backends at the same servers. The pause of a loopback host covers one node.
+      schema: {type: string, enum: [node, region, fleet]}
     Host:
       name: host
       in: path
@@ -107,10 +114,11 @@ components:
         targets: {type: array, items: {$ref: "#/components/schemas/Target"}}
         total: {type: integer, description: The number of targets before `top` was applied.}
         backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
-        missing_nodes: {type: array, description: The nodes that have not confirmed the state of `backends`., items: {type: string}}
+        missing_nodes: {type: array, description: The nodes that have not confirmed the change or the state of `backends`., items: {type: string}}
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
-        scope: {type: string, enum: [fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
+        only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
+        scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
     RegionBackend:
       type: object
       description: Another region's backends at the server of the backend with `pool_id` and `name`.
@@ -126,7 +134,7 @@ components:
       required: [pool_id, name, state, in_flight]
       properties:
         pool_id: {type: string}
-        name: {type: string, description: "`all calls` for a whole route in a cluster. `pool_id` is then its host."}
+        name: {type: string, description: "`all calls` for a whole route or host in a cluster. `pool_id` is then its host."}
         state: {type: string, enum: [running, draining, paused]}
         in_flight: {type: integer, description: "On all nodes, unless the backend is running."}
     Target:

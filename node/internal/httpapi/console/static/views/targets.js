@@ -37,8 +37,11 @@ const path = (target, action) => `targets/${encodeURIComponent(target.host)}/${a
 function buttons(target) {
   const [label, action, result] = target.state === "paused" ? ["Resume", "resume", "Resumed"] : ["Pause", "pause", "Paused"];
   const toggle = async () => {
-    await post(path(target, action));
-    return `${result} ${target.host} on this node.`;
+    const list = await post(`${path(target, action)}?scope=region`);
+    const regions = (list.other_regions ?? []).filter((r) => r.state === "unknown").map((r) => `region ${r.region}`);
+    const missing = [...(list.missing_nodes ?? []), ...new Set(regions)];
+    if (missing.length > 0) throw new Error(`${result} ${target.host}, but ${missing.join(", ")} did not confirm it.`);
+    return `${result} ${target.host} ${list.backends ? "in this region" : "on this node"}.`;
   };
   return actions(
     actionButton(label, toggle, { "aria-label": `${label} ${target.host}` }),
