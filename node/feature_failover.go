@@ -44,6 +44,7 @@ func (n *Node) addFailover(p *parts) (err error) {
 			}
 			return ""
 		},
+		Allowed: failover.Domains{URL: n.cfg.AllowedURLDomains, Webhook: n.cfg.AllowedWebhookDomains},
 		RoutingKey: func(j *job.Job) string {
 			return membership.RoutingKey(j, p.ownedTarget(n.currentRoutes()[batches.RouteOf(j)]))
 		},

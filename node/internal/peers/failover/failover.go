@@ -46,6 +46,7 @@ type Config struct {
 	// QueuedTTL and CompletedTTL are how long order keys and idempotency keys are searched for in other regions after a move.
 	QueuedTTL, CompletedTTL time.Duration
 	SharedKeys              bool // shared idempotency is on
+	Allowed                 Domains
 
 	Records  *Records
 	Router   *redirect.Router

@@ -89,11 +89,16 @@ func (s *Service) serveHandoff(w http.ResponseWriter, r *http.Request) {
 // receiver returns the node's Taker as it treats other regions. The copy shares the semaphore of the original.
 func (s *Service) receiver(ctx context.Context) *handoff.Taker {
 	taker := *s.Taker
-	taker.Room = func(bytes int64) error { return cmp.Or(s.CheckDrained(), s.Taker.Room(bytes)) }
+	var forbidden error // a sender of an earlier release does not ask for the allowed domains
+	taker.Room = func(bytes int64) error { return cmp.Or(forbidden, s.CheckDrained(), s.Taker.Room(bytes)) }
 	taker.Moved = func(work []store.Handed) {
 		s.Unreachable.Received(work)
 		for i, h := range work { // both regions may have accepted an idempotency key
 			work[i] = recovery.ForAdoption(ctx, s.Store, h, 0, 0)
+			if lacks := s.Allowed.lacks(needsOfWork(h)); lacks != "" {
+				forbidden = errors.New("the node refuses jobs of another region, because it lacks " + lacks)
+				s.logFailure(ctx, forbidden)
+			}
 		}
 	}
 	if taker.Copies != nil && s.Copies != nil {

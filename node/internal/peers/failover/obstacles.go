@@ -76,19 +76,21 @@ func (s *Service) scopeOfHost(ctx context.Context, host string) (narrowest scope
 	return narrowest
 }
 
-// question asks a region either about a route and a pool, or about a host.
+// question asks a region either about a host, or about its settings for a route and a pool, which may be empty.
 type question struct{ Region, Route, Pool, Host string }
 
 type answer struct {
 	Lacks string
 	Scope scope
+	// Allowed comes with Lacks. An earlier release omits it, and takes any job.
+	Allowed Domains
 }
 
 func (s *Service) answerHere(ctx context.Context, q question) (answer, error) {
 	if q.Host != "" {
 		return answer{Scope: s.scopeOfHost(ctx, q.Host)}, nil
 	}
-	return answer{Lacks: s.Lacks(q.Route, q.Pool)}, nil
+	return answer{Lacks: s.Lacks(q.Route, q.Pool), Allowed: s.Allowed}, nil
 }
 
 func (s *Service) answer(ctx context.Context, q question) (a answer, err error) {
@@ -141,6 +143,20 @@ func hostOf(rawURL string) string {
 	return u.Hostname()
 }
 
+// Domains are the domains that a region allows for targets and for webhooks. An empty list allows all.
+type Domains struct{ URL, Webhook []string }
+
+// lacks names a host that the work needs and the setting that forbids it, or returns "".
+func (d Domains) lacks(n needs) string {
+	switch {
+	case n.host != "" && !(job.Rules{URLDomains: d.URL}).AllowsHost(n.host):
+		return n.host + " in AQUIFER_ALLOWED_URL_DOMAINS"
+	case n.webhookHost != "" && !(job.Rules{URLDomains: d.Webhook}).AllowsHost(n.webhookHost):
+		return n.webhookHost + " in AQUIFER_ALLOWED_WEBHOOK_DOMAINS"
+	}
+	return ""
+}
+
 // withAll stands in an obstacle for the command that overrides it.
 const withAll = "\x00"
 
@@ -149,12 +165,14 @@ func (s *Service) obstacle(ctx context.Context, n needs, to string, limit scope)
 	if host := (job.Lane{Target: n.target}).Host(); host != "" && s.PausedOnlyIn(n.lostRegion, host) {
 		return fmt.Sprintf("%s is paused in %s. Pause it in %s too, or run `aquifer targets resume %[1]s --fleet`", host, n.lostRegion, to)
 	}
-	if n.route != "" || n.pool != "" {
+	if cmp.Or(n.route, n.pool, n.host, n.webhookHost) != "" {
 		switch a, err := s.answer(ctx, question{Region: to, Route: n.route, Pool: n.pool}); {
 		case err != nil:
 			return to + " does not respond"
 		case a.Lacks != "":
 			return fmt.Sprintf("%s lacks %s. Add it there", to, a.Lacks)
+		case a.Allowed.lacks(n) != "":
+			return fmt.Sprintf("%s lacks %s. Add it there", to, a.Allowed.lacks(n))
 		}
 	}
 	for _, host := range []string{n.host, n.webhookHost} {

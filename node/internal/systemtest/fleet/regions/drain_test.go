@@ -201,3 +201,25 @@ func TestDrainWaitsForAReceiverWhoseDiskIsFull(t *testing.T) {
 		w.wantRuns(1)
 	})
 }
+
+func TestDrainKeepsTheJobsThatTheOtherRegionForbids(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		other := w.Target("other.test")
+		w.submit(w.ams[0], "target", delayed, func(s *client.Submission) { s.URL = other.URL("/") })
+		w.submit(w.ams[0], "webhook", delayed, func(s *client.Submission) { s.WebhookURL = other.URL("/") })
+		allowed := w.submit(w.ams[0], "allowed", delayed)
+		move := w.drain(true)
+		if text := fmt.Sprint(move.Obstacles); move.Left != 2 || !strings.Contains(text, "iad lacks other.test in AQUIFER_ALLOWED_URL_DOMAINS") ||
+			!strings.Contains(text, "iad lacks other.test in AQUIFER_ALLOWED_WEBHOOK_DOMAINS") {
+			t.Errorf("the drain ended with %+v", move)
+		}
+		w.finish(allowed)
+		if got := other.Requests(); len(got) == 0 || sender(got[0]) != "ams-1" {
+			t.Errorf("the forbidden host got %+v", got)
+		}
+	}, func(c *node.Config) {
+		if c.Regions.Self == "iad" {
+			c.AllowedURLDomains, c.AllowedWebhookDomains = []string{"api.test"}, []string{"hooks.test"}
+		}
+	})
+}
