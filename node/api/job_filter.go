@@ -45,7 +45,8 @@ type jobFilter struct {
 	// query is the part that the store applies. The rest is not in store.Query, because a custom store would ignore new fields.
 	query store.Query
 	conditions
-	cluster bool // select the jobs of every node
+	cluster  bool // select the jobs of every node
+	fromPeer bool // the sender follows the jobs that have left a region
 	// params is the filter as a query string, for the other nodes.
 	params url.Values
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -60,6 +61,7 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	_, filter.fromPeer = cluster.HopOf(r)
 	found, err := h.selectJobs(r.Context(), filter)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -73,6 +75,15 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 
 // selectJobs returns the next page of the jobs that match a filter.
 func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error) {
+	found, err := h.selectInRegion(ctx, f)
+	if err != nil {
+		return found, err
+	}
+	return h.withMovedJobs(ctx, f, found), nil
+}
+
+// selectInRegion is selectJobs without the jobs that have left the region.
+func (h *handler) selectInRegion(ctx context.Context, f jobFilter) (selection, error) {
 	if peers, ok := h.Cluster.(peerLister); ok && f.cluster {
 		return h.selectInCluster(ctx, peers, f)
 	}

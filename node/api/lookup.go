@@ -72,6 +72,9 @@ func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) 
 		if moving && !h.last {
 			return notFoundYet
 		}
+		if status := h.serveMovedResult(w, r, err); status != 0 {
+			return status
+		}
 		err = cmp.Or(h.checkAbsent(r), err)
 	}
 	return h.fail(w, r, err)

@@ -79,7 +79,7 @@ type drain struct {
 func (s *Service) drainLoop(ctx context.Context) {
 	var d drain
 	for range ctxtime.Rounds(ctx, tick) {
-		s.logFailure(ctx, s.Records.save(ctx))
+		s.logFailure(ctx, errors.Join(s.Records.save(ctx), s.Records.origins.save(ctx, s.Records.store)))
 		s.chooseDestination(ctx)
 		if r := s.Records.of(s.Region); r.CommandAt != d.CommandAt || r.To != d.To {
 			d = drain{Service: s, record: r, since: time.Now()}

@@ -31,6 +31,7 @@ type nodeName struct{ Region, ID string }
 type status struct {
 	From    nodeName
 	Records map[string]record
+	Origins origins
 	// Silence is for how long each other region has not responded to the node.
 	Silence map[string]time.Duration
 	// Unheard are the regions that have not responded since the node's start. Their silence may be much longer.
@@ -48,6 +49,7 @@ func (s *Service) status() status {
 	st := status{
 		From: nodeName{s.Region, s.NodeID}, Records: s.Records.all(), Silence: s.silence(), HasValkey: s.hasValkey(), Total: s.regionProgress(),
 	}
+	st.Origins = s.Records.origins.observe(st)
 	s.locked(func() { st.Own, st.Unheard = s.own, maps.Clone(s.unheard) })
 	switch {
 	case s.Ready() != nil:
@@ -85,6 +87,7 @@ func (s *Service) serveStatus(_ context.Context, st status) (status, error) {
 }
 
 func (s *Service) receive(st status) {
+	s.Records.origins.observe(st)
 	s.Records.merge(st.Records)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -60,6 +60,7 @@ type Records struct {
 	store   store.KeyValues
 	current atomic.Pointer[map[string]record] // the map is immutable
 	mu      sync.Mutex                        // serializes changes
+	origins originLog
 
 	saving sync.Mutex // guards saved
 	saved  *map[string]record
@@ -68,18 +69,30 @@ type Records struct {
 // LoadRecords returns the records of the previous process. With a nil store, a node has only those of other nodes.
 func LoadRecords(ctx context.Context, s store.KeyValues) (*Records, error) {
 	all := make(map[string]record)
+	rs := &Records{store: s, saved: &all}
 	if s != nil {
-		pairs, err := s.ReadPairs(ctx, []byte(storeKey), []byte(storeKey+"\x00"), 1)
-		if err == nil && len(pairs) > 0 {
-			err = json.Unmarshal(pairs[0].Value, &all)
-		}
-		if err != nil {
+		if err := cmp.Or(readJSON(ctx, s, storeKey, &all), readJSON(ctx, s, originsKey, &rs.origins.current)); err != nil {
 			return nil, fmt.Errorf("read the drained regions: %w", err)
 		}
 	}
-	rs := &Records{store: s, saved: &all}
 	rs.current.Store(&all)
 	return rs, nil
+}
+
+func readJSON(ctx context.Context, from store.KeyValues, key string, into any) error {
+	pairs, err := from.ReadPairs(ctx, []byte(key), []byte(key+"\x00"), 1)
+	if err != nil || len(pairs) == 0 {
+		return err
+	}
+	return json.Unmarshal(pairs[0].Value, into)
+}
+
+func writeJSON(ctx context.Context, to store.KeyValues, key string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return to.WritePairs(ctx, []store.Pair{{Key: []byte(key), Value: text}})
 }
 
 func (rs *Records) all() map[string]record { return *rs.current.Load() }
@@ -132,10 +145,7 @@ func (rs *Records) save(ctx context.Context) error {
 	if rs.store == nil || current == rs.saved {
 		return nil
 	}
-	text, err := json.Marshal(current)
-	if err == nil {
-		err = rs.store.WritePairs(ctx, []store.Pair{{Key: []byte(storeKey), Value: text}})
-	}
+	err := writeJSON(ctx, rs.store, storeKey, current)
 	if err == nil {
 		rs.saved = current
 	}

@@ -69,6 +69,22 @@ func (g Regions) PostTo(ctx context.Context, node redirect.Node, path string, bo
 	return response, err
 }
 
+// Get sends a signed GET to a region, and returns the result of read for the response, whatever its status.
+func (g Regions) Get(ctx context.Context, region, path string, read func(status int, body io.Reader) error) error {
+	for _, node := range g.Router.Responding()[region] {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.URL+path, http.NoBody)
+		if err != nil {
+			return err
+		}
+		if resp, _, err := g.Router.Send(req, node, sha256.Sum256(nil)); err == nil {
+			err = read(resp.StatusCode, resp.Body)
+			_ = resp.Body.Close() // it was only read
+			return err
+		}
+	}
+	return errors.New("it does not respond")
+}
+
 // Host returns the host[:port] of a node of a region, or "" if it has none.
 func (g Regions) Host(region string) string {
 	for _, r := range g.Router.Status().Regions {

@@ -1,0 +1,142 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// How long after a move requests follow the jobs. Clients poll for results, and each miss costs a round trip between regions.
+const (
+	followResults = 48 * time.Hour
+	followFilters = job.MaxDelayMS*time.Millisecond + followResults
+)
+
+var errSameNodeID = errors.New("one of its nodes has the ID of a node in this region, so their jobs cannot be told apart")
+
+// moveTracker is an optional interface of a failover.
+type moveTracker interface {
+	Receivers(within time.Duration) (regions []string, acceptedBefore time.Time)
+	Tags(otherRegion string) (ours, theirs map[job.NodeTag]bool)
+}
+
+// regionLister is the peerLister whose peers are the other regions.
+type regionLister struct{ exchange.Regions }
+
+func (regionLister) Ready() error { return nil }
+
+// withMovedJobs adds to this region's page the jobs that have left it. A job reaches its new region before it leaves the old one, so
+// the other regions must be asked last.
+func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection) selection {
+	moves, ok := h.Failover.(moveTracker)
+	if !ok || !f.cluster || f.fromPeer {
+		return own
+	}
+	regions, acceptedBefore := moves.Receivers(followFilters)
+	if len(regions) == 0 {
+		return own
+	}
+	f.params = maps.Clone(f.params)
+	f.params.Set("scope", scopeCluster)
+	f.params.Set("limit", strconv.Itoa(maxLimit))
+	if f.query.Before.IsZero() || f.query.Before.Time().After(acceptedBefore) {
+		var first job.ID
+		binary.BigEndian.PutUint64(first[:], uint64(acceptedBefore.UnixMilli())<<16) // an ID starts with 48 bits of its time
+		f.params.Set("cursor", cursorOf(first))
+	}
+	pages := make([]selection, len(regions))
+	var asking sync.WaitGroup
+	for i, region := range regions {
+		asking.Go(func() { pages[i] = h.selectMovedTo(ctx, moves, region, f) })
+	}
+	asking.Wait()
+	return mergePages(append([]selection{own}, pages...), f.query.Limit)
+}
+
+func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region string, f jobFilter) selection {
+	found, err := selectAtPeer(ctx, regionLister{exchange.Regions{Router: h.Regions}}, region, f)
+	ours, theirs := moves.Tags(region)
+	found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
+		tag := j.id.NodeTag()
+		if ours[tag] && theirs[tag] {
+			err = errSameNodeID
+		}
+		return !ours[tag] || theirs[tag]
+	})
+	if err != nil {
+		found.skipped = append(found.skipped, skippedNode{NodeID: "region " + region, Error: "it may have jobs of this region, but " + err.Error()})
+	}
+	return found
+}
+
+// movedResult returns the response to GET /results for a job that has left this region, or else the regions that it could not ask.
+func (h *handler) movedResult(r *http.Request) (result []byte, absent []string) {
+	moves, ok := h.Failover.(moveTracker)
+	if _, fromPeer := cluster.HopOf(r); !ok || fromPeer || r.PathValue("id") != "" {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), peerListTimeout)
+	defer cancel()
+	regions, _ := moves.Receivers(followResults)
+	for _, region := range regions {
+		id, result, err := h.resultIn(ctx, region, r.URL.RawQuery)
+		if ours, theirs := moves.Tags(region); !id.IsZero() && ours[id.NodeTag()] {
+			if !theirs[id.NodeTag()] {
+				return result, nil
+			}
+			err = errSameNodeID
+		}
+		if err != nil {
+			absent = append(absent, "region "+region)
+		}
+	}
+	return nil, absent
+}
+
+// resultIn returns another region's result for a query, and the ID of its job. The ID is zero if there is none.
+func (h *handler) resultIn(ctx context.Context, region, query string) (id job.ID, result []byte, err error) {
+	err = exchange.Regions{Router: h.Regions}.Get(ctx, region, "/results?"+query, func(status int, body io.Reader) (err error) {
+		var got struct {
+			JobID       string   `json:"job_id"`
+			AbsentNodes []string `json:"absent_nodes"`
+		}
+		result, err = io.ReadAll(io.LimitReader(body, maxPeerPageBytes))
+		switch err = cmp.Or(err, json.Unmarshal(result, &got)); {
+		case status == http.StatusOK && err == nil:
+			id, err = job.ParseID(got.JobID)
+		case status != http.StatusNotFound:
+			err = cmp.Or(err, fmt.Errorf("it responded with status %d", status))
+		case len(got.AbsentNodes) > 0:
+			err = fmt.Errorf("it could not ask %s", got.AbsentNodes)
+		}
+		return err
+	})
+	return id, result, err
+}
+
+// serveMovedResult responds with movedResult. It returns 0 if no other region can have the result.
+func (h *handler) serveMovedResult(w http.ResponseWriter, r *http.Request, notFound error) int {
+	switch result, absent := h.movedResult(r); {
+	case result != nil:
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(result) // a disconnected client cannot be sent an error
+		return http.StatusOK
+	case absent != nil:
+		return writeJSON(w, http.StatusNotFound, map[string]any{"error": asFault(notFound).Detail, "absent_nodes": absent})
+	}
+	return 0
+}
