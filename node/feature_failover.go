@@ -55,9 +55,7 @@ func (n *Node) addFailover(p *parts) (err error) {
 	if p.order != nil {
 		p.order.Peers = p.failover.OrderGate(p.order.Peers)
 	}
-	if p.replicator != nil {
-		p.jobRunner.Worker.Duplicates = startChecks{p}
-	}
+	p.jobRunner.Worker.Duplicates = startChecks{p}
 	// The shutdown's own handoff must find the queues at rest.
 	stopping, stop := context.WithCancel(context.Background())
 	p.register(feature{
@@ -100,9 +98,9 @@ func (p *parts) configureFailover(c *api.Config) {
 	}
 }
 
-// mayBeInOtherRegion suspends a job or webhook that another region may have taken over, and reports whether it did.
+// mayBeInOtherRegion suspends a job or webhook that another region may have taken over or is about to get, and reports whether it did.
 func (p *parts) mayBeInOtherRegion(ctx context.Context, q *queue.Queue, lane job.Lane, id job.ID) bool {
-	return p.failover != nil && p.replicator != nil && p.failover.Hold(ctx, q, lane, id)
+	return p.failover != nil && (p.replicator != nil && p.failover.Hold(ctx, q, lane, id) || p.failover.HoldForDrain(ctx, q, lane, id))
 }
 
 // startChecks keeps a job from starting while a peer or another region may run it.

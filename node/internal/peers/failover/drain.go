@@ -78,11 +78,13 @@ type drain struct {
 // drainLoop empties the node for as long as its region is drained. It also stores the records, because both may wait for the disk.
 func (s *Service) drainLoop(ctx context.Context) {
 	var d drain
+	defer s.setHandingOff(false)
 	for range ctxtime.Rounds(ctx, tick) {
 		s.logFailure(ctx, errors.Join(s.Records.save(ctx), s.Records.origins.save(ctx, s.Records.store)))
 		s.chooseDestination(ctx)
 		if r := s.Records.of(s.Region); r.CommandAt != d.CommandAt || r.To != d.To {
 			d = drain{Service: s, record: r, since: time.Now()}
+			s.setHandingOff(r.Drained && r.To != "")
 		}
 		if !d.record.Drained || time.Since(d.since) < spreadTime {
 			continue
@@ -137,6 +139,7 @@ func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 		}
 		return d.peerFor(to, h.Job, nil)
 	})
+	d.setHandingOff(len(to.members) > 0 && (report.Handed > 0 || report.Left+report.Doubt == 0))
 	// A job that ends in between counts twice. In the other order it would be missed.
 	err := d.countLeft(ctx, &p)
 	copied, copyErr := d.copyResults(ctx, to, &p)
@@ -175,9 +178,9 @@ func (d *drain) hasOldCopies(ctx context.Context) bool {
 }
 
 // endsHere reports whether work must finish on this node, because its client waits here.
-func (d *drain) endsHere(h store.Handed) bool {
+func (s *Service) endsHere(h store.Handed) bool {
 	j := h.Job
-	return h.Line() == job.Calls && (j.EndsWithClient() || j.Tentative(h.State) || j.Relayed() && d.HasClient(j.ID))
+	return h.Line() == job.Calls && (j.EndsWithClient() || j.Tentative(h.State) || j.Relayed() && s.HasClient(j.ID))
 }
 
 func (d *drain) countLeft(ctx context.Context, p *progress) error {

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -94,6 +95,8 @@ type Service struct {
 	answers    expiring[question, answer]
 	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
 	held       heldJobs
+	leaving    heldJobs    // those of HoldForDrain
+	handingOff atomic.Bool // the region is drained, and its destination accepts jobs
 	failureLog ratelog.Limiter
 
 	mu       sync.Mutex           // guards the fields below

@@ -37,6 +37,11 @@ func (h *heldJobs) any() bool {
 	return len(h.jobs) > 0
 }
 
+// oldestFirst returns the jobs. The caller holds h.mu.
+func (h *heldJobs) oldestFirst() []heldJob {
+	return slices.SortedFunc(maps.Keys(h.jobs), func(a, b heldJob) int { return bytes.Compare(a.id[:], b.id[:]) })
+}
+
 // leaseInDoubt reports whether the node has missed a renewal. That leaves time for an exchange before the lease is stale.
 func (s *Service) leaseInDoubt() bool {
 	return s.Copies != nil && time.Since(s.Copies.CheckedAt()) > s.Copies.StaleAfter()/2
@@ -89,8 +94,7 @@ func (s *Service) releaseHeld(context.Context) {
 	}
 	s.held.mu.Lock()
 	defer s.held.mu.Unlock()
-	oldestFirst := func(a, b heldJob) int { return bytes.Compare(a.id[:], b.id[:]) }
-	for _, j := range slices.SortedFunc(maps.Keys(s.held.jobs), oldestFirst) {
+	for _, j := range s.held.oldestFirst() {
 		if !s.Copies.WasTaken(j.id) {
 			j.queue.SetSuspended(j.lane, j.id, false)
 			delete(s.held.jobs, j)

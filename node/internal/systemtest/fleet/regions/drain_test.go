@@ -223,3 +223,34 @@ func TestDrainKeepsTheJobsThatTheOtherRegionForbids(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainKeepsABacklogWithinItsLimit(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		const jobs, limit = 600, 20
+		w.target.Reply(nodetest.Text("done"))
+		w.separate(w.ams, slices.Concat(w.iad, w.ord), 300*time.Millisecond)
+		for i := range jobs {
+			w.submit(w.ams[0], strconv.Itoa(i), func(s *client.Submission) { s.UserID, s.WebhookURL, s.Body = "user", "", make([]byte, 16<<10) })
+		}
+		w.drain(false)
+		w.Until(time.Minute, "all jobs have run", func() bool { return len(w.target.Requests()) == jobs })
+		got := w.target.Requests()
+		for i, r := range got[limit+2:] {
+			if span := r.At.Sub(got[i].At); span < time.Second {
+				t.Fatalf("the target got %d requests in %v", limit+3, span)
+			}
+		}
+	}, func(c *node.Config) { c.Targets.Default.RPS = 20 })
+}
+
+func TestDrainedRegionRunsTheJobsThatNoRegionTakes(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		ids := w.submitSome(w.ams[0])
+		if _, err := w.ams[0].Client().DrainRegion(t.Context(), "ams", false); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(1500 * time.Millisecond) // ams has chosen iad, and sent nothing yet
+		w.iad[0].Kill(nodetest.ProcessDeath)
+		w.Until(20*time.Second, "all jobs have run", func() bool { return len(w.ran()) == len(ids) })
+	})
+}
