@@ -85,7 +85,7 @@ type Call struct {
 	Header http.Header
 	// Since is the creation time of the requested item if the item may have been handed off between nodes, and zero otherwise.
 	Since time.Time
-	// Skip reports whether a member cannot have the requested item, so that ToHolder need not ask it. It may be nil.
+	// Skip reports whether a present or former member cannot have the requested item, so that ToHolder need not ask it. It may be nil.
 	Skip func(id string) bool
 	// ExtraWait is added to ForwarderConfig.AnswerTimeout for this request.
 	ExtraWait time.Duration
@@ -240,7 +240,8 @@ func (f *Forwarder) ToHolder(w http.ResponseWriter, r *http.Request, c Call, lik
 		return t.writeOlderRelease(t.older)
 	}
 	if likely != nil {
-		t.tried = append(t.tried, set.departedHolders(c.Since, f.Owners.candidates.grace, likely)...)
+		former := set.departedHolders(c.Since, f.Owners.candidates.grace, likely)
+		t.tried = append(t.tried, slices.DeleteFunc(former, func(id string) bool { return c.Skip != nil && c.Skip(id) })...)
 	}
 	if len(t.tried) > 0 {
 		return t.writeUnreachable("a node that may hold this item could not be reached")

@@ -33,6 +33,8 @@ type SharersConfig struct {
 	Learning time.Duration
 	// Assumed has the number to use while the node has no count of its own, or 0. It may be nil.
 	Assumed interface{ AssumedNodes() int }
+	// Evidence reports whether a member is known not to run, so that it does not count. It may be nil.
+	Evidence interface{ Dead(id string) bool }
 	// Registerer registers the metrics; nil disables them.
 	Registerer prometheus.Registerer
 }
@@ -73,10 +75,10 @@ func (s *Sharers) Run(ctx context.Context, changed func(n int)) error {
 // count recomputes the count and reports whether it changed.
 func (s *Sharers) count(now time.Time) (changed bool) {
 	f := s.Owners.candidates.get()
-	n, before := f.sharers(now), s.counted
+	n, before := s.withoutDead(f).sharers(now), s.counted
 	// A node that all peers reject may itself have the wrong secret.
 	if _, listed := s.Owners.candidates.view.(*Static); !listed && s.Owners.auth.err() == nil {
-		n = s.Owners.foreign.without(f).sharers(now)
+		n = s.withoutDead(s.Owners.foreign.without(f)).sharers(now)
 	}
 	reliable := f.roster.Unsettled == nil && s.Owners.candidates.view.Roster().Stale.IsZero()
 	switch {
@@ -96,6 +98,17 @@ func (s *Sharers) count(now time.Time) (changed bool) {
 		n = s.Assumed.AssumedNodes()
 	}
 	return s.known.Swap(int64(n)) != int64(n)
+}
+
+// withoutDead returns the members and departures of f that may be running.
+func (s *Sharers) withoutDead(f *candidateSet) *candidateSet {
+	if s.Evidence == nil {
+		return f
+	}
+	return &candidateSet{
+		members:    slices.DeleteFunc(slices.Clone(f.members), func(m Member) bool { return s.Evidence.Dead(m.ID) }),
+		departures: slices.DeleteFunc(slices.Clone(f.departures), func(d departure) bool { return s.Evidence.Dead(d.member.ID) }),
+	}
 }
 
 // sharers returns the number of members that may be running.

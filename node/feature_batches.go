@@ -27,7 +27,7 @@ func (n *Node) addBatches(p *parts) {
 		c.Records.Changed, c.Records.Copy = p.replicator.Changed, p.replicator.Get
 	}
 	if p.cluster != nil {
-		c.Peers, c.TakenOver, c.ClaimRoute = p.cluster, p.takenOver, p.cluster.ClaimForBatch
+		c.Peers, c.ClaimRoute = p.cluster, p.cluster.ClaimForBatch
 	}
 	if p.failover != nil {
 		c.Leaving = p.failover.PausesBatches
@@ -56,9 +56,6 @@ func (n *Node) batchSpace(p *parts) space.Readings {
 	}
 	return r
 }
-
-// takenOver reports whether other nodes have all jobs of a node that does not respond.
-func (p *parts) takenOver(id string) bool { return p.replicator != nil && p.replicator.TakenOver(id) }
 
 // The service submits jobs, so it is built after the parts that call the following methods.
 

@@ -2,26 +2,66 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-// addCensus registers the exchange through which the fleet remembers this node after it has gone.
-func (n *Node) addCensus(p *parts) *census.Table {
-	self := census.Entry{ID: n.cfg.memberID(), Address: n.cfg.Cluster.self().Address}
-	table := &census.Table{Peers: []exchange.Peers{p.otherMembers(), p.otherRegions()}}
-	table.Records, _ = p.local.(store.KeyValues)
-	table.Self = func() census.Entry {
-		e := self
+const (
+	// inventoryTimeout is how long a stopping node looks for the results or transcripts that it keeps.
+	inventoryTimeout = 250 * time.Millisecond
+	// adoptionTime is how long after a takeover the copies in a node's inbox are taken to come from it.
+	adoptionTime = 10 * time.Minute
+)
+
+// loadCensus restores the table of the nodes that may hold work.
+func (n *Node) loadCensus(ctx context.Context, p *parts) error {
+	t := &p.census
+	t.ID, t.Members, t.Regions = n.cfg.memberID(), p.otherMembers(), p.otherRegions()
+	t.Records, _ = p.local.(store.KeyValues)
+	if p.regions != nil {
+		t.Region = n.cfg.Regions.Self
+	}
+	if p.cluster != nil {
+		t.Cluster = p.cluster
+	}
+	if p.replicator != nil {
+		t.TakenOver = p.replicator.TakenOver
+	}
+	awaited, err := t.Load(ctx)
+	if err != nil {
+		return fmt.Errorf("read the table of nodes: %w", err)
+	}
+	if p.keys != nil && p.order != nil {
+		p.keys.Await(awaited...)
+		t.Awaited, p.keys.Released = p.keys.Awaited, t.Released
+	}
+	return nil
+}
+
+// addCensus registers the exchange of the table, and this node's reports.
+func (n *Node) addCensus(p *parts) {
+	t := &p.census
+	var self atomic.Pointer[census.Entry]
+	self.Store(&census.Entry{
+		ID: t.ID, Region: t.Region, Address: n.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: p.replicator == nil,
+	})
+	t.Self = func() census.Entry {
+		e := *self.Load()
 		e.Jobs = max(p.backlog()-p.records.OpenRequests(), 0) + p.heldJobs() // a web request ends with its node
 		e.Leaving = n.draining.Load() || p.inDrainedRegion() && e.Jobs == 0
 		if e.Uncopied = e.Jobs; p.replicator != nil {
@@ -30,33 +70,93 @@ func (n *Node) addCensus(p *parts) *census.Table {
 		return e
 	}
 	if p.regions != nil {
-		self.Region = n.cfg.Regions.Self
 		promauto.With(n.deps.Registry).NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "aquifer_regions_lost", Help: "Other regions that have been silent for 30 s without a planned stop or a drain.",
 		}, func() float64 {
 			if n.draining.Load() { // the other regions no longer send it entries
 				return 0
 			}
-			return lostRegions(p.regions.Status().Regions, table.Entries())
+			return lostRegions(p.regions.Status().Regions, t.Entries())
 		})
 	} else if p.cluster == nil {
-		return table
-	}
-	if p.heir != nil {
-		for _, former := range p.heir.Former() { // this node has their jobs, and counts them
-			table.Add(census.Entry{ID: former.ID, Region: self.Region, At: time.Now().UnixMilli(), Leaving: true})
-		}
+		return
 	}
 	p.register(feature{
-		name: "census", run: table.Run, routes: []mux.Route{{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: table}},
+		name: "census", run: t.Run, configure: func(c *api.Config) { n.configureCensus(p, c) },
+		routes: []mux.Route{
+			{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: t},
+			{Pattern: "POST " + census.ListPath, Access: mux.Peer, Handler: http.HandlerFunc(t.ServeList)},
+		},
 		stop: func(deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(p.superseded, usageDeadline(deadline))
 			defer cancel()
-			table.Flush(ctx)
+			final := *self.Load()
+			final.Stopped, final.ResultsUntil, final.TranscriptsUntil = true, p.resultsUntil(ctx), p.transcriptsUntil.Load()
+			self.Store(&final)
+			t.Flush(ctx)
 			return nil
 		},
 	})
-	return table
+}
+
+// resultsUntil returns when the finished jobs that a stopping node has not copied to its peers expire, in Unix ms.
+func (p *parts) resultsUntil(ctx context.Context) int64 {
+	if p.handoff != nil && p.handoff.CopiedAll() {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	defer cancel()
+	var until atomic.Int64
+	until.Store(math.MaxInt64) // unless the store shows otherwise in time
+	if s, ok := p.local.(membership.FinishedJobStore); ok {
+		await(ctx, async(func() {
+			var last int64
+			for h, err := range s.Finished(ctx) {
+				if err != nil {
+					return
+				}
+				last = max(last, h.State.ExpiresAt)
+			}
+			until.Store(last)
+		}))
+	}
+	return until.Load()
+}
+
+func (n *Node) configureCensus(p *parts, c *api.Config) {
+	t, r := &p.census, p.replicator
+	asleep := func(region string) bool { return n.isAsleep(p, region) }
+	beforeNotFound(func(ctx context.Context, id job.ID) error { return t.CheckAbsent(ctx, id, asleep) })(c)
+	if r == nil {
+		return
+	}
+	c.TakeOver = func(ctx context.Context, node string) (int, error) {
+		moved, err := r.TakeOver(ctx, node)
+		if err == nil {
+			t.Record(census.Dead, t.Region, node)
+			t.Flush(ctx)
+		}
+		return moved, err
+	}
+	c.Unrestored = func() string {
+		if s := r.Status(); s.JobsToAdopt > s.UnreadableCopies && t.TakenOverWithin(adoptionTime) {
+			return t.ID
+		}
+		return r.Unrestored()
+	}
+}
+
+// isAsleep reports whether a region of the fleet has no address, although no drain has emptied it.
+func (n *Node) isAsleep(p *parts, region string) bool {
+	if p.regions == nil || region == "" || p.regionMoves.Retired(region) {
+		return false
+	}
+	for _, r := range p.regions.Status().Regions {
+		if r.Name == region {
+			return r.State == redirect.Asleep
+		}
+	}
+	return len(n.cfg.Regions.Static)+len(n.cfg.Regions.FlyRegions) == 0 // discovery then lists only the regions that have Machines
 }
 
 func (p *parts) inDrainedRegion() bool {

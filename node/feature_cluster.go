@@ -45,7 +45,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 		RouteOf:    batches.RouteOf, Draining: n.draining.Load, Full: p.full, MemoryLimit: n.MemoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: n.cfg.Proxy.DirectTimeout(), MaxBodyBytes: n.cfg.peerBodyBytes(), MaxIdleConns: n.idleConns(),
-		Dial: n.deps.Dial, LookupIP: n.followIP, Reach: p.reach,
+		Dial: n.deps.Dial, LookupIP: n.followIP, Reach: p.reach, Census: &p.census,
 		Logger: n.deps.Logger, Registerer: n.deps.Registry,
 		PassesOn:   func(ctx context.Context, q *job.Request) bool { return n.passesOn(ctx, p, q) },
 		NonHolders: func(key job.Key) func(string) bool { return p.keys.NonHolders(key) }, // p.keys is set below
@@ -77,7 +77,7 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 		close: p.cluster.Close,
 	})
 	n.addDriftMonitor(p)
-	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: p.cluster, Owned: p.ownedLimits, Logger: n.deps.Logger})
+	leases := lending.New(lending.Config{SelfID: c.SelfID, Limits: p.targets, Peers: membership.Lenders{Cluster: p.cluster}, Owned: p.ownedLimits, Logger: n.deps.Logger})
 	p.register(feature{
 		name: "leases", routes: []mux.Route{{Pattern: "POST " + lending.Path, Access: mux.Peer, Handler: leases}}, run: leases.Run,
 	})

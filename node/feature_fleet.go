@@ -27,12 +27,12 @@ func (n *Node) addFleet(p *parts, in *intake.Intake) error {
 		return err
 	}
 	startedAt := time.Now().UnixMilli()
-	table := n.addCensus(p)
+	n.addCensus(p)
 	service := &fleet.Service{
 		NodeID: n.cfg.memberID(), Members: p.members, Draining: n.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
 		Regions: p.regions, Reload: n.reloadAndReport, Compare: n.compareMembers,
-		Listing: &p.listing, Census: table,
-		Checks: func(ctx context.Context) diagnosis.Checks { return n.checks(ctx, p, table) },
+		Listing: &p.listing, Census: &p.census,
+		Checks: func(ctx context.Context) diagnosis.Checks { return n.checks(ctx, p) },
 		Load: func() fleet.Load {
 			load := fleet.Load{
 				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: in.Accepted(), Backlog: p.jobs.Stats().Backlog,

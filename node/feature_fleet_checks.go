@@ -12,17 +12,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 )
 
 // checks returns this node's part of GET /fleet/health.
-func (n *Node) checks(ctx context.Context, p *parts, table *census.Table) diagnosis.Checks {
-	self := table.Self()
+func (n *Node) checks(ctx context.Context, p *parts) diagnosis.Checks {
+	self := p.census.Self()
 	cutOff := slices.Concat(p.reach.CutOffAddresses(), p.regionReach.CutOffAddresses())
 	slices.Sort(cutOff)
 	c := diagnosis.Checks{
-		Version: version.String(), Region: self.Region, Jobs: self.Jobs, Drained: p.inDrainedRegion(), Census: table.Entries(),
+		Version: version.String(), Region: self.Region, Jobs: self.Jobs, Drained: p.inDrainedRegion(), Census: p.census.Entries(),
 		Valkey: n.checkValkey(ctx, p), CutOff: slices.Compact(cutOff), Setting: "AQUIFER_REGIONS",
 	}
 	if err := p.ready(); err != nil {

@@ -8,28 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
-
-// addDeparted keeps a cluster member from denying the jobs of the members that left before it started.
-func (n *Node) addDeparted(ctx context.Context, p *parts) (err error) {
-	if p.cluster == nil {
-		return nil
-	}
-	records, _ := p.local.(store.KeyValues)
-	if p.departed, err = departed.Load(ctx, n.cfg.memberID(), p.cluster, records); err != nil {
-		return fmt.Errorf("read the departed members: %w", err)
-	}
-	p.register(feature{
-		name: "departed members", run: p.departed.Run, configure: beforeNotFound(p.departed.CheckAbsent),
-		routes: []mux.Route{{Pattern: "POST " + departed.Path, Access: mux.Peer, Handler: p.departed}},
-	})
-	return nil
-}
 
 // addInheritance holds the store's jobs if they belong to a node with another ID.
 func (n *Node) addInheritance(ctx context.Context, p *parts) error {
@@ -42,11 +23,11 @@ func (n *Node) addInheritance(ctx context.Context, p *parts) error {
 	taker.Room = func(int64) error { return n.checkDraining() }
 	c := inheritance.Config{
 		Self: inheritance.Node{ID: n.cfg.memberID()}, Store: local, Cluster: p.cluster, Duplicates: p.duplicates, Copies: p.replicator,
-		Taker: &taker, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger,
+		Census: &p.census, Taker: &taker, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger,
 	}
 	if p.cluster != nil {
 		c.Self.Address, c.Announce = n.cfg.Cluster.self().Address, p.keys.Announce
-		c.NeedsPeer = n.cfg.Cluster.Provider != providerValkey && p.departed.ExpectsPeers()
+		c.NeedsPeer = n.cfg.Cluster.Provider != providerValkey && p.census.ExpectsPeers()
 	}
 	heir, err := inheritance.Open(ctx, c)
 	if err != nil {

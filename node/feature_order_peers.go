@@ -9,7 +9,7 @@ import (
 )
 
 // addOrderPeers extends order keys to the node's cluster and its copies in Valkey.
-func (p *parts) addOrderPeers(ctx context.Context) error {
+func (p *parts) addOrderPeers() error {
 	alone := p.keys == nil && p.replicator == nil
 	if p.order == nil || alone {
 		return nil
@@ -23,12 +23,7 @@ func (p *parts) addOrderPeers(ctx context.Context) error {
 		p.keys.Copies = p.replicator
 	}
 	p.register(feature{name: "order key lookup", stop: p.retireOrderKeys})
-	records, ok := p.local.(store.KeyValues)
-	if !ok {
-		return nil
-	}
-	p.register(feature{name: "member list", run: func(ctx context.Context) error { p.keys.SaveMembers(ctx, records); return nil }})
-	return p.keys.LoadMembers(ctx, records)
+	return nil
 }
 
 // retireOrderKeys lets the peers go on without this node, unless it keeps an ordered job or cannot read its store.

@@ -1,14 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/sessions"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -34,7 +34,7 @@ func (n *Node) newSessionService(p *parts, disk *pebblelog.Store) (*sessions.Ser
 		dial = p.regionClient.Dial
 	}
 	if p.cluster != nil {
-		c.Members, dial = sessionMembers{p.cluster, p.departed}, p.cluster.DialPeer
+		c.Members, dial = p.cluster, p.cluster.DialPeer
 	}
 	service := sessions.New(c)
 	if p.failover != nil {
@@ -68,18 +68,27 @@ func (n *Node) handOffTranscripts(work context.Context, service *sessions.Servic
 	}
 }
 
+// transcriptsUntil returns when the last transcript on a disk expires at the latest, in Unix ms. It returns 0 if there is none.
+func transcriptsUntil(ctx context.Context, disk *pebblelog.Store) int64 {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inventoryTimeout)
+	defer cancel()
+	for cursor := ""; ; {
+		page, next, err := disk.List(ctx, cursor, 1)
+		if len(page) > 0 || err != nil {
+			return time.Now().Add(cmp.Or(disk.TTL(), census.TTL)).UnixMilli()
+		}
+		if cursor = next; cursor == "" {
+			return 0
+		}
+	}
+}
+
 // transcriptRoom is sessions.Config.Disk. A tenth of the transcripts' share is kept for the node's live sessions.
 func transcriptRoom(gate *admit.Gate, disk *pebblelog.Store) (records, room bool) {
 	used, _ := disk.Usage()
 	share := gate.View().DBMaxBytes / 2
 	records = checkTranscriptDisk(gate, disk) == nil
 	return records, records && (share == 0 || used < share-share/10)
-}
-
-// sessionMembers implements sessions.Members.
-type sessionMembers struct {
-	*membership.Cluster
-	*departed.List
 }
 
 // sessionRegions implements sessions.Regions.

@@ -91,7 +91,8 @@ func (n *Node) addWebSockets(p *parts) error {
 			deadline, _ := ctx.Deadline()
 			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
 			if moves != nil {
-				return n.handOffTranscripts(ctx, moves, closed)
+				handed := n.handOffTranscripts(ctx, moves, closed)
+				return func() { handed(); p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk)) }
 			}
 			return func() { <-closed }
 		},

@@ -29,7 +29,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/failover"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
@@ -148,8 +148,8 @@ type parts struct {
 	keys         *keylookup.Service  // nil without a cluster
 	handoff      *membership.Handoff // nil without handoff
 	duplicates   *duplicates.Service // nil without a cluster
-	departed     *departed.List      // nil without a cluster
-	heir         *inheritance.Heir   // nil if the store cannot hold jobs
+	census       census.Table
+	heir         *inheritance.Heir // nil if the store cannot hold jobs
 	taker        *handoff.Taker
 	load         *load.Reporter
 	registration *registry.Registration // nil without a control plane
@@ -163,6 +163,9 @@ type parts struct {
 	keepsSites bool
 	// adapterEnded receives a value when the Run of an adapter has returned. It is nil without adapters.
 	adapterEnded chan struct{}
+
+	// transcriptsUntil is when the transcripts that a shutdown has left on the disk expire, in Unix ms.
+	transcriptsUntil atomic.Int64
 }
 
 // feature is how an optional component plugs into the node. Each enabled feature registers one, and every field may be nil.

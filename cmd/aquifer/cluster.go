@@ -17,6 +17,7 @@ type clusterCommand struct {
 	Members  membersCommand  `cmd:"" default:"withargs" help:"List the nodes of the cluster. This is the default subcommand."`
 	Owner    ownerCommand    `cmd:"" help:"Print the node that owns a tenant."`
 	Takeover takeoverCommand `cmd:"" help:"Move the jobs of a dead node or region to other nodes now."`
+	Forget   forgetCommand   `cmd:"" help:"Give up the jobs of a node that is gone for good."`
 }
 
 // membersCommand lists the cluster members as one node sees them.

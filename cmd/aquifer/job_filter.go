@@ -100,6 +100,10 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 // explainFilter is explain for a command with a filter.
 func (f nodeFlags) explainFilter(err error) error {
 	if skipped, ok := errors.AsType[*client.SkippedNodesError](err); ok {
+		if skipped.Away {
+			return fail(exitFailed, "%s\nStart that node or take it over, and run the command again. If its disk is gone: aquifer cluster forget NODE",
+				printable(skipped.Error()))
+		}
 		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --local.", printable(skipped.Error()))
 	}
 	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {

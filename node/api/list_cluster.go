@@ -36,10 +36,20 @@ type peerLister interface {
 	Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error
 }
 
+// absenceTracker is an optional interface of a Cluster.
+type absenceTracker interface {
+	PeerIDs() []string
+	// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
+	Away(ctx context.Context, present []string, results bool) []string
+	// Cleared reports whether a member that does not respond is known to have no job.
+	Cleared(id string) bool
+}
+
 // skippedNode is a node whose jobs a page lacks.
 type skippedNode struct {
 	NodeID string `json:"node_id"`
 	Error  string `json:"error"`
+	Away   bool   `json:"away,omitzero"`
 }
 
 // selectInCluster is selectJobs for the jobs of every node. It skips and reports a peer that fails, because one dead node must not
@@ -49,12 +59,13 @@ func (h *handler) selectInCluster(ctx context.Context, peers peerLister, f jobFi
 		return selection{}, err
 	}
 	ids := peers.PeerIDs()
+	away, cleared := h.absentMembers(ctx, ids, f)
 	pages := make([]selection, 1+len(ids))
 	var asking sync.WaitGroup
 	for i, id := range ids {
 		asking.Go(func() {
 			found, err := selectAtPeer(ctx, peers, id, f)
-			if err != nil {
+			if err != nil && !slices.Contains(cleared, id) {
 				found = selection{skipped: []skippedNode{{NodeID: id, Error: err.Error()}}}
 			}
 			pages[1+i] = found
@@ -62,8 +73,23 @@ func (h *handler) selectInCluster(ctx context.Context, peers peerLister, f jobFi
 	}
 	var err error
 	pages[0], err = h.selectLocal(ctx, f)
+	pages[0].skipped = append(pages[0].skipped, away...)
 	asking.Wait()
 	return mergePages(pages, f.query.Limit), err
+}
+
+// absentMembers returns the members that are away with jobs for a filter, and those of the listed ones that need not respond. A node
+// that has stopped with only results counts if the filter asks for finished jobs.
+func (h *handler) absentMembers(ctx context.Context, listed []string, f jobFilter) (away []skippedNode, cleared []string) {
+	t, ok := h.Cluster.(absenceTracker)
+	if !ok {
+		return nil, nil
+	}
+	finished := f.query.Webhook != job.WebhookPending && f.query.Status != job.Queued && (f.query.Status != "" || f.query.Webhook != "")
+	for _, id := range t.Away(ctx, listed, finished) {
+		away = append(away, skippedNode{NodeID: id, Error: "it is away, and may have jobs on its disk", Away: true})
+	}
+	return away, slices.DeleteFunc(slices.Clone(listed), func(id string) bool { return !t.Cleared(id) })
 }
 
 func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter) (found selection, err error) {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -75,7 +76,24 @@ func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) 
 		if status := h.serveMovedResult(w, r, err); status != 0 {
 			return status
 		}
+		if absent := h.absentWithResults(r); len(absent) > 0 {
+			return writeJSON(w, http.StatusNotFound, resultNotFound{asFault(err).Detail, absent})
+		}
 		err = cmp.Or(h.checkAbsent(r), err)
 	}
 	return h.fail(w, r, err)
+}
+
+// resultNotFound is the body of a 404 for a result that a node which is away may have.
+type resultNotFound struct {
+	Error       string   `json:"error"`
+	AbsentNodes []string `json:"absent_nodes"`
+}
+
+// absentWithResults returns the members that a lookup by idempotency key has not covered.
+func (h *handler) absentWithResults(r *http.Request) []string {
+	if t, ok := h.Cluster.(absenceTracker); ok && r.PathValue("id") == "" && !cluster.Forwarded(r.Context()) {
+		return t.Away(r.Context(), t.PeerIDs(), true)
+	}
+	return nil
 }

@@ -54,3 +54,20 @@ func (o *Owner) valid() bool { return o.ID != "" }
 func (c *Client) Owner(ctx context.Context, userID string) (Owner, error) {
 	return fetch[Owner](ctx, c, request{method: http.MethodGet, path: "/cluster/owner", query: url.Values{"user_id": {userID}}})
 }
+
+// ForgottenNode is the result of Client.ForgetNode.
+type ForgottenNode struct {
+	Node string `json:"node"`
+	// Jobs counts the unfinished jobs and pending webhooks that were given up, as of ReportedAt.
+	Jobs int `json:"jobs"`
+	// ReportedAt is the time of the node's last report in Unix ms, or 0 if there is none.
+	ReportedAt int64 `json:"reported_at"`
+}
+
+func (f *ForgottenNode) valid() bool { return f.Node != "" }
+
+// ForgetNode gives up what an absent node holds, so that lookups, filters and drains stop waiting for it. The error is of kind
+// fault.Conflict if that node is running or has jobs in Valkey, and of kind fault.NotFound if it is unknown.
+func (c *Client) ForgetNode(ctx context.Context, node string) (ForgottenNode, error) {
+	return fetch[ForgottenNode](ctx, c, request{method: http.MethodPost, path: "/cluster/forget/" + url.PathEscape(node)})
+}

@@ -70,6 +70,8 @@ func (q Query) params(routeScope string) url.Values {
 type SkippedNodesError struct {
 	// Nodes maps the ID of each such node to the reason.
 	Nodes map[string]string
+	// Away means that one of them has left its cluster, so that a retry fails too until that node returns or is cleared.
+	Away bool
 }
 
 // Error names the nodes and the reasons.
@@ -132,6 +134,7 @@ type page struct {
 	SkippedNodes []struct {
 		NodeID string `json:"node_id"`
 		Error  string `json:"error"`
+		Away   bool   `json:"away"`
 	} `json:"skipped_nodes"`
 }
 
@@ -144,7 +147,7 @@ func (p *page) valid() bool {
 func paginate[T any](ctx context.Context, c *Client, first request, items func(page) []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
-		q, skipped := first, make(map[string]string)
+		q, skipped, away := first, make(map[string]string), false
 		q.query = maps.Clone(q.query)
 		for more := true; more; {
 			p, err := fetch[page](ctx, c, q)
@@ -160,13 +163,13 @@ func paginate[T any](ctx context.Context, c *Client, first request, items func(p
 				}
 			}
 			for _, n := range p.SkippedNodes {
-				skipped[n.NodeID] = n.Error
+				skipped[n.NodeID], away = n.Error, away || n.Away
 			}
 			more = p.NextCursor != ""
 			q.query.Set("cursor", p.NextCursor)
 		}
 		if len(skipped) > 0 {
-			yield(none, &SkippedNodesError{Nodes: skipped})
+			yield(none, &SkippedNodesError{Nodes: skipped, Away: away})
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (s *Service) absentMembers(failed []string) []string {
 	if s.Peers == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Concat(failed, s.Peers.Vanished()), s.TakenOver)
+	return s.Peers.Unaccounted(failed)
 }
 
 func (s *Service) peer(id string) asker {

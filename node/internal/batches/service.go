@@ -31,8 +31,8 @@ type Routes interface {
 // Peers reaches the other members of the cluster.
 type Peers interface {
 	PeerIDs() []string
-	// Vanished returns the IDs of the former members that have crashed.
-	Vanished() []string
+	// Unaccounted returns the members that may have work: those of failed that are not cleared, and those that are away.
+	Unaccounted(failed []string) []string
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 }
 
@@ -60,8 +60,6 @@ type Config struct {
 	Withdraw func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	// Revoked reports whether a user has lost the last token since a time in Unix ms. It may be nil.
 	Revoked func(user string, since int64) bool
-	// TakenOver reports whether other nodes have all jobs of a member. It is required with Peers.
-	TakenOver func(member string) bool
 	// ClaimRoute records that this node runs a batch of a route. It is nil without a cluster.
 	ClaimRoute func(route string, createdAt time.Time)
 	// Leaving reports whether the batches of a route are about to move to another region. It may be nil.

@@ -21,8 +21,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -93,6 +93,7 @@ func (s *Service) Routes() []mux.Route {
 		{Pattern: "GET /fleet/health", Access: mux.API, Handler: http.HandlerFunc(s.serveHealth)},
 		{Pattern: "GET " + regionPath, Access: mux.Peer, Handler: http.HandlerFunc(region)},
 		{Pattern: "GET " + nodePath, Access: mux.Peer, Handler: http.HandlerFunc(node)},
+		{Pattern: "POST /cluster/forget/{node}", Access: mux.Admin, Handler: http.HandlerFunc(s.serveForget)},
 		{Pattern: "POST /fleet/reload", Access: mux.Admin, Handler: WithForce(s.serveReload)},
 		{Pattern: "POST " + regionReloadPath, Access: mux.Peer, Handler: WithForce(s.serveRegionReload)},
 	}

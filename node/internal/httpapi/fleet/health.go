@@ -11,8 +11,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -52,6 +52,7 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 		if s.Copies != nil && (!a.Leaving || a.Jobs > 0) {
 			a.Copies, a.TakenOver = s.Copies(ctx, a.Region, a.ID)
 		}
+		a.TakenOver = a.TakenOver || a.Has(census.TakenOver) && a.Jobs > 0
 		return a
 	})
 	httpjson.Write(w, http.StatusOK, diagnosis.Diagnose(survey))
@@ -95,7 +96,7 @@ func (s *Service) checkCluster(ctx context.Context) []checkedNode {
 	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
 	defer cancel()
 	members := append([]cluster.Member{{ID: s.NodeID}}, s.peers()...)
-	region := s.Census.Self().Region
+	region := s.Census.Region
 	for _, e := range s.Census.Entries() {
 		isMember := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == e.ID })
 		if e.Region == region && e.Address != "" && !e.Leaving && !isMember {

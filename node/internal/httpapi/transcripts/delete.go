@@ -63,7 +63,7 @@ func (rd *Reader) deleteEverywhere(ctx context.Context, key transcript.Key) (fou
 	for _, result := range results {
 		found = found || result.Found
 	}
-	return found, append(missed, rd.Peers.Vanished()...), nil
+	return found, rd.Peers.TranscriptHolders(missed), nil
 }
 
 func (rd *Reader) deleteForPeer(w http.ResponseWriter, r *http.Request) {

@@ -25,8 +25,8 @@ const callTimeout = 5 * time.Second
 // Peers reaches the other members of a cluster.
 type Peers interface {
 	PeerIDs() []string
-	// Vanished returns the IDs of former members that have crashed.
-	Vanished() []string
+	// TranscriptHolders returns the members that may have transcripts: those of failed that are not cleared, and those that are away.
+	TranscriptHolders(failed []string) []string
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 	SessionOwnerID(session string) string
 	// ToTranscriptHolder relays the first response of another member that is not a 404. It returns 0 if it wrote nothing.

@@ -22,7 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
@@ -49,14 +49,14 @@ type Config struct {
 	SharedKeys              bool // shared idempotency is on
 	Allowed                 Domains
 
-	Records  *Records
-	Router   *redirect.Router
-	Store    store.Store
-	Copies   *replication.Replicator // nil without replication
-	Cluster  *membership.Cluster     // nil without a cluster
-	Keys     *keylookup.Service      // likewise
-	Departed *departed.List          // likewise
-	Order    *ordering.Sequencer     // nil if the store has no order keys
+	Records *Records
+	Census  *census.Table
+	Router  *redirect.Router
+	Store   store.Store
+	Copies  *replication.Replicator // nil without replication
+	Cluster *membership.Cluster     // nil without a cluster
+	Keys    *keylookup.Service      // likewise
+	Order   *ordering.Sequencer     // nil if the store has no order keys
 
 	Taker     *handoff.Taker
 	Holds     *handoff.Holds

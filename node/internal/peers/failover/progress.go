@@ -3,6 +3,8 @@ package failover
 import (
 	"slices"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
 // progress is what a drain has left, on one node or in the region.
@@ -46,16 +48,12 @@ func (s *Service) regionProgress() progress {
 	return sumProgress(r, append(s.possibleHolders(reports), s.NodeID), reports)
 }
 
-// possibleHolders returns the other members, and the crashed ones whose jobs were not taken over.
+// possibleHolders returns the other members, present or away, that are not cleared.
 func (s *Service) possibleHolders(reports map[string]progress) []string {
-	if s.Cluster == nil {
-		return nil
-	}
-	ids := slices.Concat(s.Cluster.PeerIDs(), s.Departed.Holders())
-	slices.Sort(ids)
-	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool {
+	present := s.members().PeerIDs()
+	return slices.DeleteFunc(append(present, s.Census.Away(census.Work, present)...), func(id string) bool {
 		_, responds := reports[id]
-		return !responds && s.Copies != nil && s.Copies.TakenOver(id)
+		return !responds && s.Census.Cleared(id)
 	})
 }
 
@@ -77,7 +75,8 @@ func sumProgress(r record, nodes []string, reports map[string]progress) progress
 		case responds || time.Since(r.learnedAt) < spreadTime:
 			total.Starting++
 		default:
-			total.Problems = append(total.Problems, "node "+id+" may have jobs, and is down or runs an earlier release. Start or upgrade it")
+			total.Problems = append(total.Problems, "node "+id+" may have jobs, and is down or runs an earlier release. Start or upgrade it, "+
+				"or give them up with `aquifer cluster forget "+id+"`")
 		}
 	}
 	slices.Sort(total.Problems)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -133,6 +134,11 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 	}
 	s.locked(func() { s.waiting[t.region] = t.waiting })
 	s.Records.update(t.region, func(r *record) { r.Done = r.Taken && len(t.waiting) == 0 })
+	if len(t.waiting) == 0 {
+		for _, node := range nodes {
+			s.Census.Record(census.TakenOver, t.region, node.ID)
+		}
+	}
 	return group.EmptyOutbox(ctx)
 }
 

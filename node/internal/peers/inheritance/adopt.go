@@ -28,6 +28,7 @@ func (h *Heir) releaseAll(adopt bool) http.HandlerFunc {
 		h.sem <- struct{}{}
 		defer func() { <-h.sem }()
 		jobs := h.Held()
+		h.isCopy.CompareAndSwap(false, !adopt)
 		for _, n := range h.identity.Former {
 			if err := h.release(r.Context(), n, adopt); err != nil {
 				w.Header().Set("Retry-After", "1")

@@ -2,7 +2,6 @@ package inheritance
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/departed"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -24,7 +23,6 @@ import (
 
 const (
 	retryInterval = 500 * time.Millisecond
-	probeTimeout  = 2 * time.Second
 	joinTimeout   = 5 * time.Second
 )
 
@@ -37,8 +35,9 @@ var (
 
 // Config configures an Heir.
 type Config struct {
-	Self  Node
-	Store Store
+	Self   Node
+	Store  Store
+	Census *census.Table
 	// Cluster, Announce and Duplicates are nil without a cluster, and Copies without replication.
 	Cluster    *membership.Cluster
 	Announce   func(ctx context.Context, jobs []store.Handed)
@@ -57,6 +56,7 @@ type Heir struct {
 	Config
 	former   []Node // as of Open
 	held     atomic.Int64
+	isCopy   atomic.Bool                  // a former node was seen running, or an operator has dropped the jobs
 	reserved atomic.Pointer[reservations] // nil if there are none
 	warning  ratelog.Limiter
 
@@ -65,9 +65,6 @@ type Heir struct {
 	unsaved  bool // the store lacks identity
 }
 
-// Former returns the nodes that had the store before this one.
-func (h *Heir) Former() []Node { return h.former }
-
 // Held returns the number of held jobs and webhooks.
 func (h *Heir) Held() int { return int(h.held.Load()) }
 
@@ -75,10 +72,24 @@ func (h *Heir) Held() int { return int(h.held.Load()) }
 func (h *Heir) Run(ctx context.Context) error {
 	for range ctxtime.Rounds(ctx, retryInterval) {
 		if h.review(ctx) {
+			h.clearFormer(ctx)
 			break
 		}
 	}
 	return nil
+}
+
+// clearFormer records that this node has all that the store's former nodes had. A copy of a store proves nothing about the original.
+func (h *Heir) clearFormer(ctx context.Context) {
+	for _, n := range h.former {
+		if h.Cluster != nil {
+			h.Census.Await(ctx)
+		}
+		if e, _ := h.Census.Find(n.ID); !h.isCopy.Load() && !n.Cloned && n.ID != h.Self.ID && !h.responds(ctx, n) && ctx.Err() == nil {
+			h.Census.Record(census.Released, e.Region, e.ID)
+			h.Census.Flush(ctx)
+		}
+	}
 }
 
 // review makes one try, and reports whether nothing is left to do.
@@ -98,7 +109,9 @@ func (h *Heir) review(ctx context.Context) (done bool) {
 		if err == nil {
 			continue
 		}
-		n.Cloned = errors.Is(err, errCloned)
+		if n.Cloned = errors.Is(err, errCloned); n.Cloned {
+			h.isCopy.Store(true)
+		}
 		h.identity.Former = append(h.identity.Former, n)
 		if _, due := h.warning.Allow(time.Minute); due {
 			h.Logger.Warn("holding the jobs of the store's former node; send this node POST /cluster/held/adopt to run them, "+
@@ -165,14 +178,8 @@ func (h *Heir) responds(ctx context.Context, n Node) bool {
 	if n.Address == "" || n.Address == h.Self.Address {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	body, err := h.Cluster.PostTo(ctx, cluster.Member{ID: n.ID, Address: n.Address}, departed.Path, nil)
-	if err != nil {
-		return errors.Is(err, errors.ErrUnsupported) // it has been rolled back to an earlier release
-	}
-	var report departed.Report
-	return json.Unmarshal(body, &report) == nil && report.Node == n.ID
+	responds, _ := h.Census.Probe(ctx, n.ID, n.Address)
+	return responds
 }
 
 // CheckAbsent returns a fault if a job is held.

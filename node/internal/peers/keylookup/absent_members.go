@@ -5,24 +5,17 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // The lookup of an idempotency key skips a member that is down. That of an order key must wait for it, even after it has dropped out
 // of the member list, because it may be restarting with earlier jobs.
 
-const (
-	// formerTTL is how long a former member is remembered, for the nodes that have missed its departure.
-	formerTTL = 10 * time.Minute
-	// membersKey is the key of the stored pair that lists the members to wait for after a restart.
-	membersKey = "members"
-)
+// formerTTL is how long the summary of a former member is kept, for the nodes that have missed its departure.
+const formerTTL = 10 * time.Minute
 
 // Copies is the node's replication. *replication.Replicator implements it.
 type Copies interface {
@@ -80,7 +73,7 @@ func (s *Service) givenUp(p *peer) bool {
 	at := p.presence()
 	mayReplicate := s.Copies != nil && (at.process.Replicates || !at.seen)
 	switch {
-	case at.retired:
+	case at.retired, at.health >= silent && s.Released != nil && s.Released(p.id):
 		return true
 	case at.health < silent, mayReplicate && s.Copies.Lists(p.id):
 		return false
@@ -111,12 +104,14 @@ func (s *Service) find(id string) *peer {
 	return cmp.Or(s.list.byID[id], s.former[id])
 }
 
-// remember adds an unknown member to the former ones.
-func (s *Service) remember(id string) {
+// Await makes order keys wait for members, unless those are known already.
+func (s *Service) Await(ids ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id != s.SelfID && cmp.Or(s.list.byID[id], s.former[id]) == nil {
-		s.addFormer(newPeer(id))
+	for _, id := range ids {
+		if id != s.SelfID && cmp.Or(s.list.byID[id], s.former[id]) == nil {
+			s.addFormer(newPeer(id))
+		}
 	}
 }
 
@@ -138,29 +133,13 @@ func (s *Service) Retire(ctx context.Context) {
 	sending.Wait()
 }
 
-// LoadMembers restores the members that the previous process knew. When a whole cluster restarts, its first node has no other source.
-func (s *Service) LoadMembers(ctx context.Context, from store.KeyValues) error {
-	pairs, err := from.ReadPairs(ctx, []byte(membersKey), []byte(membersKey+"\x00"), 1)
-	for _, pair := range pairs {
-		for id := range strings.FieldsSeq(string(pair.Value)) {
-			s.remember(id)
-		}
+// Awaited returns this node and the members that order keys wait for. The next process passes them to Await, because the first node of
+// a restarting cluster has no other source.
+func (s *Service) Awaited() []string {
+	ids := []string{s.SelfID}
+	for _, p := range slices.DeleteFunc(s.known(), s.givenUp) {
+		ids = append(ids, p.id)
 	}
-	return err
-}
-
-// SaveMembers keeps the list for LoadMembers up to date until ctx ends.
-func (s *Service) SaveMembers(ctx context.Context, to store.KeyValues) {
-	var saved string
-	for range ctxtime.Rounds(ctx, retryInterval) {
-		ids := []string{s.SelfID}
-		for _, p := range slices.DeleteFunc(s.known(), s.givenUp) {
-			ids = append(ids, p.id)
-		}
-		slices.Sort(ids)
-		list := strings.Join(ids, " ")
-		if list != saved && to.WritePairs(ctx, []store.Pair{{Key: []byte(membersKey), Value: []byte(list)}}) == nil {
-			saved = list
-		}
-	}
+	slices.Sort(ids)
+	return ids
 }

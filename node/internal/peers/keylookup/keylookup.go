@@ -60,6 +60,8 @@ type Config struct {
 		HoldsKey(job.Key) bool
 		HoldsOrder(job.OrderHash) bool
 	}
+	// Released is census.Table.Released. It may be nil, and may be set until Run.
+	Released func(id string) bool
 	// HasValkey means that Valkey can check the idempotency keys of a silent peer.
 	HasValkey bool
 	// Draining reports whether the node is shutting down.

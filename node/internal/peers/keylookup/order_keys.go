@@ -83,7 +83,7 @@ func (s *Service) missingHolder(t tenant, got round) string {
 		for id, holds := range r.CanHold {
 			reported[id] = reported[id] || holds
 			if holds {
-				s.remember(id)
+				s.Await(id)
 			}
 		}
 	}

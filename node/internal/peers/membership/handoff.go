@@ -4,7 +4,9 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -35,8 +37,8 @@ type HandoffConfig struct {
 	Announce func(ctx context.Context, jobs []store.Handed)
 }
 
-// finishedJobStore is a store that can export and import finished jobs. With other stores, only unfinished work is handed off.
-type finishedJobStore interface {
+// FinishedJobStore is a store that can export and import finished jobs. With other stores, only unfinished work is handed off.
+type FinishedJobStore interface {
 	Finished(ctx context.Context) iter.Seq2[store.Handed, error]
 	handoff.Importer
 }
@@ -53,6 +55,10 @@ type Handoff struct {
 	resumed    chan struct{} // closed when Resume has returned
 	// copiedBefore is a time in Unix ms before which no job has ended that Drain has not copied. The caller of Drain owns it.
 	copiedBefore int64
+	// toCopy counts the finished jobs that the current Drain must copy, once it has read all. missed is set if a Drain has left some.
+	toCopy    int
+	missed    bool
+	copiedAll atomic.Bool
 }
 
 // NewHandoff returns the Handoff of a cluster member.
@@ -70,7 +76,7 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	}
 	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
 	h.moves, h.doubts = moves{cfg.Scheduler, cfg.Store, peers, cfg.Mover}, make(chan struct{}, 1)
-	if s, ok := cfg.Store.(finishedJobStore); ok {
+	if s, ok := cfg.Store.(FinishedJobStore); ok {
 		send.Finished, receive.Copies = h.uncopied(s), announcingImporter{s, cfg.Announce}
 	}
 	var err error
@@ -145,7 +151,11 @@ func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func
 	<-h.resumed
 	h.sender.Abort = abort
 	began := time.Now()
+	h.toCopy = math.MaxInt
+	h.copiedAll.Store(false)
 	report, err := h.sender.Drain(ctx, settled)
+	h.missed = h.missed || report.Copied < h.toCopy
+	h.copiedAll.Store(!h.missed)
 	if err != nil {
 		h.logger.Error("handoff failed", "error", err)
 	} else if ctx.Err() == nil {
@@ -155,19 +165,26 @@ func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func
 		"finished_copied", report.Copied, "took", time.Since(began).String())
 }
 
+// CopiedAll reports whether Drain has copied all finished jobs to peers.
+func (h *Handoff) CopiedAll() bool { return h.copiedAll.Load() }
+
 // storeDelay is how long after its end a job may reach the store. The parts of a slow upload take the longest.
 const storeDelay = time.Minute
 
 // uncopied returns the iterator over the finished jobs that no earlier Drain has copied.
-func (h *Handoff) uncopied(s finishedJobStore) func(context.Context) iter.Seq2[store.Handed, error] {
+func (h *Handoff) uncopied(s FinishedJobStore) func(context.Context) iter.Seq2[store.Handed, error] {
 	return func(ctx context.Context) iter.Seq2[store.Handed, error] {
 		return func(yield func(store.Handed, error) bool) {
+			count := 0
 			for finished, err := range s.Finished(ctx) {
-				copied := err == nil && finished.State.EndedAt < h.copiedBefore
-				if !copied && !yield(finished, err) {
+				if err == nil && finished.State.EndedAt < h.copiedBefore {
+					continue
+				}
+				if count++; !yield(finished, err) {
 					return
 				}
 			}
+			h.toCopy = count
 		}
 	}
 }

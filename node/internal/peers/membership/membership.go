@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
@@ -53,6 +54,8 @@ type Config struct {
 	MaxBodyBytes int64
 	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
 	NonHolders func(job.Key) func(id string) bool
+	// Census says which absent members may hold work or use a share of the limits.
+	Census *census.Table
 	// RouteOwners chooses the owners of routes.
 	RouteOwners *routeowner.Table
 	// Reach finds the targets to which only peers can connect. It is nil without handoff.
@@ -113,7 +116,7 @@ func New(cfg Config) (*Cluster, error) {
 		View: c.source.view, Placement: placement{c}, PruneTTL: cfg.PruneTTL, Sealed: c.signer.Enforced(),
 	})
 	c.sharers = cluster.NewSharers(cluster.SharersConfig{
-		Owners: c.owners, Learning: c.source.propagation, Assumed: c, Registerer: cfg.Registerer,
+		Owners: c.owners, Learning: c.source.propagation, Assumed: c, Evidence: cfg.Census, Registerer: cfg.Registerer,
 	})
 	maxWaiting, maxWaitingBytes := waitingLimits(cfg.MemoryLimit)
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"io"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 )
@@ -10,8 +11,10 @@ import (
 // PeerIDs returns the IDs of the other members.
 func (c *Cluster) PeerIDs() []string { return c.forwarder.PeerIDs() }
 
-// Vanished returns the IDs of the former members that have crashed.
-func (c *Cluster) Vanished() []string { return c.forwarder.Vanished() }
+// Vanished returns the IDs of the former members that have dropped out unannounced, and may be running.
+func (c *Cluster) Vanished() []string {
+	return slices.DeleteFunc(c.forwarder.Vanished(), c.cfg.Census.Dead)
+}
 
 // Get sends a signed GET to one member, and returns the result of read for the response.
 func (c *Cluster) Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error {

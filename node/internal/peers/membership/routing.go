@@ -76,6 +76,7 @@ func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request
 // the node that accepted the job but not the tenant, so that node is tried first and there is no routing key.
 func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) int {
 	call := cluster.Call{Header: cluster.Carried(r.Header), Since: id.Time()}
+	call.Skip = func(member string) bool { return c.cfg.Census.Lacks(member, id) }
 	switch path.Base(r.URL.Path) {
 	case "cancel":
 		call.Feature = "cancellation"

@@ -3,6 +3,8 @@ package diagnosis
 import (
 	"fmt"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
 // recentCrash is how long the crash of a former member is a fault although no job waits for it. It may have been replaced since.
@@ -19,12 +21,18 @@ func (a Absent) onDisk() int {
 }
 
 // holdsJobs reports whether jobs may be waiting for the node.
-func (a Absent) holdsJobs() bool { return a.Copies+a.onDisk() > 0 || a.At == 0 && !a.TakenOver }
+func (a Absent) holdsJobs() bool {
+	return a.Copies+a.onDisk() > 0 || a.At == 0 && !a.TakenOver && a.MayHold(census.Work)
+}
 
 // checkAbsent reports a node that is missing from a region in which others respond.
 func (d *diagnosis) checkAbsent(a Absent) {
 	jobs := describeJobs([]Absent{a}, a.ID)
-	if a.Listed {
+	var forget string
+	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
+		forget = " Filters and drains fail without it. If its disk is gone, run `aquifer cluster forget " + a.ID + "`."
+	}
+	if jobs += forget; a.Listed {
 		jobs += " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
 	}
 	switch {
@@ -32,13 +40,17 @@ func (d *diagnosis) checkAbsent(a Absent) {
 		d.Faultf("Node %s rejects its peers (%s). %s", a.ID, a.Rejection, signatureAdvice)
 	case a.Leaving && a.holdsJobs():
 		d.Faultf("Node %s was stopped before its work was done. %s", a.ID, jobs)
+	case a.Has(census.Released) && a.Listed:
+		d.Noticef("Node %s was replaced or forgotten. Its cluster still lists it as a member.", a.ID)
 	case a.Leaving && a.Listed:
 		d.Noticef("Node %s was stopped, and left no jobs. Its cluster still lists it as a member.", a.ID)
+	case a.Leaving && forget != "":
+		d.Noticef("Node %s has not reported the end of its stop.%s", a.ID, forget)
 	case a.Leaving:
 	case a.Listed || a.holdsJobs() || a.Age(d.Now) < recentCrash:
 		d.Faultf("Node %s is down: it does not respond%s. %s", a.ID, d.lastSeen(a), jobs)
 	default:
-		d.Noticef("Node %s has dropped out of its cluster%s. No job waits for it.", a.ID, d.lastSeen(a))
+		d.Noticef("Node %s has dropped out of its cluster%s. No job is known to wait for it.%s", a.ID, d.lastSeen(a), forget)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 

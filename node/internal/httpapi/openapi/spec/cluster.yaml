@@ -37,6 +37,26 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
         default: {$ref: "#/components/responses/Error"}
+  /cluster/forget/{node}:
+    post:
+      operationId: forgetNode
+      tags: [node]
+      summary: Give up what an absent node holds
+      description: Responds with 409 if the node is running, or has jobs in Valkey.
+      security:
+        - bearerToken: [admin]
+        - headerToken: [admin]
+      parameters:
+        - {name: node, in: path, required: true, schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: Lookups, filters and drains no longer wait for the node.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/ForgottenNode"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        default: {$ref: "#/components/responses/Error"}
   /regions/{region}/drain:
     get:
       operationId: getRegionDrain
@@ -188,6 +208,13 @@ components:
         done: {type: boolean, description: Nothing is left.}
         blocked: {type: boolean, description: The rest cannot move.}
         obstacles: {type: array, items: {type: string}, description: Why jobs cannot move and what to do.}
+    ForgottenNode:
+      type: object
+      required: [node, jobs, reported_at]
+      properties:
+        node: {type: string}
+        jobs: {type: integer, description: "The unfinished jobs and pending webhooks that were given up, as of `reported_at`."}
+        reported_at: {type: integer, format: int64, description: "The time of the node's last report in Unix ms, or 0 if there is none."}
     Takeover:
       type: object
       required: [node, jobs]

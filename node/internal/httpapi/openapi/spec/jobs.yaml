@@ -207,13 +207,14 @@ components:
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
     SkippedNodes:
       type: array
-      description: The nodes whose jobs the page lacks, because they did not respond or do not support the filter.
+      description: The nodes whose jobs the page lacks, because they are away, did not respond or do not support the filter.
       items:
         type: object
         required: [node_id, error]
         properties:
           node_id: {type: string}
           error: {type: string}
+          away: {type: boolean, description: "The node has left its cluster, and may have jobs on its disk."}
     Job:
       type: object
       description: A job. Lists omit `headers`, `webhook_headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `webhook_url` and the headers are redacted.

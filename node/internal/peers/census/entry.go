@@ -1,0 +1,127 @@
+package census
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// Data is a kind of data that a node may hold.
+type Data int
+
+// The kinds of data.
+const (
+	Work Data = iota // unfinished jobs and pending webhooks
+	Jobs             // those, and finished jobs
+	Transcripts
+)
+
+// Evidence is a set of facts about a node that does not respond. Its values are stored and sent to peers.
+type Evidence uint8
+
+// The kinds of evidence.
+const (
+	TakenOver Evidence = 1 << iota // other nodes have all of its copies
+	Released                       // another node has inherited its store, or an operator has given that up
+	Dead                           // it is not merely cut off, so it uses no share of a limit
+)
+
+// Entry is a node's latest report, and what other nodes have found since. Times are in Unix ms.
+type Entry struct {
+	ID      string `json:"id"`
+	Region  string `json:"region,omitempty"`
+	Address string `json:"address,omitempty"` // within its cluster
+	At      int64  `json:"at"`                // on its clock; 0 if there is no report
+	// Jobs counts its unfinished jobs and pending webhooks, and Uncopied those without a copy in Valkey.
+	Jobs     int `json:"jobs"`
+	Uncopied int `json:"uncopied"`
+	// Leaving means that it was shutting down, or that a drain had emptied it.
+	Leaving bool `json:"leaving,omitempty"`
+
+	// v0.9.0 lacks the fields from here on, and drops them from the entries that it passes on.
+
+	StartedAt    int64 `json:"started_at,omitempty"`
+	Unreplicated bool  `json:"unreplicated,omitempty"`
+	// Stopped marks the final report of a process. Only that says when the results and transcripts that no other node has expire.
+	Stopped          bool  `json:"stopped,omitempty"`
+	ResultsUntil     int64 `json:"results_until,omitempty"`
+	TranscriptsUntil int64 `json:"transcripts_until,omitempty"`
+
+	// LeftAt is when a member list first lacked the node after this report.
+	LeftAt     int64    `json:"left_at,omitempty"`
+	Evidence   Evidence `json:"evidence,omitempty"`
+	EvidenceAt int64    `json:"evidence_at,omitempty"`
+}
+
+// Has reports whether there is any of the given evidence.
+func (e Entry) Has(evidence Evidence) bool { return e.Evidence&evidence != 0 }
+
+// MayHold reports whether the node may have data that no other node has.
+func (e Entry) MayHold(data Data) bool {
+	final := e.Stopped || e.Leaving && e.StartedAt == 0 // v0.9.0 does not mark its final report
+	switch {
+	case data == Transcripts:
+		return !final || time.Now().UnixMilli() < e.TranscriptsUntil
+	case e.Has(TakenOver) && e.Uncopied == 0 && !e.Unreplicated:
+		return false
+	}
+	return !final || e.Jobs > 0 || data == Jobs && time.Now().UnixMilli() < e.ResultsUntil
+}
+
+// mayHave reports whether an absent node may have a job. Any job from before its departure may have moved to it.
+func (e Entry) mayHave(id job.ID) bool {
+	created, accepted := id.Time().UnixMilli(), job.TagOf(e.ID) == id.NodeTag()
+	if !e.MayHold(Jobs) {
+		return accepted && created > e.version() && !e.Has(Dead) // it has run since its report
+	}
+	return accepted || e.LeftAt == 0 || created < max(e.LeftAt, e.At+fullInterval.Milliseconds())
+}
+
+func (e Entry) version() int64 { return max(e.At, e.StartedAt) }
+
+// with returns the entry with evidence that was valid at a time.
+func (e Entry) with(evidence Evidence, at time.Time) Entry {
+	if evidence&Released != 0 { // a final report in the node's name, which v0.9.0 accepts too
+		e = Entry{ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true, Evidence: e.Evidence}
+	}
+	e.Evidence, e.EvidenceAt = e.Evidence|evidence, max(at.UnixMilli(), e.version())
+	return e
+}
+
+// merge combines two entries of a node. The later report counts, and voids the evidence from before it.
+func merge(a, b Entry) Entry {
+	if cmp.Or(cmp.Compare(a.version(), b.version()), cmp.Compare(a.StartedAt, b.StartedAt), cmp.Compare(a.At, b.At)) < 0 {
+		a, b = b, a
+	}
+	if a.version() == b.version() {
+		a.LeftAt = max(a.LeftAt, b.LeftAt)
+	}
+	if b.EvidenceAt >= a.version() {
+		a.Evidence, a.EvidenceAt = a.Evidence|b.Evidence, max(a.EvidenceAt, b.EvidenceAt)
+	}
+	return a
+}
+
+// Age returns the time since the entry was made.
+func (e Entry) Age(now time.Time) time.Duration { return max(now.Sub(time.UnixMilli(e.At)), 0) }
+
+// Fresh reports whether the node may still be running. An entry needs two exchanges to reach all nodes of another region.
+func (e Entry) Fresh(now time.Time) bool { return e.Age(now) < 3*fullInterval }
+
+// Latest returns the latest entry of each node, ordered by ID. It reorders its argument.
+func Latest(entries []Entry) []Entry {
+	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(b.At, a.At)) })
+	return slices.CompactFunc(entries, func(a, b Entry) bool { return a.ID == b.ID })
+}
+
+// LastOf returns the latest entry of a region's nodes.
+func LastOf(entries []Entry, region string) (last Entry, ok bool) {
+	for _, e := range entries {
+		if e.Region == region && e.At >= last.At {
+			last, ok = e, true
+		}
+	}
+	return last, ok
+}

@@ -1,0 +1,87 @@
+package census
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// Await returns once the node has asked the other members for their tables, or ctx has ended.
+func (t *Table) Await(ctx context.Context) {
+	select {
+	case <-t.learned:
+	case <-ctx.Done():
+	}
+}
+
+// Away returns the members that may hold data, other than the present ones.
+func (t *Table) Away(data Data, present []string) (ids []string) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, e := range t.entries {
+		if t.Cluster != nil && e.Region == t.Region && e.ID != t.ID && e.MayHold(data) && !t.among(present, e) {
+			ids = append(ids, e.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Cleared reports whether a listed member that does not respond holds no job. Its final report is not enough, because it may have
+// restarted behind a partition.
+func (t *Table) Cleared(id string) bool {
+	e := t.member(id)
+	return e.Has(TakenOver|Released) && !e.MayHold(Jobs)
+}
+
+// Released reports whether a member's store was inherited or given up.
+func (t *Table) Released(id string) bool { return t.member(id).Has(Released) }
+
+// Dead reports whether a member has given up its share of the limits.
+func (t *Table) Dead(id string) bool { return id != t.ID && t.member(id).Has(Dead) }
+
+// Lacks reports whether the lookup of a job can do without a present or former member.
+func (t *Table) Lacks(member string, id job.ID) bool {
+	e := t.member(member)
+	return !e.MayHold(Jobs) && !e.mayHave(id) && (e.Has(Dead) || !t.among(t.Members.PeerIDs(), e))
+}
+
+// TakenOverWithin reports whether the takeover of any node has finished within d.
+func (t *Table) TakenOverWithin(d time.Duration) bool {
+	return slices.ContainsFunc(t.others(), func(e Entry) bool { return e.Has(TakenOver) && time.Since(time.UnixMilli(e.EvidenceAt)) < d })
+}
+
+// ExpectsPeers reports whether another member may be running.
+func (t *Table) ExpectsPeers() bool {
+	return slices.ContainsFunc(t.members(), func(e Entry) bool { return !e.Leaving })
+}
+
+// Departures returns when the former members that may have transcripts have left. v0.9.0 does not report its transcripts.
+func (t *Table) Departures() map[string]time.Time {
+	present, left := t.Members.PeerIDs(), make(map[string]time.Time)
+	for _, e := range t.members() {
+		if !t.among(present, e) && (!e.Stopped || e.MayHold(Transcripts)) {
+			left[e.ID] = time.UnixMilli(cmp.Or(e.LeftAt, time.Now().UnixMilli()))
+		}
+	}
+	return left
+}
+
+// CheckAbsent returns a fault if a former member, or a node of a region that is asleep, may have a job.
+func (t *Table) CheckAbsent(ctx context.Context, id job.ID, asleep func(region string) bool) error {
+	t.Await(ctx)
+	present := t.Members.PeerIDs()
+	alone := len(present) == 0 && id.NodeTag() != job.TagOf(t.ID)
+	for _, e := range t.others() {
+		former := t.Cluster != nil && e.Region == t.Region && !t.among(present, e)
+		cutOff := former && alone && !e.Leaving && e.MayHold(Jobs) // this node may be, from members that it has never seen
+		if cutOff || e.mayHave(id) && (former || e.Region != t.Region && asleep(e.Region)) {
+			return &fault.Error{Kind: fault.Unavailable, Detail: "node " + e.ID + " may have job " + id.String() + ", and is away", RetryAfter: time.Second}
+		}
+	}
+	return nil
+}

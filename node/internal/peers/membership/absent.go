@@ -1,0 +1,39 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+)
+
+// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
+func (c *Cluster) Away(ctx context.Context, present []string, results bool) []string {
+	if c.cfg.Census.Await(ctx); results {
+		return c.cfg.Census.Away(census.Jobs, present)
+	}
+	return c.cfg.Census.Away(census.Work, present)
+}
+
+// Cleared is census.Table.Cleared.
+func (c *Cluster) Cleared(id string) bool { return c.cfg.Census.Cleared(id) }
+
+// Unaccounted implements batches.Peers.
+func (c *Cluster) Unaccounted(failed []string) []string {
+	return append(slices.DeleteFunc(failed, c.Cleared), c.cfg.Census.Away(census.Work, c.PeerIDs())...)
+}
+
+// TranscriptHolders implements transcripts.Peers.
+func (c *Cluster) TranscriptHolders(failed []string) []string {
+	return append(slices.DeleteFunc(failed, c.cfg.Census.Released), c.cfg.Census.Away(census.Transcripts, c.PeerIDs())...)
+}
+
+// Departures implements sessions.Members.
+func (c *Cluster) Departures() map[string]time.Time { return c.cfg.Census.Departures() }
+
+// Lenders is a Cluster without the members that have given up their shares.
+type Lenders struct{ *Cluster }
+
+// PeerIDs implements lending.Peers.
+func (l Lenders) PeerIDs() []string { return slices.DeleteFunc(l.Cluster.PeerIDs(), l.cfg.Census.Dead) }
