@@ -102,3 +102,22 @@ func TestClusterScripts(t *testing.T) {
 	}
 	testscript.Run(t, p)
 }
+
+func TestClusterForgetSaysWhatIsGivenUp(t *testing.T) {
+	got := against(t, answer(200, `{"node":"b","jobs":5,"reported_at":1764490000123}`), "", "cluster", "forget", "b")
+	if got.code != exitDone || !strings.Contains(got.stdout, "5 unfinished jobs") {
+		t.Errorf("%+v", got)
+	}
+	if got := against(t, answer(409, `{"error":"it is running"}`), "", "cluster", "forget", "b"); got.code != exitFailed {
+		t.Errorf("a running node: %+v", got)
+	}
+}
+
+func TestClusterFilterFailsWithoutANode(t *testing.T) {
+	for away, want := range map[string]exitCode{"true": exitFailed, "false": exitTryLater} {
+		h := answer(200, `{"cancelled":["j"],"skipped_nodes":[{"node_id":"b","error":"e","away":`+away+`}]}`)
+		if got := against(t, h, "", "job", "cancel", "--all"); got.code != want || got.stdout != "j\n" || !strings.Contains(got.stderr, "node b") {
+			t.Errorf("away is %s: %+v", away, got)
+		}
+	}
+}

@@ -91,7 +91,7 @@ func TestEntriesMergeInEitherOrder(t *testing.T) {
 }
 
 func TestSleepingRegionMayHaveAJobUnlessItStoppedEmpty(t *testing.T) {
-	id := job.IDs{Tag: job.TagOf("b"), Rand: rand.Reader}.New(time.Now())
+	id, _ := job.IDs{Tag: job.TagOf("b"), Rand: rand.Reader}.New(time.Now())
 	for _, stopped := range []bool{false, true} {
 		stored := make(records)
 		load(t, stored, Entry{ID: "b", Region: "ams", At: time.Now().UnixMilli(), StartedAt: 1, Leaving: stopped, Stopped: stopped}).save(t.Context())

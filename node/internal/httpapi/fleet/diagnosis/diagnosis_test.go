@@ -83,7 +83,7 @@ func TestAbsentNode(t *testing.T) {
 		node Absent
 		want string
 	}{
-		{time.Hour, Absent{Entry: uncopied}, "Node ams-2 is down.*1h0m0s ago. It held 7 jobs without a copy[^`\n]*"},
+		{time.Hour, Absent{Entry: uncopied}, "Node ams-2 is down.*1h0m0s ago. It held 7 jobs without a copy[^`\n]*`aquifer cluster forget ams-2`."},
 		{time.Hour, Absent{Entry: copied, Copies: 6}, "Node .*6 jobs, with copies.*`aquifer cluster takeover ams-2`.*"},
 		{time.Hour, Absent{Entry: copied}, "Node .*7 jobs, whose copies this node cannot find.*"},
 		{time.Hour, Absent{Entry: census.Entry{Jobs: 7, Uncopied: 1}, TakenOver: true}, "Node .*1 job without a copy.*"},

@@ -102,3 +102,4 @@ components:
         region: {type: string, description: The region that did not respond.}
         owner_id: {type: string, description: The cluster node that did not respond.}
         tried_owner_ids: {type: array, items: {type: string}}
+        absent_nodes: {type: array, items: {type: string}, description: "The members that are away, and may have the result."}

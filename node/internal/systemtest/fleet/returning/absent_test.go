@@ -79,6 +79,7 @@ func TestAbsentMemberIsForgottenUntilItReturns(t *testing.T) {
 			w.wantResponse(w.b, "POST /cluster/forget/a", 409, "is running")
 			w.wantResponse(w.b, "POST /cluster/forget/b", 409, "is running")
 			w.wantResponse(w.b, "POST /cluster/forget/z", 404, `got \"z\"`)
+			time.Sleep(10 * time.Second) // until the nodes have counted each other
 			for range 2 {
 				w.wantSharers(w.b, 2)
 				w.a.Kill(nodetest.ProcessDeath)
