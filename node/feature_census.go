@@ -39,8 +39,8 @@ func (n *Node) loadCensus(ctx context.Context, p *parts) error {
 	if p.cluster != nil {
 		t.Cluster = p.cluster
 	}
-	if p.replicator != nil {
-		t.TakenOver = p.replicator.TakenOver
+	if r := p.replicator; r != nil {
+		t.TakenOver = func(e census.Entry) bool { return r.TakenOver(e.ID) && !r.LostSince(e.At) }
 	}
 	awaited, err := t.Load(ctx)
 	if err != nil {

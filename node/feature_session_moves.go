@@ -53,11 +53,12 @@ func (n *Node) addSessionMoves(p *parts, service *sessions.Service, server *webs
 }
 
 // handOffTranscripts empties the store during a shutdown. closed signals that the last session has ended, which an answer can delay
-// beyond the end of work.
-func (n *Node) handOffTranscripts(work context.Context, service *sessions.Service, closed <-chan struct{}) (wait func()) {
+// beyond the end of work. wait calls ended when nothing more moves.
+func (n *Node) handOffTranscripts(work context.Context, service *sessions.Service, closed <-chan struct{}, ended func()) (wait func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(work))
 	emptied := service.Stop(ctx, closed)
 	return func() {
+		defer ended()
 		defer cancel()
 		<-closed
 		select {

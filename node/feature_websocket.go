@@ -91,8 +91,7 @@ func (n *Node) addWebSockets(p *parts) error {
 			deadline, _ := ctx.Deadline()
 			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
 			if moves != nil {
-				handed := n.handOffTranscripts(ctx, moves, closed)
-				return func() { handed(); p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk)) }
+				return n.handOffTranscripts(ctx, moves, closed, func() { p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk)) })
 			}
 			return func() { <-closed }
 		},

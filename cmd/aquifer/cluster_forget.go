@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // forgetCommand gives up what an absent node holds.
@@ -17,9 +18,11 @@ type forgetCommand struct {
 
 func (c *forgetCommand) Run(p *process, node *client.Client) error {
 	f, err := node.ForgetNode(context.Background(), string(c.Node))
-	switch {
+	switch rejection, _ := errors.AsType[*fault.Error](err); {
 	case errors.Is(err, client.ErrForeign):
 		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", c.Server, err)
+	case fault.Is(err, fault.Conflict):
+		return fail(exitFailed, "%s", rejection.Detail)
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:

@@ -41,8 +41,8 @@ type Table struct {
 	Self             func() Entry
 	Members, Regions exchange.Peers
 	Cluster          Cluster // nil without a cluster
-	// TakenOver reports whether Valkey has no copies of a member left. It is nil without replication.
-	TakenOver func(id string) bool
+	// TakenOver reports whether other nodes have all copies of a member. It is nil without replication.
+	TakenOver func(Entry) bool
 	// Records keeps the table through a restart. It may be nil.
 	Records store.KeyValues
 	// Awaited returns the members that order keys wait for. It may be nil, and may be set until Run.

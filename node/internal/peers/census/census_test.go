@@ -63,7 +63,7 @@ func TestTakeoverClearsAMemberAndOnlyARefusalEndsItsShare(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c.last.ID, c.last.Address, c.last.At = "b", "http://b", 1
 			table := load(t, nil, c.last)
-			table.Cluster, table.TakenOver = lonely{c.probe}, func(string) bool { return true }
+			table.Cluster, table.TakenOver = lonely{c.probe}, func(Entry) bool { return true }
 			table.gatherEvidence(t.Context())
 			if table.Cleared("b") != c.cleared || table.Dead("b") != c.dead {
 				t.Errorf("%s: cleared is %v, and dead %v", name, table.Cleared("b"), table.Dead("b"))

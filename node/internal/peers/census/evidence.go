@@ -68,7 +68,7 @@ func (t *Table) gatherEvidence(ctx context.Context) {
 	for _, e := range t.members() {
 		var found Evidence
 		matters := e.MayHold(Jobs) || t.among(listed, e)
-		if matters && !e.Has(TakenOver) && !e.Unreplicated && t.TakenOver != nil && t.TakenOver(e.ID) {
+		if matters && !e.Has(TakenOver) && !e.Unreplicated && t.TakenOver != nil && t.TakenOver(e) {
 			found = TakenOver
 		} else if !e.Has(TakenOver|Released) || e.Has(Dead) {
 			continue

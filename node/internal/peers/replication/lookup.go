@@ -124,3 +124,7 @@ func (r *Replicator) TakenOver(node string) bool {
 	_, listed := v.renewedAt[node]
 	return !listed && v.now >= v.completeAt
 }
+
+// LostSince reports whether this process has seen Valkey lose data after a time in Unix ms. TakenOver then proves nothing about a node
+// that has not run since.
+func (r *Replicator) LostSince(at int64) bool { return r.lease.view.Load().completeAt > at }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -153,8 +154,10 @@ func TestMoveWithALostResponseRunsTheJobOnce(t *testing.T) {
 		c.start()
 		sick, peer := c.nodes[0], c.nodes[1]
 		lose := sync.OnceFunc(func() { c.Net.SetPath(sick.Machine, peer.Machine, unroutable) })
+		var offered atomic.Bool // other exchanges use CBOR too
 		c.Net.Tap(func(t nodetest.Traffic) {
-			if t.Answer && bytes.Contains(t.Data, []byte("application/cbor")) {
+			offered.CompareAndSwap(false, bytes.Contains(t.Data, []byte(handoff.Path)))
+			if offered.Load() && t.Answer && bytes.Contains(t.Data, []byte("application/cbor")) {
 				lose()
 			}
 		})
