@@ -24,6 +24,8 @@ func (w *world) startBackends() {
 	for _, region := range w.regions {
 		w.serve(region+"-app1", w.executeInRegion)
 		w.serve(region+"-app2", w.executeInRegion)
+		w.serve(operatedHost(region, pausedJobs), w.execute)
+		w.serve(operatedHost(region, filteredJobs), w.execute)
 		if w.hasValkey() {
 			w.valkey.listen(w.fleet.Net, region)
 		}

@@ -59,7 +59,7 @@ func TestBench(t *testing.T) {
 	}
 	workers.Wait()
 	s.printTotals()
-	if s.brokenRuns[aboutJobs]+s.brokenRuns[aboutService]+s.brokenRuns[aboutSessions] > 0 {
+	if len(s.brokenRuns) > 0 {
 		t.Fail()
 	}
 }

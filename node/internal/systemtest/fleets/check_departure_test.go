@@ -10,7 +10,7 @@ func (c *checker) checkDeparture() {
 	}
 	for _, ack := range ofKind(c.history, submit, ordered) {
 		ends := ofKind(c.byKey[ack.key], run, webhook)
-		if ack.ok() && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
+		if ack.ok() && ack.key.workload() != pausedJobs && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
 			c.add(aboutJobs, "late-failover", false, ack, ends)
 		}
 	}
@@ -23,9 +23,14 @@ func (c *checker) checkDeparture() {
 		c.add(aboutJobs, "drain-unfinished", false, requests[max(len(requests)-1, 0):])
 		return
 	}
+	for _, dead := range c.faultsAt("", done[0].at, done[0].at) {
+		if dead.kind == kill && dead.touches(f.place) && dead.at < f.at && done[0].at < dead.at+dead.lasts && !c.replicated {
+			c.add(aboutCommands, "drained-beside-a-dead-node", false, done[0], dead.place)
+		}
+	}
 	for _, e := range ofKind(c.history, run, webhook) {
 		if isPage := oneOf(eventKind(e.key.workload()), pageGet, pagePost); !isPage && f.touches(e.node) && e.at > done[0].at {
-			c.add(aboutJobs, "sent-after-drain", false, done[0], e)
+			c.add(aboutCommands, "sent-after-drain", false, done[0], e)
 		}
 	}
 }

@@ -21,8 +21,9 @@ func (c *checker) checkJob(events []event) {
 	}
 	sent, workload := tries[0].at, tries[0].key.workload()
 	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(wipe)
+	mayBeCancelled := oneOf(workload, cancelledJobs, filteredJobs)
 	switch {
-	case workload != cancelledJobs && len(runs) == 0:
+	case !mayBeCancelled && len(runs) == 0:
 		c.add(aboutJobs, "never-ran", mayBeLost, story)
 	case workload != meteredJobs && len(ofKind(events, webhook)) == 0:
 		c.add(aboutJobs, "no-webhook", mayBeLost, story)
@@ -35,7 +36,7 @@ func (c *checker) checkJob(events []event) {
 		c.add(aboutJobs, "job-denied", mayBeLost, acks[0], denied[0])
 	}
 	for _, e := range ofKind(events, auditJob) {
-		if failed := e.text == "failed"; e.text != "completed" && (!failed || workload != cancelledJobs) {
+		if failed := e.text == "failed"; e.text != "completed" && (!failed || !mayBeCancelled) {
 			c.add(aboutJobs, "no-result", mayBeLost, e, story)
 			break
 		}
@@ -71,7 +72,7 @@ func (c *checker) checkFinality(events []event, submission event) {
 // mayReadOlderCopy reports whether a client may have got a job's status from its copy, while the job's node could not update that.
 func (c *checker) mayReadOlderCopy(e, final event) bool {
 	const reconnect = 3 // seconds
-	cutOff := func(f *fault) bool { return f.kind == isolate && f.at <= final.end+0.2 }
+	cutOff := func(f *fault) bool { return oneOf(f.kind, isolate, unplug) && f.at <= final.end+0.2 }
 	return c.replicated && e.text == "queued" && e.node != final.node && slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff)
 }
 
@@ -87,11 +88,18 @@ func (c *checker) checkOrder(region string) {
 			if b.key == a.key || b.key.number() > a.key.number() && b.at >= a.end {
 				continue
 			}
-			before := c.faultsAt(region, 0, b.at)
-			givenUp := !c.replicated && before.long().include(kill, power, restart, leave)
-			c.add(aboutJobs, "out-of-order", givenUp || before.include(partitions...) || before.include(valkeyEmpty), a, b)
+			c.add(aboutJobs, "out-of-order", c.mayReorder(a, b), a, b)
 		}
 	}
+}
+
+// mayReorder reports whether a node of two runs was given up or cut off, or Valkey lost its data, while one of their jobs was unfinished.
+func (c *checker) mayReorder(a, b event) bool {
+	story := ofKind(slices.Concat(c.byKey[a.key], c.byKey[b.key]), ordered, run)
+	from := min(c.byKey[a.key][0].at, c.byKey[b.key][0].at) - mergeTime
+	during := c.faultsAt(a.key.region(), from, b.at).atNodesOf(story)
+	givenUp := !c.replicated && during.long().include(kill, power, restart, leave)
+	return givenUp || during.include(partitions...) || during.include(valkeyEmpty)
 }
 
 // coversAStart reports whether a node started during a partition. It may then have found no peers, and used the whole of each limit.

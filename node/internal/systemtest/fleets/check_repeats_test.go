@@ -39,7 +39,7 @@ func withoutAudit(events []event) []event {
 func (c *checker) mayMissKey(tries []event) bool {
 	first, end := tries[0], tries[len(tries)-1].end
 	if oneOf(first.kind, proxyGet, proxyPost) {
-		during := c.faultsAt("", first.at, end)
+		during := c.faultsAt("", first.at, end).atNodesOf(c.byKey[first.key])
 		redirected := first.kind == proxyGet && len(c.sizes) > 1 && during.include(egress) // its response was lost
 		return redirected || during.include(absences...)
 	}

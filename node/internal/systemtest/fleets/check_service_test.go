@@ -40,17 +40,26 @@ func (c *checker) checkRecovery() {
 	}
 }
 
-// checkHealthyNodes checks a run whose only fault is that of one node: its peers must soon serve every request promptly.
+// checkHealthyNodes checks the times at which the only recent fault is that of one node: its peers must soon serve every request promptly.
 func (c *checker) checkHealthyNodes() {
-	if len(c.faults) != 1 || !slices.Contains(c.nodeFaults(), c.faults[0].kind) {
-		return
-	}
-	f := c.faults[0]
-	for _, e := range ofKind(c.history, submit, resubmit, ordered, proxyGet, proxyPost, pageGet, pagePost) {
-		if e.node != f.place && e.at > f.at+noticeLimit && e.bad() {
-			c.add(aboutService, "healthy-node-"+string(e.kind), c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f), e)
+	for _, e := range filter(ofKind(c.history, submit, resubmit, ordered, lookup, cancelJob, proxyGet, proxyPost, pageGet, pagePost), event.bad) {
+		recent := c.faultsAt("", e.at-calm, e.end)
+		if len(recent) != 1 || !slices.Contains(c.nodeFaults(), recent[0].kind) {
+			continue
+		}
+		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
+			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f)
+			c.add(aboutService, "healthy-node-"+string(e.kind), excused, e)
 		}
 	}
+}
+
+// asksForJobOf reports whether e reads or cancels a job that is on the node of a fault, before that node is back.
+func (c *checker) asksForJobOf(e event, f *fault) bool {
+	isThere := slices.ContainsFunc(c.byKey[e.key], func(o event) bool {
+		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node)
+	})
+	return oneOf(e.kind, lookup, cancelJob) && isThere && e.at < f.end+noticeLimit
 }
 
 // unknownKeyText is part of the error of a key lookup without a result.
@@ -63,16 +72,20 @@ func (c *checker) isUnknownKey(e event, f *fault) bool {
 	return silent && needsLookup && !c.hasValkey() && e.status == http.StatusServiceUnavailable && !e.slow()
 }
 
-// isBeingWritten reports whether e repeats an idempotency key whose first write has met the stall of a disk.
+// isBeingWritten reports whether e repeats an idempotency key whose first write has met the stall of a disk, or that the sick node had
+// claimed in Valkey for a direct attempt.
 func (c *checker) isBeingWritten(e event, f *fault) bool {
-	return f.kind == stall && e.retry && ofKind(c.byKey[e.key], e.kind)[0].at <= f.at+noticeLimit
+	claimed := strings.Contains(e.text, "another node is accepting this key") && faultList{f}.atNodesOf(c.byKey[e.key]) != nil
+	return (f.kind == stall || claimed) && e.retry && ofKind(c.byKey[e.key], e.kind)[0].at <= f.at+noticeLimit
 }
 
-// waitsForSickNode reports whether the order key of e had an unfinished job on the node of the fault.
+// waitsForSickNode reports whether the order key of e had an unfinished job on the node of the fault. While that node is
+// silent, a finished one also explains a prompt 503, because the node may have accepted the next.
 func (c *checker) waitsForSickNode(e event, f *fault) bool {
 	if e.kind != ordered {
 		return false
 	}
+	mayHaveNext := e.at < f.end+noticeLimit && !e.slow() && strings.Contains(e.text, "node "+f.place+" may have earlier jobs")
 	for n := range e.key.number() + 1 {
 		events := c.byKey[newKey(e.key.region(), e.key.workload(), n)]
 		there := slices.ContainsFunc(events, func(o event) bool { return acceptedBy(o.id, f.place) })
@@ -81,7 +94,7 @@ func (c *checker) waitsForSickNode(e event, f *fault) bool {
 			return o.end < f.at || max(o.end, f.end+noticeLimit) < e.at
 		})
 		// The job of e itself counts only if an earlier try may have left it there.
-		if there && !finished && (n < e.key.number() || ofKind(events, ordered)[0].at <= f.at+noticeLimit) {
+		if there && (!finished || mayHaveNext) && (n < e.key.number() || ofKind(events, ordered)[0].at <= f.at+noticeLimit) {
 			return true
 		}
 	}
@@ -106,7 +119,7 @@ func (c *checker) measureFelt() {
 	c.Felt = make(map[eventKind]felt)
 	first, stops := c.faults[0], ofKind(c.history, stopped)
 	for _, e := range ofKind(c.history, feltKinds...) {
-		sick := slices.ContainsFunc(c.faults, func(f *fault) bool { return f.place == e.node })
+		sick := slices.ContainsFunc(c.faults, func(f *fault) bool { return oneOf(e.node, f.place, f.successor) })
 		stopping := slices.ContainsFunc(stops, func(s event) bool { return s.node == e.node && e.end > s.at && e.at < s.end+noticeLimit })
 		if e.retry || sick || stopping || !first.touches(regionOf(e.node)) || e.at < first.at || e.at > c.healed+30 {
 			continue

@@ -14,6 +14,7 @@ const (
 	aboutJobs     subject = "jobs"    // nothing is lost, repeated, reordered or sent too fast
 	aboutService  subject = "service" // healthy nodes serve beside a sick one, and all nodes recover
 	aboutSessions subject = "websockets"
+	aboutCommands subject = "commands" // what an operator's command has reported as done holds
 )
 
 // finding is a broken promise, or the same harm in a case that the manual excuses.
@@ -64,6 +65,8 @@ func check(p plan, history []event, healed float64) report {
 		switch events := c.byKey[k]; eventKind(k.workload()) {
 		case sessions:
 			c.checkSession(events)
+		case pause, cancelFilter:
+			c.checkCommands(events)
 		case pageGet, pagePost:
 			c.checkPage(events)
 		case proxyGet, proxyPost:
@@ -98,6 +101,13 @@ func (c *checker) faultsAt(place string, from, to float64) faultList {
 		place = ""
 	}
 	return filter(c.faults, func(f *fault) bool { return !f.skipped && f.touches(place) && f.at <= to && f.end >= from })
+}
+
+// atNodesOf returns the faults that touched a node of the events, or one that has accepted one of their jobs.
+func (l faultList) atNodesOf(events []event) faultList {
+	return filter(l, func(f *fault) bool {
+		return slices.ContainsFunc(events, func(e event) bool { return f.touches(e.node) || acceptedBy(e.id, f.place) })
+	})
 }
 
 func (l faultList) include(kinds ...faultKind) bool {

@@ -1,8 +1,11 @@
 package fleets
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // The checker must find each harm in a history that has it, and excuse it only after the right fault.
@@ -36,6 +39,10 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 		{"cancelled", "none", "cancellation-undone", []event{ack, at(11, cancelJob, j, 200, ""), ran(13, j), hook}},
 		{"early", "none", "early", []event{at(1, submit, delayed, 201, ""), ran(2, delayed), at(3, webhook, delayed, 200, "")}},
 		{"reordered", "none", "out-of-order", []event{ran(1, "ord.order0.2"), ran(2, "ord.order0.1")}},
+		{"reordered by a partition", "isolate ord-1 1 1", "", []event{ran(1, "ord.order0.2"), ran(2, "ord.order0.1")}},
+		{"reordered beside one", "isolate ord-2 1 1", "out-of-order", []event{ran(1, "ord.order0.2"), ran(2, "ord.order0.1")}},
+		{"reordered long after one", "isolate ord-1 1 1", "out-of-order", []event{ran(31, "ord.order0.2"), ran(32, "ord.order0.1")}},
+		{"lookup before a second fault", "full ord-2 5 9; slow ord-3 20 1", "healthy-node-lookup", []event{at(9, lookup, j, 503, "")}},
 		{"too fast", "none", "over-limit", burst},
 		{"form sent twice", "kill ord-1 1 1", "page-POST-twice", []event{ran(1, "ord.page-POST.1"), ran(2, "ord.page-POST.1")}},
 		{"beside a full disk", "full ord-2 5 20", "healthy-node-submit", []event{at(9, submit, j, 503, "")}},
@@ -76,6 +83,31 @@ func TestCheckerJudgesTheDepartureOfARegion(t *testing.T) {
 		broken := check(p, append([]event{at(1, submit, "ams-1")}, c.history...), 100).broken()
 		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
 			t.Errorf("%s: got %v, want %q", c.name, broken, c.want)
+		}
+	}
+}
+
+func TestCheckerHoldsOnlySuccessfulCommandsToTheirWord(t *testing.T) {
+	id := fmt.Sprintf("%012d%x%014d", 1, job.TagOf("ord-1"), 1)
+	at := func(second float64, kind eventKind, k key, status int) event {
+		return event{kind: kind, key: k, node: "ord-1", at: second, end: second + 0.1, status: status, id: id}
+	}
+	for _, c := range []struct {
+		job      key
+		want     string
+		commands []event
+	}{
+		{"ord.paused.1", "ran-while-paused", []event{at(2, pause, "ord.pause.0", 200), at(9, resume, "ord.pause.0", 200)}},
+		{"ord.paused.1", "", []event{at(2, pause, "ord.pause.0", 502), at(9, resume, "ord.pause.0", 200)}},
+		{"ord.paused.1", "", []event{at(2, pause, "ord.pause.0", 200), at(4, resume, "ord.pause.0", 200)}},
+		{"ord.filtered.1", "ran-after-filter", []event{at(2, cancelFilter, "ord.filter.0", 200)}},
+		{"ord.filtered.1", "", []event{at(0, cancelFilter, "ord.filter.0", 200), at(2, cancelFilter, "ord.filter.1", 0)}},
+		{"ord.filtered.1", "no-recovery-filter", []event{at(80, cancelFilter, "ord.filter.0", 0)}},
+	} {
+		history := append(c.commands, at(1, submit, c.job, 201), at(5, run, c.job, 0), at(6, webhook, c.job, 200))
+		broken := check(must(newPlan(spec{Fleet: "gossip 3 auto", Faults: "none"})), history, 25).broken()
+		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
+			t.Errorf("%v: got %v, want %q", c.commands, broken, c.want)
 		}
 	}
 }

@@ -32,11 +32,14 @@ func drawRegionalFleet(r *rand.Rand) string {
 	return fmt.Sprint(membership, " ", pick(r, "2,2,2", "1,2,2", "1,2,1", "1,1,3"), " ", pick(r, "auto", "fixed", "spill"))
 }
 
-// drawDeparture draws one departure, and sometimes a fault of a node that takes the jobs.
+// drawDeparture draws one departure, and sometimes a fault of a node that takes the jobs, or of one that is drained.
 func (p *plan) drawDeparture(r *rand.Rand) string {
-	line := fmt.Sprintf("%s %s %.1f %d", pick(r, p.possibleDepartures()...), p.lastRegion(), 15+r.Float64(), pick(r, 3, 20, 100))
+	kind := pick(r, p.possibleDepartures()...)
+	line := fmt.Sprintf("%s %s %.1f %d", kind, p.lastRegion(), 15+r.Float64(), pick(r, 3, 20, 100))
 	if r.IntN(3) == 0 {
 		line += fmt.Sprintf("; %s %s %.1f 3", pick(r, kill, restart), nodeName(p.refuge(), 0), pick(r, 15.0, 40, 76)+2*r.Float64())
+	} else if kind == drain && p.sizes[p.lastRegion()] > 1 {
+		line += fmt.Sprintf("; %s %s %.1f %d", p.drawNewID(r, kill), nodeName(p.lastRegion(), 0), 5+10*r.Float64(), pick(r, 3, 40))
 	}
 	return line
 }

@@ -34,6 +34,11 @@ const (
 	sessionError eventKind = "error"
 	disconnected eventKind = "disconnected"
 
+	// An operator's commands.
+	pause        eventKind = "pause"
+	resume       eventKind = "resume"
+	cancelFilter eventKind = "filter"
+
 	// What an operator sees.
 	startFailed  eventKind = "start-failed"
 	stopped      eventKind = "stopped"

@@ -44,6 +44,8 @@ type fault struct {
 	kind      faultKind
 	place     string // a node or a region
 	at, lasts float64
+	newID     bool   // see newIDSuffix
+	successor string // the node with that ID
 
 	end     float64 // when it was really over
 	skipped bool    // its node was already down
@@ -51,7 +53,7 @@ type fault struct {
 
 // touches reports whether the fault is in, at or around a place. The place "" is the whole fleet.
 func (f *fault) touches(place string) bool {
-	return oneOf(place, f.place, regionOf(f.place), "") || regionOf(place) == f.place
+	return oneOf(place, f.place, regionOf(f.place), f.successor, "") || regionOf(place) == f.place
 }
 
 // inject plays one fault from its beginning to its end.
@@ -62,7 +64,7 @@ func (w *world) inject(f *fault) {
 	}
 	switch m := w.membersAt(f.place)[0]; f.kind {
 	case kill, power, wipe, restart, leave, freeze:
-		f.skipped = !w.takeDown(m, f.kind, f.lasts)
+		f.skipped = !w.takeDown(m, f)
 	case lose, cutOff, drain:
 		w.depart(f)
 	case rolling:
@@ -93,7 +95,8 @@ func (w *world) siteOwner(region string) string {
 }
 
 // takeDown takes a node down for a while. It returns false if the node is down already.
-func (w *world) takeDown(m *member, kind faultKind, down float64) bool {
+func (w *world) takeDown(m *member, f *fault) bool {
+	kind, down := f.kind, f.lasts
 	if !m.up.CompareAndSwap(true, false) {
 		return false
 	}
@@ -124,13 +127,32 @@ func (w *world) takeDown(m *member, kind faultKind, down float64) bool {
 		m.Disk = nodetest.NewDisk()
 		w.mu.Unlock()
 	}
-	w.start(m)
+	if f.newID {
+		w.replace(m, w.membersAt(f.successor)[0])
+	} else {
+		w.start(m)
+	}
 	return true
+}
+
+// replace starts a node on the volume of another, and waits until it has inherited the jobs. If it cannot tell that it is no clone, the
+// operator adopts them, as the manual says.
+func (w *world) replace(old, successor *member) {
+	w.mu.Lock()
+	old.Disk, successor.Disk = successor.Disk, old.Disk
+	w.mu.Unlock()
+	w.applyFaults()
+	w.start(successor)
+	for began := w.now(); w.now() < began+300 && !strings.Contains(w.probe(successor, "/metrics").text, "\naquifer_held_jobs 0"); sleep(2) {
+		if w.now() > began+90 {
+			w.roundTrip(successor, request{method: "POST", path: "/cluster/held/adopt"})
+		}
+	}
 }
 
 func (w *world) restartInTurn(region string, down float64) {
 	for _, m := range w.running(region) {
-		w.takeDown(m, restart, down)
+		w.takeDown(m, &fault{kind: restart, lasts: down})
 		for limit := w.now() + 120; w.now() < limit && !w.probe(m, "/ready").ok(); {
 			sleep(1)
 		}

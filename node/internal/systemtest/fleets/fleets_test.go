@@ -8,7 +8,7 @@ import (
 )
 
 // The seeds must be cheap, and need neither workaround of virtual_time_test.go: no Valkey, and no stalled disk.
-func TestSeedsKeepThePromisesAboutJobsAndSessions(t *testing.T) {
+func TestSeedsKeepThePromises(t *testing.T) {
 	for _, seed := range []uint64{10, 109, 131} {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			w := &world{plan: must(newPlan(spec{Seed: seed})), dir: t.TempDir()}
@@ -20,9 +20,7 @@ func TestSeedsKeepThePromisesAboutJobsAndSessions(t *testing.T) {
 				w.fleet = f
 				t.Cleanup(w.stopBackends)
 				for _, broken := range w.play(t.Context()).broken() {
-					if broken.Subject != aboutService {
-						t.Error(broken.Kind, broken.Evidence)
-					}
+					t.Error(broken.Kind, broken.Evidence)
 				}
 			})
 		})

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -22,23 +23,26 @@ type member struct {
 	*nodetest.Node
 	up               atomic.Bool // it has started, and no fault is taking it down
 	ready, siteReady atomic.Bool
+	operator         *client.Client
 }
 
 func (m *member) region() string { return regionOf(m.Name) }
 
 func (m *member) gossipAddress() string { return m.Machine.Addr().String() + ":7946" }
 
-// addMembers creates all nodes, and assigns each join its node.
+// addMembers creates all nodes, and assigns each join and each replacement its node.
 func (w *world) addMembers() {
 	for _, region := range w.regions {
-		joins := w.joins(region)
-		for i := range w.sizes[region] + len(joins) {
+		added := w.newNodes(region)
+		for i := range w.sizes[region] + len(added) {
 			n := w.fleet.NewNode(nodeName(region, i))
 			n.MayFail, n.KeepsWork = true, true // the checker judges by what clients see
-			w.members = append(w.members, &member{Node: n})
+			w.members = append(w.members, &member{Node: n, operator: w.fleet.Client(n, clientMachine)})
 		}
-		for i, f := range joins {
-			f.place = nodeName(region, w.sizes[region]+i)
+		for i, f := range added {
+			if f.successor = nodeName(region, w.sizes[region]+i); f.kind == join {
+				f.place = f.successor
+			}
 		}
 	}
 }
@@ -57,7 +61,7 @@ upstreams:
   api.test: {rps: %d, max_concurrent: 60}
   service.test: {rps: 100, max_concurrent: 60}
   metered.test: {rps: %d, max_concurrent: 60, shared: true}
-webhooks: {rps: 100, max_concurrent: 16}
+%swebhooks: {rps: 100, max_concurrent: 16}
 routes:
   site: {backends: [%s], listen: ":8088", api: http, anonymous: true, health_path: /healthz%s}
 `
@@ -71,7 +75,11 @@ func (w *world) writeConfig(region string, apiRPS int) {
 	if w.site == "fixed" {
 		limit = ", max_concurrent: 30"
 	}
-	must(0, os.WriteFile(filepath.Join(w.dir, region), fmt.Appendf(nil, configFormat, apiRPS, sharedRPS, backends, limit), 0o600))
+	var operated string
+	for _, r := range w.regions {
+		operated += fmt.Sprintf("  %s.test: {rps: 100}\n  %s.test: {rps: 100}\n", operatedHost(r, pausedJobs), operatedHost(r, filteredJobs))
+	}
+	must(0, os.WriteFile(filepath.Join(w.dir, region), fmt.Appendf(nil, configFormat, apiRPS, sharedRPS, operated, backends, limit), 0o600))
 }
 
 // environment has the settings of fly.toml and compose.yaml, except for the addresses.

@@ -78,6 +78,11 @@ func (p *plan) joins(region string) []*fault {
 	return filter(p.faults, func(f *fault) bool { return f.kind == join && f.touches(region) })
 }
 
+// newNodes returns the faults that start a node with a new ID in a region.
+func (p *plan) newNodes(region string) []*fault {
+	return filter(p.faults, func(f *fault) bool { return (f.kind == join || f.newID) && f.touches(region) })
+}
+
 func (p *plan) parseFleet() error {
 	var membership, sizes string
 	if _, err := fmt.Sscan(p.Fleet, &membership, &sizes, &p.site); err != nil {
@@ -108,6 +113,9 @@ func (p *plan) parseFault(line string) (*fault, error) {
 	if _, err := fmt.Sscan(line, &f.kind, &f.place, &f.at, &f.lasts); err != nil {
 		return nil, fmt.Errorf("want a kind, a place, a start and a length: %w", err)
 	}
+	if kind, ok := strings.CutSuffix(string(f.kind), newIDSuffix); ok && p.mayChangeID(faultKind(kind)) {
+		f.kind, f.newID = faultKind(kind), true
+	}
 	places := p.regions
 	switch {
 	case slices.Contains(p.nodeFaults(), f.kind):
@@ -121,6 +129,21 @@ func (p *plan) parseFault(line string) (*fault, error) {
 		return nil, fmt.Errorf("the place must be one of %v", places)
 	}
 	return f, nil
+}
+
+// newIDSuffix follows the kind of a fault after which a machine with a new ID starts on the node's volume.
+const newIDSuffix = "+new"
+
+func (p *plan) mayChangeID(kind faultKind) bool {
+	return p.provider != "static" && oneOf(kind, kill, restart)
+}
+
+// drawNewID sometimes adds newIDSuffix to a kind.
+func (p *plan) drawNewID(r *rand.Rand, kind faultKind) faultKind {
+	if p.mayChangeID(kind) && r.IntN(2) == 0 {
+		return kind + newIDSuffix
+	}
+	return kind
 }
 
 // ownerSuffix follows a region's name in the place that stands for the node that owns its site when the fault begins.
@@ -185,14 +208,14 @@ func (p *plan) drawFaults() string {
 	}
 	kinds := slices.Concat(p.nodeFaults(), p.regionFaults(), []faultKind{kill, restart}) // the two commonest count twice
 	var lines []string
-	at := 15.0
+	at, ids := 15.0, rand.New(rand.NewPCG(p.Seed, 3))
 	for range 1 + r.IntN(5) {
 		kind := pick(r, kinds...)
 		place := pick(r, p.regions[0], p.regions[0], pick(r, p.regions...))
 		if slices.Contains(p.nodeFaults(), kind) {
 			place = nodeName(place, r.IntN(p.sizes[place]))
 		}
-		lines = append(lines, fmt.Sprintf("%s %s %.1f %d", kind, place, at+r.Float64(), pick(r, 1, 3, 3, 8, 8, 20, 20, 40, 70)))
+		lines = append(lines, fmt.Sprintf("%s %s %.1f %d", p.drawNewID(ids, kind), place, at+r.Float64(), pick(r, 1, 3, 3, 8, 8, 20, 20, 40, 70)))
 		at += pick(r, 1.0, 4, 10, 20)
 	}
 	return strings.Join(lines, "; ")

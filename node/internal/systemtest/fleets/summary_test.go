@@ -51,7 +51,7 @@ func (s *summary) add(of spec, r report) {
 		s.seeds[title] = append(s.seeds[title], of.Seed)
 		s.printFindings(byTitle[title])
 	}
-	for _, about := range []subject{aboutJobs, aboutService, aboutSessions} {
+	for _, about := range []subject{aboutJobs, aboutService, aboutSessions, aboutCommands} {
 		if slices.ContainsFunc(r.broken(), func(f finding) bool { return f.Subject == about }) {
 			s.brokenRuns[about]++
 		}
@@ -92,6 +92,6 @@ func (s *summary) printTotals() {
 		seeds := slices.Compact(slices.Sorted(slices.Values(s.seeds[title])))
 		fmt.Fprintf(s.out, "%-42s runs %3d, seeds %v\n", title, len(s.seeds[title]), seeds[:min(len(seeds), 12)])
 	}
-	fmt.Fprintf(s.out, "runs %d, with a broken promise about jobs %d, service %d, websockets %d\n",
-		s.runs, s.brokenRuns[aboutJobs], s.brokenRuns[aboutService], s.brokenRuns[aboutSessions])
+	fmt.Fprintf(s.out, "runs %d, with a broken promise about jobs %d, service %d, websockets %d, commands %d\n",
+		s.runs, s.brokenRuns[aboutJobs], s.brokenRuns[aboutService], s.brokenRuns[aboutSessions], s.brokenRuns[aboutCommands])
 }

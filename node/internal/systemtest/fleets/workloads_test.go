@@ -53,6 +53,10 @@ func (w *world) startClients(region string) {
 	every(1.93, 1, string(proxyGet), func(t task) { t.proxy(proxyGet, "GET") })
 	every(0.47, 1, string(pageGet), func(t task) { t.browse(pageGet, "GET") })
 	every(0.89, 1, string(pagePost), func(t task) { t.browse(pagePost, "POST") })
+	every(2.9, 1, pausedJobs, task.submitPaused)
+	every(3.7, 1, filteredJobs, task.submitFiltered)
+	every(13.3, 1, string(cancelFilter), task.cancelByFilter)
+	w.clients.Go(w.newTask(newKey(region, string(pause), 0)).pauseAndResume)
 	for i, orderKey := range orderKeys {
 		w.clients.Go(func() { w.submitInOrder(region, orderKey) })
 		w.clients.Go(w.newTask(newKey(region, sessions, i)).converse)

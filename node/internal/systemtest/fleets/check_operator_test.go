@@ -1,0 +1,69 @@
+package fleets
+
+import "slices"
+
+// inTransit is how many seconds a request may take from its node to a backend.
+const inTransit = 0.3
+
+// checkCommands checks that each of the operator's commands that has succeeded holds, and that all succeed once the fleet has recovered.
+func (c *checker) checkCommands(commands []event) {
+	for i, e := range commands {
+		switch {
+		case !e.ok() && e.at > c.healed+calm:
+			c.add(aboutService, "no-recovery-"+string(e.kind), e.id == inFleet && c.faultsAt("", 0, e.at).include(lose, drain), e)
+		case !e.ok():
+		case e.kind == cancelFilter:
+			c.checkFilter(e)
+		case e.kind == pause && i+1 < len(commands):
+			c.checkPause(e, commands[i+1], commands[:i])
+		}
+	}
+}
+
+// acceptance returns the acknowledgement of the job of a run, or false if its client got none.
+func (c *checker) acceptance(r event) (event, bool) {
+	acks := filter(ofKind(c.byKey[r.key], submit), func(e event) bool { return e.ok() && e.id == r.id })
+	if acks == nil {
+		return event{}, false
+	}
+	return acks[0], true
+}
+
+// acceptedIn reports whether a node of a region has created a job's ID.
+func (c *checker) acceptedIn(id, region string) bool {
+	for i := range c.sizes[region] + len(c.newNodes(region)) {
+		if acceptedBy(id, nodeName(region, i)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *checker) checkFilter(command event) {
+	for _, r := range c.runsOf(command.key.region(), filteredJobs) {
+		ack, ok := c.acceptance(r)
+		if ok && ack.end < command.at && r.at > command.end+inTransit && c.acceptedIn(r.id, regionOf(command.node)) {
+			c.add(aboutCommands, "ran-after-filter", c.wasHeldInNetwork(r), command, ack, r)
+		}
+	}
+}
+
+func (c *checker) checkPause(command, end event, earlier []event) {
+	// A resume without a response may reach its node only after the next pause.
+	lateResume := slices.ContainsFunc(earlier, func(e event) bool {
+		return e.kind == resume && e.status == 0 && c.faultsAt(e.node, command.at, command.at).include(freeze, unplug)
+	})
+	region := regionOf(command.node)
+	for _, r := range c.runsOf(command.key.region(), pausedJobs) {
+		covered := command.id == inFleet || regionOf(r.node) == region || c.acceptedIn(r.id, region)
+		if covered && r.at > command.end+inTransit && r.at < end.at {
+			c.add(aboutCommands, "ran-while-paused", lateResume || c.wasHeldInNetwork(r), command, r)
+		}
+	}
+}
+
+// wasHeldInNetwork reports whether a request has arrived just as its node's network returned, so that it may have been sent long before.
+func (c *checker) wasHeldInNetwork(r event) bool {
+	const arrival = 0.01 // seconds
+	return c.faultsAt(r.node, r.at-arrival, r.at).include(unplug, freeze)
+}
