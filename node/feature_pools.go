@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
@@ -55,10 +56,13 @@ func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 	cfg := pauses.Config{Pools: p.pools, Hosts: p.targets, Store: p.store, Logger: n.deps.Logger}
 	cfg.Released = func() { p.jobs.Reconfigure(nil) }
 	if p.cluster != nil {
-		cfg.Peers, cfg.Away = p.cluster, p.cluster.Vanished
+		cfg.Peers, cfg.MaySend = p.cluster, p.cluster.MaySend
 	}
 	if p.regions != nil {
 		cfg.Regions, cfg.RouteHosts, cfg.Region = exchange.Regions{Router: p.regions}, n.routeHosts, n.cfg.Regions.Self
+		cfg.LostRegions = func() []string {
+			return slices.DeleteFunc(p.census.RegionsWithWork(), func(region string) bool { return !n.isAsleep(p, region) })
+		}
 		cfg.MayTakeOver = func(region string) bool {
 			return p.failover != nil && p.replicator != nil && p.regionMoves.Successor(region) == ""
 		}

@@ -73,10 +73,13 @@ func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) 
 		if moving && !h.last {
 			return notFoundYet
 		}
-		if status := h.serveMovedResult(w, r, err); status != 0 {
-			return status
+		moved, absent := h.movedResult(r)
+		if moved != nil {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write(moved) // a disconnected client cannot be sent an error
+			return http.StatusOK
 		}
-		if absent := h.absentWithResults(r); len(absent) > 0 {
+		if absent = append(h.absentWithResults(r), absent...); len(absent) > 0 {
 			return writeJSON(w, http.StatusNotFound, resultNotFound{asFault(err).Detail, absent})
 		}
 		err = cmp.Or(h.checkAbsent(r), err)

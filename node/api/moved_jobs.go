@@ -78,7 +78,8 @@ func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region s
 		return !ours[tag] || theirs[tag]
 	})
 	if err != nil {
-		found.skipped = append(found.skipped, skippedNode{NodeID: "region " + region, Error: "it may have jobs of this region, but " + err.Error()})
+		why := "it may have jobs of this region, but " + err.Error()
+		found.skipped = append(found.skipped, skippedNode{NodeID: "region " + region, Error: why, Away: true})
 	}
 	return found
 }
@@ -126,17 +127,4 @@ func (h *handler) resultIn(ctx context.Context, region, query string) (id job.ID
 		return err
 	})
 	return id, result, err
-}
-
-// serveMovedResult responds with movedResult. It returns 0 if no other region can have the result.
-func (h *handler) serveMovedResult(w http.ResponseWriter, r *http.Request, notFound error) int {
-	switch result, absent := h.movedResult(r); {
-	case result != nil:
-		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(result) // a disconnected client cannot be sent an error
-		return http.StatusOK
-	case absent != nil:
-		return writeJSON(w, http.StatusNotFound, map[string]any{"error": asFault(notFound).Detail, "absent_nodes": absent})
-	}
-	return 0
 }

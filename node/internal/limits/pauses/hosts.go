@@ -108,7 +108,7 @@ func (s *Service) outdated(host string, paused, fleet bool) bool {
 	return false
 }
 
-// share exchanges the records of hosts with the other regions. It returns their responses, and all regions that it has asked.
+// share exchanges the records of hosts with the other regions. It returns their responses, and all regions that should have responded.
 func (s *Service) share(ctx context.Context, request regionMessage) (responses map[string]regionMessage, regions []string) {
 	if s.cfg.Regions == nil {
 		return nil, nil
@@ -122,8 +122,11 @@ func (s *Service) share(ctx context.Context, request regionMessage) (responses m
 		return response, err
 	})
 	regions = slices.AppendSeq(regions, maps.Keys(responses))
+	if s.cfg.LostRegions != nil {
+		regions = append(regions, s.cfg.LostRegions()...)
+	}
 	slices.Sort(regions)
-	return responses, regions
+	return responses, slices.Compact(regions)
 }
 
 // refreshHosts shares the records while a host is paused, and returns the other regions' states of those that the fleet has paused.

@@ -80,10 +80,10 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 
 // withAway returns the members that have not responded, together with the nodes that could not be asked.
 func (s *Service) withAway(missing []string) []string {
-	if s.cfg.Away == nil {
+	if s.cfg.MaySend == nil {
 		return missing
 	}
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(missing, s.cfg.Away()))))
+	return slices.Compact(slices.Sorted(slices.Values(s.cfg.MaySend(missing))))
 }
 
 // ServeHTTP responds to a peer's exchange.

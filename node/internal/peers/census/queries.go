@@ -31,6 +31,16 @@ func (t *Table) Away(data Data, present []string) (ids []string) {
 	return ids
 }
 
+// RegionsWithWork returns the region of each node that may have unfinished work, except for this region.
+func (t *Table) RegionsWithWork() (regions []string) {
+	for _, e := range t.others() {
+		if e.Region != t.Region && e.MayHold(Work) {
+			regions = append(regions, e.Region)
+		}
+	}
+	return regions
+}
+
 // Cleared reports whether a listed member that does not respond holds no job. Its final report is not enough, because it may have
 // restarted behind a partition.
 func (t *Table) Cleared(id string) bool {
