@@ -237,6 +237,7 @@ func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 	if err != nil || c.Fleet {
 		return err
 	}
+	before.OtherRegions = append(before.OtherRegions, resumed.OtherRegions...)
 	for _, state := range []string{"draining", "paused"} {
 		if names := regionsIn(state, resumed, before); names != "" {
 			fmt.Fprintf(p.stderr, "aquifer: warning: the same address is still %s in %s; add --fleet to resume it there too\n", state, names)

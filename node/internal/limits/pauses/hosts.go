@@ -92,10 +92,23 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })
 			status.OtherRegions = MergeViews(hostViews([]string{host}, nil, unaware), status.OtherRegions)
+		} else {
+			status.OtherRegions = MergeViews(s.pausedElsewhere(host), status.OtherRegions)
 		}
 		return status, nil
 	}
 	return Status{}, fault.New(fault.Conflict, "another request has paused or resumed %s at the same time", host)
+}
+
+// pausedElsewhere returns the other regions that have paused a host. Their jobs wait even if the region is lost or drained.
+func (s *Service) pausedElsewhere(host string) (views []RegionView) {
+	rs := s.current()
+	for _, key := range slices.Sorted(maps.Keys(rs)) {
+		if region, ok := strings.CutPrefix(key, host+inRegion); ok && rs[key].Paused && region != s.cfg.Region && region != allRegions {
+			views = append(views, RegionView{region, View{host, wholeRoute, statePaused, 0}})
+		}
+	}
+	return views
 }
 
 // outdated reports whether a later record has undone a change to a host.

@@ -112,3 +112,13 @@ func TestMembersOfV090AreAwayForADay(t *testing.T) {
 		}
 	})
 }
+
+func TestTakeoverDoesNotCoverTheJobsThatAMemberAcceptedAfterItsLastReport(t *testing.T) {
+	taken := Entry{ID: "b", At: 10_000, StartedAt: 1}.with(TakenOver|Dead, time.UnixMilli(70_000))
+	for created, want := range map[int64]bool{9_000: false, 30_000: true} {
+		id, _ := job.IDs{Tag: job.TagOf("b"), Rand: rand.Reader}.New(time.UnixMilli(created))
+		if taken.mayHave(id) != want {
+			t.Errorf("a job created at %d: got %v", created, !want)
+		}
+	}
+}

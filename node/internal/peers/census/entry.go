@@ -74,7 +74,7 @@ func (e Entry) MayHold(data Data) bool {
 func (e Entry) mayHave(id job.ID) bool {
 	created, accepted := id.Time().UnixMilli(), job.TagOf(e.ID) == id.NodeTag()
 	if !e.MayHold(Jobs) {
-		return accepted && created > e.version() && !e.Has(Dead) // it has run since its report
+		return accepted && created > e.version() && !e.Has(Released) // it has run since its report
 	}
 	return accepted || e.LeftAt == 0 || created < max(e.LeftAt, e.At+fullInterval.Milliseconds())
 }

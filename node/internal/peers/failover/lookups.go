@@ -72,14 +72,22 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 		return nil
 	}
 	found, _ := inRegions(s.regionsForKeys(), func(region string) (*keylookup.Found, error) {
-		if s.hasValkey() {
-			if copied, _ := s.Copies.Region(region).Find(ctx, q.Key().Hash()); copied.Job != nil {
-				return keylookup.Describe(copied), nil
-			}
+		if copied := s.findCopy(ctx, region, q.Key()); copied != nil {
+			return copied, nil
 		}
 		return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, q.Key())
 	})
 	return cmp.Or(found...).For(q)
+}
+
+// findCopy returns the job with an idempotency key among a region's copies, or nil.
+func (s *Service) findCopy(ctx context.Context, region string, key job.Key) *keylookup.Found {
+	if s.hasValkey() {
+		if copied, _ := s.Copies.Region(region).Find(ctx, key.Hash()); copied.Job != nil {
+			return keylookup.Describe(copied)
+		}
+	}
+	return nil
 }
 
 func (s *Service) regionsForKeys() []string {
@@ -115,7 +123,10 @@ func (s *Service) serveKey(ctx context.Context, key job.Key) (*keylookup.Found, 
 	case !errors.Is(err, store.ErrNotFound):
 		return keylookup.Describe(stored), err
 	case s.Keys != nil:
-		return s.Keys.OnPeers(ctx, key), nil
+		if found := s.Keys.OnPeers(ctx, key); found != nil {
+			return found, nil
+		}
+		return s.findCopy(ctx, s.Region, key), nil // of a dead member
 	}
 	return nil, nil //nolint:nilnil // no job has the key
 }

@@ -98,6 +98,11 @@ func (s *Service) serveOrder(ctx context.Context, q keylookup.OrderQuery) (found
 	if s.Keys != nil {
 		found, err = s.Keys.FindOrdered(ctx, q)
 	}
+	if err == nil && s.hasValkey() { // a dead member's jobs are only there, and the other region may use another Valkey
+		var copied ordering.Part
+		copied, err = s.Copies.Region(s.Region).Ordered(ctx, q.Key)
+		found.Add(copied)
+	}
 	own, ownErr := s.Order.Part(ctx, q.Key, q.Next.Seq)
 	found.Add(own)
 	return found, errors.Join(err, ownErr)

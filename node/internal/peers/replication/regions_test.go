@@ -197,6 +197,10 @@ func TestTakeoverLeavesTheJobsThatTheirRegionHasPaused(t *testing.T) {
 	if move := f.takeOver(true); move.Left != 1 || !strings.Contains(move.Obstacles[0], "192.0.2.1 is paused in ams") {
 		t.Errorf("got %+v", move)
 	}
+	list, err := f.iad.SetPausedIn(t.Context(), client.ScopeRegion, "192.0.2.1", "", false)
+	if others := list.OtherRegions; err != nil || len(others) != 1 || others[0].Region != "ams" || others[0].State != "paused" || list.Backends == nil {
+		t.Errorf("a resume in the new region gave %+v, %v", list, err)
+	}
 	f.must(f.iad.SetPausedInFleet(t.Context(), "192.0.2.1", "", false))
 	f.takeOver(false)
 	f.iad.awaitJob(id, job.Completed, job.WebhookNone)

@@ -40,6 +40,9 @@ func (c *checker) mayMissKey(tries []event) bool {
 	first, end := tries[0], tries[len(tries)-1].end
 	if oneOf(first.kind, proxyGet, proxyPost) {
 		during := c.faultsAt("", first.at, end).atNodesOf(c.byKey[first.key])
+		if regionOf(ofKind(c.byKey[first.key], run)[0].node) != first.key.region() { // no event names the owner that has redirected it
+			during = append(during, c.faultsAt(first.key.region(), first.at, end)...)
+		}
 		redirected := first.kind == proxyGet && len(c.sizes) > 1 && during.include(egress) // its response was lost
 		return redirected || during.include(absences...)
 	}

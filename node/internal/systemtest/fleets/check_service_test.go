@@ -59,7 +59,8 @@ func (c *checker) asksForJobOf(e event, f *fault) bool {
 	isThere := slices.ContainsFunc(c.byKey[e.key], func(o event) bool {
 		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node)
 	})
-	return oneOf(e.kind, lookup, cancelJob) && isThere && e.at < f.end+noticeLimit
+	restoring := f.kind == wipe && strings.Contains(e.text, "only its copy in Valkey")
+	return oneOf(e.kind, lookup, cancelJob) && isThere && (e.at < f.end+noticeLimit || restoring)
 }
 
 // unknownKeyText is part of the error of a key lookup without a result.

@@ -37,12 +37,18 @@ func (t task) pauseAndResume() {
 	if len(t.regions) > 1 {
 		scope = pick(t.rand, inRegion, inFleet)
 	}
+	lengths, resumeScope := []float64{5, 20, 45, 90}, scope
+	if t.departs(t.key.region()) { // the load balancer may lead to another region by then
+		if resumeScope = inFleet; t.departure().kind == drain {
+			lengths = []float64{5, 20} // a pause holds up a drain
+		}
+	}
 	for sleep(14 * t.rand.Float64()); !t.over.Load(); sleep(pick(t.rand, 3.0, 7)) {
 		t.setPaused(pause, scope)
-		for until := t.now() + pick(t.rand, 5.0, 20, 45, 90); t.now() < until && !t.over.Load(); {
+		for until := t.now() + pick(t.rand, lengths...); t.now() < until && !t.over.Load(); {
 			sleep(1)
 		}
-		t.setPaused(resume, scope)
+		t.setPaused(resume, resumeScope)
 	}
 }
 
