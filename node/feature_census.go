@@ -125,8 +125,10 @@ func (p *parts) resultsUntil(ctx context.Context) int64 {
 
 func (n *Node) configureCensus(p *parts, c *api.Config) {
 	t, r := &p.census, p.replicator
-	asleep := func(region string) bool { return n.isAsleep(p, region) }
-	beforeNotFound(func(ctx context.Context, id job.ID) error { return t.CheckAbsent(ctx, id, asleep) })(c)
+	beforeNotFound(func(ctx context.Context, id job.ID) error {
+		mayBeElsewhere := !t.AcceptedInRegion(id) || p.failover != nil && p.regionMoves.MovedWithin(time.Since(id.Time())+time.Minute)
+		return t.CheckAbsent(ctx, id, func(region string) bool { return mayBeElsewhere && n.isAsleep(p, region) })
+	})(c)
 	if r == nil {
 		return
 	}

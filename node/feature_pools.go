@@ -63,6 +63,12 @@ func (n *Node) addBackendPauses(ctx context.Context, p *parts) error {
 		cfg.LostRegions = func() []string {
 			return slices.DeleteFunc(p.census.RegionsWithWork(), func(region string) bool { return !n.isAsleep(p, region) })
 		}
+		cfg.Receivers = func() (regions []string) {
+			if p.failover != nil {
+				regions, _ = p.failover.Receivers(n.cfg.QueuedTTL())
+			}
+			return regions
+		}
 		cfg.MayTakeOver = func(region string) bool {
 			return p.failover != nil && p.replicator != nil && p.regionMoves.Successor(region) == ""
 		}

@@ -29,24 +29,29 @@ type pauseFlags struct {
 	targetFlags
 }
 
-// set pauses or resumes what the flags name, and prints its state.
-func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.TargetList, error) {
+// set pauses or resumes what the flags name, and prints its state. isHost is false for a route or a backend.
+func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ client.TargetList, isHost bool, _ error) {
 	ctx, name, route := context.Background(), string(f.Name), string(f.Route)
 	if host := resolveRoute(ctx, remote, name); route == "" && host != name {
 		name, route = host, name
 	}
 	list, err := f.send(ctx, remote, name, route, paused)
 	if err != nil {
-		return list, f.explain(err)
+		return list, false, f.explain(err)
 	}
 	shown := list
-	shown.MissingNodes = nil // checkNodes reports them
 	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == wholeHost && route == "" })
+	// Deploy scripts pause routes and backends, and must not stop halfway because another node is down. They get a warning.
+	if isHost = route == "" && len(shown.Backends) == 0; isHost {
+		shown.MissingNodes = nil // checkNodes reports them
+	} else {
+		list.MissingNodes = nil
+	}
 	switch unseen := len(list.Targets) == 0 || list.Targets[0].Target == ""; {
 	case unseen && len(shown.Backends) > 0:
 		shown.Targets = nil
 	case unseen && route == "" && list.PendingWebhooks == 0:
-		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend, so check the spelling; "+
+		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend; "+
 			"aquifer status lists the names\n", printable(name))
 	}
 	if list.PendingWebhooks > 0 {
@@ -56,9 +61,9 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (client.
 		fmt.Fprintf(p.stderr, "aquifer: warning: %s is another server at each node, so its pause covers only this one\n", printable(name))
 	}
 	if err := f.printList(p, shown); err != nil || !f.Fleet {
-		return list, err
+		return list, isHost, err
 	}
-	return list, reportFleetChange(p, list)
+	return list, isHost, reportFleetChange(p, list)
 }
 
 // send requests the change. An earlier release knows only the scope fleet, and is then asked for its default.
@@ -90,8 +95,8 @@ func checkConfirmed(list client.TargetList) error {
 	if len(list.MissingNodes) == 0 {
 		return nil
 	}
-	return fmt.Errorf("not confirmed by %s; the other nodes have the change, so repeat the command once all are back or upgraded",
-		printable(strings.Join(list.MissingNodes, ", ")))
+	return fmt.Errorf("not confirmed by %s; the other nodes have the change, so repeat the command once all are back or upgraded\n"+
+		"If a node is gone for good: aquifer cluster forget NODE", printable(strings.Join(list.MissingNodes, ", ")))
 }
 
 // reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
@@ -108,7 +113,7 @@ func reportFleetChange(p *process, list client.TargetList) error {
 		}
 	}
 	if silent := regionsIn("unknown", list, list); silent != "" {
-		return fmt.Errorf("not confirmed by every node of %s; repeat the command once they are back or upgraded", silent)
+		return fmt.Errorf("not confirmed by every node of %s; the other regions have the change; repeat the command once they are back or upgraded", silent)
 	}
 	return nil
 }
@@ -150,7 +155,7 @@ type pauseCommand struct {
 }
 
 func (c *pauseCommand) Run(p *process, remote *client.Client) error {
-	paused, err := c.set(p, remote, true)
+	paused, isHost, err := c.set(p, remote, true)
 	if err != nil {
 		return err
 	}
@@ -160,11 +165,11 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 	if err = cmp.Or(err, c.checkNodes(remote, paused)); err != nil || c.Local {
 		return err
 	}
-	if slices.ContainsFunc(paused.OtherRegions, func(r client.RegionBackend) bool { return r.Name == wholeHost && r.State == "unknown" }) {
+	if silent := regionsIn("unknown", paused, paused); isHost && silent != "" {
 		return fmt.Errorf("paused in this region, but not confirmed by %s, which may use the same server or take over the jobs; "+
-			"--local ignores other regions", regionsIn("unknown", paused, paused))
+			"--local ignores other regions", silent)
 	}
-	if warning := checkRegions(paused, paused); warning != nil && !c.Wait {
+	if warning := checkRegions(paused, paused); warning != nil {
 		fmt.Fprintln(p.stderr, "aquifer: warning:", warning)
 	}
 	return nil
@@ -230,7 +235,7 @@ type resumeCommand struct{ pauseFlags }
 func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 	// The node follows other regions only while a backend is paused. The list serves a warning, so its error does not stop the resume.
 	before, _ := remote.ListTargets(context.Background())
-	resumed, err := c.set(p, remote, false)
+	resumed, _, err := c.set(p, remote, false)
 	if err == nil {
 		err = c.checkNodes(remote, resumed)
 	}
@@ -255,7 +260,7 @@ func (*pauseCommand) examples() string {
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
 A route's name wins over a backend's. A pause covers the region's cluster, and that of a loopback host
 only the node at --server. It survives restarts. With tokens, it needs an admin token.
-The exit code is 1 if a node has not confirmed the pause.
+The exit code is 1 if a node has not confirmed the pause of a host.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
 If another region sends to the same address, --wait fails without --fleet or --local.
 `

@@ -62,6 +62,15 @@ func TestNodeConfirmsTheScopeOfAPause(t *testing.T) {
 	}
 }
 
+func TestBackendDeployOnlyWarnsOfAnAbsentNode(t *testing.T) {
+	h := answer(200, `{"targets": [], "scope": "region", "backends": [{"pool_id": "llm", "name": "gpu-2"}], "missing_nodes": ["ams-2"]}`)
+	for _, verb := range []string{"pause", "resume"} {
+		if got := against(t, h, "", "targets", verb, "10.0.0.7:8000"); got.code != exitDone || !strings.Contains(got.stderr, "ams-2") {
+			t.Errorf("%s: got %+v", verb, got)
+		}
+	}
+}
+
 func TestOverrideFailsUnlessAllHaveConfirmedIt(t *testing.T) {
 	const (
 		host   = `"pool_id": "api.test", "name": "all calls"`

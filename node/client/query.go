@@ -78,7 +78,11 @@ type SkippedNodesError struct {
 func (e *SkippedNodesError) Error() string {
 	var parts []string
 	for _, id := range slices.Sorted(maps.Keys(e.Nodes)) {
-		parts = append(parts, fmt.Sprintf("the jobs of node %s were skipped: %s", id, e.Nodes[id]))
+		name := id
+		if !strings.HasPrefix(id, "region ") {
+			name = "node " + id
+		}
+		parts = append(parts, fmt.Sprintf("the jobs of %s were skipped: %s", name, e.Nodes[id]))
 	}
 	return strings.Join(parts, "; ")
 }

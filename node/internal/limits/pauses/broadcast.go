@@ -39,7 +39,7 @@ func (s *Service) Broadcast(ctx context.Context, host string, limits *store.Over
 		for _, r := range responses {
 			missing = append(missing, r.Missing...)
 		}
-		for _, region := range silent {
+		for _, region := range append(silent, s.cfg.LostRegions()...) {
 			missing = append(missing, "region "+region)
 		}
 	}

@@ -92,12 +92,26 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })
 			status.OtherRegions = MergeViews(hostViews([]string{host}, nil, unaware), status.OtherRegions)
+			status.OtherRegions = MergeViews(status.OtherRegions, s.runningReceivers(host))
 		} else {
 			status.OtherRegions = MergeViews(s.pausedElsewhere(host), status.OtherRegions)
 		}
 		return status, nil
 	}
 	return Status{}, fault.New(fault.Conflict, "another request has paused or resumed %s at the same time", host)
+}
+
+// runningReceivers returns the regions that may run the jobs of a host which have left this region before its pause.
+func (s *Service) runningReceivers(host string) (views []RegionView) {
+	if s.cfg.Regions == nil {
+		return nil
+	}
+	for _, region := range s.cfg.Receivers() {
+		if !s.current()[regionKey(host, region)].Paused {
+			views = append(views, RegionView{region, View{host, wholeRoute, stateRunning, 0}})
+		}
+	}
+	return views
 }
 
 // pausedElsewhere returns the other regions that have paused a host. Their jobs wait even if the region is lost or drained.
@@ -135,9 +149,7 @@ func (s *Service) share(ctx context.Context, request regionMessage) (responses m
 		return response, err
 	})
 	regions = slices.AppendSeq(regions, maps.Keys(responses))
-	if s.cfg.LostRegions != nil {
-		regions = append(regions, s.cfg.LostRegions()...)
-	}
+	regions = append(regions, s.cfg.LostRegions()...)
 	slices.Sort(regions)
 	return responses, slices.Compact(regions)
 }

@@ -72,6 +72,8 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 		}
 		return response, err
 	})
+	maySend := s.withAway(missing)
+	missing = slices.DeleteFunc(missing, func(id string) bool { return !slices.Contains(maySend, id) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reported, s.reports, s.missing = sent, responses, missing

@@ -82,6 +82,11 @@ func (s *Service) askRegions(ctx context.Context, rs records, change *bool) (vie
 	byRegion, _ := exchange.AskAll(s.cfg.Regions, func(region string) ([]RegionView, error) {
 		return s.askRegion(ctx, region, backends, change), nil
 	})
+	if change != nil {
+		for _, region := range s.cfg.LostRegions() {
+			views = MergeViews(views, s.askRegion(ctx, region, backends, change))
+		}
+	}
 	for _, region := range slices.Sorted(maps.Keys(byRegion)) {
 		views = append(views, byRegion[region]...)
 	}

@@ -37,8 +37,9 @@ type Config struct {
 	// MayTakeOver reports whether another region could get this one's jobs from their copies.
 	MayTakeOver func(region string) bool
 
-	// LostRegions returns the regions that may hold work, although discovery lists none of their nodes. It may be nil.
-	LostRegions func() []string
+	// LostRegions returns the regions that may hold work, although discovery lists none of their nodes. Receivers returns those to
+	// which this region's jobs have recently moved.
+	LostRegions, Receivers func() []string
 	// MaySend returns those of the silent and the former members that may send requests. It is nil without a cluster.
 	MaySend func(silent []string) []string
 	// Released is called when Holds may have stopped returning true.

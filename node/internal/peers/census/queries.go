@@ -31,14 +31,14 @@ func (t *Table) Away(data Data, present []string) (ids []string) {
 	return ids
 }
 
-// RegionsWithWork returns the region of each node that may have unfinished work, except for this region.
+// RegionsWithWork returns the other regions in which a node may have unfinished work.
 func (t *Table) RegionsWithWork() (regions []string) {
 	for _, e := range t.others() {
 		if e.Region != t.Region && e.MayHold(Work) {
 			regions = append(regions, e.Region)
 		}
 	}
-	return regions
+	return slices.Compact(slices.Sorted(slices.Values(regions)))
 }
 
 // Cleared reports whether a listed member that does not respond holds no job. Its final report is not enough, because it may have
@@ -79,6 +79,13 @@ func (t *Table) Departures() map[string]time.Time {
 		}
 	}
 	return left
+}
+
+// AcceptedInRegion reports whether a node of this region has created a job's ID, and no node of another region can have.
+func (t *Table) AcceptedInRegion(id job.ID) bool {
+	creators := slices.DeleteFunc(t.others(), func(e Entry) bool { return job.TagOf(e.ID) != id.NodeTag() })
+	known := len(creators) > 0 || job.TagOf(t.ID) == id.NodeTag()
+	return known && !slices.ContainsFunc(creators, func(e Entry) bool { return e.Region != t.Region })
 }
 
 // CheckAbsent returns a fault if a former member, or a node of a region that is asleep, may have a job.
