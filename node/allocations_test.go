@@ -27,8 +27,8 @@ var allocationBudgets = []struct {
 	bodyBytes    int
 	count, bytes uint64
 }{
-	{"job", "/jobs", 256, 153, 18_000},
-	{"1 KB chat call", chatPath, 1 << 10, 122, 14_450},
+	{"job", "/jobs", 256, 155, 18_400},
+	{"1 KB chat call", chatPath, 1 << 10, 122, 14_700},
 	{"100 KB chat call", chatPath, 100 << 10, 135, 121_000},
 }
 

@@ -81,7 +81,7 @@ func TestBrokenFiles(t *testing.T) {
 		{"webhooks: {share_by: [use]}", "webhooks.share_by", `must be dispatch or use, got "a list"`},
 		{"defaults: {hint_scope: user}", "defaults.hint_scope", `must be target or tenant, got "user"`},
 		{"defaults: {hold_while_down: 2d}", "defaults.hold_while_down", `must be whole seconds from 0 to 86400, got "172800"`},
-		{"webhooks: {hold_while_down: 5m}", "webhooks", `hold_while_down applies to targets only`},
+		{"webhooks: {hold_while_down: 2d}", "webhooks.hold_while_down", `must be whole seconds from 0 to 86400, got "172800"`},
 		{"webhooks: {share_by: turns}", "webhooks.share_by", `must be dispatch or use, got "turns"`},
 		{"defaults: {cost: tokens}", "defaults.cost", `must be job or llm_tokens, got "tokens"`},
 		{"defaults: {cost_per_minute: -1}", "defaults.cost_per_minute", `must be 0 for no limit, or a number from 0.001 to 1000000000000, got "-1"`},
