@@ -16,7 +16,10 @@ import (
 )
 
 // DefaultRPS and DefaultMaxConcurrent are the limits of a host if the YAML file sets none.
-const DefaultRPS, DefaultMaxConcurrent = 2, 1
+const (
+	DefaultRPS           = 2
+	DefaultMaxConcurrent = 1
+)
 
 // RouteRPS is the rate limit of a route's host if the YAML file sets none.
 const RouteRPS = 10_000
