@@ -43,7 +43,7 @@ func (s *Service) Broadcast(ctx context.Context, host string, limits *store.Over
 			missing = append(missing, "region "+region)
 		}
 	}
-	return s.withAway(missing)
+	return s.unconfirmed(missing)
 }
 
 // ServeBroadcast serves BroadcastPath.

@@ -87,7 +87,7 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		}
 		s.refreshRegions(ctx)
 		status := s.Status(sel)
-		if status.MissingNodes = s.withAway(status.MissingNodes); fleet {
+		if status.MissingNodes = s.unconfirmed(status.MissingNodes); fleet {
 			status.OtherRegions = hostViews(request.Hosts, responses, regions)
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })
@@ -187,7 +187,7 @@ func (s *Service) serveHosts(ctx context.Context, request regionMessage) (respon
 	}
 	response = regionMessage{Records: s.current().forRegions(s.cfg.Region), Views: make(map[string]View)}
 	for _, host := range request.Hosts {
-		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(s.withAway(status.MissingNodes)) == 0 {
+		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(s.unconfirmed(status.MissingNodes)) == 0 {
 			response.Views[routeKey(host)] = s.sumViews([]Backend{s.routeTo(host)})
 		}
 	}

@@ -72,7 +72,7 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 		}
 		return response, err
 	})
-	maySend := s.withAway(missing)
+	maySend := s.unconfirmed(missing) // a static list keeps a forgotten member, which must not fail every drain of a backend
 	missing = slices.DeleteFunc(missing, func(id string) bool { return !slices.Contains(maySend, id) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,8 +80,8 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 	return len(responses)+len(missing) > 0
 }
 
-// withAway returns the members that have not responded, together with the nodes that could not be asked.
-func (s *Service) withAway(missing []string) []string {
+// unconfirmed returns the nodes that may send without a change: the silent ones that are not dead, and those that are away.
+func (s *Service) unconfirmed(missing []string) []string {
 	if s.cfg.MaySend == nil {
 		return missing
 	}

@@ -42,7 +42,7 @@ type Region struct {
 	group group
 }
 
-// Region returns the group of another region.
+// Region returns the group of a region, which may be this one.
 func (r *Replicator) Region(name string) Region {
 	return Region{r, newGroup(r.cfg.Group[:len(r.cfg.Group)-len(r.cfg.Region)] + name)}
 }
