@@ -181,7 +181,9 @@ func TestPoisonJobsAtTheEndOfABacklogAreNoOutage(t *testing.T) {
 			s.Submit()
 		}
 		for _, id := range poison {
-			within(t, 20*time.Second, "a poison job", func() { s.Ended(id) })
+			if j := s.Ended(id); len(j.Attempts) != 5 || j.Progress.ElapsedMS > 17_000 {
+				t.Errorf("a poison job went %q in %d ms", fixture.Story(j), j.Progress.ElapsedMS)
+			}
 		}
 	})
 }
