@@ -53,6 +53,7 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	r.Header.Set("Content-Type", ContentType)
 	r.Header.Set(waitReasonsHeader, encodeWaitReasons(work))
 	r.Header.Set(confinedHeader, encodeConfined(work))
+	r.Header.Set(outagesHeader, encodeOutages(work))
 	if ctx.Value(moveKey{}) != nil {
 		r.Header.Set(movedHeader, "true")
 	}

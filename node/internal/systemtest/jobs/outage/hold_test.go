@@ -156,6 +156,45 @@ func TestHoldOutlastsARollingRestart(t *testing.T) {
 	})
 }
 
+func TestWebhooksStayHeldThroughARollingRestart(t *testing.T) {
+	eachCommonFault(t, func(t *testing.T, begin fault) {
+		fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
+			wantDelivered(t, r.Stage, submit(r.Stage, 10, 10))
+			end := begin(r.Receiver.Server)
+			ids := submit(r.Stage, 20, 10)
+			for _, n := range r.Nodes {
+				time.Sleep(30 * time.Second)
+				n.Stop()
+				n.Start()
+			}
+			time.Sleep(20 * time.Minute)
+			end()
+			wantDelivered(t, r.Stage, ids)
+		})
+	})
+}
+
+func TestHoldOutlastsAFullDisk(t *testing.T) {
+	eachCommonFault(t, func(t *testing.T, begin fault) {
+		play(t, func(t *testing.T, s *fixture.Stage) {
+			for _, server := range []*nodetest.Server{s.Target, s.Receiver.Server} {
+				end := begin(server)
+				ids := submit(s, 30, 5)
+				time.Sleep(time.Minute)
+				s.Node.Disk.Resize(s.Node.Disk.Used())
+				time.Sleep(5 * time.Minute)
+				s.Node.Disk.Resize(1 << 30)
+				time.Sleep(time.Minute)
+				end()
+				wantDelivered(t, s, ids)
+			}
+			if most := mostSends(s.Target); most > 5 {
+				t.Errorf("a job has reached the target %d times", most)
+			}
+		})
+	})
+}
+
 func TestFileDecidesWhichNewHostsAreAwaited(t *testing.T) {
 	const named = "upstreams: {target.test: {rps: 5}, receiver.test: {rps: 5}}\n"
 	for file, want := range map[string]string{
