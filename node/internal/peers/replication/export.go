@@ -51,7 +51,7 @@ for i = 4, #ARGV, 9 do
   local to, id, moves, keep, key, job, state, payload, order = unpack(ARGV, i, i + 8)
   local name, finished = copy(id), tonumber(keep) > 0
   local holder = call('HGET', name, 'holder')
-  if holder and string.sub(holder, 1, 1) == '` + outboxPrefix + `' then
+  if isOutbox(holder) then
     delete(id, holder)
     holder = false
   end
@@ -70,13 +70,19 @@ end
 return 0
 `
 
-// exportedScript is step 3. Its arguments are the outbox and the IDs. The old holder may have returned with a job's outcome, and then
-// has the copy again.
+// exportedScript is step 3. Its arguments are the outbox and the IDs. The old holder has a copy again if it has returned to redeliver
+// a webhook.
 const exportedScript = `
 for i = 4, #ARGV do
   if call('HGET', copy(ARGV[i]), 'holder') == ARGV[3] then delete(ARGV[i], ARGV[3]) end
 end
 return 0
+`
+
+// leftScript returns 1 if the copy with an ID is gone or in an outbox.
+const leftScript = `
+local holder = call('HGET', copy(ARGV[3]), 'holder')
+return (not holder or isOutbox(holder)) and 1 or 0
 `
 
 // Export selects the copies that TakeOver moves.

@@ -2,13 +2,11 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // CheckedAt returns when the node last knew which of its jobs were taken over. It has no monotonic reading, because that clock stops
@@ -56,9 +54,6 @@ func (r *Replicator) leftRegion(ctx context.Context, id job.ID) (bool, error) {
 	if r.cfg.Region == "" {
 		return false, nil
 	}
-	_, err := r.Get(ctx, id)
-	if errors.Is(err, store.ErrNotFound) {
-		return true, nil
-	}
-	return false, err
+	left, err := r.count(ctx, r.scripts.left, id.String())
+	return left == 1, err
 }

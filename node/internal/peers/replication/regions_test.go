@@ -171,6 +171,36 @@ func TestRepeatedCancellationFollowsAJobToAnotherRegion(t *testing.T) {
 	}
 }
 
+func TestCancellationFollowsAJobWhoseOldCopyIsStillInTheOutbox(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	s := f.publicJob("job")
+	s.DelayMS = 3_600_000
+	id := f.ams.submit(s, "replicated")
+	oldCopy := "aquifer:{default/ams}:job:" + id
+	f.number("COPY", oldCopy, "saved")
+	f.eachCable((*cable).cut)
+	if _, err := f.ams.Cancel(t.Context(), id); !fault.Is(err, fault.Unavailable) {
+		t.Errorf("the cancellation returned %v", err)
+	}
+	f.takeOver(false)
+	f.until("iad has the job", func() bool { return f.iad.backlog() == 1 })
+
+	// This undoes the takeover's last step, until ams is back.
+	f.number("COPY", "saved", oldCopy)
+	f.number("HSET", oldCopy, "holder", "=iad", "moves", "2")
+	f.eachCable((*cable).mend)
+	f.until("ams has read its taken list", func() bool { return f.number("HLEN", "aquifer:{default/ams}:taken:ams") == 0 })
+	f.number("DEL", oldCopy)
+
+	f.until("the cancellation is confirmed", func() bool {
+		_, err := f.ams.Cancel(t.Context(), id)
+		return err == nil
+	})
+	if got, err := f.iad.Get(t.Context(), id); got.Status != job.Failed {
+		t.Errorf("the job is %s: %v", got.Status, err)
+	}
+}
+
 func TestDrainWaitsUntilItsOldCopiesAreDeleted(t *testing.T) {
 	f := newFleet(t, []string{"ams", "iad"})
 	s := f.publicJob("job")

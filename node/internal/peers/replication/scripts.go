@@ -53,6 +53,7 @@ local function isFull()
   call('DEL', prefix .. 'probe')
   return probe.err ~= nil
 end
+local function isOutbox(holder) return holder and string.sub(holder, 1, 1) == '` + outboxPrefix + `' end
 local function renewedAt(node) return tonumber(call('ZSCORE', nodes, node)) end
 local function moveToInbox(node)
   if call('EXISTS', held(node)) == 0 then return end
@@ -189,8 +190,8 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   local name = copy(id)
   local old = call('HMGET', name, 'holder', 'moves', 'finished', 'cipher', 'key', 'large')
   local holder, oldVersion, wasFinished = old[1], tonumber(old[2]) or 0, old[3] == '1'
-  -- A finished job wins over one that has not ended, whatever their versions.
-  local wins, loses = finished and old[3] == '0', keep == '0' and wasFinished
+  -- A finished job wins over one that has not ended, whatever their versions. Another region may already have a copy in an outbox.
+  local wins, loses = finished and old[3] == '0' and not isOutbox(holder), keep == '0' and wasFinished
   if not wins and anyTaken and (tonumber(call('HGET', taken(me), id)) or 0) > version then return FOREIGN end
   if bequest and holder then return OK end
   local foreign = holder and holder ~= me
@@ -355,7 +356,7 @@ type scripts struct {
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
-	policy, holders, export, importCopies, exported script
+	policy, holders, export, importCopies, exported, left script
 }
 
 func newScripts() scripts {
@@ -368,6 +369,6 @@ func newScripts() scripts {
 		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 		policy: newScript(policyScript), holders: newScript(holdersScript),
-		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript),
+		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
 	}
 }
