@@ -1,0 +1,41 @@
+package console_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+)
+
+func TestOutageIsShown(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	target := httptest.NewServer(http.HandlerFunc(serveTarget))
+	defer target.Close()
+	_, err := n.client.LimitTarget(t.Context(), target.Listener.Addr().String(), client.TargetLimits{RPS: new(20.0)})
+	check(t, err)
+	s := client.Submission{UserID: "ada", URL: target.URL}
+	p := openConsole(n, "#/jobs/"+n.submit(1, s))
+	p.see("completed")
+
+	target.Close()
+	p.visit("#/jobs/" + n.submit(20, s))
+	p.see("The target is down")
+	p.visit("#/")
+	p.see("Down:", target.URL+" has been down since", "begin to fail at")
+}
+
+func TestPauseNamesAMemberThatIsDown(t *testing.T) {
+	t.Parallel()
+	down := startNode(t)
+	down.stop()
+	n := startNode(t, "AQUIFER_PEER_SECRET=a secret of all the nodes", "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=node-a",
+		"AQUIFER_CLUSTER_SELF_ADDR=SELF", "AQUIFER_CLUSTER_MEMBERS=node-a=SELF,node-b="+down.url)
+	_, err := n.client.LimitTarget(t.Context(), "search.example.com", client.TargetLimits{RPS: new(20.0)})
+	check(t, err)
+	p := openConsole(n, "#/targets")
+	p.see("search.example.com")
+	p.press(`[aria-label="Pause search.example.com"]`)
+	p.see("node-b did not confirm it")
+}
