@@ -81,22 +81,42 @@ func (n *Node) addCensus(p *parts) {
 	} else if p.cluster == nil {
 		return
 	}
-	p.register(feature{
+	p.register(n.censusFeature(p, &self))
+}
+
+// censusFeature exchanges the table. self has the fields of the node's entry that change only with its final report.
+func (n *Node) censusFeature(p *parts, self *atomic.Pointer[census.Entry]) feature {
+	t := &p.census
+	reportStop := func(ctx context.Context, transcriptsUntil int64) {
+		final := *self.Load()
+		final.Stopped, final.ResultsUntil, final.TranscriptsUntil = true, p.resultsUntil(ctx), transcriptsUntil
+		self.Store(&final)
+		t.Flush(ctx)
+	}
+	return feature{
 		name: "census", run: t.Run, configure: func(c *api.Config) { n.configureCensus(p, c) },
 		routes: []mux.Route{
 			{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: t},
 			{Pattern: "POST " + census.ListPath, Access: mux.Peer, Handler: http.HandlerFunc(t.ServeList)},
 		},
+		drain: func(ctx context.Context) (wait func()) {
+			ctx, cancel := context.WithCancel(ctx)
+			announced := async(func() { t.Flush(ctx) })
+			return func() { cancel(); <-announced }
+		},
+		closing: func(ctx context.Context, calls *callDrain) {
+			if ctx.Err() == nil && t.AllLeaving() && t.Self().Jobs == 0 && calls.closeIfIdle() {
+				reportStop(ctx, math.MaxInt64) // sessions may still be open
+				t.AwaitFinalReports(ctx)
+			}
+		},
 		stop: func(deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(p.superseded, usageDeadline(deadline))
 			defer cancel()
-			final := *self.Load()
-			final.Stopped, final.ResultsUntil, final.TranscriptsUntil = true, p.resultsUntil(ctx), p.transcriptsUntil.Load()
-			self.Store(&final)
-			t.Flush(ctx)
+			reportStop(ctx, p.transcriptsUntil.Load())
 			return nil
 		},
-	})
+	}
 }
 
 // resultsUntil returns when the finished jobs that a stopping node has not copied to its peers expire, in Unix ms.

@@ -206,6 +206,8 @@ type feature struct {
 	// drain is called when the shutdown begins. ctx ends with the time allowed for work. If drain returns a function, the node
 	// calls it before aborting attempts, to wait for the feature.
 	drain func(ctx context.Context) (wait func())
+	// closing is called once load balancers have had time to notice the shutdown, and before the port closes.
+	closing func(ctx context.Context, calls *callDrain)
 	// stop is called after the servers have closed and before the store closes. It should return by deadline.
 	stop func(deadline time.Time) error
 	// close releases resources. It is also called when the node fails to start.

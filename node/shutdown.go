@@ -67,6 +67,7 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	if calls.sitesOpen {
 		calls.serveSitesAlone(workCtx, plan.abort)
 	}
+	p.beforePortCloses(workCtx, calls)
 	serveCtx, stopServing := context.WithCancel(context.Background())
 	defer stopServing()
 	servedEmbedded := async(n.embedded.shutdown)
@@ -108,6 +109,14 @@ func (n *Node) shutdown(p *parts, t *tasks, grace time.Duration) error {
 	store := runPhase(plan.store, log, step{"store", func() error { return n.close(p) }})
 	log.Info("stopped", "left_on_disk", left)
 	return errors.Join(aborted, servers, features, late, store)
+}
+
+func (p *parts) beforePortCloses(ctx context.Context, calls *callDrain) {
+	for _, f := range p.features {
+		if f.closing != nil {
+			f.closing(ctx, calls)
+		}
+	}
 }
 
 // closePort shuts the server down once nothing needs the port, and then closes the channel. The caller closes the connections that
