@@ -79,10 +79,10 @@ end
 return 0
 `
 
-// leftScript returns 1 if the copy with an ID is gone or in an outbox.
+// leftScript returns 1 if a job is on the caller's taken list, and its copy is gone or in an outbox.
 const leftScript = `
 local holder = call('HGET', copy(ARGV[3]), 'holder')
-return (not holder or isOutbox(holder)) and 1 or 0
+return (not holder or isOutbox(holder)) and call('HEXISTS', taken(me), ARGV[3]) or 0
 `
 
 // Export selects the copies that TakeOver moves.

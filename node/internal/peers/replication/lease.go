@@ -29,6 +29,8 @@ type lease struct {
 	// checkedAt is Replicator.CheckedAt in Unix ms, and undropped holds the taken jobs that the node still had then.
 	checkedAt atomic.Int64
 	undropped atomic.Pointer[map[job.ID]bool]
+	// overruled is set once Valkey has rejected a write to a copy that has moved. That may precede the view which counts taken jobs.
+	overruled atomic.Bool
 	// predecessor is the token of the previous process on the local store, which cannot be running any more.
 	predecessor string
 

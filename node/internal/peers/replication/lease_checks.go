@@ -49,7 +49,7 @@ func (r *Replicator) MayHoldWork(ctx context.Context) bool {
 	return n > 0 || err != nil
 }
 
-// leftRegion reports whether a job on the taken list has gone to another region.
+// leftRegion reports whether another region has taken a job.
 func (r *Replicator) leftRegion(ctx context.Context, id job.ID) (bool, error) {
 	if r.cfg.Region == "" {
 		return false, nil

@@ -99,7 +99,7 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 	}
 	r.markChanged(j.ID) // the worker may not have done so yet
 	confirmed := r.ConfirmOutcomes(ctx, []job.ID{j.ID})
-	if confirmed && r.lease.view.Load().taken > 0 && r.MayHaveCopy(ctx, j.ID) {
+	if mayBeTaken := r.lease.view.Load().taken > 0 || r.lease.overruled.Load(); confirmed && mayBeTaken && r.MayHaveCopy(ctx, j.ID) {
 		left, err := r.leftRegion(ctx, j.ID)
 		confirmed = !left && err == nil
 	}

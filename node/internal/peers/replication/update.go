@@ -278,7 +278,10 @@ func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete [
 		case outcome == outcomeFull:
 			r.setState(full, nil)
 			r.markMissing(w.id, w.keep <= 0)
-		case confirmed || outcome == outcomeForeign || w.op == opDelete:
+		case outcome == outcomeForeign:
+			r.lease.overruled.Store(true)
+			r.updater.copied(w.id)
+		case confirmed || w.op == opDelete:
 			r.updater.copied(w.id)
 		case w.op == opPut:
 			r.markMissing(w.id, w.keep <= 0)

@@ -77,3 +77,31 @@ func TestCancellationOfADroppedJobIsNotConfirmed(t *testing.T) {
 		}
 	}
 }
+
+type oneJobStore struct {
+	Local
+	job job.Snapshot
+}
+
+func (s oneJobStore) Get(context.Context, job.ID) (job.Snapshot, error) { return s.job, nil }
+
+// After a freeze, a write may follow the renewal of the lease before that has published its view.
+func TestCancellationOfATakenJobIsNotConfirmedOnAnOldView(t *testing.T) {
+	server := valkeytest.Start(t)
+	cancelled := job.Snapshot{Job: new(job.Job), State: job.State{Status: job.Failed, ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
+	r, err := New(Config{
+		Local: oneJobStore{job: cancelled}, Target: link.Target{URL: server.URL()}, NodeID: "a", Region: "ams", Takeover: time.Minute,
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if err := r.renew(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	server.Do("HSET", r.prefix+"taken:a", cancelled.Job.ID.String(), "2")
+	if err := r.ConfirmCancelled(t.Context(), cancelled.Job); !fault.Is(err, fault.Unavailable) {
+		t.Errorf("the confirmation returned %v", err)
+	}
+}
