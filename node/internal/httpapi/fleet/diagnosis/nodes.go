@@ -27,7 +27,8 @@ func (d *diagnosis) checkCluster(nodes []Node) {
 		return
 	}
 	usual := slices.MinFunc(comparing, func(a, b Node) int { return cmp.Compare(len(a.Differing), len(b.Differing)) })
-	if odd := filter(nodes, func(n Node) bool { return slices.Contains(usual.Differing, n.ID) }); len(odd) > 0 {
+	// Two releases may give the same files different digests.
+	if odd := filter(nodes, func(n Node) bool { return n.Version == usual.Version && slices.Contains(usual.Differing, n.ID) }); len(odd) > 0 {
 		d.Faultf("The files of %s differ from those of %s, in routes, limits or tokens. Give them the same files, and run `aquifer reload --fleet`.",
 			ids(odd), usual.ID)
 	}
