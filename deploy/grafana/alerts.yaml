@@ -105,7 +105,7 @@ groups:
             {{ $labels.target }} is down
             {{- with printf "min(aquifer_target_down_since_timestamp_seconds{line=%q,target=%q} > 0)" $labels.line $labels.target | query }}
             since {{ . | first | value | humanizeTimestamp }}{{ end }}.
-            Its {{ $labels.line }} wait, and begin to fail at {{ $value | humanizeTimestamp }}.
+            Its {{ if eq $labels.line "calls" }}jobs{{ else }}webhooks{{ end }} wait, and begin to fail at {{ $value | humanizeTimestamp }}.
           description: Start the host. If that takes longer, aquifer targets pause keeps its jobs, and hold_while_down under webhooks its deliveries.
       - alert: AquiferTargetStalled
         expr: >-
