@@ -86,6 +86,7 @@ func (n *Node) buildSteps(ctx context.Context, port string) []func(*parts) error
 		(*parts).addOrderPeers,
 		n.addFailover,
 		func(p *parts) error { return n.addBackendPauses(ctx, p) },
+		func(p *parts) error { return p.addKnownHosts(ctx) },
 		n.addUsageReport,
 		n.addOwnerSharing,
 		n.addUserReport,
@@ -214,6 +215,7 @@ func (n *Node) newGate(p *parts) *admit.Gate {
 func (n *Node) newQueue(p *parts, c queue.Config) *queue.Queue {
 	c.Backlog, c.Read, c.Logger, c.Registerer = p.store, p.records.Get, n.deps.Logger, n.deps.Registry
 	c.CountTenants = true // the load report counts users
+	c.KnownHosts = &p.knownHosts
 	c.TenantMetrics = n.cfg.Pacing.TenantLabels
 	if c.Line == job.Calls && n.cfg.hasUserTokens() {
 		c.HasOneShare = func(user string) bool { return n.tokens.Load().HasUser(user) }

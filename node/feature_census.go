@@ -87,9 +87,10 @@ func (n *Node) addCensus(p *parts) {
 // censusFeature exchanges the table. self has the fields of the node's entry that change only with its final report.
 func (n *Node) censusFeature(p *parts, self *atomic.Pointer[census.Entry]) feature {
 	t := &p.census
-	reportStop := func(ctx context.Context, transcriptsUntil int64) {
+	reportStop := func(ctx context.Context) {
 		final := *self.Load()
-		final.Stopped, final.ResultsUntil, final.TranscriptsUntil = true, p.resultsUntil(ctx), transcriptsUntil
+		final.Stopped, final.TranscriptsUntil = true, p.transcriptsUntil.Load()
+		final.ResultsUntil, final.BatchesUntil = p.resultsUntil(ctx)
 		self.Store(&final)
 		t.Flush(ctx)
 	}
@@ -105,42 +106,51 @@ func (n *Node) censusFeature(p *parts, self *atomic.Pointer[census.Entry]) featu
 			return func() { cancel(); <-announced }
 		},
 		closing: func(ctx context.Context, calls *callDrain) {
-			if ctx.Err() == nil && t.AllLeaving() && t.Self().Jobs == 0 && calls.closeIfIdle() {
-				reportStop(ctx, math.MaxInt64) // sessions may still be open
-				t.AwaitFinalReports(ctx)
+			if ctx.Err() != nil || !t.AllLeaving() || t.Self().Jobs > 0 || !calls.closeIfIdle() {
+				return
 			}
+			if p.checkTranscripts != nil {
+				p.checkTranscripts()
+			}
+			reportStop(ctx)
+			t.AwaitFinalReports(ctx)
 		},
 		stop: func(deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(p.superseded, usageDeadline(deadline))
 			defer cancel()
-			reportStop(ctx, p.transcriptsUntil.Load())
+			reportStop(ctx)
 			return nil
 		},
 	}
 }
 
-// resultsUntil returns when the finished jobs that a stopping node has not copied to its peers expire, in Unix ms.
-func (p *parts) resultsUntil(ctx context.Context) int64 {
+// resultsUntil returns when the finished jobs that a stopping node has not copied to its peers expire, in Unix ms. batches covers only
+// the records of batches and files among them.
+func (p *parts) resultsUntil(ctx context.Context) (jobs, batches int64) {
 	if p.handoff != nil && p.handoff.CopiedAll() {
-		return 0
+		return 0, 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
-	var until atomic.Int64
-	until.Store(math.MaxInt64) // unless the store shows otherwise in time
+	type expiries struct{ jobs, batches int64 }
+	var until atomic.Pointer[expiries]
+	until.Store(&expiries{math.MaxInt64, math.MaxInt64}) // unless the store shows otherwise in time
 	if s, ok := p.local.(membership.FinishedJobStore); ok {
 		await(ctx, async(func() {
-			var last int64
+			var last expiries
 			for h, err := range s.Finished(ctx) {
 				if err != nil {
 					return
 				}
-				last = max(last, h.State.ExpiresAt)
+				if last.jobs = max(last.jobs, h.State.ExpiresAt); h.Job.IsRecord() {
+					last.batches = max(last.batches, h.State.ExpiresAt)
+				}
 			}
-			until.Store(last)
+			until.Store(&last)
 		}))
 	}
-	return until.Load()
+	found := until.Load()
+	return found.jobs, found.batches
 }
 
 func (n *Node) configureCensus(p *parts, c *api.Config) {

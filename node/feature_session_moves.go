@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -70,7 +71,13 @@ func (n *Node) handOffTranscripts(work context.Context, service *sessions.Servic
 }
 
 // transcriptsUntil returns when the last transcript on a disk expires at the latest, in Unix ms. It returns 0 if there is none.
-func transcriptsUntil(ctx context.Context, disk *pebblelog.Store) int64 {
+// closed signals that the last session has ended.
+func transcriptsUntil(ctx context.Context, disk *pebblelog.Store, closed <-chan struct{}) int64 {
+	select {
+	case <-closed:
+	default:
+		return math.MaxInt64
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inventoryTimeout)
 	defer cancel()
 	for cursor := ""; ; {

@@ -91,7 +91,8 @@ func (n *Node) addWebSockets(p *parts) error {
 			deadline, _ := ctx.Deadline()
 			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
 			if moves != nil {
-				return n.handOffTranscripts(ctx, moves, closed, func() { p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk)) })
+				p.checkTranscripts = func() { p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk, closed)) }
+				return n.handOffTranscripts(ctx, moves, closed, p.checkTranscripts)
 			}
 			return func() { <-closed }
 		},

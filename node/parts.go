@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/runner"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -149,6 +150,7 @@ type parts struct {
 	handoff      *membership.Handoff // nil without handoff
 	duplicates   *duplicates.Service // nil without a cluster
 	census       census.Table
+	knownHosts   knownhosts.Set
 	heir         *inheritance.Heir // nil if the store cannot hold jobs
 	taker        *handoff.Taker
 	load         *load.Reporter
@@ -166,6 +168,8 @@ type parts struct {
 
 	// transcriptsUntil is when the transcripts that a shutdown has left on the disk expire, in Unix ms.
 	transcriptsUntil atomic.Int64
+	// checkTranscripts sets transcriptsUntil while their store is open. It is nil if there can be none.
+	checkTranscripts func()
 }
 
 // feature is how an optional component plugs into the node. Each enabled feature registers one, and every field may be nil.

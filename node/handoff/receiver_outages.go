@@ -33,7 +33,7 @@ func encodeOutages(work []store.Handed) string {
 	return string(header)
 }
 
-// restoreOutages lets the webhooks of a batch go on waiting for their receivers, which may never have responded to this node.
+// restoreOutages lets the webhooks of a batch go on waiting, so that none spends its last attempt on finding its receiver down again.
 func restoreOutages(work []store.Handed, header string) {
 	outages, _ := url.ParseQuery(header) // it returns the valid pairs
 	if len(outages) == 0 {

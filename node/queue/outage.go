@@ -31,6 +31,7 @@ type outage struct {
 	latest           hold.Period // the current hold, or the part of the last one that was used
 	logged           bool
 	dueAt, checkedAt time.Time // the next and the last choice of a trial
+	addAgainAt       time.Time // spaces the calls of knownhosts.Set.Add
 }
 
 // MayAttempt reports whether a job or a webhook, for which no client waits, may be sent now. If not, its target is down, and the
@@ -71,6 +72,9 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	target.mu.Lock()
 	defer target.mu.Unlock()
 	now := time.Now()
+	if known := target.q.cfg.KnownHosts; known != nil {
+		o.Known = known.Has(target.name)
+	}
 	o.Fail(w, failure, t.slot.Started(), now)
 	target.outageChanged(now)
 	return o.Period(now).Since, o.Holds(now) && failure.Unsent()
@@ -78,8 +82,13 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 
 // noteResponse ends the outage if any attempt, even a waiting client's, has got the server's own response.
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
-	if s.Status != 0 && !isUnavailable(s) {
-		t.outage.Respond(cmp.Or(turn.slot.Started(), now))
+	if s.Status == 0 || isUnavailable(s) {
+		return
+	}
+	t.outage.Respond(cmp.Or(turn.slot.Started(), now))
+	if known := t.q.cfg.KnownHosts; known != nil && now.After(t.outage.addAgainAt) {
+		t.outage.addAgainAt = now.Add(time.Hour)
+		known.Add(t.name)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
@@ -39,6 +40,8 @@ type Config struct {
 	PauseReason func(host string) waitreason.Reason
 	// DefaultHold, unless nil, returns how a host's work waits out an outage. The queue calls it together with Settings.
 	DefaultHold func(host string) hold.Default
+	// KnownHosts, unless nil, extends that hold to the targets that have responded to other processes.
+	KnownHosts *knownhosts.Set
 	// Draining, unless nil, reports whether the node is shutting down, which is final. No line of a batch starts then.
 	Draining func() bool
 	// CountTenants makes the queue track each tenant's backlog across all targets.

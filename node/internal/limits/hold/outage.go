@@ -51,6 +51,8 @@ type Work struct {
 // Unlike a State on its own, it does not limit the host's rate, so that other work and waiting clients pass.
 type Outage[T comparable] struct {
 	Default
+	// Known means that the host has responded to another node or process.
+	Known bool
 
 	state  State
 	upAt   time.Time  // the start of the latest attempt that has got a response; zero if none has
@@ -80,7 +82,7 @@ func (o *Outage[T]) Period(now time.Time) Period { return o.state.Period(o.Limit
 
 // Fail records the failure of an attempt that began at started.
 func (o *Outage[T]) Fail(w Work, f Failure, started, now time.Time) {
-	known := !o.upAt.IsZero() || (o.Named || o.Holds(now)) && f != BadHandshake
+	known := !o.upAt.IsZero() || o.Known || (o.Named || o.Holds(now)) && f != BadHandshake
 	if !known || f == Inconclusive {
 		return
 	}

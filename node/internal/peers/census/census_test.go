@@ -122,3 +122,12 @@ func TestTakeoverDoesNotCoverTheJobsThatAMemberAcceptedAfterItsLastReport(t *tes
 		}
 	}
 }
+
+func TestStoppedMemberCountsForBatchesOnlyIfItHasKeptSome(t *testing.T) {
+	later := time.Now().Add(time.Hour).UnixMilli()
+	table := load(t, records{},
+		Entry{ID: "b", At: 1, Stopped: true, ResultsUntil: later}, Entry{ID: "c", At: 1, Stopped: true, ResultsUntil: later, BatchesUntil: later})
+	if batches, work := table.Away(Batches, nil), table.Away(Work, nil); !slices.Equal(batches, []string{"c"}) || work != nil {
+		t.Errorf("%v may have batches, and %v work", batches, work)
+	}
+}

@@ -13,8 +13,9 @@ type Data int
 
 // The kinds of data.
 const (
-	Work Data = iota // unfinished jobs and pending webhooks
-	Jobs             // those, and finished jobs
+	Work    Data = iota // unfinished jobs and pending webhooks
+	Jobs                // those, and finished jobs
+	Batches             // work, and finished batches and files
 	Transcripts
 )
 
@@ -47,6 +48,7 @@ type Entry struct {
 	// Stopped marks the final report of a process. Only that says when the results and transcripts that no other node has expire.
 	Stopped          bool  `json:"stopped,omitempty"`
 	ResultsUntil     int64 `json:"results_until,omitempty"`
+	BatchesUntil     int64 `json:"batches_until,omitempty"`
 	TranscriptsUntil int64 `json:"transcripts_until,omitempty"`
 
 	// LeftAt is when a member list first lacked the node after this report.
@@ -67,7 +69,8 @@ func (e Entry) MayHold(data Data) bool {
 	case e.Has(TakenOver) && e.Uncopied == 0 && !e.Unreplicated:
 		return false
 	}
-	return !final || e.Jobs > 0 || data == Jobs && time.Now().UnixMilli() < e.ResultsUntil
+	now := time.Now().UnixMilli()
+	return !final || e.Jobs > 0 || data == Jobs && now < e.ResultsUntil || data == Batches && now < e.BatchesUntil
 }
 
 // mayHave reports whether an absent node may have a job. Any job from before its departure may have moved to it.

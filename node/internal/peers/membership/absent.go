@@ -26,7 +26,7 @@ func (c *Cluster) Cleared(id string) bool { return c.cfg.Census.Cleared(id) }
 
 // Unaccounted implements batches.Peers.
 func (c *Cluster) Unaccounted(failed []string) []string {
-	return append(slices.DeleteFunc(failed, c.Cleared), c.cfg.Census.Away(census.Work, c.PeerIDs())...)
+	return append(slices.DeleteFunc(failed, c.Cleared), c.cfg.Census.Away(census.Batches, c.PeerIDs())...)
 }
 
 // TranscriptHolders implements transcripts.Peers.

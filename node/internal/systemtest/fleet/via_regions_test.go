@@ -174,7 +174,9 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		s.StartVia().WantFrom(t, "ams")
 		isCall := func(r nodetest.Request) bool {
-			return !slices.Contains([]string{"/ready", "/internal/cluster/usage", "/internal/cluster/census", "/internal/regions/status"}, r.Path)
+			return !slices.Contains([]string{
+				"/ready", "/internal/cluster/usage", "/internal/cluster/census", "/internal/cluster/known-hosts", "/internal/regions/status",
+			}, r.Path)
 		}
 		if got := older.Requests(); len(got) == 0 || slices.ContainsFunc(got, isCall) {
 			t.Errorf("the older node got %+v", got)

@@ -162,28 +162,3 @@ func TestAbsentMemberThatHasStoppedCountsOnlyForItsUncopiedResults(t *testing.T)
 		})
 	}
 }
-
-func TestMembersThatStopTogetherClearEachOtherIfIdle(t *testing.T) {
-	for _, provider := range []string{"static", "gossip"} {
-		for _, idle := range []bool{true, false} {
-			run(t, provider, func(_ *testing.T, w *world) {
-				if w.a.KeepsWork = !idle; !idle {
-					w.submit(w.a, "k", "", time.Hour)
-				}
-				w.b.Leave()
-				time.Sleep(200 * time.Millisecond)
-				w.a.Stop()
-				w.b.Stop()
-				w.b.Configure(func(c *node.Config) {
-					c.Cluster.Members = slices.DeleteFunc(c.Cluster.Members, func(m string) bool { return m == "a=http://a.test" })
-				})
-				if w.start(w.b); idle {
-					w.wantSkipped(w.b, job.Queued)
-					w.wantSkipped(w.b, job.Completed)
-				} else {
-					w.wantSkipped(w.b, job.Queued, "a")
-				}
-			})
-		}
-	}
-}
