@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/sessions"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -87,17 +88,22 @@ func (n *Node) addWebSockets(p *parts) error {
 		usage:  transcripts.usage,
 		backup: transcripts.backup,
 		run:    transcripts.run,
-		drain: func(ctx context.Context) func() {
-			deadline, _ := ctx.Deadline()
-			closed := server.Shutdown(socketShutdownTimes(seconds(c.DrainGraceSeconds), max(time.Until(deadline), 0)))
-			if moves != nil {
-				p.checkTranscripts = func() { p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk, closed)) }
-				return n.handOffTranscripts(ctx, moves, closed, p.checkTranscripts)
-			}
-			return func() { <-closed }
-		},
+		drain:  n.drainSessions(p, server, moves, transcripts),
 	})
 	return nil
+}
+
+// drainSessions returns the hook that ends the sessions at a shutdown, and hands off their transcripts unless moves is nil.
+func (n *Node) drainSessions(p *parts, server *websocket.Server, moves *sessions.Service, transcripts transcriptStore) func(context.Context) func() {
+	return func(ctx context.Context) func() {
+		deadline, _ := ctx.Deadline()
+		closed := server.Shutdown(socketShutdownTimes(seconds(n.cfg.WebSocket.DrainGraceSeconds), max(time.Until(deadline), 0)))
+		if moves == nil {
+			return func() { <-closed }
+		}
+		p.checkTranscripts = func() { p.transcriptsUntil.Store(transcriptsUntil(ctx, transcripts.disk, closed)) }
+		return n.handOffTranscripts(ctx, moves, closed, p.checkTranscripts)
+	}
 }
 
 // holdGrace returns websocket.Config.HoldGrace, which is 0 unless the environment or the program has set WebSocket.HoldSeconds.
