@@ -64,6 +64,6 @@ func (r *Region) visit(ctx context.Context) (sawOther bool) {
 		return false
 	}
 	sawOther = last != "" && last != self
-	r.health.visited(sawOther)
+	r.health.visited(sawOther, last == self)
 	return sawOther
 }

@@ -24,6 +24,7 @@ type health struct {
 	checkFailing              bool
 	lostAt                    time.Time
 	shared                    int // the visits that remain of sharedVisits
+	hasVisited                bool
 }
 
 // careful reports whether a claim must take trouble to avoid a duplicate job: another node may have the key, and any outage is
@@ -78,11 +79,14 @@ func (h *health) checkPassed() {
 }
 
 // visited records the result of Region.visit.
-func (h *health) visited(sawOther bool) {
+func (h *health) visited(sawOther, sawSelf bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.shared = max(h.shared-1, 0)
 	if sawOther {
 		h.shared = sharedVisits
+	} else if sawSelf && !h.hasVisited { // the previous process may have overwritten a node that has yet to visit again
+		h.shared = visitRounds + 2
 	}
+	h.hasVisited = true
 }
