@@ -100,11 +100,13 @@ func (n *Node) censusFeature(p *parts, self *atomic.Pointer[census.Entry]) featu
 			{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: t},
 			{Pattern: "POST " + census.ListPath, Access: mux.Peer, Handler: http.HandlerFunc(t.ServeList)},
 		},
+		// The next round of the exchange may come after the peers have called AllLeaving.
 		drain: func(ctx context.Context) (wait func()) {
 			ctx, cancel := context.WithCancel(ctx)
 			announced := async(func() { t.Flush(ctx) })
 			return func() { cancel(); <-announced }
 		},
+		// Members that stop together would miss the report from stop, because their ports are closed by then.
 		closing: func(ctx context.Context, calls *callDrain) {
 			if ctx.Err() != nil || !t.AllLeaving() || t.Self().Jobs > 0 || !calls.closeIfIdle() {
 				return

@@ -18,7 +18,7 @@ func (p *parts) addKnownHosts(ctx context.Context) error {
 			return fmt.Errorf("read the known hosts: %w", err)
 		}
 		p.register(feature{name: "known hosts", run: func(ctx context.Context) error {
-			hosts.Save(ctx, records)
+			hosts.KeepSaved(ctx, records)
 			return nil
 		}})
 	}

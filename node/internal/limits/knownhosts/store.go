@@ -26,8 +26,8 @@ func (s *Set) Load(ctx context.Context, records store.KeyValues) error {
 	return err
 }
 
-// Save stores the changes until ctx ends, and once more then.
-func (s *Set) Save(ctx context.Context, records store.KeyValues) {
+// KeepSaved stores the changes until ctx ends, and once more then.
+func (s *Set) KeepSaved(ctx context.Context, records store.KeyValues) {
 	var saved int64
 	for running := true; running; {
 		running = ctxtime.Sleep(ctx, saveInterval)

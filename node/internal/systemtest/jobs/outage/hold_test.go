@@ -174,6 +174,26 @@ func TestWebhooksStayHeldThroughARollingRestart(t *testing.T) {
 	})
 }
 
+func TestMovedWebhooksKeepTheStartOfTheirOutage(t *testing.T) {
+	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
+		wantDelivered(t, r.Stage, submit(r.Stage, 10, 10))
+		end := refuse(r.Receiver.Server)
+		began, ids := time.Now(), submit(r.Stage, 20, 10)
+		for _, n := range r.Nodes {
+			time.Sleep(time.Minute)
+			n.Stop()
+			n.Start()
+		}
+		time.Sleep(10 * time.Second)
+		since := time.Unix(int64(r.Nodes[0].Gauge("aquifer_target_down_since_timestamp_seconds")), 0)
+		if since.Sub(began).Abs() > 30*time.Second {
+			t.Errorf("the outage began at %v, and counts from %v", began, since)
+		}
+		end()
+		wantDelivered(t, r.Stage, ids)
+	})
+}
+
 func TestHoldOutlastsAFullDisk(t *testing.T) {
 	eachCommonFault(t, func(t *testing.T, begin fault) {
 		play(t, func(t *testing.T, s *fixture.Stage) {
