@@ -24,6 +24,7 @@ x-sink: &sink
 
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/targets.yaml
+  AQUIFER_SHUTDOWN_KEEP_BACKLOG: "true"
   AQUIFER_CLUSTER_ENABLED: "true"
   AQUIFER_WS_DEFAULT_UPSTREAM: ws://target:9000
   AQUIFER_PEER_SECRET: ${AQUIFER_PEER_SECRET:-example secret of this fleet}

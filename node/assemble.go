@@ -161,6 +161,7 @@ func (n *Node) addPipeline(p *parts) error {
 	p.hookRunner = n.newWebhookRunner(p)
 	p.webhooks = n.newQueue(p, queue.Config{
 		Line: job.Deliveries, Runner: p.hookRunner, Settings: p.policy.ReceiverSettings, DefaultHold: p.policy.ReceiverHold,
+		Draining: n.draining.Load, KeepsBacklog: n.cfg.ShutdownKeepBacklog,
 	})
 	p.payloads = payload.New(p.records, n.MemoryLimit()/requestMemoryDivisor, n.tempDir(), func() bool { return p.gate.CheckDisk() != nil })
 	p.completion = n.newCompletion(p)
@@ -169,6 +170,7 @@ func (n *Node) addPipeline(p *parts) error {
 	p.jobs = n.newQueue(p, queue.Config{
 		Line: job.Calls, Runner: p.jobRunner, Settings: p.policy.TargetSettings, Paused: p.holdsJobs, Pools: p.pools,
 		PauseReason: p.policy.HoldReason, Prompts: &p.prompts, Users: p.users, Draining: n.draining.Load, DefaultHold: p.policy.TargetHold,
+		KeepsBacklog: n.cfg.ShutdownKeepBacklog,
 	})
 	p.scheduler = agenda.New(agenda.Config{
 		Store: p.store, Calls: p.jobs, Deliveries: p.webhooks, Delayed: p.delayed, Reserve: p.jobs.Reserve, Sweep: sweepInterval, Logger: n.deps.Logger,

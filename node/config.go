@@ -92,8 +92,9 @@ type Config struct {
 
 	Tracing TracingConfig
 
-	ShutdownTimeoutSeconds int `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If it is unset, a node with an active peer gives the calls of routes 5 minutes."`
-	ShutdownQuiesceMS      int `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
+	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If it is unset, a node with an active peer gives the calls of routes 5 minutes."`
+	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
+	ShutdownKeepBacklog    bool `env:"AQUIFER_SHUTDOWN_KEEP_BACKLOG" envDefault:"false" doc:"Makes a node without a peer stop once its attempts in flight have ended, and leave its backlog to the next start. Set it if the disk outlives the process."`
 
 	DebugAddr string `section:"Logging and profiling" env:"AQUIFER_DEBUG_ADDR" unit:"host:port" doc:"Address of the pprof server; off when empty. Never expose it publicly."`
 	Log       string `env:"AQUIFER_LOG" envDefault:"auto" oneof:"auto,json,text" doc:"Log format. auto is text on a terminal and json otherwise."`

@@ -51,6 +51,7 @@ spec:
             # The pod's name stays with its volume, as a node ID must.
             - {name: AQUIFER_CLUSTER_SELF_ID, value: $(POD_NAME)}
             - {name: AQUIFER_CLUSTER_SELF_ADDR, value: "http://$(POD_IP):8080"}
+            - {name: AQUIFER_SHUTDOWN_KEEP_BACKLOG, value: "true"}
             # To let jobs outlive a lost volume, add AQUIFER_VALKEY_URL and AQUIFER_REPLICATION_KEYS to the secret, and uncomment:
             # - {name: AQUIFER_REPLICATION, value: valkey}
           # Recovery of a large store may take minutes on a slow volume.

@@ -16,10 +16,3 @@ func (q *Queue) settingsOf(name, host string) pace.Settings {
 	s.AdaptiveBackground = s.MaxConcurrent == pace.RouteMaxConcurrent && strings.HasPrefix(name, "http://")
 	return s
 }
-
-// stopped reports whether l holds lines of batches and the node is shutting down. A shutdown cannot work off a batch, and would
-// abort the last lines that it has started.
-func (l *tenantQueue) stopped() bool {
-	draining := l.target.q.cfg.Draining
-	return l.tenant.Name().HoldsBatchLines() && draining != nil && draining()
-}

@@ -28,6 +28,8 @@ type Config struct {
 	// Window is the number of entries that each tenant queue keeps in memory; 0 means 64. A larger window means fewer store
 	// reads and more memory for long queues.
 	Window int
+	// KeepsBacklog makes a draining queue start no stored job. It requires Draining.
+	KeepsBacklog bool
 	// HeldBytes limits the cache of waiting jobs, which saves a store read when a job starts; 0 means 16 MiB.
 	HeldBytes int64
 	// Settings returns the limits for a host. The queue calls it when it first sees a target and during Reconfigure. Locks are

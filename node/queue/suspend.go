@@ -60,3 +60,30 @@ func (t *target) setAside(p *Place) {
 		t.firstJobLeft(l)
 	}
 }
+
+// SetLeaving keeps the jobs of a tenant queue from starting while they move to another node, or allows them to start again.
+// Otherwise the rest of the queue would overtake the jobs that have left. A shared queue goes on, because most of its jobs may stay.
+func (q *Queue) SetLeaving(lane job.Lane, leaving bool) {
+	t := q.lock(lane.Target)
+	defer t.mu.Unlock()
+	l := t.findQueue(lane.Tenant)
+	if l == nil || l.shared() {
+		return
+	}
+	if l.leaving = leaving; !leaving && l.firstInBranch() != nil {
+		t.ready(l)
+		t.schedule(time.Now())
+	}
+}
+
+// stopped reports whether the queue's jobs wait for another node or for the next process. A shutdown cannot work off a batch, and
+// would abort the last lines that it has started.
+func (l *tenantQueue) stopped() bool {
+	q := l.target.q
+	if l.leaving || q.keepsBacklog() && !l.tenant.InMemory() {
+		return true
+	}
+	return l.tenant.Name().HoldsBatchLines() && q.cfg.Draining != nil && q.cfg.Draining()
+}
+
+func (q *Queue) keepsBacklog() bool { return q.cfg.KeepsBacklog && q.cfg.Draining() }

@@ -39,6 +39,7 @@ type tenantQueue struct {
 	dirty       bool // an entry was left on disk since the reader cleared this
 	refilling   bool // the queue is in target.refills or is being read
 	readInvalid bool // the read in progress may have missed an entry and must be repeated
+	leaving     bool // see Queue.SetLeaving
 	pricing     bool // the queue is in target.unpriced
 
 	// removed records the jobs that left the tenant queue during a store read. It maps each ID to the highest order that the

@@ -51,7 +51,7 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 	if busy > 0 {
 		return true
 	}
-	if t.paused {
+	if t.paused || t.q.keepsBacklog() {
 		return false
 	}
 	now := time.Now()

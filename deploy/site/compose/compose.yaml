@@ -11,6 +11,7 @@ x-node: &node
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/aquifer.yaml
   AQUIFER_ACCESS_LOG: "true"
+  AQUIFER_SHUTDOWN_KEEP_BACKLOG: "true"
   AQUIFER_CLUSTER_ENABLED: "true"
   AQUIFER_CLUSTER_MEMBERS: node-1=http://node-1:8080,node-2=http://node-2:8080
   AQUIFER_PEER_SECRET: ${PEER_SECRET:?set PEER_SECRET to a random string}
