@@ -47,17 +47,34 @@ func (c *drainRegionCommand) Run(p *process, node *client.Client) error {
 
 func (c *drainRegionCommand) await(p *process, node *client.Client, move client.RegionMove) (_ client.RegionMove, err error) {
 	shown, progressAt := 0, time.Now()
+	var rate drainRate
 	for err == nil && !move.Done && time.Since(progressAt) < drainPatience {
 		<-time.After(regionPollInterval)
 		if move, err = node.RegionDrain(context.Background(), string(c.Region)); !move.Blocked || move.Left < shown {
 			progressAt = time.Now()
 		}
 		if move.Left != shown && move.Left > 0 {
-			fmt.Fprintf(p.stderr, "jobs, webhooks and transcripts left in %s: %d\n", c.Region, move.Left)
+			fmt.Fprintf(p.stderr, "jobs, webhooks and transcripts left in %s: %d%s\n", c.Region, move.Left, rate.timeLeft(move.Left, time.Now()))
 		}
 		shown = move.Left
 	}
 	return move, err
+}
+
+// drainRate measures a drain from its highest count, because the nodes of a region begin to report one after another.
+type drainRate struct {
+	most int
+	at   time.Time
+}
+
+// timeLeft returns the end of a progress line, which is empty until the count has fallen.
+func (r *drainRate) timeLeft(left int, now time.Time) string {
+	if left >= r.most {
+		r.most, r.at = left, now
+		return ""
+	}
+	perJob := now.Sub(r.at) / time.Duration(r.most-left)
+	return fmt.Sprintf(" (about %v)", max(perJob*time.Duration(left), time.Second).Round(time.Second))
 }
 
 func notAllMoved(move client.RegionMove) error {

@@ -1,5 +1,5 @@
 // Package handoff transfers the jobs of a stopping node to the next owners of their tenants. A serving node uses it for the work
-// that it cannot deliver; see Giver.Move.
+// that it cannot deliver or does not own; see Giver.Move.
 //
 // This package is the node's own machinery. node/README.md lists the packages to import.
 //
@@ -12,7 +12,7 @@
 // may then run twice.
 //
 // A peer that rejects a batch or does not respond is skipped until all other peers have been skipped too. This does not affect
-// where requests are forwarded. A slow peer delays the others by at most 250 ms in each pass over the store.
+// where requests are forwarded. A slow peer delays the others by at most 250 ms. Work that is due goes first.
 //
 // After the unfinished jobs, the Giver copies the finished jobs that have not expired, so that their results and idempotency keys
 // stay available. The originals stay on its disk.

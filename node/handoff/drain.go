@@ -47,7 +47,7 @@ func (g *Giver) drainUnfinished(ctx context.Context, settled <-chan struct{}, st
 	for wait := firstPause; ; wait = backoff.Next(wait, firstPause, maxPause) {
 		last := isClosed(settled)
 		p := newPass(g, &skipped)
-		p.inherited = inherited
+		p.inherited, p.first = inherited, inherited == nil
 		err := p.run(ctx)
 		inherited = p.inherited
 		r.Handed += p.handed

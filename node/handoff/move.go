@@ -25,19 +25,30 @@ type mover interface {
 	Get(ctx context.Context, id job.ID) (job.Snapshot, error)
 }
 
+// returner is an optional interface of a mover.
+type returner interface {
+	// Returns reports whether the work goes back to its owners. They treat it like that of a Drain, and skip TakerConfig.Moved.
+	Returns() bool
+}
+
 // Move hands off some waiting work while the node keeps serving. It sends one batch at a time, so that each tenant queue keeps its
 // order. The caller must run Resume if the report has jobs in doubt. Move returns an error only if the store cannot be read.
 func (g *Giver) Move(ctx context.Context, m mover) (r Report, _ error) {
 	defer g.lock()()
-	ctx = context.WithValue(ctx, moveKey{}, true)
+	if back, ok := m.(returner); !ok || !back.Returns() {
+		ctx = context.WithValue(ctx, moveKey{}, true)
+	}
 	p := newPass(g, new(peerSet))
 	p.serving = true
 	defer func() {
+		for _, w := range p.workers {
+			w.leaving.release(tenantQueue{})
+		}
 		if r = (Report{Handed: p.handed, Left: p.left, Doubt: p.doubt}); r.Doubt > 0 {
 			g.doubtAt = time.Now()
 		}
 	}()
-	for h, err := range g.Unfinished(ctx) {
+	for h, err := range g.dueFirst(ctx) {
 		if err != nil {
 			return r, err
 		}
@@ -47,12 +58,13 @@ func (g *Giver) Move(ctx context.Context, m mover) (r Report, _ error) {
 		}
 		w := p.workers[peer]
 		if w == nil {
-			w = &peerWorker{peer: peer}
+			w = &peerWorker{peer: peer, leaving: make(leavingQueues)}
 			p.workers[peer] = w
 		}
 		size := encodedSize(h)
 		if w.isFull(size, g) {
 			p.moveBatch(ctx, w, m)
+			w.leaving.release(g.Lines.tenantQueueOf(h))
 		}
 		w.work, w.bytes = append(w.work, h), w.bytes+size
 	}
@@ -71,6 +83,7 @@ func (p *pass) moveBatch(ctx context.Context, w *peerWorker, m mover) {
 			continue
 		}
 		defer m.Unlock(h.Job.ID) //nolint:revive // a cancellation waits for the verdict, and then finds the job's node
+		w.leaving.add(g.Lines.tenantQueueOf(h))
 		if now, err := m.Get(ctx, h.Job.ID); err == nil && h.Stands(now) && !g.Holds.has(h.Job.ID) && g.Lines.withdraw(h) {
 			work = append(work, h)
 		}

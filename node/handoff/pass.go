@@ -9,12 +9,13 @@ import (
 )
 
 // pass is one scan of all unfinished jobs. It groups the jobs by owner and passes them to one peerWorker per peer. Each worker
-// first resends its peer's in-doubt jobs. A slow peer stalls the scan for at most slowPeerWait. Its remaining jobs are then left to
-// the next pass, which starts once every batch of this pass has completed.
+// first resends its peer's in-doubt jobs. A slow peer stalls the first pass for at most slowPeerWait, so that the quick peers get their
+// jobs at once. Later passes wait for it, because each of them reads the whole store.
 type pass struct {
 	giver *Giver
 	// serving is set if the node keeps running. No queue then counts the offered jobs, and the pass queues those that stay.
 	serving    bool
+	first      bool                 // of a Drain
 	alone      bool                 // no peer can take jobs
 	workers    map[Peer]*peerWorker // owned by run
 	skipped    *peerSet
@@ -37,7 +38,7 @@ func (p *pass) run(ctx context.Context) error {
 		err = p.distribute(ctx)
 	}
 	for _, w := range p.workers {
-		p.all.Go(func() { p.stopWorker(w) })
+		p.all.Go(w.stop)
 	}
 	p.all.Wait()
 	return err
@@ -72,7 +73,7 @@ func (p *pass) distribute(ctx context.Context) error {
 	if p.alone = !p.giver.Peers.Anybody(); p.alone {
 		return nil
 	}
-	for h, err := range p.giver.Unfinished(ctx) {
+	for h, err := range p.giver.dueFirst(ctx) {
 		if err != nil {
 			return err
 		}
@@ -91,7 +92,7 @@ func (p *pass) distribute(ctx context.Context) error {
 		if w == nil {
 			w = p.startWorker(ctx, peer, nil)
 		}
-		if !w.put(h, p.giver) {
+		if !p.put(w, h) {
 			p.add(0, 1, 0, 1)
 		}
 	}

@@ -8,49 +8,41 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-const (
-	// senders is the number of concurrent batches per peer: one is in transit while the peer stores the other.
-	senders = 2
-	// slowPeerWait is how long a pass waits for a peer's busy senders before it marks the peer as slow. It is longer than a typical
-	// batch takes and short compared with the shutdown timeout.
-	slowPeerWait = 250 * time.Millisecond
-)
+// slowPeerWait is how long the first pass waits for a peer's busy sender before it marks the peer as slow. It is short compared with
+// the shutdown timeout.
+const slowPeerWait = 250 * time.Millisecond
 
-// peerWorker batches and sends the jobs for one peer during a pass. The sender goroutines use only peer, out, down and older.
+// peerWorker batches and sends the jobs for one peer during a pass. Its sender goroutine uses only peer, out, down and older.
 type peerWorker struct {
 	peer  Peer
 	work  []store.Handed // the batch being filled
 	bytes int
-	slow  bool // the pass no longer waits for the senders
+	slow  bool // the peer's remaining jobs are left to the next pass
 	out   chan []store.Handed
 	down  atomic.Bool // the peer accepts no more jobs in this pass
 	older atomic.Bool // the peer runs an older build
+
+	leaving leavingQueues // only in a Move
 }
 
-// startWorker starts the senders for a peer. They send new batches only after the peer's in-doubt jobs have been resent.
+// startWorker starts the sender for a peer, which first resends the in-doubt jobs. It sends one batch at a time, so that each tenant
+// queue keeps its order.
 func (p *pass) startWorker(ctx context.Context, peer Peer, doubt []store.Handed) *peerWorker {
 	w := &peerWorker{peer: peer, out: make(chan []store.Handed)}
 	p.workers[peer] = w
-	asked := make(chan struct{})
 	p.all.Go(func() {
-		defer close(asked)
 		p.resend(ctx, w, doubt)
+		for work := range w.out {
+			p.offer(ctx, w, work)
+		}
 	})
-	for range senders {
-		p.all.Go(func() {
-			<-asked
-			for work := range w.out {
-				p.offer(ctx, w, work)
-			}
-		})
-	}
 	return w
 }
 
-// put adds a job to the current batch. It returns false if that batch is full and all senders are busy.
-func (w *peerWorker) put(h store.Handed, g *Giver) bool {
+// put adds a job to a worker's batch. It returns false if the peer is slow.
+func (p *pass) put(w *peerWorker, h store.Handed) bool {
 	size := encodedSize(h)
-	if w.isFull(size, g) && !w.flush() {
+	if w.slow || w.isFull(size, p.giver) && !p.flush(w) {
 		return false
 	}
 	w.work, w.bytes = append(w.work, h), w.bytes+size
@@ -62,41 +54,28 @@ func (w *peerWorker) isFull(size int, g *Giver) bool {
 	return len(w.work) > 0 && (len(w.work) >= g.BatchJobs || w.bytes+size > g.BatchBytes)
 }
 
-// flush passes the current batch to a sender. It returns false if no sender becomes free.
-func (w *peerWorker) flush() bool {
+// flush passes a worker's batch to its sender. It returns false if the peer is slow.
+func (p *pass) flush(w *peerWorker) bool {
+	var timeout <-chan time.Time
+	if p.first {
+		timeout = time.After(slowPeerWait)
+	}
 	select {
 	case w.out <- w.work:
-		w.work, w.bytes = nil, 0
-		return true
-	default:
-	}
-	if w.slow {
-		return false
-	}
-	timer := time.NewTimer(slowPeerWait)
-	defer timer.Stop()
-	select {
-	case w.out <- w.work:
-		w.work, w.bytes = nil, 0
-		return true
-	case <-timer.C:
+	case <-timeout:
 		w.slow = true
-		return false
+		p.add(0, len(w.work), 0, len(w.work))
 	}
+	w.work, w.bytes = nil, 0
+	return !w.slow
 }
 
-// stopWorker flushes the last batch and stops the senders. For a slow peer with busy senders, it leaves the batch to the next pass.
-func (p *pass) stopWorker(w *peerWorker) {
-	defer close(w.out)
-	switch {
-	case len(w.work) == 0:
-	case w.slow:
-		if left := len(w.work); !w.flush() {
-			p.add(0, left, 0, left)
-		}
-	default:
+// stop sends the last batch and stops the sender.
+func (w *peerWorker) stop() {
+	if len(w.work) > 0 {
 		w.out <- w.work
 	}
+	close(w.out)
 }
 
 // offer marks a batch as offered in the store and delivers it, unless the peer is down or ctx is done.

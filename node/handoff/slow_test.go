@@ -2,11 +2,13 @@ package handoff_test
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/storetest"
 )
 
@@ -32,7 +34,7 @@ func TestSlowPeerDoesNotDelayOthers(t *testing.T) {
 		r := a.drain(20 * time.Second)
 		w.want(len(w.nodes["c"].unfinished()), 120)
 		w.want(r.Handed, 120+len(w.nodes["b"].unfinished()))
-		if n := len(w.nodes["b"].unfinished()); n < 40 { // batches of 4, two at a time
+		if n := len(w.nodes["b"].unfinished()); n < 20 { // batches of 4, one at a time
 			t.Errorf("the slow one has got %d jobs", n)
 		}
 		w.want(a.drain(5*time.Minute).Left, 0)
@@ -106,5 +108,44 @@ func TestRecordingVerdictsIsTimeLimited(t *testing.T) {
 		if over := time.Since(start) - time.Second; over > time.Second {
 			t.Errorf("it went on for %v when time was up", over)
 		}
+	})
+}
+
+func TestSlowPeerCostsOneMoreScanAndKeepsTheOrder(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newWorld(t, "a", "b")
+		a, b := w.nodes["a"], w.nodes["b"]
+		a.add("u", 120)
+		queued := func(n *node) (ids []job.ID) {
+			for e, err := range n.Waiting(t.Context(), job.Calls) {
+				n.ok(err)
+				ids = append(ids, e.ID)
+			}
+			return ids
+		}
+		want := queued(a)
+		w.links["b"] = first(slow(2*time.Second), slow(time.Second))
+		w.want(a.drain(time.Minute), handoff.Report{Handed: 120})
+		w.want(a.reads, 2)
+		w.want(slices.Equal(queued(b), want), true)
+	})
+}
+
+func TestJobsForTomorrowLeaveLast(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newWorld(t, "a", "b")
+		a := w.nodes["a"]
+		var j *job.Job
+		for i := range 9 {
+			if j = w.job("u"); i < 8 {
+				j.Request.ExecuteAfter = time.Now().Add(24 * time.Hour).UnixMilli()
+			}
+			_, err := a.Insert(t.Context(), j, store.Default)
+			a.ok(err)
+		}
+		w.links["b"] = first(sound, undialed)
+		a.drain(time.Second)
+		_, arrived := w.nodes["b"].unfinished()[j.ID]
+		w.want(arrived, true)
 	})
 }

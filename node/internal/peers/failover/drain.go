@@ -21,6 +21,8 @@ const (
 	spreadTime = 2 * time.Second
 	// idlePause is the pause after a pass that has moved nothing, as a multiple of its duration.
 	idlePause = 4
+	// progressInterval is how often a long pass reports what is left.
+	progressInterval = time.Second
 )
 
 // Drained reports whether an operator has drained this region.
@@ -126,6 +128,7 @@ func (s *Service) chooseDestination(ctx context.Context) {
 func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 	p = progress{CommandAt: d.CommandAt, Waiting: make(obstacles)}
 	to, before := d.destinationIn(d.To), d.regionProgress()
+	reportedAt := time.Now()
 	report := d.move(ctx, func(h store.Handed) (handoff.Peer, bool) {
 		if d.Records.of(d.Region).CommandAt != d.CommandAt || len(to.members) == 0 || d.endsHere(h) {
 			return handoff.Peer{}, false
@@ -136,6 +139,11 @@ func (d *drain) pass(ctx context.Context) (p progress, moved int) {
 		}
 		if isRunningBatch(h) && !before.batchesMayMove() {
 			return handoff.Peer{}, false
+		}
+		if time.Since(reportedAt) > progressInterval {
+			own := progress{CommandAt: d.CommandAt, Starting: 1, Left: d.Backlog()}
+			d.locked(func() { d.own = own })
+			reportedAt = time.Now()
 		}
 		return d.peerFor(to, h.Job, nil)
 	})

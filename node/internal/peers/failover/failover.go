@@ -80,6 +80,8 @@ type Config struct {
 	RouteTarget func(route string) string
 	// HeldJobs counts the jobs of the store's former node.
 	HeldJobs func() int
+	// Backlog counts the node's unfinished jobs and pending webhooks.
+	Backlog func() int
 	// Transcripts is sessions.Service.DrainProgress. It is nil without Pebble transcripts.
 	Transcripts func() (left int, refused bool)
 	LookupIP    func(ctx context.Context, host string) ([]netip.Addr, error)

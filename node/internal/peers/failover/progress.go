@@ -11,7 +11,7 @@ import (
 type progress struct {
 	// CommandAt identifies the drain.
 	CommandAt int64
-	// Starting counts the nodes that have yet to finish their first pass.
+	// Starting counts the nodes that have yet to finish their first pass, or a long one.
 	Starting int
 	// Left counts the unfinished jobs, pending webhooks and transcripts. BatchLines and Waiting are among them.
 	Left, BatchLines int

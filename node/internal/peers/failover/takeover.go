@@ -103,13 +103,17 @@ func (s *Service) newTakeover(region string, limit func(replication.Holder) scop
 	return &takeover{service: s, region: region, limit: limit, waiting: make(obstacles), blocked: make(map[needs]scope)}
 }
 
-// The passes of a takeover. The results can take minutes, so they follow the work of all nodes. A running batch needs them.
+// The passes of a takeover. Each can take minutes, so it covers all nodes before the next begins. A running batch needs the results.
 const (
-	workPass = iota
+	duePass = iota
+	workPass
 	resultPass
 	batchPass
 	passes
 )
+
+// dueWithin is how soon the work of duePass is due.
+const dueWithin = 5 * time.Minute
 
 // run takes the copies of some nodes, unless a peer has vouched for one within silence.
 func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence time.Duration) error {
@@ -117,10 +121,14 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 	s.Records.update(t.region, func(r *record) { r.Taken, r.TakenAt, r.To, r.Done = true, after(r.TakenAt), s.Region, false })
 	s.exchange(ctx)
 	for pass := range passes {
+		export := replication.Export{Silence: silence, WorkOnly: pass <= workPass}
+		if pass == duePass {
+			export.DueBy = time.Now().Add(dueWithin)
+		}
 		for _, node := range nodes {
 			limit := t.limit(node)
-			moves := func(h store.Handed) bool { return t.moves(ctx, h, pass, limit) }
-			moved, unreadable, err := group.TakeOver(ctx, node, replication.Export{Silence: silence, WorkOnly: pass == workPass, Moves: moves})
+			export.Moves = func(h store.Handed) bool { return t.moves(ctx, h, pass, limit) }
+			moved, unreadable, err := group.TakeOver(ctx, node, export)
 			if t.moved += moved; err != nil {
 				return err
 			}
@@ -128,6 +136,9 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 				t.waiting.add(s.Region+" cannot read their copies. Give all regions the same AQUIFER_REPLICATION_KEYS", unreadable)
 			}
 		}
+	}
+	if err := group.EmptyOutbox(ctx); err != nil {
+		return err
 	}
 	if t.moved > 0 {
 		s.Logger.Warn("took over the jobs of a lost region", "region", t.region, "jobs", t.moved, "waiting", t.waiting.total())
@@ -139,7 +150,7 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 			s.Census.Record(census.TakenOver, t.region, node.ID)
 		}
 	}
-	return group.EmptyOutbox(ctx)
+	return nil
 }
 
 func (t *takeover) moves(ctx context.Context, h store.Handed, pass int, limit scope) bool {

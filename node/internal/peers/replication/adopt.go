@@ -19,9 +19,12 @@ const claimWait = 10 * time.Second
 // errNoRoom means that the node cannot adopt jobs now, for example because it does not know its cluster yet.
 var errNoRoom = errors.New("the node accepts no adopted jobs at present")
 
-// eachPage calls handle with each page of a node's inbox, and skips the copies that handle leaves there. An unreadable copy stays
-// in the inbox until it expires or a node with its key reads it.
+// eachPage calls handle with each page of a node's inbox, the due work first. It may repeat a copy that handle leaves there, but only
+// once. An unreadable copy stays in the inbox until it expires or a node with its key reads it.
 func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jobCopy) error) error {
+	if err := (Region{r: r, group: r.group}).eachWorkPage(ctx, node, time.Time{}, handle); err != nil {
+		return err
+	}
 	var unreadable int
 	var firstErr error
 	for offset := 0; !r.node.Draining(); {

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -89,8 +90,9 @@ return (not holder or isOutbox(holder)) and call('HEXISTS', taken(me), ARGV[3]) 
 type Export struct {
 	// Silence is how long no peer must have vouched for the node.
 	Silence time.Duration
-	// WorkOnly ends the search at the first finished job. Those come last, and may be many.
+	// WorkOnly leaves out the finished jobs, and moves the work in the order in which it is due: up to DueBy, unless that is zero.
 	WorkOnly bool
+	DueBy    time.Time
 	Moves    func(store.Handed) bool
 }
 
@@ -99,37 +101,57 @@ type Export struct {
 func (g Region) TakeOver(ctx context.Context, node Holder, e Export) (moved, unreadable int, _ error) {
 	r := g.r
 	left, err := r.count(ctx, g.in(r.scripts.revoke), node.ID, strconv.FormatInt(node.renewedAt, 10), strconv.FormatInt(e.Silence.Milliseconds(), 10))
-	for offset := 0; err == nil && left > 0; {
-		page, bad, err := r.readPage(ctx, g.in(r.scripts.page), node.ID, offset)
-		if err != nil || len(page)+len(bad) == 0 || e.WorkOnly && len(page) > 0 && page[0].Finished() {
-			return moved, unreadable, err
-		}
-		offset, unreadable = offset+len(page)+len(bad), unreadable+len(bad)
-		if page = slices.DeleteFunc(page, func(c jobCopy) bool { return !e.Moves(c.Handed) }); len(page) == 0 {
-			continue
-		}
-		n, err := r.count(ctx, g.in(r.scripts.export), appendIDs(page, node.ID, g.outbox())...)
-		if n < 0 {
-			err = isRunning(node.ID)
-		} else if err == nil {
-			err = g.EmptyOutbox(ctx)
-		}
-		if moved, offset = moved+max(n, 0), offset-len(page); err != nil {
-			return moved, unreadable, err
-		}
-	}
 	if left < 0 {
 		err = isRunning(node.ID)
 	}
-	return 0, 0, err
+	if err != nil || left == 0 {
+		return 0, 0, err
+	}
+	offset := 0
+	export := func(page []jobCopy) error {
+		leaving := slices.DeleteFunc(page, func(c jobCopy) bool { return !e.Moves(c.Handed) })
+		n, err := g.export(ctx, node.ID, leaving)
+		moved, offset = moved+n, offset+len(page)-len(leaving)
+		return err
+	}
+	if e.WorkOnly {
+		err = g.eachWorkPage(ctx, node.ID, e.DueBy, export)
+		return moved, 0, err
+	}
+	for {
+		page, bad, err := r.readPage(ctx, g.in(r.scripts.page), node.ID, offset)
+		if err == nil {
+			err = export(page)
+		}
+		if offset, unreadable = offset+len(bad), unreadable+len(bad); err != nil || len(page)+len(bad) == 0 {
+			return moved, unreadable, err
+		}
+	}
+}
+
+// export takes copies of a node through all three steps, and returns how many of them have work left.
+func (g Region) export(ctx context.Context, node string, page []jobCopy) (int, error) {
+	if len(page) == 0 {
+		return 0, nil
+	}
+	n, err := g.r.count(ctx, g.in(g.r.scripts.export), appendIDs(page, node, g.outbox())...)
+	switch {
+	case err != nil:
+		return 0, err
+	case n < 0:
+		return 0, isRunning(node)
+	}
+	return n, g.takeFromOutbox(ctx, len(page))
 }
 
 func (g Region) outbox() string { return outboxPrefix + g.r.cfg.Region }
 
 // EmptyOutbox completes the moves from the region to this one.
-func (g Region) EmptyOutbox(ctx context.Context) error {
-	r := g.r
-	for {
+func (g Region) EmptyOutbox(ctx context.Context) error { return g.takeFromOutbox(ctx, math.MaxInt) }
+
+// takeFromOutbox is EmptyOutbox, but stops once it has taken a number of copies.
+func (g Region) takeFromOutbox(ctx context.Context, copies int) error {
+	for r := g.r; copies > 0; {
 		page, bad, err := r.readPage(ctx, g.in(r.scripts.page), g.outbox(), 0)
 		if len(page) == 0 {
 			return errors.Join(append(bad, err)...)
@@ -140,7 +162,9 @@ func (g Region) EmptyOutbox(ctx context.Context) error {
 		if _, err := r.run(ctx, g.in(r.scripts.exported), appendIDs(page, g.outbox())...); err != nil {
 			return err
 		}
+		copies -= len(page)
 	}
+	return nil
 }
 
 func (r *Replicator) importCopies(ctx context.Context, page []jobCopy) error {

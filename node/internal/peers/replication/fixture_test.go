@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node"
@@ -321,6 +322,7 @@ func (m *member) awaitJob(id string, status job.Status, webhook job.WebhookState
 // cable is a TCP proxy that can be cut and moved to another server.
 type cable struct {
 	net.Listener
+	delay atomic.Int64 // the time.Duration by which each reply is late
 	mu    sync.Mutex
 	to    string
 	isCut bool
@@ -360,8 +362,18 @@ func (c *cable) connect(in net.Conn) {
 		return
 	}
 	c.conns = append(c.conns, in, out)
-	go func() { _, _ = io.Copy(in, out); _ = in.Close() }()
+	go func() { _, _ = io.Copy(lateWriter{in, &c.delay}, out); _ = in.Close() }()
 	go func() { _, _ = io.Copy(out, in); _ = out.Close() }()
+}
+
+type lateWriter struct {
+	to    io.Writer
+	delay *atomic.Int64
+}
+
+func (w lateWriter) Write(p []byte) (int, error) {
+	time.Sleep(time.Duration(w.delay.Load()))
+	return w.to.Write(p)
 }
 
 func (c *cable) cut() {

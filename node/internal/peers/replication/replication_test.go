@@ -255,13 +255,13 @@ func TestValkeyCluster(t *testing.T) {
 	w.Server = valkeytest.StartCluster(t)
 	a := w.start("a")
 	a.pause()
-	for i := range 300 { // more than a page
+	for i := range 550 { // more than a page
 		a.submit(w.job("ada", fmt.Sprint(i)), "replicated")
 	}
 	a.stop()
 	w.start("b", "AQUIFER_TAKEOVER_SECONDS=1")
-	w.awaitWebhooks(300)
-	w.checkSentOnce(300)
+	w.awaitWebhooks(550)
+	w.checkSentOnce(550)
 }
 
 func TestDemandNeedsReplication(t *testing.T) {

@@ -188,6 +188,15 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 
 // Run drops, adopts and takes over jobs until ctx ends. The node's queues must be running.
 func (r *Replicator) Run(ctx context.Context) error {
+	var takingOver sync.WaitGroup // beside the adoption, so that the first jobs run while the others still move
+	defer takingOver.Wait()
+	takingOver.Go(func() {
+		for range ctxtime.Rounds(ctx, r.interval()) {
+			if !r.node.Draining() && r.state().reachable() {
+				r.logFailure(ctx, r.takeOverLapsed(ctx))
+			}
+		}
+	})
 	var first *leaseView
 	var checked bool
 	for range ctxtime.Rounds(ctx, r.interval()) {
@@ -200,7 +209,7 @@ func (r *Replicator) Run(ctx context.Context) error {
 		if r.lease.view.Load().taken > 0 {
 			err = r.dropTaken(ctx, true)
 		}
-		r.logFailure(ctx, errors.Join(err, r.takeOverLapsed(ctx), r.adoptInbox(ctx)))
+		r.logFailure(ctx, errors.Join(err, r.adoptInbox(ctx)))
 	}
 	return nil
 }

@@ -352,7 +352,7 @@ return 0
 
 // scripts holds the compiled scripts.
 type scripts struct {
-	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered script
+	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered, due, pick script
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
@@ -368,7 +368,7 @@ func newScripts() scripts {
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
 		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
-		policy: newScript(policyScript), holders: newScript(holdersScript),
+		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
 	}
 }

@@ -23,7 +23,7 @@ const (
 	reshardWait = time.Second
 	// batchJobs and batchBytes bound the copies in one call. One copy may be larger. batchBytes is the lowest value of
 	// proto-max-bulk-len, and needs a link of only 4 Mbit/s.
-	batchJobs  = 256
+	batchJobs  = 512
 	batchBytes = 1 << 20
 	// maxBodyBytes is the largest body of a job that gets a copy, which must be sent within callTimeout.
 	maxBodyBytes = 32 << 20
