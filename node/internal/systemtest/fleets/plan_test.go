@@ -57,6 +57,9 @@ func newPlan(s spec) (plan, error) {
 	return p, nil
 }
 
+// hasBacklog reports whether a backlog stands in the first region throughout the run.
+func (p *plan) hasBacklog() bool { return p.Seed%3 == 0 }
+
 func (p *plan) hasValkey() bool { return p.provider == "valkey" || p.replicated }
 
 // valkeyRegion returns the region whose Valkey a node uses.

@@ -12,6 +12,7 @@ const (
 	delayedJobs   = "delayed"
 	cancelledJobs = "cancelled"
 	meteredJobs   = "metered" // bursts at a shared limit
+	backlogJobs   = "backlog"
 	sessions      = "session"
 )
 
@@ -19,8 +20,9 @@ const (
 var orderKeys = []string{"order0", "order1", "order2"}
 
 const (
-	jobDelay  = 15 // seconds
-	burstSize = 30
+	jobDelay    = 15 // seconds
+	burstSize   = 30
+	backlogSize = 120 // for each node, which needs four minutes for them
 )
 
 // The queries that set how a backend treats a request.
@@ -57,6 +59,11 @@ func (w *world) startClients(region string) {
 	every(3.7, 1, filteredJobs, task.submitFiltered)
 	every(13.3, 1, string(cancelFilter), task.cancelByFilter)
 	w.clients.Go(w.newTask(newKey(region, string(pause), 0)).pauseAndResume)
+	if w.hasBacklog() && region == w.regions[0] {
+		for i := range backlogSize * w.sizes[region] {
+			w.clients.Go(w.newTask(newKey(region, backlogJobs, i)).joinBacklog)
+		}
+	}
 	for i, orderKey := range orderKeys {
 		w.clients.Go(func() { w.submitInOrder(region, orderKey) })
 		w.clients.Go(w.newTask(newKey(region, sessions, i)).converse)
@@ -117,6 +124,18 @@ func (t task) submitAndCancel() {
 	if id := t.submit(submit, j); id != "" {
 		sleep(10 * t.rand.Float64())
 		t.sendWithRetries(request{kind: cancelJob, method: "POST", path: "/jobs/" + id + "/cancel"})
+	}
+}
+
+// joinBacklog submits a job before the first fault. It later repeats or reads it, perhaps while it returns to its owner.
+func (t task) joinBacklog() {
+	j := t.newJob("backlog", quickWork)
+	sleep(10 * t.rand.Float64())
+	id := t.submit(submit, j)
+	if sleep(70 * t.rand.Float64()); id != "" && t.rand.IntN(2) == 0 {
+		t.send(request{kind: lookup, method: "GET", path: "/jobs/" + id})
+	} else {
+		t.submit(resubmit, j)
 	}
 }
 

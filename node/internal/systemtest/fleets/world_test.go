@@ -86,6 +86,9 @@ func (w *world) play(ctx context.Context) report {
 
 // audit lets the work finish. It then reads each job of the time of the faults at every node of its region, and at one more.
 func (w *world) audit() {
+	for _, m := range w.running("") {
+		w.roundTrip(m, request{method: "PUT", path: "/targets/backlog.test/limits", body: []byte(`{"rps":50,"max_concurrent":10}`)})
+	}
 	busy := func(m *member) bool { return m.Gauge("aquifer_queue_backlog")+m.Gauge("aquifer_delayed_jobs") > 0 }
 	for limit := w.now() + 120; w.now() < limit && slices.ContainsFunc(w.running(""), busy); {
 		sleep(5)
