@@ -194,9 +194,14 @@ func (n *Node) addHandoff(p *parts) (err error) {
 	if !n.cfg.handsOff() {
 		return nil
 	}
+	rebalancer := n.addRebalancing(p)
 	p.handoff, err = p.cluster.NewHandoff(membership.HandoffConfig{
 		Store: p.store, Queues: n.lines(p), Holds: p.holds, Mover: p.mover, Scheduler: p.scheduler,
-		Backlog: p.backlog, Admit: p.gate.Admit, Announce: p.keys.Announce,
+		Backlog: p.backlog, Admit: p.gate.Admit, Rebalance: rebalancer.Run,
+		Announce: func(ctx context.Context, jobs []store.Handed) {
+			rebalancer.Arrived()
+			p.keys.Announce(ctx, jobs)
+		},
 	})
 	if err != nil {
 		return err

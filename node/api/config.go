@@ -89,6 +89,8 @@ type Config struct {
 	Advertise func(userID string) string
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
+	// MovesJobs reports whether a job may have just gone to another member. It may be nil.
+	MovesJobs func() bool
 	// CheckAbsent returns a fault if a job that no node has found may have a copy. Unrestored returns this node's ID while it may have
 	// jobs to restore. Both are nil without replication.
 	CheckAbsent func(ctx context.Context, id job.ID) error

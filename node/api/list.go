@@ -17,6 +17,12 @@ type page struct {
 	pageEnd
 }
 
+// peerPage is the page that a peer gets.
+type peerPage struct {
+	page
+	Moving bool `json:"moving,omitzero"`
+}
+
 // pageEnd is what the pages of a list, a cancellation and a redrive have in common.
 type pageEnd struct {
 	NextCursor   string        `json:"next_cursor,omitempty"`
@@ -28,6 +34,7 @@ type selection struct {
 	jobs    []selected
 	next    job.ID // the last job that the page covers, or zero on the last page
 	skipped []skippedNode
+	moving  bool // a job may have just gone to another member
 }
 
 // selected is a job of any node.
@@ -70,7 +77,7 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	for i, j := range found.jobs {
 		body.Jobs[i] = j.summary
 	}
-	return writeJSON(w, http.StatusOK, body)
+	return writeJSON(w, http.StatusOK, peerPage{body, found.moving && filter.fromPeer})
 }
 
 // selectJobs returns the next page of the jobs that match a filter.
@@ -85,7 +92,14 @@ func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error
 // selectInRegion is selectJobs without the jobs that have left the region.
 func (h *handler) selectInRegion(ctx context.Context, f jobFilter) (selection, error) {
 	if peers, ok := h.Cluster.(peerLister); ok && f.cluster {
-		return h.selectInCluster(ctx, peers, f)
+		found, err := h.selectInCluster(ctx, peers, f)
+		if err != nil || !found.moving {
+			return found, err
+		}
+		// A job reaches its new node before it leaves the old one, so two searches cannot both miss it.
+		again, err := h.selectInCluster(ctx, peers, f)
+		found.skipped = nil
+		return mergePages([]selection{again, found}, f.query.Limit), err
 	}
 	return h.selectLocal(ctx, f)
 }
@@ -115,5 +129,6 @@ func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection
 		}
 	}
 	found.truncate(f.query.Limit)
+	found.moving = h.MovesJobs != nil && h.MovesJobs()
 	return found, nil
 }

@@ -95,7 +95,7 @@ func (h *handler) absentMembers(ctx context.Context, listed []string, f jobFilte
 func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter) (found selection, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peerListTimeout)
 	defer cancel()
-	var got page
+	var got peerPage
 	err = peers.Get(ctx, id, "/jobs?"+f.params.Encode(), func(status int, body io.Reader) error {
 		switch status {
 		case http.StatusOK:
@@ -109,7 +109,7 @@ func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter)
 	if err != nil {
 		return found, err
 	}
-	found.skipped = got.SkippedNodes
+	found.skipped, found.moving = got.SkippedNodes, got.Moving
 	for _, s := range got.Jobs {
 		jobID, err := job.ParseID(s.JobID)
 		if err != nil {
@@ -128,6 +128,7 @@ func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter)
 func mergePages(pages []selection, limit int) (merged selection) {
 	for _, p := range pages {
 		merged.jobs, merged.skipped = append(merged.jobs, p.jobs...), append(merged.skipped, p.skipped...)
+		merged.moving = merged.moving || p.moving
 		if compareIDs(p.next, merged.next) > 0 {
 			merged.next = p.next
 		}

@@ -66,6 +66,14 @@ func (c *Controller) AdmitDirect(l queue.Load) bool {
 	return b.Budget <= 0 || b.Target <= b.Budget
 }
 
+// Room returns how many more jobs a target's backlog limit allows.
+func (c *Controller) Room(target string) int {
+	if b := c.backlog(c.Jobs.Load(job.Lane{Target: target})); b.Budget > 0 {
+		return b.Budget - b.Target
+	}
+	return math.MaxInt32
+}
+
 // loweredByTarget reports whether the target has requested a backlog limit below the configured one.
 func (c *Controller) loweredByTarget(l queue.Load) bool {
 	requested := l.MaxBacklog.Value

@@ -127,6 +127,13 @@ func (p *Policy) atDefaults(host string) (rps, maxConcurrent bool) {
 	return rps && o.RPS == 0, maxConcurrent && o.MaxConcurrent == 0
 }
 
+// Override returns the pause and the limits that an operator has set for the host.
+func (p *Policy) Override(host string) store.Override {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.overrides[host].At(time.Now())
+}
+
 // Paused reports whether an operator has paused the host.
 func (p *Policy) Paused(host string) bool {
 	p.mu.RLock()

@@ -29,6 +29,8 @@ type HandoffConfig struct {
 	// Mover chooses the work that leaves a serving node, and Scheduler locks it.
 	Mover     *reach.Mover
 	Scheduler *agenda.Agenda
+	// Rebalance returns work to its owners until its context ends.
+	Rebalance func(context.Context, MoveFunc)
 	// Backlog returns the number of unfinished jobs and pending webhooks.
 	Backlog func() int
 	// Admit returns an error if the node lacks the memory or disk space for so many bytes of new work.
@@ -45,10 +47,11 @@ type FinishedJobStore interface {
 
 // Handoff sends this node's work to the next owners at shutdown, and receives the work of other nodes.
 type Handoff struct {
-	sender   *handoff.Giver
-	receiver *handoff.Taker
-	moves    moves
-	logger   *slog.Logger
+	sender    *handoff.Giver
+	receiver  *handoff.Taker
+	moves     moves
+	rebalance func(context.Context, MoveFunc)
+	logger    *slog.Logger
 
 	doubts     chan struct{} // signalled when a move has left jobs in doubt
 	stopResume chan struct{} // signalled by Drain
@@ -74,8 +77,8 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 		Store: announcingAdopter{cfg.Store, cfg.Announce}, Lines: cfg.Queues, FromPeer: FromPeer, MaxBytes: c.cfg.MaxBodyBytes,
 		Metrics: metrics, Logger: c.cfg.Logger, Room: func(bytes int64) error { return c.admitHandoff(cfg, bytes) }, Moved: cfg.Mover.Received,
 	}
-	h := &Handoff{logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
-	h.moves, h.doubts = moves{cfg.Scheduler, cfg.Store, peers, cfg.Mover}, make(chan struct{}, 1)
+	h := &Handoff{rebalance: cfg.Rebalance, logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
+	h.moves, h.doubts = moves{Agenda: cfg.Scheduler, Jobs: cfg.Store, successors: peers, mover: cfg.Mover}, make(chan struct{}, 1)
 	if s, ok := cfg.Store.(FinishedJobStore); ok {
 		send.Finished, receive.Copies = h.uncopied(s), announcingImporter{s, cfg.Announce}
 	}
@@ -115,7 +118,7 @@ func (h *Handoff) Taker() *handoff.Taker { return h.receiver }
 // HasPeers reports whether any other node could accept this node's work.
 func (h *Handoff) HasPeers() bool { return h.sender.Peers.Anybody() }
 
-// Resume moves work that only peers can deliver, and completes unconfirmed handoffs. It returns when ctx ends or Drain is called.
+// Resume moves work that peers own or alone can deliver, and completes unconfirmed handoffs. It returns when ctx ends or Drain is called.
 // The node must call Resume exactly once, because Drain waits for it.
 func (h *Handoff) Resume(ctx context.Context) error {
 	defer close(h.resumed)
@@ -130,7 +133,8 @@ func (h *Handoff) Resume(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
-	moving.Go(func() { h.moves.mover.Run(ctx, h.move) })
+	moving.Go(func() { h.moves.mover.Run(ctx, h.moveCutOff) })
+	moving.Go(func() { h.rebalance(ctx, h.moveToOwners) })
 	for {
 		if err := h.sender.Resume(ctx); err != nil {
 			return err

@@ -3,17 +3,28 @@ package reach
 import (
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/hostname"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// addresses returns the host:port of a target, or those of a pool's members. A paused target has none, so its work stays.
-func (m *Monitor) addresses(target string) (list []string) {
+// addresses is allAddresses, but a paused target has none, so its work stays.
+func (m *Monitor) addresses(target string) []string {
 	if m.Paused(job.Lane{Target: target}.Host()) {
 		return nil
 	}
+	return m.allAddresses(target)
+}
+
+// IsLocal reports whether a target means another server at each node.
+func (m *Monitor) IsLocal(target string) bool {
+	return slices.ContainsFunc(m.allAddresses(target), isLocal)
+}
+
+// allAddresses returns the host:port of a target, or those of a pool's members.
+func (m *Monitor) allAddresses(target string) (list []string) {
 	urls := []string{target}
 	if id, ok := job.PoolOfTarget(target); ok {
 		urls = m.Members(id)

@@ -117,16 +117,30 @@ func (m *Monitor) Reaches(ctx context.Context, target string) bool {
 		return true
 	}
 	addresses := m.addresses(target)
+	responds := func(err error) bool { return !unreachable(err) || errors.Is(err, syscall.ECONNREFUSED) }
+	return len(addresses) == 0 || m.dialAny(ctx, addresses, responds)
+}
+
+// Connects reports whether the node accepts work, and connects to one of a target's addresses through its egress guard. A local
+// target is not tried, because its address does not name a Unix socket.
+func (m *Monitor) Connects(ctx context.Context, target string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return m.Available() && (m.IsLocal(target) || m.dialAny(ctx, m.allAddresses(target), func(err error) bool { return err == nil }))
+}
+
+// dialAny reports whether the dial to any address has a result for which good is true.
+func (m *Monitor) dialAny(ctx context.Context, addresses []string, good func(error) bool) bool {
 	results := make(chan error, len(addresses))
 	for _, address := range addresses {
 		go func() { results <- m.dial(ctx, address) }()
 	}
 	for range addresses {
-		if err := <-results; !unreachable(err) || errors.Is(err, syscall.ECONNREFUSED) {
+		if good(<-results) {
 			return true
 		}
 	}
-	return len(addresses) == 0
+	return false
 }
 
 func (m *Monitor) dial(ctx context.Context, address string) error {

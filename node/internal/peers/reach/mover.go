@@ -28,7 +28,7 @@ type Mover struct {
 	// Queues returns the targets of jobs and webhooks. It may be set until Run.
 	Queues func() []queue.View
 
-	movedAt atomic.Int64 // when work was last chosen, in Unix ms
+	movedAt, receivedAt atomic.Int64 // when work last left and came, in Unix ms
 
 	mu       sync.Mutex         // guards received
 	received [2]map[workID]bool // the work that has moved here, in two generations
@@ -51,21 +51,29 @@ func (m *Mover) Run(ctx context.Context, move func(context.Context) int) {
 	}
 }
 
+// Bound reports whether work must stay on a serving node. A waiting client takes its call to another node itself, and a line stays
+// with its batch.
+func Bound(h store.Handed) bool {
+	j := h.Job
+	return j.IsRecord() || h.Line() == job.Calls && (j.Relayed() || j.Tentative(h.State) || j.Request.BatchLine != nil)
+}
+
 // PeersFor returns the peers to which work may move.
 func (m *Mover) PeersFor(h store.Handed) []string {
-	j := h.Job
-	// A waiting client takes its call to another node itself, and a line stays with its batch.
-	bound := h.Line() == job.Calls && (j.Relayed() || j.Tentative(h.State) || j.Request.BatchLine != nil)
 	notDue := h.State.Delayed() && !h.State.Parked()
-	if bound || notDue || j.IsRecord() || m.hasReceived(workID{j.ID, h.Line()}) {
+	if Bound(h) || notDue || m.hasReceived(workID{h.Job.ID, h.Line()}) {
 		return nil
 	}
-	peers := m.Monitor.peersFor(h.Place().Lane.Target)
-	if peers != nil {
-		m.movedAt.Store(time.Now().UnixMilli())
-	}
-	return peers
+	return m.Monitor.peersFor(h.Place().Lane.Target)
 }
+
+// ReceivedWithin reports whether work has come from a node that could not connect, and such work has still come within d.
+func (m *Mover) ReceivedWithin(h store.Handed, d time.Duration) bool {
+	return time.Since(time.UnixMilli(m.receivedAt.Load())) < d && m.hasReceived(workID{h.Job.ID, h.Line()})
+}
+
+// MarkMoving notes that work is about to leave.
+func (m *Mover) MarkMoving() { m.movedAt.Store(time.Now().UnixMilli()) }
 
 // Moving reports whether work may have just left, so that a key lookup may have missed it on both nodes. m may be nil.
 func (m *Mover) Moving() bool {
@@ -90,6 +98,7 @@ func (m *Mover) Received(work []store.Handed) {
 		m.received[0], m.received[1] = make(map[workID]bool), m.received[0]
 	}
 	now := time.Now().UnixMilli()
+	m.receivedAt.Store(now)
 	for i, h := range work {
 		m.received[0][workID{h.Job.ID, h.Line()}] = true
 		if n := len(h.State.Attempts); n > 0 && unconnected(h.State.Attempts[n-1].Error) {

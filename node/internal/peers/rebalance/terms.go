@@ -1,0 +1,47 @@
+package rebalance
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// Path is the route at which an owner says whether it takes the work for a target. An earlier release responds with 404, and gets none.
+const Path = "/internal/cluster/rebalance"
+
+// question is the JSON body of a POST to Path.
+type question struct {
+	Target string `json:"target"`
+	Route  string `json:"route,omitempty"`
+	// Override is that of the sender. Work must neither escape a pause or a limit, nor meet a new one.
+	Override store.Override `json:"override"`
+}
+
+// terms is the body of the response.
+type terms struct {
+	Takes bool `json:"takes"`
+	// Room is how many more jobs the target's backlog may have.
+	Room int `json:"room"`
+}
+
+// ServeHTTP serves Path.
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var q question
+	if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
+		httpjson.Error(w, http.StatusBadRequest, "the question cannot be read: "+err.Error())
+		return
+	}
+	stable := s.members.unchangedFor(stableFor / 2) // two nodes do not notice a change at the same moment
+	alike := q.Override == s.overrideOf(q.Target) && (q.Route == "" || s.HasRoute(q.Route))
+	takes := stable && alike && s.Enabled() && s.Mover.Monitor.Connects(r.Context(), q.Target)
+	httpjson.Write(w, http.StatusOK, terms{Takes: takes, Room: s.Room(q.Target)})
+}
+
+// overrideOf leaves out the times, which differ between nodes.
+func (s *Service) overrideOf(target string) store.Override {
+	o := s.Override(job.Lane{Target: target}.Host())
+	return store.Override{Paused: o.Paused, RPS: o.RPS, MaxConcurrent: o.MaxConcurrent}
+}
