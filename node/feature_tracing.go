@@ -49,7 +49,7 @@ func (p *parts) traceRoutes(table []mux.Route) {
 	}
 	for i, r := range table {
 		s := strings.Replace(r.Pattern, api.HeadersPrefix, "", 1)
-		if strings.HasPrefix(s, "POST /jobs") || s == "POST "+api.DelayedPath || s == "POST /proxy" || s == routing.Prefix {
+		if strings.HasPrefix(s, "POST /jobs") || strings.HasPrefix(s, "POST /internal/jobs/") || s == "POST /proxy" || s == routing.Prefix {
 			table[i].Handler = p.tracer.Handler(s, r.Handler)
 		}
 	}

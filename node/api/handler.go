@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/alarm"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
@@ -23,6 +24,7 @@ type handler struct {
 	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
 	redriving   chan struct{}
 	redrivePlan redrivePlan // guarded by redriving
+	pipelines   bulk.Pipelines
 }
 
 // endpoint serves a request and returns the status of its response.
@@ -93,6 +95,7 @@ func Routes(c Config) []mux.Route {
 func (h *handler) peerRoutes() []mux.Route {
 	return []mux.Route{
 		h.declare("POST "+orderedPath, mux.Peer, h.submit),
+		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
 		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
 		h.declare("POST "+HeadersPrefix+"/jobs", mux.Peer, h.submit),
 		h.declare("POST "+HeadersPrefix+"/proxy", mux.Peer, h.proxy),

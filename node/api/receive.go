@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -45,23 +46,38 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 	if status := h.forward(w, r, s.Request, *body); status != 0 {
 		return nil, status
 	}
-	staysInRegion := h.Regions == nil || s.DirectOnly || redirect.IsHop(*body)
-	s.DirectOnly = proxied && s.DirectOnly
-	s.Reroutable = proxied && !staysInRegion
+	here := s
+	here.DirectOnly = proxied && s.DirectOnly
 	if h.Regions == nil {
 		release()
-		local(r.Context(), s)
+		local(r.Context(), here)
 		return nil, 0
 	}
+	here.Reroutable = proxied && !staysInRegion(s, *body)
+	return h.routeInRegions(w, r, s, *body, func(ctx context.Context) bool { return local(ctx, here) })
+}
+
+func staysInRegion(s intake.Submission, body []byte) bool {
+	return s.DirectOnly || redirect.IsHop(body)
+}
+
+// routeInRegions is the part of route that chooses between local and the other regions.
+func (h *handler) routeInRegions(
+	w http.ResponseWriter, r *http.Request, s intake.Submission, body []byte, local func(context.Context) bool,
+) (remote *redirect.Response, status int) {
 	// The key stays locked until the direct attempt has decided where the job runs, even if the client hangs up.
 	ctx, key := context.WithoutCancel(r.Context()), s.Request.Key()
-	if staysInRegion {
-		err = h.Regions.Accept(r.Context(), key.Hash(), func() { local(ctx, s) })
+	var err error
+	if staysInRegion(s, body) {
+		err = h.Regions.Accept(r.Context(), key.Hash(), func() { local(ctx) })
 	} else {
+		region := h.regionFor(r.Context(), s.Request)
+		if region != "" && bulk.TicketOf(ctx).Enter(bulk.Store) != nil { // the other region takes jobs in the order of their arrival
+			return nil, h.fail(w, r, bulk.ErrHeld)
+		}
 		remote, err = h.Regions.Route(w, forPeer(r, s.Request), redirect.Job{
-			Body: *body, Key: key.Name, KeyHash: key.Hash(), Target: job.TargetOf(s.Request.URL), Idempotent: s.Request.Idempotent(),
-			Region: h.regionFor(r.Context(), s.Request),
-		}, func() bool { return local(ctx, s) })
+			Body: body, Key: key.Name, KeyHash: key.Hash(), Target: job.TargetOf(s.Request.URL), Idempotent: s.Request.Idempotent(), Region: region,
+		}, func() bool { return local(ctx) })
 	}
 	if err != nil {
 		return nil, h.notRouted(w, r, err, http.StatusGatewayTimeout)

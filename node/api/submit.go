@@ -49,6 +49,11 @@ func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
 	}); status != 0 {
 		return status
 	}
+	return h.submitted(w, r, got, err)
+}
+
+// submitted responds with the result of Intake.Submit.
+func (h *handler) submitted(w http.ResponseWriter, r *http.Request, got intake.Receipt, err error) int {
 	if err != nil {
 		setLoad(w.Header(), got.Load)
 		return h.fail(w, r, err)

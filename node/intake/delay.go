@@ -17,14 +17,15 @@ func (in *Intake) acceptDelayed(ctx context.Context, s Submission, j *job.Job, d
 	if err := in.Admission.AdmitUser(s.Request); err != nil {
 		return Receipt{}, false, err
 	}
-	if r, err := in.claim(ctx, s, j); err != nil {
+	held := &job.Snapshot{Job: j, State: job.State{DueAt: dueAt}}
+	if r, err := in.prepareInsert(ctx, s, held); err != nil {
 		return Receipt{}, false, err
 	} else if r != nil {
 		got, err := in.remoteDuplicate(s.Request, r)
 		return got, false, err
 	}
 	in.Delayed.Add(1) // before the write, because the scheduler may uncount the job as soon as it is stored
-	done, stored, err := in.insertUnique(ctx, &job.Snapshot{Job: j, State: job.State{DueAt: dueAt}}, s)
+	done, stored, err := in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)
 	if stored {
 		in.Wake(time.UnixMilli(min(dueAt, j.Deadline)))

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -209,7 +210,10 @@ func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
 }
 
 func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
-	draining := in.checkDraining()
+	var draining error
+	if bulk.TicketOf(ctx) == nil { // a pipeline is checked as a whole, so that all of it can go to another member
+		draining = in.checkDraining()
+	}
 	mayJoin := s.Request.Route != "" && s.Request.Relayed && !s.Request.Attached // a call in flight may outlast the drain's start by minutes
 	if draining != nil && !mayJoin {
 		return Receipt{}, draining
@@ -259,6 +263,7 @@ func (in *Intake) checkAndAccept(ctx context.Context, s Submission) (Receipt, er
 		err = s.peerSilent
 	}
 	if rerouted || notAdmitted(err) {
+		bulk.TicketOf(ctx).End(true)
 		return in.findAfterRejection(ctx, s.Request, got, err)
 	}
 	return got, err
@@ -281,6 +286,10 @@ func (in *Intake) admit(bytes int64, endsWithClient bool) error {
 
 // accept stores and queues a new job.
 func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (Receipt, error) {
+	ticket := bulk.TicketOf(ctx)
+	if err := ticket.Enter(bulk.Identify); err != nil {
+		return Receipt{}, err
+	}
 	bytes, stored := size(s.Request), false
 	if err := in.admit(bytes, s.Request.Attached && redriveOf.IsZero()); err != nil {
 		return Receipt{}, err
@@ -294,6 +303,7 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 	if err != nil {
 		return Receipt{}, err
 	}
+	ticket.Leave(bulk.Identify)
 	var got Receipt
 	if j.Request.Ordered() {
 		got, stored, err = in.acceptOrdered(ctx, s, j)
@@ -308,6 +318,10 @@ func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Re
 	if j.Request.ExecuteAfter > j.CreatedAt {
 		return in.acceptDelayed(ctx, s, j, j.Request.ExecuteAfter)
 	}
+	ticket := bulk.TicketOf(ctx)
+	if err := ticket.Enter(bulk.Admit); err != nil {
+		return Receipt{}, false, err
+	}
 	place, load, err := in.reserve(s, j)
 	if place != nil {
 		defer place.Cancel() // does nothing once the job is started or enqueued
@@ -315,15 +329,15 @@ func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Re
 	if err != nil {
 		return Receipt{Load: load}, false, err
 	}
-	if r, err := in.claim(ctx, s, j); err != nil {
+	held := &job.Snapshot{Job: j}
+	if ticket == nil && storeAsStarted(j, place) { // in a pipeline, earlier jobs have yet to be enqueued
+		held.State = j.Begun()
+	}
+	if r, err := in.prepareInsert(ctx, s, held); err != nil {
 		return Receipt{}, false, err
 	} else if r != nil {
 		got, err := in.remoteDuplicate(s.Request, r)
 		return got, false, err
-	}
-	held := &job.Snapshot{Job: j}
-	if storeAsStarted(j, place) {
-		held.State = j.Begun()
 	}
 	done, stored, err := in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)

@@ -35,10 +35,15 @@ type Remote struct {
 	Cancelled bool
 }
 
-// claim claims a new job's key in the shared idempotency store. A redriven job claims nothing. If the store cannot decide,
+// claims reports whether a job claims its idempotency key. A redriven job has none of its own, and that of an attached job is random.
+func (in *Intake) claims(j *job.Job) bool {
+	return in.Region != nil && j.RedriveOf.IsZero() && !j.Request.Attached
+}
+
+// claim claims a new job's key in the shared idempotency store. If the store cannot decide,
 // the job is accepted only if the peers have shown that the key is free.
 func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote, error) {
-	if in.Region == nil || !j.RedriveOf.IsZero() {
+	if !in.claims(j) {
 		return nil, nil //nolint:nilnil // no other job has the key
 	}
 	found, err := in.Region.Claim(context.WithoutCancel(ctx), j) // the job is stored even if its client has left
@@ -57,7 +62,7 @@ func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote,
 // key, because that job shares the claim.
 func (in *Intake) resolveClaim(ctx context.Context, j *job.Job, stored bool, err error) {
 	switch {
-	case in.Region == nil || !j.RedriveOf.IsZero():
+	case !in.claims(j):
 	case stored && !j.Provisional(): // for a provisional job, Keep or Void decides later
 		in.Region.Stored(j)
 	case stored, err == nil:
@@ -68,14 +73,14 @@ func (in *Intake) resolveClaim(ctx context.Context, j *job.Job, stored bool, err
 
 // Void releases the key of a discarded DirectOnly or Reroutable job in the shared idempotency store.
 func (in *Intake) Void(ctx context.Context, j *job.Job) {
-	if in.Region != nil {
+	if in.claims(j) {
 		in.Region.Abandon(ctx, j)
 	}
 }
 
 // Keep publishes the key of a Reroutable or DirectOnly job in the shared idempotency store, once it is certain that the job stays here.
 func (in *Intake) Keep(j *job.Job) {
-	if in.Region != nil && j.Provisional() {
+	if in.claims(j) && j.Provisional() {
 		in.Region.Stored(j)
 	}
 }
@@ -83,7 +88,7 @@ func (in *Intake) Keep(j *job.Job) {
 // findAfterRejection looks up a rejected request in the shared idempotency store. It returns the existing job if the key is
 // known there, and the original rejection otherwise.
 func (in *Intake) findAfterRejection(ctx context.Context, q *job.Request, rejected Receipt, why error) (Receipt, error) {
-	if in.Region == nil {
+	if in.Region == nil || q.Attached {
 		return rejected, why
 	}
 	if r := in.Region.Find(ctx, q); r != nil {

@@ -85,8 +85,7 @@ func (r *Region) claim(ctx context.Context, key job.Key, id job.ID, attempt time
 	if r == nil || !r.cfg.Claims {
 		return nil, nil
 	}
-	mine := marshal(entry{Claim: id.String(), Instance: r.cfg.Instance, RecordedAt: time.Now().UnixMilli(), Source: source, User: userOf(key)})
-	c := claimCommand{key: r.key(key), value: mine, ttl: attempt + claimTTL}
+	c := r.newClaim(key, id, attempt, careful)
 	for limit := time.Now().Add(contentionWait); ; {
 		text, err := r.sendClaim(ctx, c, careful)
 		holder, wait := r.holderOf(text, key)

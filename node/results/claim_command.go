@@ -7,6 +7,8 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/earlycopy"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // pauseWait is how long a careful claim waits after Config.Timeout. It outlasts a pause such as the fork for a snapshot.
@@ -20,14 +22,31 @@ type claimCommand struct {
 	marker string
 }
 
+func (r *Region) newClaim(key job.Key, id job.ID, attempt time.Duration, careful bool) claimCommand {
+	mine := marshal(entry{Claim: id.String(), Instance: r.cfg.Instance, RecordedAt: time.Now().UnixMilli(), Source: source, User: userOf(key)})
+	c := claimCommand{key: r.key(key), value: mine, ttl: attempt + claimTTL}
+	if careful && !r.cfg.Clustered && r.marker.written.Load() { // without peers, nothing else covers the time until Lost notices a loss
+		c.marker = r.marker.name
+	}
+	return c
+}
+
+// PrepareClaim returns the write with which ClaimOrFail would begin, for replication to send with the job's copy. The caller must use
+// ClaimOrFail if PrepareClaim returns false or the write does not succeed.
+func (r *Region) PrepareClaim(key job.Key, id job.ID, attempt time.Duration) (earlycopy.Claim, bool) {
+	now := time.Now()
+	if r == nil || !r.cfg.Claims || r.health.recovering(now) {
+		return earlycopy.Claim{}, false
+	}
+	c := r.newClaim(key, id, attempt, r.health.careful(now))
+	return earlycopy.Claim{Key: c.key, Value: c.value, TTL: c.ttl, Marker: c.marker, Granted: r.metrics.claims.WithLabelValues(claimed).Inc}, true
+}
+
 // sendClaim writes a claim, and returns the key's previous value. With an error, an empty value does not show that the key is free.
 func (r *Region) sendClaim(ctx context.Context, c claimCommand, careful bool) (string, error) {
 	if careful && r.health.recovering(time.Now()) { // a claim would keep the key's holder from writing its entry again
 		text, _ := r.get(ctx, c.key)
 		return text, ErrUndecided
-	}
-	if careful && !r.cfg.Clustered && r.marker.written.Load() { // without peers, nothing else covers the time until Lost notices a loss
-		c.marker = r.marker.name
 	}
 	reply, err := link.Do(ctx, r.foreground, c.send)
 	if err != nil && careful {

@@ -121,9 +121,14 @@ func (r *Region) recordOf(s job.Snapshot, err error) (record, bool) {
 	}
 }
 
+// hasEntry reports whether a job's idempotency key gets an entry. No request can repeat the random key of an attached job.
+func (r *Region) hasEntry(j *job.Job) bool {
+	return r != nil && r.cfg.Claims && j.RedriveOf.IsZero() && !j.Request.Attached
+}
+
 // storedRecord returns the record for an unfinished job, or false if it needs none.
 func (r *Region) storedRecord(j *job.Job) (record, bool) {
-	if r == nil || !r.cfg.Claims || !j.RedriveOf.IsZero() {
+	if !r.hasEntry(j) {
 		return record{}, false
 	}
 	key := j.Request.Key()
@@ -135,7 +140,7 @@ func (r *Region) storedRecord(j *job.Job) (record, bool) {
 
 // voidRecord returns the record for a discarded job, or false if it needs none.
 func (r *Region) voidRecord(j *job.Job) (record, bool) {
-	if r == nil || !r.cfg.Claims || !j.RedriveOf.IsZero() {
+	if !r.hasEntry(j) {
 		return record{}, false
 	}
 	return record{key: r.key(j.Request.Key()), void: j.ID}, true
@@ -148,13 +153,13 @@ func (r *Region) endedRecord(s job.Snapshot, payload []byte) (record, bool) {
 	}
 	key := s.Job.Request.Key()
 	rec := record{ttl: r.cfg.TTL}
-	if r.cfg.Claims {
+	if r.hasEntry(s.Job) {
 		rec.key, rec.entry = r.key(key), marshal(r.entryOf(s.Job, s.State.Phase()))
 	}
 	if r.cfg.Results {
 		rec.resultKey, rec.result = r.resultKey(key), Snapshot(s, payload, r.cfg.MaxBytes)
 	}
-	return rec, true
+	return rec, rec.key != "" || rec.resultKey != ""
 }
 
 // endedClaim returns a record with only the key entry of a finished job. The entry refers to no result.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/alarm"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -158,13 +159,16 @@ func (s *Sequencer) Reserve(ctx context.Context, j *job.Job) (parked bool, done 
 	if s.Peers != nil {
 		elsewhere, err = s.Peers.MayAccept(ctx, j)
 	}
-	if err == nil {
+	ticket := bulk.TicketOf(ctx)
+	if err = cmp.Or(err, ticket.Enter(bulk.Number)); err == nil {
 		parked, err = s.number(k, j, elsewhere)
+		ticket.Leave(bulk.Number)
 	}
 	if err == nil && !parked && s.Peers != nil {
 		parked = !s.mayStartNow(ctx, k, j)
 	}
-	if parked && elsewhere.Jobs == 0 {
+	err = cmp.Or(err, ticket.Enter(bulk.Admit))
+	if err == nil && parked && elsewhere.Jobs == 0 && !ticket.FollowsPending() {
 		err = s.admitParked(k, j)
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/earlycopy"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/results"
 )
@@ -26,22 +27,26 @@ func (c Claims) Find(ctx context.Context, r *job.Request) *intake.Remote {
 
 // Claim claims the key for j. If another job holds the key, Claim returns that job.
 func (c Claims) Claim(ctx context.Context, j *job.Job) (*intake.Remote, error) {
-	var attempt time.Duration
-	if j.Provisional() {
-		// Such a job may be discarded after its direct attempt, so its claim stays unconfirmed and must outlast the attempt.
-		attempt = c.DirectTimeout
-	}
-	claim := c.Shared.ClaimOrFail
-	if j.Request.Attached { // no other node can have its random key
-		claim = c.Shared.Claim
-	}
-	h, err := claim(ctx, j.Request.Key(), j.ID, attempt)
+	h, err := c.Shared.ClaimOrFail(ctx, j.Request.Key(), j.ID, c.attempt(j))
 	if errors.Is(err, results.ErrUndecided) {
 		return nil, fmt.Errorf("%w: %w", intake.ErrKeyUnknown, &fault.Error{
 			Kind: fault.Unavailable, Detail: "the shared idempotency store cannot check this idempotent_key now", RetryAfter: time.Second,
 		})
 	}
 	return remoteJob(h, &j.Request), err
+}
+
+// ClaimFor implements earlycopy.Claimer.
+func (c Claims) ClaimFor(j *job.Job) (earlycopy.Claim, bool) {
+	return c.Shared.PrepareClaim(j.Request.Key(), j.ID, c.attempt(j))
+}
+
+// attempt returns how long a claim may stay unconfirmed because its job may be discarded after a direct attempt.
+func (c Claims) attempt(j *job.Job) time.Duration {
+	if j.Provisional() {
+		return c.DirectTimeout
+	}
+	return 0
 }
 
 // Stored confirms the claim of a job that is now in the local store.

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -19,6 +20,10 @@ import (
 type inserter struct {
 	writer
 	wake chan struct{}
+	// early holds the *newCopy of each job ID from CopyEarly until the insert.
+	early sync.Map
+	// claimsApart is set once a script could not reach a claim's key, as in a Valkey Cluster.
+	claimsApart atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	waiting []*newCopy
@@ -40,8 +45,11 @@ func (in *inserter) init() {
 // newCopy is the copy of a new job on its way to Valkey.
 type newCopy struct {
 	write
-	done sync.WaitGroup
+	unlock  func()
+	decides bool // the job is stored only after the reply
+	done    sync.WaitGroup
 	// The fields below may be read after done.
+	outcome    string // empty without a reply
 	confirmed  bool   // Valkey has the copy
 	replicated bool   // and will keep it
 	refused    bool   // the copy is too large for Valkey
@@ -71,22 +79,16 @@ func (r *Replicator) insert(
 	case d == store.Replicated:
 		d = store.Default
 	}
-	key := j.Request.Key().Hash()
-	defer r.inserter.lock(j.ID, key)()
-	if err := r.Ready(); err != nil {
-		return store.Inserted{}, err
-	}
-	if j.RedriveOf.IsZero() { // a duplicate that has raced with the original must not get a copy
-		if holder, err := r.cfg.Local.Find(ctx, key); !errors.Is(err, store.ErrNotFound) {
-			return duplicateOf(holder, err)
+	c := r.inserter.takeEarly(j.ID)
+	if c == nil {
+		var holder *store.Holder
+		var err error
+		if c, holder, err = r.beginInsert(ctx, h, demanded, nil); c == nil {
+			return store.Inserted{Holder: holder}, err
 		}
 	}
-	op := opAdd
-	if demanded || !r.lease.view.Load().alone() {
-		op = opClaim
-	}
-	c := r.enqueue(op, h)
-	if op == opClaim {
+	defer c.unlock()
+	if c.decides {
 		c.done.Wait()
 		if !c.duplicate.IsZero() {
 			return duplicateOf(r.holder(ctx, c.duplicate))
@@ -107,6 +109,36 @@ func (r *Replicator) insert(
 		err = r.Ready() // a superseded process never runs the job
 	}
 	return got, err
+}
+
+// beginInsert locks a job's idempotency key and queues its copy. claim is an argument of writeScript, and may be nil. The copy is nil
+// after an error, or if a job in the local store has the key.
+func (r *Replicator) beginInsert(ctx context.Context, h store.Handed, decides bool, claim []byte) (*newCopy, *store.Holder, error) {
+	key := h.Job.Request.Key().Hash()
+	unlock := r.inserter.lock(h.Job.ID, key)
+	if err := r.Ready(); err != nil {
+		unlock()
+		return nil, nil, err
+	}
+	if h.Job.RedriveOf.IsZero() { // a duplicate that has raced with the original must not get a copy
+		if holder, err := r.cfg.Local.Find(ctx, key); !errors.Is(err, store.ErrNotFound) {
+			unlock()
+			got, err := duplicateOf(holder, err)
+			return nil, got.Holder, err
+		}
+	}
+	c, op := &newCopy{unlock: unlock, decides: decides || !r.lease.view.Load().alone()}, opAdd
+	if c.decides {
+		op = opClaim
+	}
+	if !r.state().reachable() {
+		return c, nil, nil
+	}
+	if w, err := r.codec.encode(op, h, r.stamp()); err == nil { // the updater reports an error
+		c.write, c.payload = w, claim
+		r.inserter.enqueue(c)
+	}
+	return c, nil, nil
 }
 
 func duplicateOf(h store.Holder, err error) (store.Inserted, error) {
@@ -171,15 +203,7 @@ func (in *inserter) inProgress(id job.ID) bool {
 }
 
 // enqueue adds a copy to the next batch. The copy is done at once if it cannot be sent.
-func (r *Replicator) enqueue(op string, h store.Handed) *newCopy {
-	in, c := &r.inserter, new(newCopy)
-	if !r.state().reachable() {
-		return c
-	}
-	var err error
-	if c.write, err = r.codec.encode(op, h, r.stamp()); err != nil {
-		return c // the updater reports the error
-	}
+func (in *inserter) enqueue(c *newCopy) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.stopped {
@@ -187,7 +211,6 @@ func (r *Replicator) enqueue(op string, h store.Handed) *newCopy {
 		in.waiting = append(in.waiting, c)
 		chans.Notify(in.wake)
 	}
-	return c
 }
 
 // insertLoop sends the waiting copies until ctx ends. The copies that arrive during one call form the next batch.
@@ -218,15 +241,18 @@ func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
 	}
 	outcomes, confirmed, err := r.send(ctx, &r.inserter.writer, batch)
 	for i, c := range waiting[:len(batch)] {
+		if err == nil {
+			c.outcome = outcomes[i]
+		}
 		switch {
 		case err != nil:
 			c.refused = errors.Is(err, errRefused)
-		case outcomes[i] == outcomeOK:
+		case c.outcome == outcomeOK:
 			c.confirmed, c.replicated = confirmed, confirmed && r.lease.view.Load().keepsCopies()
-		case outcomes[i] == outcomeFull:
+		case c.outcome == outcomeFull:
 			r.setState(full, nil)
 		default:
-			c.duplicate, _ = job.ParseID(outcomes[i])
+			c.duplicate, _ = job.ParseID(c.outcome)
 		}
 		c.done.Done()
 	}

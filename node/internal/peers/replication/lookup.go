@@ -79,14 +79,12 @@ func (r *Replicator) holder(ctx context.Context, id job.ID) (store.Holder, error
 }
 
 // Confirm returns a fault unless a job has a copy.
-func (r *Replicator) Confirm(ctx context.Context, id job.ID) error {
-	var replicated bool
-	_ = r.exclusively(ctx, func() error { // any error leaves replicated false
-		outcomes, confirmed, err := r.send(ctx, &r.updater.writer, []write{{op: opCheck, id: id}})
-		replicated = err == nil && confirmed && outcomes[0] == outcomeOK && r.lease.view.Load().keepsCopies()
-		return err
-	})
-	if !replicated {
+func (r *Replicator) Confirm(_ context.Context, id job.ID) error {
+	c := &newCopy{write: write{op: opCheck, id: id}}
+	if r.state().reachable() {
+		r.inserter.enqueue(c) // concurrent callers share a round trip
+	}
+	if c.done.Wait(); !c.replicated {
 		return r.notReplicated(r.refusals.waits(id))
 	}
 	return nil

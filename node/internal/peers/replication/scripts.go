@@ -170,13 +170,23 @@ local function setOrder(id, order, keep)
   call('ZADD', ordered(order), string.sub(order, 33), id)
 end
 
-local function insert(op, id, moves, keep, key, job, state, _, order)
+-- Writes an earlycopy.Claim, which a new job has in place of a payload.
+local function claimKey(name, value, ttl, marker)
+  local got = marker == '' or redis.pcall('GET', marker)
+  if got and type(got) ~= 'table' then got = redis.pcall('SET', name, value, 'NX', 'PX', ttl) end
+  if not got then return 'unclaimed' end
+  return got.err and 'apart' or OK
+end
+
+local function insert(op, id, moves, keep, key, job, state, claim, order)
   local other = op == 'claim' and key ~= '' and call('GET', index(key))
   if other and other ~= id then
     local holder = call('HGET', copy(other), 'holder')
     if holder and (holder ~= me or inInbox(other)) then return other end
   end
   if full then return FULL end
+  local claimed = claim == '' and OK or claimKey(unpack(cjson.decode(claim)))
+  if claimed ~= OK then return claimed end
   if call('EXISTS', copy(id)) == 1 then return OK end
   call('HSET', copy(id), 'holder', me, 'moves', moves, 'finished', '0', 'key', key, 'cipher', cipher, 'job', job, 'state', state)
   setOrder(id, order, keep)

@@ -17,6 +17,9 @@ const (
 	outcomeMissing = "missing" // Valkey needs the whole copy
 	outcomeFull    = "full"    // Valkey has no memory for a new copy
 	outcomeForeign = "foreign" // another node holds the copy, or this node has yet to adopt it
+
+	outcomeUnclaimed = "unclaimed" // the key of the write's claim is not known to be free
+	outcomeApart     = "apart"     // a script cannot reach that key
 )
 
 // writer is a sequence of batches that are sent one at a time.

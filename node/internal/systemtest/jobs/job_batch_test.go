@@ -98,6 +98,53 @@ func TestBatchGoesToEachOwnerInOrder(t *testing.T) {
 	}, fixture.Takes(1000, 1))
 }
 
+func TestBatchSharesItsRoundTripsAndKeepsItsOrder(t *testing.T) {
+	const count, limit = 160, 135
+	for name, tc := range map[string]struct {
+		edit     func(sub *client.Submission, i int)
+		accepted int
+	}{
+		"plain":           {func(*client.Submission, int) {}, limit},
+		"one order key":   {func(sub *client.Submission, _ int) { sub.OrderKey = "repo" }, count},
+		"many order keys": {func(sub *client.Submission, i int) { sub.OrderKey = strconv.Itoa(i) }, limit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
+				time.Sleep(3 * time.Second)
+				r.Node = r.Nodes[1]
+				r.Target.Reply(nodetest.Text("ok").Late(5*time.Second), nodetest.Text("ok"))
+				for i, n := range r.Nodes {
+					r.Net.SetPath(n.Machine, r.Nodes[1-i].Machine, nodetest.Path{Latency: 20 * time.Millisecond})
+				}
+				var jobs []client.Submission
+				for i := range count {
+					sub := r.Submission(fixture.User(tenant), fixture.NoWebhook)
+					sub.Body = []byte(strconv.Itoa(i))
+					tc.edit(&sub, i)
+					jobs = append(jobs, sub, sub)
+				}
+				start := time.Now()
+				got := batch(r.Stage, jobs...)
+				if took := time.Since(start); took > time.Second {
+					t.Errorf("the batch took %v", took)
+				}
+				for i := range count {
+					first, repeat := got[2*i], got[2*i+1]
+					if (first.Err == nil) != (i < tc.accepted) || first.Receipt.Duplicate || repeat.Receipt.JobID != first.Receipt.JobID {
+						t.Fatalf("job %d: %+v, and then %+v", i, first, repeat)
+					}
+				}
+				r.Until(time.Minute, "the jobs have run", func() bool { return r.Calls() == tc.accepted })
+				for i, q := range r.Target.Requests() {
+					if string(q.Body) != strconv.Itoa(i) {
+						t.Fatalf("request %d was job %s", i, q.Body)
+					}
+				}
+			}, fixture.Takes(1000, 1), func(c *node.Config) { c.Pacing.MaxPendingPerUpstream = limit })
+		})
+	}
+}
+
 func TestBatchWaitsOnceForAnOwnerThatHangs(t *testing.T) {
 	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
 		local := r.TenantOf(r.Nodes[1])

@@ -1,0 +1,49 @@
+package replication
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/earlycopy"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// CopyEarly implements earlycopy.Copier.
+func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim earlycopy.Claim) *earlycopy.Copy {
+	in, ticket, id := &r.inserter, bulk.TicketOf(ctx), s.Job.ID
+	var arg []byte
+	if claim.Key != "" {
+		arg, _ = json.Marshal([]string{claim.Key, claim.Value, strconv.FormatInt(claim.TTL.Milliseconds(), 10), claim.Marker}) // cannot fail
+	}
+	if !isCopied(s.Job) || arg != nil && in.claimsApart.Load() || ticket.Enter(bulk.Copy) != nil {
+		return nil
+	}
+	c, _, _ := r.beginInsert(context.WithoutCancel(ctx), store.Handed{Job: s.Job, State: s.State}, true, arg)
+	if ticket.Leave(bulk.Copy); c == nil { // the insert reports why
+		return nil
+	}
+	if c.done.Wait(); c.outcome == outcomeUnclaimed || c.outcome == outcomeApart {
+		in.claimsApart.CompareAndSwap(false, c.outcome == outcomeApart)
+		c.unlock()
+		return nil
+	}
+	claimed := arg != nil && c.outcome == outcomeOK
+	if claimed {
+		claim.Granted()
+	}
+	in.early.Store(id, c)
+	return &earlycopy.Copy{Claimed: claimed, Duplicate: !c.duplicate.IsZero(), Delete: func() {
+		in.takeEarly(id).unlock()
+		r.markChanged(id)
+	}}
+}
+
+// takeEarly returns the copy that CopyEarly has sent for a job, or nil.
+func (in *inserter) takeEarly(id job.ID) *newCopy {
+	value, _ := in.early.LoadAndDelete(id)
+	c, _ := value.(*newCopy)
+	return c
+}
