@@ -2,8 +2,13 @@ package api
 
 import (
 	"context"
+	"maps"
 	"net/http"
 
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
@@ -99,12 +104,36 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 	}
 	s, err := h.Jobs.Get(r.Context(), id)
 	if err != nil {
+		return h.getJobElsewhere(w, r, id, err)
+	}
+	return h.writeDetail(r.Context(), w, s, h.waitingOf(r.Context(), s))
+}
+
+// getJobElsewhere serves a job that the local store has not returned. The members are asked before Valkey, which may be far away,
+// unless one of them could keep the client waiting.
+func (h lookup) getJobElsewhere(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
+	members, ok := h.Cluster.(interface{ AllRespond() bool })
+	membersFirst := ok && h.Orphan != nil && asFault(err).Kind == fault.NotFound && members.AllRespond()
+	got, status := &bufferedResponse{header: make(http.Header)}, 0
+	if membersFirst {
+		status = h.Cluster.ToHolder(got, r, id)
+	}
+	complete := jsontext.Value(got.Bytes()).IsValid(jsontext.AllowInvalidUTF8(true))
+	if status != http.StatusOK || !complete {
 		if s, ok := h.orphan(r, id); ok {
 			return h.writeDetail(r.Context(), w, s, nil)
 		}
+	}
+	switch {
+	case membersFirst && status == 0:
+		return h.notAtMembers(w, r, id, err)
+	case !complete:
 		return h.forwardJobLookup(w, r, id, err)
 	}
-	return h.writeDetail(r.Context(), w, s, h.waitingOf(r.Context(), s))
+	maps.Copy(w.Header(), got.header)
+	w.WriteHeader(status)
+	_ = httpcopy.NewWriter(w, writeTimeout).Send(got.Bytes()) // a disconnected client cannot be sent an error
+	return status
 }
 
 // writeDetail responds with a job.

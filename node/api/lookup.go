@@ -39,6 +39,11 @@ func (h lookup) forwardJobLookup(w http.ResponseWriter, r *http.Request, id job.
 			return status
 		}
 	}
+	return h.notAtMembers(w, r, id, err)
+}
+
+// notAtMembers handles the lookup of a job that no member has returned.
+func (h lookup) notAtMembers(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
 	if asFault(err).Kind == fault.NotFound && (h.Cluster == nil || h.last || h.mayMissMovingJob()) {
 		if _, ok := h.orphan(r, id); ok {
 			detail := "job " + id.String() + " has only its copy in Valkey until a node adopts it"

@@ -75,6 +75,9 @@ func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request
 // PassesOn reports whether ToOwner leaves a job to another member even if this node is its owner.
 func (c *Cluster) PassesOn(ctx context.Context, q *job.Request) bool { return c.cfg.PassesOn(ctx, q) }
 
+// AllRespond reports whether no member is known to be unreachable or silent.
+func (c *Cluster) AllRespond() bool { return len(c.owners.Pruned()) == 0 }
+
 // ToHolder forwards a request about a job to the node that has the job, and returns 0 if no node has it. A job ID identifies
 // the node that accepted the job but not the tenant, so that node is tried first and there is no routing key.
 func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) int {

@@ -14,8 +14,10 @@ import (
 
 const (
 	copyInterval = time.Second
-	// compareInterval is how often all days are compared, in case the copies were lost or a node's previous process has added to them.
+	// compareInterval is how often the last two days are compared, in case a node's previous process has added to their copies.
 	compareInterval = 15 * time.Second
+	// compareAllInterval is how often all days are compared while no loss of the copies is reported. Each day costs Valkey a command.
+	compareAllInterval = 15 * time.Minute
 	// reencryptInterval is how often the copies are checked for old keys, which nodes use until their turn in a rolling restart.
 	reencryptInterval = 5 * time.Minute
 	// copyBatch bounds the time for which one write occupies Valkey.
@@ -32,6 +34,8 @@ type Copies interface {
 	WriteUsage(ctx context.Context, w Write) error
 	// ReencryptUsage encrypts the rows of the days from first to last with the current key.
 	ReencryptUsage(ctx context.Context, first, last Day) error
+	// LostSince reports whether copies may have been lost after a time in Unix ms.
+	LostSince(at int64) bool
 }
 
 // Write takes the copies of a writer from the version After to Version.
@@ -45,14 +49,20 @@ type Write struct {
 // KeepCopies keeps the ledger and its copies equal until ctx ends. Replication reports an outage of Valkey, so errors are not logged.
 func (l *Ledger) KeepCopies(ctx context.Context, copies Copies, hasRoutes func() bool) {
 	var copied uint64
-	var comparedAt time.Time
+	var comparedAt, comparedAllAt time.Time
 	for range ctxtime.Rounds(ctx, copyInterval) {
 		added, empty := l.progress()
 		if empty && !hasRoutes() {
 			continue
 		}
 		now := time.Now()
-		if now.Sub(comparedAt) >= compareInterval && l.CompareCopies(ctx, copies, now) == nil {
+		switch {
+		case now.Sub(comparedAt) < compareInterval:
+		case now.Sub(comparedAllAt) >= compareAllInterval, copies.LostSince(comparedAllAt.UnixMilli()):
+			if l.CompareCopies(ctx, copies, now) == nil {
+				copied, comparedAt, comparedAllAt = added, now, now
+			}
+		case l.compareCopies(ctx, copies, DayOf(comparedAt)-1, now) == nil:
 			copied, comparedAt = added, now
 		}
 		if added == copied {
@@ -79,8 +89,12 @@ func KeepEncrypted(ctx context.Context, copies Copies) {
 
 // CompareCopies writes the rows that the copies lack, and reads those that the ledger lacks, starting with today's.
 func (l *Ledger) CompareCopies(ctx context.Context, copies Copies, now time.Time) error {
-	copied, writeErr := l.writeCopies(ctx, copies, firstKept(now), now) // a full Valkey can still be read
-	mine := l.vectors(firstKept(now))
+	return l.compareCopies(ctx, copies, firstKept(now), now)
+}
+
+func (l *Ledger) compareCopies(ctx context.Context, copies Copies, from Day, now time.Time) error {
+	copied, writeErr := l.writeCopies(ctx, copies, from, now) // a full Valkey can still be read
+	mine := l.vectors(from)
 	for _, day := range slices.Backward(slices.Sorted(maps.Keys(copied))) {
 		for writer, version := range copied[day] {
 			if version <= mine[day][writer] {
