@@ -14,7 +14,7 @@ func (n *Node) addOrderKeys(p *parts) error {
 	if indexed, ok := p.local.(ordering.Store); ok {
 		p.order = ordering.New(ordering.Config{
 			Store: indexed, Scheduler: p.scheduler, Draining: n.draining.Load, QueuedTTL: n.cfg.QueuedTTL(), Logger: n.deps.Logger,
-			Admit: p.admission.AdmitParked,
+			Admit: p.admission.AdmitParked, NodeID: n.cfg.memberID(),
 		})
 		p.completion.FinishingOrdered = p.order.Finishing
 		p.register(feature{name: "order keys", run: p.order.Run})

@@ -14,11 +14,11 @@ func (p *parts) addOrderPeers() error {
 	if p.order == nil || alone {
 		return nil
 	}
-	p.order.Peers = keyorder.Gate{Members: p.keys, Ready: p.cluster.Settled, Copies: p.replicator}
+	p.order.Peers = keyorder.Gate{Members: p.keys, Ready: p.cluster.Settled, Order: p.order, Copies: p.replicator}
 	if p.keys == nil {
 		return nil
 	}
-	p.keys.Ordered = p.order.Part
+	p.keys.Ordered, p.keys.Changes = p.order.Part, p.order.Changes
 	if p.replicator != nil {
 		p.keys.Copies = p.replicator
 	}

@@ -28,6 +28,8 @@ type Part struct {
 	Span
 	// First is nil if there is no job. Its ID is zero for a job that is being stored, and all of it for an unconfirmed outcome.
 	First *Position `json:"first,omitempty"`
+	// Holder is the change log that will show when First ends or moves. It is zero for a copy, and from an earlier release.
+	Holder Cursor `json:"holder,omitzero"`
 	// MayMove means that a job may have just gone to another node.
 	MayMove bool `json:"may_move,omitempty"`
 }
@@ -38,7 +40,9 @@ func (p *Part) Add(other Part) {
 	p.MayMove = p.MayMove || other.MayMove
 	p.extend(other.LastSeq, other.ExecuteAfter)
 	if p.First == nil || other.First.Before(*p.First) {
-		p.First = other.First
+		p.First, p.Holder = other.First, other.Holder
+	} else if other.First != nil && *other.First == *p.First {
+		p.Holder = cmp.Or(p.Holder, other.Holder)
 	}
 }
 
@@ -53,7 +57,8 @@ func (s *Sequencer) Part(ctx context.Context, hash job.OrderHash, seq uint64) (p
 		return part, nil
 	}
 	k.extend(seq, 0)
-	part.Span = k.Span
+	part.Span, k.awaited = k.Span, true
+	cursor := Cursor{Node: s.NodeID, Next: s.changes.next}
 	if len(k.inserting) > 0 {
 		part.First = &Position{Seq: k.inserting[0]}
 	}
@@ -66,15 +71,15 @@ func (s *Sequencer) Part(ctx context.Context, hash job.OrderHash, seq uint64) (p
 	// A job is inserted, is in the index, and then has an unconfirmed outcome. Reads in that order cannot miss it.
 	entries, err := s.Store.Ordered(ctx, hash, from, 1)
 	for _, e := range entries {
-		part.Add(Part{First: &Position{Seq: e.Seq, ID: e.ID}})
+		part.Add(Part{First: &Position{Seq: e.Seq, ID: e.ID}, Holder: cursor})
 	}
 	s.update(func() {
 		if k.finishing > 0 || len(k.ended) > 0 {
-			part.First = new(Position)
+			part.First, part.Holder = new(Position), Cursor{}
 		}
 		// The peer may have just finished the job that this node waits for. Only the earlier side wakes, so two nodes cannot loop.
-		if k.retry != nil && len(entries) > 0 && entries[0].Seq < seq {
-			s.wake(k)
+		if k.retry != nil && !k.watching && len(entries) > 0 && entries[0].Seq < seq {
+			s.wakeIn(&s.background, k)
 		}
 	})
 	return part, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -23,8 +24,36 @@ const (
 // errHeld means that a key must not advance yet.
 var errHeld = errors.New("the order key is held")
 
+// workQueue holds the keys that wait for a worker.
+type workQueue struct {
+	ready  []*keyState
+	signal chan struct{} // holds a token after ready has grown
+}
+
 // Run releases jobs until ctx ends.
 func (s *Sequencer) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { s.serve(ctx, &s.foreground) })
+	running.Go(func() { s.serve(ctx, &s.background) })
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.newWatch:
+		}
+		s.update(func() {
+			for h, w := range s.watches {
+				if !w.started {
+					w.started = true
+					running.Go(func() { s.follow(ctx, h, w) })
+				}
+			}
+		})
+	}
+}
+
+func (s *Sequencer) serve(ctx context.Context, q *workQueue) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	work, started := make(chan *keyState), 0
@@ -32,12 +61,12 @@ func (s *Sequencer) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-s.signal:
+			return
+		case <-q.signal:
 		}
 		s.mu.Lock()
-		ready := s.ready
-		s.ready = nil
+		ready := q.ready
+		q.ready = nil
 		s.mu.Unlock()
 		for _, k := range ready {
 			if started < maxParallel { // a node without order keys starts none
@@ -63,21 +92,29 @@ func (s *Sequencer) work(ctx context.Context, keys <-chan *keyState) {
 	}
 }
 
-// Wake makes the sequencer check whether the first job of a key may start. It does not block.
-func (s *Sequencer) Wake(hash job.OrderHash) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if k := s.keys[hash]; k != nil {
-		s.wake(k)
+// retryAfter wakes a key after a pause. The caller must hold mu.
+func (s *Sequencer) retryAfter(pause time.Duration, k *keyState) {
+	q := &s.foreground
+	if pause >= maxPause || !k.waitsFor.IsZero() {
+		q = &s.background
 	}
+	k.retry = time.AfterFunc(pause, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.keys[k.hash] == k {
+			s.wakeIn(q, k)
+		}
+	})
 }
 
 // wake passes a key to Run, which advances it in one goroutine at a time. The caller must hold mu.
-func (s *Sequencer) wake(k *keyState) {
+func (s *Sequencer) wake(k *keyState) { s.wakeIn(&s.foreground, k) }
+
+func (s *Sequencer) wakeIn(q *workQueue, k *keyState) {
 	if k.again = true; !k.advancing {
 		k.advancing = true
-		s.ready = append(s.ready, k)
-		chans.Notify(s.signal)
+		q.ready = append(q.ready, k)
+		chans.Notify(q.signal)
 	}
 }
 
@@ -93,9 +130,11 @@ func (s *Sequencer) advanced(k *keyState, empty bool, err error) {
 	switch {
 	case k.again:
 		s.wake(k)
+	case err != nil && k.watching:
+		s.retryAfter(watchedPause+rand.N(watchedPause), k) //nolint:gosec // jitter
 	case err != nil:
 		k.pause = backoff.Next(pause, firstPause, maxPause)
-		k.retry = time.AfterFunc(k.pause, func() { s.Wake(k.hash) })
+		s.retryAfter(k.pause, k)
 	case empty && k.unused():
 		delete(s.keys, k.hash)
 	}
@@ -116,7 +155,7 @@ func (s *Sequencer) advance(ctx context.Context, k *keyState) (empty bool, _ err
 		k.firstSeq, limit = 0, math.MaxInt
 	}
 	from := k.firstSeq
-	k.again, k.moved = false, false
+	k.again, k.moved, k.watching = false, false, false
 	s.mu.Unlock()
 
 	entries, err := s.Store.Ordered(ctx, k.hash, from, limit)
@@ -181,6 +220,7 @@ func (s *Sequencer) skip(ctx context.Context, k *keyState, e store.OrderEntry) e
 	s.update(func() {
 		k.clearCurrent(e.ID)
 		k.Jobs, k.again = max(k.Jobs-1, 0), true
+		s.changes.add(k)
 	})
 	return nil
 }

@@ -35,7 +35,8 @@ type Scheduler interface {
 	Wake(at time.Time)
 }
 
-// Peers extends the order to the jobs and copies outside this node's store. After a false, the Sequencer asks again within a second.
+// Peers extends the order to the jobs and copies outside this node's store. After a false, the Sequencer asks again within a second,
+// unless MayStart has called Watch.
 type Peers interface {
 	// MayAccept is called before a new job gets its number. It returns the key's jobs on other nodes, or a fault.
 	MayAccept(ctx context.Context, j *job.Job) (elsewhere Span, err error)
@@ -59,6 +60,7 @@ func (s *Span) extend(seq uint64, executeAfter int64) {
 
 // Config configures a Sequencer.
 type Config struct {
+	NodeID    string
 	Store     Store
 	Scheduler Scheduler
 	// Peers is nil on a single node. It must not change after the first Reserve or Run.
@@ -76,12 +78,15 @@ type Config struct {
 type Sequencer struct {
 	Config
 	failures *alarm.Alarm
-	signal   chan struct{} // holds a token after ready has grown
+	newWatch chan struct{} // holds a token after watches has grown
 
 	mu      sync.Mutex // guards the fields below, and every keyState
 	keys    map[job.OrderHash]*keyState
-	ready   []*keyState // the keys that wait for Run
-	movedAt time.Time   // of the last call of Changed
+	movedAt time.Time // of the last call of Changed
+	changes changeLog
+	watches map[holder]*watch
+	// Keys that may wait for another node come in thousands. They advance in the background, with workers of their own.
+	foreground, background workQueue
 }
 
 // keyState describes an order key with unfinished jobs. Its Span includes the jobs that are being inserted.
@@ -101,16 +106,20 @@ type keyState struct {
 	retry *time.Timer
 	pause time.Duration // of retry; 0 after a success
 
-	advancing bool // the key is in Sequencer.ready, or advance is running
+	advancing bool // the key is in a workQueue, or advance is running
 	again     bool // the key was woken since advance last read it
 	moved     bool // jobs have arrived or left, so Jobs and firstSeq are out of date
+	watching  bool // the latest advance has called Watch
+	awaited   bool // a peer may watch the key
 }
 
 // New returns a sequencer.
 func New(c Config) *Sequencer {
 	return &Sequencer{
 		Config: c, failures: alarm.New(c.Logger, "releasing an ordered job failed"),
-		signal: make(chan struct{}, 1), keys: make(map[job.OrderHash]*keyState),
+		newWatch: make(chan struct{}, 1), keys: make(map[job.OrderHash]*keyState), watches: make(map[holder]*watch),
+		foreground: workQueue{signal: make(chan struct{}, 1)}, background: workQueue{signal: make(chan struct{}, 1)},
+		changes: changeLog{next: time.Now().UnixNano(), grown: make(chan struct{})},
 	}
 }
 
@@ -131,7 +140,7 @@ func (s *Sequencer) Recover(ctx context.Context) error {
 func (s *Sequencer) track(e store.OrderEntry) *keyState {
 	k := s.key(e.Key)
 	k.extend(e.Seq, e.ExecuteAfter)
-	s.wake(k)
+	s.wakeIn(&s.background, k)
 	return k
 }
 
@@ -278,6 +287,7 @@ func (s *Sequencer) Finished(j *job.Job) {
 	k := s.key(hash)
 	k.Jobs = max(k.Jobs-1, 0)
 	k.clearCurrent(j.ID)
+	s.changes.add(k)
 	if s.Peers != nil {
 		k.ended = append(k.ended, j.ID)
 	}
@@ -292,6 +302,7 @@ func (s *Sequencer) Changed(j *job.Job) {
 	defer s.mu.Unlock()
 	k := s.track(store.OrderEntryOf(j))
 	k.moved, s.movedAt = true, time.Now()
+	s.changes.add(k)
 	k.clearCurrent(j.ID)
 }
 

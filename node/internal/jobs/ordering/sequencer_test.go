@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -188,5 +189,38 @@ func TestFullKeyRejectsOnlyItsOwnJobs(t *testing.T) {
 		}
 		r.finish(first)
 		r.reserve()
+	})
+}
+
+// slowPeers takes a second to find that any key but free waits for another node.
+type slowPeers struct{ free job.OrderHash }
+
+func (slowPeers) MayAccept(context.Context, *job.Job) (ordering.Span, error) {
+	return ordering.Span{}, nil
+}
+
+func (slowPeers) MayAdvance(context.Context, job.OrderHash, []job.ID) bool { return true }
+
+func (p slowPeers) MayStart(ctx context.Context, e store.OrderEntry) (job.ID, bool) {
+	if e.Key == p.free {
+		return job.ID{}, true
+	}
+	ctxtime.Sleep(ctx, time.Second)
+	return job.ID{1}, false
+}
+
+func TestPollingKeysDelayNoOtherKey(t *testing.T) {
+	run(t, func(r *rig) {
+		r.sequencer.Peers = slowPeers{r.newJob().Request.OrderHash()}
+		first, second := r.submit(), r.submit()
+		for range 2000 {
+			j := r.newJob()
+			j.Request.OrderKey, j.OrderSeq = j.ID.String(), 1
+			r.insert(j)
+			r.sequencer.Changed(j)
+		}
+		time.Sleep(10 * time.Second)
+		r.finish(first)
+		r.wantReleased(second.ID)
 	})
 }

@@ -126,6 +126,7 @@ func (s *Service) Routes() []mux.Route {
 		peerRoute(statusPath, s.serveStatus),
 		peerRoute(questionPath, s.answerHere),
 		peerRoute(orderPath, s.serveOrder),
+		peerRoute(orderChangesPath, s.serveOrderChanges),
 		peerRoute(keyPath, s.serveKey),
 		peerRoute(takeoverPath, s.serveTakeover),
 		{Pattern: "POST " + relayPath + "{node}/{path...}", Access: mux.Peer, Handler: OnlyPeers(s.serveHandoff)},

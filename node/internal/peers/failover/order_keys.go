@@ -13,6 +13,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
+const orderChangesPath = orderPath + "/changes"
+
 // OrderGate extends a region's own gate, which may be nil, to the other regions. New jobs are numbered by the clock, which is exact
 // enough between regions, so only their start waits for a search.
 func (s *Service) OrderGate(local ordering.Peers) ordering.Peers {
@@ -79,6 +81,9 @@ func (s *Service) findOrdered(ctx context.Context, q keylookup.OrderQuery) (foun
 		if err != nil && (!s.involved(region, settleTime) || s.silence()[region] > settleTime) {
 			return part, nil // as within a cluster, order keys wait only briefly for a node that is down
 		}
+		if atNodes.First.Before(q.Next) {
+			s.Order.Watch(q.Key, region, atNodes.Holder, s.orderFeed(region))
+		}
 		part.Add(atNodes)
 		return part, err
 	})
@@ -106,4 +111,20 @@ func (s *Service) serveOrder(ctx context.Context, q keylookup.OrderQuery) (found
 	own, ownErr := s.Order.Part(ctx, q.Key, q.Next.Seq)
 	found.Add(own)
 	return found, errors.Join(err, ownErr)
+}
+
+func (s *Service) orderFeed(region string) ordering.Feed {
+	return func(ctx context.Context, from ordering.Cursor) ordering.Changes {
+		got, _ := call[ordering.Changes](ctx, s.regions(), region, orderChangesPath, from) // zero after a failure
+		return got
+	}
+}
+
+func (s *Service) serveOrderChanges(ctx context.Context, from ordering.Cursor) (got ordering.Changes, _ error) {
+	if from.Node == s.NodeID && s.Order != nil {
+		got = s.Order.Changes(ctx, from.Next)
+	} else if s.Keys != nil {
+		got = s.Keys.OrderChanges(ctx, from)
+	}
+	return got, nil
 }

@@ -36,6 +36,8 @@ type request struct {
 	// Order asks for the jobs of an order key, and announces that key.
 	Order   *OrderQuery `json:"order,omitempty"`
 	Process process     `json:"process,omitzero"`
+	// ChangesFrom asks for ordering.Changes in place of a response.
+	ChangesFrom int64 `json:"changes_from,omitempty"`
 	// Retires means that the sender stops, and has no ordered jobs.
 	Retires bool `json:"retires,omitempty"`
 }
@@ -77,6 +79,10 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var q request
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&q); err != nil {
 		http.Error(w, "the lookup cannot be read: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	if q.ChangesFrom != 0 && s.Changes != nil {
+		httpjson.Write(w, http.StatusOK, s.Changes(r.Context(), q.ChangesFrom))
 		return
 	}
 	key := job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)}

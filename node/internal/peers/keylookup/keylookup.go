@@ -55,6 +55,8 @@ type Config struct {
 	// Ordered is ordering.Sequencer.Part, or nil without order keys. Copies is nil without replication. Both may be set until Run.
 	Ordered func(ctx context.Context, key job.OrderHash, seq uint64) (ordering.Part, error)
 	Copies  Copies
+	// Changes is ordering.Sequencer.Changes. It is set with Ordered.
+	Changes func(ctx context.Context, from int64) ordering.Changes
 	// Held has the keys of the jobs that the node has yet to inherit. It may be nil, and may be set until Run.
 	Held interface {
 		HoldsKey(job.Key) bool

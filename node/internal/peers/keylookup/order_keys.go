@@ -3,6 +3,7 @@ package keylookup
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"slices"
 	"time"
 
@@ -69,6 +70,15 @@ func (s *Service) FindOrdered(ctx context.Context, q OrderQuery) (found ordering
 		}
 		l.announce = got.leaving
 	}
+}
+
+// OrderChanges is the ordering.Feed of the members.
+func (s *Service) OrderChanges(ctx context.Context, from ordering.Cursor) (got ordering.Changes) {
+	body, _ := json.Marshal(request{Scope: job.ScopeShared, ChangesFrom: from.Next}) // every field can be encoded
+	if text, err := s.Peers.Post(ctx, from.Node, Path, body); err != nil || json.Unmarshal(text, &got) != nil {
+		return ordering.Changes{}
+	}
+	return got
 }
 
 func unavailable(detail string) error {

@@ -24,6 +24,8 @@ type Gate struct {
 	// Members is nil without a cluster. Ready returns a fault until the node knows that cluster.
 	Members *keylookup.Service
 	Ready   func() error
+	// Order is required with Members.
+	Order *ordering.Sequencer
 	// Copies is nil without replication.
 	Copies *replication.Replicator
 }
@@ -47,6 +49,7 @@ func (g Gate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor jo
 	next := ordering.Position{Seq: first.Seq, ID: first.ID}
 	found, err := g.find(ctx, keylookup.OrderQuery{Key: first.Key, Next: next})
 	if found.First.Before(next) {
+		g.Order.Watch(first.Key, "", found.Holder, g.Members.OrderChanges)
 		return found.First.ID, false
 	}
 	return job.ID{}, err == nil

@@ -211,3 +211,46 @@ func TestConcurrentSubmissionsAtTwoOwnersRunOneAtATime(t *testing.T) {
 		}
 	}, ownedRoute)
 }
+
+func TestWaitingOrderKeyIsWokenWithoutPolling(t *testing.T) {
+	for name, meanwhile := range map[string]func(r *fixture.Cluster, holder *nodetest.Node){
+		"nothing":               func(*fixture.Cluster, *nodetest.Node) {},
+		"the holder restarts":   func(_ *fixture.Cluster, holder *nodetest.Node) { holder.Kill(nodetest.ProcessDeath); holder.Start() },
+		"the predecessor moves": func(_ *fixture.Cluster, holder *nodetest.Node) { holder.Stop() },
+		"the holder was cut off": func(r *fixture.Cluster, holder *nodetest.Node) {
+			r.Cut(holder, true)
+			time.Sleep(3 * time.Second)
+			r.Cut(holder, false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
+				via := r.Transport("clients.test")
+				time.Sleep(3 * time.Second)
+				sendOrdered(r, via, r.Node, "probe", 0, true)
+				r.Until(time.Second, "the route's owner is known", func() bool { return r.Calls() == 1 })
+				r.Node = r.Named(r.Target.Requests()[0].Header.Get("X-Aqueduct-Node-Id") + ".test")
+				holder := r.Nodes[(slices.Index(r.Nodes, r.Node)+1)%len(r.Nodes)]
+				key := r.TenantOf(holder)
+				first := r.Submission(fixture.User(key), fixture.DelayedBy(20*time.Second))
+				first.OrderKey = key
+				due := time.Now().Add(20 * time.Second)
+				r.SubmitAt(holder, first)
+				first.IdempotentKey, first.DelayMS = "cancelled", time.Hour.Milliseconds()
+				second := r.SubmitAt(holder, first)
+				sendOrdered(r, via, r.Node, key, 1, true)
+				time.Sleep(2 * time.Second)
+				meanwhile(r, holder)
+				time.Sleep(time.Until(due) + 2*time.Second)
+				const lookups = "aquifer_cluster_key_lookups_total"
+				before := r.Node.Gauge(lookups)
+				time.Sleep(5500 * time.Millisecond)
+				if n := r.Node.Gauge(lookups) - before; before == 0 || n > 0 || r.Calls() != 2 {
+					t.Errorf("%v lookups and then %v more, and %d requests", before, n, r.Calls())
+				}
+				r.Ask("POST", "/jobs/"+second+"/cancel", "")
+				r.Until(200*time.Millisecond, "the successor has run", func() bool { return r.Calls() == 3 })
+			}, ownedRoute)
+		})
+	}
+}
