@@ -61,7 +61,7 @@ staged=''
 [[ -z $secrets ]] || staged=$(<"$secrets")$'\n'
 [[ -z $valkey ]] || staged+=AQUIFER_VALKEY_URL=$valkey$'\n'
 for name in "${generated[@]}"; do
-	if grep -q "^$name=" <<<"$staged"; then
+	if grep -qE "^[[:blank:]]*${name}[[:blank:]]*=" <<<"$staged"; then
 		fail "--secrets must not set $name: the script generates it, and the running Machines would reject a new value; see --help"
 	fi
 done
@@ -82,7 +82,7 @@ existing=$(fly machine list --app "$app" --json)
 
 # has_secret reports whether the app has or is about to get a secret whose name matches a pattern.
 has_secret() {
-	grep -qwE "$1" <<<"$stored" || grep -qE "^$1=." <<<"$staged"
+	grep -qwE "$1" <<<"$stored" || grep -qE "^[[:blank:]]*$1[[:blank:]]*=[[:blank:]]*[^[:space:]]" <<<"$staged"
 }
 
 # Changing an app's kind would publish its API, or cut off the API's clients.
@@ -109,7 +109,7 @@ stage() {
 }
 
 has_setting() {
-	has_secret "$1" || grep -qE "^ *$1 *=" fly.toml
+	has_secret "$1" || grep -qE "^[[:blank:]]*$1[[:blank:]]*=" fly.toml
 }
 
 # set_default NAME VALUE NOTE gives the app a setting that the operator has not chosen. As a secret, it outlasts later deploys.
@@ -124,7 +124,8 @@ notes=''
 has_secret AQUIFER_PEER_SECRET || [[ $existing == *'"region"'* ]] || new=true # created, but never deployed
 if [[ -n $new ]]; then
 	set_default AQUIFER_REGION_FAILOVER jobs \
-		"Set AQUIFER_REGION_FAILOVER=jobs: jobs and their data may leave a region that fails. To forbid that, set it to off in --secrets."
+		"Set AQUIFER_REGION_FAILOVER=jobs: jobs and their data may leave a region that fails. To forbid that, set it to off in --secrets.
+Jobs for .internal and other private targets move only if you set it to all."
 fi
 if [[ -n $new ]] && has_secret AQUIFER_VALKEY_URL; then
 	set_default AQUIFER_REMOTE_IDEMPOTENCY_ENABLED true "Turned on shared idempotency: an idempotency key creates one job in all regions."
