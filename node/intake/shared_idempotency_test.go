@@ -92,6 +92,15 @@ func TestClaimIsWon(t *testing.T) {
 	})
 }
 
+func TestRandomKeyIsNotClaimed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		far, q := &fakeSharedStore{}, request("u", "k")
+		q.Attached = true
+		newFixture(t, far.in).accepted(q)
+		far.expectCalls(t)
+	})
+}
+
 func TestClaimIsLost(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		there := &fakeSharedStore{claimed: remoteJob(false)}

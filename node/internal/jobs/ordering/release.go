@@ -136,6 +136,7 @@ func (s *Sequencer) advanced(k *keyState, empty bool, err error) {
 		k.pause = backoff.Next(pause, firstPause, maxPause)
 		s.retryAfter(k.pause, k)
 	case empty && k.unused():
+		s.changes.add(k) // Changed may come only after this
 		delete(s.keys, k.hash)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -49,4 +50,32 @@ func TestCopyCarriesItsClaimAndADuplicateGetsNone(t *testing.T) {
 	if own, other := w.commands("ZADD", prefix+"held:a"), w.commands("ZADD", "aquifer:{other}:held:b"); own == 0 || other > 0 {
 		t.Errorf("%d writes of the originals' copies, and %d of the duplicates'", own, other)
 	}
+}
+
+func TestClaimsReachEveryShard(t *testing.T) {
+	w := newWorld(t)
+	shards := slottest.Start(t)
+	shards.BeginMove(prefix)()
+	w.Server = shards.Source
+	patient := "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=2000"
+	a, b := w.start("a", sharedKeys, patient), w.start("b", sharedKeys, patient, "AQUIFER_REPLICATION_GROUP=other")
+	for i := range 10 {
+		s := w.job("ada", fmt.Sprint(i))
+		id := a.submit(s, "replicated")
+		w.until("the other group finds the job", func() bool { got, _ := b.Submit(t.Context(), s); return got.JobID == id })
+	}
+}
+
+func TestStatusAtAnotherMemberReadsNoCopy(t *testing.T) {
+	w := newLoggedWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	nodes["a"].pause()
+	for _, id := range nodes["a"].submitOwned(1) {
+		w.until("a lookup needs no copy", func() bool {
+			w.Do("SLOWLOG", "RESET")
+			got, err := nodes["b"].Get(t.Context(), id)
+			return err == nil && got.JobID == id && w.commands("b", id) == 0
+		})
+	}
+	nodes["a"].resume()
 }

@@ -228,12 +228,12 @@ func TestWaitingOrderKeyIsWokenWithoutPolling(t *testing.T) {
 				via := r.Transport("clients.test")
 				time.Sleep(3 * time.Second)
 				sendOrdered(r, via, r.Node, "probe", 0, true)
-				r.Until(time.Second, "the route's owner is known", func() bool { return r.Calls() == 1 })
-				r.Node = r.Named(r.Target.Requests()[0].Header.Get("X-Aqueduct-Node-Id") + ".test")
+				r.Until(time.Second, "the route's owner is known", func() bool { return len(arrivals(r, "probe")) == 1 })
+				r.Node = r.Nodes[slices.IndexFunc(r.Nodes, func(n *nodetest.Node) bool { return fixture.Logged(n, "attempt begun") > 0 })]
 				holder := r.Nodes[(slices.Index(r.Nodes, r.Node)+1)%len(r.Nodes)]
 				key := r.TenantOf(holder)
 				first := r.Submission(fixture.User(key), fixture.DelayedBy(20*time.Second))
-				first.OrderKey = key
+				first.OrderKey, first.Body = key, []byte(key+"/0")
 				due := time.Now().Add(20 * time.Second)
 				r.SubmitAt(holder, first)
 				first.IdempotentKey, first.DelayMS = "cancelled", time.Hour.Milliseconds()
@@ -245,11 +245,11 @@ func TestWaitingOrderKeyIsWokenWithoutPolling(t *testing.T) {
 				const lookups = "aquifer_cluster_key_lookups_total"
 				before := r.Node.Gauge(lookups)
 				time.Sleep(5500 * time.Millisecond)
-				if n := r.Node.Gauge(lookups) - before; before == 0 || n > 0 || r.Calls() != 2 {
-					t.Errorf("%v lookups and then %v more, and %d requests", before, n, r.Calls())
+				if n := r.Node.Gauge(lookups) - before; before == 0 || n > 0 || len(arrivals(r, key)) != 1 {
+					t.Errorf("%v lookups and then %v more, and the jobs %v", before, n, arrivals(r, key))
 				}
 				r.Ask("POST", "/jobs/"+second+"/cancel", "")
-				r.Until(200*time.Millisecond, "the successor has run", func() bool { return r.Calls() == 3 })
+				r.Until(200*time.Millisecond, "the successor has run", func() bool { return len(arrivals(r, key)) == 2 })
 			}, ownedRoute)
 		})
 	}

@@ -66,6 +66,27 @@ func TestOrderHoldsForAClientThatLeavesADrainedRegion(t *testing.T) {
 	})
 }
 
+func TestOrderKeyIsWokenFromAnotherRegion(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		first := w.submit(w.ams[0], "first", ordered, func(s *client.Submission) { s.DelayMS = time.Hour.Milliseconds() })
+		w.retire()
+		w.submit(w.ord[0], "second", ordered)
+		time.Sleep(5 * time.Second)
+		w.Net.Tap(func(sent nodetest.Traffic) {
+			if strings.HasPrefix(string(sent.Data), "POST /internal/regions/order ") {
+				t.Errorf("%s polls %s", sent.From, sent.To)
+			}
+		})
+		time.Sleep(3500 * time.Millisecond)
+		w.Net.Tap(nil)
+		early := w.ran()
+		if _, err := w.iad[0].Client().Cancel(t.Context(), first); err != nil || len(early) > 0 {
+			t.Fatal(early, err)
+		}
+		w.Until(time.Second, "the successor has run", func() bool { return len(w.ran()) == 1 })
+	})
+}
+
 func TestDrainOutlastsARestartUntilItIsUndone(t *testing.T) {
 	run(t, 2, func(t *testing.T, w *world) {
 		w.retire()
