@@ -62,7 +62,7 @@ func testReadBodyLimits(t *testing.T, p path) {
 
 func (b *bodies) check(t *testing.T, how string, limit int64) {
 	t.Helper()
-	c, err := New(Config{TLS: b.client})
+	c, err := newWithoutTrials(Config{TLS: b.client})
 	if err != nil {
 		t.Fatal(err)
 	}

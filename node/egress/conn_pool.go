@@ -21,6 +21,7 @@ type connPool struct {
 	maxHeaderBytes int64     // size limit of a response header
 	maxIdle        int       // limit on idle connections across all hosts
 	readers        sync.Pool // of *bufio.Reader, so that idle connections hold no buffer
+	skipTrials     bool      // lets tests of reuse assume that each host keeps its connections
 
 	encoders encoderPool
 
@@ -112,6 +113,11 @@ func (p *connPool) take(to endpoint, repeatable bool) (pc *persistConn) {
 	p.mu.Lock()
 	switch h := p.hosts[to]; {
 	case h == nil || len(h.idle) == 0:
+	case !repeatable && !to.secure && !h.keepAlive.proven && !p.skipTrials:
+		if !h.keepAlive.onTrial {
+			p.startTrial(&h.keepAlive, p.popIdle(h))
+		}
+		toClose = p.popAllIdle(h)
 	case repeatable || !h.mayCloseSoon():
 		pc = p.popIdle(h)
 	default:
@@ -157,6 +163,7 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 		return pc
 	}
 	h := p.hostEntry(pc.to)
+	h.keepAlive.proven = h.keepAlive.proven || pc.reused
 	if len(h.waiters) > 0 {
 		h.waiters[0] <- grant{conn: pc, idle: true}
 		h.waiters = slices.Delete(h.waiters, 0, 1)

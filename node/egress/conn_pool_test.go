@@ -195,7 +195,7 @@ func TestIdlePipeIsWatched(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var requests []string
-				c, err := New(Config{Dial: pipes(func(c *connection) {
+				c, err := newWithoutTrials(Config{Dial: pipes(func(c *connection) {
 					for req, body := c.next(); req != nil; req, body = c.next() {
 						requests = append(requests, body)
 						c.say(okResponse)
@@ -230,7 +230,7 @@ func TestIdlePipeIsWatched(t *testing.T) {
 
 func TestIdleConnectionsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := New(Config{Dial: pipes(func(c *connection) {
+		c, err := newWithoutTrials(Config{Dial: pipes(func(c *connection) {
 			for req, _ := c.next(); req != nil; req, _ = c.next() {
 				c.say(okResponse)
 			}

@@ -69,7 +69,7 @@ func (a *attempt) exchangeOnce(to endpoint) (*http.Response, error) {
 		return nil, err
 	}
 	a.setConn(pc.conn, reused)
-	a.pooled, pc.responseBegun, pc.authenticated = pc, false, pc.authenticated || enc.authenticates
+	a.pooled, pc.reused, pc.responseBegun, pc.authenticated = pc, reused, false, pc.authenticated || enc.authenticates
 	e := &exchange{attempt: a, pool: pool, conn: pc, in: pool.readers.Get().(*bufio.Reader), trace: httptrace.ContextClientTrace(a.Context)}
 	if e.trace != nil && e.trace.GotConn != nil {
 		e.trace.GotConn(httptrace.GotConnInfo{Conn: pc.conn, Reused: reused})

@@ -17,6 +17,15 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
+// newWithoutTrials returns a client whose second POST already reuses a connection.
+func newWithoutTrials(cfg Config) (*Client, error) {
+	c, err := New(cfg)
+	if err == nil {
+		c.pool.skipTrials = true
+	}
+	return c, err
+}
+
 // client returns a client that is closed at the end of the test.
 func client(t testing.TB, cfg Config) *Client { return path{}.to(t, cfg) }
 
@@ -77,7 +86,7 @@ func (p path) to(t testing.TB, cfg Config) *Client {
 	if cfg.TLS == nil {
 		cfg.TLS = p.client
 	}
-	c, err := New(cfg)
+	c, err := newWithoutTrials(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

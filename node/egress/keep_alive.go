@@ -7,6 +7,8 @@ const (
 	minKeepAlive, usualKeepAlive = time.Second, 2 * time.Second
 	// keepAliveMemory is how long the pool remembers that a host closes idle connections.
 	keepAliveMemory = 10 * time.Minute
+	// keepAliveTrial is how long an idle connection must stay open to show that its host keeps connections at all.
+	keepAliveTrial = 250 * time.Millisecond
 )
 
 // keepAlive learns how long a host keeps an idle connection. Many close it unannounced, uvicorn after 5 s and gunicorn after 2 s. A POST
@@ -14,6 +16,8 @@ const (
 type keepAlive struct {
 	longest  time.Duration // the longest idle time after which a connection was still open
 	closedAt time.Time     // when the host was last seen to close one
+	proven   bool          // the host has responded twice on one connection, or has passed a trial
+	onTrial  bool
 }
 
 // observe records whether a connection was open after an idle time.
@@ -50,4 +54,17 @@ func (h *hostConns) mayCloseSoon() bool {
 		k.observe(pc.sinceLastRead(), !pc.stale(), now)
 	}
 	return !k.covers(idle) && (newest.secure == nil || k.closes(now))
+}
+
+// startTrial finds out whether a host keeps connections, without risking a request. uWSGI closes each one unannounced, just after its
+// response. The trial then closes pc, because a host with one thread serves no other connection until then. The caller must hold p.mu.
+func (p *connPool) startTrial(k *keepAlive, pc *persistConn) {
+	k.onTrial = true
+	time.AfterFunc(keepAliveTrial-pc.sinceLastRead(), func() {
+		open := pc.activate(time.Time{}) && pc.healthy()
+		p.mu.Lock()
+		k.proven, k.onTrial = k.proven || open, false
+		p.mu.Unlock()
+		_ = pc.Close()
+	})
 }

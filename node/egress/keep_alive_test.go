@@ -1,7 +1,13 @@
 package egress
 
 import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -44,4 +50,56 @@ func TestPostAvoidsAConnectionThatItsHostMayBeClosing(t *testing.T) {
 			t.Error("a request opens a connection although it is not at risk")
 		}
 	})
+}
+
+// postInTurn sends 100 POSTs, 20 ms apart, to a host that handles each connection with serve. It returns the number of connections.
+func postInTurn(t *testing.T, serve func(respond func() bool)) (conns int) {
+	c := client(t, Config{Dial: func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		conns++
+		go func() {
+			defer far.Close()
+			in := bufio.NewReader(far)
+			serve(func() bool {
+				_, err := http.ReadRequest(in)
+				if err == nil {
+					_, err = io.WriteString(far, okResponse)
+				}
+				return err == nil
+			})
+			_ = far.SetReadDeadline(time.Now().Add(30 * time.Millisecond)) // the application cleans up
+			_, _ = io.Copy(io.Discard, in)
+		}()
+		return near, nil
+	}})
+	c.pool.skipTrials = false
+	for i := range 100 {
+		if _, _, err := fetch(t.Context(), c, request("POST", "http://target.test", "")); err != nil {
+			t.Fatalf("POST %d: %v", i, err)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return conns
+}
+
+func TestPostsSucceedAtAHostThatClosesEachConnectionUnannounced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { postInTurn(t, func(respond func() bool) { respond() }) })
+}
+
+func TestPostsAloneSoonReuseConnections(t *testing.T) {
+	for _, threads := range []int{1, 100} {
+		synctest.Test(t, func(t *testing.T) {
+			start, busy := time.Now(), make(chan struct{}, threads)
+			conns := postInTurn(t, func(respond func() bool) {
+				busy <- struct{}{}
+				for open := true; open; {
+					open = respond()
+				}
+				<-busy
+			})
+			if took := time.Since(start); conns > 15 || took > 2250*time.Millisecond {
+				t.Errorf("with %d threads, the POSTs took %d connections and %v", threads, conns, took)
+			}
+		})
+	}
 }

@@ -14,6 +14,7 @@ type persistConn struct {
 	secure        *tls.Conn     // the TLS layer over conn; nil for plain HTTP
 	stream        io.ReadWriter // carries the HTTP messages: secure if there is one, otherwise conn
 	to            endpoint
+	reused        bool  // its latest exchange was not its first
 	responseBegun bool  // part of the current response has arrived; TLS alerts and session tickets do not count
 	authenticated bool  // it belongs to one client; see PrivateConn
 	headerBudget  int64 // bytes that may still be read for the response header

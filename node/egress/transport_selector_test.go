@@ -64,7 +64,7 @@ func testSilent(t *testing.T, url string, limit time.Duration, serverTLS, client
 	defer moved.serve(respondWith("new"), serverTLS)()
 	var target movingTarget
 	target.at.Store(old)
-	c, err := New(Config{Dial: target.dial, TLS: clientTLS})
+	c, err := newWithoutTrials(Config{Dial: target.dial, TLS: clientTLS})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestSlowTargetCostsFewConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		host := newMemHost()
 		defer host.serve(respondWith("slow"), serverTLS)()
-		c, err := New(Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return host.dial(ctx) }, TLS: clientTLS})
+		c, err := newWithoutTrials(Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return host.dial(ctx) }, TLS: clientTLS})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestEvictionSparesRequestsInFlight(t *testing.T) {
 			}
 			_, _ = w.Write([]byte("done"))
 		}, serverTLS)()
-		c, err := New(Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return host.dial(ctx) }, TLS: clientTLS})
+		c, err := newWithoutTrials(Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return host.dial(ctx) }, TLS: clientTLS})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -61,7 +61,7 @@ func TestHalfWrittenRequestPreventsReuse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := make(chan struct{})
 		const whole = 2 // the connection whose requests are read
-		c, err := New(Config{Dial: pipes(func(c *connection) {
+		c, err := newWithoutTrials(Config{Dial: pipes(func(c *connection) {
 			for c.n != whole && c.head() != "" {
 				c.say(okResponse)
 				<-end
@@ -113,7 +113,7 @@ func TestResponseBeforeReset(t *testing.T) {
 func TestLargeRequestWaitsForItsReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var read []int
-		c, err := New(Config{Dial: pipes(func(c *connection) {
+		c, err := newWithoutTrials(Config{Dial: pipes(func(c *connection) {
 			for {
 				time.Sleep(time.Minute)
 				req, body := c.next()
@@ -148,7 +148,7 @@ func TestInterruptedUploadLeaksNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				gone := make(chan struct{})
-				c, err := New(Config{Dial: pipes(func(c *connection) {
+				c, err := newWithoutTrials(Config{Dial: pipes(func(c *connection) {
 					_ = c.head()
 					<-gone
 				})})
