@@ -31,6 +31,7 @@ func (p *pool) pick(want worker.Choice, o *options, c *conditions) (*member, tim
 			m.debt = max(m.debt-elapsed*m.weight(c.now), 0)
 		}
 	}
+	p.picks++
 	wait := best.wait(c.share, c.now)
 	best.debt, best.lastSend = 1, c.now.Add(wait)
 	return best, wait

@@ -36,6 +36,7 @@ type pool struct {
 	cases        refusals.Cases
 	silences     stall.Times
 	outliers     outlier.Site
+	picks        int // counts the requests for preferredBesideSlow
 
 	ready            []*member // the buffer of options.ready
 	peersBuffer      []*member // for pickByCache

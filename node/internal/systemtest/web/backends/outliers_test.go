@@ -174,11 +174,15 @@ func (s *site) check(t *testing.T, layout string, random *rand.Rand) {
 	before, during, after := s.share("ord", 0, faultStart), s.share("ord", faultStart+promised, faultEnd), s.share("ord", playEnd-promised, playEnd)
 	t.Logf("%s: %d/s, %d users, %v; ejected after %.1f s; share %d, %d, %d %%; farthest %d %%",
 		t.Name(), s.rate, s.users, s.base, ejected.Seconds(), before, during, after, s.share("ams", 0, playEnd))
+	mostKept := 15
+	if s.slows && layout == "pair" {
+		mostKept = 35
+	}
 	switch moves := s.moves && !(s.slows && layout == "sticky"); {
 	case !moves && ejected != 0:
 		t.Error("a backend was ejected")
 	case !moves, s.rate < 5: // an idle site needs longer
-	case ejected <= 0 || ejected > promised || during > 15:
+	case ejected <= 0 || ejected > promised || during > mostKept:
 		t.Error("the traffic did not move in time")
 	case after < before/2:
 		t.Error("the traffic did not return")
@@ -186,7 +190,7 @@ func (s *site) check(t *testing.T, layout string, random *rand.Rand) {
 }
 
 func TestTrafficLeavesOnlyABackendThatServesFarWorse(t *testing.T) {
-	for _, name := range []string{"regions/slow", "regions/errors", "standby/all_slow", "sticky/errors", "sticky/slow"} {
+	for _, name := range []string{"pair/slow", "regions/slow", "regions/errors", "standby/all_slow", "sticky/errors", "sticky/slow"} {
 		t.Run(name, func(t *testing.T) {
 			layout, fault, _ := strings.Cut(name, "/")
 			random := rand.New(rand.NewPCG(1, 1))
@@ -210,6 +214,16 @@ func TestQuickErrorPagesDoNotMakeTheGoodCopyLookSlow(t *testing.T) {
 	s := newSite(faults["wrong_app"], random)
 	s.base = 150 * time.Millisecond
 	s.check(t, "pair", random)
+}
+
+func TestWorkingCopyKeepsAQuarterBesideAWelcomePage(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	s := newSite(fault{hits: func(v visit) bool { return v.first }, quick: 200}, random)
+	s.base = 250 * time.Millisecond
+	ejected := s.play(t, layouts["pair"], random)
+	if share := s.share("iad", faultStart+ejected, faultEnd); ejected <= 0 || share < 20 || share > 35 {
+		t.Errorf("ejected after %v, and then got %d %% of the requests", ejected, share)
+	}
 }
 
 func TestGeneratedSites(t *testing.T) {
