@@ -38,6 +38,9 @@ func (n *Node) addPools(p *parts) error {
 		run:    p.pools.Run,
 	})
 	p.register(feature{name: "backend lookups", run: func(ctx context.Context) error { p.pools.Discover(ctx, n.deps.LookupIP); return nil }})
+	if n.cfg.ConfigPath != "" {
+		p.register(feature{name: "pending reload", run: n.applyPendingFiles})
+	}
 	if n.cfg.Cluster.Enabled {
 		p.register(feature{name: "pool sync", run: func(ctx context.Context) error { p.pools.CopyFromPeer(ctx, p.cluster.Fetch); return nil }})
 	}

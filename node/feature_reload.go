@@ -39,7 +39,7 @@ func (n *Node) serveReload(w http.ResponseWriter, r *http.Request, force bool) {
 // reloadAndReport reloads the node, and describes the outcome for an operator.
 func (n *Node) reloadAndReport(force bool) (client.Reloaded, error) {
 	result := client.Reloaded{Node: n.cfg.NodeID}
-	sources, warnings, err := n.reload(force)
+	sources, warnings, err := n.reload(reloadOptions{force: force})
 	switch {
 	case errors.Is(err, errStarting):
 		return result, errStarting

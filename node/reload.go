@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/drift"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -34,8 +35,12 @@ type reloads struct {
 	fileSum [sha256.Size]byte             // of the YAML file in effect; mu guards it
 	drift   atomic.Pointer[drift.Monitor] // nil without a cluster
 	applied atomic.Pointer[Config]        // with the YAML file in effect; nil before the first reload
+	pending atomic.Pointer[Config]        // with a YAML file that waits for its backends, or nil; set only under mu
 	pools   *pool.Registry                // set before Node.via
 }
+
+// reloadOptions say what becomes of a YAML file whose new backends do not work. By default it is rejected.
+type reloadOptions struct{ force, keepChecking bool }
 
 // The values of the metric label source.
 const sourceConfig, sourceCertificate, sourceTokens = "config", "certificate", "tokens"
@@ -64,33 +69,32 @@ type reloadSource struct {
 }
 
 // reloadSources lists the YAML file last, so that the check of its backends does not delay a revocation.
-func (n *Node) reloadSources(force bool) []reloadSource {
+func (n *Node) reloadSources(o reloadOptions) []reloadSource {
 	return []reloadSource{
 		{sourceCertificate, n.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, n.loadCertificate() }},
 		{sourceTokens, n.cfg.Auth.hasFiles(), n.reloadTokens},
-		{sourceConfig, n.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return n.reloadTargets(force) }},
+		{sourceConfig, n.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return n.reloadTargets(o) }},
 	}
 }
 
 // Reload reads the YAML file with its API key files, the TLS certificate and the token files again and applies them to the running
 // node. Overrides and the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported
-// as a *ConfigError that lists every problem. The YAML file is also invalid if it leaves a route that works without a working backend.
-// That check can take a few seconds.
+// as a *ConfigError that lists every problem. So is a YAML file that leaves a route that works without a working backend.
+// That check can take a few seconds. The node repeats it in the background, and applies the file once it passes.
 func (n *Node) Reload() error {
-	_, _, err := n.reload(false)
+	_, _, err := n.reload(reloadOptions{keepChecking: true})
 	if differing, _ := n.compareMembers(context.Background()); len(differing) > 0 {
 		n.deps.Logger.Warn("the configuration differs from that of other members", "members", differing)
 	}
 	return err
 }
 
-// reload is Reload that also returns the names of the sources that it has read, and its warnings about them. force skips the
-// check of the backends.
-func (n *Node) reload(force bool) (sources []string, warnings []settings.Warning, _ error) {
+// reload is Reload that also returns the names of the sources that it has read, and its warnings about them.
+func (n *Node) reload(o reloadOptions) (sources []string, warnings []settings.Warning, _ error) {
 	n.reloads.mu.Lock()
 	defer n.reloads.mu.Unlock()
 	var results []error
-	for _, s := range n.reloadSources(force) {
+	for _, s := range n.reloadSources(o) {
 		if s.configured {
 			found, err := s.load()
 			n.logWarnings(found)
@@ -147,7 +151,7 @@ func (n *Node) reloadTokens() ([]settings.Warning, error) {
 	return warnings, err
 }
 
-func (n *Node) reloadTargets(force bool) ([]settings.Warning, error) {
+func (n *Node) reloadTargets(o reloadOptions) ([]settings.Warning, error) {
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
 	var r settings.Report
 	service, routes := n.targets.Load(), n.via.Load()
@@ -160,15 +164,45 @@ func (n *Node) reloadTargets(force bool) ([]settings.Warning, error) {
 	if service == nil || routes == nil {
 		return nil, errStarting
 	}
-	table := fresh.viaRoutes()
-	if !force {
-		for _, err := range n.reloads.pools.CheckRoutes(context.Background(), routes.Routes(), table) {
+	if !o.force {
+		for _, err := range n.reloads.pools.CheckRoutes(context.Background(), routes.Routes(), fresh.viaRoutes()) {
 			r.AddError("CONFIG_PATH", fmt.Errorf("%w; correct the file, start the backend, or reload with --force", err))
 		}
 		if err := errorOf(r); err != nil {
-			return nil, err
+			if o.keepChecking {
+				n.reloads.pending.Store(&fresh)
+				n.deps.Logger.Warn("the file will apply once its new backends work, or the current ones stop", "file", n.cfg.ConfigPath)
+			}
+			return r.Warnings, err
 		}
 	}
+	return n.applyFile(&fresh, r)
+}
+
+// applyPendingFiles repeats the check of a pending file until it passes, or another file replaces it.
+func (n *Node) applyPendingFiles(ctx context.Context) error {
+	for ctxtime.Sleep(ctx, time.Second) {
+		fresh := n.reloads.pending.Load()
+		if fresh == nil || len(n.reloads.pools.CheckRoutes(ctx, n.currentRoutes(), fresh.viaRoutes())) > 0 {
+			continue
+		}
+		n.reloads.mu.Lock()
+		if ctx.Err() == nil && n.reloads.pending.CompareAndSwap(fresh, nil) {
+			_, err := n.applyFile(fresh, settings.Report{})
+			if n.reloads.record(sourceConfig, err); err != nil {
+				n.deps.Logger.Error("reload failed; keeping the previous YAML file", "error", err)
+			} else {
+				n.deps.Logger.Info("reloaded the configuration")
+			}
+		}
+		n.reloads.mu.Unlock()
+	}
+	return nil
+}
+
+// applyFile puts the YAML file of fresh into effect, and returns the warnings of r with its own. The caller holds reloads.mu.
+func (n *Node) applyFile(fresh *Config, r settings.Report) ([]settings.Warning, error) {
+	service, routes, table := n.targets.Load(), n.via.Load(), fresh.viaRoutes()
 	r.AddError("CONFIG_PATH", n.ports.Update(table))
 	if err := errorOf(r); err != nil {
 		return nil, err
@@ -179,7 +213,8 @@ func (n *Node) reloadTargets(force bool) ([]settings.Warning, error) {
 	}
 	routes.SetRoutes(table)
 	n.reloads.fileSum = fresh.fileSum()
-	n.reloads.applied.Store(&fresh)
+	n.reloads.applied.Store(fresh)
+	n.reloads.pending.Store(nil)
 	n.updateDigest()
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil

@@ -5,7 +5,7 @@ paths:
       operationId: reload
       tags: [node]
       summary: Reload this node's YAML file, TLS certificate and token files
-      description: The same as `SIGHUP`. The other nodes of a cluster do not reload.
+      description: Like `SIGHUP`, but a rejected file is not checked again. The other nodes of a cluster do not reload.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: force, in: query, description: Apply a file that leaves a working route without a working backend., schema: {type: boolean}}

@@ -90,3 +90,42 @@ func TestWrongFileKeepsEveryRegionOpenAndRevokesTokens(t *testing.T) {
 		}
 	})
 }
+
+func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
+	for event, want := range map[string]string{"the new one starts": "new", "the old one stops": "new", "a rollback": "old"} {
+		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+			old, next := f.Target("old.test"), f.Target("new.test")
+			next.Stop()
+			file := newFile(t, siteFile(`url: "http://old.test"`))
+			n := startRegion(t, f, "ord", file)
+			write(t, file, siteFile(`url: "http://new.test"`))
+			if n.ReloadFile() == nil {
+				t.Fatal("the check passed")
+			}
+			write(t, file, siteFile(`url: "http://old.test"`)) // counts only after another reload
+			time.Sleep(time.Minute)
+			if _, routes := send(f.Transport("client.test"), "GET", n.URL()+"/routes", nil); !strings.Contains(routes, "old.test") {
+				t.Fatalf("while the check fails, the routes are %s", routes)
+			}
+			switch event {
+			case "the new one starts":
+				next.Start()
+			case "the old one stops":
+				old.Stop()
+			case "a rollback":
+				if err := n.ReloadFile(); err != nil {
+					t.Fatal(err)
+				}
+				next.Start()
+			}
+			time.Sleep(8 * time.Second)
+			transport := f.Transport("client.test")
+			if _, routes := send(transport, "GET", n.URL()+"/routes", nil); !strings.Contains(routes, want+".test") {
+				t.Errorf("after %s, the routes are %s", event, routes)
+			}
+			if _, metrics := send(transport, "GET", n.URL()+"/metrics", nil); strings.Contains(metrics, `failed{source="config"} 1`) {
+				t.Errorf("after %s, aquifer_reload_failed is still 1", event)
+			}
+		})
+	}
+}
