@@ -24,13 +24,13 @@ AB_WORKERS, CRAWLED_WORKERS, POOL = 10, 5, 4
 BOT = {"User-Agent": "Mozilla/5.0 (compatible; ExampleBot/1.0; +https://bot.example/about)"}
 
 
-async def measured(rate: int, request: Request) -> list[float]:
+async def measured(rate: int, request: Request, span: int = MEASURED) -> list[float]:
     """Returns the times of the requests that begin after the warm-up."""
-    times = await arrivals(rate, WARM_UP + MEASURED, request)
+    times = await arrivals(rate, WARM_UP + span, request)
     return times[rate * WARM_UP :]
 
 
-async def flood(capacity: float, request: Request) -> float:
+async def flood(capacity: float, request: Request, span: int = MEASURED) -> float:
     """Sends a multiple of the capacity, and returns the share of it that was served in the measured time.
 
     Responses count by their end, because those that arrive after the load has stopped would overstate the share.
@@ -39,10 +39,10 @@ async def flood(capacity: float, request: Request) -> float:
 
     async def in_window(i: int) -> float:
         took = await request(i)
-        return took if start <= time.monotonic() < start + MEASURED else math.inf
+        return took if start <= time.monotonic() < start + span else math.inf
 
-    times = await arrivals(round(OVERLOAD * capacity), WARM_UP + MEASURED, in_window)
-    return served(times) / (capacity * MEASURED)
+    times = await arrivals(round(OVERLOAD * capacity), WARM_UP + span, in_window)
+    return served(times) / (capacity * span)
 
 
 async def sign_in(page: str) -> Request:
@@ -65,15 +65,22 @@ async def apache_bench(url: str, _: Program) -> Outcome:
     )
 
 
-async def crawler(url: str, _: Program) -> Outcome:
+async def crawler(
+    url: str, _: Program, workers: int = CRAWLED_WORKERS, seconds: float = SEARCH_SECONDS, span: int = MEASURED
+) -> Outcome:
     """Times members' pages beside a crawler with a browser's headers and ever new addresses."""
 
     async def crawl(i: int) -> float:
         return await visit(f"{url}/search?q={i}", FIRST_STRANGER + i, CRAWLER_PATIENCE)
 
     member = await sign_in(f"{url}/page")
-    pages, crawled = await asyncio.gather(measured(2, member), flood(CRAWLED_WORKERS / SEARCH_SECONDS, crawl))
-    return Outcome(pages, crawled + served(pages) * PAGE_SECONDS / (CRAWLED_WORKERS * MEASURED))
+    pages, crawled = await asyncio.gather(measured(2, member, span), flood(workers / seconds, crawl, span))
+    return Outcome(pages, crawled + served(pages) * PAGE_SECONDS / (workers * span))
+
+
+async def spring_crawler(url: str, server: Program) -> Outcome:
+    """The home page stays quick while the pool is exhausted, so a limit may open again late in a crawl."""
+    return await crawler(url, server, workers=10, seconds=2, span=70)  # the pool and the search of apps/spring
 
 
 async def named_bot(url: str, _: Program) -> Outcome:

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 from processes import Program
@@ -15,6 +16,7 @@ ADDRESS = f"127.0.0.1:{PORT}"
 BACKEND = f"http://{ADDRESS}"
 APPS = Path(__file__).parent / "apps"
 COMPILED_APPS = Path(__file__).parents[1] / "build/e2e/servers/apps"
+SPRING_SITE = Path(__file__).parents[2] / ".tools/e2e-spring"
 APACHE_MODULES = Path("/usr/lib/apache2/modules")
 
 
@@ -53,6 +55,18 @@ def gunicorn(workers: int, threads: int = 1) -> Program:
 
 def uvicorn(app: str) -> Program:
     return python("uvicorn", f"--port={PORT}", app)
+
+
+def uwsgi(workers: int) -> Program:
+    """In HTTP mode, uWSGI closes each connection after one response, and does not announce that."""
+    flags = "--plugins=http,python3", f"--http={ADDRESS}", f"--processes={workers}", "--module=django_site:wsgi"
+    return server("uwsgi", *flags, PYTHONPATH=f"{APPS}:{sysconfig.get_path('purelib')}", PYTHONDONTWRITEBYTECODE="1")
+
+
+def spring_boot() -> Program:
+    """The optimizing compiler is off, because it would take CPU time from the other trials."""
+    classes = f"{SPRING_SITE}/classes:{SPRING_SITE}/lib/*"
+    return server("java", "-XX:TieredStopAtLevel=1", "-cp", classes, "example.Site", f"--server.port={PORT}")
 
 
 async def execute(*command: str | Path) -> str:

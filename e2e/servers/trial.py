@@ -14,7 +14,7 @@ import with_room
 from outcome import FIXED_LIMIT, Outcome
 from overloads import AB_WORKERS, CRAWLED_WORKERS
 from processes import Program, require_loopback
-from stacks import BACKEND, apache, gunicorn, node_js, puma, uvicorn
+from stacks import BACKEND, apache, gunicorn, node_js, puma, spring_boot, uvicorn, uwsgi
 
 PROXY = "http://127.0.0.1:8088"
 NODE = "http://127.0.0.1:8080"
@@ -31,6 +31,7 @@ class Scenario:
 WITH_ROOM = {
     "one-502": Scenario(partial(gunicorn, 1, threads=32), with_room.one_502),
     "restart": Scenario(partial(uvicorn, "django_site:asgi"), with_room.restart),
+    "uwsgi-posts": Scenario(partial(uwsgi, 8), with_room.posts),
     "event-loop": Scenario(partial(node_js, "event_loop"), with_room.event_loop),
     "mcp": Scenario(partial(uvicorn, "mcp_tools:app"), with_room.mcp_tools),
     "film-slow": Scenario(partial(apache, 64), with_room.slow_readers),
@@ -43,6 +44,7 @@ OVERLOADED = {
     "apache-crawler": Scenario(partial(apache, CRAWLED_WORKERS), overloads.crawler),
     "puma-crawler": Scenario(partial(puma, CRAWLED_WORKERS), overloads.crawler),
     "gunicorn-crawler": Scenario(partial(gunicorn, CRAWLED_WORKERS), overloads.crawler),
+    "spring-crawler": Scenario(spring_boot, overloads.spring_crawler),
     "named-bot": Scenario(partial(gunicorn, FIXED_LIMIT), overloads.named_bot, LIMITED),
     "graphql": Scenario(partial(node_js, "graphql_api"), overloads.graphql),
     "fastify": Scenario(partial(node_js, "fastify_site"), overloads.exports),

@@ -58,6 +58,13 @@ async def restart(url: str, server: Program) -> Outcome:
     return Outcome(times)
 
 
+async def posts(url: str, _: Program) -> Outcome:
+    """Each user's next POST closely follows a response, and so may cross the close of that response's connection."""
+    async with loops(6, lambda user: timed(send(f"{url}/cart", user, BROWSER, {"item": 1}), PATIENCE)) as times:
+        await asyncio.sleep(15)
+    return Outcome(times)
+
+
 async def event_loop(url: str, _: Program) -> Outcome:
     for path in ["/api", "/render"] * 3:  # a quiet start, in which the node measures the idle server
         await send(url + path, 0, BROWSER)

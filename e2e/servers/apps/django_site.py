@@ -12,6 +12,12 @@ from django.urls import path
 pool = asyncio.Semaphore(4)
 
 
+class ResponseWithCleanUp(HttpResponse):
+    def close(self) -> None:
+        time.sleep(0.01)  # Django closes its database connections here, after the response has been sent
+        super().close()
+
+
 def home(request: HttpRequest) -> HttpResponse:
     return HttpResponse("home")
 
@@ -19,6 +25,12 @@ def home(request: HttpRequest) -> HttpResponse:
 def page(request: HttpRequest, seconds: float) -> HttpResponse:
     time.sleep(seconds)
     return HttpResponse("page", status=int(request.headers.get("X-Status", 200)))
+
+
+def cart(request: HttpRequest) -> HttpResponse:
+    """States its length, as Django's usual middleware does, so that the response ends before its connection."""
+    time.sleep(0.05)
+    return ResponseWithCleanUp("cart", headers={"Content-Length": "4"})
 
 
 async def query(request: HttpRequest, seconds: float) -> HttpResponse:
@@ -30,6 +42,7 @@ async def query(request: HttpRequest, seconds: float) -> HttpResponse:
 urlpatterns = [
     path("", home),
     path("page", page, {"seconds": 0.05}),
+    path("cart", cart),
     path("search", page, {"seconds": 0.5}),
     path("dashboard", page, {"seconds": 1}),
     path("account", query, {"seconds": 0.02}),
