@@ -103,6 +103,8 @@ type Call struct {
 	UserQuota bool `cbor:"-"`
 	// Navigation is set if a browser has sent such a request to load a page or to submit a form. It never waits because of a rejection.
 	Navigation bool `cbor:"-"`
+	// Browser is set for a navigation, and for any other such request of a browser. It gets the backend's own 429 at once.
+	Browser bool `cbor:"-"`
 	// Computes is set for a plain call whose protocol shows that it makes its backend work, and is no long poll.
 	Computes bool `cbor:"-"`
 	// URL and Cookies are set with Subject. They are hashes that outlast Withhold.

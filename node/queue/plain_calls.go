@@ -63,7 +63,7 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	isSafe := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions || r.Call.Computes
 	c.Call = fairtree.Call[*Place]{
 		Arrived: j.ID.Time(), URL: c.atLimit.URL.ID, User: job.TenantOf(r).Name().Owner, Cookies: r.Call.Cookies,
-		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe && !r.Call.URL.Operation.Unordered,
+		Browser: strings.HasPrefix(agent, "Mozilla/"), Unsafe: !isSafe && !r.Call.URL.Operation.Unordered, Scope: r.Call.URL.OrderScope,
 	}
 	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
 		c.User, c.Named = xxhash.Sum64String(r.UserID), true

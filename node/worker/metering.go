@@ -35,7 +35,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 		if member != nil {
 			member(resp)
 		}
-		seen.queueNeeds = t.Metered() && !run.Job.Request.Call.IsNavigation() && t.Learn(resp.StatusCode, resp.Header)
+		seen.queueNeeds = t.Metered() && !run.fromBrowser() && t.Learn(resp.StatusCode, resp.Header)
 		if measured {
 			seen.stream = run.measure(resp)
 		}

@@ -43,8 +43,9 @@ func (m *webMode) request(run *jobRun) {
 	m.relayedMode.request(run)
 	call, out, sig := run.Job.Request.Call, &run.outcome, &run.signal
 	rateLimited := sig.Throttled && out.Status < http.StatusInternalServerError
-	sig.OfUser = rateLimited && (call.UserQuota || call.Navigation)
-	if call.Navigation && out.Class == "" && sig.Failed { // the response is a page for a person, who decides when to try again
+	sig.OfUser = rateLimited && (call.UserQuota || call.Browser)
+	forPerson := call.Navigation || call.Browser && rateLimited
+	if forPerson && out.Class == "" && sig.Failed { // the person decides when to try again
 		out.NoRetry = true
 		*sig = pace.Signal{Status: sig.Status, OfUser: sig.OfUser, Failed: true, Isolated: true, Repeated: true} // slows nobody down
 	}
@@ -76,3 +77,5 @@ func (m *webMode) decide(run *jobRun, state sink.State) decision {
 
 // report does nothing, because RunWeb returns the outcome.
 func (*webMode) report(*jobRun, Answer) {}
+
+func (r *jobRun) fromBrowser() bool { return r.Job.Request.Call != nil && r.Job.Request.Call.Browser }

@@ -161,7 +161,7 @@ func (l *lease) learn(limits []ratelimit.Quota, resp *http.Response, now time.Ti
 		return
 	}
 	q.responded = true
-	if l.want.Call.Navigation { // it waits for no quota
+	if l.want.Call.Browser { // it waits for no quota
 		return
 	}
 	if len(limits) > 0 {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A chain lists one person's waiting writes of one priority by arrival. Only the first is in a flow, so an older save cannot overwrite a
+// A chain lists one person's waiting writes of one scope and priority by arrival. Only the first is in a flow, so an older save cannot overwrite a
 // newer one. In a program's backlog, that order would start each call just before its timeout. A chain is such a backlog once a client
 // gives up with over fewWrites waiting, or once manyWrites have stood for standingTime, because a proxy may hide the hang-ups. All its calls
 // are then in their flows and no longer Unsafe, until the chain is empty.
@@ -13,8 +13,8 @@ import (
 const fewWrites, manyWrites = 8, 64
 
 type chainID struct {
-	person uint64
-	rank   int
+	person, scope uint64
+	rank          int
 }
 
 // joinChain reports whether the call may join its flow.
@@ -22,7 +22,7 @@ func (t *Tree[T]) joinChain(c *Call[T], now time.Time) bool {
 	if c.inChain != nil { // it was taken, and has kept its position
 		return c.inChain.Prev() == nil
 	}
-	id := chainID{c.person, c.Rank}
+	id := chainID{c.person, c.Scope, c.Rank}
 	chain := t.chains[id]
 	if chain == nil {
 		if t.chains == nil {
@@ -63,7 +63,7 @@ func (t *Tree[T]) LetPass(c *Call[T]) {
 	if c.inChain == nil {
 		return
 	}
-	id := chainID{c.person, c.Rank}
+	id := chainID{c.person, c.Scope, c.Rank}
 	chain := t.chains[id]
 	chain.Remove(c.inChain)
 	if c.inChain = nil; chain.Len() == 0 {

@@ -26,8 +26,9 @@ type Call[T any] struct {
 	Named   bool    // the operator knows the user, who is thus no stranger
 	Cookies Cookies
 	Browser bool
-	Rank    int  // of its priority; 0 is the highest
-	Unsafe  bool // it keeps its order among its sender's writes; the Tree clears it in a backlog
+	Rank    int    // of its priority; 0 is the highest
+	Unsafe  bool   // it keeps its order among its sender's writes; the Tree clears it in a backlog
+	Scope   uint64 // limits that order to the writes with the same value
 
 	sequence         uint64 // 0 until the Tree has seen the call
 	person           uint64 // a hash of the user and the cookies that the backend has set
@@ -271,7 +272,7 @@ func (t *Tree[T]) charge(c *Call[T], seconds float64) {
 
 // GaveUp records that the client of a call has left after a long wait.
 func (t *Tree[T]) GaveUp(c *Call[T], now time.Time) {
-	if chain := t.chains[chainID{c.person, c.Rank}]; c.Unsafe && chain != nil && chain.Len() > fewWrites {
+	if chain := t.chains[chainID{c.person, c.Scope, c.Rank}]; c.Unsafe && chain != nil && chain.Len() > fewWrites {
 		t.dropOrder(chain)
 	}
 	if c.flow != nil {

@@ -24,7 +24,8 @@ type URL struct {
 	shape shape
 	words words
 
-	Operation Operation // set by the caller of Parse
+	Operation  Operation // set by the caller of Parse
+	OrderScope uint64    // likewise; a write keeps its order only among those with the same value
 }
 
 // Operation is what the body of a JSON-RPC or GraphQL request asks for.

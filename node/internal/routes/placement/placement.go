@@ -61,8 +61,8 @@ type Call struct {
 	Model string // "" if the call names none
 	Plain bool   // job.Call.Plain
 	Web   bool   // job.Request.Web
-	// AtPort and Navigation are those of job.Call.
-	AtPort, Navigation bool
+	// AtPort and Browser are those of job.Call.
+	AtPort, Browser bool
 	// StickyRoute is the call's route if job.Call.Sticky is set. StickyCookie is that of job.Call.
 	StickyRoute, StickyCookie string
 	// Slotless is set for job.SlotlessClass.
@@ -153,7 +153,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	if r.Call != nil {
 		c.Affinity, c.Object, c.Crossed, c.Spilled = r.Call.Affinity, issuers.Key(r.Call.Object), r.Call.Crossed, r.Call.Spilled
 		c.Slotless, c.Subject = r.Call.Class == job.SlotlessClass, r.Call.Subject
-		c.AtPort, c.Navigation = r.Call.AtPort, r.Call.Navigation
+		c.AtPort, c.Browser = r.Call.AtPort, r.Call.Browser
 		if c.StickyCookie = r.Call.StickyCookie; r.Call.Sticky {
 			c.StickyRoute = r.Route
 		}

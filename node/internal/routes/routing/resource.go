@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
@@ -46,10 +48,15 @@ func (r *Route) Inspect(q *job.Request, content []byte, session string, tenantHi
 	}
 	c.AtPort = q.Web && atPort(q)
 	c.Navigation = c.AtPort && isNavigation(q)
+	c.Browser = c.Navigation || c.AtPort && isBrowser(q)
+	hash, hasCredential := "", true
 	if !r.HasKeys { // else all clients use the backends' accounts
-		hash, hasCredential := account(q)
-		c.Resource += hash
-		c.UserQuota = c.AtPort && !hasCredential
+		hash, hasCredential = account(q)
+	}
+	c.Resource += hash
+	c.UserQuota = c.AtPort && !hasCredential
+	if c.Subject != 0 && hasCredential && !isBrowser(q) {
+		c.URL.OrderScope = xxhash.Sum64String(resource)
 	}
 	if q.Attached && !c.AtPort { // a reader of its response must present the credentials, which the job lacks
 		c.Credentials = string(CredentialsOf(q))

@@ -80,6 +80,11 @@ func atPort(q *job.Request) bool {
 	return slices.ContainsFunc(q.Headers, func(h job.Header) bool { return h.Name == forwarded.Header })
 }
 
+func isBrowser(q *job.Request) bool {
+	agent, _ := q.Header("User-Agent")
+	return strings.HasPrefix(agent, "Mozilla/")
+}
+
 // isNavigation reports whether a browser has sent a request to load a page or to submit a form. That includes the files without which
 // it does not show the page. Browsers send the Sec-Fetch headers only over HTTPS and to localhost.
 func isNavigation(q *job.Request) bool {
@@ -87,7 +92,7 @@ func isNavigation(q *job.Request) bool {
 		destination, _ := q.Header("Sec-Fetch-Dest")
 		return mode == "navigate" || slices.Contains([]string{"style", "script", "font", "image"}, destination)
 	}
-	if agent, _ := q.Header("User-Agent"); !strings.HasPrefix(agent, "Mozilla/") {
+	if !isBrowser(q) {
 		return false
 	}
 	accept, _ := q.Header("Accept")

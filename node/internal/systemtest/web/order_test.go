@@ -66,6 +66,26 @@ func TestWebSavesKeepTheirOrder(t *testing.T) {
 	}
 }
 
+func TestWritesOfAnAPIKeyKeepTheirOrderOnlyWithinACollection(t *testing.T) {
+	for _, c := range []struct {
+		agent, path string
+		passes      bool
+	}{{"curl/8", "/v1/notes", true}, {"curl/8", "/v1/exports/7/cancel", false}, {"Mozilla/5.0", "/v1/notes", false}} {
+		playOrdered(t, "max_concurrent: 1", func(t *testing.T, s *fixture.Stage, paths func() []string) {
+			var writes sync.WaitGroup
+			for _, path := range append(slices.Repeat([]string{"/v1/exports"}, 30), c.path) {
+				call := s.StartViaRequest("POST", "/via/api"+path, "text", "Authorization", "Bearer ada", "User-Agent", c.agent)
+				writes.Go(func() { call.Wait() })
+				time.Sleep(time.Millisecond)
+			}
+			writes.Wait()
+			if position := slices.Index(paths(), c.path); c.passes && position > 6 || !c.passes && position < 29 {
+				t.Errorf("the POST of %s to %s followed %d of 30 older ones", c.agent, c.path, position)
+			}
+		})
+	}
+}
+
 func TestWebClientsOfOneUserTakeTurns(t *testing.T) {
 	for _, settings := range oneAtATime {
 		playOrdered(t, settings, func(t *testing.T, s *fixture.Stage, _ func() []string) {

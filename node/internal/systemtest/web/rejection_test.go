@@ -147,3 +147,23 @@ func TestFormIsSentOnceAcrossRegions(t *testing.T) {
 		}
 	}, site("http://gpu-iad.test"), onlyOtherRegionsFromOrd)
 }
+
+func TestPagesFetchGetsTheSitesOwn429AtOnce(t *testing.T) {
+	playSites(t, func(t *testing.T, s *fixture.Stage, answer func(func(nodetest.Request) nodetest.Reply)) {
+		var posts atomic.Int64
+		answer(func(r nodetest.Request) nodetest.Reply {
+			if r.Method != "POST" {
+				return nodetest.Status(200)
+			}
+			posts.Add(1)
+			return noneLeft(nodetest.Status(429).With("Retry-After", "2").Body("slow down"))
+		})
+		for range 3 {
+			wantAtOnce(visit(s, "ada", "POST", "/login", "User-Agent", "Mozilla/5.0"), t, 429, "slow down")
+			wantAtOnce(visit(s, "ada", "POST", "/notes", "User-Agent", "Mozilla/5.0", "Authorization", "Bearer ada"), t, 429, "slow down")
+		}
+		if posts.Load() != 6 {
+			t.Errorf("6 POSTs were sent %d times", posts.Load())
+		}
+	})
+}
