@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -216,7 +216,7 @@ release-correctness: ## Check that nothing is lost, repeated or broken: all test
 		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-region-loss e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
-	$(MAKE) -j1 bench bench-overload bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-servers e2e-clone-storm e2e-cluster
+	$(MAKE) -j1 bench bench-overload bench-backlog bench-dynamo e2e-sdk e2e-inference e2e-batch-speed e2e-backends e2e-servers e2e-clone-storm e2e-cluster
 
 fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 	.ci/fuzz $(FUZZ)
@@ -270,6 +270,15 @@ bench-fleets: ## Play generated fleets through faults, and list the broken promi
 	$(CC) -shared -fPIC -o bin/fleets.test.so $(SYSTEMTEST)/fleets/testdata/clock.c
 	bin/fleets.test -test.run '^TestBench$$' -seeds="$(SEEDS)" -fleet="$(FLEET)" -faults="$(FAULTS)" -single="$(SINGLE)" \
 		$(VERBOSE:%=-verbose=%) $(HISTORY:%=-history=%)
+
+# Jobs for loopback stay in their region, so these scenarios run in a network namespace that also has a public address.
+WITH_PUBLIC_ADDRESS = PATH="$$PATH:/usr/sbin" unshare --map-root-user --net \
+	bash -ec 'ip link set lo up; ip address add 198.51.100.1/32 dev lo; exec "$$@"' scenario
+
+bench-backlog: build $(if $(OLD),,$(RELEASED_NODE)) ## Restart, drain and lose real nodes with 10,000 and 100,000 jobs, beside the last release; takes AQUIFER_BIN, OLD (or OLD=none), ONLY and JOBS; needs Linux.
+	.ci/valkey
+	$(WITH_PUBLIC_ADDRESS) bin/aquifer-scenario backlog $(AQUIFER_BIN:%=--node %) $(ONLY:%=--only %) $(JOBS:%=--jobs %) \
+		$(addprefix --old ,$(filter-out none,$(or $(OLD),$(RELEASED_NODE))))
 
 bench-models: ## Play generated workloads at a model server directly and through a node, and list the harms; takes SEEDS=1-100, NODES=3 and VERBOSE=1.
 	go test -c -vet=off -o bin/sites.test ./$(SYSTEMTEST)/sites
@@ -381,8 +390,7 @@ e2e-regions: build ## Fail over between three regions of real nodes; no request 
 
 e2e-region-loss: build ## Kill, cut off and drain a region of real nodes; its jobs must finish elsewhere; takes AQUIFER_BIN and ONLY; needs Linux.
 	.ci/valkey
-	PATH="$$PATH:/usr/sbin" unshare --map-root-user --net bash -ec 'ip link set lo up; ip address add 198.51.100.1/32 dev lo; \
-		bin/aquifer-scenario region-loss --parallel $(CORES) $(AQUIFER_BIN:%=--node %) $(ONLY:%=--only %)'
+	$(WITH_PUBLIC_ADDRESS) bin/aquifer-scenario region-loss --parallel $(CORES) $(AQUIFER_BIN:%=--node %) $(ONLY:%=--only %)
 
 e2e-compose: ## Kill the nodes of compose.yaml, and restart a site behind Caddy, under load; needs Docker or Podman.
 	.ci/e2e-containers compose_fleet compose_site

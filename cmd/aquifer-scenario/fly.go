@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
@@ -125,7 +126,13 @@ func (r *flyRun) deploy(ctx context.Context, apiClient string, options ...string
 
 // runRecipe runs the script, and gives the nodes its settings for their next start.
 func (f *regionalFleet) runRecipe(ctx context.Context, script string, options ...string) error {
-	env, err := flytest.Deploy(ctx, f.dir, script, append(options, flyApp, "ord", "iad", "ams")...)
+	options = append(options, flyApp)
+	for _, region := range allRegions() {
+		if len(f.nodes[region]) > 0 {
+			options = append(options, string(region))
+		}
+	}
+	env, err := flytest.Deploy(ctx, f.dir, script, options...)
 	for _, m := range f.members() {
 		for name, value := range env {
 			m.Env[name] = strings.ReplaceAll(value, flyValkeyHost, f.valkeyAddrs[regionOf(string(m.id))])
@@ -150,8 +157,12 @@ func (r *flyRun) writeTokenFiles(users ...string) (err error) {
 
 // operate runs an aquifer command against one node of a region.
 func (f *regionalFleet) operate(region endpoint, args ...string) step {
+	return f.operateWithin(startTimeout, region, args...)
+}
+
+func (f *regionalFleet) operateWithin(limit time.Duration, region endpoint, args ...string) step {
 	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, startTimeout)
+		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, f.node, args...)
 		cmd.Env = []string{"AQUIFER_SERVER=http://" + f.nodes[region][0].Addr, "AQUIFER_TOKEN=" + tokenOf("admin")}

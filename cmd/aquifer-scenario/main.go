@@ -24,6 +24,7 @@ type commands struct {
 	Regions      regionsCmd      `cmd:"" help:"Fail over between three regions under load, and count the executions of one key."`
 	Fly          flyCmd          `cmd:"" help:"Deploy three regions from fly.toml and deploy.sh, and check that they act as one fleet."`
 	RegionLoss   regionLossCmd   `cmd:"" help:"Kill, cut off or drain one of three regions under load; its jobs must finish in the others."`
+	Backlog      backlogCmd      `cmd:"" help:"Restart, drain and lose nodes that hold a large backlog, and measure the time, CPU time and memory."`
 	RouteRegions routeRegionsCmd `cmd:"" help:"Stream with OpenAI's SDK through a route that has other regions among its backends."`
 	RouteCluster routeClusterCmd `cmd:"" help:"Compare a route on three nodes with one, and restart, kill and upgrade nodes under its calls."`
 	Pools        poolsCmd        `cmd:"" default:"withargs" help:"Send jobs to simulated workers, through a pool or by round robin. This is the default command."`

@@ -48,6 +48,8 @@ type fleetOptions struct {
 	sharedClaims bool
 	// extraRoundTrip is added to the latency between any two regions.
 	extraRoundTrip time.Duration
+	// sizes is the number of nodes in each region, which is 0 or the same for all. If it is nil, all have nodesPerRegion.
+	sizes map[endpoint]int
 	// binaries names another binary than node for some nodes, by ID.
 	binaries map[string]string
 	// routes returns the routes of a node in YAML. It may be nil.
@@ -67,6 +69,7 @@ type regionalFleet struct {
 	target  *regionalTarget
 	http    *http.Client
 	cleanup []func()
+	valkey  *harness.Supervisor // nil without sharedClaims
 	// valkeyAddrs has the address at which each region reaches the shared Valkey.
 	valkeyAddrs map[endpoint]string
 	// machines has the Machines that each region's platform lists.
@@ -137,7 +140,11 @@ func (f *regionalFleet) build(ctx context.Context) (err error) {
 }
 
 func (f *regionalFleet) addRegion(region endpoint) error {
-	for n := range nodesPerRegion {
+	size := nodesPerRegion
+	if f.sizes != nil {
+		size = f.sizes[region]
+	}
+	for n := range size {
 		id := fmt.Sprint(region, "-", n+1)
 		m, err := newMember(endpoint(id), cmp.Or(f.binaries[id], f.node), f.dir)
 		if err != nil {
@@ -223,7 +230,7 @@ func (f *regionalFleet) addValkey(ctx context.Context) error {
 		}
 	}
 	db.Args = append(db.Args, "--requirepass", valkeyPassword)
-	f.cleanup = append(f.cleanup, db.Kill)
+	f.valkey, f.cleanup = db, append(f.cleanup, db.Kill)
 	return db.Start(ctx)
 }
 
@@ -259,13 +266,16 @@ func (f *regionalFleet) heal(ctx context.Context) error {
 	})
 }
 
-// awaitAllLive waits until each node sees all nodes of the other two regions as live, and syd as asleep if the fleet has it.
+// awaitAllLive waits until each node sees all nodes of the other regions as live, and syd as asleep if the fleet has it.
 func (f *regionalFleet) awaitAllLive(ctx context.Context) error {
-	want := []string{fmt.Sprint("live ", nodesPerRegion), fmt.Sprint("live ", nodesPerRegion)}
-	if f.deploy == nil {
-		want = append(want, "asleep 0")
+	if len(f.nodes) == 1 {
+		return nil
 	}
 	for _, m := range f.members() {
+		want := slices.Repeat([]string{fmt.Sprint("live ", len(f.members())/len(f.nodes))}, len(f.nodes)-1)
+		if f.deploy == nil {
+			want = append(want, "asleep 0")
+		}
 		err := m.Process().Await(ctx, startTimeout, func(ctx context.Context) bool {
 			var view nodeclient.Regions
 			err := m.read(ctx, "/regions", &view)
