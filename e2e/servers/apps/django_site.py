@@ -12,7 +12,7 @@ from django.urls import path
 pool = asyncio.Semaphore(4)
 
 
-class ResponseWithCleanUp(HttpResponse):
+class ResponseWithCleanUp(HttpResponse):  # type: ignore[misc]  # Django has no types
     def close(self) -> None:
         time.sleep(0.01)  # Django closes its database connections here, after the response has been sent
         super().close()

@@ -46,6 +46,13 @@ func TestAttemptWithoutTimeoutIsNeverRepeated(t *testing.T) {
 	})
 }
 
+// proveKeepAlive sends two GETs on one connection, after which the node also reuses connections for POSTs.
+func proveKeepAlive(s *fixture.Stage) {
+	for range 2 {
+		s.Ended(s.Submit(fixture.NoWebhook, func(sub *client.Submission) { sub.Method = "GET" }))
+	}
+}
+
 // The target closes a reused connection just as the next request is written. The node cannot know whether the request was read, so
 // it counts the attempt, marks it as maybe executed and retries with the whole body.
 func TestConnectionClosedDuringARequestIsRetried(t *testing.T) {
@@ -53,14 +60,14 @@ func TestConnectionClosedDuringARequestIsRetried(t *testing.T) {
 		t.Run(fmt.Sprint(size, " bytes"), func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 				body := []byte(strings.Repeat("x", size))
-				s.Target.Reply(nodetest.Text("one").CloseOnNext(), nodetest.Text("two"))
-				s.Settled(s.Submit())
+				s.Target.Reply(nodetest.Text("one"), nodetest.Text("two").CloseOnNext(), nodetest.Text("three"))
+				proveKeepAlive(s)
 				j := s.Settled(s.Submit(func(sub *client.Submission) { sub.Body = body }))
 				fixture.WantStory(t, j, "completed 200: conn_closed_before_response 200; delivered after 1")
 				if !j.Attempts[0].MaybeExecuted || j.Attempts[1].MaybeExecuted {
 					t.Errorf("attempts %+v", j.Attempts)
 				}
-				if calls := s.Target.Requests(); len(calls) != 2 || string(calls[1].Body) != string(body) {
+				if calls := s.Target.Requests(); len(calls) != 3 || string(calls[2].Body) != string(body) {
 					t.Errorf("the target read %d requests, the last with %d bytes", len(calls), len(calls[len(calls)-1].Body))
 				}
 			})
@@ -71,11 +78,11 @@ func TestConnectionClosedDuringARequestIsRetried(t *testing.T) {
 // Idle connections that the target has closed do not cost an attempt.
 func TestClosedIdleConnectionCostsNoAttempt(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		s.Settled(s.Submit())
+		proveKeepAlive(s)
 		s.Target.CloseIdle()
 		<-time.After(time.Second)
 		fixture.WantStory(t, s.Settled(s.Submit()), "completed 200: 200; delivered after 1")
-		if calls := s.Target.Requests(); len(calls) != 2 || calls[1].Conn != 2 {
+		if calls := s.Target.Requests(); len(calls) != 3 || calls[2].Conn != 2 {
 			t.Errorf("the target saw %+v", calls)
 		}
 	})
@@ -85,6 +92,7 @@ func TestClosedIdleConnectionCostsNoAttempt(t *testing.T) {
 // using another dead connection.
 func TestSilentConnectionsAreDroppedAfterADNSChange(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		proveKeepAlive(s)
 		s.Target.Reply(nodetest.Text("warm").Late(time.Second))
 		for range 3 {
 			s.Submit()

@@ -73,7 +73,7 @@ func TestJobThatWaitsForADescriptorCanBeCancelledAndSurvivesACrash(t *testing.T)
 
 func TestLackOfDescriptorsCostsNoRetry(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		s.Ended(s.Submit(fixture.NoWebhook)) // leaves a connection to the target
+		proveKeepAlive(s) // leaves a connection to the target
 		s.Node.Machine.FailDials(syscall.EMFILE)
 		undelivered := s.Submit(singleAttempts)
 		unsent := s.Submit(singleAttempts, fixture.To(s.Fleet.Target("other.test").URL("/")))

@@ -40,7 +40,7 @@ func TestDebugLogCoversTheJobLifeCycle(t *testing.T) {
 			"attempt ended target=target.test attempt=1 status=503 reason= duration_ms=",
 			"retry scheduled target=target.test attempt=2 retry_wait_ms=",
 			"attempt begun target=target.test attempt=2",
-			"attempt ended target=target.test attempt=2 status=0 reason=conn_closed_before_response duration_ms=",
+			"attempt ended target=target.test attempt=2 status=0 reason=conn_reset duration_ms=",
 			"retry scheduled target=target.test attempt=3 retry_wait_ms=",
 			"attempt begun target=target.test attempt=3",
 			"attempt ended target=target.test attempt=3 status=200 reason= duration_ms=",
