@@ -32,8 +32,9 @@ type traffic struct {
 	placeholders *regexp.Regexp
 
 	ctx       context.Context // ends the requests that the CDN keeps open
-	from, to  time.Time       // the measured period
-	restartAt time.Time       // zero if the service is not restarted
+	began     time.Time
+	from, to  time.Time // the measured period
+	restartAt time.Time // zero if the service is not restarted
 	addresses atomic.Int64
 	running   sync.WaitGroup
 
@@ -46,7 +47,7 @@ type traffic struct {
 func (t *traffic) play(ctx context.Context, r random) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t.ctx = ctx
+	t.ctx, t.began = ctx, time.Now()
 	t.from, t.to = time.Now().Add(calmTime+settlingTime), time.Now().Add(calmTime+surgeTime)
 	t.tallies = make(map[*group]*tally)
 	for _, g := range t.groups {
@@ -140,9 +141,13 @@ func (g *group) backoff(took time.Duration) time.Duration {
 	return 2 * time.Second
 }
 
-// drawTask returns a task's first request. It depends only on r, so the same tasks get a 502 with every contender.
+// drawTask returns a task's first request. It depends only on r and the time, so the same tasks get a 502 with every contender.
 func (t *traffic) drawTask(g *group, r random) call {
-	c := t.drawTemplate(g, r).drawCall(r, t.placeholders)
+	template := t.drawTemplate(g, r)
+	c := template.drawCall(r, t.placeholders)
+	if template == t.templates[changingTemplate] && time.Since(t.began) < t.slowdownAfter {
+		c.cost /= t.slowdown
+	}
 	if g.is(viewers) {
 		c.playback = drawPlayback(r)
 	}
@@ -242,8 +247,8 @@ func (t *traffic) newRequest(ctx context.Context, u *user, c call) *http.Request
 		panic(err)
 	}
 	request.Header.Set(workHeader, fmt.Sprint(int(c.resource), c.cost, c.failure))
-	// Direct clients would otherwise pin all workers, and no contender could do worse.
-	request.Close = t.server.pinsWorkers() && request.Host == serviceAddress
+	// Direct clients would otherwise pin all workers or meet closed connections, and no contender could do worse.
+	request.Close = (t.server.pinsWorkers() || t.closesSilently) && request.Host == serviceAddress
 	u.identify(request.Header)
 	if t.namedBot && u.is(crawlers) {
 		request.Header.Set("User-Agent", "Mozilla/5.0 (compatible; ExampleBot/1.2; +https://bot.example/about)")

@@ -14,6 +14,9 @@ const (
 	pumaPinTime, pumaRequests       = 200 * time.Millisecond, 10
 )
 
+// cleanUpTime is how long a server that closes unannounced keeps the connection after its response.
+const cleanUpTime = 5 * time.Millisecond
+
 // frontEnd simulates how a server treats its connections.
 type frontEnd struct {
 	*service
@@ -36,6 +39,8 @@ func (s *service) newServer() *http.Server {
 	server := &http.Server{Handler: f, ConnState: f.track, DisableGeneralOptionsHandler: s.server != ""}
 	if s.server == prefork {
 		server.IdleTimeout = preforkPinTime
+	} else if s.closesSilently {
+		server.IdleTimeout = cleanUpTime
 	}
 	return server
 }
@@ -56,6 +61,11 @@ func (f *frontEnd) freeWorker() { <-f.workers }
 func (f *frontEnd) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	entry, _ := f.conns.Load(r.RemoteAddr)
 	c := entry.(*serverConn)
+	if f.closesSilently {
+		if c.requests++; c.requests > 1 { // the server never reads it
+			panic(http.ErrAbortHandler)
+		}
+	}
 	if f.closesAtHangUp {
 		defer context.AfterFunc(r.Context(), func() { c.Close() })()
 	}

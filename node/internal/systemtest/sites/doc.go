@@ -24,6 +24,13 @@
 //   - Crawlers take turns among their addresses, or name themselves as a bot.
 //   - The route has url instead of urls.
 //
+// Seeds from 100001 draw four more:
+//
+//   - The home page, and thus the probe, takes up to 0.2 s longer at random.
+//   - Some calls pass the queue of the database or the dependency.
+//   - One URL becomes 2 to 8 times slower by itself. The demand is that after the change.
+//   - The server closes each connection unannounced, as uWSGI does.
+//
 // To play many seeds, run
 //
 //	make bench-sites SEEDS=1-100

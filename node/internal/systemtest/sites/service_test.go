@@ -38,7 +38,7 @@ type process struct {
 	alive   context.Context
 	crash   func()
 	restart func() // as abrupt as a crash, but not counted
-	slots   [noResource]chan struct{}
+	slots   [noResource]pool
 	open    atomic.Int64
 }
 
@@ -56,8 +56,9 @@ func (s *service) startProcess() {
 	alive, kill := context.WithCancel(s.t.Context())
 	p := &process{alive: alive}
 	for r := range p.slots {
-		p.slots[r] = make(chan struct{}, s.capacity[r])
+		p.slots[r].free = s.capacity[r]
 	}
+	p.slots[database].nth, p.slots[dependency].nth = s.luckyEvery, s.luckyEvery
 	server := s.newServer() // stays unused behind nginx
 	p.restart = sync.OnceFunc(func() {
 		server.Close() // first, so that no request gets a response
@@ -86,6 +87,9 @@ func (s *service) respond(w http.ResponseWriter, r *http.Request, p *process) {
 		time.Sleep(seconds(c.cost))
 	} else {
 		status = cmp.Or(s.work(r.Context(), p, c), status)
+	}
+	if r.URL.Path == "/" {
+		time.Sleep(seconds(s.homeDelay * rand.Float64()))
 	}
 	if c.failure != 0 {
 		if _, repeated := s.failed.LoadOrStore(c.failure, true); !repeated {
@@ -134,7 +138,7 @@ func (s *service) work(request context.Context, p *process, c call) int {
 		p.use(ctx, worker, minimumCost)
 		p.use(ctx, c.resource, c.cost)
 	default:
-		withSlot(ctx, p.slots[worker], func() { p.use(ctx, c.resource, c.cost) })
+		p.slots[worker].with(ctx, func() { p.use(ctx, c.resource, c.cost) })
 	}
 	if ctx.Err() != nil {
 		return http.StatusBadGateway
@@ -143,7 +147,7 @@ func (s *service) work(request context.Context, p *process, c call) int {
 }
 
 func (p *process) use(ctx context.Context, r resource, cost float64) {
-	withSlot(ctx, p.slots[r], func() {
+	p.slots[r].with(ctx, func() {
 		select {
 		case <-time.After(seconds(cost)):
 		case <-ctx.Done():

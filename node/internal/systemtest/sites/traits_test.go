@@ -38,7 +38,19 @@ type traits struct {
 	crawlerAddresses int           // crawlers take turns among so many; 0 leaves the choice to their group
 	namedBot         bool
 	singleURL        bool // the route has url, and not urls
+
+	homeDelay      float64 // the home page also waits for up to so many seconds, at any load
+	luckyEvery     int     // every nth call passes those that wait for the database or the dependency
+	slowdown       float64 // one URL's cost grows by this factor at slowdownAfter, and is then that of its template
+	slowdownAfter  time.Duration
+	closesSilently bool // after each response, as uWSGI does
 }
+
+// changingTemplate is the index of the template that has the slowdown.
+const changingTemplate = 1
+
+// firstExtendedSeed is the first seed that draws the last block of traits. Lower seeds keep their sites, and so their published figures.
+const firstExtendedSeed = 100_001
 
 func drawTraits(seed uint64) traits {
 	r := newRandom(seed, traitStream)
@@ -60,7 +72,23 @@ func drawTraits(seed uint64) traits {
 	if r.chance(0.15) {
 		t.restartAfter = seconds(r.logUniform(15, 40))
 	}
+	if seed >= firstExtendedSeed {
+		t.extend(r)
+	}
 	return t
+}
+
+func (t *traits) extend(r random) {
+	if r.chance(0.35) {
+		t.homeDelay = r.logUniform(0.05, 0.2)
+	}
+	if r.chance(0.5) {
+		t.luckyEvery = r.count(4, 12)
+	}
+	if r.chance(0.3) {
+		t.slowdown, t.slowdownAfter = r.logUniform(2, 8), seconds(r.logUniform(12, 30))
+	}
+	t.closesSilently = t.server == "" && r.chance(0.15)
 }
 
 // adaptService removes what contradicts the site's traits.
@@ -89,6 +117,10 @@ func (s *site) adaptTemplates(r random) {
 	for i, t := range s.templates {
 		if s.server == eventLoop && t.resource == worker && t.cost > longestRender {
 			t.resource = dependency
+			s.capacity[dependency] = unlimited
+		}
+		if s.slowdown > 0 && i == changingTemplate && s.async && s.capacity[dependency] == 0 { // another company's API
+			t.resource, t.cost = dependency, r.logUniform(1, 3)
 			s.capacity[dependency] = unlimited
 		}
 		if s.api != "" && i > 0 {
@@ -141,6 +173,10 @@ func (s *site) traitNames() (names []string) {
 	addIf(s.restartAfter > 0, "restart at %.0f s", s.restartAfter.Seconds())
 	addIf(crawled && s.crawlerAddresses > 0, "%d addresses in turn", s.crawlerAddresses)
 	addIf(crawled && s.namedBot, "named bot")
+	addIf(s.homeDelay > 0, "home up to %.2f s later", s.homeDelay)
+	addIf(s.luckyEvery > 0 && s.capacity[database]+s.capacity[dependency] > 0, "1 in %d jumps the queue", s.luckyEvery)
+	addIf(s.slowdown > 0, "%.1f times slower at %.0f s", s.slowdown, s.slowdownAfter.Seconds())
+	addIf(s.closesSilently, "closes unannounced")
 	addIf(s.singleURL, "single url")
 	return names
 }
