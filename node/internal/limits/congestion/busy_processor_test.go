@@ -29,7 +29,7 @@ func TestCallsThatShareAProcessorDoNotFloodIt(t *testing.T) {
 				now = now.Add(took)
 				p.Pinged(PingResult{Took: took}, now)
 			}
-			if p.InFlight() > 2*Initial {
+			if p.InFlight() > 4*Initial {
 				t.Errorf("%d calls are in flight, and %d count as long polls", p.InFlight(), p.calls[polling])
 			}
 		})

@@ -50,6 +50,7 @@ type Call struct {
 	company, kin, total int
 	shortWork           time.Duration // Plain.shortWork at the start
 	ends, kinEnds       int           // Plain.ends and kindState.ends at the start
+	halfAhead           int           // kindState.allEnds once half of the earlier calls in flight have ended
 }
 
 // Result is what a backend's limit has learned about a call.

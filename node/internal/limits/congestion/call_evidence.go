@@ -17,33 +17,15 @@ func (p *Plain) judge(c *Call, o Outcome, now time.Time) {
 		c.kind.servedAt = now
 		p.failures.served(c, now)
 		p.ceiling.sawRoom(fromFailures, c.total, c.sent, now)
-		p.prove(c, now)
 		p.judgeDuration(c, now)
 	case c.late: // its client has left, but it has waited at least that long
 		p.endedLate(c, now)
 	}
 }
 
-// prove undoes a decrease that has only cost throughput.
-func (p *Plain) prove(c *Call, now time.Time) {
-	k := c.kind
-	if c.lane != ordinary || c.Computes || k.usual == 0 || c.Result.Took > pollTime {
-		return
-	}
-	company := max(min(c.company, p.calls[ordinary])-p.lingering, 0)
-	if fits := p.proof.add(c, company, &p.limit, now); fits > 0 && !p.pings.busyFor(overloadTime) {
-		p.distrust.begin(now)
-		p.limit.restore(fits, now)
-	}
-	if fits := k.proof.add(c, min(c.kin, k.kin()), &k.limit, now); fits > 0 {
-		p.distrust.begin(now)
-		k.limit.restore(fits, now)
-	}
-}
-
 // lateAfter returns the duration beyond which a call is late. A node that lacks CPU time makes every call look slower.
 func (p *Plain) lateAfter(k *kindState) time.Duration {
-	return k.longest + k.longest/4 + leastDelay + p.pings.slack + p.tolerance
+	return k.longest + k.longest/4 + leastDelay + p.pings.slack
 }
 
 func (p *Plain) isLate(c *Call, now time.Time) bool {
@@ -53,10 +35,14 @@ func (p *Plain) isLate(c *Call, now time.Time) bool {
 // blamed returns the limit that a late call speaks against, with its company there and the calls that have ended since it was sent. A
 // kind that made up most of its own company gets a limit of its own.
 func (p *Plain) blamed(c *Call) (_ *plainLimit, company, ends int) {
-	if c.lane != short && (3*c.kin > 2*c.company || c.kind.limit.state != open) {
+	if c.isOwnCompany() {
 		return &c.kind.limit, c.kin, c.kind.ends - c.kinEnds
 	}
 	return &p.limit, c.company, p.ends - c.ends
+}
+
+func (c *Call) isOwnCompany() bool {
+	return c.lane != short && (3*c.kin > 2*c.company || c.kind.limit.state != open)
 }
 
 func (p *Plain) judgeDuration(c *Call, now time.Time) {
@@ -82,8 +68,7 @@ func (p *Plain) endedLate(c *Call, now time.Time) {
 }
 
 func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
-	behindLoop := p.pings.lateInARow > 0 && p.pings.loop.found()
-	if behindLoop || c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, c.company) {
+	if c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, c.company) {
 		return
 	}
 	limit, _, _ := p.blamed(c)
@@ -99,10 +84,11 @@ func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
 
 // dropVoidEvidence reopens the limits that a kind has lowered, if it has since proved to be far slower by itself.
 func (p *Plain) dropVoidEvidence(k *kindState, now time.Time) {
-	for _, limit := range [...]*plainLimit{&k.limit, &p.limit} {
-		if limit.witness == k && k.usual > 2*limit.lateAfter {
-			p.apply(evidence{verdict: refuted}, limit, fromCalls, now)
-		}
+	if k.limit.witness == k && k.longest > 2*k.limit.lateAfter {
+		p.apply(evidence{verdict: refuted}, &k.limit, fromCalls, now)
+	}
+	if p.limit.witness == k && k.usual > 2*p.limit.lateAfter {
+		p.apply(evidence{verdict: refuted}, &p.limit, fromCalls, now)
 	}
 }
 
@@ -113,7 +99,7 @@ func (p *Plain) onTime(c *Call, now time.Time) {
 		p.sawRoom(c.sent, k.lateness.seesQueue)
 	}
 	if c.lane == short { // like a ping
-		if k == p.limit.witness && c.company >= p.limit.value && !p.callsLate {
+		if k == p.limit.witness && p.limit.by == fromCalls && c.company >= p.limit.value && !p.callsLate {
 			p.limit.raise(now)
 		}
 		return

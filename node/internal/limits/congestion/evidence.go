@@ -25,11 +25,9 @@ type evidence struct {
 // findings are the results of the latest review.
 type findings struct {
 	reviewedAt  time.Time
-	suspect     bool          // pings or some kind were late
-	callsLate   bool          // so was a kind without a limit of its own, which keeps the limit from rising
-	queueStands bool          // some kind has been late for minLateTime
-	lingering   int           // the ordinary calls that may yet turn out to be long polls
-	tolerance   time.Duration // the wait in the backend that makes nothing late; see distrust
+	suspect     bool // pings or some kind were late
+	callsLate   bool // so was a kind without a limit of its own, which keeps the limit from rising
+	queueStands bool // some kind has been late for minLateTime
 }
 
 // review applies what the passing of time shows.
@@ -38,9 +36,6 @@ func (p *Plain) review(now time.Time) {
 		return
 	}
 	p.findings = findings{reviewedAt: now, suspect: p.pings.lateInARow > 0}
-	if now.Before(p.distrust.until) && !p.pings.busyFor(overloadTime) {
-		p.tolerance = distrustedWait
-	}
 	if p.limit.unused(now) {
 		p.limit = plainLimit{value: Initial + 2*p.calls[ordinary], changedAt: now, neededAt: now}
 	}
@@ -90,9 +85,6 @@ func (p *Plain) reviewKind(k *kindState, now time.Time) {
 		p.queueStands = p.queueStands || k.lateness.stands(p.lateAfter(k), now)
 		p.suspect, p.callsLate = true, p.callsLate || k.limit.state == open
 	}
-	if k.usual == 0 || k.usual > pollTime/2 {
-		p.lingering += k.calls[ordinary]
-	}
 }
 
 // apply lowers or reopens a limit. It reports whether the limit now rests on the evidence.
@@ -100,7 +92,7 @@ func (p *Plain) apply(e evidence, l *plainLimit, by source, now time.Time) (lowe
 	switch {
 	case e.verdict == isFull:
 		p.heldAt, lowered = now, l.lower(e.fits, by, e.rest, now)
-	case e.verdict != refuted, l.state == open:
+	case e.verdict != refuted, l.state == open, l.by != by:
 	case l == &p.limit:
 		*l = plainLimit{value: max(l.value, Initial), changedAt: now, neededAt: now}
 	default:
@@ -137,13 +129,16 @@ func (p *Plain) applyPing(e pingEvidence, now time.Time) {
 		exposed := p.polls.expose(now.Add(-2*p.pings.best - jitter))
 		p.revokePolls(false, func(k *kindState) bool { return k == exposed })
 	}
-	switch {
-	case e.verdict == hasRoom:
-		p.sawRoom(sent.at, p.pings.seesQueue)
-		if sent.company >= l.value && !p.callsLate && e.allowsMore && (l.state == open || l.by == fromPings) {
-			l.raise(now)
-		}
-	case e.verdict == isFull, e.verdict == refuted && l.by == fromPings:
+	if e.verdict != hasRoom {
 		p.apply(e.evidence, l, fromPings, now)
+		return
+	}
+	p.sawRoom(sent.at, p.pings.seesQueue)
+	switch {
+	case sent.company < l.value, p.callsLate:
+	case e.idle && (l.state == open || l.by == fromPings):
+		l.raise(now)
+	case l.state == open: // a small delay is weak evidence either way
+		l.value += 1 + l.value/8
 	}
 }

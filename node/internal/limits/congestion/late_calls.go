@@ -14,21 +14,26 @@ const (
 	leastDelay = 40 * time.Millisecond
 	// A kind shows a queue once minLate calls in a row have been late, for minLateTime.
 	minLate, minLateTime = 4, time.Second
+	// A call may be on time by luck if less than luckyShare of about the latest shareCalls were.
+	luckyShare, shareCalls = 0.4, 16
+	// fewCalls is a company that a lower limit can hardly reduce.
+	fewCalls = 4
 	// restAfterQueue is how long a limit does not rise after late calls have lowered it.
 	restAfterQueue = time.Second
 )
 
 // lateness is the evidence of one kind of call.
 type lateness struct {
-	seesQueue bool        // it has been late enough to lower a limit
-	promptAt  time.Time   // when the latest call was sent that was on time
-	promptKin int         // that call's kin
-	late      []time.Time // when the first late calls since then were sent
-	lateAt    time.Time   // when the latest was found
-	fits      [4]int      // how many calls fit, according to the latest late ones that have ended
-	relief    relief
-	wasted    int     // calls since the latest one on time whose clients left before they were late
-	slowdown  float64 // see sharedProcessor; the logarithm of a factor
+	seesQueue   bool        // it has been late enough to lower a limit
+	promptAt    time.Time   // when the latest call was sent that was on time
+	promptShare float64     // the share of the latest calls that were on time
+	promptKin   int         // that call's kin
+	late        []time.Time // when the first late calls since then were sent
+	lateAt      time.Time   // when the latest was found
+	fits        [4]int      // how many calls fit, according to the latest late ones that have ended
+	relief      relief
+	wasted      int     // calls since the latest one on time whose clients left before they were late
+	slowdown    float64 // see sharedProcessor; the logarithm of a factor
 }
 
 // suspect reports whether the calls of a kind may be waiting in the backend.
@@ -36,9 +41,12 @@ func (l *lateness) suspect(now time.Time) bool {
 	return len(l.late) >= minLate && now.Sub(l.lateAt) < pollTime
 }
 
-// onTime drops the evidence of the calls that one has overtaken.
+// onTime drops the evidence of the calls that one has overtaken, unless it was lucky: few calls are on time, and it has passed most of its
+// kin. Many connection pools let a new call take a connection that has just come back.
 func (l *lateness) onTime(c *Call) {
-	if !c.sent.Before(l.promptAt) {
+	l.promptShare += 1.0 / shareCalls
+	lucky := l.promptShare < luckyShare && c.kind.allEnds < c.halfAhead
+	if !lucky && !c.sent.Before(l.promptAt) {
 		l.late = slices.DeleteFunc(l.late, func(at time.Time) bool { return !at.After(c.sent) })
 		l.promptAt, l.promptKin, l.relief, l.wasted = c.sent, c.kin, relief{}, 0
 	}
@@ -71,10 +79,10 @@ func (l *lateness) queue(fits int, lateAfter time.Duration, now time.Time) evide
 }
 
 // shortCallsExplain reports whether a wait was mostly for the work of the short calls that ended meanwhile, as in an event loop. With more
-// company they may have run in parallel, and eventLoop covers that case.
+// than a few calls in flight, far more work than that has run in parallel, and explains nothing.
 func shortCallsExplain(wait, work time.Duration, company int) bool {
-	const fewCalls = 4
-	return company <= fewCalls && work > wait*3/4
+	const begunEarlier = 200 * time.Millisecond
+	return work > wait*3/4 && (company <= fewCalls || work < 2*wait+begunEarlier)
 }
 
 // fitting returns how much company would have let a call start after one end. ends were counted during all of took.
@@ -94,7 +102,7 @@ func (l *lateness) mostFitting(fits int) int {
 // also does if it was very late with no more company than calls on time, as long polls are when events stop.
 func (l *lateness) slowByItself(c *Call, unheld bool, now time.Time) bool {
 	lingers := unheld && c.Result.Took > pollTime && max(c.kin, c.kind.kin()) <= l.promptKin+l.promptKin/4+1
-	if !lingers && !l.relief.isAbsent(load{max(c.company, c.kin), c.Result.Company, c.Result.Took}) {
+	if !lingers && !l.relief.isAbsent(load{float64(max(c.company, c.kin)), float64(c.Result.Company), c.Result.Took.Seconds()}, c.isOwnCompany()) {
 		return false
 	}
 	*l = lateness{promptAt: now, promptKin: c.kin}

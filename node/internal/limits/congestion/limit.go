@@ -29,11 +29,12 @@ const (
 
 // plainLimit turns evidence into a limit on calls in flight. The zero plainLimit is open, and limits nothing.
 type plainLimit struct {
-	value int // 0 means none
-	state state
-	by    source // which has lowered the limit; only it can raise it again, because the other may not see that bottleneck
-	step  int
-	good  int // calls that have shown room since the latest change
+	value   int // 0 means none
+	state   state
+	by      source // which has lowered the limit; only it can raise it again, because the other may not see that bottleneck
+	byCalls int    // the value that calls had set when pings lowered it further, or 0; pings raise it only that far
+	step    int
+	good    int // calls that have shown room since the latest change
 
 	// witness is the kind whose calls have lowered the limit by taking longer than lateAfter, or nil.
 	witness   *kindState
@@ -50,7 +51,16 @@ func (l *plainLimit) lower(to int, by source, rest time.Duration, now time.Time)
 	if to = max(to, 1); l.value > 0 && to > l.value {
 		return false
 	}
-	*l = plainLimit{value: to, state: resting, by: by, step: 1, changedAt: now, restUntil: now.Add(rest), neededAt: now}
+	if by != fromPings {
+		l.byCalls, l.witness = 0, nil
+	} else if l.state != open && l.by == fromCalls {
+		l.byCalls = l.value
+	}
+	l.value, l.state, l.by, l.step, l.good = to, resting, by, 1, 0
+	if by != fromFailures { // one call too many only waits
+		l.step += to / 8
+	}
+	l.changedAt, l.restUntil, l.neededAt = now, now.Add(rest), now
 	return true
 }
 
@@ -66,11 +76,9 @@ func (l *plainLimit) raise(now time.Time) {
 	}
 	l.value = min(l.value+l.step, highest)
 	l.step, l.good, l.changedAt = min(2*l.step, l.value), 0, now
-}
-
-// restore undoes a decrease.
-func (l *plainLimit) restore(to int, now time.Time) {
-	l.value, l.step, l.restUntil = max(to, l.value), to/2, now
+	if 0 < l.byCalls && l.byCalls < l.value {
+		l.value, l.by, l.byCalls, l.step = l.byCalls, fromCalls, 0, 1
+	}
 }
 
 // sawRoom applies a call that had the given company, and was on time. A lowered limit rises after a whole round of those.

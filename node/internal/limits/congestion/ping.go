@@ -43,29 +43,30 @@ type PingResult struct {
 type snapshot struct {
 	at              time.Time
 	company, total  int // the ordinary calls in flight, and all but polls
+	capacity        int // the calls that the backend is assumed to serve at once
 	ends, shortEnds int
 	shortWork       time.Duration
 	lowered         bool
-	distrusted      bool
+	byPings         bool // pings have lowered the limit
 }
 
 type pingEvidence struct {
 	evidence
-	allowsMore  bool // with hasRoom: the limit may rise
+	idle        bool // neither it nor the previous one was delayed; a busy processor answers single pings promptly
 	late        bool // but answered within PingTimeout
 	unexplained bool // it was delayed although no call ended meanwhile
 }
 
 type pings struct {
 	best            time.Duration // the shortest
+	noise           time.Duration // the delay that pings have even without load
 	slack           time.Duration // how much the node's own delays may add to a duration
-	delayed         uint8         // a bit for each of the latest; see allowsMore
+	delayed         uint8         // a bit for each of the latest; see pingEvidence.idle
 	unexplained     uint8         // likewise for pingEvidence.unexplained; see showsNoLoad
 	lateInARow      int
 	endsAtFirstLate int       // Plain.ends when the first of those was sent
-	busySince       time.Time // when the first late ping was sent since the last that was not delayed at all
+	idleAt          time.Time // of the latest ping that was not delayed at all
 	relief          relief
-	loop            eventLoop
 	seesQueue       bool // pings have been late enough to lower the limit
 	answered        int
 	failing         bool // the latest was not answered
@@ -83,27 +84,10 @@ func (g *pings) usable() bool {
 
 func (g *pings) untried() bool { return g.answered == 0 && !g.failing }
 
-// allowsMore reports whether a ping that was on time may raise the limit. A backend without an idle processor answers some pings promptly,
-// so a lowered limit needs two in a row without any delay.
-func (g *pings) allowsMore(unexplained bool, now snapshot) bool {
-	switch {
-	case !now.lowered:
-		return !unexplained && g.busySince.IsZero()
-	case now.distrusted:
-		return g.delayed&0b1 == 0
-	}
-	return g.delayed&0b11 == 0
-}
-
 // showsNoLoad reports whether lingering calls may be long polls. Calls that share a processor linger too, and some pings pass them
 // promptly. But one of the latest four is then delayed without a reason, whereas a wait for a worker ends with a call.
 func (g *pings) showsNoLoad() bool {
 	return g.lateInARow == 0 && (!g.usable() || g.unexplained&0b1111 == 0)
-}
-
-// busyFor reports whether no ping has found the backend idle for the given time. A backend with room has queues too, but they drain.
-func (g *pings) busyFor(d time.Duration) bool {
-	return g.usable() && !g.busySince.IsZero() && g.sent.at.Sub(g.busySince) > d
 }
 
 // awaitsFirst reports whether calls wait for the very first ping, which must not queue behind a burst of them.
@@ -127,7 +111,7 @@ func (g *pings) next(loaded bool, now time.Time) (_ Ping, due bool) {
 
 func (g *pings) sending(now snapshot) {
 	if now.at.Sub(g.sent.at) > 2*PingTimeout { // the backend may have been idle meanwhile
-		g.busySince = time.Time{}
+		g.idleAt = now.at
 	}
 	g.sent = now
 }
@@ -154,7 +138,7 @@ func (g *pings) record(r PingResult, now snapshot) (e pingEvidence) {
 		if now.lowered {
 			least *= 4
 		}
-		g.dueAt = now.at.Add(max(least, pingShare*g.best/time.Duration(max(now.company, 1))))
+		g.dueAt = now.at.Add(max(least, pingShare*g.best/time.Duration(max(now.capacity, 1))))
 	case g.sent.at.Before(g.dueAt): // it was not sent
 	case r.RateLimited:
 		g.pausedUntil = now.at.Add(rateLimitPause)
@@ -169,8 +153,28 @@ func (g *pings) record(r PingResult, now snapshot) (e pingEvidence) {
 	return e
 }
 
+// smallDelay returns the delay that the pinged page may have by itself. The more work it does, the more it varies.
+func (g *pings) smallDelay() time.Duration {
+	const noWork, factor, most = 2 * time.Millisecond, 64, 200 * time.Millisecond
+	return min(factor*(g.best-noWork), most)
+}
+
+// delayOf returns how much of a ping's time may have been a wait. It learns the noise from pings that no lower limit would have helped:
+// they had little company, and did not wait for its end.
+func (g *pings) delayOf(took time.Duration, now snapshot) time.Duration {
+	const fading = 64
+	delay, ends := took-2*g.best-g.slack, now.ends-g.sent.ends
+	if delay <= jitter {
+		g.noise -= g.noise / fading
+	} else if max(g.sent.company, now.company) <= fewCalls && (ends == 0 || ends > g.sent.company) {
+		g.noise = max(g.noise, delay)
+	}
+	g.noise = min(g.noise, max(g.smallDelay()-leastDelay, 0))
+	return delay - g.noise
+}
+
 func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
-	delay := took - 2*g.best - g.slack
+	delay := g.delayOf(took, now)
 	e.unexplained = delay > jitter && now.ends == g.sent.ends && now.shortEnds == g.sent.shortEnds
 	if g.unexplained <<= 1; e.unexplained {
 		g.unexplained |= 1
@@ -178,25 +182,21 @@ func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 	if g.delayed <<= 1; delay > jitter {
 		g.delayed |= 1
 	} else {
-		g.busySince = time.Time{}
+		g.idleAt = now.at
 	}
 	switch {
 	case !g.usable():
 		g.lateInARow = 0
-	case delay <= leastDelay:
+	case delay <= leastDelay, delay+g.noise <= g.smallDelay() && !now.byPings:
 		g.lateInARow, g.relief, e.verdict = 0, relief{}, hasRoom
-		e.allowsMore = g.allowsMore(e.unexplained, now)
+		e.idle = g.delayed&0b11 == 0
 	case g.slowByItself(took, now):
 		g.best, g.lateInARow, g.relief, g.seesQueue, e.verdict = took, 0, relief{}, false, refuted
 	default:
 		if g.lateInARow++; g.lateInARow == 1 {
 			g.endsAtFirstLate = g.sent.ends
 		}
-		if g.busySince.IsZero() {
-			g.busySince = g.sent.at
-		}
 		e.evidence, e.late = g.queue(took, e.unexplained, now), took < PingTimeout
-		e.allowsMore = e.verdict == hasRoom
 	}
 	return e
 }
@@ -208,19 +208,16 @@ func (g *pings) slowByItself(took time.Duration, now snapshot) bool {
 		return true
 	}
 	noEnds := g.lateInARow >= many && now.ends == g.endsAtFirstLate
-	return took < PingTimeout && (g.relief.isAbsent(load{g.sent.company, g.sent.total, took}) || noEnds)
+	return took < PingTimeout && (g.relief.isAbsent(load{float64(g.sent.company), float64(g.sent.total), took.Seconds()}, false) || noEnds)
 }
 
 // queue returns the evidence of a late ping.
 func (g *pings) queue(took time.Duration, unexplained bool, now snapshot) evidence {
-	if g.loop.record(took-g.best, g.sent, now); g.loop.found() {
-		return evidence{verdict: hasRoom}
-	}
-	// One late ping may have met a pause of the backend.
-	mayPass := g.lateInARow == 1 || !unexplained && !g.busyFor(standingTime)
+	// One late ping may have met a pause of the backend. A backend with room has queues too, but they drain.
+	mayPass := g.lateInARow == 1 || !unexplained && g.sent.at.Sub(g.idleAt) < standingTime
 	ends := now.ends - g.sent.ends
 	behindShortCalls := ends == 0 && !unexplained || shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, g.sent.company)
-	if g.sent.company <= 1 || behindShortCalls || mayPass && !now.lowered || now.distrusted {
+	if g.sent.company <= 1 || behindShortCalls || mayPass && !now.lowered {
 		return evidence{}
 	}
 	if g.seesQueue = true; ends == 0 { // it has shared a processor with the calls, or they are long

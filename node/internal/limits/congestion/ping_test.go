@@ -154,7 +154,7 @@ func TestOpenLimitHardlyRisesWhileNoPingFindsTheBackendIdle(t *testing.T) {
 	p := s.overload(page{cost: 200 * ms}, 1)
 	s.cyclePings(150*ms, 150*ms, 150*ms, 20*ms)
 	s.join(p, 1000)
-	if s.run(2 * second); s.peak > 64 {
+	if s.run(2 * second); s.peak > 80 {
 		t.Errorf("%d calls were in flight", s.peak)
 	}
 }

@@ -26,14 +26,13 @@ const (
 type kindState struct {
 	limit                    plainLimit
 	calls                    [lanes]int // in flight
-	ends                     int        // of calls that were not short
+	ends, allEnds            int        // without and with the short calls
 	usedAt, heldAt, servedAt time.Time
 	// usual and longest are those of the latest Call. The calls in flight may have been sent before they were known.
 	usual, longest time.Duration
 
 	lateness lateness
 	polls    kindPolls
-	proof    proof
 }
 
 func (k *kindState) kin() int { return k.calls[ordinary] + k.calls[polling] }
@@ -59,12 +58,10 @@ type Plain struct {
 	pings    pings
 	failures failures
 	polls    polls
-	proof    proof
 
 	findings
-	distrust distrust
-	heldAt   time.Time // when evidence last lowered a limit or delayed a call
-	usedAt   time.Time
+	heldAt time.Time // when evidence last lowered a limit or delayed a call
+	usedAt time.Time
 }
 
 func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
@@ -165,9 +162,10 @@ func (p *Plain) Start(c *Call, now time.Time) {
 	k := p.kindOf(c, now)
 	c.kind, c.lane, c.index, c.sent, c.late = k, p.laneOf(c, k), len(p.running), now, false
 	c.company, c.kin, c.total, c.ends, c.kinEnds = p.calls[ordinary], k.kin(), p.total(), p.ends, k.ends
-	c.shortWork = p.shortWork
+	c.shortWork, c.halfAhead = p.shortWork, k.allEnds+(c.kin+k.calls[short]+1)/2
 	p.running, p.usedAt = append(p.running, c), now
 	p.count(c, 1)
+	k.lateness.promptShare *= 1 - 1.0/shareCalls
 	p.failures.started(c, now)
 	if c.lane == polling {
 		c.ExpectedWork = 0
@@ -204,6 +202,7 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 	if limited := p.limit.state != open || c.kind.limit.state != open; c.late && !c.Result.Rebase && c.Result.Company > 1 {
 		c.Result.Waited = limited || c.lane == short
 	}
+	c.kind.allEnds++
 	switch c.lane {
 	case short:
 		p.shortEnds++
@@ -237,8 +236,12 @@ func (p *Plain) Pinged(r PingResult, now time.Time) {
 }
 
 func (p *Plain) snapshot(now time.Time) snapshot {
+	capacity := p.calls[ordinary]
+	if now.Sub(p.heldAt) > memory { // or a burst at an idle backend would wait long for its first ping
+		capacity = max(capacity, Initial)
+	}
 	return snapshot{
 		at: now, company: p.calls[ordinary], total: p.total(), ends: p.ends, shortEnds: p.shortEnds, shortWork: p.shortWork,
-		lowered: p.limit.state != open, distrusted: p.tolerance > 0,
+		capacity: capacity, lowered: p.limit.state != open, byPings: p.limit.by == fromPings,
 	}
 }

@@ -23,6 +23,8 @@ const (
 type workers struct {
 	size, busy int
 	queue      []func()
+	shuffles   bool
+	lucky      float64 // the share of requests that go to the head of the queue
 }
 
 // page is one kind of call, with the clients that request it.
@@ -66,6 +68,7 @@ type site struct {
 	workers workers
 	// pingCost is how long a ping needs a worker. If it is 0, each ping has the result fixedPing.
 	pingCost  time.Duration
+	pingNoise time.Duration // the most that is added to pingCost at random
 	fixedPing congestion.PingResult
 	// lag delays each response at the node.
 	lag time.Duration
@@ -209,7 +212,13 @@ func (s *site) arrive(p *page, perSecond float64) *page {
 
 func (s *site) work(w *workers, cost time.Duration, done func()) {
 	if w.size > 0 && w.busy >= w.size {
-		w.queue = append(w.queue, func() { s.work(w, cost, done) })
+		at := len(w.queue)
+		if w.lucky > 0 && s.random.Float64() < w.lucky {
+			at = 0
+		} else if w.shuffles {
+			at = s.random.IntN(at + 1)
+		}
+		w.queue = slices.Insert(w.queue, at, func() { s.work(w, cost, done) })
 		return
 	}
 	w.busy++
@@ -285,7 +294,11 @@ func (s *site) ping() {
 			s.after(max(result.Took, ms), func() { finish(result) })
 		default:
 			s.after(congestion.PingTimeout, func() { finish(congestion.PingResult{Took: congestion.PingTimeout}) })
-			s.work(&s.workers, s.pingCost, func() { finish(congestion.PingResult{Took: s.now.Sub(sent)}) })
+			cost := s.pingCost
+			if s.pingNoise > 0 {
+				cost += time.Duration(s.random.Int64N(int64(s.pingNoise)))
+			}
+			s.work(&s.workers, cost, func() { finish(congestion.PingResult{Took: s.now.Sub(sent)}) })
 		}
 		s.pings++
 	})

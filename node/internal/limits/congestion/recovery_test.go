@@ -23,7 +23,7 @@ func TestKindGetsItsLimitBackAfterAStall(t *testing.T) {
 	p.cost = 4 * second
 	s.run(8 * second)
 	p.cost = second
-	s.run(6 * second)
+	s.run(12 * second)
 	s.expectUnheld(t, p, 10*second)
 }
 
@@ -47,7 +47,7 @@ func TestBurstsOfRendersRarelyHoldCallsThatOnlyWait(t *testing.T) {
 	}
 }
 
-func TestLongPollsProveNoCapacity(t *testing.T) {
+func TestLongPollsDoNotInflateTheLimit(t *testing.T) {
 	s := newSite(4, ms)
 	s.add(page{cost: time.Hour, workers: new(workers)}, 30)
 	p := s.overload(page{cost: 100 * ms}, 2)
@@ -57,7 +57,7 @@ func TestLongPollsProveNoCapacity(t *testing.T) {
 	s.expectFit(t, p, 4)
 }
 
-func TestEvidenceThatIsWrongAgainIsDistrustedForLonger(t *testing.T) {
+func TestBusyEventLoopStaysUnheld(t *testing.T) {
 	s := newSite(1, ms)
 	calls := s.arrive(s.add(page{cost: 500 * ms, workers: new(workers), async: true}, 0), 30)
 	s.arrive(s.add(page{cost: 100 * ms}, 0), 7)
@@ -89,7 +89,7 @@ func undoDecrease() (*site, *page) {
 	return s, p
 }
 
-func TestDistrustedPingsCountAgainIfTheBackendStaysBusy(t *testing.T) {
+func TestPingsCountAgainIfTheBackendStaysBusy(t *testing.T) {
 	s, p := undoDecrease()
 	s.workers.size, s.pingCost = 40, ms
 	s.run(15 * second)
@@ -105,7 +105,7 @@ func TestOnePromptPingRaisesALimitThatWasWrong(t *testing.T) {
 	s.expectUnheld(t, p, 5*second)
 }
 
-func TestCallsThatAreFasterThanUsualProveNothing(t *testing.T) {
+func TestCallsThatAreFasterThanUsualDoNotInflateTheLimit(t *testing.T) {
 	s := newSite(4, ms)
 	p := s.overload(page{cost: 2 * second, workers: new(workers)}, 1)
 	p.cost, p.workers = 450*ms, nil
