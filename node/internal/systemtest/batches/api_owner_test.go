@@ -85,12 +85,15 @@ func TestOperatorRoutesConfineUserTokensToTheirBatches(t *testing.T) {
 func TestBatchRunsAtTheOwnerOfItsTenant(t *testing.T) {
 	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
 		c := r.BatchCaller("/via/api/v1", "X-Aqueduct-User-ID", "ada")
+		for range 2 { // the owner learns that the target keeps its connections
+			c.Do("GET /status", "").Want(t, 200, "")
+		}
 		for _, r.Node = range r.Nodes {
 			c.Do("POST /chat/completions", "{}").Want(t, 200, "")
 			c.Await(c.Create(c.File(fixture.PromptLines("a"))).ID)
 		}
 		all := r.Target.Requests()
-		if len(all) != 4 || slices.ContainsFunc(all, func(q nodetest.Request) bool { return q.Conn != all[0].Conn }) {
+		if len(all) != 6 || slices.ContainsFunc(all, func(q nodetest.Request) bool { return q.Conn != all[0].Conn }) {
 			t.Errorf("the calls and the lines have not come over one connection, and so from one node: %+v", all)
 		}
 	}, fixture.LocalBatches)
