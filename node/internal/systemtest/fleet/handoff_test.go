@@ -188,7 +188,7 @@ func TestJobHandedToACrashedNodeIsNotReportedMissing(t *testing.T) {
 		first.KeepsWork = true
 		first.Stop()
 		first.Start()
-		<-time.After(time.Minute) // until it has discovered the other nodes
+		<-time.After(20 * time.Second) // until it has discovered the other nodes, but not got the job back
 		var holder *nodetest.Node
 		for _, n := range r.Nodes[1:] {
 			if n.Gauge("aquifer_queue_backlog") > 0 {
