@@ -34,11 +34,11 @@ func (n *Node) addCluster(ctx context.Context, p *parts) error {
 	if !c.Enabled {
 		return nil
 	}
-	provider, err := n.newMemberProvider(&membership.ActiveTenants{Jobs: p.jobs, Webhooks: p.webhooks, Store: p.store})
+	owners, lastNodes := n.newRouteOwners(p), n.addClusterSize(ctx, p)
+	provider, err := n.newMemberProvider(&membership.ActiveTenants{Jobs: p.jobs, Webhooks: p.webhooks, Store: p.store}, lastNodes == 1)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	owners, lastNodes := n.newRouteOwners(p), n.addClusterSize(ctx, p)
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return p.ownedTarget(n.via.Load().Routes()[route]) },
 		PlainBasis: func(route string) congestion.Basis { return p.plainBasis(n.via.Load().Routes()[route]) },
@@ -167,12 +167,13 @@ func (n *Node) addKeyLookup(p *parts) func(context.Context, *job.Request) (*inta
 	return p.keys.Find
 }
 
-func (n *Node) newMemberProvider(tenants *membership.ActiveTenants) (membership.Provider, error) {
+func (n *Node) newMemberProvider(tenants *membership.ActiveTenants, wasAlone bool) (membership.Provider, error) {
 	switch c := n.cfg.Cluster; c.Provider {
 	case providerGossip:
 		keys, err := c.gossipKeys()
 		return membership.Gossip(gossip.Config{
 			Self: c.self(), Bind: c.GossipBind, Advertise: c.GossipAdvertise, Join: c.Join, Keys: keys, Load: tenants.Count,
+			WasAlone: wasAlone,
 		}, gossip.Deps{Network: n.deps.Gossip, Logger: n.deps.Logger, Registerer: n.deps.Registry}), err
 	case providerValkey:
 		return membership.Valkey(valkey.Config{

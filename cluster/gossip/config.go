@@ -34,6 +34,8 @@ type Config struct {
 	// Join lists seed addresses as host or host:port. The default port is the port of Bind. A name stands for all of its
 	// addresses and is resolved again periodically. The node's own address is ignored.
 	Join []string
+	// WasAlone means that the node's last process had no peer. If all seeds name this node, it then waits only a second for one.
+	WasAlone bool
 	// Keys are the encryption keys, of 16, 24 or 32 bytes each. The first key encrypts, and all keys decrypt. Without keys,
 	// gossip is not encrypted.
 	Keys [][]byte

@@ -110,7 +110,11 @@ func (s *session) checkSettled() {
 	if s.conflict != nil && s.conflict.isGone(now, s.accepted) {
 		s.conflict = nil
 	}
-	s.unsettled = s.check(now, s.v.cfg.Self.ID, len(s.seen), len(s.v.join)+len(s.lost) > 0, s.v.cfg.Tuning.Patience)
+	patience := s.v.cfg.Tuning.Patience
+	if s.v.cfg.WasAlone && s.onlySeed && len(s.seen)+len(s.lost) == 0 {
+		patience = settleQuietPeriod
+	}
+	s.unsettled = s.check(now, s.v.cfg.Self.ID, len(s.seen), len(s.v.join)+len(s.lost) > 0, patience)
 	if s.unsettled == nil {
 		s.settled = true
 		s.v.wake() // broadcast the new state

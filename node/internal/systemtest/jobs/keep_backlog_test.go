@@ -29,3 +29,13 @@ func TestStopThatKeepsTheBacklogWaitsOnlyForAttempts(t *testing.T) {
 		})
 	}
 }
+
+func TestMemberThatWasAloneAcceptsJobsSoonAfterARestart(t *testing.T) {
+	fixture.RunCluster(t, "gossip", 1, func(_ *testing.T, r *fixture.Cluster) {
+		time.Sleep(10 * time.Second)
+		r.Node.Stop()
+		r.Node.Start()
+		time.Sleep(2 * time.Second)
+		r.Settled(r.Submit())
+	})
+}
