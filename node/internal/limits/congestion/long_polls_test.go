@@ -88,3 +88,15 @@ func TestCachedProbeShowsNoRoomWhileCallsAreLate(t *testing.T) {
 		t.Error("a call that blocks the others counts as a poll")
 	}
 }
+
+func TestNewPollsStayUnheldWhenAnOverloadBegins(t *testing.T) {
+	expectMostly(t, 0, func(s *site) bool {
+		s.workers.size, s.pingCost = 4, 4*ms
+		polls := s.add(page{cost: 7 * second, workers: new(workers), think: 5 * second}, 20)
+		polls.think = 0
+		s.run(8 * second)
+		s.arrive(s.add(page{cost: 400 * ms}, 0), 30)
+		s.run(22 * second)
+		return polls.held > 2*second
+	})
+}

@@ -62,12 +62,13 @@ type pings struct {
 	noise           time.Duration // the delay that pings have even without load
 	slack           time.Duration // how much the node's own delays may add to a duration
 	delayed         uint8         // a bit for each of the latest; see pingEvidence.idle
-	unexplained     uint8         // likewise for pingEvidence.unexplained; see showsNoLoad
+	unexplained     uint8         // likewise for the late ones with pingEvidence.unexplained; see showsNoLoad
 	lateInARow      int
 	endsAtFirstLate int       // Plain.ends when the first of those was sent
 	idleAt          time.Time // of the latest ping that was not delayed at all
 	relief          relief
 	seesQueue       bool // pings have been late enough to lower the limit
+	behindShort     bool // the latest has waited for short calls
 	answered        int
 	failing         bool // the latest was not answered
 	ineligible      bool
@@ -85,7 +86,7 @@ func (g *pings) usable() bool {
 func (g *pings) untried() bool { return g.answered == 0 && !g.failing }
 
 // showsNoLoad reports whether lingering calls may be long polls. Calls that share a processor linger too, and some pings pass them
-// promptly. But one of the latest four is then delayed without a reason, whereas a wait for a worker ends with a call.
+// promptly. But one of the latest four is then late without a reason, whereas a wait for a worker ends with a call.
 func (g *pings) showsNoLoad() bool {
 	return g.lateInARow == 0 && (!g.usable() || g.unexplained&0b1111 == 0)
 }
@@ -176,9 +177,10 @@ func (g *pings) delayOf(took time.Duration, now snapshot) time.Duration {
 func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 	delay := g.delayOf(took, now)
 	e.unexplained = delay > jitter && now.ends == g.sent.ends && now.shortEnds == g.sent.shortEnds
-	if g.unexplained <<= 1; e.unexplained {
+	if g.unexplained <<= 1; e.unexplained && delay > leastDelay {
 		g.unexplained |= 1
 	}
+	g.behindShort = shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, g.sent.company)
 	if g.delayed <<= 1; delay > jitter {
 		g.delayed |= 1
 	} else {
@@ -216,8 +218,7 @@ func (g *pings) queue(took time.Duration, unexplained bool, now snapshot) eviden
 	// One late ping may have met a pause of the backend. A backend with room has queues too, but they drain.
 	mayPass := g.lateInARow == 1 || !unexplained && g.sent.at.Sub(g.idleAt) < standingTime
 	ends := now.ends - g.sent.ends
-	behindShortCalls := ends == 0 && !unexplained || shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, g.sent.company)
-	if g.sent.company <= 1 || behindShortCalls || mayPass && !now.lowered {
+	if g.sent.company <= 1 || g.behindShort || ends == 0 && !unexplained || mayPass && !now.lowered {
 		return evidence{}
 	}
 	if g.seesQueue = true; ends == 0 { // it has shared a processor with the calls, or they are long
