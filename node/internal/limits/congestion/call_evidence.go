@@ -69,7 +69,7 @@ func (p *Plain) endedLate(c *Call, now time.Time) {
 
 func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
 	behindLoop := p.pings.lateInARow > 0 && p.pings.behindShort
-	if behindLoop || c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, c.company) {
+	if behindLoop || c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, p.shortSize(), c.company) {
 		return
 	}
 	limit, _, _ := p.blamed(c)

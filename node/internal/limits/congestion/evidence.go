@@ -140,5 +140,7 @@ func (p *Plain) applyPing(e pingEvidence, now time.Time) {
 		l.raise(now)
 	case l.state == open: // a small delay is weak evidence either way
 		l.value += 1 + l.value/8
+	default:
+		l.sawRoom(fromPings, sent.company, sent.at, now)
 	}
 }

@@ -18,6 +18,8 @@ const (
 	luckyShare, shareCalls = 0.4, 16
 	// fewCalls is a company that a lower limit can hardly reduce.
 	fewCalls = 4
+	// Calls that queue are faster with farLess times less company, or with clearlyLess of their own kind.
+	farLess, clearlyLess = 4.0, 2.5
 	// restAfterQueue is how long a limit does not rise after late calls have lowered it.
 	restAfterQueue = time.Second
 )
@@ -80,9 +82,10 @@ func (l *lateness) queue(fits int, lateAfter time.Duration, now time.Time) evide
 
 // shortCallsExplain reports whether a wait was mostly for the work of the short calls that ended meanwhile, as in an event loop. With more
 // than a few calls in flight, far more work than that has run in parallel, and explains nothing.
-func shortCallsExplain(wait, work time.Duration, company int) bool {
+// ending is the work of one more, whose end the node may not have seen yet.
+func shortCallsExplain(wait, work, ending time.Duration, company int) bool {
 	const begunEarlier = 200 * time.Millisecond
-	return work > wait*3/4 && (company <= fewCalls || work < 2*wait+begunEarlier)
+	return work+ending > wait*3/4 && (company <= fewCalls || work < 2*wait+begunEarlier)
 }
 
 // fitting returns how much company would have let a call start after one end. ends were counted during all of took.
@@ -102,7 +105,11 @@ func (l *lateness) mostFitting(fits int) int {
 // also does if it was very late with no more company than calls on time, as long polls are when events stop.
 func (l *lateness) slowByItself(c *Call, unheld bool, now time.Time) bool {
 	lingers := unheld && c.Result.Took > pollTime && max(c.kin, c.kind.kin()) <= l.promptKin+l.promptKin/4+1
-	if !lingers && !l.relief.isAbsent(load{float64(max(c.company, c.kin)), float64(c.Result.Company), c.Result.Took.Seconds()}, c.isOwnCompany()) {
+	company, total, factor := max(c.company, c.kin), c.Result.Company, farLess
+	if c.isOwnCompany() {
+		company, total, factor = max(c.kin, 1), max(c.kin, 1), clearlyLess
+	}
+	if !lingers && !l.relief.isAbsent(company, total, c.Result.Took, factor) {
 		return false
 	}
 	*l = lateness{promptAt: now, promptKin: c.kin}

@@ -46,6 +46,7 @@ type snapshot struct {
 	capacity        int // the calls that the backend is assumed to serve at once
 	ends, shortEnds int
 	shortWork       time.Duration
+	shortSize       time.Duration // the mean of the short calls in flight
 	lowered         bool
 	byPings         bool // pings have lowered the limit
 }
@@ -104,17 +105,13 @@ func (g *pings) next(loaded bool, now time.Time) (_ Ping, due bool) {
 		g.firstAt = now
 	}
 	ping := Ping{Delay: min(g.dueAt.Sub(now), maxDelay), Send: g.dueAt.Sub(now) <= maxDelay}
+	if now.Sub(g.sent.at) > 2*PingTimeout { // the backend may have been idle meanwhile
+		g.idleAt = now
+	}
 	if loaded {
 		ping.Delay = max(ping.Delay, pingDelay)
 	}
 	return ping, true
-}
-
-func (g *pings) sending(now snapshot) {
-	if now.at.Sub(g.sent.at) > 2*PingTimeout { // the backend may have been idle meanwhile
-		g.idleAt = now.at
-	}
-	g.sent = now
 }
 
 func (g *pings) pause(until time.Time) {
@@ -180,7 +177,7 @@ func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 	if g.unexplained <<= 1; e.unexplained && delay > leastDelay {
 		g.unexplained |= 1
 	}
-	g.behindShort = shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, g.sent.company)
+	g.behindShort = shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, now.shortSize, g.sent.company)
 	if g.delayed <<= 1; delay > jitter {
 		g.delayed |= 1
 	} else {
@@ -210,7 +207,7 @@ func (g *pings) slowByItself(took time.Duration, now snapshot) bool {
 		return true
 	}
 	noEnds := g.lateInARow >= many && now.ends == g.endsAtFirstLate
-	return took < PingTimeout && (g.relief.isAbsent(load{float64(g.sent.company), float64(g.sent.total), took.Seconds()}, false) || noEnds)
+	return took < PingTimeout && (g.relief.isAbsent(g.sent.company, g.sent.total, took, farLess) || noEnds)
 }
 
 // queue returns the evidence of a late ping.

@@ -106,6 +106,10 @@ func (p *Plain) laneOf(c *Call, k *kindState) lane {
 
 func (p *Plain) total() int { return p.calls[ordinary] + p.calls[short] }
 
+func (p *Plain) shortSize() time.Duration {
+	return p.work[short] / time.Duration(max(p.calls[short], 1))
+}
+
 // Admits reports whether a call may start now. Otherwise the caller must ask again within a fraction of a second.
 func (p *Plain) Admits(c *Call, now time.Time) bool {
 	p.review(now)
@@ -227,7 +231,7 @@ func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
 }
 
 // Sending records that the Delay of a Ping is over.
-func (p *Plain) Sending(now time.Time) { p.pings.sending(p.snapshot(now)) }
+func (p *Plain) Sending(now time.Time) { p.pings.sent = p.snapshot(now) }
 
 // Pinged records the result of a Ping. The caller must then call NextPing.
 func (p *Plain) Pinged(r PingResult, now time.Time) {
@@ -242,6 +246,6 @@ func (p *Plain) snapshot(now time.Time) snapshot {
 	}
 	return snapshot{
 		at: now, company: p.calls[ordinary], total: p.total(), ends: p.ends, shortEnds: p.shortEnds, shortWork: p.shortWork,
-		capacity: capacity, lowered: p.limit.state != open, byPings: p.limit.by == fromPings,
+		shortSize: p.shortSize(), capacity: capacity, lowered: p.limit.state != open, byPings: p.limit.by == fromPings,
 	}
 }

@@ -128,11 +128,11 @@ func TestFewCallsThatOnlyWaitAreMostlyUnheldBesideShortRenders(t *testing.T) {
 }
 
 func TestCallsThatOnlyWaitAreServedBesideLongRenders(t *testing.T) {
-	expectMostly(t, 5, func(s *site) bool {
+	expectMostly(t, 12, func(s *site) bool {
 		s.workers.size = 1
 		calls := s.arrive(s.add(page{cost: second, workers: new(workers), async: true}, 0), 15)
 		s.run(8 * second)
-		renders := s.add(page{cost: 200 * ms, think: 4 * second}, 0)
+		renders := s.add(page{cost: 200 * ms, think: 4 * second, relay: 4 * ms}, 0)
 		for i := range 160 { // 85 % of the loop's time
 			renders.leaving++
 			s.after(time.Duration(i)*235*ms, func() { s.join(renders, 1) })

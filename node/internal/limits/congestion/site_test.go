@@ -36,6 +36,7 @@ type page struct {
 	computes bool
 	async    bool          // after its own workers, it needs one of the site's for a moment
 	patience time.Duration // after which the client of a running call asks again; 0 means never
+	relay    time.Duration // the most by which the node sees the end late, so that a ping may overtake it
 	download time.Duration // for which a response waits for its reader
 
 	url               kinds.URL
@@ -181,6 +182,8 @@ func (s *site) respond(f *flight) {
 	switch p := f.page; {
 	case p.async:
 		s.work(&s.workers, ms, func() { s.end(f, served) })
+	case p.relay > 0:
+		s.after(time.Duration(s.random.Int64N(int64(p.relay))), func() { s.end(f, served) })
 	case p.download > 0:
 		f.Reader.Record(true, 0)
 		s.after(p.download, func() {

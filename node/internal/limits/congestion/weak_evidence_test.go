@@ -100,6 +100,18 @@ func TestSlowerDependencyIsHeldOnlyBriefly(t *testing.T) {
 	}
 }
 
+func TestSlowerPoolStaysBusyBesideOtherCalls(t *testing.T) {
+	expectMostly(t, 1, func(s *site) bool {
+		s.add(page{cost: second}, 3)
+		p := s.overload(page{cost: 300 * ms, workers: &workers{size: 15}}, 60)
+		s.run(second)
+		p.cost *= 5
+		s.run(40 * second)
+		s.run(20 * second)
+		return p.busy(20*second) < 12
+	})
+}
+
 // crawl asks for three times the reports that a pool can serve, beside a few pages. The tallies cover the last 20 of 35 seconds.
 func (s *site) crawl(pool *workers) (pages, reports *page) {
 	pages = s.arrive(s.add(page{cost: 50 * ms, workers: pool}, 0), 2)
