@@ -74,7 +74,11 @@ func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
 	}
 	limit, _, _ := p.blamed(c)
 	lateAfter := p.lateAfter(c.kind)
-	e := c.kind.lateness.queue(fits, lateAfter, now)
+	if !c.kind.lateness.stands(lateAfter, now) {
+		return
+	}
+	c.kind.lateness.seesQueue = true
+	e := evidence{verdict: isFull, fits: fits}
 	if c.lane != short { // its own duration blurs the wait, so a margin keeps the backend busy
 		e.fits, e.rest = fits+1+fits/8, restAfterQueue
 	}

@@ -106,11 +106,13 @@ func (p *Plain) apply(e evidence, l *plainLimit, by source, now time.Time) (lowe
 	return lowered
 }
 
-// revokePolls makes long polls ordinary calls again.
+// revokePolls makes long polls ordinary calls again. With all, it also forgets that the backend has had room.
 func (p *Plain) revokePolls(all bool, of func(*kindState) bool) {
 	for _, c := range p.running {
 		if c.lane == polling && (all || of(c.kind)) {
-			p.polls.revoke(c.kind, all)
+			if c.kind.polls.expected = 0; all {
+				p.polls.roomAt = time.Time{}
+			}
 			p.move(c, ordinary, c.reading)
 		}
 	}

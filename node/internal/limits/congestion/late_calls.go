@@ -71,15 +71,6 @@ func (l *lateness) stands(lateAfter time.Duration, now time.Time) bool {
 	return len(l.late) >= minLate && now.Sub(l.late[0]) >= minLateTime+lateAfter
 }
 
-// queue returns the evidence of a late call, beside which the given number would have fitted.
-func (l *lateness) queue(fits int, lateAfter time.Duration, now time.Time) evidence {
-	if !l.stands(lateAfter, now) {
-		return evidence{}
-	}
-	l.seesQueue = true
-	return evidence{verdict: isFull, fits: fits}
-}
-
 // shortCallsExplain reports whether a wait was mostly for the work of the short calls that ended meanwhile, as in an event loop. With more
 // than a few calls in flight, far more work than that has run in parallel, and explains nothing.
 // ending is the work of one more, whose end the node may not have seen yet.

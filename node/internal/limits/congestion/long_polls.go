@@ -62,10 +62,3 @@ func (p *polls) expose(since time.Time) *kindState {
 	p.latest.polls.holdsWorker = true
 	return p.latest
 }
-
-// revoke expects no more polls of a kind. With all, it also forgets that the backend has had room.
-func (p *polls) revoke(k *kindState, all bool) {
-	if k.polls.expected = 0; all {
-		p.roomAt = time.Time{}
-	}
-}
