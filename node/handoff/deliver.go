@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -115,8 +116,10 @@ func (p *pass) applyResult(ctx context.Context, w *peerWorker, r result) (record
 		p.markDown(w)
 	}
 	forgotten := len(r.has) == 0 || g.record(ctx, func(ctx context.Context) error { return g.Store.Forget(ctx, peer, r.has) })
-	if forgotten { // otherwise a later pass resends the jobs
+	if forgotten {
 		p.release(r.has)
+	} else { // a later pass resends the jobs
+		r.has, r.doubt, r.again = nil, r.doubt+len(r.has), r.again+len(r.has)
 	}
 	kept := len(r.hasNot) == 0 || p.keep(ctx, peer, r.hasNot)
 	handed, left, doubt := len(r.has), len(r.hasNot), r.doubt
@@ -156,17 +159,18 @@ func (p *pass) keep(ctx context.Context, peer string, work []store.Handed) (ok b
 	return ok
 }
 
-// record runs a store write and retries it for up to recordTimeout, even if ctx is canceled. It reports whether the write
-// succeeded.
+// record runs a store write and retries it for up to recordTimeout. A write that is only slow, as with a distant Valkey, may take
+// until recordTimeout after the end of ctx. record reports whether the write succeeded.
 func (g *Giver) record(ctx context.Context, change func(context.Context) error) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	writing, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	for {
-		err := change(ctx)
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(recordTimeout, cancel) })()
+	for began := time.Now(); ; {
+		err := change(writing)
 		if err == nil {
 			return true
 		}
-		if !ctxtime.Sleep(ctx, firstPause) {
+		if !ctxtime.Sleep(writing, firstPause) || time.Since(began) >= recordTimeout {
 			g.Logger.ErrorContext(ctx, "failed to record handoff response", "error", err)
 			return false
 		}

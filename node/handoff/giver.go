@@ -86,8 +86,8 @@ const (
 
 	// firstPause and maxPause bound the backoff between passes.
 	firstPause, maxPause = 100 * time.Millisecond, 2 * time.Second
-	// recordTimeout limits each of the two store writes that record a peer's verdicts. The writes outlive the drain's context, and
-	// both must finish before the stopping node closes its store.
+	// recordTimeout is how long each of the two store writes that record a peer's verdicts may outlive the drain's context.
+	// Both must finish before the stopping node closes its store.
 	recordTimeout = time.Second
 )
 

@@ -48,7 +48,7 @@ func (g *Giver) Move(ctx context.Context, m mover) (r Report, _ error) {
 			g.doubtAt = time.Now()
 		}
 	}()
-	for h, err := range g.dueFirst(ctx) {
+	for h, err := range g.Unfinished(ctx) {
 		if err != nil {
 			return r, err
 		}
@@ -109,7 +109,7 @@ func (p *pass) moveBatch(ctx context.Context, w *peerWorker, m mover) {
 	for kept := len(stay) == 0; !kept; {
 		kept = p.keep(ctx, w.peer.ID, stay) || ctx.Err() != nil
 	}
-	if len(offered) > 0 && !p.deliver(ctx, w, offered, true) {
-		p.add(0, 0, 1, 0) // a verdict that was not recorded leaves offers too
+	if len(offered) > 0 {
+		p.deliver(ctx, w, offered, true)
 	}
 }

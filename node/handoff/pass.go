@@ -73,7 +73,7 @@ func (p *pass) distribute(ctx context.Context) error {
 	if p.alone = !p.giver.Peers.Anybody(); p.alone {
 		return nil
 	}
-	for h, err := range p.giver.dueFirst(ctx) {
+	for h, err := range p.giver.Unfinished(ctx) {
 		if err != nil {
 			return err
 		}
@@ -92,11 +92,28 @@ func (p *pass) distribute(ctx context.Context) error {
 		if w == nil {
 			w = p.startWorker(ctx, peer, nil)
 		}
-		if !p.put(w, h) {
-			p.add(0, 1, 0, 1)
+		if wasSlow := w.slow; !p.put(w, h) {
+			if p.add(0, 1, 0, 1); !wasSlow && p.allSlow(ctx, h.Job) {
+				return nil // the next pass counts the rest
+			}
 		}
 	}
 	return nil
+}
+
+// allSlow reports whether the cluster has no other peers than the slow ones, so that the rest of the scan would move nothing.
+func (p *pass) allSlow(ctx context.Context, j *job.Job) bool {
+	if p.giver.Recipient == nil {
+		return false
+	}
+	var slow []string
+	for _, w := range p.workers {
+		if w.slow {
+			slow = append(slow, w.peer.ID)
+		}
+	}
+	_, other := p.giver.Recipient(ctx, j, slow)
+	return !other
 }
 
 func withheld(h store.Handed) bool { return h.Job.Request.Withheld != nil }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/storetest"
 )
 
@@ -131,21 +130,16 @@ func TestSlowPeerCostsOneMoreScanAndKeepsTheOrder(t *testing.T) {
 	})
 }
 
-func TestJobsForTomorrowLeaveLast(t *testing.T) {
+// Until the node has deleted them, the jobs would show a stale status and block their order keys.
+func TestFailedDeletionOfHandedJobsIsRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
 		a := w.nodes["a"]
-		var j *job.Job
-		for i := range 9 {
-			if j = w.job("u"); i < 8 {
-				j.Request.ExecuteAfter = time.Now().Add(24 * time.Hour).UnixMilli()
-			}
-			_, err := a.Insert(t.Context(), j, store.Default)
-			a.ok(err)
-		}
-		w.links["b"] = first(sound, undialed)
+		a.add("u", 4)
+		a.disk.SetFault(storetest.Failing("Forget", 40, false))
 		a.drain(time.Second)
-		_, arrived := w.nodes["b"].unfinished()[j.ID]
-		w.want(arrived, true)
+		a.resume(time.Minute)
+		w.want(a.offered(), 0)
+		w.want(len(w.nodes["b"].unfinished()), 4)
 	})
 }

@@ -16,7 +16,7 @@ import (
 // Unfinished iterates over the work that can be offered to a peer. It implements store.HandOff.
 func (s *Store) Unfinished(ctx context.Context) iter.Seq2[store.Handed, error] {
 	return func(yield func(store.Handed, error) bool) {
-		for id, err := range s.Left(ctx) {
+		for id, err := range s.waitingDueFirst(ctx) {
 			var h store.Handed
 			if err == nil {
 				h, err = s.readHanded(ctx, id)
@@ -26,6 +26,35 @@ func (s *Store) Unfinished(ctx context.Context) iter.Seq2[store.Handed, error] {
 				continue
 			}
 			if !yield(h, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// dueWithin is about the longest that a handoff takes.
+const dueWithin = 5 * time.Minute
+
+// waitingDueFirst iterates over the tenant queues and the retry schedule, in one snapshot. The work that is due after dueWithin comes
+// last. The schedule has it before the parked jobs, whose order keys may be running.
+func (s *Store) waitingDueFirst(ctx context.Context) iter.Seq2[job.ID, error] {
+	return func(yield func(job.ID, error) bool) {
+		from, to := appendDue(nil, time.Now().Add(dueWithin).UnixMilli(), 0, job.ID{}), appendDue(nil, job.ParkedDueAt, 0, job.ID{})
+		var isLater bool
+		parse := func(key, value []byte) (job.ID, error) {
+			isLater = bytes.Compare(from, key) <= 0 && bytes.Compare(key, to) < 0
+			return s.jobOfKey(key, value)
+		}
+		var later []job.ID
+		for id, err := range scan(ctx, s, parse, []byte{kindQueue}, []byte{kindDue}) {
+			if isLater && err == nil {
+				later = append(later, id)
+			} else if !yield(id, err) {
+				return
+			}
+		}
+		for _, id := range later {
+			if !yield(id, nil) {
 				return
 			}
 		}

@@ -129,18 +129,10 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 }
 
 // Forget implements store.HandOff. It first passes on the copies that the peer has not claimed, so that a peer that is cut off from
-// Valkey does not leave them without one. The deadline of ctx is meant for the disk, so it is postponed by the time that Valkey takes.
+// Valkey does not leave them without one.
 func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) error {
-	deadline, limited := ctx.Deadline()
-	forDisk := time.Until(deadline)
-	ctx = context.WithoutCancel(ctx)
 	if s.r.passOn(ctx, peer, work) != nil {
 		defer s.r.resync.due.Store(true) // the resync deletes the copies that the peer has not claimed by then
-	}
-	if limited {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, forDisk)
-		defer cancel()
 	}
 	return s.Local.Forget(ctx, peer, work)
 }
