@@ -117,11 +117,12 @@ func (h *handler) routeChunk(w http.ResponseWriter, r *http.Request, chunk []*ba
 	if err := h.drainingFault(); err != nil {
 		return h.fail(w, r, err)
 	}
+	ctx := context.WithoutCancel(r.Context()) // a hang-up would leave gaps, which the client's retry would fill out of order
 	var running sync.WaitGroup
 	for i, j := range chunk {
 		if ticket := tickets[i]; ticket != nil {
 			running.Go(func() {
-				h.acceptBatchJob(ticket.Context(r.Context()), j)
+				h.acceptBatchJob(ticket.Context(ctx), j)
 				ticket.End(j.result.temporary())
 			})
 		}
