@@ -54,6 +54,9 @@ func (c *drainRegionCommand) await(p *process, node *client.Client, move client.
 			progressAt = time.Now()
 		}
 		if move.Left != shown && move.Left > 0 {
+			if len(move.Obstacles) > 0 { // some of the work will not move at any rate
+				rate = drainRate{}
+			}
 			fmt.Fprintf(p.stderr, "jobs, webhooks and transcripts left in %s: %d%s\n", c.Region, move.Left, rate.timeLeft(move.Left, time.Now()))
 		}
 		shown = move.Left
