@@ -72,8 +72,9 @@ func (p *plan) waitsLong(h store.Handed) bool {
 		p.long[b] = long
 	}
 	due := time.UnixMilli(h.DueAt())
-	if h.State.Parked() { // no forecast counts it, so it is expected to wait as long again
-		due = time.UnixMilli(max(h.Job.Request.ExecuteAfter, 2*time.Now().UnixMilli()-h.Job.CreatedAt))
+	if h.State.Parked() { // no forecast counts it, so it is expected to wait twice as long again
+		now := time.Now().UnixMilli()
+		due = time.UnixMilli(max(h.Job.Request.ExecuteAfter, now+2*(now-h.Job.CreatedAt)))
 	}
 	return long || time.Until(due) >= longWait
 }
@@ -122,7 +123,7 @@ func (p *plan) ask(ctx context.Context, about ownerTarget) *terms {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	body, _ := json.Marshal(question{about.target, about.route, p.overrideOf(about.target)}) // a stored rate is finite
+	body, _ := json.Marshal(question{about.target, about.route, p.Guards, p.overrideOf(about.target)}) // a stored rate is finite
 	if reply, err := p.Cluster.Post(ctx, about.owner, Path, body); err == nil {
 		_ = json.Unmarshal(reply, t) // the work then stays
 	}

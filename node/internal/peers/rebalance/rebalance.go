@@ -34,6 +34,8 @@ type Config struct {
 	Jobs, Webhooks *queue.Queue
 	// Enabled reports whether the node gives and takes work at present.
 	Enabled func() bool
+	// Guards describes the settings that restrict where the node sends requests.
+	Guards string
 	// Override returns an operator's pause and limits for a host at this node.
 	Override func(host string) store.Override
 	// Room returns how many more jobs the backlog of a target may have.

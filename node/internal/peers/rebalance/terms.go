@@ -16,7 +16,8 @@ const Path = "/internal/cluster/rebalance"
 type question struct {
 	Target string `json:"target"`
 	Route  string `json:"route,omitempty"`
-	// Override is that of the sender. Work must neither escape a pause or a limit, nor meet a new one.
+	// Guards and Override are those of the sender. Work must neither escape a rule, nor meet a new one.
+	Guards   string         `json:"guards"`
 	Override store.Override `json:"override"`
 }
 
@@ -35,7 +36,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stable := s.members.unchangedFor(stableFor / 2) // two nodes do not notice a change at the same moment
-	alike := q.Override == s.overrideOf(q.Target) && (q.Route == "" || s.HasRoute(q.Route))
+	alike := q.Guards == s.Guards && q.Override == s.overrideOf(q.Target) && (q.Route == "" || s.HasRoute(q.Route))
 	takes := stable && alike && s.Enabled() && s.Mover.Monitor.Connects(r.Context(), q.Target)
 	httpjson.Write(w, http.StatusOK, terms{Takes: takes, Room: s.Room(q.Target)})
 }

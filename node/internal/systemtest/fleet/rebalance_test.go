@@ -57,7 +57,7 @@ func (d displaced) wantAllAt(n *nodetest.Node, after time.Duration) {
 
 func TestBacklogReturnsToItsOwnerInOrder(t *testing.T) {
 	runDisplaced(t, func(t *testing.T, d displaced) {
-		last := d.submit(120, func(s *client.Submission) { s.Body = make([]byte, 100_000) }) // many batches
+		last := d.submit(120, func(s *client.Submission) { s.Body = slices.Repeat([]byte("x"), 100_000) }) // many batches
 		d.restartOwner()
 		stream := d.Open(last)
 		d.Net.SetPath(d.holder.Machine, d.owner.Machine, nodetest.Path{Latency: 100 * time.Millisecond})
@@ -108,6 +108,11 @@ func TestWhichWorkReturnsToItsOwner(t *testing.T) {
 			d.owner.Configure(func(c *node.Config) { c.Pacing.MaxPendingPerUpstream = 50 })
 			d.submit(120)
 		}},
+		"other domains": {whileAway: func(d displaced) {
+			d.owner.Configure(func(c *node.Config) { c.AllowedURLDomains = []string{"allowed.test"} })
+			d.submit(3, tomorrow)
+		}},
+		"long order key": {returns: true, before: func(d displaced) { d.submit(150, func(s *client.Submission) { s.OrderKey = "k" }) }},
 		"control plane": {whileAway: func(d displaced) {
 			d.owner.Configure(func(c *node.Config) { c.Registry.URL, c.Registry.ReservedFor = d.Receiver.URL("/"), "ada" })
 			d.submit(3, tomorrow)
@@ -176,5 +181,21 @@ func TestListMissesNoJobThatReturns(t *testing.T) {
 		if workAt(holder) != 0 {
 			t.Error("the job has not returned")
 		}
+	})
+}
+
+func TestHandoffSendsAnOrderKeysJobsBeforeTomorrows(t *testing.T) {
+	runDisplaced(t, func(t *testing.T, d displaced) {
+		d.submit(10, fixture.DelayedBy(24*time.Hour), func(s *client.Submission) { s.Body = slices.Repeat([]byte("x"), 600_000) }) // a batch each
+		d.submit(3, fixture.DelayedBy(time.Second), func(s *client.Submission) { s.OrderKey = "k" })
+		d.Net.SetPath(d.holder.Machine, d.owner.Machine, nodetest.Path{Latency: 100 * time.Millisecond})
+		d.owner.Leave()
+		for workAt(d.holder) == 0 {
+			time.Sleep(20 * time.Millisecond)
+		}
+		if first := workAt(d.holder) + float64(d.Calls()); first < 4 {
+			t.Errorf("the first batch had %v jobs, want the three that are due and one more", first)
+		}
+		d.owner.Left(time.Now())
 	})
 }

@@ -10,7 +10,7 @@ func (c *checker) checkDeparture() {
 	}
 	for _, ack := range ofKind(c.history, submit, ordered) {
 		ends := ofKind(c.byKey[ack.key], run, webhook)
-		if ack.ok() && ack.key.workload() != pausedJobs && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
+		if ack.ok() && !oneOf(ack.key.workload(), pausedJobs, backlogJobs) && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
 			c.add(aboutJobs, "late-failover", false, ack, ends)
 		}
 	}
