@@ -111,7 +111,7 @@ func (r *backlogRun) rollUnderOrderKeys(ctx context.Context) error {
 		if err := inOrder(prepare, after(2*rateWindow))(ctx); err != nil {
 			return err
 		}
-		count, err := r.valkeyGrowth(ctx, "total_commands_processed", after(rateWindow))
+		count, err := r.commandsAtRest(ctx)
 		if err != nil {
 			return err
 		}
@@ -124,6 +124,19 @@ func (r *backlogRun) rollUnderOrderKeys(ctx context.Context) error {
 	r.report(commands[1] <= 2*commands[0], "%d Valkey commands a second before the restarts, and %d after", commands[0], commands[1])
 	r.report(took[1] <= 2*took[0]+2*time.Second, "another user's 100 ordered jobs took %v before, and %v after", took[0], took[1])
 	return nil
+}
+
+// commandsAtRest counts Valkey's commands in the first rateWindow in which no job returns to its owner.
+func (r *backlogRun) commandsAtRest(ctx context.Context) (count int, err error) {
+	err = await(ctx, r.moveLimit(), func(ctx context.Context) (err error) {
+		before := unfinishedJobs(ctx, r.home[:1])
+		count, err = r.valkeyGrowth(ctx, "total_commands_processed", after(rateWindow))
+		if err == nil && unfinishedJobs(ctx, r.home[:1]) != before {
+			return errors.New("jobs are still moving")
+		}
+		return err
+	})
+	return count, err
 }
 
 func (r *backlogRun) killHome() {
