@@ -17,6 +17,7 @@ func (p *Plain) judge(c *Call, o Outcome, now time.Time) {
 		c.kind.servedAt = now
 		p.failures.served(c, now)
 		p.ceiling.sawRoom(fromFailures, c.total, c.sent, now)
+		p.prove(c, now)
 		p.judgeDuration(c, now)
 	case c.late: // its client has left, but it has waited at least that long
 		p.endedLate(c, now)
@@ -25,7 +26,7 @@ func (p *Plain) judge(c *Call, o Outcome, now time.Time) {
 
 // lateAfter returns the duration beyond which a call is late. A node that lacks CPU time makes every call look slower.
 func (p *Plain) lateAfter(k *kindState) time.Duration {
-	return k.longest + k.longest/4 + leastDelay + p.pings.slack
+	return k.longest + k.longest/4 + leastDelay + p.pings.slack + p.tolerance
 }
 
 func (p *Plain) isLate(c *Call, now time.Time) bool {

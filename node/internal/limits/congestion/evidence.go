@@ -25,9 +25,11 @@ type evidence struct {
 // findings are the results of the latest review.
 type findings struct {
 	reviewedAt  time.Time
-	suspect     bool // pings or some kind were late
-	callsLate   bool // so was a kind without a limit of its own, which keeps the limit from rising
-	queueStands bool // some kind has been late for minLateTime
+	suspect     bool          // pings or some kind were late
+	callsLate   bool          // so was a kind without a limit of its own, which keeps the limit from rising
+	queueStands bool          // some kind has been late for minLateTime
+	lingering   int           // the ordinary calls that may yet turn out to be long polls
+	tolerance   time.Duration // the wait in the backend that makes nothing late; see distrust
 }
 
 // review applies what the passing of time shows.
@@ -36,6 +38,9 @@ func (p *Plain) review(now time.Time) {
 		return
 	}
 	p.findings = findings{reviewedAt: now, suspect: p.pings.lateInARow > 0}
+	if now.Before(p.distrust.until) && !p.pings.busyFor(overloadTime) {
+		p.tolerance = distrustedWait
+	}
 	if p.limit.unused(now) {
 		p.limit = plainLimit{value: Initial + 2*p.calls[ordinary], changedAt: now, neededAt: now}
 	}
@@ -84,6 +89,9 @@ func (p *Plain) reviewKind(k *kindState, now time.Time) {
 	if k.lateness.suspect(now) {
 		p.queueStands = p.queueStands || k.lateness.stands(p.lateAfter(k), now)
 		p.suspect, p.callsLate = true, p.callsLate || k.limit.state == open
+	}
+	if k.usual == 0 || k.usual > pollTime/2 {
+		p.lingering += k.calls[ordinary]
 	}
 }
 

@@ -19,7 +19,7 @@ const (
 	// fewCalls is a company that a lower limit can hardly reduce.
 	fewCalls = 4
 	// Calls that queue are faster with farLess times less company, or with clearlyLess of their own kind.
-	farLess, clearlyLess = 4.0, 2.5
+	farLess, clearlyLess = 4.0, 2.0
 	// restAfterQueue is how long a limit does not rise after late calls have lowered it.
 	restAfterQueue = time.Second
 )
@@ -29,7 +29,7 @@ type lateness struct {
 	seesQueue   bool        // it has been late enough to lower a limit
 	promptAt    time.Time   // when the latest call was sent that was on time
 	promptShare float64     // the share of the latest calls that were on time
-	promptKin   int         // that call's kin
+	promptKin   int         // the kin of the call at promptAt
 	late        []time.Time // when the first late calls since then were sent
 	lateAt      time.Time   // when the latest was found
 	fits        [4]int      // how many calls fit, according to the latest late ones that have ended

@@ -81,6 +81,11 @@ func (l *plainLimit) raise(now time.Time) {
 	}
 }
 
+// restore undoes a decrease.
+func (l *plainLimit) restore(to int, now time.Time) {
+	l.value, l.step, l.restUntil, l.byCalls = max(to, l.value), to/2, now, 0
+}
+
 // sawRoom applies a call that had the given company, and was on time. A lowered limit rises after a whole round of those.
 func (l *plainLimit) sawRoom(by source, company int, sent, now time.Time) {
 	switch {

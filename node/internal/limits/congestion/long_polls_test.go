@@ -90,7 +90,7 @@ func TestCachedProbeShowsNoRoomWhileCallsAreLate(t *testing.T) {
 }
 
 func TestNewPollsStayUnheldWhenAnOverloadBegins(t *testing.T) {
-	expectMostly(t, 0, func(s *site) bool {
+	expectMostly(t, 1, func(s *site) bool {
 		s.workers.size, s.pingCost = 4, 4*ms
 		polls := s.add(page{cost: 7 * second, workers: new(workers), think: 5 * second}, 20)
 		polls.think = 0

@@ -48,6 +48,7 @@ type snapshot struct {
 	shortWork       time.Duration
 	shortSize       time.Duration // the mean of the short calls in flight
 	lowered         bool
+	distrusted      bool
 	byPings         bool // pings have lowered the limit
 }
 
@@ -91,6 +92,9 @@ func (g *pings) untried() bool { return g.answered == 0 && !g.failing }
 func (g *pings) showsNoLoad() bool {
 	return g.lateInARow == 0 && (!g.usable() || g.unexplained&0b1111 == 0)
 }
+
+// busyFor reports whether no ping has found the backend idle for the given time. A backend with room has queues too, but they drain.
+func (g *pings) busyFor(d time.Duration) bool { return g.usable() && g.sent.at.Sub(g.idleAt) >= d }
 
 // awaitsFirst reports whether calls wait for the very first ping, which must not queue behind a burst of them.
 func (g *pings) awaitsFirst(now time.Time) bool { return g.untried() && now.Sub(g.firstAt) < slowPing }
@@ -188,7 +192,7 @@ func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 		g.lateInARow = 0
 	case delay <= leastDelay, delay+g.noise <= g.smallDelay() && !now.byPings:
 		g.lateInARow, g.relief, e.verdict = 0, relief{}, hasRoom
-		e.idle = g.delayed&0b11 == 0
+		e.idle = g.delayed&0b11 == 0 || now.distrusted && delay <= jitter
 	case g.slowByItself(took, now):
 		g.best, g.lateInARow, g.relief, g.seesQueue, e.verdict = took, 0, relief{}, false, refuted
 	default:
@@ -212,10 +216,10 @@ func (g *pings) slowByItself(took time.Duration, now snapshot) bool {
 
 // queue returns the evidence of a late ping.
 func (g *pings) queue(took time.Duration, unexplained bool, now snapshot) evidence {
-	// One late ping may have met a pause of the backend. A backend with room has queues too, but they drain.
-	mayPass := g.lateInARow == 1 || !unexplained && g.sent.at.Sub(g.idleAt) < standingTime
+	// One late ping may have met a pause of the backend.
+	mayPass := g.lateInARow == 1 || !unexplained && !g.busyFor(standingTime)
 	ends := now.ends - g.sent.ends
-	if g.sent.company <= 1 || g.behindShort || ends == 0 && !unexplained || mayPass && !now.lowered {
+	if g.sent.company <= 1 || g.behindShort || ends == 0 && !unexplained || mayPass && !now.lowered || now.distrusted {
 		return evidence{}
 	}
 	if g.seesQueue = true; ends == 0 { // it has shared a processor with the calls, or they are long

@@ -33,6 +33,7 @@ type kindState struct {
 
 	lateness lateness
 	polls    kindPolls
+	proof    proof
 }
 
 func (k *kindState) kin() int { return k.calls[ordinary] + k.calls[polling] }
@@ -58,10 +59,12 @@ type Plain struct {
 	pings    pings
 	failures failures
 	polls    polls
+	proof    proof
 
 	findings
-	heldAt time.Time // when evidence last lowered a limit or delayed a call
-	usedAt time.Time
+	distrust distrust
+	heldAt   time.Time // when evidence last lowered a limit or delayed a call
+	usedAt   time.Time
 }
 
 func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
@@ -247,5 +250,6 @@ func (p *Plain) snapshot(now time.Time) snapshot {
 	return snapshot{
 		at: now, company: p.calls[ordinary], total: p.total(), ends: p.ends, shortEnds: p.shortEnds, shortWork: p.shortWork,
 		shortSize: p.shortSize(), capacity: capacity, lowered: p.limit.state != open, byPings: p.limit.by == fromPings,
+		distrusted: p.tolerance > 0,
 	}
 }

@@ -23,7 +23,7 @@ func TestKindGetsItsLimitBackAfterAStall(t *testing.T) {
 	p.cost = 4 * second
 	s.run(8 * second)
 	p.cost = second
-	s.run(12 * second)
+	s.run(6 * second)
 	s.expectUnheld(t, p, 10*second)
 }
 
@@ -128,7 +128,7 @@ func TestFewCallsThatOnlyWaitAreMostlyUnheldBesideShortRenders(t *testing.T) {
 }
 
 func TestCallsThatOnlyWaitAreServedBesideLongRenders(t *testing.T) {
-	expectMostly(t, 12, func(s *site) bool {
+	expectMostly(t, 4, func(s *site) bool {
 		s.workers.size = 1
 		calls := s.arrive(s.add(page{cost: second, workers: new(workers), async: true}, 0), 15)
 		s.run(8 * second)
@@ -139,5 +139,16 @@ func TestCallsThatOnlyWaitAreServedBesideLongRenders(t *testing.T) {
 		}
 		s.run(37 * second)
 		return calls.held > 2*second
+	})
+}
+
+// The renders take half as long as the calls, so they are not short.
+func TestHalfIdleEventLoopKeepsItsThroughput(t *testing.T) {
+	expectMostly(t, 0, func(s *site) bool {
+		s.workers.size = 1
+		calls := s.arrive(s.add(page{cost: 300 * ms, workers: new(workers), async: true}, 0), 20)
+		s.arrive(s.add(page{cost: 150 * ms}, 0), 4)
+		s.run(minute)
+		return calls.held > 8*second
 	})
 }

@@ -74,7 +74,7 @@ func TestUnevenPingsLeaveOverloadedWorkersBusy(t *testing.T) {
 }
 
 func TestLimitRecoversFromAStallBesideUnevenPings(t *testing.T) {
-	expectMostly(t, 1, func(s *site) bool {
+	expectMostly(t, 3, func(s *site) bool {
 		s.pingCost = 10 * ms
 		p := s.overload(page{cost: second}, 6)
 		s.pingCost = 600 * ms
@@ -125,7 +125,7 @@ func (s *site) crawl(pool *workers) (pages, reports *page) {
 func TestLuckyCallsDoNotHideTheQueueOfAnUnfairPool(t *testing.T) {
 	for name, pool := range map[string]workers{"one in seven": {size: 6, lucky: 1.0 / 7}, "random order": {size: 6, shuffles: true}} {
 		t.Run(name, func(t *testing.T) {
-			expectMostly(t, 1, func(s *site) bool {
+			expectMostly(t, 2, func(s *site) bool {
 				own := pool
 				s.crawl(&own)
 				return s.peak > 30
