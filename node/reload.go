@@ -152,6 +152,7 @@ func (n *Node) reloadTokens() ([]settings.Warning, error) {
 }
 
 func (n *Node) reloadTargets(o reloadOptions) ([]settings.Warning, error) {
+	n.reloads.pending.Store(nil)
 	fresh := n.cfg // a copy, because other goroutines read n.cfg
 	var r settings.Report
 	service, routes := n.targets.Load(), n.via.Load()
@@ -187,7 +188,7 @@ func (n *Node) applyPendingFiles(ctx context.Context) error {
 			continue
 		}
 		n.reloads.mu.Lock()
-		if ctx.Err() == nil && n.reloads.pending.CompareAndSwap(fresh, nil) {
+		if ctx.Err() == nil && n.reloads.pending.CompareAndSwap(fresh, nil) && n.isOnDisk(fresh) {
 			_, err := n.applyFile(fresh, settings.Report{})
 			if n.reloads.record(sourceConfig, err); err != nil {
 				n.deps.Logger.Error("reload failed; keeping the previous YAML file", "error", err)
@@ -198,6 +199,17 @@ func (n *Node) applyPendingFiles(ctx context.Context) error {
 		n.reloads.mu.Unlock()
 	}
 	return nil
+}
+
+// isOnDisk reports whether the YAML file of a pending configuration is unchanged. Otherwise the operator may have withdrawn a mistake.
+func (n *Node) isOnDisk(pending *Config) bool {
+	current := n.cfg
+	current.readFile(new(settings.Report))
+	unchanged := current.fileSum() == pending.fileSum()
+	if !unchanged {
+		n.deps.Logger.Warn("the file has changed since the signal; reload again to apply it", "file", n.cfg.ConfigPath)
+	}
+	return unchanged
 }
 
 // applyFile puts the YAML file of fresh into effect, and returns the warnings of r with its own. The caller holds reloads.mu.
@@ -214,7 +226,6 @@ func (n *Node) applyFile(fresh *Config, r settings.Report) ([]settings.Warning, 
 	routes.SetRoutes(table)
 	n.reloads.fileSum = fresh.fileSum()
 	n.reloads.applied.Store(fresh)
-	n.reloads.pending.Store(nil)
 	n.updateDigest()
 	fresh.file().LogRoutes(n.deps.Logger)
 	return r.Warnings, nil

@@ -92,7 +92,7 @@ func TestWrongFileKeepsEveryRegionOpenAndRevokesTokens(t *testing.T) {
 }
 
 func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
-	for event, want := range map[string]string{"the new one starts": "new", "the old one stops": "new", "a rollback": "old"} {
+	for event, want := range map[string]string{"the new one starts": "new", "the old one stops": "new", "a rollback": "old", "an edit": "old"} {
 		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 			old, next := f.Target("old.test"), f.Target("new.test")
 			next.Stop()
@@ -102,7 +102,6 @@ func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
 			if n.ReloadFile() == nil {
 				t.Fatal("the check passed")
 			}
-			write(t, file, siteFile(`url: "http://old.test"`)) // counts only after another reload
 			time.Sleep(time.Minute)
 			if _, routes := send(f.Transport("client.test"), "GET", n.URL()+"/routes", nil); !strings.Contains(routes, "old.test") {
 				t.Fatalf("while the check fails, the routes are %s", routes)
@@ -112,7 +111,12 @@ func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
 				next.Start()
 			case "the old one stops":
 				old.Stop()
+			case "an edit":
+				n.KeepsWork = true // it stops with the gauge at 1
+				write(t, file, siteFile(`url: "http://old.test"`))
+				old.Stop()
 			case "a rollback":
+				write(t, file, siteFile(`url: "http://old.test"`))
 				if err := n.ReloadFile(); err != nil {
 					t.Fatal(err)
 				}
@@ -123,8 +127,8 @@ func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
 			if _, routes := send(transport, "GET", n.URL()+"/routes", nil); !strings.Contains(routes, want+".test") {
 				t.Errorf("after %s, the routes are %s", event, routes)
 			}
-			if _, metrics := send(transport, "GET", n.URL()+"/metrics", nil); strings.Contains(metrics, `failed{source="config"} 1`) {
-				t.Errorf("after %s, aquifer_reload_failed is still 1", event)
+			if _, metrics := send(transport, "GET", n.URL()+"/metrics", nil); strings.Contains(metrics, `failed{source="config"} 1`) != (event == "an edit") {
+				t.Errorf("after %s, aquifer_reload_failed is wrong", event)
 			}
 		})
 	}
