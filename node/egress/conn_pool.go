@@ -114,7 +114,7 @@ func (p *connPool) take(to endpoint, repeatable bool) (pc *persistConn) {
 	switch h := p.hosts[to]; {
 	case h == nil || len(h.idle) == 0:
 	case !repeatable && !to.secure && !h.keepAlive.proven && !p.skipTrials:
-		if !h.keepAlive.onTrial {
+		if !h.keepAlive.onTrial && time.Since(h.keepAlive.misledAt) > keepAliveMemory {
 			p.startTrial(&h.keepAlive, p.popIdle(h))
 		}
 		toClose = p.popAllIdle(h)
@@ -163,7 +163,9 @@ func (p *connPool) addIdle(pc *persistConn) (surplus *persistConn) {
 		return pc
 	}
 	h := p.hostEntry(pc.to)
-	h.keepAlive.proven = h.keepAlive.proven || pc.reused
+	if pc.reused {
+		h.keepAlive.proven, h.keepAlive.reused = true, true
+	}
 	if len(h.waiters) > 0 {
 		h.waiters[0] <- grant{conn: pc, idle: true}
 		h.waiters = slices.Delete(h.waiters, 0, 1)
@@ -239,7 +241,11 @@ func (p *connPool) closeIdle(to endpoint) {
 	var toClose []*persistConn
 	p.mu.Lock()
 	if h := p.hosts[to]; h != nil {
-		h.keepAlive = keepAlive{closedAt: time.Now()}
+		k := &h.keepAlive
+		if k.proven && !k.reused {
+			k.misledAt = time.Now()
+		}
+		*k = keepAlive{closedAt: time.Now(), misledAt: k.misledAt}
 		toClose = p.popAllIdle(h)
 	}
 	p.mu.Unlock()

@@ -17,7 +17,9 @@ type keepAlive struct {
 	longest  time.Duration // the longest idle time after which a connection was still open
 	closedAt time.Time     // when the host was last seen to close one
 	proven   bool          // the host has responded twice on one connection, or has passed a trial
+	reused   bool          // it has responded twice
 	onTrial  bool
+	misledAt time.Time // when a request last failed after a trial alone; uWSGI passes one if its clean-up is slow
 }
 
 // observe records whether a connection was open after an idle time.

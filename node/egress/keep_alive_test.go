@@ -103,3 +103,30 @@ func TestPostsAloneSoonReuseConnections(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowCleanUpMisleadsOnlyOneTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := client(t, Config{Dial: func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			go func() {
+				defer far.Close()
+				_, _ = http.ReadRequest(bufio.NewReader(far))
+				_, _ = io.WriteString(far, okResponse)
+				_ = far.SetReadDeadline(time.Now().Add(2 * keepAliveTrial))
+				_, _ = io.Copy(io.Discard, far)
+			}()
+			return near, nil
+		}})
+		c.pool.skipTrials = false
+		failed := 0
+		for range 100 {
+			if _, _, err := fetch(t.Context(), c, request("POST", "http://target.test", "")); err != nil {
+				failed++
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+		if failed > 1 {
+			t.Errorf("%d POSTs failed", failed)
+		}
+	})
+}
