@@ -82,7 +82,7 @@ func atPort(q *job.Request) bool {
 
 func isBrowser(q *job.Request) bool {
 	agent, _ := q.Header("User-Agent")
-	return strings.HasPrefix(agent, "Mozilla/")
+	return strings.HasPrefix(agent, "Mozilla/") && !strings.Contains(agent, "PowerShell/")
 }
 
 // isNavigation reports whether a browser has sent a request to load a page or to submit a form. That includes the files without which

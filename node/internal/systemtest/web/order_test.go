@@ -70,7 +70,8 @@ func TestWritesOfAnAPIKeyKeepTheirOrderOnlyWithinACollection(t *testing.T) {
 	for _, c := range []struct {
 		agent, path string
 		passes      bool
-	}{{"curl/8", "/v1/notes", true}, {"curl/8", "/v1/exports/7/cancel", false}, {"Mozilla/5.0", "/v1/notes", false}} {
+	}{{"curl/8", "/v1/notes", true}, {"curl/8", "/v1/exports/7/cancel", false}, {"Mozilla/5.0", "/v1/notes", false},
+		{"Mozilla/5.0 (Linux) PowerShell/7.4.1", "/v1/notes", true}} {
 		playOrdered(t, "max_concurrent: 1", func(t *testing.T, s *fixture.Stage, paths func() []string) {
 			var writes sync.WaitGroup
 			for _, path := range append(slices.Repeat([]string{"/v1/exports"}, 30), c.path) {
