@@ -112,7 +112,7 @@ func TestSIGHUPAppliesAFileOnceItsCheckPasses(t *testing.T) {
 			case "the old one stops":
 				old.Stop()
 			case "an edit":
-				n.KeepsWork = true // it stops with the gauge at 1
+				defer func() { _ = n.ReloadFile() }() // a node must stop with its gauges at 0
 				write(t, file, siteFile(`url: "http://old.test"`))
 				old.Stop()
 			case "a rollback":
