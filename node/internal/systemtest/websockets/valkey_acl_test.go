@@ -18,7 +18,8 @@ func TestDocumentedACLServesEveryFeature(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := fixture.NewWSValkey(t)
-	v.Valkey.Do(strings.Fields(regexp.MustCompile("ACL SETUSER .*").FindString(string(page)))...)
+	rules := regexp.MustCompile("~aquifer:[^`]*").FindString(string(page))
+	v.Valkey.Do(strings.Fields("ACL SETUSER aquifer on >PASSWORD " + rules)...)
 	url := "AQUIFER_VALKEY_URL=redis://aquifer:PASSWORD@" + v.Valkey.Addr
 	a, stop := v.Node(url, "AQUIFER_REPLICATION=valkey", "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_RESULT_ENABLED=true",
 		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_PROVIDER=valkey", "AQUIFER_CLUSTER_SELF_ADDR=http://127.0.0.1:1",
