@@ -51,7 +51,7 @@ type member struct {
 	calls   int64 // the calls of routes that got a status below 400
 
 	outlier     outlier.Backend
-	hangs       bool // its latest outlier sample had no response within bearableTime
+	tooSlow     bool // its latest outlier sample had no response within bearableTime
 	stalls      stall.Server
 	refusals    refusals.Backend
 	subjects    refusals.Subjects

@@ -96,7 +96,7 @@ func (l *lease) recordSample(out *dispatch.Outcome, now time.Time) {
 	if x := l.crossing; x != nil && x.node != nil {
 		m.outlier.RoundTrip = x.node.RoundTrip
 	}
-	m.hangs = l.answeredAt.IsZero() || took > bearableTime
+	m.tooSlow = l.answeredAt.IsZero() || took > bearableTime
 	before := m.outlier.State(now)
 	sample := outlier.Sample{
 		User: xxhash.Sum64String(call.User), Kind: call.Kind.ID, Parent: call.Kind.ParentID(), Page: call.Subject, Took: took, Ended: now,
@@ -155,13 +155,13 @@ func (p *pool) steer(want worker.Choice, candidates []*member, now time.Time) (p
 // bearableTime is the longest response with which a slow member keeps a share.
 const bearableTime = 2 * time.Second
 
-// preferredBesideSlow returns the members that relieve a slow one. Among equals, however, a slow member that still responds keeps half
+// preferredBesideSlow returns the members that relieve a slow one. Among equals, however, a member that is bearably slow keeps half
 // of its even share, because the quick one may be broken, and serve a welcome page for every URL.
 func (p *pool) preferredBesideSlow(candidates []*member, now time.Time) []*member {
 	relieves := func(m *member) bool { return m.mayRelieve(now) }
 	equals := cheapest(filter(candidates, func(m *member) bool { return isLocal(m) && m.up(now) }))
 	if p.picks%2 == 0 && slices.ContainsFunc(equals, relieves) {
-		if m := equals[p.picks/2%len(equals)]; m.outlier.State(now) == outlier.Slow && !m.hangs {
+		if m := equals[p.picks/2%len(equals)]; m.outlier.State(now) == outlier.Slow && !m.tooSlow {
 			return []*member{m}
 		}
 	}
