@@ -63,7 +63,7 @@ func (n *Node) addWebSockets(p *parts) error {
 		HoldEntries: max(c.StreamMaxEvents/2, 1), // leaves room for commands, and for messages that a dead socket has swallowed
 		Logger:      n.deps.Logger, Registerer: n.deps.Registry,
 	}
-	cfg.MaxHeld = n.cfg.maxHeld(cfg.MaxClients)
+	cfg.MaxHeld, cfg.MaxAnswerWait = n.cfg.maxHeld(cfg.MaxClients), seconds(c.DrainAnswerSeconds)
 	moves, routing := n.newSessionService(p, transcripts.disk)
 	cfg.Cluster = routing
 	if n.MemoryLimit() > 0 {

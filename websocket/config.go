@@ -76,6 +76,8 @@ type Config struct {
 	// AnswerDeadline lets Shutdown record the answers of raw backends beyond its grace. It returns the time by which all sessions
 	// must have ended, and whether another server is known to take the clients. Shutdown calls it repeatedly. It may be nil.
 	AnswerDeadline func() (deadline time.Time, hasPeer bool)
+	// MaxAnswerWait, unless it is 0, ends that recording earlier. A feed looks like an endless answer.
+	MaxAnswerWait time.Duration
 
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger

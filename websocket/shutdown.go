@@ -1,7 +1,9 @@
 package websocket
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -12,6 +14,9 @@ import (
 
 // answerPollInterval is how often a drain checks whether an answer has ended.
 const answerPollInterval = 250 * time.Millisecond
+
+// longAnswerWait is when a drain logs why it still waits.
+const longAnswerWait = time.Minute
 
 // phase is how far the shutdown has come.
 type phase int
@@ -65,6 +70,7 @@ func (s *Server) endSessions(ctx context.Context, plan drainPlan) (wait func()) 
 	// Only a client that returns through another server reveals that server. It gets the second half of the grace for that, so
 	// that a lone server stops no later.
 	seeksPeer := s.cfg.SharedStore && !hasPeer && time.Until(deadline) > plan.grace+plan.closeTimeout
+	answers, stopWaiting := context.WithTimeout(ctx, cmp.Or(s.cfg.MaxAnswerWait, math.MaxInt64))
 	var group sync.WaitGroup
 	for _, r := range s.relays() {
 		sess, isSession := r.(*session.Session)
@@ -76,7 +82,7 @@ func (s *Server) endSessions(ctx context.Context, plan drainPlan) (wait func()) 
 		group.Go(func() {
 			ctxtime.Sleep(ctx, grace)
 			if isSession && sess.AwaitsAnswer() {
-				plan.awaitAnswer(ctx, sess, plan.grace-grace)
+				plan.awaitAnswer(answers, sess, plan.grace-grace)
 				if ctx.Err() != nil {
 					sess.DismissClient()
 					return
@@ -86,7 +92,15 @@ func (s *Server) endSessions(ctx context.Context, plan drainPlan) (wait func()) 
 			time.AfterFunc(plan.closeTimeout, r.Abort)
 		})
 	}
-	return group.Wait
+	warning := time.AfterFunc(max(longAnswerWait, plan.grace+plan.closeTimeout), func() {
+		s.cfg.Logger.Warn("still waiting for websocket backends to finish their answers; " +
+			"if they send feeds, shorten the wait with AQUIFER_WS_DRAIN_ANSWER_SECONDS")
+	})
+	return func() {
+		group.Wait()
+		warning.Stop()
+		stopWaiting()
+	}
 }
 
 // awaitAnswer lets a session record the rest of an answer, if its client can follow through another server.

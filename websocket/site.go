@@ -26,7 +26,7 @@ const noPings = 10 * 365 * 24 * time.Hour
 // siteRequest is what a handshake at a route's port adds to a request. See package sitesession.
 type siteRequest struct {
 	*sitesession.Site
-	named, oneConnection, commands bool
+	named, oneConnection, commands, confirms bool
 	// shutOut means that the backend has closed the login check. The socket gets that connection's messages, and no history.
 	shutOut bool
 }
@@ -60,6 +60,9 @@ func parseSiteParams(params url.Values, site *sitesession.Site) (_ *siteRequest,
 	if _, err = parseSwitch(params, sitesession.ParamNamed); err != nil {
 		return nil, err
 	}
+	if q.confirms, err = parseSwitch(params, "confirm"); err != nil {
+		return nil, err
+	}
 	q.commands, err = parseSwitch(params, "commands")
 	return q, err
 }
@@ -77,6 +80,7 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 	t.Site = session.Site{
 		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts,
 		Named: q.site.named, OneConnection: q.site.oneConnection, Commands: q.site.commands,
+		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target,
 	}
 	return t
 }

@@ -3,7 +3,10 @@ package client_test
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/websocket/js"
 )
 
 // TestJavaScriptClient runs the unit tests of this package's twin in ../js.
@@ -11,13 +14,19 @@ func TestJavaScriptClient(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil && testing.Short() {
 		t.Skip("needs Node.js, which make deps installs")
 	}
-	const session, socket = "../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs"
-	for _, name := range []string{session, socket, "../js/aquifer.mjs"} {
+	tests := []string{"../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs", "../js/heartbeats.test.mjs", "../js/replay.test.mjs"}
+	for _, name := range append([]string{"../js/fake-site.mjs"}, tests...) {
 		if _, err := os.Stat(name); err != nil { // also ties the cached result to the file
 			t.Fatal(err)
 		}
 	}
-	if out, err := exec.CommandContext(t.Context(), "node", "--test", session, socket).CombinedOutput(); err != nil {
+	script := filepath.Join(t.TempDir(), "replay.js")
+	if err := os.WriteFile(script, []byte(js.Script()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node := exec.CommandContext(t.Context(), "node", append([]string{"--test"}, tests...)...)
+	node.Env = append(os.Environ(), "REPLAY_SCRIPT="+script)
+	if out, err := node.CombinedOutput(); err != nil {
 		t.Errorf("node (make deps installs it): %v\n%s", err, out)
 	}
 }

@@ -20,7 +20,7 @@ const HIDDEN_RETRY_AFTER_MS = 1000;
 const MAX_UNAVAILABLE_DOUBLINGS = 4;
 
 // The node sends a heartbeat every 5 s. These are the limits on its silence.
-const SILENCE_MS = { listening: 20_000, unconfirmed: 10_000, afterWake: 7000 };
+const SILENCE_MS = { listening: 20_000, unconfirmed: 10_000, afterWake: 7000, afterUpgrade: 3000, away: 6000 };
 // Extends those limits. An upload that fills a slow link's queue delays TCP's ACKs, and so the heartbeats.
 const UPLOAD_BYTES_PER_SECOND = 8 << 10;
 // How long a page that was frozen or busy gets to receive the messages that have arrived meanwhile.
@@ -31,15 +31,52 @@ const WAKE_EVENTS = ["online", "visibilitychange"];
 
 // How long a ResumingWebSocket retries the node's temporary rejections, and failures of any kind.
 const PATIENCE_MS = { rejections: 30_000, failures: 600_000 };
+// How long handshakes may fail while a probe reaches the site. A front door that restarts may respond with 404 for a moment.
+const REFUSAL_MS = { login: 0, withoutNode: 10_000, withNode: 30_000 };
+const PROBE_TIMEOUT_MS = 5000;
+const SCRIPT_PATH = "/.aquifer/replay.js";
+const UNLOAD_EVENTS = ["beforeunload", "pagehide"];
 // A longer time between two failures means that the device has slept. Its network then needs a few attempts to return.
 const SLEEP_MS = 45_000;
 const MIN_ATTEMPTS = 5;
+const ABNORMAL_CLOSURE = { code: 1006, reason: "", wasClean: false };
 const NEEDS_REPLAY = "its route needs replay: true, or aquifer proxy --replay";
 // The private option with which ResumingWebSocket adapts a Session to a site's port.
 const AT_SITE = Symbol("at a site");
-const SITE_OPTIONS = { [AT_SITE]: true, maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
+// The private option of a ResumingWebSocket that the script replaces with a plain socket after a NoSessionError.
+const HAS_FALLBACK = Symbol("has a fallback");
+const SITE_OPTIONS = { maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 // A page may replace the global class with ResumingWebSocket.
 const NativeWebSocket = globalThis.WebSocket;
+
+// The libraries whose heartbeats would end an absence. The node reads this table too, so it must stay JSON.
+//
+// "opening" matches a line with the socket's URL and subprotocol, followed by a line for each of its first two messages. Those
+// start with ">" for the page and "<" for the backend. "periodic" means that the page expects pings.
+const HEARTBEATS = [
+  { "name": "Engine.IO", "opening": "^\\S*[?&]EIO=4\\b", "pingPattern": "^2$", "ping": "2", "pong": "3", "periodic": true },
+  {
+    "name": "ActionCable",
+    "opening": "^\\S* actioncable-v1-(ext-)?json",
+    "pingPattern": "^\\{\"type\": ?\"ping\"",
+    "ping": "{\"type\":\"ping\"}",
+    "periodic": true
+  },
+  {
+    "name": "tRPC",
+    "opening": "\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{(\"id\":\\d+,)?\"method\":\"(query|mutation|subscription|connectionParams)\"",
+    "pingPattern": "^PING$",
+    "ping": "PING",
+    "pong": "PONG"
+  }
+];
+const OPENING = { messages: 2, characters: 100 };
+const STAND_IN_MS = {
+  firstInterval: 4400, // assumed until pings have arrived; ActionCable and NiceGUI give up after 6 s
+  jitter: 250, // of the backend's pings
+  ping: 1000, // after a ping was due, and between two substitutes
+  pong: 700, // tRPC waits for 1 s
+};
 
 const DEFAULTS = {
   minBackoffMs: 250,
@@ -79,11 +116,14 @@ export class CloseError extends Error {
   }
 }
 
+/** No node has opened a session at a site, so a plain socket may still work. */
+class NoSessionError extends Error {}
+
 /** A site has accepted a handshake, but has sent no heartbeat. */
-class NoNodeError extends Error {
-  /** @param {string} silence */
-  constructor(silence) {
-    super(`${silence}: ${NEEDS_REPLAY}`);
+class NoNodeError extends NoSessionError {
+  /** @param {string} evidence */
+  constructor(evidence) {
+    super(`${evidence}: ${NEEDS_REPLAY}`);
   }
 }
 
@@ -205,6 +245,13 @@ export function rawMessage(payload) {
 
 /** @typedef {{ message: string, firstSentOn?: Connection, relayed?: boolean }} Command */
 
+/**
+ * @typedef {object} SiteState The value of the option AT_SITE.
+ * @property {boolean} expendable A connection that seems not to reach a node can be replaced, by a reconnect or a plain socket.
+ * @property {() => void} onData Called for each message, part and heartbeat of the node.
+ * @property {boolean} onlyClosing Nothing but a close is left to deliver, which must not keep Node.js running.
+ */
+
 export class Session {
   /** @type {Options & typeof DEFAULTS} */
   #options;
@@ -240,7 +287,7 @@ export class Session {
       if (!Number.isFinite(value) || value <= 0) throw new RangeError(`${name} must be a positive number, got ${value}`);
     }
     this.#hasConfirmTimeout = Boolean(options.confirmTimeoutMs);
-    this.#atSite = AT_SITE in options;
+    this.#atSite = /** @type {{ [AT_SITE]?: SiteState }} */ (options)[AT_SITE];
     checkId("sessionId", options.sessionId);
     this.#cursor = options.after ?? START;
     if (!/^\d+-\d+$/.test(this.#cursor)) throw new TypeError(`after must be <integer>-<integer>, got ${this.#cursor}`);
@@ -426,7 +473,7 @@ export class Session {
   #opened(connection) {
     connection.openedAt = Date.now();
     if (!this.#atSite) this.#sendPending(connection);
-    else if (connection.socket?.protocol !== SUBPROTOCOL) throw new Error(`the site did not select ${SUBPROTOCOL}: ${NEEDS_REPLAY}`);
+    else if (connection.socket?.protocol !== SUBPROTOCOL) throw new NoNodeError(`the site did not select ${SUBPROTOCOL}`);
     connection.silentSince = connection.openedAt;
     this.#watchSilence(connection);
   }
@@ -438,8 +485,9 @@ export class Session {
   #receiveText(connection, text) {
     const parse = this.#atSite ? parseKeepingPayload : JSON.parse;
     if (this.#atSite && !connection.heartbeats && !/^\{"type":"(heartbeat|error)"/.test(text)) {
-      throw new Error(`the site's first message is not from an Aquifer node: ${NEEDS_REPLAY}`);
+      throw new NoNodeError("the site's first message is not from an Aquifer node");
     }
+    this.#atSite?.onData();
     if (text.startsWith("+")) {
       connection.parts += text.slice(1);
     } else if (text.startsWith("=")) {
@@ -583,7 +631,8 @@ export class Session {
     }
     if (!heartbeats) return this.#clearTimer();
     // A message that directly follows a wake event may have arrived before the sleep.
-    const limit = Math.abs(Date.now() - wokeAt) < CATCH_UP_MS ? SILENCE_MS.afterWake : SILENCE_MS.listening;
+    let limit = Math.abs(Date.now() - wokeAt) < CATCH_UP_MS ? SILENCE_MS.afterWake : SILENCE_MS.listening;
+    if (this.#atSite?.expendable && !connection.heartbeats) limit = SILENCE_MS.afterUpgrade;
     const left = Math.min(silentSince + limit - Date.now(), unconfirmed ? SILENCE_MS.unconfirmed : limit);
     const delay = Math.max(left, CATCH_UP_MS);
     const dueAt = Date.now() + delay;
@@ -637,6 +686,7 @@ export class Session {
       if (this.#timer === timer) callback(); // a message that waited for the handler may have cleared it
     };
     const timer = setTimeout(() => this.#enqueue(expire), Math.min(ms, 2 ** 31 - 1)); // a longer timeout would fire at once
+    if (this.#atSite?.onlyClosing) Object(timer).unref?.();
     this.#timer = timer;
   }
 
@@ -698,27 +748,78 @@ export class Session {
 /** @type {new () => SocketTarget} */
 const SocketEventTarget = /** @type {never} */ (EventTarget);
 
-/**
- * A WebSocket that survives a lost network. It stands for one connection to the site's backend, and closes like a
- * standard socket when that connection or a message is lost.
- */
-export class ResumingWebSocket extends SocketEventTarget {
+/** The constants and the event handlers of the standard class. */
+class SocketBase extends SocketEventTarget {
   /** @readonly */ static CONNECTING = /** @type {const} */ (0);
   /** @readonly */ static OPEN = /** @type {const} */ (1);
   /** @readonly */ static CLOSING = /** @type {const} */ (2);
   /** @readonly */ static CLOSED = /** @type {const} */ (3);
 
+  /** @type {Map<string, unknown>} */
+  #handlers = new Map(); // the values of the on* properties
+
+  get CONNECTING() { return SocketBase.CONNECTING; }
+  get OPEN() { return SocketBase.OPEN; }
+  get CLOSING() { return SocketBase.CLOSING; }
+  get CLOSED() { return SocketBase.CLOSED; }
+
+  /** @type {Listener<"open"> | null} */
+  get onopen() { return this.#handler("open"); }
+  set onopen(handler) { this.#setHandler("open", handler); }
+  /** @type {Listener<"message"> | null} */
+  get onmessage() { return this.#handler("message"); }
+  set onmessage(handler) { this.#setHandler("message", handler); }
+  /** @type {Listener<"sent"> | null} */
+  get onsent() { return this.#handler("sent"); }
+  set onsent(handler) { this.#setHandler("sent", handler); }
+  /** @type {Listener<"error"> | null} */
+  get onerror() { return this.#handler("error"); }
+  set onerror(handler) { this.#setHandler("error", handler); }
+  /** @type {Listener<"close"> | null} */
+  get onclose() { return this.#handler("close"); }
+  set onclose(handler) { this.#setHandler("close", handler); }
+
+  /**
+   * @template {keyof SocketEvents} Type
+   * @param {Type} type
+   */
+  #handler(type) {
+    return /** @type {Listener<Type> | null} */ (this.#handlers.get(type) ?? null);
+  }
+
+  /**
+   * @param {keyof SocketEvents} type
+   * @param {unknown} handler
+   */
+  #setHandler(type, handler) {
+    if (!this.#handlers.has(type)) super.addEventListener(type, (event) => this.#handler(type)?.call(this, event));
+    this.#handlers.set(type, typeof handler === "function" ? handler : null);
+  }
+}
+
+/**
+ * A WebSocket that survives a lost network. It stands for one connection to the site's backend, and closes like a
+ * standard socket when that connection or a message is lost.
+ */
+export class ResumingWebSocket extends SocketBase {
   #url;
+  #named;
+  #hasFallback;
   #session;
+  #probe;
+  /** @type {SiteState} */
+  #site = { expendable: false, onlyClosing: false, onData: () => this.#standIn?.nodeResponded() };
+  /** @type {StandIn | undefined} */
+  #standIn; // from the first status connected
   /** @type {Socket | undefined} */
   #socket; // the session's latest
+  #online = false; // that socket has had the status connected
+  #mayUnload = false; // the page has had beforeunload
   /** @type {0 | 1 | 2 | 3} */
   #readyState = this.CONNECTING;
   #protocol = "";
   /** @type {"blob" | "arraybuffer"} */
   #binaryType = "blob";
-  /** @type {Map<string, unknown>} */
-  #handlers = new Map(); // the values of the on* properties
   /** @type {Message[] | null} */
   #history = []; // waits for the first status connected, and is null after it
   #idPrefix = `${randomId()}-`; // marks this socket's own commands
@@ -730,6 +831,7 @@ export class ResumingWebSocket extends SocketEventTarget {
   #reading = null; // the last message that waits for a Blob to be read
   /** @type {Closure | null} */
   #closing = null; // the arguments of close
+  #closeQueued = false; // the page gets its close event, although the node may still lack the close
   #ended = false; // the session is over, although events may still wait
   /** @type {Error | null} */
   #rejection = null; // the current attempt's temporary rejection
@@ -749,13 +851,14 @@ export class ResumingWebSocket extends SocketEventTarget {
     const subprotocols = protocolList(all.protocols ?? []);
     this.#url = siteUrl(url);
     if (session !== undefined) checkId("session", session);
+    this.#named = session !== undefined;
+    this.#hasFallback = this.#site.expendable = HAS_FALLBACK in all;
+    this.#probe = all.createSocket ? null : new RefusalProbe(this.#url); // it would lack the caller's headers
     const sessionId = session ?? randomUuid();
     const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_loss=close", "on_gap=message", "on_store_failure=relay"];
-    parameters.push("heartbeat=true", "parts=true", ...(session ? ["named=true"] : []), ...(sent ? ["commands=true"] : []));
+    parameters.push("heartbeat=true", "parts=true", session ? "named=true" : "confirm=true", ...(sent ? ["commands=true"] : []));
     if (session && /^[0-9a-f-]{36}$/i.test(session)) parameters.push(`client_key=${browserKey()}`);
-    // The parameters are appended as text, because URLSearchParams would encode the site's query again.
-    const { href } = this.#url;
-    const address = `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
+    const address = withParameters(this.#url, parameters);
     const create = socketFactory(all, NativeWebSocket ?? globalThis.WebSocket);
     /** @type {Options["createSocket"]} */
     const createSocket = (_, protocol) => {
@@ -763,16 +866,12 @@ export class ResumingWebSocket extends SocketEventTarget {
       this.#socket = create(cursor === START ? address : `${address}&aqueduct_after=${cursor}`, protocol);
       return this.#socket;
     };
-    const onRetry = (/** @type {Error} */ cause) => this.#checkPatience(cause);
-    this.#session = new Session({ ...SITE_OPTIONS, url: href, sessionId, token, subprotocols, createSocket, onRetry });
-    if (!session) globalThis.addEventListener?.("pagehide", this.#onPageHide);
+    const onRetry = (/** @type {Error} */ cause) => this.#disconnected(cause);
+    const atSite = { ...SITE_OPTIONS, [AT_SITE]: this.#site };
+    this.#session = new Session({ ...atSite, url: this.#url, sessionId, token, subprotocols, createSocket, onRetry });
+    if (!session) for (const type of UNLOAD_EVENTS) globalThis.addEventListener?.(type, this.#onUnload);
     this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
   }
-
-  get CONNECTING() { return ResumingWebSocket.CONNECTING; }
-  get OPEN() { return ResumingWebSocket.OPEN; }
-  get CLOSING() { return ResumingWebSocket.CLOSING; }
-  get CLOSED() { return ResumingWebSocket.CLOSED; }
 
   get url() { return this.#url.href; }
   /** It stays OPEN during a reconnect. */
@@ -784,22 +883,6 @@ export class ResumingWebSocket extends SocketEventTarget {
   get binaryType() { return this.#binaryType; }
   set binaryType(type) { if (type === "blob" || type === "arraybuffer") this.#binaryType = type; }
 
-  /** @type {Listener<"open"> | null} */
-  get onopen() { return this.#handler("open"); }
-  set onopen(handler) { this.#setHandler("open", handler); }
-  /** @type {Listener<"message"> | null} */
-  get onmessage() { return this.#handler("message"); }
-  set onmessage(handler) { this.#setHandler("message", handler); }
-  /** @type {Listener<"sent"> | null} */
-  get onsent() { return this.#handler("sent"); }
-  set onsent(handler) { this.#setHandler("sent", handler); }
-  /** @type {Listener<"error"> | null} */
-  get onerror() { return this.#handler("error"); }
-  set onerror(handler) { this.#setHandler("error", handler); }
-  /** @type {Listener<"close"> | null} */
-  get onclose() { return this.#handler("close"); }
-  set onclose(handler) { this.#setHandler("close", handler); }
-
   /**
    * Sends a message, also during a reconnect. The backend gets each message once, in order.
    *
@@ -807,6 +890,7 @@ export class ResumingWebSocket extends SocketEventTarget {
    */
   send(data) {
     if (this.#readyState === this.CONNECTING) throw new DOMException("send needs an open socket, but it is still connecting", "InvalidStateError");
+    if (this.#readyState === this.OPEN && this.#standIn?.absorbsSent(data)) return;
     const { size, payload } = outgoing(data);
     this.#bufferedAmount += size;
     if (this.#readyState !== this.OPEN || this.#ended) return;
@@ -824,7 +908,8 @@ export class ResumingWebSocket extends SocketEventTarget {
   }
 
   /**
-   * Closes the socket once the node has confirmed all messages. A named session continues for its other sockets.
+   * Closes the socket once the node has confirmed all messages. During a reconnect it closes at once, and the backend gets the
+   * messages and the close afterwards. A named session continues for its other sockets.
    *
    * @param {number} [code] 1000, or 3000 to 4999.
    * @param {string} [reason] At most 123 bytes.
@@ -840,7 +925,18 @@ export class ResumingWebSocket extends SocketEventTarget {
     this.#readyState = this.CLOSING;
     this.#closing = { code: number, reason: String(reason), wasClean: true };
     if (connecting) this.#leave(new Error("the socket was closed before it opened"));
-    else if (this.#unconfirmed.size === 0) this.#leave(this.#closing);
+    else this.#continueClosing();
+  }
+
+  // The session lasts until the node has echoed the close frame, because a dead connection may swallow that.
+  #continueClosing() {
+    if (!this.#closing || this.#ended) return;
+    if (!this.#online) this.#queueClose(ABNORMAL_CLOSURE);
+    if (this.#unconfirmed.size > 0) return;
+    if (this.#named) return this.#leave(this.#closing);
+    this.#site.onlyClosing = true;
+    if (this.#online) this.#sendClose();
+    this.#queueClose(this.#closing);
   }
 
   /**
@@ -864,7 +960,7 @@ export class ResumingWebSocket extends SocketEventTarget {
   #receive(message) {
     const { type, message_id: id } = message;
     if (type === "error") {
-      this.#receiveError(message);
+      if (id !== "opened") this.#receiveError(message); // a node of v0.9.0 rejects that message
     } else if (type === "loss") {
       if (!this.#history) throw closeOrLoss(message); // an earlier marker belongs to an earlier connection
     } else if (type === "status") {
@@ -872,7 +968,7 @@ export class ResumingWebSocket extends SocketEventTarget {
     } else if (type === "command_recorded" || type === "command_relayed") {
       this.#bufferedAmount -= this.#unconfirmed.get(id) ?? 0;
       this.#unconfirmed.delete(id);
-      if (this.#closing && this.#unconfirmed.size === 0) this.#leave(this.#closing);
+      this.#continueClosing();
     } else if (this.#history) {
       this.#history.push(message);
     } else {
@@ -888,14 +984,30 @@ export class ResumingWebSocket extends SocketEventTarget {
       throw closeOrLoss(message);
     }
     const error = new Error(`${reason} with status ${code}${message.error ? `: ${message.error}` : ""}`);
+    if (this.#hasFallback && this.#history && reason === "handshake_rejected") throw new NoSessionError(error.message);
     if (!isTemporary(code) || (reason === "backend_refused" && this.#history)) throw error;
     this.#rejection = error;
   }
 
   #connected(protocol = "") {
-    const history = this.#history;
-    this.#history = this.#outage = null;
-    if (!history) return;
+    this.#outage = null;
+    this.#online = this.#site.expendable = true;
+    this.#probe?.reset();
+    // Until this message, the node ends the backend's connection with the socket, because the page may have aborted its handshake.
+    if (this.#history && !this.#named) this.#socket?.send('{"type":"opened","message_id":"opened"}');
+    if (this.#mayUnload) this.#onUnload({ type: "beforeunload" });
+    if (this.#history) this.#queueOpen(this.#history, protocol);
+    else queueTask(() => this.#online && this.#standIn?.reconnected()); // behind the replay
+    this.#continueClosing();
+  }
+
+  /**
+   * @param {Message[]} history
+   * @param {string} protocol
+   */
+  #queueOpen(history, protocol) {
+    this.#history = null;
+    this.#standIn = new StandIn(`${this.#url.search} ${protocol}`, (text) => this.#dispatchMessage("message", text));
     queueTask(() => {
       if (this.#readyState !== this.CONNECTING) return;
       this.#readyState = this.OPEN;
@@ -911,11 +1023,37 @@ export class ResumingWebSocket extends SocketEventTarget {
     const text = /** @type {string} */ (payload);
     const content = /^\s*\{\s*"\$(text|binary)"/.test(text) ? rawMessage(JSON.parse(text)) : text;
     queueTask(() => {
-      if (this.#readyState !== this.OPEN) return;
-      let data = typeof content === "string" ? content : /** @type {ArrayBuffer | Blob} */ (content.buffer);
-      if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
-      this.dispatchEvent(new MessageEvent(type === "event" ? "message" : "sent", { data, origin: this.#url.origin }));
+      if (type !== "event") this.#dispatchMessage("sent", content);
+      else if (!this.#standIn?.absorbsReceived(content)) this.#dispatchMessage("message", content);
     });
+  }
+
+  /**
+   * @param {"message" | "sent"} type
+   * @param {string | Uint8Array} content
+   */
+  #dispatchMessage(type, content) {
+    if (this.#readyState !== this.OPEN) return;
+    let data = typeof content === "string" ? content : /** @type {ArrayBuffer | Blob} */ (content.buffer);
+    if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
+    this.dispatchEvent(new MessageEvent(type, { data, origin: this.#url.origin }));
+  }
+
+  /**
+   * Handles the end of a connection, or a failed attempt. An exception ends the socket.
+   *
+   * @param {Error} cause
+   */
+  #disconnected(cause) {
+    const code = cause instanceof CloseError ? cause.code : 0;
+    if (code >= 3000 && code === this.#closing?.code) throw cause; // the echo
+    const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
+    this.#online = false;
+    this.#standIn?.disconnected();
+    this.#checkPatience(cause);
+    if (mayBeRefusal) this.#probe?.handshakeFailed();
+    else this.#probe?.reset();
+    this.#continueClosing();
   }
 
   /**
@@ -930,7 +1068,7 @@ export class ResumingWebSocket extends SocketEventTarget {
     if (this.#history) {
       // A browser reports a site without replay like an unreachable one.
       if (cause instanceof NoNodeError) throw cause;
-      if (!rejection) throw new Error(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
+      if (!rejection) throw new NoSessionError(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
       this.#history = [];
       this.#session.rewind(); // the node does not dial the backend for a socket with a cursor
     }
@@ -946,10 +1084,21 @@ export class ResumingWebSocket extends SocketEventTarget {
     }
   }
 
-  // The node would otherwise hold the backend's connection for a page that cannot resume it. The socket stays open for the page's own listeners.
-  #onPageHide = () => {
-    if (this.#readyState === this.OPEN && !this.#outage) this.#socket?.send('{"type":"leaving"}');
+  /**
+   * Keeps the node from holding the backend's connection for a page that cannot resume it. The socket stays open for the page's own
+   * listeners. Firefox closes it before pagehide, and a page outlives the beforeunload of a download.
+   *
+   * @param {{ type: string }} event
+   */
+  #onUnload = ({ type }) => {
+    this.#mayUnload = true;
+    if (this.#online && !this.#site.onlyClosing) this.#socket?.send(JSON.stringify({ type: "leaving", message_id: type }));
   };
+
+  #sendClose() {
+    const { code = 1000, reason = "" } = this.#closing ?? {};
+    this.#socket?.close(code === 1005 ? 1000 : code, reason);
+  }
 
   /**
    * Ends the session from this side.
@@ -958,16 +1107,17 @@ export class ResumingWebSocket extends SocketEventTarget {
    */
   #leave(outcome) {
     if (this.#ended) return;
-    const { code = 1000, reason = "" } = this.#closing ?? {};
-    this.#socket?.close(code === 1005 ? 1000 : code, reason);
+    this.#sendClose();
     this.#end(outcome);
   }
 
   /** @param {Error} error */
   #fail(error) {
     if (this.#ended) return;
+    const fallsBack = this.#hasFallback && this.#history && error instanceof NoSessionError;
+    if (fallsBack || this.#site.onlyClosing) return this.#end(error);
     if (!(error instanceof CloseError)) return this.#end(this.#log(error));
-    if (this.#history?.length) this.#connected(); // the backend's last words precede its close
+    if (this.#history?.length) this.#queueOpen(this.#history, ""); // the backend's last words precede its close
     this.#end({ code: error.code, reason: error.reason, wasClean: true });
   }
 
@@ -975,8 +1125,15 @@ export class ResumingWebSocket extends SocketEventTarget {
   #end(outcome) {
     this.#ended = true;
     this.#session.close();
-    globalThis.removeEventListener?.("pagehide", this.#onPageHide);
-    const closure = "wasClean" in outcome ? outcome : { code: 1006, reason: "", wasClean: false };
+    for (const type of UNLOAD_EVENTS) globalThis.removeEventListener?.(type, this.#onUnload);
+    this.#queueClose(outcome);
+  }
+
+  /** @param {Closure | Error} outcome */
+  #queueClose(outcome) {
+    if (this.#closeQueued) return;
+    this.#closeQueued = true;
+    const closure = "wasClean" in outcome ? outcome : ABNORMAL_CLOSURE;
     if (!("wasClean" in outcome)) {
       queueTask(() => {
         this.#readyState = this.CLOSED;
@@ -985,7 +1142,8 @@ export class ResumingWebSocket extends SocketEventTarget {
     }
     queueTask(() => {
       this.#readyState = this.CLOSED;
-      this.dispatchEvent(globalThis.CloseEvent ? new CloseEvent("close", closure) : Object.assign(new Event("close"), closure));
+      this.#standIn?.stop();
+      this.dispatchEvent(closeEvent(closure));
     });
   }
 
@@ -994,23 +1152,258 @@ export class ResumingWebSocket extends SocketEventTarget {
     console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}`); // the query may be secret
     return error;
   }
+}
+
+/**
+ * Answers a library's heartbeat for the backend while the page is away. A connection can die unnoticed, so it also does that if a
+ * heartbeat is overdue and the node is silent too. While the node responds, the library notices a dead backend as usual.
+ */
+class StandIn {
+  /** @type {Set<StandIn>} */
+  static #active = new Set();
+
+  #opening;
+  #openingLeft = OPENING.messages;
+  #deliver;
+  /** @type {(typeof HEARTBEATS)[number] | undefined} */
+  #library;
+  #pingPattern = /$^/;
+  #reconnecting = false;
+  #respondedAt = Date.now(); // the node's last message
+  #pingAt = Date.now(); // the last ping, or the end of an absence
+  #pingWasReal = false;
+  #interval = STAND_IN_MS.firstInterval;
+  #pongsOwed = 0; // by the page, for the backend's pings
+  #latePongs = 0; // of the backend, for pings that already have a substitute
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
 
   /**
-   * @template {keyof SocketEvents} Type
-   * @param {Type} type
+   * Reports whether a library has an open socket.
+   *
+   * @param {string} name
    */
-  #handler(type) {
-    return /** @type {Listener<Type> | null} */ (this.#handlers.get(type) ?? null);
+  static covers(name) {
+    return [...StandIn.#active].some((standIn) => standIn.#library?.name === name);
   }
 
   /**
-   * @param {keyof SocketEvents} type
-   * @param {unknown} handler
+   * @param {string} handshake The first line of the opening.
+   * @param {(text: string) => void} deliver Dispatches a message at once, and so before a timeout of the library that is due too.
    */
-  #setHandler(type, handler) {
-    if (!this.#handlers.has(type)) super.addEventListener(type, (event) => this.#handler(type)?.call(this, event));
-    this.#handlers.set(type, typeof handler === "function" ? handler : null);
+  constructor(handshake, deliver) {
+    this.#opening = handshake;
+    this.#deliver = deliver;
+    this.#identify();
   }
+
+  stop() {
+    StandIn.#active.delete(this);
+    clearTimeout(this.#timer);
+    for (const type of [...WAKE_EVENTS, "resume"]) globalThis.removeEventListener?.(type, this.#checkPing, true);
+    this.#library = undefined;
+    this.#openingLeft = 0;
+  }
+
+  nodeResponded() {
+    if (!this.#reconnecting && this.#away) this.#checkPing(); // after a sleep, a message may precede the timer
+    this.#respondedAt = Date.now();
+  }
+
+  disconnected() {
+    this.#reconnecting = true;
+    this.#checkPing();
+  }
+
+  reconnected() {
+    // A ping from the replay may still need its pong.
+    if (this.#reconnecting && this.#library && (this.#library.periodic || this.#pongsOwed > 0)) this.#deliver(this.#library.ping);
+    this.#reconnecting = false;
+    this.#pingAt = Date.now();
+  }
+
+  /**
+   * Notes a message of the backend, and reports whether the page must not get it.
+   *
+   * @param {string | Uint8Array} data
+   */
+  absorbsReceived(data) {
+    this.#extendOpening("<", data);
+    if (!this.#library || typeof data !== "string") return false;
+    if (data === this.#library.pong && this.#latePongs > 0) {
+      this.#latePongs--;
+      return true;
+    }
+    if (!this.#pingPattern.test(data)) return false;
+    this.#pongsOwed = this.#reconnecting ? 1 : this.#pongsOwed + 1;
+    if (this.#reconnecting) return true;
+    const gap = Date.now() - this.#pingAt;
+    this.#interval = this.#pingWasReal ? gap : Math.max(gap, this.#interval);
+    this.#pingAt = Date.now();
+    this.#pingWasReal = true;
+    this.#checkPing();
+    return false;
+  }
+
+  /**
+   * Notes a message of the page, and reports whether the backend must not get it.
+   *
+   * @param {unknown} data
+   */
+  absorbsSent(data) {
+    const known = this.#library !== undefined;
+    this.#extendOpening(">", data);
+    const { ping, pong } = this.#library ?? {};
+    if (!known || !pong) return false;
+    if (data === ping) return this.#absorbsPing(pong);
+    if (data !== pong) return false;
+    if (this.#pongsOwed === 0) return true; // it answers a substitute
+    this.#pongsOwed--;
+    return false;
+  }
+
+  get #away() {
+    return this.#reconnecting || Date.now() - this.#respondedAt >= SILENCE_MS.away;
+  }
+
+  /** @param {string} pong */
+  #absorbsPing(pong) {
+    if (this.#away) {
+      queueTask(() => this.#deliver(pong));
+      return true;
+    }
+    const sentAt = Date.now();
+    setTimeout(() => {
+      if (this.#respondedAt >= sentAt) return;
+      this.#latePongs++;
+      this.#deliver(pong);
+    }, STAND_IN_MS.pong);
+    return false;
+  }
+
+  // Delivers a substitute ping if one is needed, and sets the timer for the next time that one could be.
+  #checkPing = () => {
+    if (!this.#library?.periodic) return;
+    const now = Date.now();
+    const dueAt = this.#pingAt + this.#interval;
+    const overdueAt = this.#respondedAt < dueAt + STAND_IN_MS.jitter ? dueAt + STAND_IN_MS.ping : Number.POSITIVE_INFINITY;
+    const wait = this.#reconnecting ? 0 : Math.min(overdueAt, this.#respondedAt + SILENCE_MS.away) - now;
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.#checkPing, wait > 0 ? wait : STAND_IN_MS.ping);
+    if (this.#away) {
+      this.#pingAt = now;
+      this.#pingWasReal = false;
+    }
+    if (wait <= 0) this.#deliver(this.#library.ping);
+  };
+
+  /**
+   * @param {">" | "<"} direction
+   * @param {unknown} data
+   */
+  #extendOpening(direction, data) {
+    if (this.#library || this.#openingLeft === 0) return;
+    this.#openingLeft--;
+    this.#opening += `\n${direction}${typeof data === "string" ? data.slice(0, OPENING.characters).replaceAll("\n", " ") : ""}`;
+    this.#identify();
+  }
+
+  #identify() {
+    this.#library = HEARTBEATS.find(({ opening }) => new RegExp(opening).test(this.#opening));
+    if (!this.#library) return;
+    this.#pingPattern = new RegExp(this.#library.pingPattern);
+    StandIn.#active.add(this);
+    for (const type of [...WAKE_EVENTS, "resume"]) globalThis.addEventListener?.(type, this.#checkPing, true);
+    this.#checkPing();
+  }
+}
+
+/**
+ * Distinguishes a refusal from a lost network. A browser hides a handshake's response, so a plain request goes to the same URL.
+ * Its result counts only if the next handshake fails too, because the network may just have returned.
+ */
+class RefusalProbe {
+  #url;
+  /** @type {{ running?: boolean, since?: number, refusal?: Refusal }} */
+  #state = {};
+
+  /** @param {URL} url */
+  constructor(url) {
+    this.#url = new URL(url.href.replace("ws", "http"));
+  }
+
+  reset() {
+    this.#state = {};
+  }
+
+  /** Throws if the site has refused the socket for long enough. */
+  handshakeFailed() {
+    const state = this.#state;
+    const { refusal, since = 0 } = state;
+    state.refusal = undefined;
+    if (refusal && Date.now() - since >= refusal.patience) throw new Error(refusal.reason);
+    if (refusal || state.running) return;
+    state.running = true;
+    findRefusal(this.#url).then((found) => {
+      Object.assign(state, { running: false, refusal: found, since: found && (state.since ?? Date.now()) });
+    });
+  }
+}
+
+/** @typedef {{ reason: string, patience: number }} Refusal */
+
+/**
+ * Returns why a site refuses a socket, or undefined if the site seems to be unreachable.
+ *
+ * @param {URL} url
+ * @returns {Promise<Refusal | undefined>}
+ */
+async function findRefusal(url) {
+  const { status, fromNode } = await probe(url);
+  if (isTemporary(status)) return undefined;
+  if (fromNode) return { reason: "the node is reachable, but the handshake fails", patience: REFUSAL_MS.withNode };
+  // Without TLS, a page or a redirect may be a captive portal's, which sends the same for every path.
+  if (status < 400 && url.protocol === "http:") {
+    const other = await probe(new URL(SCRIPT_PATH, url));
+    if (!other.fromNode && other.status !== 404) return undefined;
+  }
+  const needsLogin = status === 401 || status === 403 || (status >= 300 && status < 400);
+  if (needsLogin) return { reason: `the site refuses the reconnect with status ${status}`, patience: REFUSAL_MS.login };
+  return { reason: `the site responds with status ${status}: ${NEEDS_REPLAY}`, patience: REFUSAL_MS.withoutNode };
+}
+
+/**
+ * Makes a request that a route with replay responds to itself. The status is 503 if there is no response.
+ *
+ * @param {URL} url
+ */
+async function probe(url) {
+  const address = withParameters(url, [`probe=${randomId()}`]);
+  try {
+    const response = await fetch(address, { credentials: "include", redirect: "manual", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+    await response.body?.cancel();
+    // A service worker's offline page has another URL, and a browser hides a redirect's status.
+    if (response.url === address) return { status: response.status || 302, fromNode: response.headers.has("X-Aquifer-Replay") };
+  } catch {
+    // The network is down, or the site has another origin.
+  }
+  return { status: 503, fromNode: false };
+}
+
+/**
+ * Appends the node's parameters as text, because URLSearchParams would encode the site's query again.
+ *
+ * @param {URL} url
+ * @param {string[]} parameters
+ */
+function withParameters({ href }, parameters) {
+  return `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
+}
+
+/** @param {Closure} closure */
+function closeEvent({ code, reason, wasClean }) {
+  const fields = { code, reason, wasClean };
+  return globalThis.CloseEvent ? new CloseEvent("close", fields) : Object.assign(new Event("close"), fields);
 }
 
 /**
@@ -1214,3 +1607,6 @@ function randomId() {
 function randomUuid() {
   return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/, (_, a, b, c, d, e) => `${a}-${b}-4${c}-${"89ab"[Number.parseInt(d, 16) % 4]}${e}-`);
 }
+
+// These are for replay.mjs, and may change in any release.
+export { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, SocketBase, StandIn, SUBPROTOCOL, siteUrl };

@@ -1,88 +1,10 @@
 // Run with: node --test resuming-websocket.test.mjs
 
 import assert from "node:assert/strict";
-import { webcrypto } from "node:crypto";
 import { test } from "node:test";
 
 import { ResumingWebSocket } from "./aquifer.mjs";
-
-globalThis.crypto ??= webcrypto; // Debian 12 ships Node.js 18
-
-const status = (state, more) => ({ type: "status", state, ...more });
-const event = (n, payload) => `{"type":"event","message_id":"${n}","stream_id":"7-${n}","payload":${payload},"generation":1}`;
-const command = (n, id, payload) => ({ type: "command", message_id: id, stream_id: `7-${n}`, payload });
-const loss = (n, reason, more) => ({ type: "loss", stream_id: `7-${n}`, reason, ...more });
-const failed = (reason, code, error) => ({ type: "error", reason, error, code, retry_after_ms: 1000 });
-const ABNORMAL = ["error", "close 1006  false"];
-
-// start opens a socket to a fake node, with a clock that moves only to the session's next timer.
-function start(t, options = {}, url = "https://site/chat", protocols = undefined) {
-  let timer = null;
-  const f = { now: 1_000_000, sockets: [], seen: [], logged: [] };
-  t.mock.method(Date, "now", () => f.now);
-  t.mock.method(globalThis, "setTimeout", (callback, ms) => (timer = { callback, at: f.now + ms }));
-  t.mock.method(globalThis, "clearTimeout", (which) => {
-    if (which === timer) timer = null;
-  });
-  t.mock.method(console, "error", (line) => f.logged.push(line));
-  class FakeSocket {
-    sent = [];
-    protocol = "aqueduct.v1";
-    constructor(url, offered) {
-      Object.assign(this, { url, offered });
-      f.sockets.push(this);
-      f.socket = this;
-    }
-    send(text) { this.sent.push(JSON.parse(text)); }
-    close(...args) { this.closedWith ??= args; }
-  }
-  const all = { WebSocket: FakeSocket, ...options };
-  f.ws = protocols ? new ResumingWebSocket(url, protocols, all) : new ResumingWebSocket(url, all);
-  f.ws.onopen = f.ws.onerror = ({ type }) => f.seen.push(type);
-  f.ws.onmessage = ({ data }) => f.seen.push(data);
-  f.ws.onsent = ({ data }) => f.seen.push(`sent ${data}`);
-  f.ws.onclose = ({ code, reason, wasClean }) => f.seen.push(`close ${code} ${reason} ${wasClean}`);
-  f.events = async () => {
-    for (let i = 0; i < 3; i++) await new Promise(setImmediate);
-    return f.seen.splice(0);
-  };
-  f.receive = (...messages) => {
-    for (const m of messages) f.socket.onmessage({ data: typeof m === "string" ? m : JSON.stringify(m) });
-  };
-  f.replay = (...entries) => {
-    f.socket.onopen();
-    f.receive({ type: "heartbeat" }, status("replaying", { epoch: "7" }), ...entries, status("replay_complete", { epoch: "7" }));
-  };
-  f.connect = (...entries) => {
-    f.replay(...entries);
-    f.receive(status("connected", { subprotocol: protocols?.at(-1) }));
-    return f.events();
-  };
-  f.confirm = () => f.receive(...f.socket.sent.map(({ message_id }) => ({ type: "command_recorded", message_id })));
-  f.payloads = () => f.socket.sent.map(({ payload }) => payload);
-  f.drop = (code = 1006, reason = "") => f.socket.onclose({ code, reason });
-  f.reject = (message, code = 1013) => {
-    f.socket.onopen();
-    f.receive(message);
-    f.drop(code);
-  };
-  f.idle = () => timer === null;
-  f.fire = () => {
-    const { callback, at } = timer;
-    [f.now, timer] = [Math.max(f.now, at), null];
-    callback();
-  };
-  // Fails each attempt until the socket gives up, and returns the seconds that this took.
-  f.failUntilClosed = (fail) => {
-    const since = f.now;
-    for (fail(); !f.idle(); fail()) {
-      assert.ok(f.now - since < 3_600_000, "the socket never gives up");
-      f.fire();
-    }
-    return (f.now - since) / 1000;
-  };
-  return f;
-}
+import { ABNORMAL, command, event, failed, fakeWindow, loss, start, status } from "./fake-site.mjs";
 
 test("the handshake keeps the site's URL, and adds a random UUID", async (t) => {
   process.env.AQUIFER_TOKEN = "not for sites";
@@ -90,7 +12,7 @@ test("the handshake keeps the site's URL, and adds a random UUID", async (t) => 
   const f = start(t, {}, "http://site/?q=a%20b+c&flag", ["v1", "v2"]);
   const [, id] = /session_id=([^&]*)/.exec(f.socket.url);
   assert.match(id, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
-  const ours = `session_id=${id} on_loss=close on_gap=message on_store_failure=relay heartbeat=true parts=true`.split(" ");
+  const ours = `session_id=${id} on_loss=close on_gap=message on_store_failure=relay heartbeat=true parts=true confirm=true`.split(" ");
   assert.equal(f.socket.url, `ws://site/?q=a%20b+c&flag&aqueduct_${ours.join("&aqueduct_")}`);
   assert.deepEqual(f.socket.offered, ["aqueduct.v1", "v1", "v2"]);
   assert.deepEqual([f.ws.url, f.ws.readyState, f.ws.protocol], ["ws://site/?q=a%20b+c&flag", ResumingWebSocket.CONNECTING, ""]);
@@ -166,6 +88,7 @@ test("send keeps the order behind a Blob, copies buffers, and close waits for it
   assert.deepEqual([f.socket.closedWith, f.ws.bufferedAmount], [[3000, "bye"], 0]);
   assert.deepEqual(await f.events(), ["close 3000 bye true"]);
   f.ws.send("late");
+  f.drop(3000, "bye");
   assert.deepEqual([f.socket.sent.length, f.ws.readyState, f.idle()], [5, f.ws.CLOSED, true]);
 });
 
@@ -298,19 +221,16 @@ test("a device that has slept gets several attempts, and a success renews the pa
 });
 
 test("leaving the page ends only an unnamed session", async (t) => {
-  const page = new EventTarget();
-  for (const name of ["addEventListener", "removeEventListener"]) {
-    globalThis[name] = page[name].bind(page);
-    t.after(() => delete globalThis[name]);
-  }
+  const dispatch = fakeWindow(t);
   const [unnamed, named] = [start(t), start(t, { session: "s" })];
   await Promise.all([unnamed.connect(), named.connect()]);
-  page.dispatchEvent(new Event("pagehide"));
+  dispatch("beforeunload");
+  dispatch("pagehide");
   unnamed.ws.send("draft"); // from the page's own listener
-  assert.deepEqual([unnamed.socket.sent.map(({ type }) => type), named.socket.sent], [["leaving", "command"], []]);
+  assert.deepEqual([unnamed.socket.notices, unnamed.socket.sent.length, named.socket.notices], [["opened", "beforeunload", "pagehide"], 1, []]);
 });
 
-test("a site that has lost its replay closes the socket within minutes", async (t) => {
+test("a site that has lost its replay closes the socket within a minute", async (t) => {
   const f = start(t);
   await f.connect();
   f.drop();
@@ -319,7 +239,7 @@ test("a site that has lost its replay closes the socket within minutes", async (
     f.socket.onopen();
     f.fire();
   };
-  assert.ok(f.failUntilClosed(acceptsSilently) < 120);
+  assert.ok(f.failUntilClosed(acceptsSilently) < 60);
   assert.deepEqual(await f.events(), ABNORMAL);
   assert.match(f.logged.join(), /needs replay/);
 });
@@ -350,4 +270,70 @@ test("a subclass can replace the global class", async (t) => {
   const session = new loaded.Session({ url: "ws://node", sessionId: "s" });
   await Promise.all([session.run(() => {}), session.close()]);
   assert.deepEqual([urls, WebSocket.OPEN], [["/chat", "/websocket"], 1]);
+});
+
+test("close during a reconnect ends the socket at once, and reaches the node behind the messages", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.drop();
+  f.ws.send("last words");
+  f.ws.close(4000, "bye");
+  assert.deepEqual([await f.events(), f.ws.readyState], [["close 1006  false"], f.ws.CLOSED]);
+  f.nextAttempt();
+  assert.deepEqual([await f.connect(event(1, "1")), f.payloads(), f.socket.closedWith], [[], [{ $text: "last words" }], undefined]);
+  f.confirm();
+  f.drop(...f.socket.closedWith);
+  assert.deepEqual([f.socket.closedWith, await f.events(), f.idle()], [[4000, "bye"], [], true]);
+});
+
+test("a close frame that a dead connection swallows is sent again", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.ws.close();
+  assert.deepEqual(await f.events(), ["close 1005  true"]);
+  f.nextAttempt();
+  assert.deepEqual([await f.connect(), f.socket.closedWith], [[], [1000, ""]]);
+});
+
+test("a node of v0.9.0 may reject the message opened", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.receive({ ...failed("invalid_message"), message_id: "opened" }, event(1, "1"));
+  assert.deepEqual(await f.events(), ["1"]);
+});
+
+const NEVER = [600, 620];
+const fromNode = { status: 204, headers: new Set(["X-Aquifer-Replay"]) };
+for (const [name, scheme, respond, [least, most]] of [
+  ["an expired login", "ws", () => ({ status: 401 }), [0, 3]],
+  ["a redirect to the login", "wss", () => ({ status: 0 }), [0, 3]],
+  ["a redirect of only the socket's path", "ws", ({ pathname }) => (pathname === "/chat" ? { status: 0 } : fromNode), [0, 3]],
+  ["a site without replay", "ws", () => ({ status: 404 }), [10, 22]],
+  ["a network that blocks WebSockets", "wss", () => fromNode, [30, 42]],
+  ["a deployment", "wss", () => ({ status: 502 }), NEVER],
+  ["a captive portal's redirect", "ws", () => ({ status: 0 }), NEVER],
+  ["a captive portal's page", "ws", () => ({ status: 200 }), NEVER],
+  ["a service worker's offline page", "wss", () => ({ status: 200, url: "https://site/offline" }), NEVER],
+]) {
+  test(`${name} closes the socket after ${least} to ${most} s`, async (t) => {
+    const f = Object.assign(start(t, {}, `${scheme}://site/chat`), { respond });
+    await f.connect();
+    const since = f.now;
+    for (f.drop(); (await f.events()).length === 0; f.drop()) f.nextAttempt();
+    const took = (f.now - since) / 1000;
+    assert.ok(took >= least && took <= most, `it took ${took} s`);
+  });
+}
+
+test("a probe that overtakes the reconnect closes nothing", async (t) => {
+  const f = Object.assign(start(t), { respond: () => ({ status: 403 }) }); // a node of v0.9.0 passes it to the backend
+  await f.connect();
+  for (let i = 1; i <= 3; i++) {
+    f.drop();
+    f.nextAttempt();
+    f.drop();
+    assert.deepEqual(await f.events(), []);
+    f.nextAttempt();
+    assert.deepEqual(await f.connect(event(i, "1")), ["1"]);
+  }
 });

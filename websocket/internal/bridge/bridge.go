@@ -11,6 +11,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
+// ClientLost is the close reason that the owner gets if the client has sent no close frame.
+const ClientLost = "client_lost"
+
 // Bridge copies messages and close codes between a client and the owner.
 type Bridge struct {
 	client, owner *socket.Conn
@@ -27,7 +30,9 @@ func Start(client, owner *socket.Conn, done func()) *Bridge {
 	client.Monitor(owner.Abort, func() {})
 	owner.Monitor(func() {}, func() {})
 	lost := (&protocol.Envelope{Reason: protocol.ReasonOwnerLost}).AppendJSON(nil)
-	go b.run(func() { relay(client, owner, websocket.CloseError{Code: websocket.StatusGoingAway}) })
+	go b.run(func() {
+		relay(client, owner, websocket.CloseError{Code: websocket.StatusGoingAway, Reason: ClientLost})
+	})
 	go b.run(func() {
 		relay(owner, client, websocket.CloseError{Code: protocol.CloseTryAgainLater, Reason: string(lost)})
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/heartbeats"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -42,9 +43,10 @@ type backend struct {
 	unique, resumes     bool         // what the backend's HeaderResume says
 	received            int          // messages of a raw backend's current connection
 	dropping            bool         // the rest of a raw backend's connection is discarded
+	standIn             *standIn     // of the last connection
 
 	ticket               *scheduler.Ticket // of the last connection; nil before the first
-	commandAt, messageAt time.Time         // when the last command was forwarded, and the last message received
+	commandAt, messageAt time.Time         // when the last command was forwarded, and the last message received, without heartbeats
 	commandSentLast      bool              // no message has followed the last command
 }
 
@@ -115,7 +117,8 @@ func (b *backend) onMessage(conn *socket.Conn, kind websocket.MessageType, data 
 	}
 	b.mon.Lock()
 	defer b.mon.Unlock()
-	b.enqueue(&e, generation)
+	b.noteMessage()
+	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
 	if !socket.IsLarge(data) { // otherwise the session would keep the buffer's memory while it waits
 		b.mon.Pause(conn, b.mustWait)
 	}
@@ -132,18 +135,23 @@ func (b *backend) onRawMessage(conn *socket.Conn, kind websocket.MessageType, da
 	if b.dropping {
 		return // the session is ending, and its marker stands for these messages
 	}
+	switch role := b.standIn.Classify(heartbeats.FromBackend, e.Payload); {
+	case role == heartbeats.Other:
+		b.noteMessage()
+	case role == heartbeats.Ping && !b.onPing():
+		return
+	}
 	if b.holder.Away() {
 		b.backlog.AddUnseen(len(e.Payload))
 	}
 	b.received++
 	e.MessageID = strconv.Itoa(b.received)
-	b.enqueue(&e, generation)
+	b.recorder.Enqueue(entryOf(transcript.FromBackend, &e, generation))
 }
 
-func (b *backend) enqueue(e *protocol.Envelope, generation int64) {
+func (b *backend) noteMessage() {
 	b.messageAt, b.commandSentLast = time.Now(), false
 	b.ticket.Touch(b.messageAt)
-	b.recorder.Enqueue(entryOf(transcript.FromBackend, e, generation))
 }
 
 // mustWait reports whether the store or the client is too far behind to read another message.
@@ -175,16 +183,24 @@ func (b *backend) StartForwarding() {
 
 // forward writes the next command. One whose write fails has not arrived whole, and stays for the next connection.
 func (b *backend) forward() bool {
+	if b.TakesCommands() && b.standIn.owesPong() {
+		return b.forwardPong()
+	}
 	if !b.TakesCommands() || b.outbox.Len() == 0 {
 		return false
 	}
 	conn, e := b.conn, b.outbox.First().Envelope()
-	b.commandAt, b.commandSentLast = time.Now(), true
-	b.ticket.Touch(b.commandAt)
+	role := b.standIn.Classify(heartbeats.FromPage, e.Payload)
+	if role == heartbeats.Other {
+		b.commandAt, b.commandSentLast = time.Now(), true
+		b.ticket.Touch(b.commandAt)
+	}
 	var err error
-	if b.raw {
+	switch {
+	case role == heartbeats.Pong && !b.standIn.takePong(): // the node or another tab has answered
+	case b.raw:
 		b.mon.Unlocked(func() { err = sendRaw(conn, e.Payload) })
-	} else {
+	default:
 		b.mon.Unlocked(func() { err = conn.Send(&e) })
 	}
 	if err != nil {

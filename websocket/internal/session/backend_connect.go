@@ -13,6 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/heartbeats"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -148,7 +149,10 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 		b.resumes = strings.EqualFold(resume, "true")
 		b.tracker.MarkEarlierLosses(b.resumes)
 	}
-	b.conn, b.ticket = conn, ticket
+	b.conn, b.ticket, b.standIn = conn, ticket, new(standIn)
+	if b.atSite() {
+		b.standIn.Classifier = heartbeats.NewClassifier(b.site.URL, subprotocol)
+	}
 	b.ReportHold()
 	b.dialing, b.backingOff = false, false
 	b.client.Notify(connectedStatus(generation, subprotocol))

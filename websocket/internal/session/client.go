@@ -23,7 +23,7 @@ type client struct {
 	conn   *socket.Conn
 	onLeft func()
 
-	leaving bool // the client has sent typeLeaving; the reader owns it
+	departure departure // the reader owns it
 
 	// The monitor guards the fields below.
 	merge       *replay.Merge // nil before Start
@@ -40,6 +40,9 @@ type client struct {
 // Start begins to read from conn, and prepares the replay after a cursor. onLeft is called if the session outlives the socket.
 func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcript.Bounds, onLeft func()) {
 	c.conn, c.onLeft = conn, onLeft
+	if c.site.Confirms {
+		c.departure = neverResumes
+	}
 	c.backlog.Deliver(after, 0)
 	if bounds == (transcript.Bounds{}) { // there is no transcript to replay
 		c.merge = new(replay.Merge)
@@ -65,7 +68,7 @@ func (c *client) read() {
 	}
 	for {
 		if err := c.conn.Read(awaitMemory, c.onMessage); err != nil {
-			c.lockAndDrop(c.site.clientEnded(err, c.leaving))
+			c.lockAndDrop(c.site.clientEnded(err, c.departure.isFinal(err)))
 			return
 		}
 	}
@@ -73,8 +76,7 @@ func (c *client) read() {
 
 func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	e, err := parse(kind, data, checkCommand)
-	if e.Type == typeLeaving && c.atSite() {
-		c.leaving = true
+	if c.atSite() && c.departure.update(&e) {
 		return
 	}
 	if err == nil && c.raw {
@@ -91,7 +93,7 @@ func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
 	case e.Type == protocol.TypeRelay && !c.bypass.Active():
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, `type must be "command" while the socket is recorded, got "relay"`)
-	case c.draining && !c.bypass.Active():
+	case c.draining && !c.bypass.Active() && !c.site.OneConnection: // those two may have no next socket
 		c.reject(e.MessageID, protocol.ReasonDraining, "the node is shutting down; send the command again after reconnecting")
 	default:
 		c.recorder.Enqueue(entryOf(transcript.FromClient, &e, 0))

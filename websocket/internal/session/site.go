@@ -29,11 +29,11 @@ type Site struct {
 	OneConnection bool
 	// Commands means that the client gets the commands too.
 	Commands bool
+	// Confirms means that the client sends typeOpened. Until then it may have aborted its handshake, so nothing is held for it.
+	Confirms bool
+	// URL is the path and the query of the backend's handshake.
+	URL string
 }
-
-// typeLeaving announces that a page unloads, so the end of its socket is final. The browser's close code, 1001, cannot show that,
-// because a proxy that reloads sends it too.
-const typeLeaving protocol.Type = "leaving"
 
 // connectionLost ends a socket with Site.OneConnection, after its loss marker. The code tells any client not to reconnect.
 var connectionLost = ending{

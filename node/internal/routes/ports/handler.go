@@ -73,6 +73,9 @@ func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, address stri
 	if forwarded.ByProxy(r.Header) && route.Proxies.Trusts(conn, r) {
 		connlimit.KeepIdle(r)
 	}
+	if route.Replay && serveReplayClient(w, r) {
+		return
+	}
 	moveUnderRoute(r, route, conn)
 	if route.HasKeys {
 		h.SameSiteVia.ServeHTTP(w, r)

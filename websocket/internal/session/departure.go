@@ -1,0 +1,52 @@
+package session
+
+import (
+	"errors"
+
+	"github.com/coder/websocket"
+
+	"github.com/aquifer-fleet/aquifer/websocket/internal/bridge"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
+
+// The messages by which a site's page announces whether it would resume.
+const (
+	typeOpened  protocol.Type = "opened"
+	typeLeaving protocol.Type = "leaving"
+)
+
+// departure is what the end of a page's socket means. The browser's close code, 1001, cannot show that, because a proxy that
+// reloads sends it too.
+type departure int
+
+const (
+	// mayResume holds the backend's connection for the page.
+	mayResume departure = iota
+	// mayUnload follows beforeunload, which is Firefox's last event with an open socket. A download has that event too, so only
+	// a browser's close frame is final.
+	mayUnload
+	// neverResumes follows pagehide, and precedes typeOpened if the page has promised that message.
+	neverResumes
+)
+
+// update applies a page's message, and reports whether it was one about its departure.
+func (d *departure) update(e *protocol.Envelope) bool {
+	switch {
+	case e.Type == typeOpened:
+		*d = mayResume
+	case e.Type == typeLeaving && e.MessageID == "beforeunload":
+		*d = mayUnload
+	case e.Type == typeLeaving:
+		*d = neverResumes
+	default:
+		return false
+	}
+	return true
+}
+
+// isFinal reports whether the page has gone for good, given the error that has ended its socket.
+func (d *departure) isFinal(err error) bool {
+	closed, _ := errors.AsType[websocket.CloseError](err)
+	byBrowser := closed.Code == websocket.StatusGoingAway && closed.Reason != bridge.ClientLost
+	return *d == neverResumes || *d == mayUnload && byBrowser
+}

@@ -1,0 +1,98 @@
+// Tests the script that a node serves. Run with: go test ../client -run JavaScript
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+
+import { ABNORMAL, event, failed, start } from "./fake-site.mjs";
+
+const script = readFileSync(process.env.REPLAY_SCRIPT, "utf8");
+
+// load runs the script twice in a page of https://site, and then code that returns a socket.
+function load(t, code, exclude) {
+  const events = new EventTarget();
+  const page = {
+    location: new URL("https://site/"),
+    document: { currentScript: { dataset: { exclude } } },
+    console: { warn() {}, error() {} },
+    addEventListener: events.addEventListener.bind(events),
+  };
+  const open = (WebSocket) => {
+    Object.assign(page, { WebSocket, URL, Event, EventTarget, MessageEvent, DOMException, TextEncoder, Date, crypto });
+    return runInNewContext(script + script + code, Object.assign(page, { setTimeout, clearTimeout, setImmediate }));
+  };
+  return Object.assign(start(t, { open }), { page, dispatch: (type) => events.dispatchEvent(new Event(type)) });
+}
+
+test("only the page's own host gets replay, without the excluded paths", (t) => {
+  for (const [args, replay] of [
+    ['"/chat"', true],
+    ['"wss://site/lively", null', true],
+    ['"/live"', false],
+    ['"/live/websocket?v=2"', false],
+    ['"/hmr"', false],
+    ['"wss://other/chat"', false],
+    ['"wss://site:3036/"', false],
+    ['"/websocket", "aqueduct.v1"', false],
+  ]) {
+    const f = load(t, `new (class extends WebSocket {})(${args})`, "/live, /hmr/");
+    assert.deepEqual([args, f.socket.url.includes("aqueduct_"), f.ws instanceof f.page.WebSocket], [args, replay, true]);
+  }
+});
+
+test("the page's socket resumes", async (t) => {
+  const f = load(t, 'new WebSocket("/chat")');
+  assert.deepEqual(await f.connect(event(1, "1")), ["open", "1"]);
+  f.drop();
+  f.nextAttempt();
+  assert.deepEqual(await f.connect(event(2, "2")), ["2"]);
+  f.drop(4000, "bye");
+  assert.deepEqual(await f.events(), ["close 4000 bye true"]);
+});
+
+for (const [name, fail] of [
+  ["a failed handshake", (f) => f.drop()],
+  ["a backend's own greeting", (f) => f.reject("hello")],
+  ["a backend's own subprotocol", (f) => Object.assign(f.socket, { protocol: "chat" }).onopen()],
+  ["a backend's silence", (f) => f.socket.onopen() ?? f.wait(3000)],
+  ["a node that cannot record", (f) => f.reject(failed("handshake_rejected", 429))],
+]) {
+  test(`${name} leaves the page a plain socket`, async (t) => {
+    const f = load(t, 'Object.assign(new WebSocket("/chat?a=1", "chat"), { binaryType: "arraybuffer" })');
+    fail(f);
+    assert.deepEqual([await f.events(), f.socket.url, ...f.socket.offered, f.socket.binaryType], [[], "wss://site/chat?a=1", "chat", "arraybuffer"]);
+    f.socket.onopen();
+    f.receive("hello");
+    f.ws.send("1");
+    assert.deepEqual([await f.events(), f.socket.sent, f.idle()], [["open", "hello"], [1], true]);
+  });
+}
+
+test("a socket that the backend has refused or the page has closed is not opened again", async (t) => {
+  for (const end of [(f) => f.reject(failed("backend_refused", 403), 4403), (f) => f.drop() ?? f.ws.close()]) {
+    const f = load(t, 'new WebSocket("/chat")');
+    end(f);
+    assert.deepEqual([await f.events(), f.sockets.length], [ABNORMAL, 1]);
+  }
+});
+
+test("only Engine.IO misses the event offline, and only while it has replay", async (t) => {
+  const code = `
+    var calls = [];
+    const engines = [() => calls.push("engine")], stores = [() => calls.push("app")], e = { onClose: engines[0] };
+    addEventListener("offline", () => { engines.forEach((listener) => listener()); }, false);
+    addEventListener("offline", (function(){engines.forEach((function(t){return t()}))}), !1);
+    addEventListener("offline", function(){e.onClose("transport close")}, !1);
+    addEventListener("offline", () => calls.push("app"), false);
+    globalThis.addEventListener("offline", () => { stores.forEach((listener) => listener()); }, false);
+    new WebSocket("/socket.io/?EIO=4")`;
+  const f = load(t, code);
+  await f.connect();
+  f.dispatch("offline");
+  assert.equal(f.page.calls.splice(0).join(), "app,app");
+  f.drop(1000);
+  await f.events();
+  f.dispatch("offline");
+  assert.equal(f.page.calls.join(), "engine,engine,engine,app,app");
+});
