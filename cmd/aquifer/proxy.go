@@ -34,7 +34,7 @@ type proxyCommand struct {
 	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
 	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
-	Replay        bool        `help:"Record the WebSockets of pages that use ResumingWebSocket, so that they survive a lost network."`
+	Replay        bool        `help:"Record the WebSockets of pages that load /.aquifer/replay.js, so that they survive a lost network."`
 	LoginCookie   nonEmpty    `placeholder:"NAME" help:"The cookie that holds a visitor's login. With --replay, named sessions need it."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000, localhost:3000 or unix:/run/app.sock."`
 }

@@ -1359,13 +1359,15 @@ class RefusalProbe {
  * @returns {Promise<Refusal | undefined>}
  */
 async function findRefusal(url) {
-  const { status, fromNode } = await probe(url);
-  if (isTemporary(status)) return undefined;
+  // A server for WebSockets may drop a plain request with either method, or reject it with 501.
+  const response = (await probe("GET", url)) ?? (await probe("HEAD", url));
+  if (!response || (isTemporary(response.status) && response.status !== 501)) return undefined;
+  const { status, fromNode } = response;
   if (fromNode) return { reason: "the node is reachable, but the handshake fails", patience: REFUSAL_MS.withNode };
   // Without TLS, a page or a redirect may be a captive portal's, which sends the same for every path.
   if (status < 400 && url.protocol === "http:") {
-    const other = await probe(new URL(SCRIPT_PATH, url));
-    if (!other.fromNode && other.status !== 404) return undefined;
+    const other = await probe("GET", new URL(SCRIPT_PATH, url));
+    if (!other?.fromNode && other?.status !== 404) return undefined;
   }
   const needsLogin = status === 401 || status === 403 || (status >= 300 && status < 400);
   if (needsLogin) return { reason: `the site refuses the reconnect with status ${status}`, patience: REFUSAL_MS.login };
@@ -1373,21 +1375,22 @@ async function findRefusal(url) {
 }
 
 /**
- * Makes a request that a route with replay responds to itself. The status is 503 if there is no response.
+ * Makes a request that a route with replay responds to itself. It returns undefined if there is no response.
  *
+ * @param {string} method
  * @param {URL} url
  */
-async function probe(url) {
+async function probe(method, url) {
   const address = withParameters(url, [`probe=${randomId()}`]);
   try {
-    const response = await fetch(address, { credentials: "include", redirect: "manual", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+    const response = await fetch(address, { method, credentials: "include", redirect: "manual", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
     await response.body?.cancel();
     // A service worker's offline page has another URL, and a browser hides a redirect's status.
     if (response.url === address) return { status: response.status || 302, fromNode: response.headers.has("X-Aquifer-Replay") };
   } catch {
     // The network is down, or the site has another origin.
   }
-  return { status: 503, fromNode: false };
+  return undefined;
 }
 
 /**

@@ -7,6 +7,8 @@ import { ResumingWebSocket } from "./aquifer.mjs";
 
 globalThis.crypto ??= webcrypto; // Debian 12 ships Node.js 18
 
+const realNow = Date.now;
+
 export const status = (state, more) => ({ type: "status", state, ...more });
 export const event = (n, payload) => `{"type":"event","message_id":"${n}","stream_id":"7-${n}","payload":${payload},"generation":1}`;
 export const command = (n, id, payload) => ({ type: "command", message_id: id, stream_id: `7-${n}`, payload });
@@ -19,14 +21,15 @@ export function start(t, options = {}, url = "https://site/chat", protocols = un
   const timers = new Set();
   const nextTimer = () => [...timers].sort((a, b) => a.at - b.at)[0];
   const f = { now: 1_000_000, sockets: [], seen: [], logged: [], respond: () => Promise.reject(new TypeError("offline")) };
-  t.mock.method(Date, "now", () => f.now);
+  Date.now = () => f.now; // a mock would record each call
+  t.after(() => Object.assign(Date, { now: realNow }));
   t.mock.method(globalThis, "setTimeout", (callback, ms) => {
     const timer = { callback, at: f.now + ms };
     timers.add(timer);
     return timer;
   });
   t.mock.method(globalThis, "clearTimeout", (timer) => timers.delete(timer));
-  t.mock.method(globalThis, "fetch", async (url) => ({ url, headers: new Set(), ...(await f.respond(new URL(url))) }));
+  t.mock.method(globalThis, "fetch", async (url, { method }) => ({ url, headers: new Set(), ...(await f.respond(new URL(url), method)) }));
   t.mock.method(console, "error", (line) => f.logged.push(line));
   class FakeSocket {
     sent = [];

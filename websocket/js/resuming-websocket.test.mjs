@@ -309,6 +309,7 @@ for (const [name, scheme, respond, [least, most]] of [
   ["a redirect to the login", "wss", () => ({ status: 0 }), [0, 3]],
   ["a redirect of only the socket's path", "ws", ({ pathname }) => (pathname === "/chat" ? { status: 0 } : fromNode), [0, 3]],
   ["a site without replay", "ws", () => ({ status: 404 }), [10, 22]],
+  ["a backend that drops a GET", "ws", (_, method) => (method === "GET" ? Promise.reject(new TypeError("reset")) : { status: 501 }), [10, 22]],
   ["a network that blocks WebSockets", "wss", () => fromNode, [30, 42]],
   ["a deployment", "wss", () => ({ status: 502 }), NEVER],
   ["a captive portal's redirect", "ws", () => ({ status: 0 }), NEVER],

@@ -3,6 +3,7 @@ package answers_test
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,10 +57,10 @@ func TestRollingRestartCutsNoAnswer(t *testing.T) {
 func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 	const s = time.Second
 	for name, c := range map[string]struct {
-		tokens, timeout  int
-		alone            bool
-		interval         time.Duration
-		age, least, most time.Duration
+		tokens, timeout, limit int
+		alone                  bool
+		interval               time.Duration
+		age, least, most       time.Duration
 	}{
 		"complete answer":  {tokens: 1, timeout: 30, age: 10 * s, least: 5 * s, most: 7 * s},
 		"no answer yet":    {timeout: 30, least: 28 * s, most: 30 * s},
@@ -67,6 +68,7 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 		"subscribed feed":  {tokens: 999, timeout: 30, age: 100 * s, least: 15 * s, most: 25 * s},
 		"no peer":          {tokens: 999, timeout: 30, alone: true, age: 10 * s, least: 5 * s, most: 7 * s},
 		"endless answer":   {tokens: 999, interval: 400 * time.Millisecond, timeout: 30, least: 290 * s, most: 300 * s},
+		"limited wait":     {tokens: 999, timeout: 30, limit: 15, least: 15 * s, most: 17 * s},
 		"shutdown timeout": {tokens: 999, timeout: 40, least: 25 * s, most: 32 * s},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,7 +76,9 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 				t.Skip("simulates five minutes of a cluster")
 			}
 			run(t, func(t *testing.T, w *world) {
-				entry, owner, u := w.pair(func(cfg *node.Config) { cfg.ShutdownTimeoutSeconds = c.timeout })
+				entry, owner, u := w.pair(func(cfg *node.Config) {
+					cfg.ShutdownTimeoutSeconds, cfg.WebSocket.DrainAnswerSeconds = c.timeout, c.limit
+				})
 				u.ask(c.tokens, cmp.Or(c.interval, 3*s))
 				if c.alone {
 					entry.Stop()
@@ -82,6 +86,9 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 				time.Sleep(c.age)
 				if took := owner.Stop(); took < c.least || took > c.most {
 					t.Errorf("the shutdown took %v, want %v to %v", took, c.least, c.most)
+				}
+				if named := strings.Contains(strings.Join(owner.Log(), ""), "shorten the wait"); named != (c.least > time.Minute) {
+					t.Errorf("the log names the setting: %v", named)
 				}
 				if got := u.got.all(); !c.alone && !slices.Contains(got, "server_draining") {
 					t.Errorf("got no marker: %v", got)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -74,7 +75,7 @@ func (w *world) expectReceived(want ...string) {
 }
 
 // backend echoes a message, except "count N", which gets a number each second,
-// "think SECONDS", "size N", "close CODE" and "crash".
+// "pings N", which gets those of Engine.IO, "think SECONDS", "size N", "close CODE" and "crash".
 func (w *world) backend(rw http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") == "" {
 		return
@@ -126,6 +127,12 @@ func (w *world) serveMessage(conn *websocket.Conn, login string) bool {
 		conn.Write(ctx, websocket.MessageText, data)
 	case "size":
 		conn.Write(ctx, websocket.MessageText, []byte(strings.Repeat("x", n)))
+	case "pings":
+		go func() {
+			for i := 0; i < n && ctxtime.Sleep(ctx, 3*time.Second); i++ {
+				conn.Write(ctx, websocket.MessageText, []byte("2"))
+			}
+		}()
 	case "count":
 		go func() {
 			for i := 1; i <= n && conn.Write(ctx, websocket.MessageText, []byte(strconv.Itoa(i))) == nil; i++ {
