@@ -657,10 +657,11 @@ export class Session {
     this.#enqueue(() => {
       const run = this.#run;
       const connection = this.#connection;
+      const mayRedial = type === "online" && !(this.#atSite && this.#cursor === START); // a site's backend would see two handshakes
       if (connection?.openedAt) {
         connection.wokeAt = Date.now();
         this.#watchSilence(connection);
-      } else if (run && (!connection || type === "online")) {
+      } else if (run && (!connection || mayRedial)) {
         this.#disconnect();
         this.#setTimer(Math.max((run.notBefore ?? 0) - Date.now(), 0), () => this.#connect(run));
       }

@@ -338,3 +338,10 @@ test("a probe that overtakes the reconnect closes nothing", async (t) => {
     assert.deepEqual(await f.connect(event(i, "1")), ["1"]);
   }
 });
+
+test("the event online leaves the first handshake alone", (t) => {
+  const dispatch = fakeWindow(t);
+  const f = start(t);
+  dispatch("online");
+  assert.deepEqual([f.socket.closedWith, f.idle()], [undefined, true]);
+});

@@ -190,6 +190,7 @@ func (b *backend) forward() bool {
 		return false
 	}
 	conn, e := b.conn, b.outbox.First().Envelope()
+	b.standIn.pageAt = time.Now()
 	role := b.standIn.Classify(heartbeats.FromPage, e.Payload)
 	if role == heartbeats.Other {
 		b.commandAt, b.commandSentLast = time.Now(), true

@@ -149,7 +149,7 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 		b.resumes = strings.EqualFold(resume, "true")
 		b.tracker.MarkEarlierLosses(b.resumes)
 	}
-	b.conn, b.ticket, b.standIn = conn, ticket, new(standIn)
+	b.conn, b.ticket, b.standIn = conn, ticket, &standIn{pageAt: attached}
 	if b.atSite() {
 		b.standIn.Classifier = heartbeats.NewClassifier(b.site.URL, subprotocol)
 	}

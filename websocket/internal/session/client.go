@@ -76,7 +76,7 @@ func (c *client) read() {
 
 func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	e, err := parse(kind, data, checkCommand)
-	if c.atSite() && c.departure.update(&e) {
+	if c.atSite() && c.updateDeparture(&e) {
 		return
 	}
 	if err == nil && c.raw {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"errors"
+	"time"
 
 	"github.com/coder/websocket"
 
@@ -14,6 +15,10 @@ const (
 	typeOpened  protocol.Type = "opened"
 	typeLeaving protocol.Type = "leaving"
 )
+
+// unloadTime is how long after pagehide a page's last messages may arrive. Chromium keeps the connection of a page in its back/forward
+// cache, although that page can never use it again.
+const unloadTime = 3 * time.Second
 
 // departure is what the end of a page's socket means. The browser's close code, 1001, cannot show that, because a proxy that
 // reloads sends it too.
@@ -29,15 +34,18 @@ const (
 	neverResumes
 )
 
-// update applies a page's message, and reports whether it was one about its departure.
-func (d *departure) update(e *protocol.Envelope) bool {
+// updateDeparture applies a page's message, and reports whether it was one about its departure.
+func (c *client) updateDeparture(e *protocol.Envelope) bool {
 	switch {
 	case e.Type == typeOpened:
-		*d = mayResume
+		c.departure = mayResume
 	case e.Type == typeLeaving && e.MessageID == "beforeunload":
-		*d = mayUnload
+		c.departure = mayUnload
 	case e.Type == typeLeaving:
-		*d = neverResumes
+		if e.MessageID == "pagehide" && c.departure != neverResumes {
+			time.AfterFunc(unloadTime, func() { c.lockAndDrop(c.site.clientEnded(nil, true)) })
+		}
+		c.departure = neverResumes
 	default:
 		return false
 	}
@@ -45,8 +53,8 @@ func (d *departure) update(e *protocol.Envelope) bool {
 }
 
 // isFinal reports whether the page has gone for good, given the error that has ended its socket.
-func (d *departure) isFinal(err error) bool {
+func (d departure) isFinal(err error) bool {
 	closed, _ := errors.AsType[websocket.CloseError](err)
 	byBrowser := closed.Code == websocket.StatusGoingAway && closed.Reason != bridge.ClientLost
-	return *d == neverResumes || *d == mayUnload && byBrowser
+	return d == neverResumes || d == mayUnload && byBrowser
 }

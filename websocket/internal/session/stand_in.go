@@ -16,9 +16,10 @@ const pongWait = time.Second
 // start another timer with each. The monitor guards it, and each connection has its own.
 type standIn struct {
 	heartbeats.Classifier
-	pings, pongs int  // received from the backend, and written to it
-	overdue      int  // the number of the last ping that has waited for pongWait
-	pingedAway   bool // the last ping has arrived during a hold
+	pings, pongs int       // received from the backend, and written to it
+	overdue      int       // the number of the last ping that has waited for pongWait
+	pingedAway   bool      // the last ping has arrived during a hold
+	pageAt       time.Time // of the page's last message
 }
 
 // owesPong reports whether the node must answer for the page.
@@ -43,6 +44,9 @@ func (b *backend) onPing() (record bool) {
 		return record
 	}
 	s.pings++
+	if !away && time.Since(s.pageAt) > max(b.HoldGrace, b.MaxHoldTime) {
+		return record // a frozen tab keeps its socket, and gets no more time than an absent one
+	}
 	ping, wait := s.pings, pongWait
 	if away {
 		wait = 0

@@ -52,3 +52,12 @@ func TestMessageDuringTheDrainGraceReachesTheBackend(t *testing.T) {
 		n.Left(start)
 	})
 }
+
+func TestPageInTheBackForwardCacheIsGone(t *testing.T) {
+	run(t, func(w *world) {
+		b := w.open(w.Node("a", site()), visit{id: uuid(1), login: "leaving"}).expect("connected")
+		w.check(b.conn.Write(w.t.Context(), websocket.MessageText, []byte(`{"type":"leaving","message_id":"pagehide"}`)))
+		b.say("draft").expect("close 0")
+		w.expectReceived("leaving: draft", "leaving: closed 1001")
+	})
+}

@@ -3,6 +3,8 @@ package replay_test
 import (
 	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
 )
 
 const enginePath = "/socket.io/?EIO=4&transport=websocket"
@@ -52,5 +54,14 @@ func TestHeartbeatsDoNotDelayAMembersStop(t *testing.T) {
 		if took := nodes[0].Stop(); took > 15*time.Second {
 			w.t.Errorf("the stop took %v", took)
 		}
+	})
+}
+
+func TestNodeAnswersForAFrozenTabOnlyAsLongAsAHold(t *testing.T) {
+	run(t, func(w *world) {
+		n := w.Node("a", site(), func(c *node.Config) { c.WebSocket.HoldSeconds = 7 })
+		b := w.open(n, visit{id: uuid(1), path: enginePath}).expect("connected")
+		b.send("pings 4")
+		b.expect("2", "3", "2", "3", "2", "2")
 	})
 }
