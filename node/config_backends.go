@@ -39,6 +39,7 @@ func (r Route) forRouting() routing.Config {
 		URLs: r.URLs, Pool: r.Pool, MaxConcurrent: r.MaxConcurrent, Adaptive: r.Adaptive, IsolateUsers: r.IsolateUsers,
 		Listen: r.Listen, Anonymous: r.Anonymous, PlainHTTP: r.PlainHTTP, HealthPath: r.HealthPath,
 		Sticky: r.Sticky, CA: r.CA, ServerName: r.ServerName, Replay: r.Replay, LoginCookie: r.LoginCookie,
+		LoginPath: r.LoginPath, LoginField: r.LoginField,
 	}
 	if r.Users != nil {
 		c.Users = convertValues(*r.Users, func(u UserLimits) routing.UserConfig { return routing.UserConfig(u) })
@@ -63,6 +64,7 @@ func routeOf(c routing.Config) Route {
 		URLs: c.URLs, Pool: c.Pool, MaxConcurrent: c.MaxConcurrent, Adaptive: c.Adaptive, IsolateUsers: c.IsolateUsers,
 		Listen: c.Listen, Anonymous: c.Anonymous, PlainHTTP: c.PlainHTTP, HealthPath: c.HealthPath,
 		Sticky: c.Sticky, CA: c.CA, ServerName: c.ServerName, Replay: c.Replay, LoginCookie: c.LoginCookie,
+		LoginPath: c.LoginPath, LoginField: c.LoginField,
 	}
 	if c.Users != nil {
 		r.Users = new(convertValues(c.Users, func(u routing.UserConfig) UserLimits { return UserLimits(u) }))

@@ -96,8 +96,12 @@ type Route struct {
 	Sticky bool `json:",omitempty"`
 	// Replay records the WebSockets at Listen whose clients ask for it. See docs/guides/websockets.md.
 	Replay bool `json:",omitempty"`
-	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay.
+	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay. Prefer LoginPath.
 	LoginCookie string `json:",omitempty"`
+	// LoginPath is a page of the site, such as "/api/me", that returns the user of a named session as JSON. It needs Replay and LoginField.
+	LoginPath string `json:",omitempty"`
+	// LoginField is the field of that page with the user's ID, such as "id" or "user.id".
+	LoginField string `json:",omitempty"`
 	// CA holds certificates in PEM, which replace the system's roots for the route's https backends.
 	CA string `json:",omitempty"`
 	// ServerName is the name in those backends' certificates, if that is not the host of their URLs.

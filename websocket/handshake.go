@@ -33,6 +33,9 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if !isUpgrade(r) {
 		return reject(http.StatusUpgradeRequired, "the request must be a WebSocket upgrade over HTTP/1.1").with("Upgrade", "websocket")
 	}
+	if rejected := s.identify(w, r); rejected != nil {
+		return rejected
+	}
 	q, rejected := s.parse(r)
 	if !s.accepts(q.raw && s.shared.Holds(q.session)) {
 		return drainingRejection()

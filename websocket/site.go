@@ -2,6 +2,7 @@ package websocket
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -50,8 +51,8 @@ func parseSite(r *http.Request, site *sitesession.Site) (request, *rejection) {
 func parseSiteParams(params url.Values, site *sitesession.Site) (_ *siteRequest, err error) {
 	q := &siteRequest{Site: site, named: sitesession.IsNamed(params)}
 	if id := params.Get(protocol.ParamSessionID); !site.HasLogin && !sitesession.IsRandom(id) {
-		return nil, fmt.Errorf("session_id must be a random UUID, because the request has no login, got %.64q; a name needs a user token, "+
-			"the route's user_header, or the cookie that its login_cookie (--login-cookie) names", id)
+		return nil, fmt.Errorf("session_id must be a random UUID, because the request has no login, got %.64q; a name needs the route's "+
+			"login_path (--login-path), a user token, user_header, or the cookie that login_cookie names", id)
 	}
 	onLoss := params.Get("on_loss")
 	if q.oneConnection = onLoss == "close"; onLoss != "" && !q.oneConnection {
@@ -78,18 +79,26 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 	dialer := &socket.Dialer{Options: s.shared.Dialer.Options, DialContext: q.site.Dial, Raw: true, Subprotocols: q.subprotocols}
 	dialer.MaxMessageBytes, dialer.PingInterval = q.site.MaxMessageBytes, noPings
 	t.Site = session.Site{
-		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts,
+		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts, LoginEnded: q.site.LoginEnded,
 		Named: q.site.named, OneConnection: q.site.oneConnection, Commands: q.site.commands,
 		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target,
 	}
 	return t
 }
 
-// openSite is open for a site. It first asks the backend, unless the client resumes a session whose ID is a secret. An error of
-// the store is returned, as by open. The state is zero if the client may not use the transcript.
+// openSite is open for a site. It first asks the backend, unless the client resumes a session whose ID is a secret, or
+// login_path lets it join a connection. An error of the store is returned, as by open. The state is zero if the client may not use the
+// transcript.
 func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, sess *session.Session) (transcript.State, *rejection, error) {
 	exists, err := s.exists(r.Context(), *q)
+	var joined bool
+	mayStore := exists || q.site.HasLogin && !q.resumes()
+	if err == nil && q.site.Login.Path != "" && mayStore {
+		joined, err = sess.Join(r.Context())
+	}
 	switch {
+	case errors.Is(err, session.ErrUnconfirmed):
+		return transcript.State{}, unavailable(err.Error()), nil
 	case err != nil && !s.mayOpenUnrecorded(r, *q, sess, err):
 		return transcript.State{}, nil, err
 	case err == nil && !exists && q.resumes():
@@ -97,7 +106,7 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 		return transcript.State{}, conflict(replayGap(transcript.Bounds{})), nil
 	}
 	onlyGetsLoss := err != nil && q.resumes() && q.site.oneConnection
-	if (q.site.named || !exists) && !onlyGetsLoss {
+	if (q.site.named || !exists) && !onlyGetsLoss && !joined {
 		if rejected := s.askBackend(w, r, *q, sess, exists); rejected != nil {
 			return transcript.State{}, rejected, nil
 		}
@@ -148,7 +157,7 @@ func (s *Server) askBackend(w http.ResponseWriter, r *http.Request, q request, s
 
 func copyCookies(to, from http.Header) {
 	if cookies := from["Set-Cookie"]; cookies != nil {
-		to["Set-Cookie"] = cookies
+		to["Set-Cookie"] = append(to["Set-Cookie"], cookies...)
 	}
 }
 

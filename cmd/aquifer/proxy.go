@@ -35,7 +35,9 @@ type proxyCommand struct {
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
 	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
 	Replay        bool        `help:"Record the WebSockets of pages that load /.aquifer/replay.js, so that they survive a lost network."`
-	LoginCookie   nonEmpty    `placeholder:"NAME" help:"The cookie that holds a visitor's login. With --replay, named sessions need it."`
+	LoginPath     nonEmpty    `placeholder:"PATH" help:"A page, such as /api/me, that returns the logged-in user as JSON. Named sessions need it."`
+	LoginField    nonEmpty    `placeholder:"NAME" help:"The field of that page with the user's ID, such as id or user.id."`
+	LoginCookie   nonEmpty    `placeholder:"NAME" help:"The cookie that holds a visitor's login. Prefer --login-path."`
 	Servers       []serverURL `arg:"" name:"url" help:"The servers, such as http://10.0.0.5:8000, localhost:3000 or unix:/run/app.sock."`
 }
 
@@ -61,6 +63,9 @@ func (c *proxyCommand) start(ctx context.Context, p *process, dir, apiPort strin
 	}
 	if c.LoginCookie != "" && !c.Replay {
 		return nil, fail(exitUsage, "--login-cookie needs --replay, got only --login-cookie %s", c.LoginCookie)
+	}
+	if c.LoginPath != "" && !c.Replay {
+		return nil, fail(exitUsage, "--login-path needs --replay, got only --login-path %s", c.LoginPath)
 	}
 	config, err := c.yaml()
 	if err != nil {
@@ -93,9 +98,11 @@ func (c *proxyCommand) yaml() ([]byte, error) {
 		API           nonEmpty   `yaml:"api,omitempty"`
 		Replay        bool       `yaml:"replay,omitempty"`
 		LoginCookie   nonEmpty   `yaml:"login_cookie,omitempty"`
+		LoginPath     nonEmpty   `yaml:"login_path,omitempty"`
+		LoginField    nonEmpty   `yaml:"login_field,omitempty"`
 	}{
 		API: c.API, Listen: c.Listen, Proxies: c.Proxies, MaxConcurrent: c.MaxConcurrent, RPS: c.RPS, HealthPath: c.HealthPath, Sticky: c.Sticky,
-		Replay: c.Replay, LoginCookie: c.LoginCookie,
+		Replay: c.Replay, LoginCookie: c.LoginCookie, LoginPath: c.LoginPath, LoginField: c.LoginField,
 	}
 	for _, server := range c.Servers {
 		route.URLs = append(route.URLs, server.url.String())
@@ -115,6 +122,7 @@ func explainProxyError(err error) error {
 	arguments := map[string]string{
 		"urls": "<url>", "listen": "--listen", "max_concurrent": "--max-concurrent", "rps": "--rps", "api": "--api",
 		"trusted_proxies": "--trusted-proxies", "health_path": "--health-path", "login_cookie": "--login-cookie",
+		"login_path": "--login-path", "login_field": "--login-field",
 	}
 	var lines []string
 	for _, problem := range invalid.Problems {
@@ -142,6 +150,9 @@ func (c *proxyCommand) announce(ctx context.Context, p *process, n *loopback.Nod
 	fmt.Fprintf(p.stdout, "Console: %s/console/\n", n.URL)
 	if !bound.IP.IsLoopback() {
 		fmt.Fprintln(p.stderr, "Other machines can use the proxy, and need no token.")
+	}
+	if c.LoginCookie != "" && c.LoginPath == "" {
+		fmt.Fprintln(p.stderr, "A cookie that outlasts a logout gives the next user the last one's named sessions. Use --login-path and --login-field.")
 	}
 }
 

@@ -5,9 +5,19 @@ import sys
 from pathlib import Path
 
 import uvicorn
-from fastapi import FastAPI, WebSocket
+from fastapi import FastAPI, HTTPException, Request, WebSocket
+from fastapi.middleware.gzip import GZipMiddleware
 
 app = FastAPI()
+app.add_middleware(GZipMiddleware, minimum_size=1)
+
+
+@app.get("/me")
+def me(request: Request) -> dict[str, dict[str, str]]:
+    user = request.cookies.get("login", "")
+    if not Path(user).is_file():
+        raise HTTPException(401)
+    return {"user": {"id": user}}
 
 
 @app.websocket("/chat")

@@ -20,7 +20,7 @@ import (
 
 const (
 	loginRoute = `routes:
-  chat: {url: "http://%s", listen: "%s", anonymous: true, replay: true, login_cookie: login}
+  chat: {url: "http://%s", listen: "%s", anonymous: true, replay: true, login_path: /me, login_field: user.id}
 `
 	// The pages close their connections, because a cut network would keep a reload waiting on one.
 	loginCaddyfile = `{

@@ -5,8 +5,16 @@ import json
 import sys
 from pathlib import Path
 
-from tornado.web import Application, HTTPError
+from tornado.web import Application, HTTPError, RequestHandler
 from tornado.websocket import WebSocketHandler
+
+
+class Me(RequestHandler):
+    def get(self) -> None:
+        if Path(user := self.get_cookie("login") or "").is_file():
+            self.write({"user": {"id": user}})
+        else:
+            self.redirect("/login")
 
 
 class Chat(WebSocketHandler):
@@ -23,7 +31,7 @@ class Chat(WebSocketHandler):
 
 
 async def main() -> None:
-    Application([("/chat", Chat)]).listen(int(sys.argv[1]), "127.0.0.1")
+    Application([("/chat", Chat), ("/me", Me)]).listen(int(sys.argv[1]), "127.0.0.1")
     await asyncio.Event().wait()
 
 

@@ -34,6 +34,7 @@ type Site struct {
 	// Scope is the Hash of everything but the ID that a session belongs to. HasLogin reports whether that includes a login.
 	Scope    string
 	HasLogin bool
+	Login    Login
 	// Visitor is whose share of the limits the session takes. Unlike a cookie, a client cannot choose it.
 	Visitor string
 	// Target is the path under /via/ and the query of the request to the backend, and Header holds its end-to-end headers.
@@ -42,7 +43,7 @@ type Site struct {
 
 	// Each node sets the fields below for itself.
 	*Limits
-	// Dial returns a connection on which the route serves one WebSocket handshake for Target and Header.
+	// Dial returns a connection on which the route serves one WebSocket handshake for Target and Header, or one plain request.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Release frees the socket's place at the port. A session that keeps the socket takes it, and leaves nil.
 	Release func()
@@ -76,6 +77,11 @@ func (s *Site) PeerHeader() http.Header {
 	if s.HasLogin {
 		fields.Set("login", "true")
 	}
+	if s.Login.Path != "" {
+		fields.Set("login_path", s.Login.Path)
+		fields.Set("login_field", s.Login.Field)
+		fields.Set("user", s.Login.User)
+	}
 	h := s.Header.Clone()
 	h.Set(siteHeader, fields.Encode())
 	return h
@@ -86,7 +92,7 @@ func FromPeer(h http.Header) *Site {
 	fields, _ := url.ParseQuery(h.Get(siteHeader)) // the caller rejects a Site without a route
 	return &Site{
 		Route: fields.Get("route"), Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
-		Target: fields.Get("target"),
+		Target: fields.Get("target"), Login: Login{Path: fields.Get("login_path"), Field: fields.Get("login_field"), User: fields.Get("user")},
 	}
 }
 
@@ -113,7 +119,7 @@ func IsNamed(params url.Values) bool {
 // a secret ID never share a transcript, because only the sockets of a name are checked at the backend.
 func (s *Site) StoredID(params url.Values) string {
 	var browser string
-	if !s.HasLogin { // a site that has forgotten login_cookie may name its sessions after UUIDs that its users share
+	if !s.HasLogin { // a site that has forgotten login_path may name its sessions after UUIDs that its users share
 		browser = params.Get("client_key")
 	}
 	return " " + s.Route + " " + Hash(s.Scope, params.Get("session_id"), fmt.Sprint(IsNamed(params)), browser)

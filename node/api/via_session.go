@@ -34,7 +34,10 @@ func (h *handler) viaSession(w http.ResponseWriter, r *http.Request, route *rout
 	target := url.URL{Path: r.URL.Path, RawPath: routing.EscapeRawPath(r.URL.RawPath), RawQuery: query}
 	tokenUser := auth.User(r.Context())
 	site := &sitesession.Site{Route: route.Name, Target: target.RequestURI(), Header: siteHeader(r.Header), Visitor: route.VisitorOf(r, tokenUser)}
-	site.Scope, site.HasLogin = route.SessionScope(r, site.Header, site.Target, tokenUser)
+	if sitesession.IsNamed(params) {
+		site.Login = sitesession.Login{Path: route.LoginPath, Field: route.LoginField}
+	}
+	site.Scope, site.HasLogin = route.SessionScope(r, site, tokenUser)
 	site.Header.Set("X-Aqueduct-User-ID", q.UserID)
 
 	handshake := r.WithContext(r.Context())

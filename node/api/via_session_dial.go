@@ -9,10 +9,12 @@ import (
 	"net/url"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/httppipe"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 )
 
@@ -21,13 +23,17 @@ import (
 func (h *handler) routeDialer(site *sitesession.Site) func(ctx context.Context, _, _ string) (net.Conn, error) {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(h.Via.WithSocketMemory(r.Context()))
-		delete(r.Header, "User-Agent")
-		maps.Copy(r.Header, site.Header)
+		target, send := routing.Prefix+site.Route+r.RequestURI, h.serveVia // the login page
+		if httpcopy.IsWebSocket(r.Header) {
+			target, send = site.Target, h.connectSession
+			delete(r.Header, "User-Agent")
+			maps.Copy(r.Header, site.Header)
+		}
 		r.Host = forwarded.ClientIn(r.Header).Host
 		var err error
-		if r.URL, err = url.ParseRequestURI(site.Target); err != nil {
+		if r.URL, err = url.ParseRequestURI(target); err != nil {
 			w.WriteHeader(http.StatusBadRequest)
-		} else if h.connectSession(w, r) == statusDraining {
+		} else if send(w, r) == statusDraining {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}

@@ -2,15 +2,22 @@ package settings
 
 import (
 	"fmt"
+	"regexp"
 
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
-const loginCookieRule = "the name of one cookie, such as sessionid"
+const (
+	loginCookieRule = "the name of one cookie, such as sessionid"
+	loginPathRule   = `a URL-encoded path that starts with a slash, such as "/api/me"`
+	loginFieldRule  = "the JSON field with the user's ID, such as id or user.id"
+)
 
-// checkReplay checks the keys replay and login_cookie of a route.
+var loginField = regexp.MustCompile(`^[^.\s\[\]]+(\.[^.\s\[\]]+)*$`)
+
+// checkReplay checks the keys replay and login_* of a route.
 func (f File) checkReplay(route *routing.Route, path string, r *Report) {
 	if route.Replay {
 		r.Check(route.Listen != "", path+".replay", "false on a route without listen", true)
@@ -20,15 +27,25 @@ func (f File) checkReplay(route *routing.Route, path string, r *Report) {
 		r.Check(httpguts.ValidHeaderFieldName(name), path+".login_cookie", loginCookieRule, name)
 		r.Check(route.Replay, path+".login_cookie", "unset on a route without replay: true", name)
 	}
+	if page := route.LoginPath; page != "" || route.LoginField != "" {
+		r.Check(page != "" && healthPath.MatchString(page), path+".login_path", loginPathRule, RedactURL(page))
+		r.Check(loginField.MatchString(route.LoginField), path+".login_field", loginFieldRule, route.LoginField)
+		r.Check(route.Replay, path+".login_path", "unset on a route without replay: true", RedactURL(page))
+	} else if route.LoginCookie != "" {
+		r.Warnf(path+".login_cookie", "a cookie that outlasts a logout gives the next user the last one's named sessions; set login_path and login_field")
+	}
 }
 
-// formatReplay returns those of the keys replay and login_cookie that a route sets, each after a comma.
+// formatReplay returns those of the keys replay and login_* that a route sets, each after a comma.
 func formatReplay(r *routing.Route) (text string) {
 	if r.Replay {
 		text += ", replay: true"
 	}
 	if r.LoginCookie != "" {
 		text += fmt.Sprintf(", login_cookie: %q", r.LoginCookie)
+	}
+	if r.LoginPath != "" {
+		text += fmt.Sprintf(", login_path: %q, login_field: %q", r.LoginPath, r.LoginField)
 	}
 	return text
 }

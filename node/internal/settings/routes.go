@@ -38,6 +38,8 @@ type routeBlock struct {
 	Sticky       bool                 `yaml:"sticky"`
 	Replay       bool                 `yaml:"replay"`
 	LoginCookie  string               `yaml:"login_cookie"`
+	LoginPath    string               `yaml:"login_path"`
+	LoginField   string               `yaml:"login_field"`
 	CAFile       string               `yaml:"ca_file"`
 	ServerName   string               `yaml:"server_name"`
 	apiKeyBlock  `yaml:",inline"`
@@ -65,6 +67,8 @@ var routeKeys = []key{
 	{"sticky", boolRule, "", normalizeBool},
 	{"replay", boolRule, "", normalizeBool},
 	{"login_cookie", loginCookieRule, "", nil},
+	{"login_path", loginPathRule, "", nil},
+	{"login_field", loginFieldRule, "", nil},
 	{"ca_file", caFileRule, "", nil},
 	{"server_name", serverNameRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
@@ -113,6 +117,7 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.IsolateUsers, route.Users = b.IsolateUsers, readUsers(b.Users)
 		route.HealthPath, route.Sticky = b.HealthPath, b.Sticky
 		route.Replay, route.LoginCookie = b.Replay, strings.TrimSpace(b.LoginCookie)
+		route.LoginPath, route.LoginField = b.LoginPath, b.LoginField
 		route.CA, route.ServerName = f.readCA(b.CAFile, path+".ca_file", r), strings.TrimSpace(b.ServerName)
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))

@@ -43,6 +43,8 @@ type connections struct {
 	// BackendClose is the close frame with which a raw backend has ended the session for good.
 	BackendClose cause `json:"backend_close,omitzero"`
 
+	Joins joins `json:"joins,omitzero"`
+
 	markers []transcript.Entry // recorded atomically with the change
 }
 
@@ -87,6 +89,15 @@ func (c *connections) dropDoubted() {
 			c.Lost = cause{Reason: protocol.ReasonRecordingInterrupted}
 		}
 	}
+}
+
+// ask adds a writer's heartbeat.
+func (c *connections) ask(writer string) {
+	if c.Asked == c.Answered {
+		c.AskedAt = time.Now().UnixMilli()
+	}
+	c.Asked++
+	c.AskedBy = writer
 }
 
 // overdue reports whether the holder has left a heartbeat unanswered for too long. It lets a client take over even if none of

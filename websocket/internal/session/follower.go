@@ -73,11 +73,11 @@ func (f *follower) closedForGood(c connections) bool {
 }
 
 // holderGone reports whether there is no holder, or none that can still be alive.
-func (f *follower) holderGone(c connections) bool {
+func (e *env) holderGone(c connections) bool {
 	if c.Holder == "" {
 		return true
 	}
-	return !f.isLocal(c.Holder) && (!f.SharedStore || c.overdue())
+	return !e.isLocal(c.Holder) && (!e.SharedStore || c.overdue())
 }
 
 // beat sends one heartbeat and blocks until the next is due. Meanwhile it announces the holder's connections to the client.
@@ -86,11 +86,8 @@ func (f *follower) beat(holder string) bool {
 	delivered, deliveredBytes := f.backlog.Delivered(), f.backlog.DeliveredBytes()
 	var asked int
 	f.tracker.Commit(func(c *connections) {
-		if c.Asked == c.Answered {
-			c.AskedAt = time.Now().UnixMilli()
-		}
-		c.Asked++
-		c.AskedBy, c.Delivered = f.writer, delivered
+		c.ask(f.writer)
+		c.Delivered = delivered
 		asked = c.Asked
 	})
 	early := f.mon.AwaitFor(heartbeat, func() bool {

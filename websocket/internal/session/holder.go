@@ -23,6 +23,7 @@ type holder struct {
 
 	// The monitor guards the fields below.
 	active, resigning bool
+	checking          bool      // checkLogin runs
 	leftAt            time.Time // when the session's own client has left; zero until then
 	asked             int       // the number of the followers' last heartbeat
 	askedAt           time.Time // the time of that heartbeat
@@ -75,6 +76,9 @@ func (h *holder) Observe(c connections) {
 	}
 	if c.Asked > c.Answered && h.tracker.Pending() == 0 {
 		h.tracker.Edit(func(*connections) {}) // every change by the holder answers the heartbeats
+	}
+	if c.Joins.Requested > c.Joins.Checked && !h.checking {
+		h.mon.StartWorker(&h.checking, h.checkLogin)
 	}
 	if c.ClientClose.Code != 0 && !h.life.Ending() {
 		h.recorder.Sync() // the follower's last commands come first

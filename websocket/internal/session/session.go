@@ -67,6 +67,8 @@ type Session struct {
 	holder   *holder
 	unwatch  func()
 	renewal  *time.Timer // nil unless the store is a transcript.Renewer
+
+	openingAt int64 // the joins.OpeningAt that Join has stored, or 0
 }
 
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
@@ -101,6 +103,7 @@ func (s *Session) connectParts(target Target) {
 func (s *Session) Discard() {
 	s.unwatch()
 	s.dropAdopted()
+	s.cancelOpening()
 	s.recorder.Close()
 	s.holder.Unregister()
 	s.life.Cancel()

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"time"
@@ -33,6 +34,8 @@ type Site struct {
 	Confirms bool
 	// URL is the path and the query of the backend's handshake.
 	URL string
+	// LoginEnded checks the headers of this socket again. It is called only after another socket's Join.
+	LoginEnded func(context.Context) (bool, error)
 }
 
 // connectionLost ends a socket with Site.OneConnection, after its loss marker. The code tells any client not to reconnect.

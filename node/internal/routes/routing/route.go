@@ -40,6 +40,8 @@ type Config struct {
 	Sticky        bool
 	Replay        bool
 	LoginCookie   string
+	LoginPath     string
+	LoginField    string
 
 	TrustedProxies, UserHeader string
 	CA, ServerName             string

@@ -18,12 +18,16 @@ func (r *Route) VisitorOf(req *http.Request, tokenUser string) string {
 }
 
 // SessionScope returns the hash of what a recorded session belongs to, and whether that includes a login. req has arrived at the
-// route's port, and h holds the headers that its backend gets. target is its path and query.
-func (r *Route) SessionScope(req *http.Request, h http.Header, target, tokenUser string) (scope string, hasLogin bool) {
+// route's port. A site's login_path replaces the cookie, and Site.Identify adds its user later.
+func (r *Route) SessionScope(req *http.Request, site *sitesession.Site, tokenUser string) (scope string, hasLogin bool) {
+	h := site.Header
 	user, cookie := r.proxyUser(h), cookieValues(h, r.LoginCookie)
+	if site.Login.Path != "" {
+		cookie = nil
+	}
 	joined := func(name string) string { return strings.Join(h[name], "\n") }
 	scope = sitesession.Hash(
-		r.Name, strings.ToLower(req.Host), joined("X-Forwarded-Host"), target, joined("Origin"), tokenUser, user, strings.Join(cookie, ";"),
+		r.Name, strings.ToLower(req.Host), joined("X-Forwarded-Host"), site.Target, joined("Origin"), tokenUser, user, strings.Join(cookie, ";"),
 	)
 	return scope, tokenUser != "" || user != "" || len(cookie) > 0
 }

@@ -29,8 +29,9 @@ type world struct {
 
 	mu         sync.Mutex // guards the fields below
 	handshakes []*http.Request
-	received   []string       // "login: message"
-	revoked    map[string]int // a login's HTTP status, or the code with which its sockets close after the upgrade
+	received   []string         // "login: message"
+	revoked    map[string]int   // a login's HTTP status, or the code with which its sockets close after the upgrade
+	loginPage  http.HandlerFunc // serves /me
 }
 
 func run(t *testing.T, play func(w *world)) {
@@ -77,6 +78,9 @@ func (w *world) expectReceived(want ...string) {
 // backend echoes a message, except "count N", which gets a number each second,
 // "pings N", which gets those of Engine.IO, "think SECONDS", "size N", "close CODE" and "crash".
 func (w *world) backend(rw http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/me" {
+		locked(w, func() http.HandlerFunc { return w.loginPage })(rw, r)
+	}
 	if r.Header.Get("Upgrade") == "" {
 		return
 	}
@@ -157,9 +161,11 @@ func site(edit ...func(*node.Route)) func(*node.Config) {
 }
 
 // cluster starts the members of a static cluster.
-func (w *world) cluster(names ...string) (nodes []*nodetest.Node) {
+func (w *world) cluster(names ...string) []*nodetest.Node { return w.clusterOf(site(), names...) }
+
+func (w *world) clusterOf(routes func(*node.Config), names ...string) (nodes []*nodetest.Node) {
 	for _, name := range names {
-		nodes = append(nodes, w.Node(name, site(), func(c *node.Config) {
+		nodes = append(nodes, w.Node(name, routes, func(c *node.Config) {
 			c.Cluster.Enabled, c.Cluster.SelfAddr, c.Cluster.PeerSecret = true, "http://"+name+".test", []string{"a secret of all the nodes"}
 			for _, member := range names {
 				c.Cluster.Members = append(c.Cluster.Members, member+"=http://"+member+".test")
