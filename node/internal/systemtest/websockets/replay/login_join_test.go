@@ -30,12 +30,7 @@ func withEachPair(t *testing.T, play func(w *world, logins *sync.Map, a, b *node
 		},
 		"cluster": func(w *world) []*nodetest.Node { return w.clusterOf(site(withLoginPath), "a", "b") },
 		"shared store": func(w *world) []*nodetest.Node {
-			store := pebblelog.New(pebblelog.Config{
-				Dir: "/ws", FS: vfs.NewMem(), Retention: transcript.Retention{MaxEntries: 10000, TTL: time.Hour}, Logger: slog.New(slog.DiscardHandler),
-			})
-			done := make(chan error)
-			go func() { done <- store.Run(w.t.Context()) }()
-			w.t.Cleanup(func() { <-done })
+			store := w.sharedStore()
 			return []*nodetest.Node{w.serverOn(store, "a"), w.serverOn(store, "b")}
 		},
 	} {
@@ -46,6 +41,16 @@ func withEachPair(t *testing.T, play func(w *world, logins *sync.Map, a, b *node
 			})
 		})
 	}
+}
+
+func (w *world) sharedStore() transcript.Store {
+	store := pebblelog.New(pebblelog.Config{
+		Dir: "/ws", FS: vfs.NewMem(), Retention: transcript.Retention{MaxEntries: 10000, TTL: time.Hour}, Logger: slog.New(slog.DiscardHandler),
+	})
+	done := make(chan error)
+	go func() { done <- store.Run(w.t.Context()) }()
+	w.t.Cleanup(func() { <-done })
+	return store
 }
 
 // serverOn stands in for a node with Valkey, in virtual time. The result has only a name.
@@ -184,5 +189,23 @@ func TestUserJoinsFromAnotherRegion(t *testing.T) {
 		w.expectHandshakes(1)
 		logins.Store("ada-phone", "")
 		w.open(iad, chatOf("ada-laptop")).expect("one", "loss login_ended 0", "connected")
+	})
+}
+
+// unwatchedStore reports no changes, so its holders seem dead to other nodes.
+type unwatchedStore struct{ transcript.Store }
+
+func (unwatchedStore) Watch(string, string, func()) func() { return func() {} }
+
+func TestDeadHolderCountsAsNoConnection(t *testing.T) {
+	run(t, func(w *world) {
+		w.logins()
+		store := w.sharedStore()
+		a, b := w.serverOn(unwatchedStore{store}, "a"), w.serverOn(store, "b")
+		w.open(a, chatOf("ada")).expect("connected").say("secret")
+		w.revoke("ada", http.StatusForbidden)
+		w.open(b, chatOf("ada")).expect("error backend_refused 403")
+		w.revoke("ada", 0)
+		w.open(b, chatOf("ada")).expect("secret", "loss recording_interrupted 0", "connected")
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
 // withLoginPath leaves login_cookie set, which must not affect named sessions.
@@ -127,16 +128,20 @@ func TestUserTokenAndUserHeaderStillSeparateTheUsersOfOneLogin(t *testing.T) {
 	const ada, bob = "the-token-of-ada-is-long-enough", "the-token-of-bob-is-long-enough"
 	run(t, func(w *world) {
 		w.logins()
-		n := w.Node("a", site(withLoginPath, func(r *node.Route) {
-			r.Anonymous, r.UserHeader, r.TrustedProxies = false, "Remote-User", w.Net.Machine("phone.test").Addr().String()
-		}), func(c *node.Config) { c.Auth.UserTokens = []string{"ada=" + ada, "bob=" + bob} })
-		as := func(login, token string, user ...string) *tab {
-			return w.open(n, visit{id: "chat-42", login: login, header: http.Header{"X-Aqueduct-Token": {token}, "Remote-User": user}})
+		tokens := w.Node("tokens", site(withLoginPath, func(r *node.Route) { r.Anonymous = false }), func(c *node.Config) {
+			c.Auth.UserTokens = []string{"ada=" + ada, "bob=" + bob}
+		})
+		proxied := w.Node("proxied", site(withLoginPath, func(r *node.Route) {
+			r.UserHeader, r.TrustedProxies = "Remote-User", w.Net.Machine("phone.test").Addr().String()
+		}))
+		for header, n := range map[string]*nodetest.Node{"X-Aqueduct-Token": tokens, "Remote-User": proxied} {
+			as := func(login, user string) *tab {
+				return w.open(n, visit{id: "chat-42", login: login, header: http.Header{header: {user}}})
+			}
+			as("team", ada).expect("connected").say("secret")
+			as("team", bob).expect("connected")
+			as("team", ada).expect("secret", "connected")
+			as("", ada).expect("error handshake_rejected 403")
 		}
-		as("team", ada).expect("connected").say("secret")
-		as("team", bob).expect("connected")
-		as("team", ada, "ada").expect("connected")
-		as("team", ada).expect("secret", "connected")
-		as("", ada).expect("error handshake_rejected 403")
 	})
 }
