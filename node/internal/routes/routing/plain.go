@@ -34,12 +34,17 @@ func (r *Route) MayListModels(q *job.Request) bool { return r.matchHead(q) == mo
 
 func (r *Route) match(q *job.Request) modelapi.Match {
 	switch m := r.matchHead(q); {
-	case m != modelapi.ModelPath, r.assumesModels(q), !r.mayBeSite(q):
+	case m == modelapi.NoMatch, m != modelapi.ModelPath && !r.isFromOwnPage(q), r.assumesModels(q), !r.mayBeSite(q):
 		return m
-	case q.Method == http.MethodPost: // the body decides
+	case m == modelapi.ModelPath && q.Method == http.MethodPost: // the body decides
 		return modelapi.CommonPath
 	}
 	return modelapi.NoMatch
+}
+
+// isFromOwnPage reports whether a browser seems to call a site's own API. A chat page sends the same body as a model's client.
+func (r *Route) isFromOwnPage(q *job.Request) bool {
+	return isBrowser(q) && !r.HasKeys && !r.RestrictsUsers() && !r.traits.versioned && !modelapi.HasVersion(q.URL)
 }
 
 // assumesModels reports whether a request is a model call whatever its path.

@@ -58,6 +58,37 @@ func TestRouteForModelsHasNoPlainCall(t *testing.T) {
 	}
 }
 
+func TestChatOfASitesOwnPageIsPlain(t *testing.T) {
+	const browser = "Mozilla/5.0"
+	site := Config{URLs: "http://a.test"}
+	for name, tt := range map[string]struct {
+		config            Config
+		path, agent       string
+		via, lists, plain bool
+	}{
+		"common path":       {config: site, path: "/api/chat", agent: browser, plain: true},
+		"own path":          {config: site, path: "/ask", agent: browser, plain: true},
+		"program":           {config: site, path: "/api/chat", agent: "curl/8"},
+		"node's port":       {config: site, path: "/api/chat", agent: browser, via: true},
+		"model server":      {config: site, path: "/api/chat", agent: browser, lists: true},
+		"model path":        {config: site, path: "/chat/completions", agent: browser},
+		"versioned path":    {config: site, path: "/v1/responses", agent: browser},
+		"versioned backend": {config: Config{URLs: "http://a.test/v1"}, path: "/responses", agent: browser},
+		"API key":           {config: Config{Backends: []Backend{{URL: "http://a.test", APIKey: "k"}}}, path: "/api/chat", agent: browser},
+		"users":             {config: Config{URLs: site.URLs, Users: map[string]UserConfig{"*": {}}}, path: "/api/chat", agent: browser},
+	} {
+		route, q := New("r", tt.config, 0), requestFrom("POST "+tt.path+` {"model":"m","messages":[{"role":"user"}]}`)
+		route.FollowModelLists(func(string) bool { return tt.lists })
+		q.Headers = append(q.Headers, job.Header{Name: "User-Agent", Value: tt.agent})
+		if !tt.via {
+			q.Headers = append(q.Headers, job.Header{Name: forwarded.Header})
+		}
+		if got := route.IsPlain(q, q.Body); got != tt.plain {
+			t.Errorf("%s: plain is %v", name, got)
+		}
+	}
+}
+
 func TestSubjectIsThePathAndTheDestination(t *testing.T) {
 	for _, tt := range []struct {
 		a, b  string
