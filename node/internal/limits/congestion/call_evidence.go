@@ -88,13 +88,12 @@ func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
 	}
 }
 
-// dropVoidEvidence reopens the limits that a kind has lowered, if it has since proved to be far slower by itself.
+// dropVoidEvidence lifts the limits that a kind has lowered, if it has since proved to be far slower by itself.
 func (p *Plain) dropVoidEvidence(k *kindState, now time.Time) {
-	if k.limit.witness == k && k.longest > 2*k.limit.lateAfter {
-		p.apply(evidence{verdict: refuted}, &k.limit, fromCalls, now)
-	}
-	if p.limit.witness == k && k.usual > 2*p.limit.lateAfter {
-		p.apply(evidence{verdict: refuted}, &p.limit, fromCalls, now)
+	for _, l := range [...]*plainLimit{&k.limit, &p.limit} {
+		if l.witness == k && k.longest > 2*l.lateAfter {
+			p.apply(evidence{verdict: refuted}, l, fromCalls, now)
+		}
 	}
 }
 

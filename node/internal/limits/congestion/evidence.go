@@ -95,12 +95,15 @@ func (p *Plain) reviewKind(k *kindState, now time.Time) {
 	}
 }
 
-// apply lowers or reopens a limit. It reports whether the limit now rests on the evidence.
+// apply lowers or lifts a limit. It reports whether the limit now rests on the evidence.
 func (p *Plain) apply(e evidence, l *plainLimit, by source, now time.Time) (lowered bool) {
 	switch {
 	case e.verdict == isFull:
 		p.heldAt, lowered = now, l.lower(e.fits, by, e.rest, now)
 	case e.verdict != refuted, l.state == open, l.by != by:
+	case l == &p.limit && by == fromCalls: // an open limit would release the whole backlog before a call can be late again
+		l.restore(Initial+2*min(l.value, p.calls[ordinary]), now)
+		l.witness = nil
 	case l == &p.limit:
 		*l = plainLimit{value: max(l.value, Initial), changedAt: now, neededAt: now}
 	default:

@@ -15,10 +15,11 @@ const (
 	// A kind shows a queue once minLate calls in a row have been late, for minLateTime.
 	minLate, minLateTime = 4, time.Second
 	// A call may be on time by luck if less than luckyShare of about the latest shareCalls were.
-	luckyShare, shareCalls = 0.4, 16
+	// Below healthyShare, the kind may have become slower although its quickest calls are on time.
+	luckyShare, healthyShare, shareCalls = 0.4, 0.6, 16
 	// fewCalls is a company that a lower limit can hardly reduce.
 	fewCalls = 4
-	// Calls that queue are faster with farLess times less company, or with clearlyLess of their own kind.
+	// Calls that queue are faster with clearlyLess times less company. Pings and short calls vary more, and need farLess.
 	farLess, clearlyLess = 4.0, 2.0
 	// restAfterQueue is how long a limit does not rise after late calls have lowered it.
 	restAfterQueue = time.Second
@@ -50,7 +51,10 @@ func (l *lateness) onTime(c *Call) {
 	lucky := l.promptShare < luckyShare && c.kind.allEnds < c.halfAhead
 	if !lucky && !c.sent.Before(l.promptAt) {
 		l.late = slices.DeleteFunc(l.late, func(at time.Time) bool { return !at.After(c.sent) })
-		l.promptAt, l.promptKin, l.relief, l.wasted = c.sent, c.kin, relief{}, 0
+		l.promptAt, l.promptKin, l.wasted = c.sent, c.kin, 0
+		if l.promptShare >= healthyShare {
+			l.relief = relief{}
+		}
 	}
 }
 
@@ -96,9 +100,11 @@ func (l *lateness) mostFitting(fits int) int {
 // also does if it was very late with no more company than calls on time, as long polls are when events stop.
 func (l *lateness) slowByItself(c *Call, unheld bool, now time.Time) bool {
 	lingers := unheld && c.Result.Took > pollTime && max(c.kin, c.kind.kin()) <= l.promptKin+l.promptKin/4+1
-	company, total, factor := max(c.company, c.kin), c.Result.Company, farLess
+	company, total, factor := max(c.company, c.kin), c.Result.Company, clearlyLess
 	if c.isOwnCompany() {
-		company, total, factor = max(c.kin, 1), max(c.kin, 1), clearlyLess
+		company, total = max(c.kin, 1), max(c.kin, 1)
+	} else if c.lane == short {
+		factor = farLess
 	}
 	if !lingers && !l.relief.isAbsent(company, total, c.Result.Took, factor) {
 		return false

@@ -142,3 +142,36 @@ func TestOccasionalLatePingsDoNotTakeOverTheLimitOfAPool(t *testing.T) {
 		return s.peak > 40
 	})
 }
+
+func TestSlowerDependencyBesideOtherCallsIsSoonUnheld(t *testing.T) {
+	expectMostly(t, 0, func(s *site) bool {
+		others := s.arrive(s.add(page{cost: 600 * ms}, 0), 15)
+		p := s.arrive(s.add(page{cost: 300 * ms, spread: 0.2}, 0), 5)
+		s.run(10 * second)
+		p.cost = 1200 * ms
+		return s.secondsHeld(others, 40) > 15
+	})
+}
+
+func TestSlowerDependencyWithSomePromptCallsIsSoonUnheld(t *testing.T) {
+	expectMostly(t, 0, func(s *site) bool {
+		p := s.arrive(s.add(page{cost: 150 * ms, spread: 0.6}, 0), 15)
+		s.run(10 * second)
+		p.cost = 900 * ms
+		return s.secondsHeld(p, 40) > 10
+	})
+}
+
+func TestBacklogDoesNotFloodAPoolThatHasBecomeSlower(t *testing.T) {
+	expectMostly(t, 1, func(s *site) bool {
+		pool := &workers{size: 12}
+		others, p := s.add(page{cost: second, workers: pool}, 1), s.add(page{cost: 400 * ms, workers: pool}, 1)
+		s.run(10 * second)
+		s.arrive(others, 15)
+		s.arrive(p, 15)
+		s.run(15 * second)
+		p.cost *= 5
+		s.run(40 * second)
+		return s.peak > 100
+	})
+}
