@@ -1,0 +1,5 @@
+import { received, sendWith } from "./harness.js";
+
+// Chainlit relays window messages over the chat's socket. They take far less CPU time than rendered ones.
+addEventListener("message", ({ data }) => typeof data === "number" && received(data));
+sendWith((text) => postMessage(text));

@@ -1,0 +1,6 @@
+import { received, sendWith } from "./harness.js";
+
+declare function emitEvent(name: string, text: string): void;
+
+Object.assign(globalThis, { received });
+sendWith((text) => emitEvent("record", text));
