@@ -32,12 +32,13 @@ const (
 // Server is the handler of GET /websocket. Its sockets outlive their requests, so http.Server.Shutdown does not end them:
 // call Shutdown.
 type Server struct {
-	cfg        Config
-	shared     *session.Shared
-	options    socket.Options // of client sockets
-	unmarked   unmarkedSpans
-	openings   *gate.Gate
-	handshakes *prometheus.CounterVec
+	cfg          Config
+	shared       *session.Shared
+	options      socket.Options // of client sockets
+	unmarked     unmarkedSpans
+	openings     *gate.Gate
+	handshakes   *prometheus.CounterVec
+	provenLogins sync.Map // the routes, with their login settings, whose site has named a user
 	// lifetime ends when the server drains and has no client left.
 	lifetime context.Context
 	stop     context.CancelFunc

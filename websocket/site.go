@@ -94,7 +94,7 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 	var joined bool
 	mayStore := exists || q.site.HasLogin && !q.resumes()
 	if err == nil && q.site.Login.Path != "" && mayStore {
-		joined, err = sess.Join(r.Context())
+		joined, err = sess.Join(r.Context(), q.resumes())
 	}
 	switch {
 	case errors.Is(err, session.ErrUnconfirmed):

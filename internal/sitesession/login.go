@@ -25,6 +25,8 @@ const (
 var (
 	// ErrNoLogin means that the site names no user.
 	ErrNoLogin = errors.New("the visitor is not logged in")
+	// ErrNoField is the ErrNoLogin of a response with status 200.
+	ErrNoField = fmt.Errorf("%w: the response of login_path has no user in the field", ErrNoLogin)
 	// ErrLoginPage means that the response cannot name a user, which suggests a wrong setting.
 	ErrLoginPage = errors.New("login_path must return JSON with a string or a number in login_field")
 
@@ -139,7 +141,7 @@ func readUser(resp *http.Response, field string) (string, error) {
 	}
 	switch {
 	case noUser.Match(value):
-		return "", fmt.Errorf("%w: the response of login_path has no user in the field %q", ErrNoLogin, field)
+		return "", fmt.Errorf("%w %q", ErrNoField, field)
 	case bytes.ContainsAny(value[:1], "t{["): // true would make all users one
 		return "", fmt.Errorf("%w, got true, an object or an array in %q", ErrLoginPage, field)
 	}

@@ -33,6 +33,8 @@ const WAKE_EVENTS = ["online", "visibilitychange"];
 const PATIENCE_MS = { rejections: 30_000, failures: 600_000 };
 // How long handshakes may fail while a probe reaches the site. A front door that restarts may respond with 404 for a moment.
 const REFUSAL_MS = { login: 0, withoutNode: 10_000, withNode: 30_000 };
+// How long a new socket waits for a closed one that has not reached the node, and then for its close to reach the backend.
+const SUCCESSOR_MS = { limit: 3000, forwarding: 250 };
 const PROBE_TIMEOUT_MS = 5000;
 const SCRIPT_PATH = "/.aquifer/replay.js";
 const UNLOAD_EVENTS = ["beforeunload", "pagehide"];
@@ -249,6 +251,7 @@ export function rawMessage(payload) {
  * @typedef {object} SiteState The value of the option AT_SITE.
  * @property {boolean} expendable A connection that seems not to reach a node can be replaced, by a reconnect or a plain socket.
  * @property {() => void} onData Called for each message, part and heartbeat of the node.
+ * @property {() => void} [retryNow] Ends the backoff. The Session sets it.
  * @property {boolean} onlyClosing Nothing but a close is left to deliver, which must not keep Node.js running.
  */
 
@@ -288,6 +291,7 @@ export class Session {
     }
     this.#hasConfirmTimeout = Boolean(options.confirmTimeoutMs);
     this.#atSite = /** @type {{ [AT_SITE]?: SiteState }} */ (options)[AT_SITE];
+    if (this.#atSite) this.#atSite.retryNow = () => this.#onWake({ type: "online" });
     checkId("sessionId", options.sessionId);
     this.#cursor = options.after ?? START;
     if (!/^\d+-\d+$/.test(this.#cursor)) throw new TypeError(`after must be <integer>-<integer>, got ${this.#cursor}`);
@@ -803,6 +807,9 @@ class SocketBase extends SocketEventTarget {
  * standard socket when that connection or a message is lost.
  */
 export class ResumingWebSocket extends SocketBase {
+  /** @type {Set<ResumingWebSocket>} */
+  static #closedOffline = new Set(); // until the node has their messages and their close
+
   #url;
   #named;
   #hasFallback;
@@ -832,6 +839,8 @@ export class ResumingWebSocket extends SocketBase {
   #reading = null; // the last message that waits for a Blob to be read
   /** @type {Closure | null} */
   #closing = null; // the arguments of close
+  /** @type {(() => void)[]} */
+  #successors = []; // start the sockets that wait for this one's next attempt
   #closeQueued = false; // the page gets its close event, although the node may still lack the close
   #ended = false; // the session is over, although events may still wait
   /** @type {Error | null} */
@@ -871,7 +880,23 @@ export class ResumingWebSocket extends SocketBase {
     const atSite = { ...SITE_OPTIONS, [AT_SITE]: this.#site };
     this.#session = new Session({ ...atSite, url: this.#url, sessionId, token, subprotocols, createSocket, onRetry });
     if (!session) for (const type of UNLOAD_EVENTS) globalThis.addEventListener?.(type, this.#onUnload);
-    this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
+    this.#startAfterPredecessor();
+  }
+
+  // An application replaces the socket that it has closed. The backend must get the old one's messages and close first, or that
+  // close would remove the new socket from a map such as sockets[user].
+  #startAfterPredecessor() {
+    const { host, pathname } = this.#url;
+    const predecessor = [...ResumingWebSocket.#closedOffline].find((old) => old.#url.host === host && old.#url.pathname === pathname);
+    const run = () => {
+      if (!this.#ended) this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
+    };
+    if (!predecessor) return run();
+    new Promise((resolve) => {
+      predecessor.#successors.push(() => resolve(undefined));
+      setTimeout(resolve, SUCCESSOR_MS.limit);
+    }).then(run);
+    if (!predecessor.#online) predecessor.#site.retryNow?.();
   }
 
   get url() { return this.#url.href; }
@@ -932,7 +957,10 @@ export class ResumingWebSocket extends SocketBase {
   // The session lasts until the node has echoed the close frame, because a dead connection may swallow that.
   #continueClosing() {
     if (!this.#closing || this.#ended) return;
-    if (!this.#online) this.#queueClose(ABNORMAL_CLOSURE);
+    if (!this.#online) {
+      ResumingWebSocket.#closedOffline.add(this);
+      this.#queueClose(ABNORMAL_CLOSURE);
+    }
     if (this.#unconfirmed.size > 0) return;
     if (this.#named) return this.#leave(this.#closing);
     this.#site.onlyClosing = true;
@@ -1054,6 +1082,7 @@ export class ResumingWebSocket extends SocketBase {
     this.#checkPatience(cause);
     if (mayBeRefusal) this.#probe?.handshakeFailed();
     else this.#probe?.reset();
+    for (const start of this.#successors.splice(0)) start();
     this.#continueClosing();
   }
 
@@ -1126,6 +1155,8 @@ export class ResumingWebSocket extends SocketBase {
   #end(outcome) {
     this.#ended = true;
     this.#session.close();
+    ResumingWebSocket.#closedOffline.delete(this);
+    for (const start of this.#successors.splice(0)) setTimeout(start, SUCCESSOR_MS.forwarding);
     for (const type of UNLOAD_EVENTS) globalThis.removeEventListener?.(type, this.#onUnload);
     this.#queueClose(outcome);
   }
@@ -1150,7 +1181,8 @@ export class ResumingWebSocket extends SocketBase {
 
   /** @param {Error} error */
   #log(error) {
-    console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}`); // the query may be secret
+    const lost = this.#unconfirmed.size > 0 ? `; unconfirmed messages: ${this.#unconfirmed.size}` : "";
+    console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`); // the query may be secret
     return error;
   }
 }

@@ -5,6 +5,9 @@ import { SocketBase, StandIn, SUBPROTOCOL, siteUrl } from "./aquifer.mjs";
 
 const excludedPaths = globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? [];
 
+// Socket.IO 2 and MQTT keep their messages while their socket is closed. With replay, an absence beyond their heartbeat would lose those.
+const BETTER_PLAIN = /[?&]EIO=3\b| mqtt/;
+
 // The source of Engine.IO's listener, without spaces and parentheses. Since version 6.6, it only calls a list of functions.
 const ENGINE_OFFLINE_LISTENER = /onClose["'`]transportclose|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
 
@@ -74,7 +77,8 @@ class PageSocket extends SocketBase {
  * @param {URL} url
  * @param {string[]} protocols
  */
-function wantsReplay({ host, pathname }, protocols) {
+function wantsReplay({ host, pathname, search }, protocols) {
+  if (BETTER_PLAIN.test([search, ...protocols].join(" "))) return false;
   const excluded = excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
   return host === location.host && !excluded && !protocols.includes(SUBPROTOCOL); // the page may use the module too
 }
@@ -99,6 +103,10 @@ if (!("ResumingWebSocket" in globalThis)) {
   for (const path of excludedPaths) {
     if (!/^\/[^*?]*$/.test(path)) console.error(`Aquifer: data-exclude must list paths such as /live, without patterns, got ${path}`);
   }
+  // Wrappers copy the own properties of the class and of its prototype.
+  const members = { ...Object.getOwnPropertyDescriptors(SocketBase.prototype), ...Object.getOwnPropertyDescriptors(PageSocket.prototype) };
+  Object.defineProperties(PageSocket.prototype, members);
+  Object.assign(PageSocket, SocketBase);
   Object.defineProperty(PageSocket, "name", { value: "WebSocket" });
   Object.assign(globalThis, { WebSocket: PageSocket, ResumingWebSocket });
   guardOfflineListener();

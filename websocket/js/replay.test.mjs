@@ -31,6 +31,8 @@ test("only the page's own host gets replay, without the excluded paths", (t) => 
     ['"wss://site/lively", null', true],
     ['"/live"', false],
     ['"/live/websocket?v=2"', false],
+    ['"/broker", ["mqtt"]', false],
+    ['"/socket.io/?EIO=3&transport=websocket"', false],
     ['"/hmr"', false],
     ['"wss://other/chat"', false],
     ['"wss://site:3036/"', false],
@@ -39,6 +41,11 @@ test("only the page's own host gets replay, without the excluded paths", (t) => 
     const f = load(t, `new (class extends WebSocket {})(${args})`, "/live, /hmr/");
     assert.deepEqual([args, f.socket.url.includes("aqueduct_"), f.ws instanceof f.page.WebSocket], [args, replay, true]);
   }
+});
+
+test("a wrapper can copy the constants and the handlers", (t) => {
+  const { WebSocket } = load(t, 'new WebSocket("/chat")').page;
+  assert.deepEqual([{ ...WebSocket }.OPEN, Object.hasOwn(WebSocket.prototype, "onmessage"), WebSocket.prototype.constructor], [1, true, WebSocket]);
 });
 
 test("the page's socket resumes", async (t) => {

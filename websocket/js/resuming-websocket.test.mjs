@@ -293,6 +293,24 @@ test("a close frame that a dead connection swallows is sent again", async (t) =>
   assert.deepEqual(await f.events(), ["close 1005  true"]);
   f.nextAttempt();
   assert.deepEqual([await f.connect(), f.socket.closedWith], [[], [1000, ""]]);
+  f.drop(1000);
+  assert.deepEqual([await f.events(), f.idle()], [[], true]);
+});
+
+test("a socket that was closed offline reaches the node before its successor", async (t) => {
+  const f = start(t);
+  await f.connect();
+  f.drop();
+  f.ws.close();
+  new ResumingWebSocket("wss://site/chat?ticket=2", { WebSocket: f.socket.constructor });
+  f.wait(0);
+  await f.connect();
+  assert.deepEqual([f.sockets.length, f.socket.closedWith], [2, [1000, ""]]);
+  f.drop(1000);
+  await f.events();
+  f.wait(250);
+  await f.events();
+  assert.match(f.socket.url, /ticket=2/);
 });
 
 test("a node of v0.9.0 may reject the message opened", async (t) => {

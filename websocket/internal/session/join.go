@@ -38,11 +38,12 @@ type joins struct {
 }
 
 // Join precedes Start. It reports whether the session has a backend connection whose login is still valid. If not, the caller
-// must dial, and other handshakes wait for that connection.
-func (s *Session) Join(ctx context.Context) (connected bool, _ error) {
+// must dial, and other handshakes wait for that connection. A socket that resumes asks only for a sign of life: the
+// opener's cookie may have expired and been renewed, which would not end a plain socket either.
+func (s *Session) Join(ctx context.Context, resumes bool) (connected bool, _ error) {
 	changed := make(chan struct{}, 1)
 	defer s.Store.Watch(s.id, rand.Text(), func() { chans.Notify(changed) })()
-	var term, request int // of this handshake's check
+	var term, request, asked int // of this handshake's check
 	for deadline := time.Now().Add(sitesession.LoginTimeout + heartbeat); time.Now().Before(deadline); {
 		var opens, asks bool
 		c, err := s.updateConnections(ctx, func(c *connections) {
@@ -51,8 +52,10 @@ func (s *Session) Join(ctx context.Context) (connected bool, _ error) {
 			if opens {
 				c.Joins.OpeningAt = time.Now().UnixMilli()
 			} else if asks {
-				c.Joins.Requested++
 				c.ask(s.writer) // the heartbeat exposes a dead holder
+			}
+			if asks && !resumes {
+				c.Joins.Requested++
 			}
 		})
 		switch {
@@ -62,8 +65,12 @@ func (s *Session) Join(ctx context.Context) (connected bool, _ error) {
 			s.openingAt = c.Joins.OpeningAt
 			return false, nil
 		case asks:
-			term, request = c.Term, c.Joins.Requested
+			term, request, asked = c.Term, c.Joins.Requested, c.Asked
 		case s.holderGone(c): // another handshake dials
+		case resumes:
+			if c.Answered >= asked && c.Generation != 0 {
+				return true, nil
+			}
 		case c.Joins.Requested < request: // the holder is of v0.9.0
 			return false, nil
 		case c.Joins.Checked >= request && c.Joins.Failures > 0:
@@ -102,8 +109,8 @@ func (s *Session) updateConnections(ctx context.Context, change func(*connection
 		for {
 			page, err := s.Store.Read(ctx, s.id, protocol.Cursor{}, 1)
 			c = decodeConnections(page.Connections)
-			before := c.Joins
-			if change(&c); err != nil || c.Joins == before {
+			before := c
+			if change(&c); err != nil || c.Joins == before.Joins && c.Asked == before.Asked {
 				return err
 			}
 			swap := &transcript.Swap{Old: page.Connections, New: c.encode()}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -208,4 +209,31 @@ func TestDeadHolderCountsAsNoConnection(t *testing.T) {
 		w.revoke("ada", 0)
 		w.open(b, chatOf("ada")).expect("secret", "loss recording_interrupted 0", "connected")
 	})
+}
+
+func TestSocketResumesWithARenewedCookieAndThroughADeployment(t *testing.T) {
+	withEachPair(t, func(w *world, logins *sync.Map, a, b *nodetest.Node) {
+		page := w.open(a, chatOf("ada-old")).expect("connected").say("one")
+		logins.Store("ada-old", http.StatusNotFound)
+		page.resume(b).expect("error handshake_rejected 503")
+		logins.Store("ada-old", http.StatusUnauthorized)
+		page.resume(b).expect("error handshake_rejected 403")
+		page.login = "ada-new"
+		page.resume(b).expect("connected").say("two")
+		w.expectHandshakes(1)
+	})
+}
+
+func TestLoginFieldThatNeverNamesAUserIsLogged(t *testing.T) {
+	for field, want := range map[string]bool{"id": false, "user.id": true} {
+		run(t, func(w *world) {
+			w.logins().Store("guest", "")
+			n := w.Node("a", site(withLoginPath, func(r *node.Route) { r.LoginField = field }))
+			w.open(n, chatOf("ada"))
+			w.open(n, chatOf("guest"))
+			if got := strings.Contains(strings.Join(n.Log(), ""), "check login_field"); got != want {
+				w.t.Errorf("with the field %s, the log has the warning: %v", field, got)
+			}
+		})
+	}
 }

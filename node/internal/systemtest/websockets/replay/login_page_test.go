@@ -84,7 +84,9 @@ func TestLoginPageRefusesOrDelaysANamedSocket(t *testing.T) {
 		for _, response := range []any{"", 204, 302, 401, 403, 404} {
 			logins.Store("ada", response)
 			w.open(n, chatOf("ada")).expect("error handshake_rejected 403", "close 4403")
-			w.open(n, ada.visit).expect("error handshake_rejected 403", "close 4403")
+			if response != http.StatusNotFound { // a socket that resumes tries again
+				w.open(n, ada.visit).expect("error handshake_rejected 403", "close 4403")
+			}
 		}
 		if log := strings.Join(n.Log(), "\n"); strings.Count(log, "login check failed") != 1 || !strings.Contains(log, "got 404 Not Found") {
 			w.t.Errorf("want one line about the 404, got %s", log)
