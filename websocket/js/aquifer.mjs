@@ -47,6 +47,8 @@ const NEEDS_REPLAY = "its route needs replay: true, or aquifer proxy --replay";
 const AT_SITE = Symbol("at a site");
 // The private option of a ResumingWebSocket that the script replaces with a plain socket after a NoSessionError.
 const HAS_FALLBACK = Symbol("has a fallback");
+// The private option with an array that holds what the page has sent since the last connection ended.
+const UNSENT = Symbol("unsent");
 const SITE_OPTIONS = { maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 // A page may replace the global class with ResumingWebSocket.
 const NativeWebSocket = globalThis.WebSocket;
@@ -813,6 +815,7 @@ export class ResumingWebSocket extends SocketBase {
   #url;
   #named;
   #hasFallback;
+  #unsent;
   #session;
   #probe;
   /** @type {SiteState} */
@@ -863,6 +866,7 @@ export class ResumingWebSocket extends SocketBase {
     if (session !== undefined) checkId("session", session);
     this.#named = session !== undefined;
     this.#hasFallback = this.#site.expendable = HAS_FALLBACK in all;
+    this.#unsent = /** @type {{ [UNSENT]?: unknown[] }} */ (all)[UNSENT];
     this.#probe = all.createSocket ? null : new RefusalProbe(this.#url); // it would lack the caller's headers
     const sessionId = session ?? randomUuid();
     const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_loss=close", "on_gap=message", "on_store_failure=relay"];
@@ -919,6 +923,7 @@ export class ResumingWebSocket extends SocketBase {
     if (this.#readyState === this.OPEN && this.#standIn?.absorbsSent(data)) return;
     const { size, payload } = outgoing(data);
     this.#bufferedAmount += size;
+    if (!this.#online && this.#readyState === this.OPEN) this.#unsent?.push(data);
     if (this.#readyState !== this.OPEN || this.#ended) return;
     const id = this.#idPrefix + ++this.#sendCount;
     this.#unconfirmed.set(id, size);
@@ -1022,6 +1027,7 @@ export class ResumingWebSocket extends SocketBase {
     this.#outage = null;
     this.#online = this.#site.expendable = true;
     this.#probe?.reset();
+    this.#unsent?.splice(0);
     // Until this message, the node ends the backend's connection with the socket, because the page may have aborted its handshake.
     if (this.#history && !this.#named) this.#socket?.send('{"type":"opened","message_id":"opened"}');
     if (this.#mayUnload) this.#onUnload({ type: "beforeunload" });
@@ -1644,5 +1650,5 @@ function randomUuid() {
   return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/, (_, a, b, c, d, e) => `${a}-${b}-4${c}-${"89ab"[Number.parseInt(d, 16) % 4]}${e}-`);
 }
 
-// These are for replay.mjs, and may change in any release.
-export { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, SocketBase, StandIn, SUBPROTOCOL, siteUrl };
+// These are for the script in replay.mjs, and may change in any release.
+export { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };

@@ -9,6 +9,8 @@ import (
 var (
 	//go:embed aquifer.mjs
 	source string
+	//go:embed socket-io.mjs
+	socketIOSource string
 	//go:embed replay.mjs
 	replaySource string
 )
@@ -20,6 +22,6 @@ func Source() string { return source }
 func Script() string {
 	moduleSyntax := regexp.MustCompile(`(?m)^(import|export) \{[^}]*\}.*\n|^export `)
 	commentLines := regexp.MustCompile(`(?m)^ *(//.*|/\*\*|\*( .*|/)?|/\*\*[^*\n]*\*/)\n`)
-	body := commentLines.ReplaceAllString(moduleSyntax.ReplaceAllString(source+replaySource, ""), "")
+	body := commentLines.ReplaceAllString(moduleSyntax.ReplaceAllString(source+socketIOSource+replaySource, ""), "")
 	return "(() => {\n\"use strict\";\n" + body + "})();\n"
 }

@@ -1,21 +1,23 @@
-// Replaces a page's WebSocket class. The node joins this file with aquifer.mjs, and serves both as /.aquifer/replay.js.
+// Replaces a page's WebSocket class. The node joins this file with its imports, and serves them as /.aquifer/replay.js.
 
 import { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, ResumingWebSocket } from "./aquifer.mjs";
-import { SocketBase, StandIn, SUBPROTOCOL, siteUrl } from "./aquifer.mjs";
+import { SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";
+import { EventCarrier, guardOfflineListener } from "./socket-io.mjs";
 
 const excludedPaths = globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? [];
 
-// Socket.IO 2 and MQTT keep their messages while their socket is closed. With replay, an absence beyond their heartbeat would lose those.
-const BETTER_PLAIN = /[?&]EIO=3\b| mqtt/;
-
-// The source of Engine.IO's listener, without spaces and parentheses. Since version 6.6, it only calls a list of functions.
-const ENGINE_OFFLINE_LISTENER = /onClose["'`]transportclose|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
+// Socket.IO 2, Phoenix and MQTT keep or cancel their messages while their socket is closed. Replay would hide the absence from them.
+const BETTER_PLAIN = /[?&](EIO=3|vsn=[12]\.0\.0)\b| mqtt/;
 
 /** A ResumingWebSocket where a node provides replay, and otherwise a plain socket. One class serves both, so that a page can extend it. */
 class PageSocket extends SocketBase {
   /** @type {ResumingWebSocket | WebSocket} */
   #inner;
   #protocols;
+  /** @type {unknown[]} */
+  #unsent = [];
+  /** @type {EventCarrier | undefined} */
+  #carrier;
   #mayFallBack = true; // it has not opened, and the page has not closed it
 
   /**
@@ -25,8 +27,10 @@ class PageSocket extends SocketBase {
   constructor(url, protocols = []) {
     super();
     this.#protocols = protocolList(Symbol.iterator in Object(protocols) ? protocols : String(protocols));
-    const options = { protocols: this.#protocols, [HAS_FALLBACK]: true };
-    this.#inner = wantsReplay(siteUrl(url), this.#protocols) ? new ResumingWebSocket(url, options) : new NativeWebSocket(url, this.#protocols);
+    const options = { protocols: this.#protocols, [HAS_FALLBACK]: true, [UNSENT]: this.#unsent };
+    const target = siteUrl(url);
+    if (target.searchParams.get("EIO") === "4") this.#carrier = new EventCarrier(target, (event) => this.#inner.send(event));
+    this.#inner = wantsReplay(target, this.#protocols) ? new ResumingWebSocket(url, options) : new NativeWebSocket(url, this.#protocols);
     this.#forwardEvents();
   }
 
@@ -41,11 +45,13 @@ class PageSocket extends SocketBase {
 
   /** @param {Parameters<WebSocket["send"]>[0]} data */
   send(data) {
+    this.#carrier?.observe(data);
     this.#inner.send(data);
   }
 
   /** @param {[code?: number, reason?: string]} closure */
   close(...closure) {
+    if (this.readyState === this.OPEN) this.#carrier = undefined; // the socket still delivers its messages itself
     this.#inner.close(...closure);
     this.#mayFallBack = false;
   }
@@ -55,8 +61,14 @@ class PageSocket extends SocketBase {
       this.#mayFallBack = false;
       this.dispatchEvent(new Event("open"));
     };
-    this.#inner.onmessage = (/** @type {MessageEvent} */ { data, origin }) => this.dispatchEvent(new MessageEvent("message", { data, origin }));
-    this.#inner.onclose = (/** @type {CloseEvent} */ event) => this.dispatchEvent(closeEvent(event));
+    this.#inner.onmessage = (/** @type {MessageEvent} */ { data, origin }) => {
+      this.#carrier?.observe(data);
+      this.dispatchEvent(new MessageEvent("message", { data, origin }));
+    };
+    this.#inner.onclose = (/** @type {CloseEvent} */ event) => {
+      this.#carrier?.keep(this.#unsent);
+      this.dispatchEvent(closeEvent(event));
+    };
     this.#inner.onerror = (/** @type {Event & { error?: unknown }} */ { error }) => {
       if (this.#mayFallBack && error instanceof NoSessionError) this.#fallBack(error);
       else this.dispatchEvent(new Event("error"));
@@ -81,21 +93,6 @@ function wantsReplay({ host, pathname, search }, protocols) {
   if (BETTER_PLAIN.test([search, ...protocols].join(" "))) return false;
   const excluded = excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
   return host === location.host && !excluded && !protocols.includes(SUBPROTOCOL); // the page may use the module too
-}
-
-// Engine.IO closes its socket at the event "offline", and has no option against that. Only its own listener is skipped, and only
-// while its socket has replay. Unlike most code, it calls addEventListener without an object, and with false.
-function guardOfflineListener() {
-  const own = Object.getOwnPropertyDescriptor(globalThis, "addEventListener")?.value;
-  /** @type {(this: unknown, ...args: Parameters<EventTarget["addEventListener"]>) => void} */
-  globalThis.addEventListener = function (...args) {
-    const [type, listener, options] = args;
-    const callsLikeEngine = type === "offline" && this === undefined && options === false && typeof listener === "function";
-    if (callsLikeEngine && ENGINE_OFFLINE_LISTENER.test(String(listener).replace(/[\s()]/g, ""))) {
-      args[1] = (event) => StandIn.covers("Engine.IO") || listener(event);
-    }
-    (own ?? EventTarget.prototype.addEventListener).apply(this ?? globalThis, args); // error trackers replace the inherited method later
-  };
 }
 
 // A page may have the tag twice.

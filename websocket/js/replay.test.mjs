@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 
-import { ABNORMAL, event, failed, start } from "./fake-site.mjs";
+import { ABNORMAL, event, failed, loss, start } from "./fake-site.mjs";
 
 const script = readFileSync(process.env.REPLAY_SCRIPT, "utf8");
 
@@ -33,6 +33,7 @@ test("only the page's own host gets replay, without the excluded paths", (t) => 
     ['"/live/websocket?v=2"', false],
     ['"/broker", ["mqtt"]', false],
     ['"/socket.io/?EIO=3&transport=websocket"', false],
+    ['"/socket/websocket?vsn=2.0.0"', false],
     ['"/hmr"', false],
     ['"wss://other/chat"', false],
     ['"wss://site:3036/"', false],
@@ -103,3 +104,29 @@ test("only Engine.IO misses the event offline, and only while it has replay", as
   f.dispatch("offline");
   assert.equal(f.page.calls.join(), "engine,engine,engine,app,app");
 });
+
+const CARRIED = ['42["offline"]', '42/admin,["offline"]'];
+for (const [name, { delay = 0, closes, emits }, want] of [
+  ["after the upgrade", {}, CARRIED],
+  ["before a newer event", { emits: true }, [...CARRIED, '42["new"]']],
+  ["unless that opens much later", { delay: 60_000 }, []],
+  ["unless the page has closed the socket", { closes: true }, []],
+]) {
+  test(`a failed resume leaves Socket.IO's unsent events to the next socket ${name}`, async (t) => {
+    const f = load(t, 'new WebSocket("/socket.io/?EIO=4&sid=a")');
+    await f.connect();
+    f.ws.send('42["may have arrived"]');
+    f.drop();
+    for (const packet of [...CARRIED, '427["acknowledged"]']) f.ws.send(packet);
+    if (closes) f.ws.close();
+    f.nextAttempt();
+    f.replay(loss(1, "recording_interrupted"));
+    await f.events();
+    f.wait(delay);
+    const next = new f.page.WebSocket("/socket.io/?EIO=4&sid=b");
+    await f.connect();
+    for (const packet of ["2probe", "5", ...(emits ? ['42["new"]'] : [])]) next.send(packet);
+    f.wait(1000);
+    assert.deepEqual(f.payloads().map(({ $text }) => $text), ["2probe", "5", ...want]);
+  });
+}
