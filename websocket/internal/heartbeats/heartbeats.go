@@ -46,7 +46,7 @@ type library struct {
 var libraries = sync.OnceValue(func() (table []*library) {
 	_, literal, _ := strings.Cut(js.Source(), "const HEARTBEATS = ")
 	if err := json.NewDecoder(strings.NewReader(literal)).Decode(&table); err != nil {
-		panic("HEARTBEATS in aquifer.mjs must be JSON: " + err.Error())
+		panic("HEARTBEATS in aquifer.mjs must be JSON: " + err.Error()) //nolint:forbidigo // the text is a constant, as with MustCompile
 	}
 	return table
 })
