@@ -261,7 +261,7 @@ export class Session {
   /** @type {Options & typeof DEFAULTS} */
   #options;
   #hasConfirmTimeout; // the caller has set confirmTimeoutMs
-  #atSite; // the session belongs to a ResumingWebSocket
+  #atSite; // the SiteState, if the session belongs to a ResumingWebSocket
   #url;
   #protocol; // the subprotocol, or a list with the token, because a browser cannot set headers
   /** @type {NonNullable<Options["createSocket"]>} */

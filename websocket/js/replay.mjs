@@ -7,15 +7,13 @@ import { EventCarrier, guardOfflineListener } from "./socket-io.mjs";
 const excludedPaths = globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? [];
 
 // Socket.IO 2, Phoenix and MQTT keep or cancel their messages while their socket is closed. Replay would hide the absence from them.
-const BETTER_PLAIN = /[?&](EIO=3|vsn=[12]\.0\.0)\b| mqtt/;
+const NEEDS_PLAIN_SOCKET = /[?&](EIO=3|vsn=[12]\.0\.0)\b| mqtt/;
 
 /** A ResumingWebSocket where a node provides replay, and otherwise a plain socket. One class serves both, so that a page can extend it. */
 class PageSocket extends SocketBase {
   /** @type {ResumingWebSocket | WebSocket} */
   #inner;
   #protocols;
-  /** @type {unknown[]} */
-  #unsent = [];
   /** @type {EventCarrier | undefined} */
   #carrier;
   #mayFallBack = true; // it has not opened, and the page has not closed it
@@ -27,9 +25,9 @@ class PageSocket extends SocketBase {
   constructor(url, protocols = []) {
     super();
     this.#protocols = protocolList(Symbol.iterator in Object(protocols) ? protocols : String(protocols));
-    const options = { protocols: this.#protocols, [HAS_FALLBACK]: true, [UNSENT]: this.#unsent };
     const target = siteUrl(url);
     if (target.searchParams.get("EIO") === "4") this.#carrier = new EventCarrier(target, (event) => this.#inner.send(event));
+    const options = { protocols: this.#protocols, [HAS_FALLBACK]: true, [UNSENT]: this.#carrier?.unsent };
     this.#inner = wantsReplay(target, this.#protocols) ? new ResumingWebSocket(url, options) : new NativeWebSocket(url, this.#protocols);
     this.#forwardEvents();
   }
@@ -66,7 +64,7 @@ class PageSocket extends SocketBase {
       this.dispatchEvent(new MessageEvent("message", { data, origin }));
     };
     this.#inner.onclose = (/** @type {CloseEvent} */ event) => {
-      this.#carrier?.keep(this.#unsent);
+      this.#carrier?.socketClosed();
       this.dispatchEvent(closeEvent(event));
     };
     this.#inner.onerror = (/** @type {Event & { error?: unknown }} */ { error }) => {
@@ -90,7 +88,7 @@ class PageSocket extends SocketBase {
  * @param {string[]} protocols
  */
 function wantsReplay({ host, pathname, search }, protocols) {
-  if (BETTER_PLAIN.test([search, ...protocols].join(" "))) return false;
+  if (NEEDS_PLAIN_SOCKET.test([search, ...protocols].join(" "))) return false;
   const excluded = excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
   return host === location.host && !excluded && !protocols.includes(SUBPROTOCOL); // the page may use the module too
 }

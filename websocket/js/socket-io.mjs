@@ -19,6 +19,8 @@ export class EventCarrier {
   /** @type {Map<string, { events: string[], until: number }>} */
   static #waiting = new Map(); // by URL, without the parts that change
 
+  /** @type {unknown[]} */
+  unsent = []; // see UNSENT in aquifer.mjs
   #key;
   #send;
 
@@ -31,11 +33,10 @@ export class EventCarrier {
     this.#send = send;
   }
 
-  /** @param {unknown[]} unsent The messages that a closed socket has never passed to a node. */
-  keep(unsent) {
-    const events = unsent.map(String).filter((text) => PLAIN_EVENT.test(text));
+  socketClosed() {
+    const events = this.unsent.map(String).filter((text) => PLAIN_EVENT.test(text));
     if (events.length > 0) EventCarrier.#waiting.set(this.#key, { events, until: Date.now() + CARRY_MS.limit });
-    this.#key = "";
+    this.#key = ""; // a pending timer must not send them to the closed socket
   }
 
   /**

@@ -181,7 +181,7 @@ func (b *backend) StartForwarding() {
 	}
 }
 
-// forward writes the next command. One whose write fails has not arrived whole, and stays for the next connection.
+// forward writes an overdue pong, or the next command. A command whose write fails has not arrived whole, and stays for the next connection.
 func (b *backend) forward() bool {
 	if b.TakesCommands() && b.standIn.owesPong() {
 		return b.forwardPong()

@@ -93,7 +93,7 @@ func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
 	case e.Type == protocol.TypeRelay && !c.bypass.Active():
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, `type must be "command" while the socket is recorded, got "relay"`)
-	case c.draining && !c.bypass.Active() && !c.site.OneConnection: // those two may have no next socket
+	case c.draining && !c.bypass.Active() && !c.site.OneConnection: // see Drain
 		c.reject(e.MessageID, protocol.ReasonDraining, "the node is shutting down; send the command again after reconnecting")
 	default:
 		c.recorder.Enqueue(entryOf(transcript.FromClient, &e, 0))
@@ -114,7 +114,7 @@ func (c *client) reject(id string, reason protocol.Reason, detail string) {
 	c.Notify(protocol.Envelope{Type: protocol.TypeError, MessageID: id, Reason: reason, Detail: detail})
 }
 
-// Drain sends status, and rejects commands from then on.
+// Drain sends status, and from then on rejects the commands that a later socket can send again.
 func (c *client) Drain(status protocol.Envelope) {
 	c.draining = true
 	c.Notify(status)

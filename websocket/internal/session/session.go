@@ -155,7 +155,7 @@ func (s *Session) wake() {
 	}
 }
 
-// Drain announces that the node is shutting down, and rejects commands from then on.
+// Drain announces that the node is shutting down. It then rejects the commands that a later socket can send again.
 func (s *Session) Drain(status protocol.Envelope) {
 	s.mon.Lock()
 	defer s.mon.Unlock()
