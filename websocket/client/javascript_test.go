@@ -14,8 +14,11 @@ func TestJavaScriptClient(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil && testing.Short() {
 		t.Skip("needs Node.js, which make deps installs")
 	}
-	tests := []string{"../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs", "../js/heartbeats.test.mjs", "../js/replay.test.mjs"}
-	for _, name := range append([]string{"../js/fake-site.mjs"}, tests...) {
+	tests := []string{
+		"../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs", "../js/heartbeats.test.mjs", "../js/replay.test.mjs",
+		"../js/replay-fetch.test.mjs", "../js/event-source.test.mjs",
+	}
+	for _, name := range append([]string{"../js/fake-site.mjs", "../js/fake-network.mjs"}, tests...) {
 		if _, err := os.Stat(name); err != nil { // also ties the cached result to the file
 			t.Fatal(err)
 		}

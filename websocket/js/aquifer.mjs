@@ -762,46 +762,44 @@ class SocketBase extends SocketEventTarget {
   /** @readonly */ static CLOSING = /** @type {const} */ (2);
   /** @readonly */ static CLOSED = /** @type {const} */ (3);
 
-  /** @type {Map<string, unknown>} */
-  #handlers = new Map(); // the values of the on* properties
-
   get CONNECTING() { return SocketBase.CONNECTING; }
   get OPEN() { return SocketBase.OPEN; }
   get CLOSING() { return SocketBase.CLOSING; }
   get CLOSED() { return SocketBase.CLOSED; }
 
   /** @type {Listener<"open"> | null} */
-  get onopen() { return this.#handler("open"); }
-  set onopen(handler) { this.#setHandler("open", handler); }
+  get onopen() { return eventHandler(this, "open"); }
+  set onopen(handler) { setEventHandler(this, "open", handler); }
   /** @type {Listener<"message"> | null} */
-  get onmessage() { return this.#handler("message"); }
-  set onmessage(handler) { this.#setHandler("message", handler); }
+  get onmessage() { return eventHandler(this, "message"); }
+  set onmessage(handler) { setEventHandler(this, "message", handler); }
   /** @type {Listener<"sent"> | null} */
-  get onsent() { return this.#handler("sent"); }
-  set onsent(handler) { this.#setHandler("sent", handler); }
+  get onsent() { return eventHandler(this, "sent"); }
+  set onsent(handler) { setEventHandler(this, "sent", handler); }
   /** @type {Listener<"error"> | null} */
-  get onerror() { return this.#handler("error"); }
-  set onerror(handler) { this.#setHandler("error", handler); }
+  get onerror() { return eventHandler(this, "error"); }
+  set onerror(handler) { setEventHandler(this, "error", handler); }
   /** @type {Listener<"close"> | null} */
-  get onclose() { return this.#handler("close"); }
-  set onclose(handler) { this.#setHandler("close", handler); }
+  get onclose() { return eventHandler(this, "close"); }
+  set onclose(handler) { setEventHandler(this, "close", handler); }
+}
 
-  /**
-   * @template {keyof SocketEvents} Type
-   * @param {Type} type
-   */
-  #handler(type) {
-    return /** @type {Listener<Type> | null} */ (this.#handlers.get(type) ?? null);
-  }
+const eventHandlers = new WeakMap(); // the values of each target's on* properties
 
-  /**
-   * @param {keyof SocketEvents} type
-   * @param {unknown} handler
-   */
-  #setHandler(type, handler) {
-    if (!this.#handlers.has(type)) super.addEventListener(type, (event) => this.#handler(type)?.call(this, event));
-    this.#handlers.set(type, typeof handler === "function" ? handler : null);
-  }
+function eventHandler(/** @type {EventTarget} */ target, /** @type {string} */ type) {
+  return eventHandlers.get(target)?.[type] ?? null;
+}
+
+function setEventHandler(/** @type {EventTarget} */ target, /** @type {string} */ type, /** @type {unknown} */ value) {
+  const handler = typeof value === "function" ? value : null;
+  eventHandlers.set(target, { ...eventHandlers.get(target), [type]: handler });
+  if (handler) EventTarget.prototype.addEventListener.call(target, type, callEventHandler);
+  else EventTarget.prototype.removeEventListener.call(target, type, callEventHandler);
+}
+
+/** @this {EventTarget} */
+function callEventHandler(/** @type {Event} */ event) {
+  eventHandler(this, event.type)?.call(this, event);
 }
 
 /**
@@ -1650,5 +1648,6 @@ function randomUuid() {
   return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/, (_, a, b, c, d, e) => `${a}-${b}-4${c}-${"89ab"[Number.parseInt(d, 16) % 4]}${e}-`);
 }
 
-// These are for the script in replay.mjs, and may change in any release.
+// These are for the other files of this folder, and may change in any release.
+export { eventHandler, MIN_ATTEMPTS, queueTask, randomId, SLEEP_MS, setEventHandler, WAKE_EVENTS, withParameters };
 export { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };

@@ -18,17 +18,8 @@ export const ABNORMAL = ["error", "close 1006  false"];
 
 // start opens a socket to a fake node, with a clock that only the test moves. options.open replaces the constructor.
 export function start(t, options = {}, url = "https://site/chat", protocols = undefined) {
-  const timers = new Set();
-  const nextTimer = () => [...timers].sort((a, b) => a.at - b.at)[0];
-  const f = { now: 1_000_000, sockets: [], seen: [], logged: [], respond: () => Promise.reject(new TypeError("offline")) };
-  Date.now = () => f.now; // a mock would record each call
-  t.after(() => Object.assign(Date, { now: realNow }));
-  t.mock.method(globalThis, "setTimeout", (callback, ms) => {
-    const timer = { callback, at: f.now + ms };
-    timers.add(timer);
-    return timer;
-  });
-  t.mock.method(globalThis, "clearTimeout", (timer) => timers.delete(timer));
+  const f = { sockets: [], seen: [], logged: [], respond: () => Promise.reject(new TypeError("offline")) };
+  fakeClock(t, f);
   t.mock.method(globalThis, "fetch", async (url, { method }) => ({ url, headers: new Set(), ...(await f.respond(new URL(url), method)) }));
   t.mock.method(console, "error", (line) => f.logged.push(line));
   class FakeSocket {
@@ -78,18 +69,6 @@ export function start(t, options = {}, url = "https://site/chat", protocols = un
     f.receive(message);
     f.drop(code);
   };
-  f.idle = () => timers.size === 0;
-  f.fire = () => {
-    const timer = nextTimer();
-    timers.delete(timer);
-    f.now = Math.max(f.now, timer.at);
-    timer.callback();
-  };
-  f.wait = (ms) => {
-    const end = f.now + ms;
-    while (nextTimer()?.at <= end) f.fire();
-    f.now = end;
-  };
   f.nextAttempt = () => {
     for (const count = f.sockets.length; f.sockets.length === count; ) f.fire();
   };
@@ -103,6 +82,34 @@ export function start(t, options = {}, url = "https://site/chat", protocols = un
     return (f.now - since) / 1000;
   };
   return f;
+}
+
+// fakeClock replaces the timers and Date.now, and adds their controls to f.
+export function fakeClock(t, f) {
+  const timers = new Set();
+  const nextTimer = () => [...timers].sort((a, b) => a.at - b.at)[0];
+  f.now = 1_000_000;
+  Date.now = () => f.now; // a mock would record each call
+  t.after(() => Object.assign(Date, { now: realNow }));
+  t.mock.method(globalThis, "setTimeout", (callback, ms) => {
+    const timer = { callback, at: f.now + ms };
+    timers.add(timer);
+    return timer;
+  });
+  t.mock.method(globalThis, "clearTimeout", (timer) => timers.delete(timer));
+  f.nextAt = () => nextTimer()?.at;
+  f.idle = () => timers.size === 0;
+  f.fire = () => {
+    const timer = nextTimer();
+    timers.delete(timer);
+    f.now = Math.max(f.now, timer.at);
+    timer.callback();
+  };
+  f.wait = (ms) => {
+    const end = f.now + ms;
+    while (nextTimer()?.at <= end) f.fire();
+    f.now = end;
+  };
 }
 
 // fakeWindow gives the global object the events of a page, and returns the function that dispatches one.

@@ -1,10 +1,13 @@
-// Replaces a page's WebSocket class. The node joins this file with its imports, and serves them as /.aquifer/replay.js.
+// Replaces a page's WebSocket, fetch and EventSource. The node joins this file with its imports, and serves them as /.aquifer/replay.js.
 
 import { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, ResumingWebSocket } from "./aquifer.mjs";
 import { SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";
+import { ReplayEventSource } from "./event-source.mjs";
+import { excludedPaths, isExcluded } from "./marking.mjs";
+import { replayFetch, resumeAnswer } from "./replay-fetch.mjs";
 import { EventCarrier, guardOfflineListener } from "./socket-io.mjs";
 
-const excludedPaths = globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? [];
+excludedPaths.push(...(globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? []));
 
 // Socket.IO 2, Phoenix and MQTT keep or cancel their messages while their socket is closed. Replay would hide the absence from them.
 const NEEDS_PLAIN_SOCKET = /[?&](EIO=3|vsn=[12]\.0\.0)\b| mqtt/;
@@ -89,8 +92,7 @@ class PageSocket extends SocketBase {
  */
 function wantsReplay({ host, pathname, search }, protocols) {
   if (NEEDS_PLAIN_SOCKET.test([search, ...protocols].join(" "))) return false;
-  const excluded = excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
-  return host === location.host && !excluded && !protocols.includes(SUBPROTOCOL); // the page may use the module too
+  return host === location.host && !isExcluded(pathname) && !protocols.includes(SUBPROTOCOL); // the page may use the module too
 }
 
 // A page may have the tag twice.
@@ -104,5 +106,7 @@ if (!("ResumingWebSocket" in globalThis)) {
   Object.assign(PageSocket, SocketBase);
   Object.defineProperty(PageSocket, "name", { value: "WebSocket" });
   Object.assign(globalThis, { WebSocket: PageSocket, ResumingWebSocket });
+  Object.defineProperty(ReplayEventSource, "name", { value: "EventSource" });
+  Object.assign(globalThis, { fetch: replayFetch, EventSource: ReplayEventSource, resumeAnswer });
   guardOfflineListener();
 }

@@ -17,9 +17,12 @@ function load(t, code, exclude) {
     document: { currentScript: { dataset: { exclude } } },
     console: { warn() {}, error() {} },
     addEventListener: events.addEventListener.bind(events),
+    fetched: [],
+    fetch: (url) => new Promise(() => page.fetched.push(url.replace(/\w{32}/, "ID"))),
   };
   const open = (WebSocket) => {
     Object.assign(page, { WebSocket, URL, Event, EventTarget, MessageEvent, DOMException, TextEncoder, Date, crypto });
+    Object.assign(page, { AbortController, AbortSignal, Headers });
     return runInNewContext(script + script + code, Object.assign(page, { setTimeout, clearTimeout, setImmediate }));
   };
   return Object.assign(start(t, { open }), { page, dispatch: (type) => events.dispatchEvent(new Event(type)) });
@@ -42,6 +45,16 @@ test("only the page's own host gets replay, without the excluded paths", (t) => 
     const f = load(t, `new (class extends WebSocket {})(${args})`, "/live, /hmr/");
     assert.deepEqual([args, f.socket.url.includes("aqueduct_"), f.ws instanceof f.page.WebSocket], [args, replay, true]);
   }
+});
+
+test("the script marks a fetch and an EventSource once, without the excluded paths", (t) => {
+  const code = `
+    for (const url of ["/chat", "/live/chat"]) fetch(url, { method: "POST" });
+    new EventSource("/feed");
+    new WebSocket("/chat")`;
+  const { page } = load(t, code, "/live");
+  assert.deepEqual(page.fetched, ["https://site/chat?aqueduct_stream=ID", "/live/chat", "https://site/feed?aqueduct_stream=ID"]);
+  assert.deepEqual([page.EventSource.name, typeof page.resumeAnswer], ["EventSource", "function"]);
 });
 
 test("a wrapper can copy the constants and the handlers", (t) => {

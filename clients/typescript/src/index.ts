@@ -1,4 +1,4 @@
-// The WebSocket client is also copied into web pages as a single file, so its source is plain JavaScript outside this folder.
+// A node also serves the WebSocket and replay clients to web pages, so their source is plain JavaScript outside this folder.
 export type {
   Message,
   Options as SessionOptions,
@@ -15,6 +15,8 @@ export {
   rawPayload,
   Session,
 } from "../../../websocket/js/aquifer.mjs";
+export { ReplayEventSource } from "../../../websocket/js/event-source.mjs";
+export { type ReplayInit, replayFetch, resumeAnswer } from "../../../websocket/js/replay-fetch.mjs";
 export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.js";
 export { AquiferError, SkippedNodesError } from "./error.js";
 export type * from "./job.js";

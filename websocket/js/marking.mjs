@@ -1,0 +1,127 @@
+// Decides which requests get the ID that lets a node keep their responses.
+
+const STREAM_TYPES = /event-stream|ndjson|jsonl|json-seq|stream\+json/i;
+const TEXT_TYPES = /json|text\/plain|urlencoded/i;
+// Names of parameters and headers, such as X-Amz-Signature and Azure's sig.
+const SIGNATURE_NAME = /signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
+const SIGNED_AUTHORIZATION = /signature=|^(\S*hmac\S*|AWS|Digest|Hawk|Nostr|SharedKey\w*) /i;
+/** @type {(keyof Request & keyof RequestInit)[]} */
+const REQUEST_OPTIONS = ["cache", "credentials", "headers", "integrity", "keepalive", "method", "mode", "redirect", "referrer", "referrerPolicy", "signal"];
+const WITHOUT_NODE_MS = 60_000;
+const MAX_EXEMPTIONS = 1000;
+
+/** @type {string[]} The script's data-exclude. */
+export const excludedPaths = [];
+/** @type {Map<string, number>} Until when a URL gets no mark. One without a query covers all queries. */
+const exemptions = new Map();
+
+/** @param {string} pathname */
+export function isExcluded(pathname) {
+  return excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
+}
+
+/** @param {string | URL} address */
+export function absoluteUrl(address) {
+  return new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
+}
+
+/** @param {URL} url */
+export function mayMarkUrl(url) {
+  const foreign = globalThis.location && url.origin !== (globalThis.origin ?? location.origin); // they differ in a sandboxed frame
+  if (foreign || !/^https?:$/.test(url.protocol) || url.username || isExcluded(url.pathname)) return false;
+  if ([url.href, url.origin + url.pathname].some((key) => (exemptions.get(key) ?? 0) > Date.now())) return false;
+  // The module may have marked it already, in a page that has the script too.
+  return ![...url.searchParams.keys()].some((name) => name === "aqueduct_stream" || SIGNATURE_NAME.test(name));
+}
+
+/**
+ * Merges the arguments of fetch if the request should be marked. Otherwise it returns undefined, and has consumed nothing.
+ *
+ * @param {Request | string | URL} input
+ * @param {RequestInit & { replayName?: string }} [init]
+ * @returns {{ url: URL, options: RequestInit, body?: Request } | undefined} body holds the body of a Request.
+ */
+export function requestToMark(input, init) {
+  try {
+    // Unlike instanceof, the tag also identifies a Request of another frame.
+    const request = Object.prototype.toString.call(input) === "[object Request]" ? /** @type {Request} */ (input) : undefined;
+    const url = absoluteUrl(request?.url ?? String(input));
+    url.hash = "";
+    if (!mayMarkUrl(url)) return undefined;
+    const options = mergeOptions(request, init ?? {});
+    if (!mayMarkOptions(options)) return undefined;
+    const headers = new Headers(options.headers);
+    const method = options.method?.toUpperCase() ?? "GET";
+    const wantsStream = Boolean(init?.replayName) || STREAM_TYPES.test(headers.get("accept") ?? "");
+    if (isSigned(headers) || !(method === "POST" || (method === "GET" && wantsStream))) return undefined;
+    if (!request || method === "GET" || request.body === null || (options.body ?? null) !== null) return { url, options };
+    // The body of a Request reaches another URL only as a copy, which an upload may be too large for.
+    if (!wantsStream && !TEXT_TYPES.test(headers.get("content-type") ?? "")) return undefined;
+    const body = new Request(request, { method, mode: "no-cors" }); // this mode throws for a streamed body
+    return { url, options: { ...options, headers }, body };
+  } catch {
+    return undefined; // the native fetch reports invalid arguments
+  }
+}
+
+/**
+ * Stops marking a path for a while if its response, which has no echo, shows that no node serves it.
+ *
+ * @param {URL} url
+ * @param {Response} response
+ */
+export function noteMissingEcho({ origin, pathname }, { status, redirected }) {
+  if (status > 0 && status < 500 && !redirected) exempt(origin + pathname, WITHOUT_NODE_MS);
+}
+
+/**
+ * Stops marking a URL that the browser may have cached. A POST evicts that copy only if it has the same URL.
+ *
+ * @param {Response} response
+ */
+export function noteCacheable(response) {
+  if (!globalThis.location || response.type !== "basic" || !response.ok) return response;
+  const { headers, url } = response;
+  const control = headers.get("cache-control") ?? "";
+  const hasLifetime = /max-age/i.test(control) || headers.has("expires") || headers.has("last-modified");
+  if (hasLifetime && !/no-cache|no-store|max-age=0/i.test(control)) exempt(url, Number.POSITIVE_INFINITY);
+  return response;
+}
+
+/**
+ * @param {string} url
+ * @param {number} duration
+ */
+function exempt(url, duration) {
+  exemptions.set(url, Date.now() + duration);
+  const [oldest = ""] = exemptions.keys();
+  if (exemptions.size > MAX_EXEMPTIONS) exemptions.delete(oldest);
+}
+
+/**
+ * @param {Request | undefined} request
+ * @param {RequestInit} init Its properties may be inherited.
+ * @returns {RequestInit}
+ */
+function mergeOptions(request, init) {
+  const options = Object.fromEntries(request ? REQUEST_OPTIONS.map((name) => [name, request[name]]) : []);
+  for (const name of [...REQUEST_OPTIONS, "body", ...Object.keys(init)]) {
+    const value = Reflect.get(init, name);
+    if (value !== undefined) options[name] = value;
+  }
+  return options;
+}
+
+/** @param {RequestInit} options */
+function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
+  if (keepalive || integrity || mode === "no-cors") return false;
+  if (signal && (signal.aborted || !signal.throwIfAborted)) return false; // a polyfill lacks the method
+  const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
+  const readableOnce = typeof Object(headers).next === "function";
+  return !streamed && !readableOnce && "throwIfAborted" in AbortSignal.prototype; // Safari has it since 15.4
+}
+
+/** @param {Headers} headers */
+function isSigned(headers) {
+  return SIGNED_AUTHORIZATION.test(headers.get("authorization") ?? "") || [...headers.keys()].some((name) => SIGNATURE_NAME.test(name));
+}

@@ -1,0 +1,53 @@
+// A fetch whose responses survive a lost network, for a site whose route has replay.
+
+import { withParameters } from "./aquifer.mjs";
+import { noteCacheable, noteMissingEcho, requestToMark } from "./marking.mjs";
+import { pageResponse } from "./page-response.mjs";
+import { ResumingReader } from "./resuming-reader.mjs";
+import { loadState, nativeFetch, StreamHandle } from "./stream-handle.mjs";
+
+/**
+ * The options of fetch. replayName stores the request in the tab for resumeAnswer, and leaving the page then does not cancel it.
+ *
+ * @typedef {RequestInit & { replayName?: string }} ReplayInit
+ */
+
+/**
+ * Works like fetch, but resumes the response of a POST, or of a GET that accepts a stream, after its connection is lost.
+ * It never sends a request twice. In a browser, it covers only the page's own origin.
+ *
+ * @param {[input: Request | string | URL, init?: ReplayInit]} args
+ * @returns {Promise<Response>}
+ */
+export async function replayFetch(...args) {
+  const request = requestToMark(...args);
+  if (!request) return noteCacheable(await nativeFetch(...args));
+  const { url, options, body } = request;
+  if (body) options.body = (await body.blob()).slice(); // a slice adds no Content-Type
+  options.signal?.throwIfAborted();
+
+  const handle = StreamHandle.create(url, options, args[1]?.replayName);
+  const reader = new ResumingReader(handle, options.signal);
+  const marked = withParameters(url, [`stream=${handle.state.id}`]);
+  const opened = await reader.open((signal) => nativeFetch(marked, { ...options, signal }));
+  if (!handle.isEchoedBy(opened.response)) noteMissingEcho(url, opened.response);
+  return pageResponse(reader, opened, url.href, options);
+}
+
+/**
+ * Returns the response to the tab's unfinished request with this replayName from its first byte, or a 204 if there is none.
+ *
+ * @param {string} name
+ * @param {RequestInit} [init] Its signal cancels the answer, and its Authorization header goes to the front proxy.
+ * @returns {Promise<Response>}
+ */
+export async function resumeAnswer(name, init = {}) {
+  init.signal?.throwIfAborted();
+  const state = loadState(name);
+  if (state) {
+    const reader = new ResumingReader(new StreamHandle(state, init, name), init.signal);
+    const opened = await reader.open().catch(() => init.signal?.throwIfAborted());
+    if (opened) return pageResponse(reader, opened, state.url, init);
+  }
+  return new Response(null, { status: 204 });
+}

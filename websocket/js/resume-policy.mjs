@@ -1,0 +1,68 @@
+// Decides when the client tries to resume a response, and when it gives up.
+
+import { MIN_ATTEMPTS, SLEEP_MS } from "./aquifer.mjs";
+import { HOLD_MS } from "./stream-handle.mjs";
+
+const CHECK_MS = { first: 10_000, max: 40_000 };
+const RETRY_MS = 1000;
+const RESUME_TIMEOUT_MS = { first: 5000, step: 250, max: 10_000 };
+const MAX_MISSES = 5;
+
+/** Covers one wait for the headers or for a chunk. Its methods return the delay before the next attempt, or undefined to give up. */
+export class ResumePolicy {
+  #silences = 0;
+  #misses = 0;
+  #secretWasSpent = false;
+  /** @type {number | undefined} */
+  #resumedAt;
+  /** @type {{ since: number, last: number, attempts: number } | undefined} */
+  #outage;
+
+  get timeout() {
+    const { first, step, max } = RESUME_TIMEOUT_MS;
+    return Math.min(first + step * (this.#outage?.attempts ?? 0), max);
+  }
+
+  /** Returns how long an open connection may be silent. */
+  nextSilence() {
+    return Math.min(CHECK_MS.first * 2 ** this.#silences++, CHECK_MS.max);
+  }
+
+  connectionFailed() {
+    this.#silences = 0;
+    // A proxy may break each resumed connection at once.
+    if (this.#resumedAt !== undefined && Date.now() - this.#resumedAt < RETRY_MS) return this.#missed();
+    this.#misses = 0;
+    return 0;
+  }
+
+  unreachable() {
+    const now = Date.now();
+    const { since = now, last = now, attempts = 0 } = this.#outage ?? {};
+    this.#outage = { since, last: now, attempts: now - last > SLEEP_MS ? 1 : attempts + 1 };
+    this.#secretWasSpent = false; // this attempt may have spent another
+    this.#misses = 0;
+    return now - since >= HOLD_MS && this.#outage.attempts >= MIN_ATTEMPTS ? undefined : RETRY_MS;
+  }
+
+  /**
+   * @param {number} status 0 if no node has sent the response.
+   * @param {{ failed: boolean, nodeKnown: boolean }} connection
+   */
+  responded(status, { failed, nodeKnown }) {
+    const spentTwice = this.#secretWasSpent;
+    this.#secretWasSpent = status === 403;
+    this.#outage = undefined;
+    if (status === 403) return spentTwice ? undefined : 0;
+    if (status === 200) this.#resumedAt = Date.now();
+    if (status === 200 || !failed) return this.nextSilence();
+    if (status === 409 || status === 410 || (status === 404 && !nodeKnown)) return undefined;
+    if (status !== 202) return this.#missed();
+    this.#misses = 0;
+    return RETRY_MS;
+  }
+
+  #missed() {
+    return ++this.#misses < MAX_MISSES ? RETRY_MS : undefined;
+  }
+}

@@ -1,0 +1,258 @@
+// Reads one response over as many connections as it takes. It never sends the request again.
+
+import { WAKE_EVENTS } from "./aquifer.mjs";
+import { ResumePolicy } from "./resume-policy.mjs";
+import { STREAM_HEADER } from "./stream-handle.mjs";
+
+// A request that fails this soon has probably not left the device.
+const OFFLINE_FAILURE_MS = 300;
+// A page that wakes up leaves a shorter wait alone, because its connection has just worked.
+const MIN_WAIT_MS = 1000;
+const STREAM_WAKE_EVENTS = [...WAKE_EVENTS, "resume"];
+
+/** @typedef {{ response?: Response, chunk?: Uint8Array, error?: unknown }} Progress It is empty at the end of the body. */
+
+export class ResumingReader {
+  /** @type {Map<string, ResumingReader>} */
+  static #active = new Map();
+
+  /** @type {unknown} Why the response has ended early. */
+  error;
+  #handle;
+  #signal;
+  #lifetime = new AbortController();
+  #connection = new AbortController();
+  /** @type {ReadableStreamDefaultReader<Uint8Array> | undefined} */
+  #body;
+  #offset = 0;
+  #sentRequest = false;
+  #beganOffline = false;
+
+  /**
+   * @param {import("./stream-handle.mjs").StreamHandle} handle
+   * @param {AbortSignal | null} [signal]
+   */
+  constructor(handle, signal) {
+    this.#handle = handle;
+    this.#signal = signal;
+    // A node serves one connection for each response, so two readers would cut each other off.
+    const earlier = ResumingReader.#active.get(handle.state.id);
+    if (earlier) earlier.#disconnect(new DOMException("resumeAnswer has taken over the response", "AbortError"));
+    ResumingReader.#active.set(handle.state.id, this);
+    signal?.addEventListener("abort", this.#onAbort);
+    globalThis.addEventListener?.("pagehide", this.#onPageHide);
+  }
+
+  /**
+   * Returns the first response, which may be that of a resume. If a node keeps it, the caller must use read for its body.
+   *
+   * @param {(signal: AbortSignal) => Promise<Response>} [send] Sends the request, unless an earlier page has done that.
+   */
+  async open(send) {
+    const progress = await this.#await(send ? this.#request(send) : Promise.resolve({ error: connectionLost() }));
+    const response = /** @type {Response} */ (progress.response);
+    const kept = this.#handle.noteNode(response);
+    this.#handle.update({ needsCookies: false });
+    if (kept) {
+      this.#body = response.body?.getReader();
+    } else {
+      this.#detach();
+      this.#handle.forget();
+    }
+    return { response, kept };
+  }
+
+  /** Returns the next chunk, or undefined at the end. */
+  async read() {
+    const { chunk } = await this.#await(this.#readConnection());
+    if (chunk) this.#offset += chunk.length;
+    else this.release();
+    return chunk;
+  }
+
+  /** Frees the node's copy. */
+  release() {
+    if (this.#lifetime.signal.aborted) return;
+    this.#detach();
+    this.#handle.forget();
+    if (this.#handle.state.node) this.#handle.cancelOnce();
+  }
+
+  /**
+   * Hangs up on the backend.
+   *
+   * @param {unknown} [reason]
+   */
+  cancel(reason) {
+    if (this.#lifetime.signal.aborted) return;
+    this.#disconnect(reason);
+    // React's strict mode aborts its first resumeAnswer at once, and then calls it again.
+    if (!this.#sentRequest && !this.#body) return;
+    this.#handle.forget();
+    this.#handle.cancel();
+  }
+
+  #onAbort = () => this.cancel(this.#signal?.reason);
+
+  // The reader stays, and reports the failure if the page returns from the back/forward cache. A browser lets such a page's requests
+  // finish, so one without a response, which may be saving a form, is left alone.
+  #onPageHide = (/** @type {{ persisted: boolean }} */ { persisted }) => {
+    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnce();
+  };
+
+  #detach() {
+    this.#lifetime.abort(this.error);
+    ResumingReader.#active.delete(this.#handle.state.id);
+    this.#signal?.removeEventListener("abort", this.#onAbort);
+    globalThis.removeEventListener?.("pagehide", this.#onPageHide);
+  }
+
+  /** @param {unknown} reason */
+  #disconnect(reason) {
+    this.error = reason;
+    this.#detach();
+    this.#connection.abort();
+  }
+
+  /**
+   * @param {(signal: AbortSignal) => Promise<Response>} send
+   * @returns {Promise<Progress>}
+   */
+  async #request(send) {
+    const start = Date.now();
+    this.#sentRequest = true;
+    this.#beganOffline = globalThis.navigator?.onLine === false;
+    try {
+      const response = await send(eitherSignal(this.#connection, this.#signal));
+      this.#beganOffline = false;
+      const repeatedByBrowser = response.headers.has(`${STREAM_HEADER}-repeat`) && this.#handle.noteNode(response);
+      return repeatedByBrowser ? { error: connectionLost() } : { response };
+    } catch (error) {
+      this.#beganOffline ||= Date.now() - start < OFFLINE_FAILURE_MS;
+      return { error };
+    }
+  }
+
+  /** @returns {Promise<Progress>} */
+  async #readConnection() {
+    try {
+      return { chunk: (await this.#body?.read())?.value };
+    } catch (error) {
+      return { error };
+    }
+  }
+
+  /**
+   * Waits for the connection's progress, and resumes if it fails or is silent.
+   *
+   * @param {Promise<Progress> | undefined} pending Undefined while there is no connection.
+   * @returns {Promise<Progress>}
+   */
+  async #await(pending) {
+    const policy = new ResumePolicy();
+    /** @type {number | undefined} */
+    let delay = policy.nextSilence();
+    let failure;
+    while (delay !== undefined) {
+      /** @type {Progress & { status?: number }} */
+      const outcome = (await this.#race([pending], delay)) ?? (await this.#resume(pending, policy.timeout));
+      const { status, response } = outcome;
+      if ("error" in outcome) {
+        failure ??= outcome.error;
+        pending = undefined;
+        delay = policy.connectionFailed();
+      } else if (!("status" in outcome) || (response && !this.#body)) {
+        return outcome;
+      } else if (status === undefined) {
+        delay = this.#beganOffline && !pending ? undefined : policy.unreachable();
+      } else if (status === 410 && this.#body) {
+        break; // nothing else ends a connection that is only silent
+      } else {
+        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node) });
+      }
+      if (response) {
+        this.#body = response.body?.getReader();
+        pending = this.#readConnection();
+      }
+      if (pending) delay ??= policy.nextSilence();
+    }
+    this.error = failure ?? connectionLost();
+    this.#connection.abort();
+    this.release();
+    throw this.error;
+  }
+
+  /**
+   * Opens a second connection, which replaces the first if a node sends the response on it before the first makes progress.
+   * The status is undefined after a network error, and 0 if the response is not a node's.
+   *
+   * @param {Promise<Progress> | undefined} pending
+   * @param {number} timeout
+   * @returns {Promise<Progress & { status?: number }>}
+   */
+  async #resume(pending, timeout) {
+    let unused = new AbortController();
+    try {
+      const attempt = this.#handle.resume(this.#offset, unused.signal).then((resumed) => resumed && { resumed });
+      const outcome = await this.#race([pending, attempt], timeout);
+      if (!outcome || !("resumed" in outcome)) return outcome ?? { status: undefined };
+      this.#beganOffline = false;
+      const status = this.#handle.statusOf(outcome.resumed);
+      if (status !== 200) return { status };
+      [this.#connection, unused] = [unused, this.#connection];
+      return { status, response: outcome.resumed };
+    } finally {
+      unused.abort();
+    }
+  }
+
+  /**
+   * Returns the first result, or undefined after the timeout or when the page wakes up. It throws if the reader ends.
+   *
+   * @template {Promise<unknown>} P
+   * @param {(P | undefined)[]} promises
+   * @param {number} timeout
+   * @returns {Promise<Awaited<P> | undefined>}
+   */
+  async #race(promises, timeout) {
+    const { signal } = this.#lifetime;
+    signal.throwIfAborted();
+    if (timeout === 0) return undefined; // a hidden tab would delay a timer
+    const start = Date.now();
+    let expire = () => {};
+    /** @type {Promise<undefined>} */
+    const expired = new Promise((resolve) => {
+      expire = () => resolve(undefined);
+    });
+    let timer = setTimeout(expire, timeout);
+    const wake = (/** @type {Event} */ { type }) => {
+      if (type === "visibilitychange" && globalThis.document?.hidden) return;
+      clearTimeout(timer);
+      timer = setTimeout(expire, Math.max(0, start + MIN_WAIT_MS - Date.now()));
+    };
+    signal.addEventListener("abort", expire);
+    for (const type of STREAM_WAKE_EVENTS) globalThis.addEventListener?.(type, wake, true);
+    const result = await Promise.race([...promises.filter(Boolean), expired]);
+    clearTimeout(timer);
+    signal.removeEventListener("abort", expire);
+    for (const type of STREAM_WAKE_EVENTS) globalThis.removeEventListener?.(type, wake, true);
+    signal.throwIfAborted();
+    return result;
+  }
+}
+
+export function connectionLost() {
+  return new TypeError("Failed to fetch"); // libraries recognize a network error by its text
+}
+
+/**
+ * Returns a signal that follows both. The page's must still abort a native body after the reader has ended.
+ *
+ * @param {AbortController} controller
+ * @param {AbortSignal | null} [signal]
+ */
+function eitherSignal(controller, signal) {
+  if (signal && AbortSignal.any) return AbortSignal.any([signal, controller.signal]);
+  signal?.addEventListener("abort", () => controller.abort(signal.reason), { once: true }); // Safari before 17.4
+  return controller.signal;
+}

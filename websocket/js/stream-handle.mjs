@@ -1,0 +1,179 @@
+// The requests at /.aquifer/streams/, which resume and cancel a response that a node keeps.
+
+import { randomId } from "./aquifer.mjs";
+import { hashSecret } from "./secret-hash.mjs";
+
+export const nativeFetch = globalThis.fetch;
+export const STREAM_HEADER = "x-aqueduct-stream";
+// How long a node holds a response for a client that has vanished.
+export const HOLD_MS = 300_000;
+const CANCEL = { timeoutMs: 5000, afterErrorMs: 1000, afterMissMs: 300, misses: 4 };
+const STORAGE_PREFIX = "aquifer.answer.";
+
+/**
+ * What a tab stores of a named request.
+ *
+ * @typedef {object} StreamState
+ * @property {string} id
+ * @property {string} url Without the query, which may hold credentials.
+ * @property {[current: string, following: string]} secrets Each works once, because a proxy may log it.
+ * @property {boolean} needsCookies The node must repeat Set-Cookie.
+ * @property {string} [node]
+ */
+
+/** The ID and the secrets of one marked request. */
+export class StreamHandle {
+  #name;
+  /** @type {Record<string, string>} */
+  #login;
+
+  /**
+   * @param {URL} url
+   * @param {RequestInit} init
+   * @param {string} [name]
+   */
+  static create({ origin, pathname }, init, name) {
+    const secret = randomId();
+    /** @type {StreamState} */
+    const state = { id: hashSecret(secret), url: origin + pathname, secrets: [secret, randomId()], needsCookies: init.credentials !== "omit" };
+    if (name) storeState(name, state);
+    return new StreamHandle(state, init, name);
+  }
+
+  /**
+   * @param {StreamState} state
+   * @param {RequestInit} init
+   * @param {string} [name]
+   */
+  constructor(state, { headers }, name) {
+    const authorization = new Headers(headers).get("authorization");
+    this.state = state;
+    this.#name = name;
+    this.#login = authorization ? { authorization } : {}; // a front proxy may check it
+  }
+
+  /** The name under which the tab stores the request, unless a newer request has taken it. */
+  get name() {
+    return this.#name && loadState(this.#name)?.id === this.state.id ? this.#name : undefined;
+  }
+
+  /** @param {Partial<StreamState>} changes */
+  update(changes) {
+    Object.assign(this.state, changes);
+    if (this.name) storeState(this.name, this.state);
+  }
+
+  forget() {
+    if (this.name) sessionStorage.removeItem(STORAGE_PREFIX + this.name);
+  }
+
+  /** @param {Response} response */
+  isEchoedBy({ headers }) {
+    return headers.get(STREAM_HEADER) === this.state.id;
+  }
+
+  /**
+   * Returns the status of a resume, or 0 if no node has sent it.
+   *
+   * @param {Response} response
+   */
+  statusOf(response) {
+    const trusted = this.isEchoedBy(response) && (response.status !== 200 || response.headers.has(`${STREAM_HEADER}-original`));
+    return trusted ? response.status : 0;
+  }
+
+  /**
+   * Reports whether a node keeps the response, and notes which one.
+   *
+   * @param {Response} response
+   */
+  noteNode(response) {
+    const node = this.isEchoedBy(response) && response.headers.get(`${STREAM_HEADER}-node`);
+    if (node) this.update({ node });
+    return Boolean(node);
+  }
+
+  /**
+   * Asks for the response from an offset on. It returns undefined after a network error.
+   *
+   * @param {number} offset
+   * @param {AbortSignal} signal
+   */
+  async resume(offset, signal) {
+    const [current, following] = this.state.secrets;
+    const url = this.#url("");
+    url.searchParams.set("next", hashSecret(following));
+    if (!this.state.needsCookies) url.searchParams.set("offset", String(offset));
+    const response = await this.#send(url, current, { signal });
+    if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
+      this.update({ secrets: [following, randomId()] });
+      this.noteNode(response);
+    }
+    return response;
+  }
+
+  /** Cancels the request. It retries, because the network may be down, and a cancellation may overtake its request. */
+  async cancel() {
+    const deadline = Date.now() + HOLD_MS;
+    for (let misses = 0; Date.now() < deadline; ) {
+      const response = await this.cancelOnce();
+      if (response && ([204, 403, 410].includes(response.status) || ++misses === CANCEL.misses)) return;
+      await new Promise((resolve) => {
+        const timer = setTimeout(resolve, response ? CANCEL.afterMissMs : CANCEL.afterErrorMs);
+        if (!response) Object(timer).unref?.(); // Node.js may exit
+      });
+    }
+  }
+
+  async cancelOnce() {
+    const attempt = new AbortController();
+    const timer = setTimeout(() => attempt.abort(), CANCEL.timeoutMs);
+    const response = await this.#send(this.#url("/cancel"), this.state.secrets.join(), { method: "POST", keepalive: true, signal: attempt.signal });
+    await response?.arrayBuffer().catch(() => {}); // frees the connection
+    clearTimeout(timer);
+    return response;
+  }
+
+  /** @param {string} action */
+  #url(action) {
+    const url = new URL(`/.aquifer/streams/${this.state.id}${action}`, this.state.url);
+    if (this.state.node) url.searchParams.set("node", this.state.node);
+    return url;
+  }
+
+  /**
+   * @param {URL} url
+   * @param {string} secret
+   * @param {RequestInit} init
+   */
+  async #send({ href }, secret, init) {
+    const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
+    const response = await nativeFetch(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => undefined);
+    if (!response || init.signal?.aborted) return undefined;
+    return response.url === href || this.isEchoedBy(response) ? response : undefined; // a service worker's offline page has another URL
+  }
+}
+
+/**
+ * @param {string} name
+ * @returns {StreamState | null}
+ */
+export function loadState(name) {
+  try {
+    return JSON.parse(sessionStorage.getItem(STORAGE_PREFIX + name) ?? "null");
+  } catch {
+    return null; // Node.js, or a page that may store nothing
+  }
+}
+
+/**
+ * @param {string} name
+ * @param {StreamState} state
+ */
+function storeState(name, state) {
+  try {
+    sessionStorage.setItem(STORAGE_PREFIX + name, JSON.stringify(state));
+  } catch {
+    // The request continues without a name.
+  }
+}
