@@ -83,7 +83,8 @@ export function openPage(t) {
   };
   f.pass = async (ms = 0) => {
     const end = f.now + ms;
-    for (await settle(); f.nextAt() <= end; await settle()) f.fire();
+    for (await settle(4); f.nextAt() <= end; await settle(1)) f.fire();
+    await settle(4);
     f.now = end;
   };
   f.assertClean = async () => {
@@ -93,6 +94,6 @@ export function openPage(t) {
   return f;
 }
 
-async function settle() {
-  for (let i = 0; i < 6; i++) await new Promise(setImmediate);
+async function settle(tasks) {
+  for (let i = 0; i < tasks; i++) await new Promise(setImmediate);
 }

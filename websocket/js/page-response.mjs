@@ -36,10 +36,14 @@ export function pageResponse(reader, { response, kept }, url, init) {
   const location = original && status >= 301 && status <= 303 && headers.get("location");
   // Node.js gives the caller a manual redirect as it is.
   if (location && (init.redirect !== "manual" || globalThis.location)) return followRedirect(new URL(location, url), url, init);
-  const failure = () => (init.signal?.aborted ? init.signal.reason : reader.error);
-  const body = [204, 205, 304].includes(status) ? null : bodyStream(chunks, reader, init.signal);
-  const built = new Response(body, { headers, status: Math.min(status, 599) });
-  return withFields(built, { ...fields, status, statusText, redirected, type }, failure);
+  const body = response.body && bodyStream(chunks, reader, init.signal);
+  // The constructor rejects some statuses that fetch returns with a body.
+  const built = new Response(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
+  return withFields(built, { ...fields, status, ok: status < 300, statusText, redirected, type }, (error) => {
+    // Chromium reports each failure of a built body as a TypeError, and Firefox as an AbortError.
+    init.signal?.throwIfAborted();
+    throw error.name === "AbortError" ? (reader.error ?? error) : error;
+  });
 }
 
 /**
@@ -47,16 +51,16 @@ export function pageResponse(reader, { response, kept }, url, init) {
  *
  * @param {Response} response
  * @param {Partial<Response>} fields
- * @param {() => unknown} [failure] Returns the body's error, which a browser's text() and the like replace with their own.
+ * @param {(error: Error) => never} [rethrow] Corrects the errors of text() and the like.
  * @returns {Response}
  */
-function withFields(response, fields, failure) {
+function withFields(response, fields, rethrow) {
   const clone = response.clone.bind(response);
   /** @type {Record<string, unknown>} */
-  const members = { ...fields, clone: () => withFields(clone(), fields, failure) };
+  const members = { ...fields, clone: () => withFields(clone(), fields, rethrow) };
   for (const name of BODY_METHODS) {
-    const consume = failure && Reflect.get(response, name);
-    if (consume) members[name] = () => consume.call(response).catch((/** @type {unknown} */ error) => Promise.reject(failure?.() ?? error));
+    const consume = rethrow && Reflect.get(response, name);
+    if (consume) members[name] = () => consume.call(response).catch(rethrow);
   }
   for (const [name, value] of Object.entries(members)) Object.defineProperty(response, name, { value, configurable: true, writable: true });
   return response;

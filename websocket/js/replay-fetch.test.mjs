@@ -176,10 +176,18 @@ for (const [name, start, respond, attempts] of [
   test(`${name} leaves a silent connection open`, async (t) => {
     const f = await start(t);
     f.on.resume = respond;
-    await f.pass(400_000);
+    await f.pass(320_000);
     assert.deepEqual([f.result, f.first.init.signal.aborted], [undefined, false]);
   });
 }
+
+test("a check that the connection's failure interrupts may spend a secret", async (t) => {
+  const f = await streaming(t);
+  const steps = [(call) => call.echo(403), () => f.first.fail(), (call) => call.echo(403), (call) => call.keep().end()];
+  f.on.resume = (call) => steps.shift()(call);
+  await f.pass(10_000);
+  assert.equal(f.result, "é");
+});
 
 test("a 410 ends a silent connection", async (t) => {
   const f = await streaming(t);

@@ -30,6 +30,7 @@ export class ResumePolicy {
 
   connectionFailed() {
     this.#silences = 0;
+    this.#secretWasSpent = false; // an interrupted attempt may have spent another
     // A proxy may break each resumed connection at once.
     if (this.#resumedAt !== undefined && Date.now() - this.#resumedAt < RETRY_MS) return this.#missed();
     this.#misses = 0;
