@@ -12,7 +12,7 @@ func passThroughHeaders() []string {
 		"X-Aqueduct-Account-Queue", "X-Aquifer-Account-Queue", "X-Aqueduct-Max-Retries", "X-Aquifer-Max-Retries",
 		"X-Aqueduct-Durability", "X-Aquifer-Durability", "X-Aqueduct-Webhook-Max-Retries", "X-Aquifer-Webhook-Max-Retries",
 		"X-Aqueduct-Priority", "X-Aquifer-Priority", "X-Aqueduct-Order-Key", "X-Aquifer-Order-Key",
-		"X-Aqueduct-Api-Key", "X-Aqueduct-Credentials", "X-Aqueduct-Admin", "X-Aqueduct-Confined",
+		"X-Aqueduct-Api-Key", "X-Aqueduct-Credentials", "X-Aqueduct-Admin", "X-Aqueduct-Confined", "X-Aqueduct-Stream-Secret",
 	}
 }
 

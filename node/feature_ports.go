@@ -4,8 +4,11 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
@@ -34,6 +37,7 @@ func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
 	handler := &ports.Handler{
 		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed, Draining: n.draining.Load,
 		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
+		Answers: mux.New(slices.DeleteFunc(slices.Clone(n.routes), func(r mux.Route) bool { return !strings.Contains(r.Pattern, answers.PeerPrefix) })),
 	}
 	if n.cfg.AccessLog {
 		log := accesslog.Log{Handler: n.deps.Logger.Handler(), Routes: handler.Routes}

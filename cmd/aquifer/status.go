@@ -120,6 +120,11 @@ func (s nodeStatus) format(base string) string {
 		row("sessions", "%d connected, %d held; %s, %s, %s since the start", ws.Clients, ws.Held,
 			plural(int(ws.Reconnects), "reconnect"), plural(int(ws.Gaps), "gap"), plural(int(ws.CutAnswers), "cut answer"))
 	}
+	for i := range s.Traffic.Routes {
+		if r := &s.Traffic.Routes[i]; r.ResumedAnswers+r.LostAnswers > 0 {
+			row("answers", "%s: %d resumed, %d lost since the start", printable(r.Name), r.ResumedAnswers, r.LostAnswers)
+		}
+	}
 	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
 	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
 	if c := s.Health.Cluster; c != nil {

@@ -1,7 +1,7 @@
 // Package trafficwire defines the body of GET /traffic, for the node and its clients.
 package trafficwire
 
-// Report describes the routes that have had requests in the last five minutes, at all nodes of a cluster.
+// Report describes the routes that have had requests in the last five minutes or have resumed or lost an answer, at all nodes of a cluster.
 type Report struct {
 	Routes       []Route  `json:"routes"`        // sorted by name
 	MissingNodes []string `json:"missing_nodes"` // the members that have not responded
@@ -17,6 +17,9 @@ type Route struct {
 	Waiting         int   `json:"waiting"`
 	InFlight        int   `json:"in_flight"`
 	Limit           Limit `json:"limit"`
+	// ResumedAnswers and LostAnswers count the answers to pages whose connections have failed, since the nodes started.
+	ResumedAnswers int64 `json:"resumed_answers,omitzero"`
+	LostAnswers    int64 `json:"lost_answers,omitzero"`
 
 	LastMinute Counts `json:"last_minute"`
 	// Visits is the part of LastMinute that is pages in browsers, without the bots that name themselves.

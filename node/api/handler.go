@@ -113,6 +113,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		stats := h.forUsers("GET /routes", mux.UserParam, h.listRoutes)
 		stats.AdminIf = mux.ListsAllUsers
 		all = append(all, named, h.missingRoute(), stats)
+		all = append(all, h.answerRoutes()...)
 	}
 	if h.Via != nil && h.Regions != nil {
 		all = append(all, h.relayRoute(hop.Prefix, h.viaHop))

@@ -3,6 +3,7 @@ package api
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -159,26 +160,11 @@ func storedResponse(s job.Snapshot) (*relay.Response, error) {
 //
 // Offsets count decoded bytes, because those are all that a client such as fetch sees.
 func (h *handler) sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.Response, offset int64, ended bool) error {
-	codings := contentcoding.Of(resp.Header)
-	decoded, err := contentcoding.NewReader(resp.Reader(r.Context()), codings)
-	if err != nil {
-		return &statusError{http.StatusBadGateway, "the target's response cannot be decoded: " + err.Error()}
-	}
 	memory := bodymem.Account{Budget: h.Memory}
 	defer memory.Close()
-	body := bufio.NewReader(memory.Reader(decoded, contentcoding.WindowBytes(codings)))
-	switch skipped, err := io.CopyN(io.Discard, body, offset); {
-	case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
-		return &statusError{http.StatusRequestedRangeNotSatisfiable, fmt.Sprintf("offset must be at most %d, the size of the body, got %d", skipped, offset)}
-	case fault.Is(err, fault.Overloaded):
+	body, err := decodeFrom(r.Context(), resp, offset, ended, &memory)
+	if err != nil {
 		return err
-	case err != nil:
-		return errBrokeOff
-	}
-	if ended { // a client that got only aborted connections would ask for ever
-		if _, err := body.Peek(1); err != nil && err != io.EOF {
-			return errBrokeOff
-		}
 	}
 	header := w.Header()
 	httpcopy.Header(header, resp.Header, func(name string) bool { return name != "Content-Type" })
@@ -190,6 +176,30 @@ func (h *handler) sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.R
 		_ = newWriter(w, r).Copy(&http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: io.NopCloser(body)}) // an error has aborted the connection
 	}
 	return nil
+}
+
+// decodeFrom returns the decoded body of resp from offset on. ended is set if that body will not grow.
+func decodeFrom(ctx context.Context, resp *relay.Response, offset int64, ended bool, memory *bodymem.Account) (io.Reader, error) {
+	codings := contentcoding.Of(resp.Header)
+	decoded, err := contentcoding.NewReader(resp.Reader(ctx), codings)
+	if err != nil {
+		return nil, &statusError{http.StatusBadGateway, "the target's response cannot be decoded: " + err.Error()}
+	}
+	body := bufio.NewReader(memory.Reader(decoded, contentcoding.WindowBytes(codings)))
+	switch skipped, err := io.CopyN(io.Discard, body, offset); {
+	case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
+		return nil, &statusError{http.StatusRequestedRangeNotSatisfiable, fmt.Sprintf("offset must be at most %d, the size of the body, got %d", skipped, offset)}
+	case fault.Is(err, fault.Overloaded):
+		return nil, err
+	case err != nil:
+		return nil, errBrokeOff
+	}
+	if ended { // a client that got only aborted connections would ask for ever
+		if _, err := body.Peek(1); err != nil && err != io.EOF {
+			return nil, errBrokeOff
+		}
+	}
+	return body, nil
 }
 
 func setAttempt(h http.Header, resp *relay.Response) {

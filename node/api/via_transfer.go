@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 )
@@ -47,7 +48,7 @@ func (w *standingWatcher) Unwrap() http.ResponseWriter { return w.ResponseWriter
 
 // WriteHeader implements http.ResponseWriter.
 func (w *standingWatcher) WriteHeader(status int) {
-	if w.transfer.Stands(status, w.Header()) {
+	if w.transfer.Stands(status, w.Header()) && w.Header()[answers.FiniteHeader] == nil {
 		w.started()
 	}
 	w.ResponseWriter.WriteHeader(status)

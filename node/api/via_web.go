@@ -46,6 +46,13 @@ func (h *handler) runWeb(
 	client := routes.ClientOf(w, r)
 	t.Interim, t.Private = interimTo(w, r), route.Proxies.PrivateConn(r)
 	client.Transfer, client.MayMove = t, h.ViaOwner != nil && t.Upload == nil && !cluster.Forwarded(r.Context())
+	if a, repeat := h.beginAnswer(r, q, t.Upload != nil); repeat {
+		status, err = h.joinAnswer(w, r, a)
+		return got, status, err
+	} else if a != nil {
+		client.Answer = a
+		return h.runAnswer(w, r, route, q, client)
+	}
 	status = statusClientClosed
 	got, err = h.Via.ServeWeb(r.Context(), route, client, q, func(got routes.Result) bool {
 		setJobID(w.Header(), got.ID)

@@ -2,6 +2,7 @@ package socket
 
 import (
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,12 +17,12 @@ func ResetOnAbort(w http.ResponseWriter, r *http.Request) (_ http.ResponseWriter
 	}
 	resetOnClose(s.raw, true)
 	watcher := &abortWatcher{ResponseWriter: w}
-	return watcher, func() { resetOnClose(s.raw, watcher.aborted) }
+	return watcher, func() { resetOnClose(s.raw, watcher.aborted.Load()) }
 }
 
 type abortWatcher struct {
 	http.ResponseWriter
-	aborted bool
+	aborted atomic.Bool // another goroutine may abort
 }
 
 // Unwrap is for http.ResponseController.
@@ -29,6 +30,8 @@ func (a *abortWatcher) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // SetWriteDeadline is for http.ResponseController.
 func (a *abortWatcher) SetWriteDeadline(t time.Time) error {
-	a.aborted = a.aborted || !t.IsZero() && t.Before(time.Now())
+	if !t.IsZero() && t.Before(time.Now()) {
+		a.aborted.Store(true)
+	}
 	return http.NewResponseController(a.ResponseWriter).SetWriteDeadline(t)
 }

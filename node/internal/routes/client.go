@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -34,6 +35,8 @@ type Client struct {
 	AtPort bool
 	// Transfer is the result of routing.Route.Transfer.
 	Transfer sink.Transfer
+	// Answer is set if a page can resume the web request.
+	Answer *answers.Answer
 	// Session is the conversation that the request names, or "".
 	Session string
 	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.

@@ -107,7 +107,8 @@ func (s *Service) Traffic() (reports []trafficwire.Route) {
 		if report.Waiting == 0 && recorder.Recovered(report.InFlight, now) {
 			report.OverloadedSince = 0
 		}
-		if report.Total.Requests > 0 || report.Waiting+report.InFlight > 0 {
+		report.ResumedAnswers, report.LostAnswers = s.Answers().Counts(name)
+		if report.Total.Requests+report.ResumedAnswers+report.LostAnswers > 0 || report.Waiting+report.InFlight > 0 {
 			report.Limit = s.limitOf(route, report.Waiting > 0)
 			reports = append(reports, report)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/webrecords"
@@ -21,9 +22,13 @@ type WebConfig struct {
 	Intake  *intake.Intake
 	Records *webrecords.Store
 	Worker  *worker.Worker
+	Answers *answers.Table
 	// Run makes one attempt on the caller's goroutine.
 	Run func(*queue.Turn, worker.WebClient) (worker.Answer, queue.Verdict)
 }
+
+// Answers returns the responses that pages can resume.
+func (s *Service) Answers() *answers.Table { return s.cfg.Web.Answers }
 
 // webRequest is a plain call to a route's own port or to a route with api: http. The goroutine of its client's connection owns it.
 type webRequest struct {
@@ -108,6 +113,9 @@ func (r *webRequest) run() (*relay.Response, error) {
 			return resp, err
 		case queue.Waits:
 			retry = time.After(time.Until(answer.RetryAt))
+		}
+		if r.client.Answer != nil {
+			r.client.Answer.SetRunning(nil)
 		}
 	}
 }

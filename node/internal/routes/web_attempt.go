@@ -17,6 +17,9 @@ import (
 
 // OpenSink implements worker.WebClient.
 func (r *webRequest) OpenSink() *sink.Attempt {
+	if r.client.Answer != nil {
+		r.client.Answer.SetRunning(r.abandon)
+	}
 	if r.ctx.Err() != nil || chans.Poll(r.cancelled) {
 		return nil
 	}

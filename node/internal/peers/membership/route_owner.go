@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -32,7 +33,8 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	// The request that starts an MCP session has no ID yet, but accepts an event stream.
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	if mayBeMCP || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
+	_, _, resumable := answers.MarkOf(r.Header) // a browser's repeat must find the first request
+	if mayBeMCP || resumable || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
 		return false
 	}
 	return c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))

@@ -98,6 +98,11 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return job.TagOf(member) == id.NodeTag() })
 }
 
+// ToAnswerHolder is like ToHolder for a request about a page's answer.
+func (c *Cluster) ToAnswerHolder(w http.ResponseWriter, r *http.Request, skip func(member string) bool) int {
+	return c.forwarder.ToHolder(w, r, cluster.Call{Header: cluster.Carried(r.Header), Skip: skip}, nil)
+}
+
 // ToKeyHolder is like ToHolder for a request about an idempotency key. The key's current owner is tried first, but a previous
 // owner may have the job. Members without jobs of the tenant are skipped, because clients poll for results that no node has yet.
 func (c *Cluster) ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Key) int {

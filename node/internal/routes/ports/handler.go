@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
@@ -21,6 +22,8 @@ type Handler struct {
 	// Via checks the token of a request under /via/ and serves it. SameSiteVia first rejects a browser's cross-site request, which
 	// is otherwise the backend's decision.
 	Via, SameSiteVia http.Handler
+	// Answers serves the paths under answers.PeerPrefix, and no others, without a token.
+	Answers http.Handler
 	// Dialed reports whether the node itself has opened a connection, given the addresses of its ends.
 	Dialed func(from, to string) bool
 	// Draining reports whether the node is shutting down. Each response then closes its connection.
@@ -73,10 +76,13 @@ func (h *Handler) servePort(w http.ResponseWriter, r *http.Request, address stri
 	if forwarded.ByProxy(r.Header) && route.Proxies.Trusts(conn, r) {
 		connlimit.KeepIdle(r)
 	}
-	if route.Replay && serveReplayClient(w, r) {
+	if route.Replay && (h.serveAnswer(w, r) || serveReplayClient(w, r)) {
 		return
 	}
 	moveUnderRoute(r, route, conn)
+	if route.Replay {
+		moveMark(w, r, route)
+	}
 	if route.HasKeys {
 		h.SameSiteVia.ServeHTTP(w, r)
 	} else {
@@ -108,7 +114,7 @@ func clientMaySend(route *routing.Route, name string) bool {
 	if route.Anonymous {
 		return !routing.IsNodeHeader(name)
 	}
-	return !isPeerHeader(name)
+	return !isPeerHeader(name) && name != answers.IDHeader
 }
 
 // passesFor reports whether a CGI or WSGI server would take a header for another, as it takes Remote_User for Remote-User.

@@ -99,12 +99,26 @@ func Stored(s job.State) *Response {
 	return &Response{Attempt: s.Tried, Status: s.Result.Status, Header: header, Body: s.Result.Body}
 }
 
-// Reader returns the body. A read waits for more until ctx ends.
+// Reader returns the body. A read waits for more until ctx ends, or a standing stream is closed.
 func (resp *Response) Reader(ctx context.Context) io.Reader {
-	if resp.Stream == nil {
-		return bytes.NewReader(resp.Body)
+	switch {
+	case resp.Standing != nil:
+		return resp.Standing
+	case resp.Stream != nil:
+		return &streamReader{ctx: ctx, stream: resp.Stream}
 	}
-	return &streamReader{ctx: ctx, stream: resp.Stream}
+	return bytes.NewReader(resp.Body)
+}
+
+// Length returns the size of the body, or -1 if that is unknown.
+func (resp *Response) Length() int64 {
+	switch {
+	case resp.Standing != nil:
+		return -1
+	case resp.Stream != nil:
+		return resp.Stream.Length
+	}
+	return int64(len(resp.Body))
 }
 
 type streamReader struct {

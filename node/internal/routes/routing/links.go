@@ -57,13 +57,10 @@ func (w *LinkWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
 func (w *LinkWriter) WriteHeader(status int) {
-	if header := w.Header(); w.HideBackend && len(header[BackendHeader]) > 0 {
-		name := []string{w.route.opaqueName(header[BackendHeader][0])}
-		header[BackendHeader], header[BackendHeaderAlias] = name, name
-	}
+	w.hideBackend(w.Header())
 	passedOn := status >= http.StatusEarlyHints // the headers of the node's own interim response stay in the map for the final one
 	if passedOn && !w.proxied {
-		w.rewriteHeader()
+		w.rewriteHeader(w.Header())
 	}
 	switch {
 	case status >= http.StatusOK && !w.proxied:
@@ -77,8 +74,20 @@ func (w *LinkWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *LinkWriter) rewriteHeader() {
-	header := w.Header()
+// ForClient changes the headers of a response as WriteHeader would.
+func (w *LinkWriter) ForClient(header http.Header) {
+	w.hideBackend(header)
+	w.rewriteHeader(header)
+}
+
+func (w *LinkWriter) hideBackend(header http.Header) {
+	if w.HideBackend && len(header[BackendHeader]) > 0 {
+		name := []string{w.route.opaqueName(header[BackendHeader][0])}
+		header[BackendHeader], header[BackendHeaderAlias] = name, name
+	}
+}
+
+func (w *LinkWriter) rewriteHeader(header http.Header) {
 	for name, values := range header {
 		for i, value := range values {
 			if rewritten := w.rewrite(name, value); rewritten != value {

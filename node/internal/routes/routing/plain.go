@@ -53,7 +53,7 @@ func (r *Route) assumesModels(q *job.Request) bool {
 }
 
 func (r *Route) matchHead(q *job.Request) modelapi.Match {
-	if r.PlainHTTP {
+	if r.PlainHTTP || r.Replay && r.isSiteRequest(q) {
 		return modelapi.NoMatch
 	}
 	if r.assumesModels(q) {
@@ -67,6 +67,13 @@ func (r *Route) matchHead(q *job.Request) modelapi.Match {
 		return modelapi.NoMatch
 	}
 	return m
+}
+
+// isSiteRequest reports whether only its path could make a request to a route with replay a model call. A page may use an SDK for its
+// site's own API.
+func (r *Route) isSiteRequest(q *job.Request) bool {
+	hasModelSetting := r.traits.onlyModels || r.traits.versioned || r.traits.hasQuota || r.HasKeys || r.RestrictsUsers()
+	return q.Attached && atPort(q) && !hasModelSetting && (isBrowser(q) || !r.assumesModels(q))
 }
 
 // mayBeSite reports whether a request's path says nothing about its API: an application may have /api/v1/files too.
@@ -85,6 +92,7 @@ type apiTraits struct {
 	// so that a client cannot avoid a limit on tokens by disguising a call.
 	onlyModels bool
 	versioned  bool // the URL of a backend has the API's version
+	hasQuota   bool // a backend has rpm
 }
 
 // AssumeModels records that the route's target has a limit on tokens. It must be called before the route is in use.
@@ -100,6 +108,7 @@ func (r *Route) traitsWith(backends []Backend) apiTraits {
 	for _, b := range backends {
 		hasModelSetting := b.Models != nil || b.TPM > 0
 		t.onlyModels = t.onlyModels || hasModelSetting || isProvider(b.URL)
+		t.hasQuota = t.hasQuota || b.RPM > 0
 		t.versioned = t.versioned || modelapi.HasVersion(b.URL)
 	}
 	return t

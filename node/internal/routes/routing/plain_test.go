@@ -160,3 +160,29 @@ func TestNavigationIncludesTheFilesOfAPage(t *testing.T) {
 		}
 	}
 }
+
+func TestPathMakesNoModelCallAtAPortWithReplay(t *testing.T) {
+	sdk, browser := job.Header{Name: "X-Stainless-Lang", Value: "js"}, job.Header{Name: "User-Agent", Value: "Mozilla/5.0"}
+	for name, tt := range map[string]struct {
+		edit  func(*Config, *job.Request)
+		plain bool
+	}{
+		"any client":      {func(*Config, *job.Request) {}, true},
+		"SDK in a page":   {func(_ *Config, q *job.Request) { q.Headers = append(q.Headers, sdk, browser) }, true},
+		"SDK":             {func(_ *Config, q *job.Request) { q.Headers = append(q.Headers, sdk) }, false},
+		"under /via/":     {func(_ *Config, q *job.Request) { q.Headers = nil }, false},
+		"idempotency key": {func(_ *Config, q *job.Request) { q.Attached = false }, false},
+		"no replay":       {func(c *Config, _ *job.Request) { c.Replay = false }, false},
+		"API key":         {func(c *Config, _ *job.Request) { c.Backends[0].APIKey = "k" }, false},
+		"rpm":             {func(c *Config, _ *job.Request) { c.Backends[0].RPM = 1 }, false},
+		"tpm":             {func(c *Config, _ *job.Request) { c.Backends[0].TPM = 1 }, false},
+	} {
+		c := Config{Replay: true, Backends: []Backend{{URL: "http://site.test"}}}
+		q := requestFrom(`POST /v1/chat/completions {"model":"m","messages":[{"role":"user","content":"hello"}]}`)
+		q.Attached, q.Headers = true, append(q.Headers, job.Header{Name: forwarded.Header})
+		tt.edit(&c, q)
+		if got := New("site", c, 0).IsPlain(q, q.Body); got != tt.plain {
+			t.Errorf("%s: plain is %v", name, got)
+		}
+	}
+}

@@ -97,6 +97,8 @@ func add(sum, r *trafficwire.Route) {
 	sum.OverloadedSince = cmp.Or(min(sum.OverloadedSince, r.OverloadedSince), sum.OverloadedSince, r.OverloadedSince)
 	sum.Waiting += r.Waiting
 	sum.InFlight += r.InFlight
+	sum.ResumedAnswers += r.ResumedAnswers
+	sum.LostAnswers += r.LostAnswers
 	sum.LastMinute.Add(&r.LastMinute)
 	sum.Visits.Add(&r.Visits)
 	sum.Total.Add(&r.Total)

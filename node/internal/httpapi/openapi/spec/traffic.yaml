@@ -31,6 +31,8 @@ components:
         waiting: {type: integer, format: int64}
         in_flight: {type: integer, format: int64}
         limit: {$ref: "#/components/schemas/TrafficLimit"}
+        resumed_answers: {type: integer, format: int64, description: Answers that pages have resumed since the nodes started. Absent if it is 0.}
+        lost_answers: {type: integer, format: int64, description: Answers whose pages have not returned within the limits. Absent if it is 0.}
         last_minute: {$ref: "#/components/schemas/TrafficCounts"}
         visits: {$ref: "#/components/schemas/TrafficCounts"}
         total: {$ref: "#/components/schemas/TrafficCounts"}

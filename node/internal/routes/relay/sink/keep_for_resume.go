@@ -24,6 +24,49 @@ func (s *Spool) Flush() (size int64, ok bool) {
 	return s.total(), s.keep
 }
 
+// Shrink is Flush, unless the spool has little in memory.
+func (s *Spool) Shrink() {
+	s.mu.Lock()
+	large := len(s.mem) > spillSize
+	s.mu.Unlock()
+	if large {
+		s.spill(Window)
+	}
+}
+
+// Size returns the number of bytes written.
+func (s *Spool) Size() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.total()
+}
+
+// KeptBytes returns the number of bytes that the spool has for later readers, or still has on the disk for its present ones.
+func (s *Spool) KeptBytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.keep {
+		return int64(len(s.blocks)) * blockSize
+	}
+	return s.total() - s.first
+}
+
+// Forget frees the blocks that all readers have passed, but keeps those from offset on until Drop. Only the writer may call it.
+func (s *Spool) Forget(offset int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.keep {
+		offset = s.base
+	}
+	for _, r := range s.readers {
+		offset = min(offset, r.offset)
+	}
+	if n := min((min(offset, s.base)-s.first)/blockSize, int64(len(s.blocks))); n > 0 {
+		s.disk.release(s.blocks[:n])
+		s.blocks, s.first = s.blocks[n:], s.first+n*blockSize
+	}
+}
+
 // spill writes the memory of a spool that keeps its response to the disk, unless there is room for more bytes.
 func (s *Spool) spill(more int) {
 	if s.disk == nil {
@@ -35,7 +78,7 @@ func (s *Spool) spill(more int) {
 	if size := len(mem) + more; !keep || size <= spillSize || size <= Window && at == 0 {
 		return
 	}
-	blocks, err := s.disk.write(blocks, mem, at) // readers go on meanwhile, and none changes mem while keep is set
+	blocks, err := s.disk.write(blocks, mem, at-s.first) // readers go on meanwhile, and none changes mem while keep is set
 	s.mu.Lock()
 	s.blocks = blocks
 	if err == nil {

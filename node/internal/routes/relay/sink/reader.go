@@ -16,7 +16,7 @@ const drainLimit = 5 * time.Minute
 // ErrSlowClient ends the response of a reader that has fallen too far behind.
 var ErrSlowClient = errors.New("relay: the client is too slow")
 
-// Reader reads a Spool from its first byte. One goroutine at a time may call Next.
+// Reader reads a Spool. One goroutine at a time may call Next.
 type Reader struct {
 	spool    *Spool
 	buf      []byte // only Next may free it, because a write to the client can outlast Close
@@ -32,13 +32,16 @@ type Reader struct {
 }
 
 // Open returns a new reader, or nil if the spool no longer has the start of the body. The caller must close the reader.
-func (s *Spool) Open() *Reader {
+func (s *Spool) Open() *Reader { return s.OpenAt(0) }
+
+// OpenAt is Open for a reader that starts at an offset.
+func (s *Spool) OpenAt(offset int64) *Reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.base > 0 && !s.keep {
+	if offset < s.first || offset < s.base && !s.keep || offset > s.total() {
 		return nil
 	}
-	r := &Reader{spool: s, openedAt: time.Now()}
+	r := &Reader{spool: s, offset: offset, openedAt: time.Now()}
 	s.readers = append(s.readers, r)
 	return r
 }
@@ -74,7 +77,7 @@ func (r *Reader) tryNext() ([]byte, error) {
 		}
 		return nil, s.err
 	case r.offset < s.base:
-		b, within := s.blocks[r.offset/blockSize], r.offset%blockSize
+		b, within := s.blocks[(r.offset-s.first)/blockSize], r.offset%blockSize
 		n = min(n, s.base-r.offset, blockSize-within, Window/2)
 		r.buf = slices.Grow(r.buf[:0], int(n))[:n]
 		if _, err := b.file.ReadAt(r.buf, b.offset+within); err != nil {

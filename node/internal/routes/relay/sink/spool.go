@@ -46,6 +46,7 @@ type Spool struct {
 	readers  []*Reader
 	writable chan struct{} // has a token if the writer should look again; the writer makes it before its first wait
 	keep     bool
+	first    int64   // the offset of blocks; see Forget
 	blocks   []block // the bytes that were spilled; no reader is between their end and base
 	mem      []byte  // the bytes from base on
 	base     int64
@@ -93,6 +94,9 @@ func (s *Spool) start(p []byte) {
 	}
 	s.notifyReaders()
 }
+
+// Write adds to the body of a spool that has no Attempt. It returns ErrNoClient if nobody will read the bytes.
+func (s *Spool) Write(ctx context.Context, p []byte) error { return s.write(ctx, p, time.Time{}) }
 
 func (s *Spool) write(ctx context.Context, p []byte, deadline time.Time) error {
 	s.spill(len(p))

@@ -1,0 +1,96 @@
+// Package answers keeps the responses to a page's requests, so that the page can resume one after its connection has failed.
+//
+// The script at /.aquifer/replay.js marks a request with an ID. The node that sends the request to the backend then separates it from the
+// client's connection: a cancellation ends it, but a hang-up only starts a timer. An answer needs no job and no transcript, and ends with
+// its node. docs/reference/answer-protocol.md describes what the script sends.
+package answers
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
+)
+
+const (
+	// PortPrefix precedes an ID in the paths at a route's port, and PeerPrefix does so between nodes.
+	PortPrefix, PeerPrefix = "/.aquifer/streams/", "/internal/streams/"
+
+	// IDHeader echoes the ID in a response. In a request, only a port sets it, to the ID and the visitor.
+	IDHeader = "X-Aqueduct-Stream"
+	// SecretHeader authorizes a resume or a cancellation.
+	SecretHeader = IDHeader + "-Secret"
+	// NodeHeader marks a response that is kept, and has the tag of the node that keeps it.
+	NodeHeader = IDHeader + "-Node"
+	// RepeatHeader marks the rejection of a GET that is already running.
+	RepeatHeader = IDHeader + "-Repeat"
+	// FiniteHeader marks a resumed response that is no standing stream, so that a stopping node relays it to its end.
+	FiniteHeader = IDHeader + "-Finite"
+	// originalHeader has the status and the headers that a resumed response replaces.
+	originalHeader = IDHeader + "-Original"
+
+	markPrefix = sitesession.ParamPrefix + "stream="
+	hashDigits = 32
+	tagDigits  = 12
+)
+
+// Hash returns the hash of a secret. An ID is that of the answer's first secret.
+func Hash(secret string) string {
+	sum := sha256.Sum256([]byte(secret))
+	return hex.EncodeToString(sum[:hashDigits/2])
+}
+
+// IsHash reports whether text has the form of a result of Hash.
+func IsHash(text string) bool {
+	return len(text) == hashDigits && strings.Trim(text, "0123456789abcdef") == ""
+}
+
+// CutMark removes the ID from the query of a URL and returns it, or returns "" if there is none.
+func CutMark(u *url.URL) string {
+	if !strings.Contains(u.RawQuery, markPrefix) {
+		return ""
+	}
+	pairs := strings.Split(u.RawQuery, "&")
+	for i, pair := range slices.Backward(pairs) {
+		if id, found := strings.CutPrefix(pair, markPrefix); found && IsHash(id) {
+			u.RawQuery = strings.Join(slices.Delete(pairs, i, i+1), "&")
+			return id
+		}
+	}
+	return ""
+}
+
+// MarkOf returns the ID and the visitor of a request that a port has marked, here or at a peer.
+func MarkOf(h http.Header) (id, visitor string, marked bool) {
+	if values := h[IDHeader]; len(values) == 1 && forwarded.In(h) {
+		return strings.Cut(values[0], " ")
+	}
+	return "", "", false
+}
+
+// MarkRedirect passes the ID of r on to a redirect that repeats r at another path of its site. It leaves a new query alone, which might
+// be signed. header is that of the response to r.
+func MarkRedirect(header http.Header, r *http.Request, resp *relay.Response) {
+	u, err := url.Parse(resp.Header.Get("Location"))
+	if !repeatsRequest(resp.Status) || err != nil || u.Path == "" || u.RawQuery != r.URL.RawQuery {
+		return
+	}
+	if slices.Contains([]string{"", forwarded.ClientIn(r.Header).Host, r.Header.Get("X-Forwarded-Host")}, u.Host) {
+		id, _, _ := MarkOf(r.Header)
+		if u.RawQuery != "" {
+			u.RawQuery += "&"
+		}
+		u.RawQuery += markPrefix + id
+		header.Set("Location", u.String())
+	}
+}
+
+func repeatsRequest(status int) bool {
+	return status == http.StatusTemporaryRedirect || status == http.StatusPermanentRedirect
+}

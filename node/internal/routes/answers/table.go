@@ -1,0 +1,152 @@
+package answers
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+)
+
+const (
+	// memoryPerAnswer derives the number of answers from the node's memory limit, or else from unlimitedMemory.
+	memoryPerAnswer, unlimitedMemory = 64 << 10, 4 << 30
+	// minBytes lets a node without a temporary file keep the answers that stay in memory.
+	minBytes = 64 << 20
+	// visitorDivisor gives a visitor's part of the node's limits. A whole office may have one address.
+	visitorDivisor = 4
+)
+
+// Config configures a Table.
+type Config struct {
+	// Region and Member name the node. Members of two regions may have the same ID.
+	Region, Member string
+	Clients        *relay.Clients
+	// MemoryLimit is that of the node, or 0 for none. MaxBytes limits the bodies of all answers.
+	MemoryLimit, MaxBytes int64
+	// DiskStalled reports whether a write to the temporary file might block.
+	DiskStalled func() bool
+	Logger      *slog.Logger
+	// Registerer registers the metrics. It may be nil.
+	Registerer prometheus.Registerer
+}
+
+// Table holds the answers of a node. It is safe for concurrent use.
+type Table struct {
+	cfg      Config
+	limit    usage
+	outcomes *prometheus.CounterVec
+	warnings ratelog.Limiter
+
+	mu        sync.Mutex // guards what follows, and the marked fields of the answers
+	byID      map[string]*Answer
+	total     usage
+	byVisitor map[string]usage
+	counts    map[outcome]int64
+}
+
+// usage is a number of answers, and the bytes that they keep.
+type usage struct{ answers, bytes int64 }
+
+type outcome struct{ route, name string }
+
+// The names of outcomes.
+const resumed, lost = "resumed", "lost"
+
+// NewTable returns an empty Table.
+func NewTable(c Config) *Table {
+	t := &Table{cfg: c, byID: map[string]*Answer{}, byVisitor: map[string]usage{}, counts: map[outcome]int64{}}
+	t.limit = usage{cmp.Or(c.MemoryLimit, unlimitedMemory) / memoryPerAnswer, max(c.MaxBytes, minBytes)}
+	auto := promauto.With(c.Registerer)
+	t.outcomes = auto.NewCounterVec(prometheus.CounterOpts{
+		Name: "aquifer_route_answers_total", Help: "Answers to pages whose connection failed, by outcome: resumed, lost.",
+	}, []string{"route", "outcome"})
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "aquifer_answers_kept", Help: "Answers that pages can resume at this node."}, func() float64 {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return float64(t.total.answers)
+	})
+	return t
+}
+
+// Request describes a marked request. A repeat has an equal Request.
+type Request struct {
+	ID, Route, Visitor string
+	// Fingerprint is zero for an upload, whose body the node has not read.
+	Fingerprint routing.Fingerprint
+}
+
+// Begin returns the answer to a request whose client's context is ctx. repeat is set if an earlier request has begun it. Otherwise the
+// caller must run the request under Answer.Context, and then call Answer.End. Begin returns nil if the request cannot be resumed.
+func (t *Table) Begin(ctx context.Context, q Request) (_ *Answer, repeat bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if first := t.byID[q.ID]; first != nil {
+		if first.request != q || q.Fingerprint == (routing.Fingerprint{}) {
+			return nil, false
+		}
+		first.interrupted = true
+		return first, true
+	}
+	if !t.charge(q, usage{answers: 1}) {
+		return nil, false
+	}
+	a := &Answer{table: t, request: q, arrived: time.Now(), secretHash: q.ID, decided: make(chan struct{})}
+	a.ctx, a.cancel = context.WithCancel(context.WithoutCancel(ctx)) //nolint:fatcontext // derived once
+	t.byID[q.ID] = a
+	return a, false
+}
+
+// charge adds to the usage of a request's visitor, unless that would exceed a limit. The caller holds t.mu.
+func (t *Table) charge(q Request, more usage) bool {
+	own := t.byVisitor[q.Visitor]
+	own = usage{own.answers + more.answers, own.bytes + more.bytes}
+	total := usage{t.total.answers + more.answers, t.total.bytes + more.bytes}
+	if max(total.answers, visitorDivisor*own.answers) > t.limit.answers || max(total.bytes, visitorDivisor*own.bytes) > t.limit.bytes {
+		if _, ok := t.warnings.Allow(time.Minute); ok {
+			t.cfg.Logger.Warn("an answer cannot be resumed, because the node or its visitor keeps too much", "route", q.Route,
+				"answers", total.answers, "bytes", total.bytes, "visitor_answers", own.answers, "visitor_bytes", own.bytes)
+		}
+		return false
+	}
+	t.total, t.byVisitor[q.Visitor] = total, own
+	if own.answers == 0 {
+		delete(t.byVisitor, q.Visitor)
+	}
+	return true
+}
+
+// count records an outcome. The caller holds t.mu.
+func (t *Table) count(route, name string) {
+	t.counts[outcome{route, name}]++
+	t.outcomes.WithLabelValues(route, name).Inc()
+}
+
+// Counts returns how many answers of a route were resumed and lost since the node started.
+func (t *Table) Counts(route string) (resumedAnswers, lostAnswers int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.counts[outcome{route, resumed}], t.counts[outcome{route, lost}]
+}
+
+// Node returns this node's value of NodeHeader.
+func (t *Table) Node() string { return t.TagOf(t.cfg.Member) }
+
+// TagOf is Node for any member of the cluster.
+func (t *Table) TagOf(member string) string { return Hash(t.cfg.Region + "\x00" + member)[:tagDigits] }
+
+// Close ends all answers.
+func (t *Table) Close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, a := range t.byID {
+		a.remove()
+	}
+}

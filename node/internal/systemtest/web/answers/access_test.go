@@ -1,0 +1,41 @@
+package answers_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func TestLoggedURLsAndHeadersGiveNoAccess(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		p := s.newPage("GET", "events=9").send(n).read(1)
+		logged := *p
+		p.away(time.Second).resume(n, 200)
+		for _, secret := range []string{logged.secret, p.id, answers.Hash(p.secret), ""} {
+			other := logged
+			other.secret = secret
+			other.cancel(n, 403).resume(n, 403)
+		}
+		logged.send(n).expectHeader(answers.RepeatHeader, "true").expectHeader("Set-Cookie", "")
+		p.expectWhole(events(9, 0)).expectBackend(1, 0)
+	})
+}
+
+func TestOnlyAnEqualPOSTJoins(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		p := s.newPage("POST", "think=3&events=2").start(n).away(0).send(n)
+		p.expectHeader("Set-Cookie", "login=rotated").expectWhole(events(2, 0)).expectBackend(1, 0)
+		for i, change := range []func(*page){
+			func(p *page) { p.body = "other" }, func(p *page) { p.cookie = "login=eve" },
+			func(p *page) { p.machine = "laptop.test" }, func(p *page) { p.query += "&other" },
+		} {
+			other := *p
+			other.text = ""
+			change(&other)
+			other.send(n).expectHeader(answers.NodeHeader, "").expectWhole(events(2, 0)).expectBackend(2+i, 0)
+		}
+		p.resume(n, 200)
+	})
+}
